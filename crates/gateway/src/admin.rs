@@ -1,9 +1,9 @@
 //! What a node's admin port needs of the gateway.
 
 pub use crate::auth::admin_token::{AdminScope, AdminToken};
-pub use crate::body_notes::{BodyNotes, NotedDeletion};
 pub use crate::http::admin_port::{AdminClient, Responder, serve};
+pub use crate::http::body_notes::{BodyNotes, NotedDeletion};
 pub use crate::http::console::{ConsoleCaller, ConsoleEntry, KeyProof, ObjectAddress};
+pub use crate::metrics::trace::{Trace, TraceFilter, TracePage, TracedRequest};
 pub use crate::metrics::traffic::Traffic;
-pub use crate::trace::{Trace, TraceFilter, TracePage, TracedRequest};
 pub use s3s::{Body, HttpResponse, S3Error};

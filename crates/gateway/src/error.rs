@@ -1,7 +1,8 @@
 //! Maps errors of the layers below to S3 error codes. Messages tell the client what to do. Details for operators go to the log.
 
+pub(crate) mod details;
+
 use crate::blobs::{read, volumes, write};
-use crate::details;
 use http::StatusCode;
 use s3s::{S3Error, S3ErrorCode, s3_error};
 
@@ -66,7 +67,7 @@ pub fn of_metadata(error: metadata::Error) -> S3Error {
         MustEncrypt => {
             s3_error!(ServiceUnavailable, "The bucket's default encryption has just changed; nothing was stored. Please try again.")
         }
-        InvalidVersionId => S3Error::with_message(s3s::S3ErrorCode::InvalidArgument, crate::version::INVALID),
+        InvalidVersionId => S3Error::with_message(s3s::S3ErrorCode::InvalidArgument, crate::values::version::INVALID),
         NotAccepting => of_replica(
             remote::replica::codes::NOT_ACCEPTED,
             http::StatusCode::FORBIDDEN,

@@ -16,7 +16,7 @@ use s3s::{Body, HttpResponse};
 use std::time::Duration;
 
 use crate::gate::target::Hosts;
-use crate::stopping::{OrderlyStop, StopPhase};
+use crate::http::stopping::{OrderlyStop, StopPhase};
 
 /// An answer is cached for this long, so more checks do not mean more load on the cluster.
 const FRESH: Duration = Duration::from_secs(1);

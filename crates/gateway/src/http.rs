@@ -7,7 +7,14 @@
 
 pub(crate) mod admin_port;
 mod answer;
+pub(crate) mod body_notes;
 pub(crate) mod console;
+pub(crate) mod control;
+pub(crate) mod dispatch;
+pub(crate) mod facts;
+pub(crate) mod proxies;
+pub(crate) mod reply;
+pub(crate) mod stopping;
 mod website;
 
 use std::convert::Infallible;
@@ -43,8 +50,8 @@ use crate::connection::handshake;
 use crate::connection::seats::{Eviction, Seat, Seats};
 use crate::connection::socket::Socket;
 use crate::cors::CrossOrigin;
-use crate::dispatch::Dispatch;
 use crate::form::{Form, Success};
+use crate::gate;
 use crate::gate::canonical::SignedHead;
 use crate::gate::framing::Framing;
 use crate::gate::operation::Operation;
@@ -54,13 +61,13 @@ use crate::gate::{AdmittedRequest, Gate};
 use crate::health::{self, Health, Question};
 use crate::log_limit::{Kind, Reports, claimed_key, quoted};
 use crate::metrics::Figures;
-use crate::proxies::{self, Source};
-use crate::request::RequestFacts;
-use crate::stopping::{OrderlyStop, StopPhase};
 use crate::tenants::Tenants;
 use crate::website::port::{SiteDomains, WebsitePort};
-use crate::{control, gate};
 use answer::{Answer, finish};
+use dispatch::Dispatch;
+use facts::RequestFacts;
+use proxies::Source;
+use stopping::{OrderlyStop, StopPhase};
 
 /// Limits and timeouts for client connections.
 #[derive(Clone, Copy, Debug)]

@@ -3,57 +3,29 @@
 mod access_log;
 pub mod admin;
 mod auth;
+mod background;
 mod blobs;
 mod body;
-mod body_notes;
 mod buckets;
-mod class;
-mod conditions;
 mod connection;
-mod control;
 mod cors;
-mod details;
-mod diagnosis;
-mod dispatch;
-mod document;
-mod element_order;
+mod documents;
 pub mod encryption;
 mod error;
-mod error_document;
 pub mod events;
 mod form;
 pub mod gate;
-mod grants;
 pub mod health;
 pub mod http;
 pub mod inspect;
-mod lifecycle;
-mod lifecycle_cache;
-mod lock;
 mod log_limit;
 mod memory;
 mod metrics;
-mod mover;
 pub mod operations;
-mod owners;
 mod permission;
-mod proxies;
-mod quota;
-mod range;
-mod read_notes;
-pub mod remotes;
 pub mod replication;
-mod reply;
-mod request;
-mod retries;
-mod revision;
-mod stopping;
-mod supplement;
-mod tags;
 mod tenants;
-mod text;
-mod trace;
-mod version;
+mod values;
 mod website;
 
 pub use access::Network;
@@ -64,11 +36,12 @@ pub use blobs::reads::Reads;
 pub use buckets::restoring::restoring_commands;
 pub use buckets::takeover;
 pub use health::Health;
+pub use http::facts::RequestFacts;
+pub use http::stopping::OrderlyStop;
 pub use metrics::Figures;
 pub use operations::Operations;
-pub use request::RequestFacts;
-pub use stopping::OrderlyStop;
-pub use version::shown as version_id;
+pub use replication::remotes;
+pub use values::version::shown as version_id;
 pub use website::port::WebsitePort;
 
 use std::net::SocketAddr;
@@ -122,7 +95,7 @@ pub struct Gateway {
     reads: Arc<Reads>,
     health: Arc<Health>,
     figures: Figures,
-    delivery: Arc<events::delivery::Delivery>,
+    delivery: Arc<background::events::Delivery>,
     log_lines: Arc<access_log::queue::Queue>,
     log_writer: Operations,
     websites: Arc<WebsitePort>,
@@ -169,7 +142,7 @@ impl Gateway {
         };
         let edge = Arc::new(edge.with_access_logs(recorder).with_cors(placement).with_trusted_proxies(settings.trusted_proxies));
         let memory = BodyMemory { admission, room: edge.room().clone() };
-        let delivery = Arc::new(events::delivery::Delivery { cluster, region: settings.region, figures: figures.events.clone() });
+        let delivery = Arc::new(background::events::Delivery { cluster, region: settings.region, figures: figures.events.clone() });
         Ok(Gateway {
             websites: edge.websites().clone(),
             console: Arc::new(admin::ConsoleEntry(edge.clone())),
@@ -211,7 +184,7 @@ impl Gateway {
 
     /// Move the blobs of the partitions that `led` names to the volumes of their classes, for ever.
     pub async fn move_blobs(&self, pace: Arc<storage::Pace>, led: impl Fn() -> Vec<protocol::GroupId>) {
-        mover::Mover::new(&self.delivery.cluster, self.log_writer.copier(pace)).run(led).await;
+        background::mover::Mover::new(&self.delivery.cluster, self.log_writer.copier(pace)).run(led).await;
     }
 
     /// Tell partitions which versions of INTELLIGENT_TIERING were read here, for ever.

@@ -1,9 +1,9 @@
 //! Metrics of the S3 front end. Labels come from fixed sets: nothing that a client sends becomes a label.
 
+pub(crate) mod trace;
 pub(crate) mod traffic;
 
 use crate::gate::operation::Operation;
-use crate::trace::Trace;
 use http::StatusCode;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -14,6 +14,7 @@ use prometheus_client::registry::Registry;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use trace::Trace;
 use traffic::Traffic;
 
 /// Histogram buckets in seconds, from an inline object to the longest wait for the cluster.

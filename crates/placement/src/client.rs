@@ -6,6 +6,7 @@
 
 mod bucket_settings;
 mod bucket_views;
+pub(crate) mod cache;
 mod caches;
 mod dated;
 mod drive_index;
@@ -27,11 +28,11 @@ pub mod takeover;
 mod tenants;
 mod watching;
 
-use crate::cache::CacheLookup;
 use crate::commands::{Answer, Command, Query, Reply, applied, applied_somehow, decoded, unexpected};
-use crate::leader::{HEARTBEAT, LeaderClient, LeaderReply, LeaderRequest, error_of};
+use crate::messages::leader::{HEARTBEAT, LeaderClient, LeaderReply, LeaderRequest, error_of};
 use crate::{Bootstrap, Bucket, BucketState, Error, Health, Heartbeat};
 use bytes::Bytes;
+use cache::CacheLookup;
 use caches::{Caches, OfferedVolumes, is_later};
 use protocol::{BucketId, ClusterMap, DriveId, Epoch, NodeId, ROOT, SlotIndex, Versioning, Volume, VolumeId, WriterId, limits, wire};
 use runtime::jobs::JobPace;

@@ -3,12 +3,12 @@
 //! They are encoded by [`protocol::wire`]. Variants are only appended, never removed or moved: a log written by an older build must keep
 //! its meaning.
 
-use crate::bucket_access::{AccessPart, BucketAccess};
 use crate::directory::{ClusterStanding, StoredRow, Writes};
 use crate::live_map::{DriveFacts, Invitation, LiveMap, MapDelta, MapEdit, Newcomer, Resizing};
-use crate::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
-use crate::relocation::{Retirement, UsePage};
-use crate::replication::BucketReplication;
+use crate::messages::relocation::{Retirement, UsePage};
+use crate::rows::bucket_access::{AccessPart, BucketAccess};
+use crate::rows::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
+use crate::rows::replication::BucketReplication;
 use crate::rows::{Group, Identity, NewDrive, Plan, SALT_BYTES, Tags, Work};
 use crate::{Bootstrap, Bucket, BucketLifecycle, Error};
 use access::AccountId;
@@ -172,7 +172,7 @@ pub enum Command {
     RemoveVolume { volume: VolumeId, epoch: Epoch },
     /// Enter level 6, for good. It includes the levels below.
     EnterSixthLevel,
-    /// `IssueKey` for an [imported](crate::imported_keys) key pair. `writes` has its encrypted secret key.
+    /// `IssueKey` for an [imported](crate::directory::imported_keys) key pair. `writes` has its encrypted secret key.
     ImportKey { access_key: String, name: String, salt: [u8; SALT_BYTES], enabled: bool, writes: Writes },
     /// Enter level 7, for good. It includes the levels below.
     EnterSeventhLevel,

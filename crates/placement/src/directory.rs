@@ -3,6 +3,15 @@
 //! Always holds: a [`Directory`] is the state of all tables at one moment. An [`Edit`] is applied only if no table changed since the
 //! directory that it was made from. So whoever edits can check any rule across tables, and a new table needs no new command.
 
+pub mod accounts;
+pub mod backups;
+pub(crate) mod binding;
+pub mod imported_keys;
+pub(crate) mod key_ring;
+pub mod roles;
+pub mod tenants;
+pub(crate) mod upload_expiry;
+
 use crate::Error;
 use access::{AccountId, Caller, CanonicalId, Policy};
 use protocol::wire;

@@ -1,4 +1,4 @@
-//! The cluster's level: what every node is known to enforce. `docs/operating/operate.md` lists what each level adds.
+//! The cluster's level: what every node is known to enforce. `docs/operating/levels.md` lists what each level adds.
 //!
 //! Before code stores or sends what a release of level 2 would misread, it awaits
 //! [`placement.require_level_of(LEVEL_3, deadline)`](crate::Client::require_level_of). The gateway maps the error with `error::of_level`,
@@ -9,7 +9,7 @@
 
 use crate::Bootstrap;
 use crate::commands::{VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8, VERSION_9, VERSION_10};
-use crate::leader::{KNOWN_LEVEL, LeaderReply, Refusal};
+use crate::messages::leader::{KNOWN_LEVEL, LeaderReply, Refusal};
 use bytes::Bytes;
 use futures::future::join_all;
 use protocol::{GroupId, NodeId, ROOT, wire};

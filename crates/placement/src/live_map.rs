@@ -9,7 +9,7 @@ mod promise;
 mod voters;
 mod waiting;
 
-use crate::durability::Domain;
+use crate::policy::durability::Domain;
 use crate::rows::{Bootstrap, NewDrive};
 use protocol::{ClassName, ClusterId, ClusterMap, Drive, DriveId, DriveState, Node, NodeId, Scheme};
 use serde::{Deserialize, Serialize};

@@ -2,6 +2,10 @@
 //!
 //! Always holds: the order of fields and variants is a disk format (`docs/internals/formats/placement.md`) and never changes.
 
+pub(crate) mod bucket_access;
+pub mod recoveries;
+pub mod replication;
+
 use consensus::{GroupSpec, ReplicaPlace};
 use protocol::{
     BucketId, ClusterMap, Drive, DriveId, Epoch, GroupId, Lifecycle, NodeId, ReplicaId, Scheme, SlotIndex, SlotPlace, Versioning, VolumeId,

@@ -4,7 +4,7 @@
 //! Always holds: all state here is soft, and may be wrong or lost at any time. A decision takes effect only as a command, which the state
 //! machine checks again. So two nodes that both believe they lead do no harm.
 
-mod census;
+mod blob_movers;
 mod class_drives;
 mod dialling;
 mod following;
@@ -12,8 +12,6 @@ mod healing;
 mod idle_stand_ins;
 mod inheriting;
 mod last_copies;
-mod movers;
-mod moving;
 mod offering;
 mod preparing;
 mod pushing;
@@ -26,6 +24,8 @@ mod requests;
 mod resizing;
 mod retiring;
 mod scanning;
+mod slot_count;
+mod slot_moves;
 mod slot_sizes;
 #[cfg(test)]
 #[cfg(not(madsim))]
@@ -34,16 +34,16 @@ mod vacuum;
 
 pub use healing::{COMING_TO_DRIVE_MAX, COMING_TO_NODE_MAX};
 
-use crate::changes::Changes;
 use crate::commands::{Command, Query, Reply, decoded};
-use crate::leader::{Refusal, SERVICE, WATCH, error_of};
-use crate::liveness::{CLOSED_MAX, Liveness, SpentReplicas, TICK_MAX};
-use crate::open_volumes::OpenVolumes;
-use crate::rebuild_delays::RebuildDelays;
-use crate::replicas::locations;
+use crate::messages::leader::{Refusal, SERVICE, WATCH, error_of};
+use crate::policy::replicas::locations;
+use crate::policy::scheme_choice::Exclusion;
+use crate::policy::stand_in::StandIns;
 use crate::root::time::agree;
-use crate::scheme_choice::Exclusion;
-use crate::stand_in::StandIns;
+use crate::soft_state::changes::Changes;
+use crate::soft_state::liveness::{CLOSED_MAX, Liveness, SpentReplicas, TICK_MAX};
+use crate::soft_state::open_volumes::OpenVolumes;
+use crate::soft_state::rebuild_delays::RebuildDelays;
 use crate::{Bootstrap, Error, Membership};
 use bytes::Bytes;
 use consensus::Host;
@@ -116,7 +116,7 @@ pub(crate) struct State {
     followed_in: Option<u64>,
     /// When each node's last heartbeat came. A follower keeps this too, and has no map to check the nodes against.
     heard: BTreeMap<NodeId, Instant>,
-    moving: moving::MoveState,
+    slot_moves: slot_moves::SlotMoveState,
     pub liveness: Liveness,
     pub volumes: OpenVolumes,
     choices: BTreeMap<protocol::ClassName, offering::StandingChoice>,
@@ -131,7 +131,7 @@ pub(crate) struct State {
     pub reopening: ReopenState,
     pub last_copies: LastCopies,
     vacuum: vacuum::VacuumState,
-    movers: movers::MoverState,
+    blob_movers: blob_movers::BlobMoverState,
     retiring: retiring::RetireState,
     idle_stand_ins: idle_stand_ins::IdleStandIns,
 }
@@ -238,7 +238,7 @@ impl Service {
             job("replace-replicas").spawn_vital(replace_lost(root_leader.clone())),
             runtime::task::spawn(heal(root_leader.clone(), job("plan-rebuilds"))),
             runtime::task::spawn(scanning::follow_volumes(root_leader.clone(), job("follow-volumes"))),
-            runtime::task::spawn(census::count(root_leader.clone(), job("count-slots"))),
+            runtime::task::spawn(slot_count::count(root_leader.clone(), job("count-slots"))),
             runtime::task::spawn(regrouping::regroup(root_leader.clone(), job("move-voters"))),
             runtime::task::spawn(following::watch_silent_nodes(root_leader.clone(), job("watch-silent-nodes"))),
             runtime::task::spawn(dialling::check_doubted_nodes(root_leader.clone(), job("check-connections"))),
@@ -389,11 +389,11 @@ impl RootLeader {
                     state.liveness.heard_before_term(node, now().saturating_duration_since(at));
                 }
                 state.volumes = OpenVolumes::new(self.stand_ins);
-                state.moving = moving::MoveState::default();
+                state.slot_moves = slot_moves::SlotMoveState::default();
                 state.healing = RebuildState::default();
                 state.reopening = ReopenState::default();
                 state.last_copies = LastCopies::default();
-                (state.vacuum, state.idle_stand_ins, state.movers, state.retiring) = Default::default();
+                (state.vacuum, state.idle_stand_ins, state.blob_movers, state.retiring) = Default::default();
                 state.choices.clear();
                 state.refreshed = None;
                 (state.complained, state.time_held) = (false, false);

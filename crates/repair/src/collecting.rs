@@ -137,7 +137,7 @@ impl Collector {
         Ok(Some(last.unwrap_or(WriterId(u64::MAX))))
     }
 
-    /// Whether a confirmed recovery of the root group has lost the volume. If a census still adopts it, the audit deletes its orphans.
+    /// Whether a confirmed recovery of the root group has lost the volume. If a search still adopts it, the audit deletes its orphans.
     async fn is_forgotten(&self, id: VolumeId) -> bool {
         let of_root = self.walks.recoveries(&[]);
         !of_root.is_empty()

@@ -1,10 +1,10 @@
-//! The census after a recovery of the root group: finds the volumes and epochs that it has forgotten, from the slot files.
+//! The search after a recovery of the root group: finds the volumes and epochs that it has forgotten, from the slot files.
 //!
 //! Always holds: it deletes nothing. Files that it does not choose are stray slots, and those of a volume that it cannot adopt stay for good.
 
 mod restoring;
 
-pub use restoring::VolumeCensus;
+pub use restoring::FoundVolumes;
 
 use crate::inventory::{Inventory, soon};
 use futures::future::join_all;
@@ -18,12 +18,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use storage::messages::SlotSummary;
 
-/// A drive may return at any time, so the census never ends.
+/// A drive may return at any time, so the search never ends.
 const PAUSES: Backoff = Backoff::new(Duration::from_secs(3), Duration::from_secs(3600));
 
-/// What a census could not settle.
+/// What a search could not settle.
 #[derive(Default)]
-pub(crate) struct Census {
+pub(crate) struct Unsettled {
     /// Drives that did not list their slots and are not declared lost.
     pub silent: Vec<DriveId>,
     /// Forgotten volumes with shards, of which too few slots were found.
@@ -31,7 +31,7 @@ pub(crate) struct Census {
 }
 
 impl Inventory {
-    /// Takes a census now and then while this node leads a root group that was recovered, until the task is dropped.
+    /// Searches for forgotten volumes now and then while this node leads a root group that was recovered, until the task is dropped.
     pub fn adopt_volumes(self, leads_root: impl Fn() -> bool + Send + Sync + 'static) -> Task<()> {
         spawn(async move {
             let job = self.placement.job("adopt-volumes");
@@ -48,7 +48,7 @@ impl Inventory {
                 sleep(pauses.next_pause()).await;
             }
             if leads_root() && self.walks.recoveries(&[]).contains_key(&ROOT) {
-                job.note(self.census().await.map(drop));
+                job.note(self.find_forgotten_volumes().await.map(drop));
             } else {
                 pauses.reset();
                 job.note_success();
@@ -56,24 +56,25 @@ impl Inventory {
         }
     }
 
-    pub(crate) async fn census(&self) -> Result<Census, Error> {
+    pub(crate) async fn find_forgotten_volumes(&self) -> Result<Unsettled, Error> {
         let (map, lost) = (self.placement.map(soon()).await?, self.placement.lost_drives(soon()).await?);
         let mut places = Vec::new();
         for node in &map.nodes {
             places.extend(node.drives.iter().map(|drive| SlotPlace { node: node.id, drive: drive.id }));
         }
-        let (mut census, mut files) = (Census::default(), BTreeMap::<_, Vec<_>>::new());
+        let (mut unsettled, mut files) = (Unsettled::default(), BTreeMap::<_, Vec<_>>::new());
         let lists = join_all(places.iter().map(|place| fetch_slots(&self.storage, *place))).await;
         for (place, list) in places.iter().zip(lists) {
             match list {
                 Ok(list) => list.into_iter().for_each(|file| files.entry(file.at.volume).or_default().push((*place, file))),
                 Err(_) if lost.contains(&place.drive) => {}
-                Err(_) => census.silent.push(place.drive),
+                Err(_) => unsettled.silent.push(place.drive),
             }
         }
         // Missing slots are most likely on drives that are away, and least likely on those that take none.
         let takes_none = |drive| map.drive(drive).is_some_and(|(_, drive)| drive.state == DriveState::Out);
-        places.sort_by_cached_key(|place| (!census.silent.contains(&place.drive), !lost.contains(&place.drive), takes_none(place.drive)));
+        places
+            .sort_by_cached_key(|place| (!unsettled.silent.contains(&place.drive), !lost.contains(&place.drive), takes_none(place.drive)));
         // Read after the files, so that only what was forgotten is behind them.
         let known = self.fetch_volumes().await?;
         for (id, files) in files {
@@ -89,10 +90,10 @@ impl Inventory {
                 self.placement.adopt_volume(found, soon()).await?;
                 tracing::warn!(volume = %id, %epoch, "adopted a volume or an epoch that the root group had forgotten");
             } else if has_shards {
-                census.unadopted.push(id);
+                unsettled.unadopted.push(id);
             }
         }
-        Ok(census)
+        Ok(unsettled)
     }
 }
 

@@ -37,7 +37,7 @@ pub struct RecoveryReview {
 }
 
 impl Inventory {
-    /// Takes a census, and compares the lists of all slots with all partitions. Fails if a group does not answer.
+    /// Searches for forgotten volumes, and compares the lists of all slots with all partitions. Fails if a group does not answer.
     #[runtime::boxed]
     pub async fn review(&self) -> Result<RecoveryReview, Failure> {
         let mut lifecycles = Vec::new();
@@ -54,12 +54,12 @@ impl Inventory {
         let confirmed = self.placement.confirmed_recoveries(soon()).await?;
         let unconfirmed = confirmed.unconfirmed(self.walks.recoveries(&self.partitions));
         lifecycles.retain(|(partition, _)| unconfirmed.contains_key(partition) || unconfirmed.contains_key(&protocol::ROOT));
-        let census = self.census().await?;
+        let unsettled = self.find_forgotten_volumes().await?;
         let mut review = RecoveryReview {
             unconfirmed,
             lifecycles: lifecycles.into_iter().map(|(_, bucket)| bucket).collect(),
-            silent_drives: census.silent,
-            unadopted: census.unadopted,
+            silent_drives: unsettled.silent,
+            unadopted: unsettled.unadopted,
             ..RecoveryReview::default()
         };
         for &partition in &self.partitions {

@@ -1,7 +1,7 @@
-//! The keeper of a node's drives: carries out the work whose target is on this node. `keeper/` has one part per job.
+//! The repairer of a node's drives: carries out the work whose target is on this node. `slot_repairer/` has one part per job.
 //!
 //! It polls the root leader for work, and cancels work that the leader no longer lists. No other node fills or removes slots here. If the
-//! keeper dies, its drives go silent with it, which the leader notices anyway.
+//! repairer dies, its drives go silent with it, which the leader notices anyway.
 
 mod comparing;
 mod fill;
@@ -50,7 +50,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const CHUNKS_AT_ONCE: usize = 2;
 
 /// Fills slots on the drives of a node.
-pub struct Keeper {
+pub struct SlotRepairer {
     node: NodeId,
     placement: placement::Client,
     storage: storage::Client,
@@ -74,7 +74,7 @@ pub struct Keeper {
     passes: passes::Passes,
 }
 
-impl Keeper {
+impl SlotRepairer {
     pub fn new(
         node: NodeId,
         placement: placement::Client,
@@ -83,9 +83,9 @@ impl Keeper {
         walks: Walks,
         partitions: Vec<GroupId>,
         reading: impl Fn() -> Duration + Send + Sync + 'static,
-    ) -> Arc<Keeper> {
+    ) -> Arc<SlotRepairer> {
         let chunks = Semaphore::new(CHUNKS_AT_ONCE);
-        Arc::new(Keeper {
+        Arc::new(SlotRepairer {
             node,
             placement,
             storage,
@@ -105,21 +105,21 @@ impl Keeper {
     }
 
     /// Carry out work, and compare slots on `schedule`, until the task is dropped.
-    pub fn run(self: &Arc<Keeper>, schedule: ComparisonSchedule) -> Task<()> {
-        let keeper = self.clone();
+    pub fn run(self: &Arc<SlotRepairer>, schedule: ComparisonSchedule) -> Task<()> {
+        let repairer = self.clone();
         spawn(async move {
             // Separate from polling, because a failing drive may be slow to answer.
-            let _looking = spawn(keeper.clone().look_for_damage());
-            let _comparing = keeper.placement.job("compare-slots").spawn_vital(keeper.clone().compare_slots(schedule));
-            let _telling = spawn(keeper.clone().tell_room());
-            let _waste = spawn(keeper.clone().tell_waste());
-            let _removed = spawn(keeper.clone().delete_removed_slots());
-            let _needed = spawn(keeper.clone().tell_last_copies());
-            keeper.ask_for_work().await;
+            let _looking = spawn(repairer.clone().look_for_damage());
+            let _comparing = repairer.placement.job("compare-slots").spawn_vital(repairer.clone().compare_slots(schedule));
+            let _telling = spawn(repairer.clone().tell_room());
+            let _waste = spawn(repairer.clone().tell_waste());
+            let _removed = spawn(repairer.clone().delete_removed_slots());
+            let _needed = spawn(repairer.clone().tell_last_copies());
+            repairer.ask_for_work().await;
         })
     }
 
-    async fn ask_for_work(self: Arc<Keeper>) {
+    async fn ask_for_work(self: Arc<SlotRepairer>) {
         let job = self.placement.job("rebuild-slots");
         let parts = job.clone();
         let round = async move |under_way: &mut BTreeMap<u64, Task<()>>| {
@@ -137,7 +137,7 @@ impl Keeper {
     }
 
     /// Keep the list of damaged slots current.
-    async fn look_for_damage(self: Arc<Keeper>) {
+    async fn look_for_damage(self: Arc<SlotRepairer>) {
         let job = self.placement.job("find-damage");
         let round = async move |(): &mut ()| {
             let damaged = self.server.damaged_slots(DAMAGED_MAX).await;
@@ -149,7 +149,7 @@ impl Keeper {
     }
 
     /// Report slots with room. Open volumes are included, so that the leader already knows when they get sealed.
-    async fn tell_room(self: Arc<Keeper>) {
+    async fn tell_room(self: Arc<SlotRepairer>) {
         let job = self.placement.job("report-room");
         let round = async move |(): &mut ()| {
             let mut told = Vec::new();
@@ -174,7 +174,7 @@ impl Keeper {
         &self.losses
     }
 
-    /// An inventory with this keeper's clients.
+    /// An inventory with this repairer's clients.
     pub fn inventory(&self) -> crate::inventory::Inventory {
         let (placement, storage, walks) = (self.placement.clone(), self.storage.clone(), self.walks.clone());
         crate::inventory::Inventory { placement, storage, walks, partitions: self.partitions.clone() }
@@ -206,7 +206,7 @@ impl Keeper {
         self.server.pace().rest(took).await;
     }
 
-    async fn carry_out(self: Arc<Keeper>, work: Work) {
+    async fn carry_out(self: Arc<SlotRepairer>, work: Work) {
         let outcome = self.fill(&work).await;
         tracing::debug!(volume = %work.volume, ?outcome, "a fill ended");
         runtime::probe::waypoint("repair-slot-filled").await;

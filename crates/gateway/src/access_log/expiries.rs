@@ -12,7 +12,8 @@ use runtime::time;
 use super::line::Line;
 use super::queue::Queue;
 use super::setting::{Log, wall_time};
-use crate::{Cluster, version};
+use crate::Cluster;
+use crate::values::version;
 
 /// The longest wait for the root group to say whether a bucket is logged.
 const WAIT: Duration = Duration::from_secs(30);

@@ -20,8 +20,8 @@ use crate::gate::framing::Framing;
 use crate::gate::operation::{Operation, TABLE};
 use crate::gate::signing::Mechanism;
 use crate::gate::target::{Hosts, read_target};
-use crate::request::RequestFacts;
-use crate::trace::{Trace, TracedRequest};
+use crate::http::facts::RequestFacts;
+use crate::metrics::trace::{Trace, TracedRequest};
 use crate::website::page::PageError;
 
 /// What the visits of one gateway share.

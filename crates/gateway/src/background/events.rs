@@ -3,6 +3,8 @@
 //! Always holds: an event leaves its queue only after the target answered 2xx, or the root group confirmed that the target is gone. Nothing
 //! is stored here, so the next leader goes on where the queue stands. It may repeat events, and overlap with the former one for a moment.
 
+mod window;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,11 +17,10 @@ use runtime::task::Task;
 use runtime::time::{self, Instant};
 use s3s::StdError;
 
-use super::message;
-use super::target::Target;
-use super::window::Window;
 use crate::Cluster;
+use crate::events::{Target, message};
 use crate::metrics::EventFigures;
+use window::Window;
 
 /// How often a node looks at what it leads, and a task that waits to retry looks at its target.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

@@ -8,11 +8,12 @@
 
 mod blob;
 mod pipeline;
+mod stages;
 
 use super::latency::{Budget, Latency};
 use super::orphans::{Commit, OrphanQueue, WrittenBlobs};
 use super::suspects::Suspects;
-use super::volumes::{self, ClassVolumes, Destination};
+use super::volumes::{self, ClassVolumes};
 use crate::Cluster;
 use crate::body::digest::VerifiedDigests;
 use crate::body::hashing::HashingThreads;
@@ -26,8 +27,8 @@ use erasure::Code;
 use pipeline::Pipeline;
 use protocol::limits::PUT_WAIT;
 use protocol::{Body, ClassName, Home};
-use runtime::probe::waypoint;
 use runtime::task::Task;
+use stages::BodyWriter;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -169,6 +170,7 @@ impl WritePath {
         self.store_beyond(0, home, class, incoming, memory).await
     }
 
+    /// A body of up to `inline_max` bytes goes into its record. A longer one passes the [`stages`], blob by blob.
     async fn store_beyond(
         &self,
         inline_max: u64,
@@ -180,76 +182,15 @@ impl WritePath {
         if incoming.remaining() <= inline_max {
             return self.store_inline(incoming, memory).await;
         }
-        let written = self.orphans.body();
-        let to = Destination { volumes: &self.volumes[&class], limits: None };
-        let mut pipeline = Pipeline::default();
-        let tenant = incoming.tenant.clone();
-        let admission = self.admission.for_tenant(tenant.clone());
-        let (blob_bytes_max, mut paid_bytes) = (self.paced_blob_bytes(tenant.as_deref(), memory), 0);
+        let mut writer = BodyWriter::new(self, home, class, incoming, memory);
         loop {
-            // A blob may turn out shorter than what was paid for.
-            let due_bytes = self.next_size(incoming.remaining_stored().min(blob_bytes_max)).saturating_sub(paid_bytes);
-            pipeline.alongside(pace(tenant.as_deref(), due_bytes, incoming.taken().0 == 0)).await??;
-            let mut blob = Vec::new();
-            let mut beginning = None;
-            if memory == Memory::PerBlob && self.admission.has_beginnings() && self.next_size(incoming.remaining_stored()) > BEGINNING_BYTES
-            {
-                let wait = admission_wait(&pipeline);
-                let cost = self.blob_memory(BEGINNING_BYTES as u64);
-                let begun = admission.begin(cost, runtime::time::now() + wait);
-                beginning = Some(pipeline.alongside(begun).await?.map_err(|_| Error::Busy)?);
-                let upload = self.upload(memory, Share::Beginnings, cost, incoming);
-                blob.reserve_exact(BEGINNING_BYTES);
-                if let Err(error) = fill(&upload, incoming, &mut blob, BEGINNING_BYTES, &mut pipeline).await {
-                    // Before `upload`, which counts the memory as owed to waiting requests.
-                    drop(beginning);
-                    return Err(error);
-                }
-            }
-            let wanted = blob_bytes_max.min(blob.len() as u64 + incoming.remaining_stored());
-            let (size, mut admitted) = self.admit(&admission, wanted, memory, &mut pipeline).await?;
-            let size = incoming.blob_size(blob.len(), size);
-            blob.reserve_exact(size - blob.len());
-            drop(beginning);
-            incoming.offload_hashing(&self.hashing_threads);
-            let cost = self.blob_memory(size as u64);
-            let upload = self.upload(memory, self.admission.share(cost), cost, incoming);
-            if let Err(error) = fill(&upload, incoming, &mut blob, size, &mut pipeline).await {
-                drop(admitted);
-                return Err(error);
-            }
-            incoming.end_blob(&mut blob);
-            paid_bytes = (paid_bytes + due_bytes).saturating_sub(blob.len());
-            if blob.len() < size {
-                runtime::probe!("blob-ended-early");
-                blob.shrink_to_fit();
-                admitted.shrink_to(self.blob_memory(blob.len() as u64));
-            }
-            upload.filled(self.blob_memory(blob.len() as u64));
-            let digested = match incoming.remaining() {
-                0 => Some(pipeline.alongside(incoming.finish()).await?.map_err(Error::Body)?),
-                _ => None,
-            };
-            // The client's patience counts from here.
-            let ready = runtime::time::now();
-            if pipeline.is_sending() {
-                pipeline.make_room().await?;
-                pipeline.alongside(waypoint("gateway-between-blobs")).await?;
-            }
-            let turn = pipeline.alongside(Tenant::turn(tenant.as_deref(), "write", blob.len())).await?;
-            let ready = ready + turn.as_ref().map_or(Duration::ZERO, |turn| turn.waited);
-            let placing = self.place(home, to, blob.into(), ready + PUT_WAIT - COMMIT_RESERVE, written.clone());
-            pipeline.send(async move {
-                let _held_until_safe = (admitted, upload, turn);
-                placing.await
-            });
+            writer.pay().await?;
+            let beginning = writer.read_beginning().await?;
+            let blob = writer.read_blob(beginning).await?;
+            let digested = writer.verify_if_ended().await?;
+            let ready = writer.send(blob).await?;
             if let Some(digested) = digested {
-                let safe = pipeline.finish().await?;
-                let safe_bytes: u64 = safe.iter().map(|blob| u64::from(blob.bytes)).sum();
-                let (bytes, stored_bytes) = incoming.taken();
-                assert_eq!(safe_bytes, stored_bytes, "every byte taken from the body went into exactly one durable blob");
-                let commit = Commit { deadline: ready + PUT_WAIT - ANSWER_RESERVE, written };
-                return Ok(StoredBody { body: Body::Blobs(safe), bytes, digested, commit, _turn: None });
+                return writer.await_safety(digested, ready).await;
             }
             runtime::task::yield_now().await;
         }

@@ -1,7 +1,7 @@
 //! Digests of object bodies: the MD5 of the ETag and S3's five checksums, computed while bytes stream by, verified against what
 //! the client sent, stored, and shown again.
 
-use crate::details;
+use crate::error::details;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use crc_fast::CrcAlgorithm;

@@ -9,6 +9,7 @@
 mod abandoned;
 mod creation;
 mod deletion;
+pub(crate) mod lifecycle_cache;
 pub(crate) mod replication;
 pub(crate) mod restoring;
 mod setting;

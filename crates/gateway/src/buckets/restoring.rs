@@ -2,7 +2,8 @@
 
 use super::Steps;
 use crate::events::configuration;
-use crate::{lock, replication};
+use crate::replication;
+use crate::values::lock;
 use futures::future::join_all;
 use metadata::commands::Command;
 use metadata::replication::ReplicationCommand;

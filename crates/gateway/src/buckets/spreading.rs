@@ -5,8 +5,9 @@
 
 use super::setting::half_set;
 use super::{Buckets, Steps, reference, soon};
+use crate::error;
 use crate::events::configuration;
-use crate::{error, lock};
+use crate::values::lock;
 use metadata::Protection;
 use placement::{AccessPart, Bucket, BucketAccess, BucketState, BucketView};
 use protocol::BucketId;

@@ -1,6 +1,6 @@
 //! The CORS rules of a bucket: validated, stored, and matched against what a page asks for.
 
-use crate::details::in_rule;
+use crate::error::details::in_rule;
 use http::HeaderName;
 use s3s::dto::CORSRule;
 use s3s::{S3Result, s3_error};

@@ -9,7 +9,7 @@ use quick_xml::events::Event;
 use s3s::dto::{Timestamp, TimestampFormat};
 use s3s::{Body, HttpResponse};
 
-use crate::details::MALFORMED;
+use crate::error::details::MALFORMED;
 use crate::gate::refusal::push_element;
 
 /// Elements that may be repeated.

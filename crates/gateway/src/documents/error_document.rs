@@ -6,7 +6,7 @@ use std::borrow::Cow;
 
 use quick_xml::escape::{partial_escape, unescape};
 
-use crate::details::MALFORMED;
+use crate::error::details::MALFORMED;
 use crate::gate::refusal::push_element;
 use crate::gate::signing::MISMATCH;
 

@@ -5,9 +5,9 @@ use http::HeaderMap;
 use s3s::dto::{self, AccessControlPolicy, Type};
 use s3s::{S3Error, S3Result, s3_error};
 
-use crate::details::invalid_argument;
+use crate::documents::owners::Owners;
 use crate::error;
-use crate::owners::Owners;
+use crate::error::details::invalid_argument;
 
 const HEADERS: [(&str, Permission); 5] = [
     ("x-amz-grant-read", Permission::Read),

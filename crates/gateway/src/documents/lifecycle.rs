@@ -2,8 +2,8 @@
 
 mod transitions;
 
-use crate::details::{in_rule, malformed};
-use crate::tags;
+use crate::documents::tags;
+use crate::error::details::{in_rule, malformed};
 use protocol::Lifecycle;
 use protocol::lifecycle::{Expiration, Filter, NoncurrentExpiration, Rule, VARIES_ID};
 use protocol::limits::{KEY_BYTES_MAX, LIFECYCLE_RULES_MAX};

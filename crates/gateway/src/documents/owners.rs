@@ -7,7 +7,7 @@ use placement::{BucketView, Directory};
 use s3s::dto::{Initiator, Owner};
 use s3s::{S3Result, s3_error};
 
-use crate::details::invalid_argument;
+use crate::error::details::invalid_argument;
 
 /// The id that the first account had before there were others. Clients may have kept it in an ACL.
 const FORMER_ID: &str = "keepstone";

@@ -7,7 +7,7 @@ use s3s::S3Result;
 use s3s::dto::Tag;
 use s3s::xml::{DeserializeContent, Deserializer};
 
-use crate::details::malformed;
+use crate::error::details::malformed;
 use crate::gate::operation::{ACCOUNT_ID, Operation};
 use crate::gate::query::Query;
 

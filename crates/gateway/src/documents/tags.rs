@@ -1,6 +1,6 @@
 //! Tags from the header `x-amz-tagging` and from documents: parsed, validated by S3's rules, and sorted by key as records store them.
 
-use crate::details;
+use crate::error::details;
 use percent_encoding::percent_decode;
 use protocol::limits::{BUCKET_TAGS_MAX, TAG_KEY_UNITS_MAX, TAG_VALUE_UNITS_MAX, TAGS_MAX};
 use s3s::dto::Tag;

@@ -6,7 +6,7 @@
 use protocol::encryption::BucketEncryption;
 use s3s::{S3Result, s3_error};
 
-use crate::details::malformed;
+use crate::error::details::malformed;
 
 const MARK: &str = "\nblocked=";
 const CUSTOMER: &str = "SSE-C";

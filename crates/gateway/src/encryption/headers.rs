@@ -3,7 +3,7 @@
 //! Always holds: no error repeats a customer's key. An empty header counts as absent.
 
 use super::keys::Key;
-use crate::details::{self, invalid_argument};
+use crate::error::details::{self, invalid_argument};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderValue, StatusCode};

@@ -3,7 +3,7 @@
 //!
 //! Always holds: clients never see that header.
 
-use crate::revision;
+use crate::values::revision;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use s3s::{S3Error, S3ErrorCode};

@@ -10,7 +10,7 @@ use s3s::dto::*;
 use s3s::{S3Error, S3Result, s3_error};
 
 use super::target::Target;
-use crate::details::{in_rule, invalid_argument};
+use crate::error::details::{in_rule, invalid_argument};
 
 const ID_BYTES_MAX: usize = 255;
 /// Of all rules of a bucket, as they are stored.

@@ -10,9 +10,11 @@ use s3s::S3ErrorCode;
 use s3s::dto::Tagging;
 use s3s::xml::{Deserialize, Deserializer};
 
+use crate::documents::normal_form;
+use crate::documents::supplement;
+use crate::documents::tags;
 use crate::gate::operation::Operation;
 use crate::gate::refusal::Refusal;
-use crate::{document, supplement, tags};
 
 /// Most fields before the file, besides metadata: S3 limits that only by its bytes.
 pub const FIELDS_MAX: usize = 100;
@@ -107,11 +109,11 @@ fn header_of(field: &str) -> Option<&str> {
 /// The tags of a `Tagging` document, as `x-amz-tagging` has them.
 fn tagging_header(xml: &str) -> Result<String, Refusal> {
     // A GET has no document, so any well-formed one passes. S3 finds no tags under another root.
-    let any = document::restate(xml.as_bytes(), Operation::GetObject)?;
+    let any = normal_form::restate(xml.as_bytes(), Operation::GetObject)?;
     if !any.is_empty() && !any.starts_with(b"<Tagging") {
         return Ok(String::new());
     }
-    let xml = supplement::with_tag_set(document::restate(xml.as_bytes(), Operation::PutObjectTagging)?);
+    let xml = supplement::with_tag_set(normal_form::restate(xml.as_bytes(), Operation::PutObjectTagging)?);
     let mut reader = Deserializer::new(&xml);
     let tagging = Tagging::deserialize(&mut reader).ok().filter(|_| reader.expect_eof().is_ok());
     let message = "The XML you provided was not well-formed or did not validate against our published schema";

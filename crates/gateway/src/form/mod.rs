@@ -29,7 +29,7 @@ use crate::gate::refusal::Refusal;
 use crate::gate::signing::Mechanism;
 use crate::gate::target::{Hosts, read_target};
 use crate::gate::{AdmittedRequest, Gate, parameter};
-use crate::request::{FormMetadata, FormSigner};
+use crate::http::facts::{FormMetadata, FormSigner};
 use fields::{FIELD_BYTES_MAX, Fields, invalid};
 use reader::Reader;
 use signature::Signature;

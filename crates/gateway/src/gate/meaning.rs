@@ -64,7 +64,7 @@ pub(super) fn is_lacking_checksum(name: &str) -> bool {
 pub(super) fn refusal_of_value(name: &str, value: &str) -> Refusal {
     let invalid = |code| Refusal::new(code, format!("Value for {name} header is invalid."));
     match name {
-        crate::class::HEADER => Refusal::new(S3ErrorCode::InvalidStorageClass, crate::class::unknown()),
+        crate::values::class::HEADER => Refusal::new(S3ErrorCode::InvalidStorageClass, crate::values::class::unknown()),
         "x-amz-checksum-algorithm" | "x-amz-sdk-checksum-algorithm"
             if !LACKING_ALGORITHMS.contains(&value.to_ascii_lowercase().as_str()) =>
         {

@@ -30,7 +30,7 @@ use s3s::dto::Range;
 use s3s::path::S3Path;
 
 use crate::auth::identity::Identities;
-use crate::text;
+use crate::values::text;
 use absent::AbsentConfiguration;
 use carried::CarriedHeaders;
 use framing::{Framing, read_framing};

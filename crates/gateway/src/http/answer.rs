@@ -14,7 +14,7 @@ use s3s::{Body, HttpResponse, StdError};
 
 use crate::access_log::visit::Visit;
 use crate::connection::seats::ActiveRequest;
-use crate::error_document;
+use crate::documents::error_document;
 
 /// A response's body; its request is under way as long as it lives.
 pub struct Answer {

@@ -23,10 +23,11 @@ use super::admin_port::AdminClient;
 use crate::auth::identity::{Identity, rights_unknown};
 use crate::auth::sessions::{Origin, Parent, SessionGrant, SessionKeys, TOKEN_HEADER};
 use crate::buckets::soon;
+use crate::error;
 use crate::gate::canonical::{SignedHead, string_to_sign};
 use crate::gate::query::{Query, SIGNED};
 use crate::gate::signing::{ALGORITHM, format_iso, signature_v4};
-use crate::{error, proxies};
+use crate::http::proxies;
 
 const PAYLOAD: &str = "UNSIGNED-PAYLOAD";
 /// The life of credentials that sign one request. They never leave the process.

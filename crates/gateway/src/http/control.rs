@@ -7,9 +7,9 @@ use s3s::{Body, HttpRequest, HttpResponse};
 
 use crate::error;
 use crate::gate::operation::Operation;
-use crate::request::RequestFacts;
+use crate::http::facts::RequestFacts;
 
-/// The changes themselves travel as a [`Supplement`](crate::supplement::Supplement).
+/// The changes themselves travel as a [`Supplement`](crate::documents::supplement::Supplement).
 const NO_TAGS: &str = "<Tagging><TagSet></TagSet></Tagging>";
 
 /// The operation of s3s that serves `operation`.

@@ -37,19 +37,22 @@ use subtle::ConstantTimeEq;
 
 use crate::body::digest;
 use crate::body::{DecodedBody, classify};
-use crate::body_notes::BodyNotes;
+use crate::documents::diagnosis;
+use crate::documents::normal_form;
+use crate::documents::supplement::{BlockedType, Supplement};
 use crate::gate::Gate;
 use crate::gate::framing::{Framing, checksum_header};
 use crate::gate::operation::{Content, Operation};
 use crate::gate::permitted::ALGORITHMS;
 use crate::gate::refusal::Refusal;
+use crate::http::body_notes::BodyNotes;
+use crate::http::control;
+use crate::http::facts::{FormMetadata, RequestFacts};
+use crate::http::reply::RequestEcho;
 use crate::operations::{Order, interleave};
 use crate::permission::Screen;
-use crate::reply::RequestEcho;
-use crate::request::{FormMetadata, RequestFacts};
-use crate::supplement::{BlockedType, Supplement};
 use crate::tenants::Tenants;
-use crate::{control, diagnosis, document, text};
+use crate::values::text;
 
 /// s3s, set up.
 pub struct Dispatch {
@@ -309,7 +312,7 @@ async fn change(screen: &Screen, request: S3Request<Body>) -> S3Result<HttpReque
         facts.restated.restate(&mut headers);
         verify_document(&document, facts.operation, &facts.framing, &headers, &trailers)?;
         let mut document =
-            if facts.operation == Operation::PutBucketPolicy { document } else { document::restate(&document, facts.operation)? };
+            if facts.operation == Operation::PutBucketPolicy { document } else { normal_form::restate(&document, facts.operation)? };
         supplement.take_from(facts.operation, &mut document)?;
         headers.insert(header::CONTENT_LENGTH, HeaderValue::from(document.len()));
         body = Body::from(document);

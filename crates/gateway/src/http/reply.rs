@@ -12,12 +12,15 @@ use s3s::dto::CopySource;
 use s3s::path::S3Path;
 use s3s::{Body, HttpRequest, HttpResponse};
 
+use crate::documents::element_order;
+use crate::error::details;
 use crate::gate::operation::{Level, Operation};
 use crate::gate::query::Query;
 use crate::gate::refusal::{push_character, push_element};
 use crate::gate::restated::Restatement;
-use crate::request::RequestFacts;
-use crate::{details, element_order, revision, text};
+use crate::http::facts::RequestFacts;
+use crate::values::revision;
+use crate::values::text;
 
 /// Of all documents of S3 but errors.
 const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
@@ -306,7 +309,7 @@ mod tests {
         assert_eq!(details(&copy, &[], "NoSuchKey"), "<Key>a b c</Key>");
         assert_eq!(details(&copy, &[], "NoSuchBucket"), "");
         // The operation's details travel in a header that the client never sees.
-        let error = crate::details::invalid_argument("a", "<b>", "no");
+        let error = crate::error::details::invalid_argument("a", "<b>", "no");
         let told = error.headers().unwrap().iter().map(|(name, value)| (name.as_str().to_owned(), value.to_str().unwrap().to_owned()));
         let told: Vec<(&'static str, &'static str)> = told.map(|(name, value)| (&*name.leak(), &*value.leak())).collect();
         let told = details(&get, &told, "InvalidArgument");

@@ -5,9 +5,10 @@
 
 use super::terms::GUARDED_TRIES;
 use super::{Operations, check_key, not_on_a_marker, soon};
-use crate::grants::{StatedAcl, to_element};
-use crate::owners::{Owners, owner_of};
-use crate::{error, version};
+use crate::documents::grants::{StatedAcl, to_element};
+use crate::documents::owners::{Owners, owner_of};
+use crate::error;
+use crate::values::version;
 use access::{AccountId, Acl, CannedAcl};
 use http::HeaderMap;
 use metadata::{BucketRef, Client, Guard, Terms};

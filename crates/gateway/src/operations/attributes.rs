@@ -5,9 +5,11 @@
 use super::list::page_size;
 use super::{Operations, ResolvedVersion, check_key, etag, set_checksums, signed, soon, timestamp};
 use crate::body::digest;
-use crate::details::invalid_argument;
 use crate::encryption::keys::ObjectName;
-use crate::{error, revision, version};
+use crate::error;
+use crate::error::details::invalid_argument;
+use crate::values::revision;
+use crate::values::version;
 use protocol::Body;
 use s3s::dto::*;
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};

@@ -1,12 +1,12 @@
 //! Buckets: Create, Head, Delete, List, GetBucketLocation.
 
 use super::{Operations, not_implemented, soon, timestamp};
-use crate::details::invalid_argument;
+use crate::documents::grants::StatedAcl;
+use crate::documents::supplement::Supplement;
+use crate::documents::tags;
 use crate::error;
-use crate::grants::StatedAcl;
+use crate::error::details::invalid_argument;
 use crate::permission::LateValues;
-use crate::supplement::Supplement;
-use crate::tags;
 use access::{Acl, Action, Ownership};
 use placement::BucketAccess;
 use s3s::dto::*;
@@ -52,7 +52,7 @@ impl Operations {
             }
         }
         let settings = BucketAccess {
-            lock: locks.then(|| crate::lock::encode(metadata::BucketLock::default())),
+            lock: locks.then(|| crate::values::lock::encode(metadata::BucketLock::default())),
             ..self.access_of_new(owner, &req.headers).await?
         };
         let acl = StatedAcl::of_headers(&req.headers)?.map(|_| settings.acl.clone());

@@ -4,10 +4,10 @@
 
 use super::unset::not_set;
 use super::{Operations, soon};
-use crate::details::malformed;
+use crate::documents::supplement::{BlockedType, Supplement};
 use crate::encryption::blocked;
 use crate::encryption::headers::{self, AES256, KMS};
-use crate::supplement::{BlockedType, Supplement};
+use crate::error::details::malformed;
 use placement::AccessPart;
 use protocol::encryption::BucketEncryption;
 use s3s::dto::*;

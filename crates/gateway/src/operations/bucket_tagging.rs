@@ -2,8 +2,9 @@
 //! Tags are stored in the root group and affect nothing.
 
 use super::{Operations, soon};
-use crate::supplement::Supplement;
-use crate::{error, tags};
+use crate::documents::supplement::Supplement;
+use crate::documents::tags;
+use crate::error;
 use access::AccountId;
 use protocol::limits::BUCKET_TAGS_MAX;
 use s3s::dto::*;

@@ -3,8 +3,10 @@
 //! Always holds: the version's row alone says whether it is restored. No gateway compares the end with its own clock, so all agree.
 
 use super::{Operations, http_date, soon, timestamp};
-use crate::details::{invalid_argument, malformed};
-use crate::{class, error, version};
+use crate::error;
+use crate::error::details::{invalid_argument, malformed};
+use crate::values::class;
+use crate::values::version;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use metadata::client::CommandOutcome;
 use metadata::{BucketRef, Client, Extra, Terms};

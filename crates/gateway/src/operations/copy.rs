@@ -10,14 +10,17 @@ use crate::blobs::read::{self, Source};
 use crate::blobs::write::{Memory, StoredBody};
 use crate::body::digest::{self, ExpectedDigests, VerifiedDigests};
 use crate::body::incoming::IncomingBody;
-use crate::conditions::{self, Conditions, Verdict};
-use crate::details::invalid_argument;
+use crate::documents::tags;
 use crate::encryption::cipher::{Encryptor, chunks_per_blob};
 use crate::encryption::headers::{SOURCE_CUSTOMER, has_any};
 use crate::encryption::keys::ObjectName;
+use crate::error;
+use crate::error::details::invalid_argument;
 use crate::permission::LateValues;
-use crate::version::{self, RequestedVersion};
-use crate::{error, range, revision, tags};
+use crate::values::conditions::{self, Conditions, Verdict};
+use crate::values::range;
+use crate::values::revision;
+use crate::values::version::{self, RequestedVersion};
 use access::Action;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -217,7 +220,7 @@ impl Operations {
             }
             _ => error,
         })?;
-        crate::class::check_readable(&current.extra)?;
+        crate::values::class::check_readable(&current.extra)?;
         let object_key = self.source_key(ObjectName { bucket, key }, headers, &current.extra)?;
         let record = &current.record;
         if with_tags && !record.tags.is_empty() {

@@ -2,7 +2,7 @@
 
 use super::{Operations, soon};
 use crate::cors::rules::{self, Rule};
-use crate::details;
+use crate::error::details;
 use placement::AccessPart;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};

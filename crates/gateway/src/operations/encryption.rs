@@ -4,12 +4,12 @@
 //! nothing of an SSE-KMS object's to an anonymous caller.
 
 use super::{Operations, soon};
-use crate::details::invalid_argument;
 use crate::encryption::blocked;
 use crate::encryption::cipher::Encryptor;
 use crate::encryption::headers::{self, CONTEXT, CUSTOMER, KEY_ID, METHOD, SOURCE_CUSTOMER, Wish};
 use crate::encryption::keys::{Error, EtagKey, ObjectKey, ObjectName};
 use crate::error;
+use crate::error::details::invalid_argument;
 use http::HeaderMap;
 use metadata::{Extra, Upload};
 use placement::RingKey;

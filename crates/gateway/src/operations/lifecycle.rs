@@ -3,7 +3,8 @@
 //! After a DeleteBucketLifecycle that was acknowledged nothing expires any more.
 
 use super::{Operations, soon};
-use crate::{error, lifecycle};
+use crate::documents::lifecycle;
+use crate::error;
 use protocol::Lifecycle;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};

@@ -9,8 +9,8 @@
 
 use super::{Operations, etag, signed, soon, timestamp};
 use crate::body::digest;
-use crate::details::invalid_argument;
 use crate::encryption::keys::StoreKey;
+use crate::error::details::invalid_argument;
 use access::Acl;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

@@ -2,8 +2,10 @@
 
 use super::unset::not_set;
 use super::{Operations, check_key, soon};
+use crate::error;
 use crate::permission::LateValues;
-use crate::{error, lock, version};
+use crate::values::lock;
+use crate::values::version;
 use access::Action;
 use http::HeaderMap;
 use metadata::{BucketRef, Client, Extra, Lock, LockChange, Terms};

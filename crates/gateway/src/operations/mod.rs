@@ -23,6 +23,7 @@ mod policy;
 mod quota;
 mod replica;
 mod replication;
+pub(crate) mod retries;
 mod select;
 mod tagging;
 mod terms;
@@ -33,26 +34,25 @@ mod website;
 
 pub(crate) use versions::{Order, interleave};
 
+use crate::background::read_notes::ReadNotes;
 use crate::blobs::read::ReadPath;
 use crate::blobs::reads::Reads;
 use crate::blobs::suspects::Suspects;
 use crate::blobs::volumes::Volumes;
 use crate::blobs::write::WritePath;
+use crate::buckets::lifecycle_cache::LifecycleCache;
 use crate::buckets::{Buckets, reference, soon};
 use crate::encryption::keys::StoreKey;
 use crate::error;
-use crate::lifecycle_cache::LifecycleCache;
 use crate::memory::admission::Admission;
 use crate::permission::Permit;
-use crate::quota::Quotas;
-use crate::read_notes::ReadNotes;
 use crate::replication::clock::MajorityClock;
-use crate::retries::Repeats;
-use crate::revision;
+use crate::tenants::quota::Quotas;
 use crate::tenants::tenant::Tenant;
 use crate::tenants::turns::Turn;
-use crate::text::without_aws_chunked;
-use crate::version::{self, RequestedVersion};
+use crate::values::revision;
+use crate::values::text::without_aws_chunked;
+use crate::values::version::{self, RequestedVersion};
 use crate::{Cluster, Settings};
 use access::ObjectFacts;
 use async_trait::async_trait;
@@ -62,6 +62,7 @@ use placement::{Bucket, BucketState, BucketView};
 use protocol::limits::{KEY_BYTES_MAX, USER_METADATA_BYTES_MAX};
 use protocol::record::Headers;
 use protocol::{Body, Marker, Record, Revision, Version};
+use retries::Repeats;
 use runtime::probe::waypoint;
 use runtime::time::Instant;
 use s3s::dto::*;
@@ -159,8 +160,8 @@ impl Operations {
 
     /// Send the replication tasks of the partitions that `led` names, for ever.
     pub(crate) async fn replicate(&self, led: impl Fn() -> Vec<protocol::GroupId>) {
-        use crate::replication::worker;
-        worker::run(worker::Resources::new(self.cluster.clone(), self.read.clone(), self.admission.clone()), led).await;
+        use crate::background::replication::{Resources, run};
+        run(Resources::new(self.cluster.clone(), self.read.clone(), self.admission.clone()), led).await;
     }
 
     /// What a busy tenant holds during an operation. Those that move the bytes of objects take their turns blob by blob instead.
@@ -429,7 +430,7 @@ impl ContentHeaders<'_> {
             content_language: self.content_language,
             content_disposition: self.content_disposition,
             cache_control: self.cache_control,
-            expires: self.request.get(http::header::EXPIRES).map(crate::text::kept),
+            expires: self.request.get(http::header::EXPIRES).map(crate::values::text::kept),
             user,
         })
     }

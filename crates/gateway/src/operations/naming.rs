@@ -1,7 +1,8 @@
 //! The version ids of level 8: new ones are unique in their bucket, and an imported version shows the id that it had at its source.
 
 use super::{Operations, soon};
-use crate::{error, version};
+use crate::error;
+use crate::values::version;
 use metadata::{BucketRef, Client, Error, FoundVersion, ListedVersion, Terms, VersionPage, VersionQuery};
 use placement::level::LEVEL_8;
 use protocol::{RankedId, Revision, VersionId};

@@ -13,17 +13,18 @@ use crate::blobs::read::{self, Source};
 use crate::blobs::write::Memory;
 use crate::body::digest::{self, ExpectedDigests};
 use crate::body::incoming::IncomingBody;
-use crate::body_notes::BodyNotes;
-use crate::conditions::{self, Conditions, Verdict};
+use crate::documents::tags;
 use crate::encryption::keys::ObjectName;
 use crate::gate::framing::Framing;
-use crate::range;
-use crate::request::RequestFacts;
-use crate::retries::{self, Call};
-use crate::revision::{self, Witness};
-use crate::version::{self, RequestedVersion};
+use crate::http::body_notes::BodyNotes;
+use crate::http::facts::RequestFacts;
+use crate::operations::retries::{self, Call};
+use crate::values::conditions::{self, Conditions, Verdict};
+use crate::values::range;
+use crate::values::revision::{self, Witness};
+use crate::values::version::{self, RequestedVersion};
 use crate::website::object_redirect::{self, user_metadata};
-use crate::{error, operations, tags};
+use crate::{error, operations};
 use access::Action;
 use futures::StreamExt;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -90,7 +91,7 @@ impl Operations {
         let kept_etag = self.permit.replica().and_then(|replica| replica.etag.clone());
         // The source of a replica may have no digest to give.
         if kept_etag.is_none() {
-            crate::lock::check_digest(terms.extra.lock, &headers)?;
+            crate::values::lock::check_digest(terms.extra.lock, &headers)?;
         }
         let bucket = self.bucket(&input.bucket, soon()).await?;
         let bucket = operations::reference(&bucket);
@@ -176,7 +177,7 @@ impl Operations {
             let turn = self.turn("read_record").await;
             let current = self.read_record(&input.bucket, &input.key, named).await?;
             drop(turn);
-            crate::class::check_readable(&current.extra)?;
+            crate::values::class::check_readable(&current.extra)?;
             let object_key = self.object_key(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &current.extra)?;
             let told = self.told_encryption(&current.extra, &headers);
             let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
@@ -272,7 +273,7 @@ impl Operations {
     /// The headers of GET and HEAD that need rights of their own: the number of tags, the retention and the legal hold.
     fn restricted_headers(&self, found: &ResolvedVersion, key: &str, is_named: bool) -> HeaderMap {
         let mut all = tagging::count(&found.record.tags);
-        all.extend(crate::lock::headers(found.extra.lock));
+        all.extend(crate::values::lock::headers(found.extra.lock));
         let action = |name: &HeaderName| match name.as_str() {
             "x-amz-tagging-count" if is_named => Action::GetObjectVersionTagging,
             "x-amz-tagging-count" => Action::GetObjectTagging,

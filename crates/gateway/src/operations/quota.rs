@@ -1,8 +1,8 @@
-//! What each write claims of its [quotas](crate::quota), and the answer if it does not fit. The bucket's owner pays.
+//! What each write claims of its [quotas](crate::tenants::quota), and the answer if it does not fit. The bucket's owner pays.
 
 use super::{Operations, reference, soon};
-use crate::quota::{Error, Load, QuotaClaim, QuotaReservation, QuotaScope, halfway_to};
-use crate::version::RequestedVersion;
+use crate::tenants::quota::{Error, Load, QuotaClaim, QuotaReservation, QuotaScope, halfway_to};
+use crate::values::version::RequestedVersion;
 use access::AccountId;
 use metadata::usage::weight::{self, WEIGHT_MIN};
 use metadata::{BucketRef, FoundVersion};

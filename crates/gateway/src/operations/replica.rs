@@ -4,9 +4,10 @@
 //! Always holds: an answer echoes the replica header only if the request succeeded under it.
 
 use super::{Operations, check_key, reference, soon};
+use crate::error;
 use crate::replication::clock::{OWN_LEAD_MS_MAX, REPLICA_LEAD_MS_MAX};
-use crate::version::RequestedVersion;
-use crate::{error, lock};
+use crate::values::lock;
+use crate::values::version::RequestedVersion;
 use access::{Acl, ObjectFacts};
 use http::{HeaderMap, StatusCode};
 use metadata::{BucketRef, Client, Lock, Replica, Terms};

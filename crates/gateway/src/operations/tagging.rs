@@ -4,10 +4,10 @@
 //! never undone by it.
 
 use super::{Operations, ResolvedVersion, check_key, not_on_a_marker};
+use crate::documents::tags;
 use crate::permission::LateValues;
-use crate::revision;
-use crate::tags;
-use crate::version::{self, RequestedVersion};
+use crate::values::revision;
+use crate::values::version::{self, RequestedVersion};
 use http::{HeaderMap, StatusCode};
 use metadata::{BucketRef, Client, Terms, Time};
 use s3s::dto::*;

@@ -1,8 +1,8 @@
 //! Sends commands with their terms. The partition says when a lock makes it need the time, so no cache has to be right about that.
 
 use super::{Operations, check_key, marker_error, not_on_a_marker, soon};
-use crate::revision::{self, Witness};
-use crate::version::{self, RequestedVersion};
+use crate::values::revision::{self, Witness};
+use crate::values::version::{self, RequestedVersion};
 use http::HeaderMap;
 use metadata::client::CommandOutcome;
 use metadata::{BucketRef, Client, Error, TaggedVersion, Terms, Time};
@@ -41,7 +41,7 @@ impl Operations {
     /// `terms` for a new version, with the time if the cached bucket has a default retention. That saves a refused command.
     pub(super) async fn with_time_for_default(&self, bucket: &str, terms: Terms, deadline: Instant) -> S3Result<Terms> {
         let default =
-            self.cluster.placement.cached_bucket_view(bucket).and_then(|view| crate::lock::of_bucket(&view.access).ok()??.default);
+            self.cluster.placement.cached_bucket_view(bucket).and_then(|view| crate::values::lock::of_bucket(&view.access).ok()??.default);
         if default.is_none() || terms.extra.lock.retention.is_some() {
             return Ok(terms);
         }

@@ -3,7 +3,7 @@
 //! Always holds: a PUT or DELETE succeeds only if what it asks for is already true. Nothing is stored.
 
 use super::{Operations, not_implemented, soon};
-use crate::details;
+use crate::error::details;
 use http::StatusCode;
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};

@@ -1,7 +1,7 @@
 //! Versioning of a bucket: PutBucketVersioning, GetBucketVersioning.
 
 use super::{Operations, not_implemented, soon};
-use crate::details::malformed;
+use crate::error::details::malformed;
 use protocol::Versioning;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};

@@ -1,9 +1,10 @@
 //! PutBucketWebsite, GetBucketWebsite, DeleteBucketWebsite, and the redirect of a new object.
 
 use super::{Operations, soon};
+use crate::error;
+use crate::error::details;
 use crate::website::configuration::Website;
 use crate::website::object_redirect;
-use crate::{details, error};
 use placement::AccessPart;
 use protocol::record::Headers;
 use s3s::dto::*;

@@ -18,11 +18,11 @@ use super::actions::{self, Need};
 use super::sender::ReplicaSender;
 use super::values::{Head, LateValues, RequestValues};
 use crate::buckets::soon;
+use crate::documents::grants::StatedAcl;
+use crate::documents::owners::Owners;
 use crate::error::{self, access_denied};
 use crate::gate::operation::{Content, Operation};
-use crate::grants::StatedAcl;
-use crate::owners::Owners;
-use crate::request::RequestFacts;
+use crate::http::facts::RequestFacts;
 use crate::tenants::tenant::Tenant;
 
 /// An upload keeps its initiator's id among its headers, under this name, which no header can have.

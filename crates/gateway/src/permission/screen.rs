@@ -25,7 +25,7 @@ use crate::error;
 use crate::gate::Gate;
 use crate::gate::operation::{Content, Operation};
 use crate::gate::signing::Mechanism;
-use crate::request::{FormSigner, RequestFacts};
+use crate::http::facts::{FormSigner, RequestFacts};
 use crate::tenants::{Excess, Payer, Tenants};
 
 /// Look-ups of uncached buckets that anonymous callers may have under way. Each is a read of the root group.
@@ -139,7 +139,7 @@ impl Screen {
         let admitted = self.tenants.admit(payer, limit, || directory.is_some_and(|directory| directory.accounts().len() > 1)).await;
         admitted.map(|request| seat.set_request(Some(request))).map_err(|excess| match excess {
             Excess::Rate => s3_error!(SlowDown, "The account's rate limit is reached. Please reduce your request rate."),
-            Excess::Connections => crate::revision::with_headers(
+            Excess::Connections => crate::values::revision::with_headers(
                 s3_error!(SlowDown, "The account has more than its share of this node's connections. Please send fewer requests at once."),
                 HeaderMap::from_iter([(header::CONNECTION, HeaderValue::from_static("close"))]),
             ),

@@ -4,8 +4,8 @@
 //! No policy can grant that: `s3:*` would let a client backdate its writes. No replication removes a version.
 
 use super::values::Head;
-use crate::details::invalid_argument;
 use crate::error;
+use crate::error::details::invalid_argument;
 use crate::gate::operation::Operation;
 use crate::gate::signing::Mechanism;
 use placement::BucketView;

@@ -11,11 +11,12 @@ use protocol::lifecycle::DAY_MS;
 use s3s::dto::{Timestamp, TimestampFormat};
 use time::OffsetDateTime;
 
+use crate::documents::tags;
 use crate::gate::operation::Operation;
 use crate::gate::query::Query;
 use crate::gate::signing::{Mechanism, parse_amz_date};
-use crate::request::RequestFacts;
-use crate::{lock, tags};
+use crate::http::facts::RequestFacts;
+use crate::values::lock;
 
 const LOCK_MODE: &str = "x-amz-object-lock-mode";
 const RETAIN_UNTIL: &str = "x-amz-object-lock-retain-until-date";

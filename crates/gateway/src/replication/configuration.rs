@@ -3,9 +3,10 @@
 //! Always holds: every element but `Role` is honoured, asks for what happens anyway, or is refused. At most one rule decides about a
 //! version and a remote.
 
-use crate::details::{self, invalid_argument, malformed};
-use crate::remotes::{Remote, RemoteKind};
-use crate::{class, tags};
+use crate::documents::tags;
+use crate::error::details::{self, invalid_argument, malformed};
+use crate::replication::remotes::{Remote, RemoteKind};
+use crate::values::class;
 use access::AccountId;
 use metadata::replication::{LINKS_MAX, RULES_MAX, ReplicationRule, ReplicationRules};
 use placement::{BucketAccess, Directory};

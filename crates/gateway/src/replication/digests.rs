@@ -33,7 +33,7 @@ impl DigestReader {
     }
 
     /// One that reads as the gateway of `path` does.
-    pub(super) fn with_path(cluster: &Cluster, path: Arc<ReadPath>) -> DigestReader {
+    pub(crate) fn with_path(cluster: &Cluster, path: Arc<ReadPath>) -> DigestReader {
         DigestReader { metadata: cluster.metadata.clone(), store_key: StoreKey::new(&cluster.secret_keys), path }
     }
 

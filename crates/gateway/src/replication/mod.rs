@@ -1,9 +1,10 @@
-//! Bucket replication: its configuration, the keys that a bucket accepts replicas from, and the worker that sends versions.
+//! Bucket replication: its configuration, its remotes, and the keys that a bucket accepts replicas from.
+//! `background/replication/` sends the versions.
 
 pub(crate) mod clock;
 pub(crate) mod configuration;
 mod digests;
-pub(crate) mod worker;
+pub mod remotes;
 
 pub use crate::buckets::replication::{SettingError, accept, finish_import, withdraw};
 pub use configuration::rules_of;

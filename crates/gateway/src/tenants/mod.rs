@@ -6,6 +6,7 @@
 //! - A busy tenant that is alone may use all memory and all drives. Beside another tenant it takes [`turns`].
 
 mod concurrency;
+pub(crate) mod quota;
 pub(crate) mod tenant;
 pub(crate) mod token_bucket;
 pub(crate) mod turns;

@@ -1,6 +1,6 @@
 //! Storage classes as requests name them, and the refusal to read an archived version.
 
-use crate::details;
+use crate::error::details;
 use metadata::Extra;
 use protocol::ClassName;
 use protocol::class::UnknownClass;

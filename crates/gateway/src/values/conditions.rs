@@ -1,6 +1,6 @@
 //! Conditional requests: parses their headers and evaluates them against a version. Pure.
 
-use crate::details::invalid_argument;
+use crate::error::details::invalid_argument;
 use http::{HeaderMap, HeaderName};
 use metadata::{Etags, Preconditions};
 use s3s::S3Result;

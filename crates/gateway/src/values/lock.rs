@@ -1,6 +1,6 @@
 //! Object lock as requests state it and replies show it. Pure. The partition decides what a lock allows.
 
-use crate::details::{invalid_argument, malformed};
+use crate::error::details::{invalid_argument, malformed};
 use http::{HeaderMap, HeaderValue};
 use metadata::{BucketLock, DefaultRetention, Lock, LockMode, Period, Retention};
 use placement::BucketAccess;

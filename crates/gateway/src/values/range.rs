@@ -1,6 +1,6 @@
 //! Which bytes of an object a read asks for. Pure.
 
-use crate::details::invalid_argument;
+use crate::error::details::invalid_argument;
 use s3s::dto::Range;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 

@@ -4,7 +4,7 @@
 //! Requests may also give the id that an imported version had in another store. Only the partition knows whether the bucket can have such.
 //! A version that was imported from level 8 on is also shown under this foreign id.
 
-use crate::details::{self, invalid_argument};
+use crate::error::details::{self, invalid_argument};
 use http::HeaderMap;
 use http::header::{HeaderName, HeaderValue};
 use protocol::{BucketId, RankedId, Revision, VersionId};

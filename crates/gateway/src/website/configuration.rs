@@ -9,7 +9,7 @@ use s3s::{S3Result, dto, s3_error};
 use serde::{Deserialize, Serialize};
 
 use super::page::{Address, host_name, path_of};
-use crate::details::{in_rule, invalid_argument};
+use crate::error::details::{in_rule, invalid_argument};
 
 const RULES_MAX: usize = 50;
 const STORED_BYTES_MAX: usize = 64 << 10;

@@ -2,10 +2,10 @@
 
 use super::Client;
 use super::roster::IDENTITY_AGE_MAX;
-use crate::accounts::Account;
-use crate::bucket_access::{AccessPart, BucketAccess, BucketView, bound_text};
 use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
 use crate::directory::ClusterStanding;
+use crate::directory::accounts::Account;
+use crate::rows::bucket_access::{AccessPart, BucketAccess, BucketView, bound_text};
 use crate::{Bucket, BucketState, Error};
 use access::{AccountId, Kind, NamedPrincipal, Policy};
 use protocol::{BucketId, wire};

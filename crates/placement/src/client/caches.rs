@@ -6,11 +6,11 @@
 use super::dated::{Dated, DatedCache};
 use super::roster::Roster;
 use super::{AGE_MAX, BUCKETS_MAX, PATIENCE, REPORT_EVERY, REPORTS_MAX, VOLUMES_MAX};
-use crate::cache::{Cache, CacheLookup};
-use crate::changes::{Change, ChangeBatch};
-use crate::relocation::{Relocation, RemovedVolumes};
+use crate::client::cache::{Cache, CacheLookup};
+use crate::messages::relocation::{Relocation, RemovedVolumes};
 use crate::root::volumes::FIRST;
 use crate::rows::Identity;
+use crate::soft_state::changes::{Change, ChangeBatch};
 use crate::{Bucket, BucketState, BucketView, Directory, LiveMap};
 use protocol::{ClusterMap, DriveId, NodeId, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now};

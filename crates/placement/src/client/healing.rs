@@ -3,10 +3,10 @@
 use super::Client;
 use crate::Error;
 use crate::commands::{Query, Reply, unexpected};
-use crate::leader::{DriveRoom, FillFailure, LastCopy, LeaderReply, LeaderRequest};
+use crate::messages::leader::{DriveRoom, FillFailure, LastCopy, LeaderReply, LeaderRequest};
+use crate::messages::tally::{TallyRequest, VolumeTally};
 use crate::root::volumes::{FIRST, PAGE_MAX};
 use crate::rows::{NewDrive, Work};
-use crate::tally::{TallyRequest, VolumeTally};
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::time::Instant;

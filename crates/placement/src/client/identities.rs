@@ -2,9 +2,9 @@
 
 use super::{Client, PAUSE, patience};
 use crate::Error;
-use crate::accounts::Holder;
-use crate::cache::CacheLookup;
+use crate::client::cache::CacheLookup;
 use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
+use crate::directory::accounts::Holder;
 use crate::root::owners::NEEDS_AN_OWNER;
 use crate::rows::{Identity, SALT_BYTES};
 use access::AccountId;

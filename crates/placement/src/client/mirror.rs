@@ -5,8 +5,8 @@
 use super::caches::DIRECTORY;
 use super::{Client, pause};
 use crate::Error;
-use crate::accounts::KeyOwner;
 use crate::commands::{Command, Query, Reply, unexpected};
+use crate::directory::accounts::KeyOwner;
 use crate::directory::{ClusterStanding, Directory, Edit, EncodedRow, LoadedRow, StoredRow, Writes, key};
 use access::Caller;
 use runtime::time::{Instant, now, timeout_at};

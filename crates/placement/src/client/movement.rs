@@ -2,8 +2,8 @@
 
 use super::Client;
 use crate::Error;
-use crate::leader::{INVENTORY_SERVICE, LeaderReply, LeaderRequest};
-use crate::movement::{Inventory, Movement};
+use crate::messages::leader::{INVENTORY_SERVICE, LeaderReply, LeaderRequest};
+use crate::messages::movement::{Inventory, Movement};
 use futures::future::BoxFuture;
 use protocol::{NodeId, wire};
 use runtime::rpc::Reply;

@@ -3,14 +3,14 @@
 
 use super::Client;
 use crate::Error;
-use crate::accounts::{Account, FULL, Holder, KeyOwner, StoredPolicy, User};
 use crate::commands::{Command, Reply, applied_somehow};
+use crate::directory::accounts::{Account, FULL, Holder, KeyOwner, StoredPolicy, User};
+use crate::directory::imported_keys::ImportedKey;
+use crate::directory::roles::{KeyMark, Role, SessionMark};
+use crate::directory::tenants::{Quota, RateLimit};
 use crate::directory::{Directory, Edit, Row};
-use crate::imported_keys::ImportedKey;
 use crate::level::{LEVEL_6, LEVEL_8};
-use crate::roles::{KeyMark, Role, SessionMark};
 use crate::rows::{Identity, SALT_BYTES};
-use crate::tenants::{Quota, RateLimit};
 use access::{AccountId, Kind, Policy};
 use runtime::time::Instant;
 

@@ -1,11 +1,11 @@
-//! Client calls for what follows a loss: [group recoveries](crate::recoveries), forgotten volumes, and volumes beyond repair.
+//! Client calls for what follows a loss: [group recoveries](crate::rows::recoveries), forgotten volumes, and volumes beyond repair.
 
 use super::Client;
 use crate::Error;
 use crate::commands::{Command, LEVEL_4, Query, Reply, unexpected};
-use crate::leader::{LeaderReply, LeaderRequest};
-use crate::move_choice::excess;
-use crate::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
+use crate::messages::leader::{LeaderReply, LeaderRequest};
+use crate::policy::move_choice::excess;
+use crate::rows::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
 use protocol::{GroupId, Volume};
 use runtime::time::Instant;
 

@@ -3,9 +3,9 @@
 use super::Client;
 use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
-use crate::leader::{INVENTORY, LeaderReply, LeaderRequest};
-use crate::movement::Inventory;
-use crate::relocation::{MoverPermit, MoverReport, Reencoding, Relocation, RemovedVolumes, UsePage, UseSummary};
+use crate::messages::leader::{INVENTORY, LeaderReply, LeaderRequest};
+use crate::messages::movement::Inventory;
+use crate::messages::relocation::{MoverPermit, MoverReport, Reencoding, Relocation, RemovedVolumes, UsePage, UseSummary};
 use crate::root::volumes::PAGE_MAX;
 use futures::{StreamExt, stream};
 use protocol::{ClassName, DriveId, Epoch, NodeId, Scheme, Volume, VolumeId, wire};

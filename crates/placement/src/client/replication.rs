@@ -2,8 +2,8 @@
 
 use super::Client;
 use crate::commands::{Query, Reply, unexpected};
-use crate::leader::{LeaderReply, LeaderRequest};
-use crate::replication::BucketReplication;
+use crate::messages::leader::{LeaderReply, LeaderRequest};
+use crate::rows::replication::BucketReplication;
 use crate::{Bucket, Error};
 use runtime::time::Instant;
 

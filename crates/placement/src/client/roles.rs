@@ -4,10 +4,10 @@
 use super::Client;
 use super::owners::{check_name, existing, refuse, sorted};
 use crate::Error;
-use crate::accounts::KeyOwner;
-use crate::binding::TrustBinding;
 use crate::directory::Directory;
-use crate::roles::{KeyMark, ROLE_DURATIONS_S, Role, SessionMark};
+use crate::directory::accounts::KeyOwner;
+use crate::directory::binding::TrustBinding;
+use crate::directory::roles::{KeyMark, ROLE_DURATIONS_S, Role, SessionMark};
 use access::{AccountId, Kind, Policy};
 use runtime::time::Instant;
 

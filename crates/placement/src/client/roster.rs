@@ -5,7 +5,7 @@
 //! monotonic clock. The arrival time would not do: an answer may sit in a buffer while the process is paused.
 
 use super::AGE_MAX;
-use crate::cache::CacheLookup;
+use crate::client::cache::CacheLookup;
 use crate::rows::Identity;
 use runtime::time::Instant;
 use std::collections::BTreeMap;

@@ -5,10 +5,10 @@
 //! each other in whatever order they are written, and no older policy favours them.
 
 use super::Client;
-use crate::binding::TrustBinding;
-use crate::bucket_access::bound_text;
 use crate::commands::{Command, LEVEL_8, Query, Reply, decoded, unexpected};
+use crate::directory::binding::TrustBinding;
 use crate::directory::{Directory, Edit, LoadedRow, Row, key};
+use crate::rows::bucket_access::bound_text;
 use crate::{AccessPart, BucketState, BucketView, Error, Identity, Root, Tags};
 use access::Incarnation;
 use consensus::StateMachine;

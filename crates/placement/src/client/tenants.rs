@@ -1,4 +1,4 @@
-//! What the enforcement of [quotas and rate limits](crate::tenants) needs of the root group.
+//! What the enforcement of [quotas and rate limits](crate::directory::tenants) needs of the root group.
 
 use super::Client;
 use crate::level::LEVEL_5;

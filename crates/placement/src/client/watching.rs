@@ -3,7 +3,7 @@
 //! Only the freshness of the caches depends on it. While it fails, entries expire by age.
 
 use super::{Client, Inner, PAUSE};
-use crate::changes::{Change, ChangeBatch};
+use crate::soft_state::changes::{Change, ChangeBatch};
 use crate::{Bucket, Group};
 use protocol::Volume;
 use runtime::task::Task;

@@ -5,11 +5,11 @@
 //! old a gateway's copy of the policy is. What is older than level 3 has revision 0 on both sides, and so keeps its meaning.
 
 use crate::Error;
-use crate::accounts::User;
-use crate::bucket_access::refusals::INVALID_PRINCIPAL;
+use crate::directory::accounts::User;
+use crate::directory::roles::Role;
 use crate::directory::{Directory, Edit, Row, key};
 use crate::level::LEVEL_3;
-use crate::roles::Role;
+use crate::rows::bucket_access::refusals::INVALID_PRINCIPAL;
 use access::{AccountId, Incarnation, NamedPrincipal, Policy};
 use serde::{Deserialize, Serialize};
 
@@ -89,8 +89,8 @@ impl Edit {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bucket_access::{bound_text, take_bound};
     use crate::directory::EncodedRow;
+    use crate::rows::bucket_access::{bound_text, take_bound};
 
     #[test]
     fn the_bytes_of_the_rows_stay_as_documented() {

@@ -2,8 +2,8 @@
 //!
 //! Always holds: an identity has a row here exactly while its generation is [`GENERATION`]. One command writes or removes both.
 
-use crate::accounts::Holder;
 use crate::directory::Row;
+use crate::directory::accounts::Holder;
 use crate::rows::SALT_BYTES;
 use serde::{Deserialize, Serialize};
 

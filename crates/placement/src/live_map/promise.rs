@@ -1,7 +1,7 @@
 //! What a map survives, and whether that is what its classes promise. Pure.
 
 use super::{LiveMap, MapDrive, Membership};
-use crate::durability::{Domain, Shape, default_scheme};
+use crate::policy::durability::{Domain, Shape, default_scheme};
 use protocol::{ClassName, ClusterMap, Scheme};
 use std::collections::BTreeSet;
 

@@ -5,7 +5,7 @@
 
 use super::promise::shape;
 use super::{LiveMap, MapEdit, MapLimits, Membership};
-use crate::durability::ToleratedLosses;
+use crate::policy::durability::ToleratedLosses;
 use protocol::DriveId;
 use serde::{Deserialize, Serialize};
 

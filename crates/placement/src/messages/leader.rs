@@ -2,11 +2,11 @@
 //!
 //! Every request is safe to retry: a duplicate does no more than a second request would.
 
-use crate::changes::ChangeBatch;
-use crate::movement::Movement;
-use crate::relocation::{MoverPermit, MoverReport, Reencoding};
+use crate::messages::movement::Movement;
+use crate::messages::relocation::{MoverPermit, MoverReport, Reencoding};
+use crate::messages::tally::{TallyRequest, VolumeTally};
 use crate::rows::{NewDrive, Work};
-use crate::tally::{TallyRequest, VolumeTally};
+use crate::soft_state::changes::ChangeBatch;
 use crate::{Error, Health, Reachability};
 use bytes::Bytes;
 use protocol::layout::SlotAddress;
@@ -35,7 +35,7 @@ pub(crate) const LED: Method = Method(0x0311);
 pub(crate) const HAND_OVER: Method = Method(0x0312);
 /// A list of nodes: asks any node whether it can connect to them.
 pub(crate) const DIAL: Method = Method(0x0313);
-/// The service of a node's keeper. Its one method answers with an [`Inventory`](crate::movement::Inventory).
+/// The service of a node's repairer. Its one method answers with an [`Inventory`](crate::messages::movement::Inventory).
 pub(crate) const INVENTORY_SERVICE: u8 = 8;
 pub(crate) const INVENTORY: Method = Method(0x0801);
 

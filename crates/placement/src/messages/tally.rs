@@ -2,8 +2,8 @@
 //!
 //! Always holds: a drive that the request does not name cannot be read. Volumes in their first build are empty, and are left out.
 
-use crate::relocation::Retirement;
-use crate::volume_table::{VolumeRow, VolumeTable};
+use crate::messages::relocation::Retirement;
+use crate::soft_state::volume_table::{VolumeRow, VolumeTable};
 use protocol::{DriveId, Scheme, SlotIndex, Volume, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,7 +3,7 @@
 //! Claims are conservative: where the allocator has a choice, the worst one counts. Failure domains nest: drive < node < rack < zone. If
 //! the map has only one domain of a kind, its failure is not considered.
 
-use crate::replicas::place_replicas;
+use crate::policy::replicas::place_replicas;
 use protocol::limits::SLOTS_MAX;
 use protocol::{ClusterMap, DriveId, DriveState, ROOT, Scheme};
 use std::collections::{BTreeMap, BTreeSet};
@@ -351,7 +351,7 @@ fn fill(count: usize, room: &[usize]) -> Vec<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::allocator::Allocator;
+    use crate::policy::allocator::Allocator;
     use crate::root::testing::map;
     use quickcheck::{QuickCheck, TestResult};
 

@@ -3,9 +3,9 @@
 //! Always holds: the slots of a volume stay on distinct drives. Except when a last copy moves back, they are spread over zones, then racks,
 //! then nodes as evenly as the usable drives allow.
 
-use crate::allocator::mix;
-use crate::domains::{Domains, drives};
-use crate::move_map::{DomainPath, MoveMap};
+use crate::policy::allocator::mix;
+use crate::policy::domains::{Domains, drives};
+use crate::policy::move_map::{DomainPath, MoveMap};
 use crate::rows::Plan;
 use protocol::{ClusterMap, DriveId, DriveState, Node, Scheme, SlotIndex, SlotPlace, Volume};
 use std::cmp::Reverse;
@@ -175,7 +175,7 @@ fn when_free(chosen: Option<(Plan, usize)>, targets: &Targets) -> NextMove {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replicas::locations;
+    use crate::policy::replicas::locations;
     use crate::root::testing;
     use protocol::{Epoch, Generation, NodeId, VolumeId, VolumeState};
 
@@ -277,8 +277,8 @@ mod tests {
     }
 
     #[test]
-    fn any_layout_becomes_as_even_as_a_new_one_and_the_census_judges_it_alike() {
-        use crate::domains::{Spread, SpreadLimits};
+    fn any_layout_becomes_as_even_as_a_new_one_and_the_slot_count_judges_it_alike() {
+        use crate::policy::domains::{Spread, SpreadLimits};
         fn property(zones: u8, nodes: u8, has_spare: bool, salt: u64) {
             let plain = testing::map(u64::from(zones % 4) + 1, [1, 2, 3, 20][usize::from(nodes % 4)], 6);
             let map = MoveMap::new(plain.clone());

@@ -1,8 +1,8 @@
 //! The cluster map, indexed so that choosing the target of a move need not look at every drive. Pure.
 
-use crate::allocator::mix;
-use crate::durability::Domain;
-use crate::scheme_choice::promise;
+use crate::policy::allocator::mix;
+use crate::policy::durability::Domain;
+use crate::policy::scheme_choice::promise;
 use protocol::{ClusterMap, DriveId, Node, Scheme, SlotPlace};
 use std::collections::BTreeMap;
 use std::sync::Mutex;

@@ -4,7 +4,7 @@
 //! volume written during one zone's outage also survives the later loss of another zone.
 
 use crate::Error;
-use crate::durability::{Domain, Shape, cheaper};
+use crate::policy::durability::{Domain, Shape, cheaper};
 use protocol::limits::SLOTS_MAX;
 use protocol::{ClusterMap, DriveId, DriveState, Node, Scheme};
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,7 +60,7 @@ pub struct SchemeChoice {
 /// - The scheme `class`, marked at risk.
 /// - [`Error::CannotPlace`], which lists what to bring back.
 ///
-/// [`StandIns::choose`](crate::stand_in::StandIns::choose) adds narrower schemes to these rules.
+/// [`StandIns::choose`](crate::policy::stand_in::StandIns::choose) adds narrower schemes to these rules.
 pub fn choose_scheme(map: &ClusterMap, class: Scheme, unusable: &BTreeMap<DriveId, Exclusion>) -> Result<SchemeChoice, Error> {
     let excluded: BTreeSet<DriveId> = unusable.keys().copied().collect();
     let shape = Shape::of(map, &excluded);

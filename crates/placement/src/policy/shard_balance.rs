@@ -3,7 +3,7 @@
 //! Always holds: no move makes a volume's zones, racks or nodes less even. Each move lowers the sum of bytes² / size over all drives, so
 //! no slot goes in circles.
 
-use crate::domains::{Domains, drives};
+use crate::policy::domains::{Domains, drives};
 use protocol::{DriveId, SlotIndex, SlotPlace, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -118,7 +118,7 @@ fn best_volume(domains: &Domains, from: &DriveFill, to: &DriveFill, layouts: &La
 mod tests {
     use super::*;
     use crate::Allocator;
-    use crate::allocator::mix;
+    use crate::policy::allocator::mix;
     use crate::root::testing::map;
     use protocol::ClusterMap;
     use quickcheck::QuickCheck;

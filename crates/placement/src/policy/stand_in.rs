@@ -4,8 +4,8 @@
 //! narrows the scheme. A drive that is full, or slow for one gateway, does not: data would lose parity for good because of a busy moment.
 
 use crate::Error;
-use crate::durability::{Domain, Shape, cheaper, durability};
-use crate::scheme_choice::{Exclusion, SchemeChoice, choose_scheme, missing, promise};
+use crate::policy::durability::{Domain, Shape, cheaper, durability};
+use crate::policy::scheme_choice::{Exclusion, SchemeChoice, choose_scheme, missing, promise};
 use protocol::limits::SLOTS_MAX;
 use protocol::{ClusterMap, DriveId, Scheme};
 use serde::{Deserialize, Serialize};
@@ -84,9 +84,9 @@ fn survives(shape: &Shape, scheme: Scheme, domain: Domain) -> bool {
 mod tests {
     use super::*;
     use crate::Allocator;
-    use crate::move_choice::excess;
+    use crate::policy::move_choice::excess;
+    use crate::policy::scheme_choice::says_full;
     use crate::root::testing::map;
-    use crate::scheme_choice::says_full;
 
     fn drives(map: &ClusterMap) -> Vec<DriveId> {
         map.nodes.iter().flat_map(|node| &node.drives).map(|drive| drive.id).collect()

@@ -2,8 +2,8 @@
 //!
 //! Always holds: a group is never spread worse for balance, nor for a drain because a better drive is away for the moment.
 
-use crate::domains::Domains;
-use crate::replicas::{locations, replacement};
+use crate::policy::domains::Domains;
+use crate::policy::replicas::{locations, replacement};
 use crate::rows::Group;
 use consensus::ReplicaPlace;
 use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ROOT, ReplicaId};
@@ -80,7 +80,7 @@ fn tally<K: Ord>(keys: impl Iterator<Item = K>) -> BTreeMap<K, usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replicas::{misplaced, place_replicas};
+    use crate::policy::replicas::{misplaced, place_replicas};
     use crate::root::testing::map;
 
     fn founded(map: &ClusterMap, count: u64) -> Vec<Group> {

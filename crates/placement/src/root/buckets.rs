@@ -9,8 +9,8 @@ pub(crate) mod replication_row;
 pub mod settings;
 
 use super::{Counters, Verdict, decode_row, map};
-use crate::allocator::mix;
 use crate::commands::Reply;
+use crate::policy::allocator::mix;
 use crate::{Bootstrap, Bucket, BucketAccess, BucketState, Error, refusals};
 use consensus::{Rows, RowsMut};
 use protocol::{BucketId, GroupId, Versioning, wire};

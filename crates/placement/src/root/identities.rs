@@ -2,12 +2,12 @@
 //!
 //! Always holds: no row contains a secret. A secret key is derived from the cluster secret and the identity's current generation
 //! (`gateway::secret_keys`). Rows, logs and snapshots alone reveal nothing about it. The proposer draws all random values; replicas draw
-//! none. Each generation has its own salt. [Imported](crate::imported_keys) secret keys are in the directory, encrypted.
+//! none. Each generation has its own salt. [Imported](crate::directory::imported_keys) secret keys are in the directory, encrypted.
 
 use super::{Verdict, decode_row, time};
 use crate::Error;
 use crate::commands::Reply;
-use crate::imported_keys;
+use crate::directory::imported_keys;
 use crate::rows::{Identity, SALT_BYTES};
 use consensus::{Rows, RowsMut};
 use protocol::wire;

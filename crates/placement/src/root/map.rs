@@ -4,7 +4,7 @@
 
 use super::{Verdict, decode_row, map_rows};
 use crate::commands::Reply;
-use crate::durability::durability;
+use crate::policy::durability::durability;
 use crate::{Bootstrap, Error};
 use consensus::RowsMut;
 use protocol::limits::COMMAND_BYTES_MAX;

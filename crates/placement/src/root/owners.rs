@@ -4,11 +4,11 @@
 
 use super::{Counters, Verdict, buckets, identities, tables};
 use crate::Error;
-use crate::accounts::{Account, KeyOwner, User};
 use crate::commands::{LEVEL_2, LEVEL_3, Reply};
+use crate::directory::accounts::{Account, KeyOwner, User};
+use crate::directory::imported_keys::ImportedSecret;
+use crate::directory::roles::KeyMark;
 use crate::directory::{EncodedRow, KEY_BYTES_MAX, ROW_BYTES_MAX, Writes, key};
-use crate::imported_keys::ImportedSecret;
-use crate::roles::KeyMark;
 use crate::rows::{Identity, SALT_BYTES};
 use access::Incarnation;
 use consensus::RowsMut;
@@ -155,9 +155,9 @@ fn write(rows: &mut RowsMut<'_>, counters: &Counters, writes: Writes, reply: Rep
 mod tests {
     use super::*;
     use crate::Root;
-    use crate::accounts::StoredPolicy;
     use crate::commands::{Command, Query, VERSION_3, VERSION_4, VERSION_5};
     use crate::directory::ClusterStanding;
+    use crate::directory::accounts::StoredPolicy;
     use crate::root::testing::Model;
     use access::AccountId;
     use consensus::StateMachine;

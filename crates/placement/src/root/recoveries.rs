@@ -5,7 +5,7 @@
 use super::{COUNTERS, SKIPPED, Verdict, counters, decode_row, groups, time};
 use crate::Error;
 use crate::commands::Reply;
-use crate::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
+use crate::rows::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
 use consensus::group_recovery::recovered_counter;
 use consensus::{Rows, RowsMut};
 use protocol::wire;

@@ -218,8 +218,8 @@ pub(super) fn store(rows: &mut RowsMut<'_>, volume: &Volume) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::allocator::mix;
     use crate::commands::{Command, Query, VERSION_3};
+    use crate::policy::allocator::mix;
     use crate::root::testing::{Model, bootstrap};
     use crate::rows::Plan;
     use protocol::{DriveId, DriveState, NodeId, SlotIndex};

@@ -3,7 +3,7 @@
 //! Always holds: the order of fields and variants is a disk format (`docs/internals/formats/placement.md`) and never changes.
 
 use crate::Bucket;
-use crate::replication::{BucketReplication, ReplicationChange};
+use crate::rows::replication::{BucketReplication, ReplicationChange};
 use access::{AccountId, Acl, Ownership, Policy, PublicAccessBlock};
 use protocol::encryption::BucketEncryption;
 use serde::{Deserialize, Serialize};

@@ -5,8 +5,8 @@
 use super::following::StoredCluster;
 use super::{RootLeader, State};
 use crate::Error;
-use crate::relocation::{MoverPermit, MoverReport, Reencoding, UseSummary};
-use crate::scheme_choice::{Exclusion, SchemeChoice, choose_scheme};
+use crate::messages::relocation::{MoverPermit, MoverReport, Reencoding, UseSummary};
+use crate::policy::scheme_choice::{Exclusion, SchemeChoice, choose_scheme};
 use protocol::{ClassName, DriveId, GroupId, VolumeId};
 use runtime::time::{Instant, now, since};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -24,14 +24,14 @@ const NAMED_MAX: usize = 3;
 
 /// The leader's soft state about movers.
 #[derive(Default)]
-pub(super) struct MoverState {
+pub(super) struct BlobMoverState {
     reports: BTreeMap<GroupId, (Instant, MoverReport)>,
     /// The bytes that recent reports added.
     moved: VecDeque<(Instant, u64)>,
     permit: Option<(Instant, MoverPermit)>,
 }
 
-impl MoverState {
+impl BlobMoverState {
     fn hear(&mut self, report: MoverReport) {
         let before = self.reports.get(&report.partition).map_or(report.moved_bytes, |(_, before)| before.moved_bytes);
         self.moved.drain(..self.moved.partition_point(|(at, _)| since(*at) >= RATE_OVER));
@@ -105,7 +105,7 @@ impl RootLeader {
         reports
             .into_iter()
             .filter(|report| cluster.bootstrap.partitions.contains(&report.partition))
-            .for_each(|report| self.state().movers.hear(report));
+            .for_each(|report| self.state().blob_movers.hear(report));
         self.mover_permit(&cluster, deadline).await
     }
 
@@ -115,17 +115,17 @@ impl RootLeader {
         let cluster = self.cluster()?;
         let summary = self.read_uses(VolumeId(0), 1, deadline).await?.summary;
         let permit = self.mover_permit(&cluster, deadline).await?;
-        Ok(self.state().movers.progress(&cluster, summary, permit))
+        Ok(self.state().blob_movers.progress(&cluster, summary, permit))
     }
 
     async fn mover_permit(&self, cluster: &StoredCluster, deadline: Instant) -> Result<MoverPermit, Error> {
-        if let Some((_, permit)) = self.state().movers.permit.clone().filter(|(at, _)| since(*at) < PERMIT_AGE_MAX) {
+        if let Some((_, permit)) = self.state().blob_movers.permit.clone().filter(|(at, _)| since(*at) < PERMIT_AGE_MAX) {
             return Ok(permit);
         }
         let is_recovered = !self.unconfirmed_recoveries(deadline).await?.is_empty();
         let mut state = self.state();
         let permit = state.mover_permit(cluster, is_recovered);
-        state.movers.permit = Some((now(), permit.clone()));
+        state.blob_movers.permit = Some((now(), permit.clone()));
         Ok(permit)
     }
 }
@@ -134,7 +134,7 @@ impl RootLeader {
 #[cfg(not(madsim))]
 mod tests {
     use super::*;
-    use crate::relocation::Urgency;
+    use crate::messages::relocation::Urgency;
     use crate::root::testing::bootstrap;
     use crate::{DriveHealth, Heartbeat, LiveMap};
 
@@ -176,7 +176,7 @@ mod tests {
     #[test]
     fn it_is_done_only_when_all_partitions_have_counted_after_the_last_retirement() {
         let is_done = |silent, generation, redefined| {
-            let (cluster, mut movers) = (cluster(|live| live.head.redefined = redefined), MoverState::default());
+            let (cluster, mut movers) = (cluster(|live| live.head.redefined = redefined), BlobMoverState::default());
             for &partition in &cluster.bootstrap.partitions[silent..] {
                 movers.hear(MoverReport { partition, generation, pending_bytes: 0, urgent_bytes: 0, moved_bytes: 0, problem: None });
             }

@@ -2,10 +2,10 @@
 //!
 //! Always holds: only a rebuild puts a slot on other media, and only if the class has no drive for it. The slot moves back later.
 
-use crate::durability::Domain;
-use crate::move_choice::{NextMove, Targets, next_move};
-use crate::move_map::MoveMap;
-use crate::relocation::VolumeUse;
+use crate::messages::relocation::VolumeUse;
+use crate::policy::durability::Domain;
+use crate::policy::move_choice::{NextMove, Targets, next_move};
+use crate::policy::move_map::MoveMap;
 use crate::{Allocator, Bootstrap, LiveMap, Plan};
 use protocol::{ClassName, DriveId, Volume};
 use std::borrow::Cow;
@@ -66,7 +66,7 @@ impl ClassDrives {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::move_choice::drain_move;
+    use crate::policy::move_choice::drain_move;
     use crate::root::testing::{bootstrap, sealed_volume};
 
     #[test]

@@ -1,9 +1,9 @@
-//! Carries out the checks of [reach](crate::reach): the root leader asks witnesses, and any node dials as one.
+//! Carries out the checks of [reach](crate::soft_state::reach): the root leader asks witnesses, and any node dials as one.
 
 use super::RootLeader;
-use crate::leader::{DIAL, KNOWN_LEVEL, LeaderReply};
-use crate::liveness::Liveness;
-use crate::reach::Findings;
+use crate::messages::leader::{DIAL, KNOWN_LEVEL, LeaderReply};
+use crate::soft_state::liveness::Liveness;
+use crate::soft_state::reach::Findings;
 use bytes::Bytes;
 use futures::future::join_all;
 use protocol::limits::HEARTBEAT;

@@ -3,9 +3,9 @@
 use super::class_drives::ClassDrives;
 use super::{RootLeader, WORK};
 use crate::commands::{Command, Query, Reply, unexpected};
-use crate::domains::Domains;
-use crate::leader::{HEARD, LeaderReply, Refusal};
-use crate::move_map::MoveMap;
+use crate::messages::leader::{HEARD, LeaderReply, Refusal};
+use crate::policy::domains::Domains;
+use crate::policy::move_map::MoveMap;
 use crate::{Bootstrap, Error, LiveMap, MapEdit, NewDrive};
 use futures::future::join_all;
 use protocol::{ClassName, ClusterMap, DriveId, NodeId, ROOT, wire};

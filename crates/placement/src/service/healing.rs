@@ -12,8 +12,8 @@ pub(super) mod work_list;
 use super::{RootLeader, State};
 use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
-use crate::leader::FillFailure;
-use crate::move_choice::Targets;
+use crate::messages::leader::FillFailure;
+use crate::policy::move_choice::Targets;
 use crate::rows::{NewDrive, Plan, Work};
 use protocol::limits::{HEARTBEAT, LARGE_SLOT_BYTES_MAX, SUSPECT_AFTER, left_by_rebuilding};
 use protocol::{ClusterMap, DriveId, Epoch, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
@@ -70,7 +70,7 @@ pub struct RebuildState {
     pub(super) since: Option<Instant>,
     /// Each node's last request for work, with the age of its oldest read. A node that never asks runs an older build and would never do
     /// the work.
-    keepers: BTreeMap<NodeId, KeeperReport>,
+    repairers: BTreeMap<NodeId, RepairerReport>,
     /// The backoff of each volume after a failed rebuild.
     pauses: BTreeMap<VolumeId, VolumeBackoff>,
     /// Drives that could not be filled, and until when they are left alone.
@@ -101,7 +101,7 @@ struct VolumeBackoff {
 }
 
 #[derive(Clone, Copy)]
-struct KeeperReport {
+struct RepairerReport {
     asked: Instant,
     reading: Duration,
 }
@@ -129,7 +129,7 @@ impl RootLeader {
             state.healing.since.get_or_insert_with(now);
             let is_hopeless = |to: SlotPlace| {
                 let is_away = state.liveness.away_for(to.node, to.drive).is_some_and(|away| away >= TARGET_PATIENCE);
-                gone.contains(&to.drive) || is_away || state.healing.is_without_keeper(to.node, TARGET_PATIENCE)
+                gone.contains(&to.drive) || is_away || state.healing.is_without_repairer(to.node, TARGET_PATIENCE)
             };
             works.iter().filter(|work| is_hopeless(target(work))).collect()
         })?;
@@ -200,7 +200,7 @@ impl RootLeader {
     pub async fn begin_work(&self, volume: &Volume, plan: Plan) -> Result<bool, Error> {
         match self.propose(Command::BeginWork { volume: volume.id, epoch: volume.epoch, plan }, now() + STEP).await {
             Ok((_, Reply::Work(work))) => {
-                self.state().moving.note_begun(volume, plan);
+                self.state().slot_moves.note_begun(volume, plan);
                 let healing = &mut self.state().healing;
                 healing.works.insert(work);
                 healing.waits.remove(&volume.id);
@@ -218,7 +218,7 @@ impl RootLeader {
     /// The work for `node`. Fails until the rows were read in this term, because an empty answer makes the node cancel its work.
     pub fn works_of(&self, node: NodeId, damaged: &[(DriveId, VolumeId, SlotIndex)], reading_ms: u64) -> Result<Vec<Work>, Error> {
         let healing = &mut self.state().healing;
-        healing.keepers.insert(node, KeeperReport { asked: now(), reading: Duration::from_millis(reading_ms).min(READS_MAX) });
+        healing.repairers.insert(node, RepairerReport { asked: now(), reading: Duration::from_millis(reading_ms).min(READS_MAX) });
         match damaged {
             [] => healing.damaged.remove(&node),
             _ => healing.damaged.insert(node, damaged.iter().take(DAMAGED_MAX).copied().collect()),
@@ -239,13 +239,13 @@ impl RootLeader {
             let led = healing.since.map_or(Duration::ZERO, |since| now().saturating_duration_since(since));
             let mut longest = Duration::ZERO;
             for node in &map.nodes {
-                let keeper = healing.keepers.get(&node.id).map(|keeper| (keeper, now().saturating_duration_since(keeper.asked)));
+                let repairer = healing.repairers.get(&node.id).map(|repairer| (repairer, now().saturating_duration_since(repairer.asked)));
                 let is_heard = state.liveness.silence(node.id) < SUSPECT_AFTER;
-                longest = longest.max(match keeper {
-                    Some((keeper, ago)) if ago < SUSPECT_AFTER => keeper.reading + ago,
+                longest = longest.max(match repairer {
+                    Some((repairer, ago)) if ago < SUSPECT_AFTER => repairer.reading + ago,
                     _ if is_heard => return None,
                     // Its reads could last any time, but space must be reclaimed eventually.
-                    Some((keeper, _)) => UNHEARD_READS.max(keeper.reading),
+                    Some((repairer, _)) => UNHEARD_READS.max(repairer.reading),
                     None => UNHEARD_READS,
                 });
             }
@@ -260,7 +260,7 @@ impl RootLeader {
             (_, Reply::Volume(volume)) => {
                 runtime::probe!("placement: a slot came to another drive");
                 tracing::info!(volume = %volume.id, epoch = %volume.epoch, "a slot was rebuilt");
-                self.state().moving.note_filled(volume.id);
+                self.state().slot_moves.note_filled(volume.id);
                 let healing = &mut self.state().healing;
                 healing.works.remove(volume.id);
                 healing.pauses.remove(&volume.id);
@@ -322,11 +322,11 @@ impl State {
         let (unusable, healing) = (self.unusable(map), &self.healing);
         let mut targets = Targets { gone: gone.clone(), coming: healing.coming(), ..Targets::default() };
         if let Some(cluster) = &self.founded {
-            (targets.shedding, targets.fills) = (cluster.shedding.clone(), self.moving.fills(cluster));
+            (targets.shedding, targets.fills) = (cluster.shedding.clone(), self.slot_moves.fills(cluster));
         }
         for (node, drive) in map.nodes.iter().flat_map(|node| node.drives.iter().map(|drive| (node.id, drive.id))) {
             // No slot waits for a drive that refuses, or is nearly full: it may be so for good.
-            let takes_none = self.liveness.lacks_room(node, drive) || healing.is_without_keeper(node, SUSPECT_AFTER);
+            let takes_none = self.liveness.lacks_room(node, drive) || healing.is_without_repairer(node, SUSPECT_AFTER);
             if unusable.contains_key(&drive) || takes_none || healing.refuses(drive) {
                 targets.barred.insert(drive);
             } else if !healing.takes(node, drive) {
@@ -343,8 +343,8 @@ impl State {
 
 impl RebuildState {
     /// Whether `node` has not asked for work for so long: it runs an older program, or does nothing.
-    pub(super) fn is_without_keeper(&self, node: NodeId, patience: Duration) -> bool {
-        let last = self.keepers.get(&node).map(|keeper| keeper.asked).or(self.since);
+    pub(super) fn is_without_repairer(&self, node: NodeId, patience: Duration) -> bool {
+        let last = self.repairers.get(&node).map(|repairer| repairer.asked).or(self.since);
         last.is_some_and(|last| now().saturating_duration_since(last) >= patience)
     }
 
@@ -438,7 +438,7 @@ impl RebuildState {
     pub(super) fn takes(&self, node: NodeId, drive: DriveId) -> bool {
         let coming = self.works.onto(node);
         let (to_drive, to_node) = (coming.iter().filter(|work| target(work).drive == drive).count(), coming.len());
-        self.keepers.contains_key(&node) && !self.refuses(drive) && to_drive < COMING_TO_DRIVE_MAX && to_node < COMING_TO_NODE_MAX
+        self.repairers.contains_key(&node) && !self.refuses(drive) && to_drive < COMING_TO_DRIVE_MAX && to_node < COMING_TO_NODE_MAX
     }
 }
 

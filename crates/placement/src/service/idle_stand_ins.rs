@@ -4,9 +4,9 @@
 
 use super::State;
 use crate::Bootstrap;
-use crate::open_volumes::OpenVolumes;
-use crate::scheme_choice::{Exclusion, SchemeChoice};
-use crate::stand_in::StandIns;
+use crate::policy::scheme_choice::{Exclusion, SchemeChoice};
+use crate::policy::stand_in::StandIns;
+use crate::soft_state::open_volumes::OpenVolumes;
 use protocol::{ClassName, Scheme, VolumeId};
 use runtime::time::{Instant, now};
 use std::collections::BTreeMap;

@@ -2,9 +2,9 @@
 
 use super::State;
 use super::following::StoredCluster;
-use crate::move_choice::Targets;
+use crate::policy::move_choice::Targets;
+use crate::policy::scheme_choice::Exclusion;
 use crate::rows::NewDrive;
-use crate::scheme_choice::Exclusion;
 use protocol::limits::SUSPECT_AFTER;
 use protocol::{ClusterMap, DriveId, Volume};
 use std::borrow::Cow;
@@ -27,7 +27,7 @@ impl State {
         let (unusable, healing) = (self.unusable_for_heirs(map), &self.healing);
         let heirs = self.founded.iter().flat_map(|founded| &founded.new_drives).map(|new| (new.node, new.drive.id));
         let able = heirs.filter(|(node, drive)| {
-            !healing.refuses(*drive) && !healing.is_without_keeper(*node, SUSPECT_AFTER) && !unusable.contains_key(drive)
+            !healing.refuses(*drive) && !healing.is_without_repairer(*node, SUSPECT_AFTER) && !unusable.contains_key(drive)
         });
         able.map(|(node, drive)| (drive, !healing.takes(node, drive))).collect()
     }

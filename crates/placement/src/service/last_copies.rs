@@ -6,8 +6,8 @@
 use super::RootLeader;
 use super::healing::{CHOSEN_MAX, WorkKind};
 use crate::Error;
-use crate::leader::LastCopy;
-use crate::move_choice::{NextMove, way_back};
+use crate::messages::leader::LastCopy;
+use crate::policy::move_choice::{NextMove, way_back};
 use crate::rows::Plan;
 use protocol::limits::SUSPECT_AFTER;
 use protocol::{NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};

@@ -7,8 +7,8 @@
 use super::State;
 use super::following::StoredCluster;
 use crate::Error;
-use crate::open_volumes::Decision;
-use crate::scheme_choice::SchemeChoice;
+use crate::policy::scheme_choice::SchemeChoice;
+use crate::soft_state::open_volumes::Decision;
 use protocol::{ClassName, DriveId, NodeId, SlotPlace, Volume, VolumeState};
 use runtime::time::Instant;
 use std::collections::BTreeSet;

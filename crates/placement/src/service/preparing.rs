@@ -5,7 +5,7 @@
 use super::RootLeader;
 use super::following::StoredCluster;
 use crate::commands::{Command, Query, Reply, VERSION_9, unexpected};
-use crate::replicas::locations;
+use crate::policy::replicas::locations;
 use crate::root::map::DRIVES_BELOW_VERSION_9_MAX;
 use crate::{Error, LiveMap};
 use runtime::time::{Instant, now, timeout_at};

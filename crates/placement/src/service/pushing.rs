@@ -5,9 +5,9 @@
 
 use super::RootLeader;
 use crate::Error;
-use crate::changes::{ChangeBatch, Changes};
 use crate::commands::Query;
-use crate::leader::{HOLD, LeaderReply, Refusal, WatchRequest};
+use crate::messages::leader::{HOLD, LeaderReply, Refusal, WatchRequest};
+use crate::soft_state::changes::{ChangeBatch, Changes};
 use protocol::wire;
 use runtime::rpc::Request;
 use runtime::time::{Instant, now, sleep_until};

@@ -1,4 +1,4 @@
-//! What the root leader knows of [group recoveries](crate::recoveries).
+//! What the root leader knows of [group recoveries](crate::rows::recoveries).
 
 use super::RootLeader;
 use crate::Error;

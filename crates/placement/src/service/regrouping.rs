@@ -3,14 +3,14 @@
 //!
 //! Always holds: a group with a voter that is away, or with a replacement under way, is left to repair.
 
-use super::census::NODES_AT_ONCE;
 use super::following::StoredCluster;
 use super::healing::STEP;
+use super::slot_count::NODES_AT_ONCE;
 use super::{RootLeader, WORK};
 use crate::commands::Command;
-use crate::leader::{HAND_OVER, LED, LeaderReply};
-use crate::replicas::misplaced;
-use crate::voter_balance::{VoterMove, VoterTargets, next_leader};
+use crate::messages::leader::{HAND_OVER, LED, LeaderReply};
+use crate::policy::replicas::misplaced;
+use crate::policy::voter_balance::{VoterMove, VoterTargets, next_leader};
 use crate::{Error, Group};
 use consensus::ReplicaPlace;
 use futures::{StreamExt, stream};
@@ -84,7 +84,7 @@ impl RootLeader {
         if let Some(step) = targets.even_out(&healthy) {
             return self.begin_voter_move(step, "its node or drive has more voters than others").await;
         }
-        memory.settled = self.state().moving.stuck_voters.is_empty().then(|| (version, now()));
+        memory.settled = self.state().slot_moves.stuck_voters.is_empty().then(|| (version, now()));
         self.move_a_leader(healthy, &targets.barred, &mut memory.handed_over).await;
         Ok(())
     }
@@ -106,7 +106,7 @@ impl RootLeader {
             if may_dismiss && let Some(leaves) = self.surplus_voter(cluster, row) {
                 if has_turn {
                     self.propose(Command::BeginDismiss { group: row.group, leaves }, now() + STEP).await?;
-                    self.state().moving.has_new_replacement = true;
+                    self.state().slot_moves.has_new_replacement = true;
                     replacing += 1;
                 }
                 continue;
@@ -120,7 +120,7 @@ impl RootLeader {
                 stuck.extend(shed.iter().map(|voter| (voter.drive, format!("a voter of group {} cannot leave: {why}", row.group))));
             }
             if row.is_short() || row.replacing.is_some() {
-                self.state().moving.has_new_replacement = true;
+                self.state().slot_moves.has_new_replacement = true;
             }
             if !has_turn {
                 continue;
@@ -136,7 +136,7 @@ impl RootLeader {
                 replacing += 1;
             }
         }
-        let moving = &mut self.state().moving;
+        let moving = &mut self.state().slot_moves;
         (moving.stuck_voters, moving.are_voters_leaving) = (stuck, are_leaving);
         Ok(replacing > 0)
     }
@@ -161,14 +161,14 @@ impl RootLeader {
         let VoterMove { group, leaves, node, drive } = step;
         self.propose(Command::BeginReplace { group, leaves: Some(leaves), node, drive }, now() + STEP).await?;
         tracing::info!(%group, %leaves, %node, %drive, reason, "moving a replica");
-        self.state().moving.has_new_replacement = true;
+        self.state().slot_moves.has_new_replacement = true;
         Ok(())
     }
 
     /// A replica that was down or stopped when it left its group may never learn of that, and its files would hold up the drain.
     async fn remove_former_replicas(&self, cluster: &StoredCluster, shedding: &BTreeSet<DriveId>) {
         for drive in shedding {
-            let listed = self.state().moving.census.drives.get_mut(drive).map(|count| std::mem::take(&mut count.replicas));
+            let listed = self.state().slot_moves.counted.drives.get_mut(drive).map(|count| std::mem::take(&mut count.replicas));
             for (group, replica) in listed.unwrap_or_default() {
                 let Some(members) = self.groups.known(group).ok().filter(|members| members.is_gone(replica)) else { continue };
                 let place = ReplicaPlace { replica, node: cluster.live.drives[drive].node, drive: *drive };

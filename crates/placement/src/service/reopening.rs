@@ -5,9 +5,9 @@
 
 use super::{DRIVE_AWAY, RootLeader, State};
 use crate::commands::{Command, Query, Reply, unexpected};
-use crate::leader::{DriveRoom, RoomySlot};
-use crate::relocation::VolumeUse;
-use crate::scheme_choice::SchemeChoice;
+use crate::messages::leader::{DriveRoom, RoomySlot};
+use crate::messages::relocation::VolumeUse;
+use crate::policy::scheme_choice::SchemeChoice;
 use crate::{Error, Work};
 use protocol::{ClassName, DriveId, Epoch, NodeId, Scheme, SlotIndex, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now};

@@ -5,12 +5,13 @@
 //! group's answer ends a replacement.
 
 use super::RootLeader;
+use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
-use crate::liveness::SpentReplicas;
-use crate::replicas::{misplaced, replacement};
+use crate::messages::leader;
+use crate::policy::replicas::{misplaced, replacement};
 use crate::root::groups::PAGE_MAX;
 use crate::rows::{Group, Replacement};
-use crate::{Error, leader};
+use crate::soft_state::liveness::SpentReplicas;
 use consensus::members::{Change, ChangeRefusal};
 use consensus::{Members, ReplicaPlace};
 use futures::future::BoxFuture;
@@ -206,7 +207,7 @@ impl RootLeader {
         let is_thorough = spread.is_none();
         let mut why = ReplacementReasons { lost, spent, out_of_reach, refounded, misplaced: spread.unwrap_or_default() };
         let is_calm = why.lost.is_empty() && why.spent.is_empty() && why.out_of_reach.is_empty() && why.refounded.is_empty();
-        let has_news = std::mem::take(&mut self.state().moving.has_new_replacement);
+        let has_news = std::mem::take(&mut self.state().slot_moves.has_new_replacement);
         if settled && !has_news && !is_thorough && is_calm && why.misplaced.is_empty() {
             return Ok((Vec::new(), Arc::default(), Arc::new(why)));
         }
@@ -418,8 +419,8 @@ impl RootLeader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::liveness::Liveness;
     use crate::root::testing::map;
+    use crate::soft_state::liveness::Liveness;
     use crate::{DriveHealth, Heartbeat};
 
     #[test]

@@ -7,7 +7,8 @@ use super::RootLeader;
 use super::following::StoredCluster;
 use super::healing::STEP;
 use crate::commands::{Command, LEVEL_8, Query, Reply};
-use crate::{Error, Group, Membership, Replacement, leader};
+use crate::messages::leader;
+use crate::{Error, Group, Membership, Replacement};
 use consensus::ReplicaPlace;
 use consensus::members::Change;
 use protocol::ReplicaId;
@@ -35,7 +36,7 @@ impl RootLeader {
             Err(Error::StaleAttempt) => return Ok(false),
             Err(error) => return Err(error),
         }
-        self.state().moving.has_new_replacement = true;
+        self.state().slot_moves.has_new_replacement = true;
         Ok(true)
     }
 

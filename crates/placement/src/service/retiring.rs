@@ -4,16 +4,16 @@
 
 use super::following::StoredCluster;
 use super::healing::STEP;
-use super::moving::Census;
+use super::slot_moves::SlotCount;
 use super::slot_sizes::SlotSizes;
 use super::{RootLeader, State};
 use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
-use crate::durability::Domain;
 use crate::live_map::survived_by;
-use crate::relocation::{Retirement, UsePage, VolumeUse};
-use crate::scheme_choice::SchemeChoice;
-use crate::stand_in::StandIns;
+use crate::messages::relocation::{Retirement, UsePage, VolumeUse};
+use crate::policy::durability::Domain;
+use crate::policy::scheme_choice::SchemeChoice;
+use crate::policy::stand_in::StandIns;
 use protocol::{ClassName, Epoch, Scheme, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now, since};
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ const EMPTY_MAX: Duration = Duration::from_secs(50);
 /// The leader's soft state about retirements.
 #[derive(Default)]
 pub(super) struct RetireState {
-    /// Since when each class has had its own scheme, and whether a census was asked for since.
+    /// Since when each class has had its own scheme, and whether a count was asked for since.
     calm: BTreeMap<ClassName, (Instant, bool)>,
     /// Sealed volumes that were found empty and are not retired: at which epoch, and when.
     empty: BTreeMap<VolumeId, (Epoch, Instant)>,
@@ -66,7 +66,7 @@ fn retirement(cluster: &StoredCluster, volume: &Volume, facts: VolumeFacts, pati
 }
 
 impl State {
-    /// Note which classes can have their own scheme, and ask for a census when an outage has ended.
+    /// Note which classes can have their own scheme, and ask for a count when an outage has ended.
     pub(super) fn watch_outages(&mut self, allowed: StandIns) {
         let Some(cluster) = self.founded.clone() else { return };
         for (name, class) in &cluster.classes {
@@ -76,15 +76,15 @@ impl State {
             }
             let (begun, is_counted) = self.retiring.calm.entry(*name).or_insert((now(), false));
             if since(*begun) >= CALM_FOR_WEAK && !std::mem::replace(is_counted, true) {
-                self.moving.census.next = None;
+                self.slot_moves.counted.next = None;
             }
         }
     }
 }
 
 impl RetireState {
-    fn facts(&mut self, census: &Census, has_shards: bool, volume: &Volume, used: VolumeUse, breaks_promise: bool) -> VolumeFacts {
-        let is_counted = || volume.slots.iter().all(|slot| census.drives.get(&slot.drive).is_some_and(|count| count.is_loaded));
+    fn facts(&mut self, counted: &SlotCount, has_shards: bool, volume: &Volume, used: VolumeUse, breaks_promise: bool) -> VolumeFacts {
+        let is_counted = || volume.slots.iter().all(|slot| counted.drives.get(&slot.drive).is_some_and(|count| count.is_loaded));
         let is_empty = !has_shards && is_counted() && volume.state == VolumeState::Sealed && used.retired.is_none();
         let earlier = self.empty.remove(&volume.id).filter(|(epoch, _)| is_empty && *epoch == volume.epoch);
         let empty_for = earlier.map_or(Duration::ZERO, |(_, found)| since(found));
@@ -102,7 +102,7 @@ impl RootLeader {
     pub(super) async fn retire_volumes(
         &self,
         cluster: &StoredCluster,
-        census: &Census,
+        counted: &SlotCount,
         files: &SlotSizes,
         survived: &mut BTreeMap<Scheme, Option<Domain>>,
         page: &mut [Volume],
@@ -113,7 +113,7 @@ impl RootLeader {
             let used = uses.get(&volume.id).copied().unwrap_or_default();
             let class = cluster.class(used.class);
             let survived = *survived.entry(volume.scheme).or_insert_with(|| survived_by(&cluster.bootstrap.map, volume.scheme));
-            let facts = self.state().retiring.facts(census, files.has_shards(volume.id), volume, used, survived < class.survives);
+            let facts = self.state().retiring.facts(counted, files.has_shards(volume.id), volume, used, survived < class.survives);
             let retired = retirement(cluster, volume, facts, self.rebuild_after.zone.clamp(CALM_MIN, CALM_MAX));
             if retired == used.retired {
                 continue;

@@ -5,9 +5,9 @@
 use super::RootLeader;
 use crate::Error;
 use crate::commands::{Query, Reply, unexpected};
+use crate::messages::tally::{TallyRequest, VolumeCounter, VolumeTally};
 use crate::root::volumes::PAGE_MAX;
-use crate::tally::{TallyRequest, VolumeCounter, VolumeTally};
-use crate::volume_table::{VolumeRow, VolumeTable};
+use crate::soft_state::volume_table::{VolumeRow, VolumeTable};
 use protocol::VolumeId;
 use runtime::jobs::{Job, JobPace};
 use runtime::sync::MutexGuard;

@@ -1,23 +1,23 @@
 //! The root leader's count of what lies where. It asks all nodes for the sizes of their slots, and walks over all volumes. On the way it
 //! retires volumes, corrects `at_risk` flags, and finds the slots to move for spreading, drains and balance.
-//! [`moving`](super::moving) begins those moves.
+//! [`slot_moves`](super::slot_moves) begins those moves.
 //!
 //! Always holds: a change of the map counts as walked only when every volume, and every work on one, has the flag that this map demands.
 
 use super::following::StoredCluster;
 use super::healing::STEP;
-use super::moving::{Census, DriveCount, MoveReason};
+use super::slot_moves::{DriveCount, MoveReason, SlotCount};
 use super::slot_sizes::SlotSizes;
 use super::{RootLeader, State, WORK};
-use crate::allocator::mix;
 use crate::commands::{Command, Query, Reply, unexpected};
-use crate::domains::{Spread, SpreadLimits, drives};
-use crate::leader::INVENTORY;
-use crate::move_choice::{NextMove, Targets};
-use crate::movement::{DriveFiles, Inventory};
-use crate::relocation::VolumeUse;
+use crate::messages::leader::INVENTORY;
+use crate::messages::movement::{DriveFiles, Inventory};
+use crate::messages::relocation::VolumeUse;
+use crate::policy::allocator::mix;
+use crate::policy::domains::{Spread, SpreadLimits, drives};
+use crate::policy::move_choice::{NextMove, Targets};
+use crate::policy::shard_balance::{self, DriveFill, Layouts, SAMPLE_MAX};
 use crate::root::volumes::PAGE_MAX;
-use crate::shard_balance::{self, DriveFill, Layouts, SAMPLE_MAX};
 use crate::{Error, MapEdit, Plan, Work};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -29,31 +29,31 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often the leader checks whether a census is due.
+/// How often the leader checks whether a count is due.
 const LOOK: Duration = Duration::from_secs(1);
-/// The least pause after a census: while slots move or drives drain, and otherwise.
+/// The least pause after a count: while slots move or drives drain, and otherwise.
 const BUSY_PAUSE: Duration = Duration::from_secs(3);
 const IDLE_PAUSE: Duration = Duration::from_secs(60);
-/// In a large cluster the pause is this many times as long as the census took: while busy, and otherwise.
+/// In a large cluster the pause is this many times as long as the count took: while busy, and otherwise.
 const BUSY_REST: u32 = 2;
 const IDLE_REST: u32 = 50;
 /// Nodes that are asked at a time.
 pub(super) const NODES_AT_ONCE: usize = 32;
-/// Most volumes that one census queues for spreading and drains.
+/// Most volumes that one count queues for spreading and drains.
 const DUE_MAX: usize = 1024;
 /// Drives that differ by less are even. An operator who has added a drive expects it to fill in a small store too.
 const IGNORED_BYTES: u64 = 256 << 20;
 const IGNORED_BYTES_RESHAPED: u64 = 64 << 10;
 
-/// Take a census whenever one is due, while leading.
+/// Count the slots whenever that is due, while leading.
 pub(super) async fn count(root_leader: Arc<RootLeader>, job: Job) {
     let round = async move |(): &mut ()| {
         let (Some(term), Ok(cluster)) = (root_leader.lead(), root_leader.cluster()) else { return Ok(()) };
-        if !cluster.is_seeded() || !root_leader.state().is_census_due(&cluster) {
+        if !cluster.is_seeded() || !root_leader.state().is_count_due(&cluster) {
             return Ok(());
         }
-        match root_leader.take_census(&cluster).await {
-            Ok(census) if root_leader.lead() == Some(term) => root_leader.state().moving.census = census,
+        match root_leader.count_slots(&cluster).await {
+            Ok(counted) if root_leader.lead() == Some(term) => root_leader.state().slot_moves.counted = counted,
             Ok(_) => {}
             Err(error) => {
                 sleep(BUSY_PAUSE).await;
@@ -65,10 +65,10 @@ pub(super) async fn count(root_leader: Arc<RootLeader>, job: Job) {
     job.repeat(JobPace::every(LOOK), round).await;
 }
 
-/// A census that is being taken.
+/// A count that is being taken.
 struct Walk<'a> {
     cluster: &'a StoredCluster,
-    census: Census,
+    counted: SlotCount,
     files: SlotSizes,
     works: BTreeMap<VolumeId, Work>,
     limits: BTreeMap<(ClassName, Scheme), SpreadLimits>,
@@ -82,13 +82,13 @@ struct Walk<'a> {
 }
 
 impl RootLeader {
-    async fn take_census(&self, cluster: &StoredCluster) -> Result<Census, Error> {
+    async fn count_slots(&self, cluster: &StoredCluster) -> Result<SlotCount, Error> {
         // A volume whose drives were chosen under the previous map is stored before the walk begins.
         drop(self.entering.lock().await);
         let mut files = SlotSizes::default();
-        let census = self.fetch_inventories(cluster, &mut files).await;
+        let counted = self.fetch_inventories(cluster, &mut files).await;
         let (salt, Reply::Works(works)) = self.read(Query::Works, now() + STEP).await? else { return Err(unexpected(&Reply::Done)) };
-        let mut walk = Walk::new(cluster, census, files, &works, salt);
+        let mut walk = Walk::new(cluster, counted, files, &works, salt);
         let (begun, head) = (now(), &cluster.live.head);
         self.walk_volumes(&mut walk).await?;
         if head.walked < head.reshaped && !walk.is_doubtful {
@@ -96,28 +96,28 @@ impl RootLeader {
         }
         let targets = self.with_gone(|state, map, gone| state.targets(map, gone))?;
         let fills = walk.fills(&self.state(), &targets);
-        let is_unsettled = walk.is_doubtful || walk.census.obstacle.is_some() || walk.census.keeps_strays;
-        let mut census = walk.plan_balance(fills);
-        let is_unsettled = is_unsettled || census.is_plan_deferred;
-        let is_draining = cluster.shedding.iter().any(|drive| census.drives.get(drive).is_some_and(|count| count.slots > 0))
+        let is_unsettled = walk.is_doubtful || walk.counted.obstacle.is_some() || walk.counted.keeps_strays;
+        let mut counted = walk.plan_balance(fills);
+        let is_unsettled = is_unsettled || counted.is_plan_deferred;
+        let is_draining = cluster.shedding.iter().any(|drive| counted.drives.get(drive).is_some_and(|count| count.slots > 0))
             || cluster.live.drives.values().any(|drive| drive.state == crate::Membership::Draining);
         let soon = now() + BUSY_PAUSE.max(since(begun) * BUSY_REST);
         let late = now() + IDLE_PAUSE.max(since(begun) * IDLE_REST);
-        census.next = Some((soon, if is_unsettled && cluster.is_reshaped() || is_draining { soon } else { late }));
-        Ok(census)
+        counted.next = Some((soon, if is_unsettled && cluster.is_reshaped() || is_draining { soon } else { late }));
+        Ok(counted)
     }
 
-    /// A census that has only what the nodes know.
-    async fn fetch_inventories(&self, cluster: &StoredCluster, files: &mut SlotSizes) -> Census {
-        let mut census = Census { version: cluster.live.head.version, filled: self.state().moving.filled, ..Census::default() };
+    /// A count that has only what the nodes know.
+    async fn fetch_inventories(&self, cluster: &StoredCluster, files: &mut SlotSizes) -> SlotCount {
+        let mut counted = SlotCount { version: cluster.live.head.version, filled: self.state().slot_moves.filled, ..SlotCount::default() };
         let silent = self.state().liveness.suspected();
         let nodes = cluster.in_service.nodes.iter().filter(|node| !node.drives.is_empty() && !silent.contains_key(&node.id));
         let calls: Vec<_> = nodes.map(|node| self.fetch_inventory(node.id)).collect();
         let mut answers = stream::iter(calls).buffered(NODES_AT_ONCE);
         while let Some((node, inventory)) = answers.next().await {
-            census.take_inventory(cluster, node, inventory, files);
+            counted.take_inventory(cluster, node, inventory, files);
         }
-        census
+        counted
     }
 
     /// Empty if the node does not answer.
@@ -139,7 +139,7 @@ impl RootLeader {
             walk.uses = self.read_uses(after, PAGE_MAX, now() + STEP).await?.uses;
             after = last.id;
             walk.is_doubtful |=
-                !self.retire_volumes(walk.cluster, &walk.census, &walk.files, &mut survived, &mut page, &mut walk.uses).await?;
+                !self.retire_volumes(walk.cluster, &walk.counted, &walk.files, &mut survived, &mut page, &mut walk.uses).await?;
             if looked.is_none_or(|at| since(at) >= LOOK) {
                 (targets, looked) = (self.with_gone(|state, map, gone| state.targets(map, gone))?, Some(now()));
             }
@@ -171,7 +171,7 @@ impl RootLeader {
     }
 }
 
-impl Census {
+impl SlotCount {
     pub(super) fn take_inventory(&mut self, cluster: &StoredCluster, node: NodeId, inventory: Inventory, sizes: &mut SlotSizes) {
         self.keeps_strays |= inventory.keeps_strays;
         for listed in inventory.drives {
@@ -187,10 +187,10 @@ impl Census {
 }
 
 impl<'a> Walk<'a> {
-    fn new(cluster: &'a StoredCluster, census: Census, files: SlotSizes, works: &[Work], salt: u64) -> Walk<'a> {
+    fn new(cluster: &'a StoredCluster, counted: SlotCount, files: SlotSizes, works: &[Work], salt: u64) -> Walk<'a> {
         let works = works.iter().map(|work| (work.volume, *work)).collect();
         let (limits, uses, samples) = Default::default();
-        Walk { cluster, census, files, works, limits, uses, samples, salt, is_doubtful: false }
+        Walk { cluster, counted, files, works, limits, uses, samples, salt, is_doubtful: false }
     }
 
     fn use_of(&self, volume: &Volume) -> VolumeUse {
@@ -225,12 +225,12 @@ impl<'a> Walk<'a> {
     /// Count the volume, and queue or sample it if it may move.
     fn take(&mut self, volume: Volume, obstacle: impl Fn(&Volume, &Targets) -> Option<String>, targets: &Targets) {
         let (cluster, bytes) = (self.cluster, self.files.slot_bytes(&volume));
-        self.census.sizes.push((volume.id, bytes));
+        self.counted.sizes.push((volume.id, bytes));
         let planned = self.planned(&volume).map(|(slots, _)| slots);
         for (drive, next) in drives(&volume.slots).zip(drives(planned.as_ref().unwrap_or(&volume.slots))) {
-            let count = self.census.drives.entry(drive).or_default();
+            let count = self.counted.drives.entry(drive).or_default();
             (count.slots, count.shard_bytes) = (count.slots + 1, count.shard_bytes + bytes);
-            self.census.drives.entry(next).or_default().planned_bytes += bytes;
+            self.counted.drives.entry(next).or_default().planned_bytes += bytes;
         }
         let used = self.use_of(&volume);
         let targets = &*cluster.class(used.class).targets(targets, &volume, used);
@@ -241,15 +241,15 @@ impl<'a> Walk<'a> {
             used.retired.is_none() && self.limits[&(used.class, volume.scheme)].promised >= cluster.class(used.class).survives;
         let is_uneven = may_scatter && cluster.is_reshaped() && spread == Spread::Uneven;
         let mut obstacle = obstacle(&volume, targets);
-        if (is_uneven || !shed.is_empty()) && obstacle.is_none() && self.census.due.len() < DUE_MAX {
+        if (is_uneven || !shed.is_empty()) && obstacle.is_none() && self.counted.due.len() < DUE_MAX {
             let reason = if shed.is_empty() { MoveReason::Spread } else { MoveReason::Drain };
             match reason.next_move(cluster, used.class, &volume, targets) {
                 NextMove::Nothing if planned.is_none() => obstacle = Some(no_drive(volume.scheme)),
-                _ => self.census.due.push((volume.id, reason)),
+                _ => self.counted.due.push((volume.id, reason)),
             }
         }
         if let Some(why) = obstacle {
-            shed.into_iter().for_each(|drive| self.census.drives.entry(drive).or_default().block(&why));
+            shed.into_iter().for_each(|drive| self.counted.drives.entry(drive).or_default().block(&why));
         } else if may_scatter && planned.is_none() && bytes > 0 && !volume.at_risk {
             let volume = Arc::new(volume);
             for drive in drives(&volume.slots) {
@@ -269,8 +269,8 @@ impl<'a> Walk<'a> {
     fn fills(&mut self, state: &State, targets: &Targets) -> Vec<Vec<DriveFill>> {
         let mut by_media: BTreeMap<&str, Vec<DriveFill>> = BTreeMap::new();
         for drive in self.cluster.live.drives.values().filter(|drive| drive.takes_shards() && !targets.gone.contains(&drive.id)) {
-            let Some(count) = self.census.drives.get(&drive.id).filter(|count| count.is_loaded && drive.bytes > 0) else {
-                self.census.obstacle = Some(format!("{drive} has not reported its slots"));
+            let Some(count) = self.counted.drives.get(&drive.id).filter(|count| count.is_loaded && drive.bytes > 0) else {
+                self.counted.obstacle = Some(format!("{drive} has not reported its slots"));
                 return Vec::new();
             };
             let (free, total) = state.liveness.space(drive.node, drive.id);
@@ -286,22 +286,22 @@ impl<'a> Walk<'a> {
         by_media.into_values().collect()
     }
 
-    fn plan_balance(self, fills: Vec<Vec<DriveFill>>) -> Census {
-        let Walk { cluster, mut census, samples, .. } = self;
-        census.due.sort_by_key(|(_, reason)| *reason == MoveReason::Drain);
+    fn plan_balance(self, fills: Vec<Vec<DriveFill>>) -> SlotCount {
+        let Walk { cluster, mut counted, samples, .. } = self;
+        counted.due.sort_by_key(|(_, reason)| *reason == MoveReason::Drain);
         // Volumes that are moving are in no sample. A plan without them would take slots from the wrong drives.
-        if census.drives.values().any(|count| count.planned_bytes != count.shard_bytes) || !census.due.is_empty() {
-            census.is_plan_deferred = true;
-            return census;
+        if counted.drives.values().any(|count| count.planned_bytes != count.shard_bytes) || !counted.due.is_empty() {
+            counted.is_plan_deferred = true;
+            return counted;
         }
         let sampled = samples.into_values().flat_map(BTreeMap::into_values);
         // A volume is in the samples of several drives.
         let mut layouts: Layouts =
-            sampled.filter_map(Arc::into_inner).map(|volume| (volume.id, (census.slot_bytes(volume.id), volume.slots))).collect();
+            sampled.filter_map(Arc::into_inner).map(|volume| (volume.id, (counted.slot_bytes(volume.id), volume.slots))).collect();
         let ignored_bytes = if cluster.is_reshaped() { IGNORED_BYTES_RESHAPED } else { IGNORED_BYTES };
         let moves = fills.into_iter().flat_map(|fills| shard_balance::plan(&cluster.domains, fills, &mut layouts, ignored_bytes));
-        census.due.extend(moves.map(|step| (step.volume, MoveReason::Balance(step))));
-        census
+        counted.due.extend(moves.map(|step| (step.volume, MoveReason::Balance(step))));
+        counted
     }
 }
 
@@ -327,7 +327,7 @@ mod tests {
         let old = sealed_volume(1, std::array::from_fn(|slot| founding.map.nodes[0].drives[slot].id.0));
         let cluster = &StoredCluster::new(founding, live);
         let walk = |volume: &Volume, works: &[Work]| {
-            let mut walk = Walk::new(cluster, Census::default(), SlotSizes::default(), works, 0);
+            let mut walk = Walk::new(cluster, SlotCount::default(), SlotSizes::default(), works, 0);
             (walk.correction(volume), walk.is_doubtful)
         };
         let marked = Volume { at_risk: true, ..old.clone() };
@@ -350,10 +350,10 @@ mod tests {
         let old = sealed_volume(1, std::array::from_fn(|slot| founding.map.nodes[slot / 3].drives[slot].id.0));
         let cluster = &StoredCluster::new(founding, live);
         let moves = ["rs(3,3)", "rs(5,1)"].map(|scheme| {
-            let mut walk = Walk::new(cluster, Census::default(), SlotSizes::default(), &[], 0);
+            let mut walk = Walk::new(cluster, SlotCount::default(), SlotSizes::default(), &[], 0);
             walk.files.insert(old.slots[0].drive, vec![(old.id, 1)]);
             walk.take(Volume { scheme: scheme.parse().unwrap(), ..old.clone() }, |_, _| None, &Targets::default());
-            (walk.census.due.len(), walk.samples.len())
+            (walk.counted.due.len(), walk.samples.len())
         });
         assert_eq!(moves, [(1, 6), (0, 0)]);
     }

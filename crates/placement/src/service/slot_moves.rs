@@ -1,4 +1,4 @@
-//! Begins the moves that the last census found: to spread volumes, to drain drives, and to balance them, in this order.
+//! Begins the moves that the last count found: to spread volumes, to drain drives, and to balance them, in this order.
 //!
 //! Always holds: repair goes first. None of these moves begins while a rebuild waits for a target, they leave half of each target's places
 //! free, and one on a volume that comes to need repair is abandoned.
@@ -7,11 +7,11 @@ use super::following::StoredCluster;
 use super::healing::{CHOSEN_MAX, STEP};
 use super::{RootLeader, State};
 use crate::commands::{Command, Reply, unexpected};
-use crate::domains::drives;
-use crate::move_choice::{NextMove, Targets, drain_move, spread_move};
-use crate::movement::{BalanceState, DriveFiles, DriveLoad, Movement};
-use crate::relocation::VolumeUse;
-use crate::shard_balance::BalanceMove;
+use crate::messages::movement::{BalanceState, DriveFiles, DriveLoad, Movement};
+use crate::messages::relocation::VolumeUse;
+use crate::policy::domains::drives;
+use crate::policy::move_choice::{NextMove, Targets, drain_move, spread_move};
+use crate::policy::shard_balance::BalanceMove;
 use crate::{Error, Group, MapDrive, Membership, Plan, Work};
 use futures::future::try_join_all;
 use protocol::{ClassName, DriveId, Epoch, GroupId, ReplicaId, Volume, VolumeId, VolumeState};
@@ -56,10 +56,10 @@ impl MoveReason {
 
 /// What lay where at the last walk over all volumes.
 #[derive(Default)]
-pub(super) struct Census {
-    /// Of the map; 0 before the first census.
+pub(super) struct SlotCount {
+    /// Of the map; 0 before the first count.
     pub version: u64,
-    /// [`MoveState::filled`] when it began.
+    /// [`SlotMoveState::filled`] when it began.
     pub filled: u64,
     /// The next one is due at the first time if moves have ended, and at the second in any case.
     pub next: Option<(Instant, Instant)>,
@@ -76,14 +76,14 @@ pub(super) struct Census {
     pub is_plan_deferred: bool,
 }
 
-impl Census {
-    /// Living shards in one slot; 0 for a volume that is newer than the census.
+impl SlotCount {
+    /// Living shards in one slot; 0 for a volume that is newer than the count.
     pub fn slot_bytes(&self, volume: VolumeId) -> u64 {
         self.sizes.binary_search_by_key(&volume, |(id, _)| *id).map_or(0, |at| self.sizes[at].1)
     }
 }
 
-/// One drive in a [`Census`].
+/// One drive in a [`SlotCount`].
 #[derive(Clone, Default)]
 pub(super) struct DriveCount {
     pub slots: u64,
@@ -109,8 +109,8 @@ impl DriveCount {
 
 /// The leader's soft state about moves.
 #[derive(Default)]
-pub(super) struct MoveState {
-    pub census: Census,
+pub(super) struct SlotMoveState {
+    pub counted: SlotCount,
     /// The moves that began here, by volume and epoch. Those of a former leader count as repair, unless a drive of theirs is gone.
     begun: BTreeMap<(VolumeId, Epoch), MoveReason>,
     /// The bytes of each work under way that takes a slot to another drive.
@@ -128,13 +128,13 @@ pub(super) struct MoveState {
     pub has_new_replacement: bool,
 }
 
-impl MoveState {
+impl SlotMoveState {
     /// Count a slot at its target from now on, so that the next choice does not overshoot.
     pub fn note_begun(&mut self, volume: &Volume, Plan::Move { slot, to, .. }: Plan) {
         let from = volume.slots[usize::from(slot.0)].drive;
-        let bytes = if from == to.drive { 0 } else { self.census.slot_bytes(volume.id) };
-        self.census.drives.entry(from).and_modify(|count| count.planned_bytes = count.planned_bytes.saturating_sub(bytes));
-        self.census.drives.entry(to.drive).and_modify(|count| count.planned_bytes += bytes);
+        let bytes = if from == to.drive { 0 } else { self.counted.slot_bytes(volume.id) };
+        self.counted.drives.entry(from).and_modify(|count| count.planned_bytes = count.planned_bytes.saturating_sub(bytes));
+        self.counted.drives.entry(to.drive).and_modify(|count| count.planned_bytes += bytes);
         self.carried.insert(volume.id, bytes);
         self.begun.remove(&(volume.id, volume.epoch));
     }
@@ -148,19 +148,19 @@ impl MoveState {
     /// The fill of each drive that takes slots, in percent of the cluster's. Empty while that is unknown or zero.
     pub fn fills(&self, cluster: &StoredCluster) -> BTreeMap<DriveId, u64> {
         let sized = cluster.live.drives.values().filter(|drive| drive.takes_shards() && drive.bytes > 0);
-        let counted = sized.map(|drive| (drive, self.census.drives.get(&drive.id).map_or(0.0, |count| count.planned_bytes as f64)));
+        let counted = sized.map(|drive| (drive, self.counted.drives.get(&drive.id).map_or(0.0, |count| count.planned_bytes as f64)));
         let mean = counted.clone().map(|(_, bytes)| bytes).sum::<f64>() / counted.clone().map(|(drive, _)| drive.bytes as f64).sum::<f64>();
         counted.filter(|_| mean > 0.0).map(|(drive, bytes)| (drive.id, (100.0 * bytes / drive.bytes as f64 / mean) as u64)).collect()
     }
 }
 
 impl State {
-    pub(super) fn is_census_due(&self, cluster: &StoredCluster) -> bool {
-        let census = &self.moving.census;
-        let is_balancing = census.due.iter().any(|(_, reason)| reason.is_balance()) && !self.moving.begun.is_empty();
-        let is_outdated = census.filled != self.moving.filled && cluster.is_reshaped();
-        let is_time = census.next.is_none_or(|(soon, late)| !is_balancing && now() >= if is_outdated { soon } else { late });
-        self.followed_in == self.term && (is_time || census.version != cluster.live.head.version)
+    pub(super) fn is_count_due(&self, cluster: &StoredCluster) -> bool {
+        let counted = &self.slot_moves.counted;
+        let is_balancing = counted.due.iter().any(|(_, reason)| reason.is_balance()) && !self.slot_moves.begun.is_empty();
+        let is_outdated = counted.filled != self.slot_moves.filled && cluster.is_reshaped();
+        let is_time = counted.next.is_none_or(|(soon, late)| !is_balancing && now() >= if is_outdated { soon } else { late });
+        self.followed_in == self.term && (is_time || counted.version != cluster.live.head.version)
     }
 
     /// Whether the volume has a slot on a gone drive, last copies, or damage that its drain would not mend.
@@ -188,7 +188,7 @@ impl State {
         if from == to.drive || targets.gone.contains(&from) {
             return false;
         }
-        match self.moving.begun.get(&(work.volume, work.epoch)) {
+        match self.slot_moves.begun.get(&(work.volume, work.epoch)) {
             Some(MoveReason::Balance(_)) if cluster.live.head.balance_paused => true,
             Some(MoveReason::Drain) if !targets.shedding.contains(&from) => true,
             Some(_) => self.needs_repair(volume, targets),
@@ -198,21 +198,21 @@ impl State {
 
     /// Why no balance of shards, voters or leaders may begin.
     pub(super) fn obstacle_to_balance(&self, cluster: &StoredCluster, gone: &BTreeSet<DriveId>) -> Option<BalanceState> {
-        let (head, census) = (&cluster.live.head, &self.moving.census);
+        let (head, counted) = (&cluster.live.head, &self.slot_moves.counted);
         if head.balance_paused {
             return Some(BalanceState::Paused);
         }
         let mut used = cluster.live.drives.values().filter(|drive| drive.state == Membership::In && !gone.contains(&drive.id));
-        let why = if census.keeps_strays {
+        let why = if counted.keeps_strays {
             "a group was recovered or does not answer, so moved slots would not be freed. See `keepstone status`".to_owned()
         } else if let Some(drive) = used.find(|drive| self.liveness.away_for(drive.node, drive.id).is_some()) {
             format!("{drive} is away")
-        } else if census.version != head.version || head.walked < head.reshaped {
+        } else if counted.version != head.version || head.walked < head.reshaped {
             "the slots are being counted".to_owned()
-        } else if self.healing.is_waiting_for_targets() || census.due.iter().any(|(_, reason)| !reason.is_balance()) {
+        } else if self.healing.is_waiting_for_targets() || counted.due.iter().any(|(_, reason)| !reason.is_balance()) {
             "repair, spreading and drains go first".to_owned()
         } else {
-            census.obstacle.clone()?
+            counted.obstacle.clone()?
         };
         Some(BalanceState::Waiting(why))
     }
@@ -223,10 +223,11 @@ impl State {
             return Vec::new();
         }
         let (may_balance, mut seen) = (self.obstacle_to_balance(cluster, &targets.gone).is_none(), BTreeSet::new());
-        let firsts = self.moving.census.due.iter().copied().filter(|(volume, _)| seen.insert(*volume) && self.healing.is_free(*volume));
+        let firsts =
+            self.slot_moves.counted.due.iter().copied().filter(|(volume, _)| seen.insert(*volume) && self.healing.is_free(*volume));
         let allowed = firsts.filter(|(_, reason)| match reason {
-            MoveReason::Spread => !self.moving.census.keeps_strays,
-            MoveReason::Drain => !self.moving.are_voters_leaving,
+            MoveReason::Spread => !self.slot_moves.counted.keeps_strays,
+            MoveReason::Drain => !self.slot_moves.are_voters_leaving,
             MoveReason::Balance(step) => may_balance && !targets.busy.contains(&step.to.drive),
         });
         allowed.take(CHOSEN_MAX).collect()
@@ -234,7 +235,7 @@ impl State {
 
     fn load_of(&self, drive: &MapDrive, groups: &[Group], voters: u64) -> DriveLoad {
         let DriveCount { slots, shard_bytes, files, kept, blocked, .. } =
-            self.moving.census.drives.get(&drive.id).cloned().unwrap_or_default();
+            self.slot_moves.counted.drives.get(&drive.id).cloned().unwrap_or_default();
         let of_files = match files {
             _ if drive.state != Membership::Draining => None,
             None => Some("it does not answer, so its files cannot be checked".to_owned()),
@@ -244,7 +245,7 @@ impl State {
                 .then(|| "replicas from before a group recovery are never deleted".to_owned()),
         };
         let blocked =
-            self.moving.stuck_voters.get(&drive.id).cloned().into_iter().chain(of_files).chain(blocked).take(BLOCKED_MAX).collect();
+            self.slot_moves.stuck_voters.get(&drive.id).cloned().into_iter().chain(of_files).chain(blocked).take(BLOCKED_MAX).collect();
         let (free_bytes, total_bytes) = self.liveness.space(drive.node, drive.id);
         DriveLoad { drive: drive.id, slots, shard_bytes, free_bytes, total_bytes, voters, blocked, files }
     }
@@ -256,12 +257,14 @@ impl RootLeader {
         let cluster = self.cluster()?;
         let suspects = self.with_gone(|state, map, gone| {
             let works = &state.healing.works;
-            state.moving.begun.retain(|(volume, epoch), _| works.of(*volume).is_some_and(|work| work.epoch == *epoch));
-            state.moving.carried.retain(|volume, _| works.of(*volume).is_some());
-            state.moving.layouts.retain(|attempt, (volume, _)| works.of(volume.id).is_some_and(|work| work.attempt == *attempt));
+            state.slot_moves.begun.retain(|(volume, epoch), _| works.of(*volume).is_some_and(|work| work.epoch == *epoch));
+            state.slot_moves.carried.retain(|volume, _| works.of(*volume).is_some());
+            state.slot_moves.layouts.retain(|attempt, (volume, _)| works.of(volume.id).is_some_and(|work| work.attempt == *attempt));
             let targets = (cluster.is_seeded() && works.all().len() > 0).then(|| state.targets(map, gone))?;
             let is_suspect = |Work { volume, epoch, plan: Plan::Move { to, .. }, .. }: &Work| {
-                state.moving.begun.contains_key(&(*volume, *epoch)) || state.healing.is_due(*volume) || targets.barred.contains(&to.drive)
+                state.slot_moves.begun.contains_key(&(*volume, *epoch))
+                    || state.healing.is_due(*volume)
+                    || targets.barred.contains(&to.drive)
             };
             Some((works.all().copied().filter(is_suspect).collect::<Vec<_>>(), targets))
         })?;
@@ -284,17 +287,17 @@ impl RootLeader {
 
     /// The volume of a work. It is read once.
     async fn layout_of(&self, work: Work) -> Result<Option<(Volume, VolumeUse)>, Error> {
-        if let Some(known) = self.state().moving.layouts.get(&work.attempt) {
+        if let Some(known) = self.state().slot_moves.layouts.get(&work.attempt) {
             return Ok(Some(known.clone()));
         }
         let read = self.read_volume(work.volume).await?;
-        self.state().moving.layouts.extend(read.clone().map(|read| (work.attempt, read)));
+        self.state().slot_moves.layouts.extend(read.clone().map(|read| (work.attempt, read)));
         Ok(read)
     }
 
     /// Begin due moves, as far as their targets have capacity. One volume is sealed in a pass, so that writers keep the others.
     pub(super) async fn begin_lesser_moves(&self) -> Result<(), Error> {
-        if self.state().moving.census.due.is_empty() {
+        if self.state().slot_moves.counted.due.is_empty() {
             return Ok(());
         }
         let (cluster, mut has_sealed, works_max) = (self.cluster()?, false, self.works_max());
@@ -305,7 +308,7 @@ impl RootLeader {
         };
         for (nth, (id, reason)) in due.into_iter().take(places).enumerate() {
             let Some((volume, used)) = self.read_volume(id).await? else {
-                self.state().moving.census.due.retain(|(due, _)| *due != id);
+                self.state().slot_moves.counted.due.retain(|(due, _)| *due != id);
                 continue;
             };
             let is_open = volume.state != VolumeState::Sealed;
@@ -323,7 +326,7 @@ impl RootLeader {
                 };
                 // A volume may have more slots to drain or to spread.
                 if next == NextMove::Nothing || reason.is_balance() && next != NextMove::Wait {
-                    state.moving.census.due.retain(|due| *due != (id, reason));
+                    state.slot_moves.counted.due.retain(|due| *due != (id, reason));
                 }
                 next
             };
@@ -341,7 +344,7 @@ impl RootLeader {
                     "spread"
                 };
                 tracing::info!(volume = %id, %slot, drive = %to.drive, why, "a slot move was scheduled");
-                self.state().moving.begun.insert((id, sealed.epoch), reason);
+                self.state().slot_moves.begun.insert((id, sealed.epoch), reason);
             }
         }
         Ok(())
@@ -362,21 +365,21 @@ impl RootLeader {
         }
     }
 
-    /// The last census, if it was taken under the present map: a drive that was empty under an earlier one may have been used since.
+    /// The last count, if it was taken under the present map: a drive that was empty under an earlier one may have been used since.
     pub(super) async fn movement(&self, deadline: Instant) -> Result<Movement, Error> {
         self.read_drives(deadline).await?;
         let (cluster, groups) = (self.cluster()?, self.groups_of_root().await?);
         let mut voters = BTreeMap::<DriveId, u64>::new();
         groups.iter().flat_map(|row| BTreeSet::from_iter(row.drives())).for_each(|drive| *voters.entry(drive).or_default() += 1);
         self.with_gone(|state, _, gone| {
-            let MoveState { census, moved_bytes, filled, begun, .. } = &state.moving;
-            let (counted, moves) = (census.version == cluster.live.head.version, state.healing.works.all().len() as u64);
-            let present = cluster.live.drives.values().filter(|drive| counted && drive.state != Membership::Removed);
-            let is_even = census.due.is_empty() && !census.is_plan_deferred && begun.is_empty() && census.filled == *filled;
+            let SlotMoveState { counted, moved_bytes, filled, begun, .. } = &state.slot_moves;
+            let (is_current, moves) = (counted.version == cluster.live.head.version, state.healing.works.all().len() as u64);
+            let present = cluster.live.drives.values().filter(|drive| is_current && drive.state != Membership::Removed);
+            let is_even = counted.due.is_empty() && !counted.is_plan_deferred && begun.is_empty() && counted.filled == *filled;
             let balance =
                 state.obstacle_to_balance(&cluster, gone).unwrap_or(if is_even { BalanceState::Even } else { BalanceState::Moving });
             Movement {
-                counted,
+                counted: is_current,
                 drives: present.map(|drive| state.load_of(drive, &groups, voters.get(&drive.id).copied().unwrap_or(0))).collect(),
                 moves,
                 moved_bytes: *moved_bytes,
@@ -401,7 +404,7 @@ mod tests {
         DriveId::at_bootstrap(NodeId(1), ordinal)
     }
 
-    /// A leader of one machine with eight drives, after a census.
+    /// A leader of one machine with eight drives, after a count.
     fn leading(draining: &[u16], is_paused: bool) -> (State, Arc<StoredCluster>) {
         let founding = bootstrap(1, 1, 8);
         let mut live = LiveMap::founded(&founding, &[], &[]);
@@ -410,7 +413,7 @@ mod tests {
         let cluster = Arc::new(StoredCluster::new(founding, live));
         let mut state = State { founded: Some(cluster.clone()), ..State::default() };
         state.liveness.begin_term(&cluster.in_service);
-        state.moving.census.version = cluster.live.head.version;
+        state.slot_moves.counted.version = cluster.live.head.version;
         (state, cluster)
     }
 
@@ -439,7 +442,7 @@ mod tests {
             ("its target drains", None, Some(6), false, Some(0), true),
         ] {
             let (mut state, cluster) = leading(draining.as_slice(), is_paused);
-            state.moving.begun.extend(reason.map(|reason| ((volume.id, volume.epoch), reason)));
+            state.slot_moves.begun.extend(reason.map(|reason| ((volume.id, volume.epoch), reason)));
             let targets = state.targets(&cluster.bootstrap.map, &gone.map(drive).into_iter().collect());
             assert_eq!(state.gives_way(&cluster, &volume, &work, &targets), gives_way, "{case}");
         }
@@ -448,16 +451,16 @@ mod tests {
     #[test]
     #[cfg(not(madsim))]
     fn balance_waits_for_a_pause_a_recovery_a_drain_and_a_rebuild() {
-        use crate::movement::Inventory;
+        use crate::messages::movement::Inventory;
         let next = |is_paused, keeps_strays, due: &[MoveReason], is_rebuilding| {
             let (mut state, cluster) = leading(&[], is_paused);
-            state.moving.census.take_inventory(
+            state.slot_moves.counted.take_inventory(
                 &cluster,
                 NodeId(1),
                 Inventory { keeps_strays, drives: Vec::new() },
                 &mut Default::default(),
             );
-            state.moving.census.due = (1..).map(VolumeId).zip(due.iter().copied()).collect();
+            state.slot_moves.counted.due = (1..).map(VolumeId).zip(due.iter().copied()).collect();
             state.healing.note_choice(if is_rebuilding { NextMove::Wait } else { NextMove::Nothing });
             Vec::from_iter(state.next_moves(&cluster, &Targets::default()).into_iter().map(|(_, reason)| reason))
         };

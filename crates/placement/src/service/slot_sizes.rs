@@ -1,4 +1,4 @@
-//! The living bytes of all slot files, as their nodes list them. A census holds them while it runs, in 16 bytes a file. Pure.
+//! The living bytes of all slot files, as their nodes list them. A count holds them while it runs, in 16 bytes a file. Pure.
 
 use protocol::{DriveId, Volume, VolumeId};
 use std::collections::BTreeMap;

@@ -2,10 +2,10 @@
 
 use super::reopening::ReopenState;
 use super::replacing::GroupQueue;
-use crate::changes::Change;
 use crate::commands::UnsealedVolumes;
-use crate::open_volumes::{Decision, OpenVolumes};
 use crate::root::testing::{bootstrap, sealed_volume};
+use crate::soft_state::changes::Change;
+use crate::soft_state::open_volumes::{Decision, OpenVolumes};
 use crate::{Allocator, Changes, DriveRoom, Error, RoomySlot};
 use futures::FutureExt;
 use protocol::layout::SlotAddress;

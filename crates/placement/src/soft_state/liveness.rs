@@ -7,9 +7,9 @@
 
 mod checks;
 
-use crate::reach::Reach;
-use crate::rebuild_delays::RebuildDelays;
-use crate::scheme_choice::Exclusion;
+use crate::policy::scheme_choice::Exclusion;
+use crate::soft_state::reach::Reach;
+use crate::soft_state::rebuild_delays::RebuildDelays;
 use crate::{DriveHealth, Heartbeat, REFOUNDED_MAX, TO_BE_REPLACED_MAX};
 use consensus::ReplicaPlace;
 use protocol::limits::{SUSPECT_AFTER, left_by_rebuilding, takes_slots};

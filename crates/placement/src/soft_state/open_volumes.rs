@@ -3,9 +3,9 @@
 //! The view is a copy of rows and may be stale. Every action based on it is checked by the state machine or fenced by the slots.
 
 use crate::commands::UnsealedVolumes;
+use crate::policy::scheme_choice::{Exclusion, SchemeChoice};
+use crate::policy::stand_in::StandIns;
 use crate::root::volumes::FIRST;
-use crate::scheme_choice::{Exclusion, SchemeChoice};
-use crate::stand_in::StandIns;
 use crate::{Allocator, Bootstrap, Error};
 use protocol::{ClassName, DriveId, Epoch, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -483,7 +483,7 @@ mod tests {
         let all: Vec<_> = bench.bootstrap.map.nodes.iter().flat_map(|node| &node.drives).map(|drive| drive.id).collect();
         let mut number = 1u64;
         for _ in 0..500 {
-            number = crate::allocator::mix(number);
+            number = crate::policy::allocator::mix(number);
             let avoid: Vec<_> = all.iter().copied().filter(|drive| number >> (drive.0 % 61) & 3 == 0).collect();
             match bench.write(&BTreeMap::new(), &avoid) {
                 Ok(volume) => assert!(volume.slots.iter().all(|slot| !avoid.contains(&slot.drive))),

@@ -5,7 +5,7 @@ use std::time::Duration;
 /// By default, a large outage waits this many times as long as a single drive.
 const OUTAGE_FACTOR: u32 = 6;
 
-/// The delays before a rebuild. [`Liveness::out`](crate::liveness::Liveness::out) decides which one applies.
+/// The delays before a rebuild. [`Liveness::out`](crate::soft_state::liveness::Liveness::out) decides which one applies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RebuildDelays {
     /// For a closed drive or a silent node.

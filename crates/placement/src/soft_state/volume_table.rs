@@ -3,8 +3,8 @@
 //! Always holds: up to the last page that was loaded, no row is older than the table's revision. The table only selects and counts
 //! volumes. Work on one is planned from its row in the root group.
 
-use crate::changes::{Change, Changes};
 use crate::root::volumes::FIRST;
+use crate::soft_state::changes::{Change, Changes};
 use protocol::{DriveId, Scheme, Volume, VolumeId, VolumeState};
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The census for a root group that is being restored. It runs before the group does, so no slot moves meanwhile, and it may correct
+//! The search for a root group that is being restored. It runs before the group does, so no slot moves meanwhile, and it may correct
 //! the layouts of known volumes.
 
 use super::{fetch_slots, layout};
@@ -19,14 +19,14 @@ type SlotFiles = Vec<(SlotPlace, SlotSummary)>;
 
 /// The volumes that the slot files show.
 #[derive(Default, Debug)]
-pub struct VolumeCensus {
+pub struct FoundVolumes {
     /// Each with the highest epoch that is known of it.
     pub volumes: Vec<Volume>,
     /// Known volumes without any file. They were removed since, or lie on drives that are away.
     pub missing: Vec<VolumeId>,
 }
 
-impl VolumeCensus {
+impl FoundVolumes {
     /// Lists the slots of the `open` drives of `map`, and corrects `known` by them. Fails if one of those drives does not answer.
     #[runtime::boxed]
     pub async fn take(storage: &storage::Client, map: &LiveMap, open: &BTreeSet<DriveId>, known: Vec<Volume>) -> Result<Self, String> {
@@ -41,15 +41,15 @@ impl VolumeCensus {
             let list = list.map_err(|error| format!("{} does not list its slots: {error}", map.drives[&place.drive]))?;
             list.into_iter().for_each(|file| files.entry(file.at.volume).or_default().push((place, file)));
         }
-        let mut census = VolumeCensus::default();
+        let mut result = FoundVolumes::default();
         for volume in known {
             match files.remove(&volume.id) {
-                Some(files) => census.volumes.push(corrected(volume, files, &places, open)),
-                None => census.missing.push(volume.id),
+                Some(files) => result.volumes.push(corrected(volume, files, &places, open)),
+                None => result.missing.push(volume.id),
             }
         }
-        census.volumes.extend(files.into_values().filter_map(|files| layout(files, &places)));
-        Ok(census)
+        result.volumes.extend(files.into_values().filter_map(|files| layout(files, &places)));
+        Ok(result)
     }
 }
 

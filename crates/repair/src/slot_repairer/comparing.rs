@@ -10,7 +10,7 @@
 //!
 //! Both rules also hold for open volumes, because a blob is referenced only after all slots have it.
 
-use super::Keeper;
+use super::SlotRepairer;
 use super::holders::Holders;
 use super::schedule::{ComparisonSchedule, DriveSchedule, LOOK, SlotFinding, why_kept};
 use futures::future::join_all;
@@ -38,9 +38,9 @@ const NEVER_MADE: Duration = Duration::from_secs(3600);
 /// The longest look at one slot.
 const LOOK_MAX: Duration = Duration::from_secs(600);
 
-impl Keeper {
+impl SlotRepairer {
     /// Compare the slots of this node's drives with the others of their volumes, each drive by itself, as long as it is polled.
-    pub(crate) async fn compare_slots(self: Arc<Keeper>, schedule: ComparisonSchedule) {
+    pub(crate) async fn compare_slots(self: Arc<SlotRepairer>, schedule: ComparisonSchedule) {
         let mut under_way: BTreeMap<DriveId, (Weak<Drive>, Task<()>)> = BTreeMap::new();
         loop {
             let open = self.server.open_drives();
@@ -49,8 +49,8 @@ impl Keeper {
                 let is_known = under_way.get(&id).is_some_and(|(known, _)| known.ptr_eq(&Arc::downgrade(&drive)));
                 if !is_known {
                     let here = SlotPlace { node: self.node, drive: id };
-                    let (known, keeper) = (Arc::downgrade(&drive), self.clone());
-                    let start = move || keeper.clone().compare_drive(drive.clone(), here, schedule);
+                    let (known, repairer) = (Arc::downgrade(&drive), self.clone());
+                    let start = move || repairer.clone().compare_drive(drive.clone(), here, schedule);
                     under_way.insert(id, (known, spawn(self.placement.job("compare-slots").keep(start))));
                 }
             }
@@ -59,7 +59,7 @@ impl Keeper {
     }
 
     /// Ends when the drive closes, to release all references to it.
-    async fn compare_drive(self: Arc<Keeper>, drive: Arc<Drive>, here: SlotPlace, schedule: ComparisonSchedule) {
+    async fn compare_drive(self: Arc<SlotRepairer>, drive: Arc<Drive>, here: SlotPlace, schedule: ComparisonSchedule) {
         let mut looked = DriveSchedule::default();
         let (mut absent, mut never_made) = (BTreeSet::new(), BTreeMap::new());
         let (mut walked, mut pass, mut pauses) = (None::<VolumeId>, None, TURN_PAUSES);

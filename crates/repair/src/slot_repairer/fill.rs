@@ -4,7 +4,7 @@
 //! back. It holds every referenced blob, with two exceptions (see `check_gaps`): the sources are lost for good, or they have too few
 //! shards while stray slots hold last copies.
 
-use super::Keeper;
+use super::SlotRepairer;
 use super::shard::{RebuildOutcome, agreed, shard_bytes};
 use crate::sources::{ListedBlob, Sources, reported_copies};
 use futures::stream::{StreamExt, iter};
@@ -64,7 +64,7 @@ struct MissingBlobs {
     has_gained: bool,
 }
 
-impl Keeper {
+impl SlotRepairer {
     /// Fill the slot of `work` on its new drive. When this returns it is whole and durable there, and no reader knows of it yet.
     pub(crate) async fn fill(&self, work: &Work) -> Result<(), FillError> {
         let Plan::Move { slot, to, .. } = work.plan;

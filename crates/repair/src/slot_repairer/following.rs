@@ -1,9 +1,9 @@
-//! What the keeper does about changes of the map: it lists its files for the root leader, and fences its volumes after a new address.
+//! What the repairer does about changes of the map: it lists its files for the root leader, and fences its volumes after a new address.
 //!
 //! A node at a new address may be a copy of a machine that still runs. A gateway that knows only the old address could go on appending
 //! there. So the other slots are fenced first, and only then compared with those here.
 
-use super::Keeper;
+use super::SlotRepairer;
 use super::comparing::indices;
 use futures::FutureExt;
 use futures::future::join_all;
@@ -36,29 +36,30 @@ pub(super) struct FollowedMap {
     pub kept: BTreeMap<DriveId, (SlotAddress, String)>,
 }
 
-impl Keeper {
+impl SlotRepairer {
     /// Serve the node's inventory and follow the map, until the task is dropped. Panics if it is called twice on a node.
-    pub fn follow_map(self: &Arc<Keeper>, list_replicas: ListReplicas) -> Task<()> {
-        // Weak: the registry outlives the keeper, and must not keep its drives open.
-        let (weak, keeper) = (Arc::downgrade(self), self.clone());
+    pub fn follow_map(self: &Arc<SlotRepairer>, list_replicas: ListReplicas) -> Task<()> {
+        // Weak: the registry outlives the repairer, and must not keep its drives open.
+        let (weak, repairer) = (Arc::downgrade(self), self.clone());
         self.placement.serve_inventory(move || match weak.upgrade() {
-            Some(keeper) => async move { keeper.list_files(list_replicas).await }.boxed(),
+            Some(repairer) => async move { repairer.list_files(list_replicas).await }.boxed(),
             None => async { Inventory::default() }.boxed(),
         });
         let job = self.placement.job("fence-volumes");
         job.clone().spawn_vital(async move {
-            let mut updates = keeper.placement.map_updates();
+            let mut updates = repairer.placement.map_updates();
             let mut fencing: Option<(u64, Task<()>)> = None;
             loop {
                 let latest = updates.borrow_and_update().clone();
                 if let Some(map) = latest {
-                    keeper.followed().shedding = map.shedding_shards();
-                    let unfenced = map.nodes.get(&keeper.node).and_then(|node| node.unfenced);
+                    repairer.followed().shedding = map.shedding_shards();
+                    let unfenced = map.nodes.get(&repairer.node).and_then(|node| node.unfenced);
                     if unfenced != fencing.as_ref().map(|(version, _)| *version) {
                         if unfenced.is_none() {
-                            keeper.doubt_drives();
+                            repairer.doubt_drives();
                         }
-                        fencing = unfenced.map(|version| (version, job.clone().spawn_vital(keeper.clone().fence_until_done(map, version))));
+                        fencing =
+                            unfenced.map(|version| (version, job.clone().spawn_vital(repairer.clone().fence_until_done(map, version))));
                     }
                 }
                 if updates.changed().await.is_err() {
@@ -91,7 +92,7 @@ impl Keeper {
         Some(DriveInventory { drive: id, slot_files: usage.slots, is_loading: usage.unread > 0, shard_bytes, replicas, kept })
     }
 
-    async fn fence_until_done(self: Arc<Keeper>, map: Arc<LiveMap>, version: u64) {
+    async fn fence_until_done(self: Arc<SlotRepairer>, map: Arc<LiveMap>, version: u64) {
         let mut fenced = BTreeSet::new();
         while let Err(error) = self.fence_all(&map, version, &mut fenced).await {
             tracing::warn!(%error, "this node's volumes are not all fenced since its address changed; retrying");

@@ -5,7 +5,7 @@
 
 use super::comparing::indices;
 use super::holders::Holders;
-use super::{ANSWER_WAIT, ASK_EVERY, Keeper};
+use super::{ANSWER_WAIT, ASK_EVERY, SlotRepairer};
 use placement::LastCopy;
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, DriveId, Epoch, SlotIndex, Volume, VolumeId};
@@ -26,7 +26,7 @@ const GARBAGE_PAGE: u32 = 256;
 /// This node's stray slots with last copies: when each was first found, and the volume's epoch at the latest check.
 pub(crate) type NeededStrays = BTreeMap<(DriveId, SlotAddress), (Instant, Epoch)>;
 
-impl Keeper {
+impl SlotRepairer {
     /// Whether `stray` has a shard that the layout lacks, of a referenced blob with fewer than k shards in the layout. If k slots are
     /// intact and all digests match, lists are compared only if `thorough`.
     ///
@@ -102,7 +102,7 @@ impl Keeper {
     }
 
     /// Report last copies while there are any, and send one empty report afterwards.
-    pub(crate) async fn tell_last_copies(self: Arc<Keeper>) {
+    pub(crate) async fn tell_last_copies(self: Arc<SlotRepairer>) {
         let job = self.placement.job("report-last-copies");
         let round = async move |told: &mut bool| {
             let open: Vec<DriveId> = self.server.open_drives().into_iter().map(|(id, _)| id).collect();

@@ -3,7 +3,7 @@
 //! Always holds: a drive is doubted from its mount until a whole pass has ended. A slot that lacks shards brings doubt on all drives of its
 //! node, because an old copy or a second process has seldom missed just one.
 
-use super::Keeper;
+use super::SlotRepairer;
 use protocol::DriveId;
 use protocol::layout::SlotAddress;
 use runtime::sync::watch;
@@ -113,7 +113,7 @@ impl Passes {
     }
 }
 
-impl Keeper {
+impl SlotRepairer {
     /// Has all slots of all drives compared again, as after a mount.
     pub fn doubt_drives(&self) {
         self.passes.0.send_modify(|passes| passes.values_mut().for_each(|pass| pass.begin(true)));

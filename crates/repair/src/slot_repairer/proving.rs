@@ -13,7 +13,7 @@
 
 pub(super) mod listing;
 
-use super::Keeper;
+use super::SlotRepairer;
 use crate::inventory::slots;
 use crate::losses::{Losses, LostObject};
 use crate::sources::reported_copies;
@@ -66,10 +66,10 @@ struct Prover {
     losses: Arc<Losses>,
 }
 
-impl Keeper {
+impl SlotRepairer {
     /// Walk over each partition that `led` says this node leads once in `round`, until the task is dropped.
     pub fn prove_records(&self, round: Duration, led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static) -> Task<()> {
-        let Keeper { placement, storage, walks, partitions, losses, .. } = self;
+        let SlotRepairer { placement, storage, walks, partitions, losses, .. } = self;
         let (placement, storage, walks) = (placement.clone(), storage.clone(), walks.clone());
         let prover = Prover { placement, storage, walks, partitions: partitions.clone(), round, losses: losses.clone() };
         spawn(async move {

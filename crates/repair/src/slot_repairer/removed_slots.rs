@@ -2,7 +2,7 @@
 //!
 //! Always holds: a file goes only if the root group lists its volume as removed, and no partition references a blob in it.
 
-use super::Keeper;
+use super::SlotRepairer;
 use crate::inventory::soon;
 use crate::references::check_trusted;
 use crate::write_off::Failure;
@@ -22,8 +22,8 @@ const PASS_MAX: Duration = Duration::from_secs(600);
 /// Each node fetches all ranges of removed volumes after a removal. The pause grows with their number, to a page of them per [`PAUSE`].
 const PAUSE_PER_RANGE: Duration = Duration::from_millis(10);
 
-impl Keeper {
-    pub(super) async fn delete_removed_slots(self: Arc<Keeper>) {
+impl SlotRepairer {
+    pub(super) async fn delete_removed_slots(self: Arc<SlotRepairer>) {
         let job = self.placement.job("delete-removed-slots");
         let round = async move |ranges: &mut u32| {
             sleep((PAUSE_PER_RANGE * *ranges).saturating_sub(PAUSE)).await;

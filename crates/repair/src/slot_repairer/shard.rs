@@ -2,7 +2,7 @@
 //!
 //! Always holds (I7): a shard is returned only if it matches its writer's checksum.
 
-use super::Keeper;
+use super::SlotRepairer;
 use crate::sources::{Holder, ListedBlob};
 use bytes::{Bytes, BytesMut};
 use erasure::{Code, Stripes};
@@ -54,7 +54,7 @@ fn without_enough_shards(listed: usize, dead: usize, parity: usize, is_later: bo
     }
 }
 
-impl Keeper {
+impl SlotRepairer {
     /// This slot's shard of a blob: copied if a source has it, otherwise computed from any k others.
     pub(super) async fn shard(&self, volume: &Volume, slot: SlotIndex, found: &ListedBlob) -> RebuildOutcome {
         let Some((header, holders)) = agreed(found) else { return RebuildOutcome::Gap };

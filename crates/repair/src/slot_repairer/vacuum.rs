@@ -1,6 +1,6 @@
 //! Reports the slots that need a vacuum. The root leader answers with work that fills them in place.
 
-use super::{ANSWER_WAIT, ASK_EVERY, Keeper};
+use super::{ANSWER_WAIT, ASK_EVERY, SlotRepairer};
 use placement::WastefulSlot;
 use protocol::DriveId;
 use protocol::layout::SlotAddress;
@@ -25,8 +25,8 @@ struct DueSlot {
     quiet_since: Instant,
 }
 
-impl Keeper {
-    pub(super) async fn tell_waste(self: Arc<Keeper>) {
+impl SlotRepairer {
+    pub(super) async fn tell_waste(self: Arc<SlotRepairer>) {
         let job = self.placement.job("report-waste");
         let round = async move |due: &mut BTreeMap<(DriveId, SlotAddress), DueSlot>| {
             let (before, mut told) = (std::mem::take(due), Vec::new());

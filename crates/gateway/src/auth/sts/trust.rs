@@ -8,7 +8,7 @@ use placement::roles::Role;
 
 use super::call::Terms;
 use crate::auth::oidc::Jwt;
-use crate::proxies::Source;
+use crate::http::proxies::Source;
 
 /// How a call arrived.
 #[derive(Clone, Copy)]

@@ -15,7 +15,7 @@ use protocol::Revision;
 use runtime::sync::{OwnedSemaphorePermit, Semaphore};
 use runtime::time;
 
-use super::target::Poster;
+use crate::events::target::Poster;
 use crate::metrics::EventFigures;
 
 /// Posts of one queue at once: at first, and at most.

@@ -6,9 +6,9 @@
 
 use super::fault::SendFault;
 use crate::encryption::headers::METHOD;
-use crate::lock;
-use crate::remotes::{Remote, RemoteKind, RemoteOptions};
+use crate::replication::remotes::{Remote, RemoteKind, RemoteOptions};
 use crate::secret_keys::SecretKeys;
+use crate::values::lock;
 use http::{HeaderMap, Method};
 use metadata::{Extra, Lock, LockMode, Retention};
 use protocol::encryption::Form;

@@ -3,9 +3,10 @@
 use super::fault::SendFault;
 use crate::body::digest;
 use crate::encryption::headers::{AES256, BUCKET_KEY, CONTEXT, KEY_ID, KMS, METHOD};
-use crate::remotes::RemoteOptions;
+use crate::replication::remotes::RemoteOptions;
+use crate::values::lock;
+use crate::values::text;
 use crate::website::object_redirect;
-use crate::{lock, text};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use metadata::Lock;

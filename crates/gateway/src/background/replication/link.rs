@@ -10,7 +10,7 @@ use super::fault::SendFault;
 use super::queue::{QueueReader, has_due};
 use super::sender::{LOCAL_PAUSE, LinkSender, Resources, soon};
 use super::transfer::{self, TaskProgress};
-use crate::remotes::{Remote, RemoteOptions};
+use crate::replication::remotes::{Remote, RemoteOptions};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use metadata::replication::{LinkStatus, LinkUpdate, Queue, QueuedTask};

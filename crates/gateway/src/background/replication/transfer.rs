@@ -270,7 +270,7 @@ impl<'a> TaskTransfer<'a> {
         let mut headers = self.replica_headers();
         let version = match &self.replica {
             Some(replica) => {
-                headers.extend(crate::lock::headers(self.lock));
+                headers.extend(crate::values::lock::headers(self.lock));
                 Some(replica.version_id())
             }
             None => self.assignment.remote_version.clone(),

@@ -1,7 +1,7 @@
 //! The transitions of a lifecycle rule. S3's minimum stays in a class follow from its prices, and are not demanded.
 
 use super::{midnight_ms, newer_versions, signed};
-use crate::details::malformed;
+use crate::error::details::malformed;
 use protocol::ClassName;
 use protocol::lifecycle::TransitionTime::{self, At, Days, Noncurrent};
 use protocol::lifecycle::{Expiration, NoncurrentExpiration, Transition};
@@ -26,7 +26,7 @@ pub(super) fn of_document(
 }
 
 fn transition(class: Option<TransitionStorageClass>, due: TransitionTime) -> S3Result<Transition> {
-    match crate::class::parse(class.ok_or_else(|| malformed("a transition needs a StorageClass"))?.as_str())? {
+    match crate::values::class::parse(class.ok_or_else(|| malformed("a transition needs a StorageClass"))?.as_str())? {
         class @ (ClassName::Standard | ClassName::ReducedRedundancy) => {
             Err(s3_error!(InvalidStorageClass, "No transition leads to {class}. Copy an object to give it that class."))
         }

@@ -4,12 +4,12 @@
 //! `BucketOwnerEnforced` an ACL without grants to others.
 
 use super::replication_row;
-use crate::accounts::Account;
-use crate::bucket_access::{AccessPart, BucketAccess, refusals};
 use crate::commands::{LEVEL_4, Reply};
 use crate::directory::ClusterStanding;
-use crate::replication::BucketReplication;
+use crate::directory::accounts::Account;
 use crate::root::{Counters, Verdict, buckets, decode_row, tables};
+use crate::rows::bucket_access::{AccessPart, BucketAccess, refusals};
+use crate::rows::replication::BucketReplication;
 use crate::{Bucket, BucketState, Error};
 use access::AccountId;
 use consensus::{Rows, RowsMut};

@@ -4,9 +4,9 @@
 //! higher attempt wins, and object lock never ends.
 
 use super::{access_row, choose_partitions, find_mut, key, settings, store};
-use crate::accounts::Account;
-use crate::replication::BucketReplication;
+use crate::directory::accounts::Account;
 use crate::root::{Counters, map, tables};
+use crate::rows::replication::BucketReplication;
 use crate::{Bucket, BucketAccess, BucketState, Error};
 use access::AccountId;
 use consensus::RowsMut;

@@ -3,8 +3,8 @@
 //! Always holds: the seed never changes. Rules and accepted replicas imply enabled versioning. Every remote that rules name exists.
 
 use crate::commands::{LEVEL_6, Reply};
-use crate::replication::{AcceptedSender, BucketReplication, ReplicationChange, SENDERS_MAX, SenderKind};
 use crate::root::{buckets, decode_row, identities, tables};
+use crate::rows::replication::{AcceptedSender, BucketReplication, ReplicationChange, SENDERS_MAX, SenderKind};
 use crate::{Error, refusals};
 use bytes::Bytes;
 use consensus::{Rows, RowsMut};

@@ -3,10 +3,10 @@
 //! Always holds: these rows go with their bucket, and a later bucket of the same name starts without them. A lifecycle is final once a
 //! finish under its attempt confirms that every partition has it. The next request resumes or replaces a half-done change.
 
-use crate::bucket_access::refusals;
 use crate::commands::Reply;
 use crate::root::{Counters, Verdict, buckets, decode_row};
 use crate::rows::Tags;
+use crate::rows::bucket_access::refusals;
 use crate::{Bucket, BucketLifecycle, BucketState, Error};
 use consensus::{Rows, RowsMut};
 use protocol::limits::{BUCKET_TAGS_MAX, TAG_KEY_UNITS_MAX, TAG_VALUE_UNITS_MAX};

@@ -6,7 +6,7 @@ mod voters;
 
 use super::*;
 use crate::commands::{Command, Query, VERSION_7};
-use crate::durability::Domain;
+use crate::policy::durability::Domain;
 use crate::root::testing::{Model, bootstrap};
 use crate::{Bootstrap, Holds, Invitation, Newcomer, Plan, Root, StorageClass};
 use consensus::StateMachine;

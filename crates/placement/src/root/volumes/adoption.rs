@@ -1,4 +1,4 @@
-//! Enters what a census found on the drives and a recovered root group has forgotten.
+//! Enters what a search found on the drives and a recovered root group has forgotten.
 //!
 //! Always holds: no command here changes the layout of a known volume, and an epoch only rises.
 
@@ -6,8 +6,8 @@ use super::{PREFIX, UNSEALED, find_mut, index, store, uses, works};
 use crate::Error;
 use crate::commands::Reply;
 use crate::live_map::Membership;
-use crate::move_map::MoveMap;
-use crate::relocation::VolumeUse;
+use crate::messages::relocation::VolumeUse;
+use crate::policy::move_map::MoveMap;
 use crate::root::{Counters, Verdict, drives, map, map_rows, numbered};
 use consensus::RowsMut;
 use protocol::{Epoch, Volume, VolumeId, VolumeState};
@@ -32,7 +32,7 @@ pub(crate) fn adopt(rows: &mut RowsMut<'_>, counters: &mut Counters, found: Volu
             map::check_founded(rows)?;
             let known =
                 found.slots.iter().filter(|slot| drives::known(rows, slot.drive, |_| true).is_some_and(|(node, _)| node == slot.node));
-            // The census may be older than a removal, after which the drive is wiped.
+            // The search may be older than a removal, after which the drive is wiped.
             let is_emptied = |drive| map_rows::drive(rows, drive).is_some_and(|row| row.state == Membership::Removed && !row.lost);
             let distinct = known.map(|slot| slot.drive).filter(|drive| !is_emptied(*drive)).collect::<BTreeSet<_>>().len();
             if distinct != found.slots.len() || distinct != found.scheme.total() {

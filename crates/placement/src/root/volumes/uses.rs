@@ -6,7 +6,7 @@
 use super::{PAGE_MAX, PREFIX, find_mut, index, works};
 use crate::Error;
 use crate::commands::Reply;
-use crate::relocation::{Retirement, UsePage, UseSummary, VolumeUse};
+use crate::messages::relocation::{Retirement, UsePage, UseSummary, VolumeUse};
 use crate::root::{Counters, Verdict, decode_row, map_rows, numbered};
 use consensus::{Rows, RowsMut};
 use protocol::{ClassName, Epoch, Scheme, SlotPlace, VolumeId, VolumeState, wire};

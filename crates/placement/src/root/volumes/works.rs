@@ -23,7 +23,7 @@ pub fn works_max(version: u32) -> usize {
     if version >= VERSION_9 { LEVEL_7_WORKS_MAX } else { WORKS_MAX }
 }
 
-/// Drop all works of a restored root group. Its census finds what came of them.
+/// Drop all works of a restored root group. Its search for forgotten volumes finds what came of them.
 pub(crate) fn forget_all(rows: &mut RowsMut<'_>) {
     while let Some((key, _)) = rows.first(PREFIX, PREFIX_END) {
         rows.remove(&key);

@@ -4,7 +4,7 @@
 
 use super::CHOSEN_MAX;
 use crate::Error;
-use crate::move_choice::{LargeSlot, MANY_NODES, NextMove};
+use crate::policy::move_choice::{LargeSlot, MANY_NODES, NextMove};
 use crate::root::volumes::works::works_max;
 use crate::rows::Plan;
 use crate::service::following::StoredCluster;
@@ -24,9 +24,9 @@ impl StoredCluster {
 }
 
 impl State {
-    /// `None` unless the last census found the volume's slots large.
+    /// `None` unless the last count found the volume's slots large.
     pub fn large_slot(&self, volume: VolumeId) -> Option<LargeSlot> {
-        let bytes = self.moving.census.slot_bytes(volume);
+        let bytes = self.slot_moves.counted.slot_bytes(volume);
         (bytes > SLOT_BYTES_MAX)
             .then(|| LargeSlot { bytes, begun_on: self.healing.pauses.get(&volume).and_then(|backoff| backoff.begun_on) })
     }

@@ -1,8 +1,8 @@
 //! What lesser moves need to know about repair, in order to stay out of its way.
 
 use super::{COMING_TO_DRIVE_MAX, COMING_TO_NODE_MAX, LOOK, RebuildState};
-use crate::move_choice::{NextMove, Targets};
-use crate::move_map::MoveMap;
+use crate::policy::move_choice::{NextMove, Targets};
+use crate::policy::move_map::MoveMap;
 use crate::rows::Plan;
 use crate::service::State;
 use protocol::{ClusterMap, DriveId, Node, Volume, VolumeId};

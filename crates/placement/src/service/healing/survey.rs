@@ -4,12 +4,12 @@
 
 use super::{CHOSEN_MAX, RebuildState};
 use crate::Error;
-use crate::domains::drives;
+use crate::policy::domains::drives;
+use crate::policy::scheme_choice::Exclusion;
 use crate::root::volumes::works::LEVEL_7_WORKS_MAX;
-use crate::scheme_choice::Exclusion;
 use crate::service::RootLeader;
 use crate::service::scanning::scan;
-use crate::volume_table::VolumeTable;
+use crate::soft_state::volume_table::VolumeTable;
 use protocol::{DriveId, Scheme, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};

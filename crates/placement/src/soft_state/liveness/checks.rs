@@ -1,7 +1,7 @@
-//! Chooses the nodes whose [reach](crate::reach) is checked, and their witnesses.
+//! Chooses the nodes whose [reach](crate::soft_state::reach) is checked, and their witnesses.
 
 use super::{CONFIRMED_AFTER, Liveness};
-use crate::reach::{Findings, Reachability};
+use crate::soft_state::reach::{Findings, Reachability};
 use protocol::NodeId;
 use protocol::limits::SUSPECT_AFTER;
 use std::cmp::Reverse;

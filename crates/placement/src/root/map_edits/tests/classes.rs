@@ -1,8 +1,8 @@
 //! Classes, retirement and removal, tried on the state machine.
 
 use super::*;
-use crate::open_volumes::{Decision, OpenVolumes};
-use crate::relocation::{Retirement, UseSummary, VolumeUse};
+use crate::messages::relocation::{Retirement, UseSummary, VolumeUse};
+use crate::soft_state::open_volumes::{Decision, OpenVolumes};
 use crate::{Allocator, ClassDefinition};
 use protocol::ClassName::{self, Glacier, Standard};
 use std::collections::BTreeSet;
@@ -62,7 +62,7 @@ fn a_weaker_code_is_told_and_growth_suggests_none() {
     let suggested = model.live().suggested_scheme().unwrap();
     model.must(class(&suggested.to_string(), Domain::Zone));
     assert_eq!((model.live().weakening(&map, Standard), model.live().suggested_scheme()), (None, None));
-    let nines = |scheme: &str| crate::durability::nines(scheme.parse().unwrap());
+    let nines = |scheme: &str| crate::policy::durability::nines(scheme.parse().unwrap());
     assert_eq!(["replicas(1)", "replicas(3)", "rs(4,2)", "rs(6,3)", "rs(8,4)", "rs(14,4)"].map(nines), [1, 9, 8, 11, 15, 14]);
 }
 

@@ -1,0 +1,156 @@
+//! The stages through which each blob of a body passes: pay, read its beginning, read the rest, verify, send.
+//!
+//! Always holds: earlier blobs go on being sent while a stage waits, and a failure of one of them ends the wait. The last blob is sent only
+//! after the whole body was verified.
+
+use super::pipeline::Pipeline;
+use super::{ANSWER_RESERVE, BEGINNING_BYTES, COMMIT_RESERVE, Error, Memory, StoredBody, WritePath, admission_wait, fill, pace};
+use crate::blobs::orphans::{Commit, WrittenBlobs};
+use crate::blobs::volumes::Destination;
+use crate::body::digest::VerifiedDigests;
+use crate::body::incoming::IncomingBody;
+use crate::memory::admission::{Admission, AdmittedMemory};
+use crate::memory::share::Share;
+use crate::memory::transfers::Upload;
+use crate::tenants::tenant::Tenant;
+use protocol::limits::PUT_WAIT;
+use protocol::{Body, ClassName, Home};
+use runtime::probe::waypoint;
+use runtime::time::{Instant, now};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// One body on its way into blobs. If it is dropped before its end, the blobs that it has written go to the orphan queue.
+pub(super) struct BodyWriter<'a> {
+    path: &'a WritePath,
+    home: Home,
+    to: Destination<'a>,
+    incoming: &'a mut IncomingBody,
+    memory: Memory,
+    admission: Admission,
+    tenant: Option<Arc<Tenant>>,
+    pipeline: Pipeline<'a>,
+    written: Arc<WrittenBlobs>,
+    blob_bytes_max: u64,
+    /// What the tenant's rate limit has let in, and no blob has taken yet. A blob may turn out shorter than what was paid for.
+    paid_bytes: usize,
+}
+
+/// The first bytes of a blob, and their memory. Empty if the blob needs no beginning.
+#[derive(Default)]
+pub(super) struct Beginning {
+    admitted: Option<AdmittedMemory>,
+    bytes: Vec<u8>,
+}
+
+/// A blob that is read whole, and its memory.
+pub(super) struct FilledBlob {
+    upload: Arc<Upload>,
+    admitted: AdmittedMemory,
+    bytes: Vec<u8>,
+}
+
+impl<'a> BodyWriter<'a> {
+    pub fn new(path: &'a WritePath, home: Home, class: ClassName, incoming: &'a mut IncomingBody, memory: Memory) -> BodyWriter<'a> {
+        let written = path.orphans.body();
+        let to = Destination { volumes: &path.volumes[&class], limits: None };
+        let tenant = incoming.tenant.clone();
+        let admission = path.admission.for_tenant(tenant.clone());
+        let blob_bytes_max = path.paced_blob_bytes(tenant.as_deref(), memory);
+        let pipeline = Pipeline::default();
+        BodyWriter { path, home, to, incoming, memory, admission, tenant, pipeline, written, blob_bytes_max, paid_bytes: 0 }
+    }
+
+    /// Wait until the tenant's rate limit lets the next blob in.
+    pub async fn pay(&mut self) -> Result<(), Error> {
+        let due_bytes = self.path.next_size(self.incoming.remaining_stored().min(self.blob_bytes_max)).saturating_sub(self.paid_bytes);
+        self.pipeline.alongside(pace(self.tenant.as_deref(), due_bytes, self.incoming.taken().0 == 0)).await??;
+        self.paid_bytes += due_bytes;
+        Ok(())
+    }
+
+    /// Read the first [`BEGINNING_BYTES`] of a large blob, so that a client that sends nothing holds little memory.
+    pub async fn read_beginning(&mut self) -> Result<Beginning, Error> {
+        let path = self.path;
+        let is_needed = self.memory == Memory::PerBlob
+            && path.admission.has_beginnings()
+            && path.next_size(self.incoming.remaining_stored()) > BEGINNING_BYTES;
+        if !is_needed {
+            return Ok(Beginning::default());
+        }
+        let wait = admission_wait(&self.pipeline);
+        let cost = path.blob_memory(BEGINNING_BYTES as u64);
+        let begun = self.admission.begin(cost, now() + wait);
+        let admitted = self.pipeline.alongside(begun).await?.map_err(|_| Error::Busy)?;
+        let upload = path.upload(self.memory, Share::Beginnings, cost, self.incoming);
+        let mut bytes = Vec::with_capacity(BEGINNING_BYTES);
+        if let Err(error) = fill(&upload, self.incoming, &mut bytes, BEGINNING_BYTES, &mut self.pipeline).await {
+            // Before `upload`, which counts the memory as owed to waiting requests.
+            drop(admitted);
+            return Err(error);
+        }
+        Ok(Beginning { admitted: Some(admitted), bytes })
+    }
+
+    /// Get the memory of the whole blob, and read the rest of it. It ends early if other requests need that memory.
+    pub async fn read_blob(&mut self, beginning: Beginning) -> Result<FilledBlob, Error> {
+        let (path, mut bytes) = (self.path, beginning.bytes);
+        let wanted = self.blob_bytes_max.min(bytes.len() as u64 + self.incoming.remaining_stored());
+        let (size, mut admitted) = path.admit(&self.admission, wanted, self.memory, &mut self.pipeline).await?;
+        let size = self.incoming.blob_size(bytes.len(), size);
+        bytes.reserve_exact(size - bytes.len());
+        drop(beginning.admitted);
+        self.incoming.offload_hashing(&path.hashing_threads);
+        let cost = path.blob_memory(size as u64);
+        let upload = path.upload(self.memory, path.admission.share(cost), cost, self.incoming);
+        if let Err(error) = fill(&upload, self.incoming, &mut bytes, size, &mut self.pipeline).await {
+            drop(admitted);
+            return Err(error);
+        }
+        self.incoming.end_blob(&mut bytes);
+        self.paid_bytes = self.paid_bytes.saturating_sub(bytes.len());
+        if bytes.len() < size {
+            runtime::probe!("blob-ended-early");
+            bytes.shrink_to_fit();
+            admitted.shrink_to(path.blob_memory(bytes.len() as u64));
+        }
+        upload.filled(path.blob_memory(bytes.len() as u64));
+        Ok(FilledBlob { upload, admitted, bytes })
+    }
+
+    /// Check the body's length and digests if all of it is read. `None` if more blobs follow.
+    pub async fn verify_if_ended(&mut self) -> Result<Option<VerifiedDigests>, Error> {
+        match self.incoming.remaining() {
+            0 => Ok(Some(self.pipeline.alongside(self.incoming.finish()).await?.map_err(Error::Body)?)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Begin to store `blob`, once the pipeline has room and the tenant has its turn. Returns when the client's patience began to count.
+    pub async fn send(&mut self, blob: FilledBlob) -> Result<Instant, Error> {
+        let ready = now();
+        if self.pipeline.is_sending() {
+            self.pipeline.make_room().await?;
+            self.pipeline.alongside(waypoint("gateway-between-blobs")).await?;
+        }
+        let turn = self.pipeline.alongside(Tenant::turn(self.tenant.as_deref(), "write", blob.bytes.len())).await?;
+        let ready = ready + turn.as_ref().map_or(Duration::ZERO, |turn| turn.waited);
+        let FilledBlob { upload, admitted, bytes } = blob;
+        let placing = self.path.place(self.home, self.to, bytes.into(), ready + PUT_WAIT - COMMIT_RESERVE, self.written.clone());
+        self.pipeline.send(async move {
+            let _held_until_safe = (admitted, upload, turn);
+            placing.await
+        });
+        Ok(ready)
+    }
+
+    /// Wait until all blobs are safe. `ready` is what [`send`](Self::send) returned for the last one.
+    pub async fn await_safety(self, digested: VerifiedDigests, ready: Instant) -> Result<StoredBody, Error> {
+        let safe = self.pipeline.finish().await?;
+        let safe_bytes: u64 = safe.iter().map(|blob| u64::from(blob.bytes)).sum();
+        let (bytes, stored_bytes) = self.incoming.taken();
+        assert_eq!(safe_bytes, stored_bytes, "every byte taken from the body went into exactly one durable blob");
+        let commit = Commit { deadline: ready + PUT_WAIT - ANSWER_RESERVE, written: self.written };
+        Ok(StoredBody { body: Body::Blobs(safe), bytes, digested, commit, _turn: None })
+    }
+}

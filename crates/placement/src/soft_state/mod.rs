@@ -1,0 +1,10 @@
+//! What the root leader knows only in memory: the health of nodes and drives, copies of volume rows, and recent changes.
+//!
+//! Always holds: any of it may be stale or lost. The [service](crate::service) acts on it only by commands that are checked again.
+
+pub mod changes;
+pub mod liveness;
+pub mod open_volumes;
+pub(crate) mod reach;
+pub(crate) mod rebuild_delays;
+pub(crate) mod volume_table;
