@@ -6,6 +6,7 @@
 #[macro_use]
 pub mod output;
 
+pub mod access_key;
 pub mod account;
 pub mod audit;
 pub mod backup;
@@ -15,21 +16,20 @@ pub mod drive;
 pub mod drive_add;
 pub mod drive_failover;
 pub mod drive_list;
-pub mod group;
+pub mod encryption_key;
 pub mod health;
-pub mod identity;
 pub mod import;
 pub mod init;
 pub mod join;
-pub mod key;
-pub mod limit;
+pub mod lost_objects;
+pub mod metadata_group;
 pub mod node;
-pub mod objects;
 pub mod oidc;
 pub mod ok_to_stop;
 pub mod plan;
 pub mod policy;
 pub mod quota;
+pub mod rate_limit;
 pub mod reference;
 pub mod remotes;
 pub mod replication;
@@ -39,13 +39,13 @@ pub mod scrub;
 pub mod secret;
 pub mod settings;
 pub mod status;
-pub mod target;
 pub mod token;
 pub mod trace;
 pub mod up;
 pub mod uploads;
 pub mod usage;
 pub mod user;
+pub mod webhook;
 
 mod admin_flags;
 mod allocator;

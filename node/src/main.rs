@@ -38,7 +38,7 @@ enum Command {
     /// Show, repair and recover the metadata groups
     Group {
         #[command(subcommand)]
-        command: cli::group::Group,
+        command: cli::metadata_group::Group,
     },
     /// Create, schedule, list, verify and release backups of the metadata
     #[command(subcommand)]
@@ -46,7 +46,7 @@ enum Command {
     /// List the objects that cannot be read
     Objects {
         #[command(subcommand)]
-        command: cli::objects::ObjectsCommand,
+        command: cli::lost_objects::ObjectsCommand,
     },
     Import(Box<cli::import::Flags>),
     /// Show or set when unfinished multipart uploads are aborted
@@ -66,7 +66,7 @@ enum Command {
     /// Set, list and remove the request rate and bandwidth of an account
     Limit {
         #[command(subcommand)]
-        command: cli::limit::LimitCommand,
+        command: cli::rate_limit::LimitCommand,
     },
     /// List and remove users. `identity create --user` creates them
     User {
@@ -76,7 +76,7 @@ enum Command {
     /// Add, list and remove the webhooks that buckets send events to
     Target {
         #[command(subcommand)]
-        command: cli::target::TargetCommand,
+        command: cli::webhook::TargetCommand,
     },
     /// Add, change, list and remove the buckets in other stores that replicas and backups go to
     #[command(subcommand)]
@@ -102,12 +102,12 @@ enum Command {
     /// Create, import, list, restrict, rotate, disable and remove S3 identities
     Identity {
         #[command(subcommand)]
-        command: cli::identity::Identity,
+        command: cli::access_key::Identity,
     },
     /// Create, list, rotate and retire the keys of server-side encryption; back up the store secret
     Key {
         #[command(subcommand)]
-        command: cli::key::Key,
+        command: cli::encryption_key::Key,
     },
     /// Read and verify all shards now. Exits with 0 only if all were read and none is damaged
     ///
@@ -209,24 +209,24 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Drive { command: DriveCommand::Replace(command) } => Ok(cli::drive::run(command).await?),
         Command::Drive { command: DriveCommand::Change(change) } => change.run().await,
         Command::Change(change) => change.run().await,
-        Command::Group { command } => cli::group::run(command).await,
+        Command::Group { command } => cli::metadata_group::run(command).await,
         Command::Backup(command) => cli::backup::run(command).await,
-        Command::Objects { command } => cli::objects::run(command).await,
+        Command::Objects { command } => cli::lost_objects::run(command).await,
         Command::Import(flags) => cli::import::run(*flags).await,
         Command::Uploads(flags) => cli::uploads::run(flags).await,
         Command::Account { command } => cli::account::run(command).await,
         Command::Usage(flags) => cli::usage::run(flags).await,
         Command::Quota { command } => cli::quota::run(command).await,
-        Command::Limit { command } => cli::limit::run(command).await,
+        Command::Limit { command } => cli::rate_limit::run(command).await,
         Command::User { command } => cli::user::run(command).await,
-        Command::Target { command } => cli::target::run(command).await,
+        Command::Target { command } => cli::webhook::run(command).await,
         Command::Remote(command) => cli::remotes::run(command).await,
         Command::Replication(command) => cli::replication::run(command).await,
         Command::Policy { command } => cli::policy::run(command).await,
         Command::Role { command } => cli::role::run(command).await,
         Command::Oidc { command } => cli::oidc::run(command).await,
-        Command::Identity { command } => cli::identity::run(command).await,
-        Command::Key { command } => cli::key::run(command).await,
+        Command::Identity { command } => cli::access_key::run(command).await,
+        Command::Key { command } => cli::encryption_key::run(command).await,
         Command::Scrub(flags) => cli::scrub::run(flags).await,
         Command::Health(flags) => cli::health::run(flags).await,
         Command::Console(flags) => cli::console::run(flags).await,

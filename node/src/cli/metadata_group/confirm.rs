@@ -1,6 +1,6 @@
 //! `keepstone group confirm`: says what a confirmation of group recoveries would delete, and gives it.
 
-use crate::cli::objects::BucketNames;
+use crate::cli::lost_objects::BucketNames;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, soon};
 use node::plural::count;
