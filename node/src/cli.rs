@@ -11,6 +11,7 @@ pub mod account;
 pub mod audit;
 pub mod backup;
 pub mod bootstrap;
+pub mod bucket;
 pub mod console;
 pub mod drive;
 pub mod drive_add;
@@ -56,7 +57,10 @@ pub mod default_config;
 mod drain;
 mod duration;
 mod files;
+pub mod help;
 mod label;
+mod list;
+pub mod markdown;
 mod maximum;
 mod node_folders;
 pub mod process;
@@ -65,8 +69,9 @@ mod remote_flags;
 pub mod running;
 mod secret_watch;
 mod setup;
+mod size;
 mod startup;
-mod store_flags;
+pub mod store_flags;
 mod waiting;
 
 use runtime::time::{Instant, now};
@@ -79,7 +84,7 @@ pub type Failure = Box<dyn std::error::Error>;
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
 /// How long a command waits for the nodes to send the bootstrap record.
 const FIND_WAIT: Duration = Duration::from_secs(2);
-/// Within this many seconds every gateway applies a change of identities or permissions.
+/// Within this many seconds every node applies a change of access keys or permissions.
 const IN_FORCE_S: u64 = placement::IDENTITY_AGE_MAX.as_secs();
 
 /// The deadline of one call to the cluster.

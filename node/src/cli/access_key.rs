@@ -1,7 +1,9 @@
-//! `keepstone identity`: S3 identities in addition to the one in each node's credentials file.
+//! `keepstone access-key`: S3 key pairs in addition to the one in each node's credentials file. The library calls them identities.
 
 mod key_file;
+mod listing;
 
+use crate::cli::list::ListFlags;
 use crate::cli::ready_made::warn_of_missing_buckets;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, IN_FORCE_S, files, soon, user};
@@ -12,23 +14,26 @@ use runtime::time::now;
 use std::path::{Path, PathBuf};
 
 #[derive(Subcommand)]
-pub enum Identity {
-    /// Create an identity and print its access key and secret key.
+pub enum AccessKeyCommand {
+    /// Create an access key, and print it with its secret key
     ///
-    /// The keys are printed only once, in the format of a credentials file. The cluster stores no secret key. Without --policy a new
-    /// user may read, write and delete everything in its account
+    /// The secret key is printed only once, in the format of a credentials file. Without --policy or --user, the key may read, write and
+    /// delete everything in its account
     Create {
         #[command(flatten)]
         store: StoreFlags,
-        /// A label for the identity, at most 64 bytes
-        #[arg(long, value_name = "NAME", default_value = "")]
+        /// A label for the key, at most 64 bytes
+        #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
         name: String,
         #[command(flatten)]
         owner: OwnerFlags,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
     },
-    /// Create identities with the keys that they have in another store. Exits with 0 only if all of them exist afterwards
+    /// Import key pairs from another store, so that its clients keep their keys. Exits with 0 only if all of them exist afterwards
     ///
-    /// The secret keys are stored encrypted under the store secret. State the rights of each key, in the file or by flags
+    /// The secret keys are stored encrypted under the store secret. Give each key its rights in the file, or by flags
     Import {
         #[command(flatten)]
         store: StoreFlags,
@@ -38,7 +43,7 @@ pub enum Identity {
         #[command(flatten)]
         owner: OwnerFlags,
     },
-    /// Leave an identity only these policies. A root's key becomes a user's, for good; the keys stay the same.
+    /// Replace the rights of an access key by these policies. A root key permanently becomes a user's key; the key pair stays the same
     ///
     /// Role sessions that the key began keep their rights until `identity end-sessions`
     Restrict {
@@ -46,48 +51,48 @@ pub enum Identity {
         store: StoreFlags,
         /// As `identity list` prints it
         access_key: String,
-        /// A stored policy, full, read-write, read-only, bucket:NAME:read-write, bucket:NAME:read-only or bucket:NAME.
-        /// May be repeated
+        /// What it may do: full, read-write, read-only, bucket:NAME (all rights on one bucket), bucket:NAME:read-write,
+        /// bucket:NAME:read-only, or a stored policy. May be repeated
         #[arg(long, value_name = "POLICY", required = true)]
         policy: Vec<String>,
         /// Move the key to this user of its account
         #[arg(long, value_name = "NAME")]
         user: Option<String>,
     },
-    /// List all identities, without their secret keys. `account list` shows whose they are
-    List {
-        #[command(flatten)]
-        store: StoreFlags,
-    },
-    /// Give an identity a new secret key and print it once. The old key stops working within 30 seconds
+    /// List all access keys with their owners and policies. It shows no secret keys
+    List(ListFlags),
+    /// Give an access key a new secret key, and print that once. The old one stops working within 30 seconds
     Rotate {
         #[command(flatten)]
         store: StoreFlags,
         /// As `identity list` prints it
         access_key: String,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
     },
-    /// Disable an identity. Its requests are refused within 30 seconds
+    /// Disable an access key. Its requests are refused within 30 seconds
     Disable {
         #[command(flatten)]
         store: StoreFlags,
         /// As `identity list` prints it
         access_key: String,
     },
-    /// Enable a disabled identity
+    /// Enable a disabled access key
     Enable {
         #[command(flatten)]
         store: StoreFlags,
         /// As `identity list` prints it
         access_key: String,
     },
-    /// End the sessions that an identity began, within 30 seconds. It can begin new ones
+    /// Revoke the temporary credentials that an access key has obtained, within 30 seconds. It can obtain new ones
     EndSessions {
         #[command(flatten)]
         store: StoreFlags,
         /// As `identity list` prints it, or the key in the node's credentials file
         access_key: String,
     },
-    /// Remove an identity permanently. Its requests and sessions are refused within 30 seconds. A named user stays: see `user remove`
+    /// Remove an access key permanently. Its requests and sessions are refused within 30 seconds. A named user stays: see `user remove`
     Remove {
         #[command(flatten)]
         store: StoreFlags,
@@ -99,20 +104,21 @@ pub enum Identity {
 /// Whose a new key is.
 #[derive(Args)]
 pub struct OwnerFlags {
-    /// The name or number of its account; by default the first account
+    /// The account, by name or number. Default: the first account
     #[arg(long, value_name = "ACCOUNT")]
     account: Option<String>,
-    /// Make a key of the account's root, which needs no policy and can repair any bucket policy of the account
+    /// Make a root key of the account. It has all rights there, and can repair any bucket policy
     #[arg(long, conflicts_with_all = ["user", "policy", "no_policy"])]
     root: bool,
-    /// Its user, by default a new one that is named after the key. A user that exists keeps its grants, and by default its policies
+    /// The key's user, which is created if it does not exist. Default: a new user that is named after the key
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// For a new or keyless user: a stored policy, full, read-write, read-only, bucket:NAME:read-write, bucket:NAME:read-only or bucket:NAME.
-    /// May be repeated
+    /// What it may do: full, read-write, read-only, bucket:NAME (all rights on one bucket), bucket:NAME:read-write,
+    /// bucket:NAME:read-only, or a stored policy. May be repeated. Default: full for a new user. It replaces the policies of
+    /// an existing user, unless that has another key
     #[arg(long, value_name = "POLICY")]
     policy: Vec<String>,
-    /// Give a new or keyless user no policy: it may do only what buckets allow it
+    /// Give the user no policy: it may do only what bucket policies and ACLs allow it
     #[arg(long, conflicts_with = "policy")]
     no_policy: bool,
 }
@@ -123,68 +129,63 @@ impl From<OwnerFlags> for RequestedOwner {
     }
 }
 
-pub async fn run(command: Identity) -> Result<(), Failure> {
+pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
     match command {
-        Identity::Create { store, name, owner } => create(&store.connect()?, &name, owner).await?,
-        Identity::Import { store, file, owner } => import(&store, &file, &owner.into()).await?,
-        Identity::Restrict { store, access_key, policy, user } => {
+        AccessKeyCommand::Create { store, name, owner, json } => create(&store.connect()?, &name, owner, json).await?,
+        AccessKeyCommand::Import { store, file, owner } => import(&store, &file, &owner.into()).await?,
+        AccessKeyCommand::Restrict { store, access_key, policy, user } => {
             let operator = connect_to_change(&store, &access_key)?;
             operator.restrict_identity(&access_key, user.as_deref(), &policy, soon()).await?;
             println!("{access_key} is restricted to {}: within {IN_FORCE_S} s every gateway will apply the change", policy.join(", "));
             eprintln!("Role sessions that it began keep their rights: `keepstone identity end-sessions {access_key}` ends them.");
             warn_of_missing_buckets(&operator, &policy).await;
         }
-        Identity::List { store } => {
-            print!("{}", store.connect()?.identities(soon()).await?);
-            if let Some((own, _)) = store.own_key()? {
-                eprintln!("this node also accepts {own}, from its credentials file");
-            }
-        }
-        Identity::Rotate { store, access_key } => {
+        AccessKeyCommand::List(flags) => listing::run(flags).await?,
+        AccessKeyCommand::Rotate { store, access_key, json } => {
             let operator = connect_to_change(&store, &access_key)?;
             let issued = operator.rotate_identity(&access_key, soon()).await.map_err(|error| match error {
                 Error::Unknown(_) => format!("{error}. Its secret key may have changed already: rotate again"),
                 other => other.to_string(),
             })?;
             let still = if issued.identity.enabled { "" } else { " It is still disabled." };
-            show(&issued, still);
+            show(&issued, still, json);
             eprintln!("Within {IN_FORCE_S} s every gateway will refuse the old secret key.");
         }
-        Identity::Disable { store, access_key } => {
+        AccessKeyCommand::Disable { store, access_key } => {
             let operator = connect_to_change(&store, &access_key)?;
             operator.set_identity_enabled(&access_key, false, soon()).await.map_err(|error| late(&error))?;
             println!("{access_key} is disabled: within {IN_FORCE_S} s every gateway will refuse its requests");
         }
-        Identity::Enable { store, access_key } => {
+        AccessKeyCommand::Enable { store, access_key } => {
             let operator = connect_to_change(&store, &access_key)?;
             operator.set_identity_enabled(&access_key, true, soon()).await.map_err(|error| late(&error))?;
             println!("{access_key} is enabled");
         }
-        Identity::EndSessions { store, access_key } => {
+        AccessKeyCommand::EndSessions { store, access_key } => {
             let is_node_key = store.is_own_key(&access_key)?;
             store.connect()?.end_identity_sessions(&access_key, is_node_key, soon()).await?;
             println!("the sessions of {access_key} are ended: within {IN_FORCE_S} s every gateway will refuse them");
         }
-        Identity::Remove { store, access_key } => remove(&connect_to_change(&store, &access_key)?, &access_key).await?,
+        AccessKeyCommand::Remove { store, access_key } => remove(&connect_to_change(&store, &access_key)?, &access_key).await?,
     }
     Ok(())
 }
 
-async fn create(operator: &Operator, label: &str, owner: OwnerFlags) -> Result<(), Failure> {
+async fn create(operator: &Operator, label: &str, owner: OwnerFlags, json: bool) -> Result<(), Failure> {
     let keyless = if owner.user.is_some() { user::without_keys(operator).await? } else { Vec::new() };
     let issued = operator.create_identity_for(label, owner.into(), ANSWER_WAIT).await.map_err(|error| match error {
         operator::Error::Store(Error::Unknown(_)) => {
-            format!("{error}. Check `keepstone identity list`: if the identity was created, remove it and try again")
+            format!("{error}. Check `keepstone identity list`: if the key was created, remove it and try again")
         }
         other => other.to_string(),
     })?;
-    show(&issued, "");
+    show(&issued, "", json);
     // The key exists, whether or not this remark can be made.
     if let Ok(Some(rights)) = operator.key_rights(&issued.identity.access_key, soon()).await {
         let full = if rights.is_full() { " It may read, write and delete everything there." } else { "" };
         eprintln!("It belongs to the {rights}, in account {}.{full}", rights.owner.account);
         if keyless.iter().any(|user| user.rights.owner == rights.owner) {
-            eprintln!("This user existed, and keeps what bucket and trust policies grant it. For a new one, see `keepstone user remove`.");
+            eprintln!("This user existed already, so the key also gets what buckets and roles grant to it.");
         }
         warn_of_missing_buckets(operator, &rights.policies).await;
     }
@@ -256,7 +257,15 @@ fn connect_to_change(store: &StoreFlags, access_key: &str) -> Result<Operator, F
     }
 }
 
-fn show(issued: &IssuedKeys, remark: &str) {
-    print!("{issued}");
+fn show(issued: &IssuedKeys, remark: &str, json: bool) {
+    #[derive(serde::Serialize)]
+    struct KeyPair<'a> {
+        access_key: &'a str,
+        secret_key: &'a str,
+    }
+    match json {
+        true => println!("{}", serde_json::json!(KeyPair { access_key: &issued.identity.access_key, secret_key: &issued.secret_key })),
+        false => print!("{issued}"),
+    }
     eprintln!("The secret key is shown only once. If you lose it, run `keepstone identity rotate {}`.{remark}", issued.identity.access_key);
 }

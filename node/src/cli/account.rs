@@ -1,11 +1,14 @@
 //! `keepstone account`: the owners of buckets and users.
 
+use crate::cli::list::{ListFlags, Listed, optional};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, soon};
-use access::{Ownership, PublicAccessBlock};
+use access::{AccountId, Ownership, PublicAccessBlock};
 use clap::{Args, Subcommand};
-use node::operator::{AccountChange, ListedAccount};
+use node::operator::{AccountChange, ListedAccount, Operator};
 use placement::Account;
+use serde::Serialize;
+use std::collections::BTreeMap;
 
 #[derive(Subcommand)]
 pub enum AccountCommand {
@@ -18,12 +21,9 @@ pub enum AccountCommand {
         #[command(flatten)]
         settings: AccountFlags,
     },
-    /// List all accounts with their keys, users and attached policies. `user list` also shows users without a key
-    List {
-        #[command(flatten)]
-        store: StoreFlags,
-    },
-    /// Give an account another name. Its number and canonical id stay
+    /// List all accounts. `access-key list` and `user list` show their keys and users
+    List(ListFlags),
+    /// Rename an account. Its number and canonical id stay
     Rename {
         #[command(flatten)]
         store: StoreFlags,
@@ -41,7 +41,7 @@ pub enum AccountCommand {
         #[command(flatten)]
         settings: AccountFlags,
     },
-    /// Remove an account that has no buckets, identities, roles, providers or targets. Its users go with it
+    /// Remove an account and its users. It must have no buckets, access keys, roles, OIDC providers or webhooks
     Remove {
         #[command(flatten)]
         store: StoreFlags,
@@ -52,10 +52,10 @@ pub enum AccountCommand {
 
 #[derive(Args)]
 pub struct AccountFlags {
-    /// An address by which ACLs can name the account; "" removes it. No mail is sent
+    /// An email address by which ACLs can name the account; "" removes it. No mail is sent
     #[arg(long, value_name = "ADDRESS")]
     email: Option<String>,
-    /// The ownership mode of new buckets that ask for none: BucketOwnerEnforced (at first; ACLs are off), BucketOwnerPreferred or
+    /// The default object ownership of new buckets: BucketOwnerEnforced (ACLs are off; the initial setting), BucketOwnerPreferred or
     /// ObjectWriter
     #[arg(long, value_name = "MODE", value_parser = ownership)]
     new_buckets: Option<Ownership>,
@@ -69,9 +69,11 @@ pub async fn run(command: AccountCommand) -> Result<(), Failure> {
         AccountCommand::Create { store, name, settings } => {
             let created = store.connect()?.create_account(&name, &settings.into(), soon()).await?;
             println!("account = \"{}\"\ncanonical_id = \"{}\"", created.account.id, created.canonical_id);
-            eprintln!("It has no key yet: run `keepstone identity create --account {name} --root`.");
+            eprintln!("It has no access key yet: run `keepstone identity create --account {name} --root`.");
         }
-        AccountCommand::List { store } => print_all(&store.connect()?.accounts(soon()).await?),
+        AccountCommand::List(flags) => {
+            flags.print(&Vec::from_iter(flags.store.connect()?.accounts(soon()).await?.iter().map(AccountRow::of)))
+        }
         AccountCommand::Rename { store, account, name } => {
             let (operator, id) = store.connect_to_account(Some(&account)).await?;
             println!("{}", summary(&operator.rename_account(id, &name, soon()).await?));
@@ -89,7 +91,49 @@ pub async fn run(command: AccountCommand) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints each account, and below it the owner of each of its keys.
+#[derive(Serialize)]
+struct AccountRow {
+    account: String,
+    name: String,
+    email: Option<String>,
+    canonical_id: String,
+    new_buckets: &'static str,
+    block_public_access: bool,
+    keys: usize,
+}
+
+impl AccountRow {
+    fn of(ListedAccount { account, canonical_id, keys }: &ListedAccount) -> AccountRow {
+        AccountRow {
+            account: account.id.to_string(),
+            name: account.name.clone(),
+            email: account.email.clone(),
+            canonical_id: canonical_id.to_string(),
+            new_buckets: account.new_buckets.name(),
+            block_public_access: account.block != PublicAccessBlock::default(),
+            keys: keys.len(),
+        }
+    }
+}
+
+impl Listed for AccountRow {
+    const KEY: &'static str = "accounts";
+    const HEADER: &'static [&'static str] = &["NUMBER", "NAME", "ACCESS KEYS", "NEW BUCKETS", "PUBLIC ACCESS", "EMAIL", "CANONICAL ID"];
+    const NONE: &'static str = "There are no accounts.";
+
+    fn cells(&self) -> Vec<String> {
+        let (keys, email) = (self.keys.to_string(), optional(self.email.as_ref()));
+        let public = if self.block_public_access { "blocked" } else { "possible" };
+        [self.account.as_str(), &self.name, &keys, self.new_buckets, public, &email, &self.canonical_id].map(str::to_owned).into()
+    }
+}
+
+/// The name of each account by its number.
+pub async fn fetch_names(operator: &Operator) -> Result<BTreeMap<AccountId, String>, Failure> {
+    Ok(operator.accounts(soon()).await?.into_iter().map(|listed| (listed.account.id, listed.account.name)).collect())
+}
+
+/// For a review of permissions: prints each account, and below it the owner of each of its keys.
 pub fn print_all(accounts: &[ListedAccount]) {
     for ListedAccount { account, canonical_id, keys } in accounts {
         println!("{}\n  canonical id {canonical_id}", summary(account));

@@ -8,7 +8,7 @@ pub struct AdminFlags {
     /// Address of the console and the admin API, or `off`. Default: 127.0.0.1:9280, or a free port if that is taken
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = config::metrics_at)]
     admin: Option<MetricsAddress>,
-    /// Serve them without TLS although other machines can reach that address, such as behind a proxy
+    /// Serve the console without TLS even if other machines can reach it, such as behind a proxy
     #[arg(long, requires = "admin")]
     admin_plain: bool,
 }

@@ -11,7 +11,7 @@ use runtime::time::now;
 use std::path::PathBuf;
 
 /// The last words of commands that only read, or that run before or as a node.
-const EXEMPT: &str = "bootstrap completions failed get health init inspect join list lost manual node ok-to-stop plan secret settings show \
+const EXEMPT: &str = "bootstrap completions failed get health init inspect join list manual node ok-to-stop plan secret settings show \
     status test trace up usage verify wait";
 /// Commands that only read unless they get an argument.
 const READING_WHEN_BARE: [&str; 1] = ["uploads"];
@@ -33,7 +33,8 @@ impl AuditedCommand {
         let mut words = vec![command.get_name().to_owned()];
         while let Some((name, inner)) = matches.subcommand() {
             (command, matches) = (command.find_subcommand(name)?, inner);
-            words.push(name.to_owned());
+            // A command keeps its first name here, so that filters of the log outlast a renaming.
+            words.push(command.get_all_aliases().next().unwrap_or(name).to_owned());
         }
         let (name, arguments) = (command.get_name(), arguments(command, matches));
         let flag = |id| matches.try_get_one::<bool>(id).ok().flatten().copied();
@@ -58,7 +59,8 @@ fn arguments(command: &Command, matches: &ArgMatches) -> Vec<String> {
         }
         let is_secret = SECRET.iter().any(|word| id.contains(word));
         for value in matches.get_raw(id).into_iter().flatten() {
-            words.extend(argument.get_long().map(|long| format!("--{long}")));
+            let first_name = argument.get_all_aliases().and_then(|aliases| aliases.first().copied()).or(argument.get_long());
+            words.extend(first_name.map(|long| format!("--{long}")));
             if argument.get_action().takes_values() {
                 words.push(if is_secret { "REDACTED".to_owned() } else { value.to_string_lossy().into_owned() });
             }

@@ -5,31 +5,34 @@ mod takeover;
 
 pub use source::SourceFlags;
 
+use crate::cli::list::{ListFlags, Listed, optional, print_table};
 use crate::cli::remote_flags::RemoteFlags;
-use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, duration, files, soon};
 use gateway::gate::signing::format_iso;
 use node::backup::{BackupId, BackupRequest, GroupFile, ListedBackup, Manifest, Store};
 use node::overview::{lasting, size};
 use node::plural::count;
+use serde::Serialize;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+const NONE: &str = "There are no backups.";
 
 #[derive(clap::Subcommand)]
 pub enum BackupCommand {
     Create(CreateFlags),
     Schedule(ScheduleFlags),
-    /// List the backups that the cluster knows of and the space that they hold, or those in SOURCE
+    /// List the cluster's backups and the deleted data that they keep, or list the backups in SOURCE
     List {
         /// A folder, or https://HOST/BUCKET. Then no cluster is needed
         source: Option<String>,
         #[command(flatten)]
         remote: RemoteFlags,
         #[command(flatten)]
-        flags: BackupFlags,
+        flags: ListFlags,
     },
-    /// Read, decrypt and check all files of a backup. It needs no cluster, and does not check the shards
+    /// Read, decrypt and check all files of a backup. It needs no cluster, and does not check object data
     Verify {
         /// A folder, or https://HOST/BUCKET
         source: String,
@@ -43,7 +46,7 @@ pub enum BackupCommand {
         json: bool,
     },
     TakeOver(takeover::TakeoverFlags),
-    /// End holds, so that deleted data frees its space. A restore from such a backup then loses the objects that were replaced since
+    /// Free the deleted data that backups keep. A restore from such a backup then loses the objects that were deleted or replaced since
     Release {
         /// As `backup list` prints them
         #[arg(value_name = "ID", required_unless_present = "all")]
@@ -52,23 +55,14 @@ pub enum BackupCommand {
         #[arg(long, conflicts_with = "ids")]
         all: bool,
         #[command(flatten)]
-        flags: BackupFlags,
+        flags: ListFlags,
     },
 }
 
-#[derive(clap::Args)]
-pub struct BackupFlags {
-    #[command(flatten)]
-    store: StoreFlags,
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
-}
-
-/// Back up the metadata of a running store, encrypted under its store secret. Shards are not copied
+/// Back up the metadata of a running store, encrypted under its store secret. Object data is not copied
 #[derive(clap::Args)]
 pub struct CreateFlags {
-    /// The folder for the files. It may have other backups
+    /// The folder for the files. It may contain other backups
     #[arg(value_name = "DIR", required_unless_present = "to")]
     folder: Option<PathBuf>,
     /// Write to this remote instead, from `remote add --backup`
@@ -77,11 +71,11 @@ pub struct CreateFlags {
     /// Afterwards, release and delete all but the newest N of this cluster's backups there. Default: keep all
     #[arg(long, value_name = "N")]
     keep: Option<u32>,
-    /// For how long data that is deleted after the backup keeps its space
+    /// How long the store keeps data that is deleted after the backup, so that a restore finds it
     #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = duration::parse)]
     hold: Duration,
     #[command(flatten)]
-    flags: BackupFlags,
+    flags: ListFlags,
 }
 
 /// Have the cluster back up its metadata to another S3 store at intervals. The first backup begins at once
@@ -93,20 +87,20 @@ pub struct ScheduleFlags {
     /// Your copy of the store secret, from `keepstone key export`. It is only checked: no backup can be read without it
     #[arg(long, value_name = "FILE", required_unless_present = "off")]
     store_secret_file: Option<PathBuf>,
-    /// The interval
+    /// The time between two backups
     #[arg(long, value_name = "DURATION", default_value = "6h", value_parser = duration::parse)]
     every: Duration,
-    /// How many backups are kept. Deleted data frees its space after up to so many intervals
+    /// How many backups are kept. Deleted data keeps its space until the backups that need it are gone
     #[arg(long, value_name = "N", default_value_t = 2)]
     keep: u32,
-    /// The longest that a backup holds deleted data, if no later ones succeed
+    /// The longest time that a backup keeps deleted data, if no later backup succeeds
     #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = duration::parse)]
     hold: Duration,
-    /// End the schedule. Its backups keep their files and holds
+    /// End the schedule. Existing backups stay, and so does the deleted data that they keep
     #[arg(long, conflicts_with_all = ["to", "store_secret_file", "every", "keep", "hold"])]
     off: bool,
     #[command(flatten)]
-    flags: BackupFlags,
+    flags: ListFlags,
 }
 
 pub async fn run(command: BackupCommand) -> Result<(), Failure> {
@@ -116,15 +110,17 @@ pub async fn run(command: BackupCommand) -> Result<(), Failure> {
         BackupCommand::TakeOver(flags) => flags.run().await?,
         BackupCommand::List { source: None, flags, .. } => {
             let list = flags.store.connect()?.backups(soon()).await?;
-            let lines: Vec<_> = list.backups.iter().map(line).chain(list.summary.lines()).chain(list.summary.troubles(false)).collect();
-            print(flags.json, &json!(list), &or_none(&lines));
+            if flags.json {
+                println!("{}", json!(list));
+            } else {
+                print_table(&["ID", "STATE", "DESTINATION", "SIZE", "HOLD OR FAILURE"], list.backups.iter().map(cells).collect(), NONE);
+                list.summary.lines().into_iter().chain(list.summary.troubles(false)).for_each(|line| println!("{line}"));
+            }
         }
         BackupCommand::List { source: Some(source), remote, flags } => {
             let found = source::store(&source, &remote)?.backups().await?;
-            let values: Vec<_> =
-                found.iter().map(|(id, cluster)| json!({ "id": id.to_string(), "cluster": cluster.to_string() })).collect();
-            let lines: Vec<_> = found.iter().map(|(id, cluster)| format!("{id}  of cluster {cluster}")).collect();
-            print(flags.json, &json!({ "backups": values }), &or_none(&lines));
+            let rows = found.iter().map(|(id, cluster)| FoundBackup { id: id.to_string(), cluster: cluster.to_string() });
+            flags.print(&Vec::from_iter(rows));
         }
         BackupCommand::Verify { source, store_secret_file, chosen, json } => {
             let backup = chosen.open(&source, &files::read_store_secret(&store_secret_file)?.0).await?;
@@ -217,15 +213,27 @@ fn print(is_json: bool, value: &Value, text: &str) {
     if is_json { println!("{value}") } else { println!("{text}") }
 }
 
-fn or_none(lines: &[String]) -> String {
-    if lines.is_empty() { "no backups".to_owned() } else { lines.join("\n") }
+/// A backup in a folder or a bucket.
+#[derive(Serialize)]
+struct FoundBackup {
+    id: String,
+    cluster: String,
 }
 
-fn line(backup: &ListedBackup) -> String {
+impl Listed for FoundBackup {
+    const KEY: &'static str = "backups";
+    const HEADER: &'static [&'static str] = &["ID", "CLUSTER"];
+    const NONE: &'static str = NONE;
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.id.clone(), self.cluster.clone()]
+    }
+}
+
+fn cells(backup: &ListedBackup) -> Vec<String> {
     let hold = backup.held_until_ms.map(|until_ms| format!("holds {} until {}", size(backup.held_bytes), format_iso(until_ms)));
     let outcome = backup.failure.clone().or(hold).unwrap_or_else(|| "no hold".to_owned());
-    let fields = [Some(format!("{}  {:9}", backup.id, backup.state)), backup.destination.clone(), backup.bytes.map(size), Some(outcome)];
-    Vec::from_iter(fields.into_iter().flatten()).join("  ")
+    vec![backup.id.clone(), backup.state.to_owned(), optional(backup.destination.as_ref()), optional(backup.bytes.map(size)), outcome]
 }
 
 fn extent(manifest: &Manifest) -> String {

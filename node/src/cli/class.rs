@@ -1,8 +1,9 @@
 //! `keepstone class`: lists the storage classes, and defines one. The cluster re-encodes, so `set` can be interrupted and repeated.
 
 use crate::cli::drain::{ChangeFlags, step_end, tell};
+use crate::cli::list::{ListFlags, print_table};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, soon};
+use crate::cli::{Failure, duration, soon};
 use clap::{ArgGroup, Args, Subcommand};
 use node::operator::{ClassChange, ClassRequest, Error, ListedClass, Operator};
 use node::overview::{reencoding_line, size};
@@ -19,19 +20,14 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The longest wait for the nodes to say which disks they have.
 const DISKS_WAIT: Duration = Duration::from_secs(2);
+const HEADER: [&str; 8] = ["CLASS", "SCHEME", "DRIVES", "COST", "STORED", "PROMISE", "NINES", "PROTECTION"];
 const DOMAINS: [Domain; 4] = [Domain::Zone, Domain::Rack, Domain::Node, Domain::Drive];
 
 #[derive(Subcommand)]
 pub enum ClassCommand {
-    /// Show each class's scheme, its cost, and the losses that it survives
-    List {
-        #[command(flatten)]
-        store: StoreFlags,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-    },
-    /// Set a class's scheme, drives or promise, and wait until its objects are re-encoded. STANDARD also takes waiting drives into use
+    /// List each class's scheme, its cost in space, and the losses that it survives
+    List(ListFlags),
+    /// Change how a class is stored, and wait until its objects are re-encoded. Setting STANDARD also puts waiting drives to use
     Set(SetFlags),
 }
 
@@ -40,33 +36,33 @@ pub enum ClassCommand {
 pub struct SetFlags {
     /// One of S3's names, such as STANDARD, STANDARD_IA or GLACIER
     class: ClassName,
-    /// Such as 'rs(8,4)' or 'replicas(3)'
+    /// Erasure coding with data and parity shards, such as 'rs(8,4)', or whole copies, such as 'replicas(3)'
     #[arg(group = "values")]
     scheme: Option<Scheme>,
     /// The same as SCHEME
     #[arg(long = "scheme", value_name = "SCHEME", group = "values", conflicts_with = "scheme")]
     scheme_flag: Option<Scheme>,
-    /// Data and metadata are to survive the loss of any one of these
+    /// The class's promise: data and metadata must survive the loss of any one of these
     #[arg(long, group = "values", value_parser = ["zone", "rack", "node", "drive", "nothing"])]
     survives: Option<String>,
-    /// Use only the drives with this label (see `drive set`), or with '' all drives
+    /// Use only the drives with this label (see `drive set`), or all drives if it is ''
     #[arg(long, group = "values")]
     media: Option<String>,
-    /// Store it as STANDARD again. For INTELLIGENT_TIERING, this switches tiering on
+    /// Store the class like STANDARD again. For INTELLIGENT_TIERING, this switches tiering on
     #[arg(long, value_name = "CLASS", value_parser = ["STANDARD"], conflicts_with = "values")]
     like: Option<String>,
-    /// Accept that its objects become less safe
+    /// Allow a change that makes objects less safe
     #[arg(long)]
     weaken: bool,
-    /// Use further machines or zones even if the loss of one would lose data
+    /// Use new machines or zones even if the loss of one of them would lose data
     #[arg(long)]
     best_effort: bool,
     /// Return once new objects are stored this way
     #[arg(long, conflicts_with = "wait")]
     no_wait: bool,
     /// Stop waiting after this time; re-encoding continues
-    #[arg(long, value_name = "SECONDS", default_value_t = 604_800)]
-    wait: u32,
+    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = duration::or_seconds)]
+    wait: Duration,
     #[command(flatten)]
     change: ChangeFlags,
 }
@@ -75,14 +71,16 @@ impl ClassCommand {
     pub async fn run(self) -> Result<(), Failure> {
         match self {
             ClassCommand::Set(flags) => flags.run().await,
-            ClassCommand::List { store, json } => {
+            ClassCommand::List(ListFlags { store, json }) => {
                 let operator = connect(&store).await?;
                 let (classes, map) = (operator.classes(step_end()).await?, operator.placement().seeded_map(soon()).await?);
                 let cold: Vec<&str> = map.cold_tiers().into_iter().map(ClassName::as_str).collect();
                 if json {
                     println!("{}", json!({ "classes": classes, "cold_tiers": cold, "survival": Survival::of_store(&map) }));
                 } else {
-                    println!("{}", list(&classes, &map, &cold, operator.shared_disks(now() + DISKS_WAIT).await));
+                    let own = classes.iter().filter(|class| class.like.is_none());
+                    print_table(&HEADER, own.map(|class| cells(class, &map)).collect(), "There are no classes.");
+                    println!("{}", remarks(&classes, &map, &cold, operator.shared_disks(now() + DISKS_WAIT).await));
                 }
                 Ok(())
             }
@@ -118,7 +116,7 @@ impl SetFlags {
         }
         if waits {
             eprintln!("{}", amount(&change));
-            follow(&operator, Duration::from_secs(wait.into())).await?;
+            follow(&operator, wait).await?;
         }
         lines.push(if waits { "all stored objects have the scheme of their class".to_owned() } else { amount(&change) });
         if moves_slots && !flags.dry_run {
@@ -174,17 +172,27 @@ fn describe(ListedClass { class, like, scheme, media, survives, cost, nines, .. 
     if let Some(other) = like {
         return format!("{class}: like {other}");
     }
-    let name = ClassName::ALL.into_iter().find(|name| name.as_str() == *class).expect("each listed class has one of these names");
-    let survival = Survival::of_class(map, name).statement("the class");
+    let survival = survival(class, map);
     let drives = media.as_deref().unwrap_or("all");
     format!(
-        "{class}: {scheme} on {drives} drives, {cost:.2} bytes per byte\n  {survival}; promise: {survives}; modelled nines of the shards: {nines}"
+        "{class}: {scheme} on {drives} drives, {cost:.2} bytes per byte\n  {survival}; promise: {survives}; estimated durability of the data: {nines} nines"
     )
 }
 
-fn list(classes: &[ListedClass], map: &LiveMap, cold_tiers: &[&str], shared_disks: Option<String>) -> String {
+fn survival(class: &str, map: &LiveMap) -> String {
+    let name = ClassName::ALL.into_iter().find(|name| name.as_str() == class).expect("each listed class has one of these names");
+    Survival::of_class(map, name).statement("the class")
+}
+
+fn cells(ListedClass { class, scheme, media, survives, cost, nines, stored_bytes, .. }: &ListedClass, map: &LiveMap) -> Vec<String> {
+    let (drives, cost) = (media.clone().unwrap_or_else(|| "all".to_owned()), format!("{cost:.2}x"));
+    vec![(*class).to_owned(), scheme.clone(), drives, cost, size(*stored_bytes), survives.clone(), nines.to_string(), survival(class, map)]
+}
+
+/// The lines below the table.
+fn remarks(classes: &[ListedClass], map: &LiveMap, cold_tiers: &[&str], shared_disks: Option<String>) -> String {
     let (own, shared): (Vec<_>, Vec<_>) = classes.iter().partition(|class| class.like.is_none());
-    let mut lines: Vec<String> = own.iter().map(|class| format!("{}; holds {}", describe(class, map), size(class.stored_bytes))).collect();
+    let mut lines = Vec::new();
     if !shared.is_empty() {
         let names: Vec<&str> = shared.iter().map(|class| class.class).collect();
         lines.push(format!("like STANDARD, until `keepstone class set` defines them: {}", names.join(", ")));
@@ -199,6 +207,8 @@ fn list(classes: &[ListedClass], map: &LiveMap, cold_tiers: &[&str], shared_disk
     });
     lines.push(once_well(map));
     lines.extend(shared_disks);
-    lines.push("the nines are for one object and year, if 2% of drives fail a year, independently, and a rebuild takes a day".into());
+    lines.push(
+        "NINES estimates an object's durability over a year, if 2 % of drives fail a year, independently, and a rebuild takes a day".into(),
+    );
     lines.join("\n")
 }

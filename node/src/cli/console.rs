@@ -7,7 +7,7 @@ use node::operator::Operator;
 
 #[derive(clap::Args)]
 pub struct Flags {
-    /// `view` reads state and settings. `admin` changes them, and reaches the objects of all accounts
+    /// `view` reads state and settings. `admin` also changes them, and can read and write the objects of all accounts
     #[arg(long, value_name = "view|admin", default_value = "admin")]
     scope: AdminScope,
     #[command(flatten)]

@@ -9,9 +9,9 @@ use clap::{ArgMatches, Command, Parser};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-/// Parses the command line, or exits with clap's message.
-pub fn parse<T: Parser>() -> (T, ArgMatches) {
-    let data = T::command().ignore_errors(true).try_get_matches().ok().and_then(|matches| given_data(&matches));
+/// Parses the command line by `command`, which is that of `T`, or exits with clap's message.
+pub fn parse<T: Parser>(command: Command) -> (T, ArgMatches) {
+    let data = command.clone().ignore_errors(true).try_get_matches().ok().and_then(|matches| given_data(&matches));
     let existing = |file: PathBuf| files::exists(&file).then_some(file);
     let file = match data {
         Some(data) => existing(data.join(files::NODE_FILE)),
@@ -19,8 +19,8 @@ pub fn parse<T: Parser>() -> (T, ArgMatches) {
         None => files::named_by_environment().or_else(|| existing(files::STANDARD_NODE_FILE.into())),
     };
     let command = match file {
-        Some(file) => with_default(T::command(), Box::leak(file.into_os_string().into_boxed_os_str())),
-        None => T::command(),
+        Some(file) => with_default(command, Box::leak(file.into_os_string().into_boxed_os_str())),
+        None => command,
     };
     let matches = command.get_matches();
     (T::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()), matches)

@@ -1,7 +1,7 @@
 //! `drain` and `remove`, for a drive, a node or a zone. The cluster does the work, so they can be interrupted and repeated.
 
-use crate::cli::Failure;
 use crate::cli::store_flags::StoreFlags;
+use crate::cli::{Failure, duration};
 use clap::Args;
 use node::operator::{Error, Hardware, MapChange, Remainder, Removal};
 use node::overview::{lasting, size};
@@ -27,7 +27,7 @@ pub struct ChangeFlags {
     /// Check and say what would happen, but change nothing
     #[arg(long)]
     pub dry_run: bool,
-    /// Print the result as JSON
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
@@ -41,23 +41,23 @@ pub struct DrainFlags {
     #[arg(long, conflicts_with = "wait")]
     no_wait: bool,
     /// Stop waiting after this time; the drain continues
-    #[arg(long, value_name = "SECONDS", default_value_t = 604_800)]
-    wait: u32,
+    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = duration::or_seconds)]
+    wait: Duration,
     #[command(flatten)]
     change: ChangeFlags,
 }
 
 #[derive(Args)]
 pub struct RemoveFlags {
-    /// It is gone for good, or cannot be emptied: rebuild its data from the other drives. This cannot be undone
+    /// The hardware is permanently lost, or cannot be drained: rebuild its data from the other drives. This cannot be undone
     #[arg(long)]
     lost: bool,
-    /// Go on although some objects cannot be rebuilt
+    /// Continue even if some objects cannot be rebuilt, and so are lost
     #[arg(long, requires = "lost")]
     accept_data_loss: bool,
     /// Stop waiting after this time
-    #[arg(long, value_name = "SECONDS", default_value_t = 86_400)]
-    wait: u32,
+    #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = duration::or_seconds)]
+    wait: Duration,
     #[command(flatten)]
     change: ChangeFlags,
 }
@@ -167,8 +167,7 @@ struct DrainProgress<'a> {
 }
 
 impl DrainProgress<'_> {
-    fn new(hardware: &Hardware, wait_s: u32) -> DrainProgress<'_> {
-        let wait = Duration::from_secs(wait_s.into());
+    fn new(hardware: &Hardware, wait: Duration) -> DrainProgress<'_> {
         DrainProgress { hardware, begun: now(), wait, slots: 0, last: String::new(), reasons: BTreeSet::new() }
     }
 

@@ -3,7 +3,7 @@
 
 use crate::cli::node_folders::{NodeFolders, resolved};
 use crate::cli::waiting::RequestWatch;
-use crate::cli::{files, up};
+use crate::cli::{duration, files, up};
 use clap::Subcommand;
 use node::replacement::{LEFT, LOST, REFUSED, print};
 use protocol::DriveId;
@@ -34,8 +34,8 @@ pub enum Drive {
         #[arg(long, value_name = "NUMBER")]
         drive: Option<u64>,
         /// Stop waiting after this time; a rebuild that has started continues
-        #[arg(long, value_name = "SECONDS", default_value_t = 86_400)]
-        wait: u64,
+        #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = duration::or_seconds)]
+        wait: Duration,
     },
 }
 
@@ -52,12 +52,12 @@ pub async fn run(command: Drive) -> Result<(), String> {
     }
 }
 
-async fn replace(folder: PathBuf, drive: Option<u64>, wait: u64) -> Result<(), String> {
+async fn replace(folder: PathBuf, drive: Option<u64>, wait: Duration) -> Result<(), String> {
     check(&folder)?;
     let found = fs::metadata(&folder).map_err(|error| told(&folder, &error))?;
     let request = folder.join(drive::REQUEST);
     write_request(&request, &print(runtime::time::wall_ms(), drive.map(DriveId)), &found).map_err(|error| told(&request, &error))?;
-    let outcome = wait_for(&folder, found.dev(), Duration::from_secs(wait)).await;
+    let outcome = wait_for(&folder, found.dev(), wait).await;
     if outcome.is_err() {
         // A request that is left behind could take effect unexpectedly.
         let _ = fs::remove_file(&request);

@@ -1,9 +1,10 @@
 //! `keepstone drive add`: writes a request into an empty folder, lists the folder for the node, and waits until the node has added it.
 
 use crate::cli::node_folders::{NodeFolders, check_owner, name_apart, resolved};
+use crate::cli::reshape::state_word;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::waiting::RequestWatch;
-use crate::cli::{Failure, files, soon};
+use crate::cli::{Failure, duration, files, soon};
 use node::addition::AdditionRequest;
 use node::replacement::REFUSED;
 use placement::{Holds, LiveMap, MapDrive};
@@ -15,7 +16,7 @@ use std::time::Duration;
 /// How often the folder is looked at.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Add an empty folder as a further drive of this machine's node. Data then moves to it by itself
+/// Add an empty folder as a new drive of this machine's node. Data then moves to it automatically
 ///
 /// Run it as the node's user, while the node runs. The node remembers the folder. The command can be interrupted and repeated
 #[derive(clap::Args)]
@@ -26,9 +27,9 @@ pub struct Add {
     #[command(flatten)]
     drive: DriveFlags,
     /// Stop waiting for the node after this time; the request stays valid for a day
-    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
-    wait: u64,
-    /// Check and say what would be done, and change nothing
+    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = duration::or_seconds)]
+    wait: Duration,
+    /// Check and say what would happen, but change nothing
     #[arg(long)]
     dry_run: bool,
     /// Print JSON
@@ -43,10 +44,10 @@ pub struct DriveFlags {
     /// A label such as `hdd` or `ssd`. Drives are balanced against those with the same label
     #[arg(long, value_name = "LABEL", value_parser = crate::cli::label::parse)]
     media: Option<String>,
-    /// What the drive is used for: `shards`, `metadata` or `both`
+    /// What the drive stores: `shards` (object data), `metadata` or `both`
     #[arg(long, value_name = "WHAT", default_value = "both")]
     holds: Holds,
-    /// Use the drive even if data would then be lost with any one of several machines or zones
+    /// Use the drive at once, even if the loss of any one of several machines or zones would then lose data
     #[arg(long)]
     best_effort: bool,
 }
@@ -119,7 +120,7 @@ impl Add {
             if let Some(line) = watch.news() {
                 eprintln!("{line}");
             }
-            if since(begun).as_secs() >= self.wait {
+            if since(begun) >= self.wait {
                 let (node, request) = (folders.node, request.display());
                 return Err(format!(
                     "node {node} has not added the drive yet. The request stays valid for a day. To cancel, delete {request}"
@@ -137,7 +138,7 @@ impl Add {
             let drive = json!({ "id": id, "node": node, "state": state, "holds": holds, "media": media });
             println!("{}", json!({ "changed": changed, "drive": drive, "waiting": waiting }));
         } else {
-            println!("{drive} {what} (state: {state}, holds: {holds})");
+            println!("{drive} {what} (state: {}, holds: {holds})", state_word(drive));
             waiting.into_iter().for_each(|advice| println!("{advice}"));
         }
     }

@@ -3,16 +3,16 @@
 use crate::cli::Failure;
 use crate::cli::store_flags::StoreFlags;
 
-/// Go on from one drive, in a store whose metadata is on exactly two. It loses no metadata, or else refuses
+/// Continue on one drive after the other of two has failed. It refuses rather than lose metadata
 ///
-/// Such a store stops when either drive fails. Run this while the node runs. It refuses a drive that an earlier failover has left behind,
-/// and is safe to repeat. The other drive gets a new copy when it returns, or after `keepstone drive replace`
+/// A store whose metadata is on exactly two drives stops when either fails. Run this while the node runs; it is safe to repeat. It refuses
+/// a drive that is outdated since an earlier failover. The other drive gets a new copy when it returns, or after `keepstone drive replace`
 #[derive(clap::Args)]
 pub struct Failover {
     #[command(flatten)]
     store: StoreFlags,
-    /// Go on although the other drive's node does not answer, or the state folder cannot tell whether it went on. If the store has gone
-    /// on from the other drive, or ever does, the writes on one side are LOST
+    /// Fail over even if it is unknown whether the store has continued on the other drive, such as when that drive's node does not answer.
+    /// If the store has continued there, or ever does, the writes on one side are LOST
     #[arg(long)]
     unchecked: bool,
 }

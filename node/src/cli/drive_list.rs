@@ -1,7 +1,7 @@
 //! `keepstone drive list`: a table of all drives.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, soon};
+use crate::cli::{Failure, list, soon};
 use gateway::gate::signing::format_iso;
 use node::overview::{DriveCondition, ListedDrive, size};
 
@@ -27,16 +27,11 @@ pub async fn run(flags: Flags) -> Result<(), Failure> {
         println!("{}", serde_json::json!({ "drives": drives }));
         return Ok(());
     }
-    let rows: Vec<_> = std::iter::once(HEADINGS.map(str::to_owned)).chain(drives.iter().map(row)).collect();
-    let widths: Vec<usize> = (0..HEADINGS.len()).map(|at| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0)).collect();
-    for row in rows {
-        let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
-        println!("{}", cells.join("  ").trim_end());
-    }
+    println!("{}", list::aligned(&HEADINGS, drives.iter().map(row).collect()).join("\n"));
     Ok(())
 }
 
-fn row(drive: &ListedDrive) -> [String; HEADINGS.len()] {
+fn row(drive: &ListedDrive) -> Vec<String> {
     let percent = |part: u64, whole: u64| format!("{:.0} %", 100.0 * part as f64 / whole.max(1) as f64);
     let latency = |us: u64| format!("{:.2} ms", us as f64 / 1000.0);
     let scrubbed = drive.scrub.as_ref().and_then(|scrub| match scrub.running {
@@ -47,7 +42,7 @@ fn row(drive: &ListedDrive) -> [String; HEADINGS.len()] {
         Some(drive.drive.to_string()),
         Some(drive.node.to_string()),
         Some(drive.zone.clone()),
-        Some(format!("{:?}", drive.state).to_lowercase()),
+        Some(if drive.state == DriveCondition::Closed { "offline".to_owned() } else { format!("{:?}", drive.state).to_lowercase() }),
         drive.total_bytes.map(size),
         drive.total_bytes.zip(drive.free_bytes).map(|(total, free)| percent(total.saturating_sub(free), total)),
         drive.stored_bytes.map(size),
@@ -58,5 +53,5 @@ fn row(drive: &ListedDrive) -> [String; HEADINGS.len()] {
         scrubbed,
         drive.folder.clone(),
     ];
-    cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned()))
+    cells.map(Option::unwrap_or_default).into()
 }

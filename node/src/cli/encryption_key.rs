@@ -1,52 +1,50 @@
 //! `keepstone key`: the key ring of server-side encryption, and the store secret that it depends on.
 
+use crate::cli::list::{ListFlags, Listed};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, files, soon, up};
 use clap::Subcommand;
 use gateway::gate::signing::format_iso;
-use node::operator::Operator;
 use protocol::encryption::Fingerprint;
+use serde::Serialize;
 
 const BACK_UP: &str =
     "Without the store secret, all objects under these keys are lost. Keep what `keepstone key export` prints on another machine";
 
 #[derive(Subcommand)]
-pub enum Key {
-    /// Add a key that SSE-KMS requests can name
+pub enum EncryptionKeyCommand {
+    /// Create an encryption key that SSE-KMS requests can name. For keys that clients sign in with, see `keepstone access-key`
     Create {
         /// 1 to 128 letters, digits, `-`, `_` and `.`
         name: String,
         #[command(flatten)]
         store: StoreFlags,
     },
-    /// Show all keys, and the fingerprint of the store secret
-    List {
-        #[command(flatten)]
-        store: StoreFlags,
-    },
-    /// Begin a new generation of a key. Existing objects keep theirs and stay readable
+    /// List all encryption keys, and the fingerprint of the store secret
+    List(ListFlags),
+    /// Encrypt new objects under a new generation of a key. Existing objects stay readable
     Rotate {
-        /// The key's name; that of SSE-S3 is `s3`
+        /// The key's name. The key of SSE-S3 is named `s3`
         name: String,
         #[command(flatten)]
         store: StoreFlags,
     },
-    /// Move all objects from a key's former generations to its current one, without rewriting their bytes. Safe to interrupt and repeat
+    /// Stop using a key's old generations: move all objects to its current one. Their data is not rewritten. Safe to interrupt and repeat
     Retire {
-        /// The key's name; that of SSE-S3 is `s3`
+        /// The key's name. The key of SSE-S3 is named `s3`
         name: String,
         #[command(flatten)]
         store: StoreFlags,
     },
-    /// Print the store secret, for a backup. It decrypts all SSE-S3 and SSE-KMS objects
+    /// Print the store secret, to keep on another machine. It decrypts metadata backups, and all SSE-S3 and SSE-KMS objects
     Export {
         #[command(flatten)]
         store: StoreFlags,
     },
-    /// Go on with the store secret that is configured now, after the former one is PERMANENTLY lost
+    /// Switch to a new store secret after the old one is PERMANENTLY lost
     ///
-    /// SSE-S3 and SSE-KMS objects under the former secret stay stored, but cannot be read. Every identity needs `keepstone identity rotate`.
-    /// Give all nodes the same new secret and start them first
+    /// SSE-S3 and SSE-KMS objects under the old secret stay stored, but cannot be read. Every access key needs
+    /// `keepstone access-key rotate`. Give all nodes the same new secret and start them first
     Adopt {
         /// The fingerprint of the lost secret, as `key list` prints it
         #[arg(long, value_name = "FINGERPRINT", value_parser = fingerprint)]
@@ -62,37 +60,53 @@ fn fingerprint(text: &str) -> Result<Fingerprint, &'static str> {
     Ok(Fingerprint(bytes))
 }
 
-pub async fn run(command: Key) -> Result<(), Failure> {
+pub async fn run(command: EncryptionKeyCommand) -> Result<(), Failure> {
     match command {
-        Key::Create { name, store } => {
+        EncryptionKeyCommand::Create { name, store } => {
             let is_new = store.connect()?.create_key(&name, soon()).await?;
-            println!("key {name} {}", if is_new { "is created" } else { "exists already" });
+            println!("encryption key {name} {}", if is_new { "is created" } else { "exists already" });
             eprintln!("{BACK_UP}");
         }
-        Key::List { store } => list(&store.connect()?).await?,
-        Key::Rotate { name, store } => {
+        EncryptionKeyCommand::List(flags) => list(&flags).await?,
+        EncryptionKeyCommand::Rotate { name, store } => {
             store.connect()?.rotate_key(&name, soon()).await?;
             println!("key {name} has a new generation; `keepstone key retire {name}` moves existing objects to it");
         }
-        Key::Retire { name, store } => {
+        EncryptionKeyCommand::Retire { name, store } => {
             let rewrapped = store.connect()?.retire_key(&name).await?;
             println!("nothing is under a former generation of key {name}; versions and uploads rewrapped: {rewrapped}");
         }
-        Key::Export { store } => export(&store).await?,
-        Key::Adopt { lost, store } => {
+        EncryptionKeyCommand::Export { store } => export(&store).await?,
+        EncryptionKeyCommand::Adopt { lost, store } => {
             store.connect()?.adopt_store_secret(lost, soon()).await?;
-            println!("the store uses the configured secret; give each identity a new secret key with `keepstone identity rotate`");
+            println!("the store uses the configured secret; give each access key a new secret key with `keepstone identity rotate`");
             eprintln!("Objects under the lost secret cannot be read. Run `keepstone key retire NAME` for each key: it lists them");
         }
     }
     Ok(())
 }
 
-async fn list(operator: &Operator) -> Result<(), Failure> {
-    let ring = operator.key_ring(soon()).await?;
-    for (name, key) in ring.keys {
-        println!("{name}  generation {}  since {}", key.rotations + 1, format_iso(key.since_ms));
+#[derive(Serialize)]
+struct EncryptionKeyRow {
+    name: String,
+    rotations: u64,
+    since_ms: u64,
+}
+
+impl Listed for EncryptionKeyRow {
+    const KEY: &'static str = "encryption_keys";
+    const HEADER: &'static [&'static str] = &["NAME", "GENERATION", "SINCE"];
+    const NONE: &'static str = "There are no encryption keys yet. That of SSE-S3 is created when it is first needed.";
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.name.clone(), (self.rotations + 1).to_string(), format_iso(self.since_ms)]
     }
+}
+
+async fn list(flags: &ListFlags) -> Result<(), Failure> {
+    let ring = flags.store.connect()?.key_ring(soon()).await?;
+    let rows = ring.keys.into_iter().map(|(name, key)| EncryptionKeyRow { name, rotations: key.rotations, since_ms: key.since_ms });
+    flags.print(&Vec::from_iter(rows));
     if let Some(fingerprint) = ring.fingerprint {
         eprintln!("the store secret has the fingerprint {fingerprint}");
     }

@@ -17,7 +17,7 @@ pub struct Flags {
     /// The node's metrics address, or its S3 address if that has no TLS
     #[arg(value_name = "ADDRESS:PORT", default_value_t = node::config::METRICS, value_parser = node::config::listen_address)]
     address: SocketAddr,
-    /// Ask only whether the process answers, with or without a quorum
+    /// Ask only whether the process answers, even if it cannot serve objects
     #[arg(long)]
     live: bool,
 }

@@ -10,7 +10,7 @@ use remote::Location;
 use serde_json::json;
 use std::sync::{Arc, Mutex};
 
-/// Copy buckets from MinIO or another S3 store, with versions, times, ETags, tags, locks and settings
+/// Copy buckets from MinIO or another S3 store. It keeps their versions, times, ETags, tags, locks and settings
 ///
 /// It only reads the source, and copies what is missing here, so it can be interrupted and repeated. Run it, stop the source's writers,
 /// and run it with --finish. It lists all that it leaves out, and exits with 0 only if that is nothing
@@ -24,12 +24,12 @@ pub struct Flags {
     /// Import only this bucket. May be repeated
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = clap::builder::NonEmptyStringValueParser::new())]
     bucket: Vec<String>,
-    /// The name or number of the account that owns the buckets here; by default the first account
+    /// The account that will own the buckets, by name or number. Default: the first account
     #[arg(long, value_name = "ACCOUNT")]
     account: Option<String>,
     #[command(flatten)]
     options: ImportOptions,
-    /// Let --verify and --finish pass despite this kind of gap. May be repeated
+    /// Let --verify and --finish succeed despite this kind of finding. May be repeated
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     accept: Vec<ImportGap>,
     /// Print JSON

@@ -16,7 +16,7 @@ use std::path::PathBuf;
 
 const COMMAND: &str = "init";
 
-/// Set up the first machine of a NEW cluster: make its secrets and files, and format its drives
+/// Set up the first machine of a NEW cluster. It creates secrets and configuration files, and formats the drives
 ///
 /// Then start it with `keepstone node`. Further machines use `keepstone node join`. Repeating the command changes nothing
 #[derive(clap::Args)]
@@ -27,13 +27,14 @@ pub struct Init {
     /// This machine's availability zone
     #[arg(long, default_value = "a", value_name = "NAME", value_parser = crate::cli::label::parse)]
     zone: String,
-    /// `rs(k,m)` or `replicas(n)`. Default: rs(4,2) from six drives on, rs(2,2) from four, else a copy on each
+    /// How objects are stored: `rs(k,m)` is k data and m parity shards, `replicas(n)` is n copies. Default: rs(4,2) with six drives or
+    /// more, rs(2,2) with four or five, else a copy on each drive
     #[arg(long)]
     scheme: Option<Scheme>,
     /// Region that clients must sign for. It cannot change
     #[arg(long, default_value_t = config::default_region())]
     region: String,
-    /// Metadata partitions. Their number cannot change
+    /// The number of metadata partitions, which cannot change later. `keepstone plan` advises one
     #[arg(long, default_value_t = 4, value_name = "NUMBER")]
     partitions: u16,
     #[command(flatten)]
@@ -105,7 +106,7 @@ impl Init {
         } else {
             format!(
                 "this machine is node 1 of the new cluster {cluster}\n{protection}\nthe S3 keys are in {}\n\
-                 keep a copy of {} on another machine: encrypted objects and identities need it\nstart the node with: {}",
+                 keep a copy of {} on another machine: encrypted objects and access keys need it\nstart the node with: {}",
                 setup.beside(CREDENTIALS).display(),
                 setup.beside(STORE_SECRET).display(),
                 setup.start_command()

@@ -4,9 +4,10 @@ use crate::cli::drive_add::DriveFlags;
 use crate::cli::node_folders::NodeFolders;
 use crate::cli::setup::{self, CLUSTER_FILE, CLUSTER_SECRET, CREDENTIALS, STORE_SECRET, SetupFlags};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, files};
+use crate::cli::{Failure, duration, files};
 use clap::value_parser;
 use node::joining::{self, Applicant, Token, Welcome};
+use node::overview::lasting;
 use node::plural::count;
 use placement::LiveMap;
 use runtime::rpc::Secret;
@@ -21,18 +22,21 @@ const TOKEN_BYTES_MAX: usize = 8 << 10;
 /// A new cluster needs some seconds until it stores its map.
 const INVITE_WAIT: Duration = Duration::from_secs(30);
 
-/// Print an invitation, with which a machine can join. Until it expires, it is worth all secrets of the cluster
+/// Print an invitation that lets a machine join. Keep it private: until it expires, it gives access to all secrets of the cluster
 #[derive(clap::Args)]
 pub struct Invite {
-    /// The zone of the machine, new or existing. Default: `node join` says it
+    /// The zone that the machine must join, new or existing. Default: the machine chooses, with `node join --zone`
     #[arg(long, value_name = "NAME", value_parser = crate::cli::label::parse)]
     zone: Option<String>,
     /// How many machines may join with it
     #[arg(long, default_value_t = 1, value_name = "NUMBER", value_parser = value_parser!(u32).range(1..=1000))]
     uses: u32,
-    /// How long it is valid; at most a week
-    #[arg(long, default_value_t = 60, value_name = "NUMBER", value_parser = value_parser!(u64).range(1..=7 * 1440))]
-    minutes: u64,
+    /// How long it is valid, from 1m to 7d
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration::between(duration::parse, "1m", "7d"))]
+    expires: Duration,
+    /// The former form of --expires
+    #[arg(long, hide = true, conflicts_with = "expires", value_name = "NUMBER", value_parser = value_parser!(u64).range(1..=7 * 1440))]
+    minutes: Option<u64>,
     /// Check that the cluster can take a machine, and make no invitation
     #[arg(long)]
     dry_run: bool,
@@ -43,12 +47,12 @@ pub struct Invite {
     store: StoreFlags,
 }
 
-/// Make this machine a node of the cluster that invited it, and serve
+/// Make this machine a node of the cluster that invited it, and run the node
 ///
-/// The command can be interrupted and repeated. Once the node file exists, it reads no invitation and only serves
+/// The command can be interrupted and repeated. Once the node file exists, it needs no invitation and only runs the node
 #[derive(clap::Args)]
 pub struct Join {
-    /// Empty folders, each on a disk of its own. Without any, the node is a gateway
+    /// Empty folders, each on a disk of its own. Without any, the node serves S3 but stores nothing
     #[arg(value_name = "FOLDER")]
     folders: Vec<PathBuf>,
     /// The file with the invitation, or `-` for standard input
@@ -61,8 +65,8 @@ pub struct Join {
     #[arg(long)]
     no_serve: bool,
     /// Stop trying to reach the cluster after this time
-    #[arg(long, default_value_t = 60, value_name = "SECONDS", value_parser = value_parser!(u64).range(1..=86_400))]
-    wait: u64,
+    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = duration::between(duration::or_seconds, "1s", "1d"))]
+    wait: Duration,
     #[command(flatten)]
     drives: DriveFlags,
     #[command(flatten)]
@@ -71,12 +75,14 @@ pub struct Join {
 
 impl Invite {
     pub async fn run(self) -> Result<(), Failure> {
-        let Invite { zone, uses, minutes, dry_run, json, store } = self;
+        let Invite { zone, uses, expires, minutes, dry_run, json, store } = self;
+        let lifetime = minutes.map_or(expires, |minutes| Duration::from_secs(60 * minutes));
+        let minutes = lifetime.as_secs() / 60;
         let (operator, deadline) = (store.connect()?, now() + INVITE_WAIT);
         let (token, addresses) = if dry_run {
             (None, operator.addresses_to_join(deadline).await?)
         } else {
-            let token = operator.invite(zone.clone(), uses, Duration::from_secs(60 * minutes), deadline).await?;
+            let token = operator.invite(zone.clone(), uses, lifetime, deadline).await?;
             (Some(token.encode()), token.addresses)
         };
         match token {
@@ -84,7 +90,7 @@ impl Invite {
             None => println!("no invitation was made; one would lead to {}", addresses.join(", ")),
             Some(token) => {
                 println!("{token}");
-                eprintln!("Keep this secret. It admits {} within {}. There, run:", count(uses.into(), "machine"), count(minutes, "minute"));
+                eprintln!("Keep this secret. It admits {} within {}. There, run:", count(uses.into(), "machine"), lasting(lifetime));
                 eprintln!("  keepstone node join --token-file FILE --address HOST:7100 FOLDER...");
             }
         }
@@ -115,7 +121,7 @@ impl Join {
         let listen = setup.rpc_listen.or_else(|| node::discovery::default_listen(&setup.address)).expect("the address was checked");
         let applicant = Applicant { address: setup.address.clone(), listen, zone: self.zone.clone(), rack: setup.rack.clone() };
         let (cluster, drives) = (token.cluster.to_string(), count(self.folders.len() as u64, "drive"));
-        let deadline = now() + Duration::from_secs(self.wait);
+        let deadline = now() + self.wait;
         if setup.dry_run {
             let zone = joining::check(&token, &applicant, deadline).await?;
             let text = format!("nothing was changed; this machine would join cluster {cluster} in zone {zone}, with {drives}");

@@ -12,22 +12,23 @@ use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(clap::Subcommand)]
-pub enum ObjectsCommand {
+pub enum LostObjectsCommand {
     /// List every version and upload that cannot be read. Exits with 0 only if there is none and all could be checked
     ///
-    /// `lost` means that the drives in use lack too many shards. `away` means that drives which do not answer may still have them, or
-    /// that `group confirm` may find them: do not delete those objects. Run `keepstone scrub` first to find rot that no read has met yet
-    Lost {
+    /// `lost` means that too few of its shards are left. `away` means that offline drives may still have them, or that
+    /// `metadata-group confirm` may find them: do not delete those objects. Run `keepstone scrub` first to find damage that no read has met
+    #[command(alias = "lost")]
+    List {
         #[command(flatten)]
         store: StoreFlags,
-        /// Print one JSON object a line; the last is a summary
+        /// Print one JSON object per line; the last is a summary
         #[arg(long)]
         json: bool,
     },
-    /// Save the blobs that no object references as files: after a restore, the data of the writes that it has lost
+    /// Save data that no object references as files, such as the writes that a restore has lost
     ///
-    /// A blob has up to 8 MiB of an object, and only a hash of its key. It may belong to a failed PUT. Encrypted objects stay encrypted,
-    /// and objects of up to 8 KiB have no blobs. Run this before `keepstone group confirm --apply`
+    /// Each file is one blob: up to 8 MiB of an object, stored with only a hash of its key. It may belong to a failed PUT. Encrypted objects
+    /// stay encrypted, and objects of up to 8 KiB have no blobs. Run this before `keepstone metadata-group confirm --apply`
     Salvage(salvage::Flags),
 }
 
@@ -45,10 +46,10 @@ impl BucketNames {
     }
 }
 
-pub async fn run(command: ObjectsCommand) -> Result<(), Failure> {
+pub async fn run(command: LostObjectsCommand) -> Result<(), Failure> {
     match command {
-        ObjectsCommand::Lost { store, json } => list_lost(&store, json).await,
-        ObjectsCommand::Salvage(flags) => salvage::run(flags).await,
+        LostObjectsCommand::List { store, json } => list_lost(&store, json).await,
+        LostObjectsCommand::Salvage(flags) => salvage::run(flags).await,
     }
 }
 

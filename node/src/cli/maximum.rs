@@ -1,4 +1,6 @@
-//! The value of a flag that sets or lifts a maximum.
+//! The value of a flag that sets or removes a maximum.
+
+use crate::cli::size;
 
 /// `None` is unlimited.
 #[derive(Clone, Copy)]
@@ -10,7 +12,7 @@ impl Maximum {
     }
 
     pub fn bytes(text: &str) -> Result<Maximum, &'static str> {
-        Maximum::or_none(text, parse_size::parse_size(text).ok()).ok_or("give a size such as 500MB or 1.5TiB, or `none`")
+        Maximum::or_none(text, size::parse(text).ok()).ok_or("give a size such as 500MB or 1.5TiB, or `none`")
     }
 
     fn or_none(text: &str, parsed: Option<u64>) -> Option<Maximum> {

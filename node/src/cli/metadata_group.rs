@@ -3,37 +3,39 @@
 mod confirm;
 mod restore;
 
+use crate::cli::list::ListFlags;
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{FIND_WAIT, Failure, files, soon};
+use crate::cli::{Failure, duration, files, soon};
 use clap::Subcommand;
-use node::operator::Operator;
+use consensus::ReplicaPlace;
+use node::operator::GroupStatus;
 use node::plural::count;
 use node::{drives, recover, settings};
 use protocol::{DriveId, GroupId, ReplicaId};
 use runtime::disk::Disk;
 use runtime::time::now;
-use std::path::{Path, PathBuf};
+use serde::Serialize;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 #[derive(Subcommand)]
-pub enum Group {
+pub enum GroupCommand {
     /// Show each group's replicas, its leader, and replacements in progress
-    Status(StoreFlags),
+    Status(ListFlags),
     /// Declare a drive permanently lost, and wait until its metadata replicas are rebuilt on other drives.
     ///
     /// Use this only if the drive's data will not come back: the drive never gets a replica again. Each group needs a majority without it.
     /// The command is safe to repeat
     Replace {
-        /// The configuration file of any node of the cluster
-        #[arg(long, value_name = "FILE")]
-        config: PathBuf,
+        #[command(flatten)]
+        store: StoreFlags,
         /// The drive's number, as `group status` prints it
         #[arg(long, value_name = "NUMBER")]
         drive: u64,
         /// Stop waiting after this time; the replacement continues
-        #[arg(long, value_name = "SECONDS", default_value_t = 600)]
-        wait: u64,
+        #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration::or_seconds)]
+        wait: Duration,
     },
     /// Read the drives of stopped nodes. Show each group's replicas, which one a recovery would use, and what it might lose. Changes
     /// nothing
@@ -42,16 +44,16 @@ pub enum Group {
         #[arg(required = true, value_name = "DIR")]
         drives: Vec<PathBuf>,
     },
-    /// Recover a group from one replica after most of its voters are PERMANENTLY lost. Changes nothing without --apply
+    /// Recover a group from one replica after most of its replicas are PERMANENTLY lost. Changes nothing without --apply
     ///
-    /// This is the last resort. Commands that only the lost voters had are gone, even acknowledged ones. Stop the nodes first, and pass
+    /// This is the last resort. Changes that only the lost replicas had are gone, even acknowledged ones. Stop the nodes first, and pass
     /// every drive that can be read. The group is recovered from the newest replica, on that replica's drive. Recover each group that has
-    /// no quorum, the root group (0) first. Then start the nodes: the root group adds new voters
+    /// no quorum, the root group (0) first. Then start the nodes: the root group adds new replicas
     Recover {
         /// The group's number, as `group inspect` prints it
         #[arg(long, value_name = "NUMBER")]
         group: u64,
-        /// The permanently lost voters, as `group inspect` prints them. With --from, it may include voters on these drives, to give up
+        /// The permanently lost replicas, as `group inspect` prints them. With --from, it may include replicas on these drives, to give up
         /// their data
         #[arg(long, value_name = "REPLICA", value_delimiter = ',')]
         lost: Vec<u64>,
@@ -65,43 +67,52 @@ pub enum Group {
         #[arg(required = true, value_name = "DIR")]
         drives: Vec<PathBuf>,
     },
-    /// Restore the groups that have lost their quorum for good: from a backup, a surviving replica, or empty. Changes nothing without --apply
+    /// Restore groups that have permanently lost their quorum: from a backup, from a surviving replica, or empty. Changes nothing without
+    /// --apply
     ///
     /// Start all nodes, then run this on any one machine. Groups that answer are left alone, and a surviving replica is preferred if it
     /// is newer than the backup. The command deletes nothing, and is safe to repeat
     Restore(restore::Flags),
     /// Accept what a group recovery or restore has lost, so that space is reclaimed and lifecycles resume. Deletes nothing without --apply
     ///
-    /// It first prints what would be deleted. It also releases an audit that found too many orphan blobs to delete them unasked
+    /// It first prints what would be deleted. Also run it if `status` reports blobs that no object references
     Confirm(confirm::Flags),
 }
 
-pub async fn run(command: Group) -> Result<(), Failure> {
+pub async fn run(command: GroupCommand) -> Result<(), Failure> {
     match command {
-        Group::Inspect { drives } => inspect_groups(&drives),
-        Group::Recover { group, lost, from, apply, drives } => {
+        GroupCommand::Inspect { drives } => inspect_groups(&drives),
+        GroupCommand::Recover { group, lost, from, apply, drives } => {
             let lost = lost.into_iter().map(ReplicaId).collect();
             recover_group(GroupId(group), &recover::RecoveryRequest { from: from.map(ReplicaId), lost }, apply, &drives)
         }
-        Group::Restore(flags) => restore::run(flags).await,
-        Group::Confirm(flags) => confirm::run(flags).await,
-        Group::Status(store) => group_status(&store).await,
-        Group::Replace { config, drive, wait } => replace_drive(&config, DriveId(drive), Duration::from_secs(wait)).await,
+        GroupCommand::Restore(flags) => restore::run(flags).await,
+        GroupCommand::Confirm(flags) => confirm::run(flags).await,
+        GroupCommand::Status(flags) => group_status(flags).await,
+        GroupCommand::Replace { store, drive, wait } => replace_drive(&store, DriveId(drive), wait).await,
     }
 }
 
-async fn group_status(store: &StoreFlags) -> Result<(), Failure> {
-    let operator = match &store.config {
-        Some(config) => operator(config).await?,
-        None => store.connect()?,
-    };
-    let status = operator.status(soon()).await?;
-    print!("{status}");
+#[derive(Serialize)]
+struct GroupRow {
+    group: GroupId,
+    voters: Vec<ReplicaPlace>,
+    leader: Option<ReplicaId>,
+}
+
+async fn group_status(ListFlags { store, json }: ListFlags) -> Result<(), Failure> {
+    let status = store.find().await?.status(soon()).await?;
+    if json {
+        let row = |GroupStatus { row, view }| GroupRow { group: row.group, voters: row.voters, leader: view.and_then(|view| view.leader) };
+        println!("{}", serde_json::json!({ "groups": Vec::from_iter(status.groups.into_iter().map(row)) }));
+    } else {
+        print!("{status}");
+    }
     Ok(())
 }
 
-async fn replace_drive(config: &Path, drive: DriveId, wait: Duration) -> Result<(), Failure> {
-    let operator = operator(config).await?;
+async fn replace_drive(store: &StoreFlags, drive: DriveId, wait: Duration) -> Result<(), Failure> {
+    let operator = store.find().await?;
     let until = now() + wait;
     operator.lose_drive(drive, soon()).await?;
     let progress = |left, obstacle: Option<&str>| {
@@ -111,12 +122,6 @@ async fn replace_drive(config: &Path, drive: DriveId, wait: Duration) -> Result<
         }
     };
     Ok(operator.follow_replacement(drive, progress, until).await?)
-}
-
-async fn operator(config: &Path) -> Result<Operator, Failure> {
-    let config = files::read_node_config(config)?;
-    let (contacts, _) = config.contacts()?;
-    Ok(Operator::find_at(contacts, now() + FIND_WAIT).await)
 }
 
 fn inspect_groups(paths: &[PathBuf]) -> Result<(), Failure> {

@@ -1,10 +1,12 @@
 //! `keepstone oidc`: the OpenID Connect providers whose tokens roles may trust.
 
+use crate::cli::list::{ListFlags, Listed};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, IN_FORCE_S, files, soon};
 use clap::{Args, Subcommand};
 use gateway::oidc::{KEY_SET_BYTES_MAX, KeySet, KeySource, TokenFile};
 use node::operator::{ListedProvider, ProviderKeys};
+use serde::Serialize;
 use std::path::PathBuf;
 
 const TRUSTED_BYTES_MAX: usize = 32 << 10;
@@ -22,11 +24,8 @@ pub enum ProviderCommand {
         keys: KeyFlags,
     },
     /// List the providers of all accounts
-    List {
-        #[command(flatten)]
-        store: StoreFlags,
-    },
-    /// Remove a provider. The sessions that its tokens began end within 30 seconds, for good
+    List(ListFlags),
+    /// Remove a provider. Temporary credentials that its tokens obtained stop working within 30 seconds, permanently
     Remove(ProviderFlags),
 }
 
@@ -34,9 +33,9 @@ pub enum ProviderCommand {
 pub struct ProviderFlags {
     #[command(flatten)]
     store: StoreFlags,
-    /// Exactly as its tokens have it in `iss`, such as https://kubernetes.default.svc.cluster.local
+    /// The issuer, exactly as in the `iss` claim of its tokens, such as https://kubernetes.default.svc.cluster.local
     issuer: String,
-    /// The account whose roles may trust it, by name or number; by default the first account
+    /// The account, by name or number. Default: the first account
     #[arg(long, value_name = "ACCOUNT")]
     account: Option<String>,
 }
@@ -53,7 +52,7 @@ pub struct KeyFlags {
     /// Trust these PEM certificates for the URL, in place of the system's
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// Send the bearer token in this file to the URL's host. Every node reads it under this path for each fetch, so it may rotate
+    /// Send the bearer token in this file to the URL's host. Every node reads this path anew for each fetch, so the token may change
     #[arg(long, value_name = "FILE")]
     token_file: Option<String>,
 }
@@ -66,7 +65,9 @@ pub async fn run(command: ProviderCommand) -> Result<(), Failure> {
             let arn = operator.put_provider(account, &issuer, audience, keys, soon()).await?;
             println!("{arn}");
         }
-        ProviderCommand::List { store } => print_all(&store.connect()?.providers(soon()).await?),
+        ProviderCommand::List(flags) => {
+            flags.print(&Vec::from_iter(flags.store.connect()?.providers(soon()).await?.iter().map(ProviderRow::of)));
+        }
         ProviderCommand::Remove(ProviderFlags { store, issuer, account }) => {
             let (operator, account) = store.connect_to_account(account.as_deref()).await?;
             operator.remove_provider(account, &issuer, soon()).await?;
@@ -76,7 +77,35 @@ pub async fn run(command: ProviderCommand) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints each provider's ARN, and below it what it accepts.
+#[derive(Serialize)]
+struct ProviderRow {
+    arn: String,
+    issuer: String,
+    audiences: Vec<String>,
+    keys: usize,
+    /// `None`: the keys came from a file.
+    keys_url: Option<String>,
+}
+
+impl ProviderRow {
+    fn of(ListedProvider { arn, provider }: &ListedProvider) -> ProviderRow {
+        let (issuer, audiences, keys) = (provider.issuer.clone(), provider.audiences.clone(), provider.keys.count());
+        ProviderRow { arn: arn.clone(), issuer, audiences, keys, keys_url: provider.source.as_ref().map(|source| source.url.clone()) }
+    }
+}
+
+impl Listed for ProviderRow {
+    const KEY: &'static str = "providers";
+    const HEADER: &'static [&'static str] = &["ARN", "ISSUER", "AUDIENCES", "PUBLIC KEYS"];
+    const NONE: &'static str = "There are no OpenID Connect providers.";
+
+    fn cells(&self) -> Vec<String> {
+        let keys = format!("{}, from {}", self.keys, self.keys_url.as_deref().unwrap_or("a file"));
+        vec![self.arn.clone(), self.issuer.clone(), self.audiences.join(", "), keys]
+    }
+}
+
+/// For a review of permissions: prints each provider's ARN, and below it what it accepts.
 pub fn print_all(providers: &[ListedProvider]) {
     for ListedProvider { arn, provider } in providers {
         let source = provider.source.as_ref().map_or("a file", |source| &source.url);

@@ -1,11 +1,14 @@
 //! `keepstone plan`: sizes a cluster before it exists.
 
-use crate::cli::{Failure, duration};
+use crate::cli::{Failure, duration, size};
 use node::sizing::{Assumptions, Hardware, Sizing};
 use protocol::Scheme;
 use std::time::Duration;
 
-/// Compare schemes on planned hardware: space, losses survived, rebuild time, durability and partitions. It needs no cluster
+/// Compare erasure-coding schemes for planned hardware
+///
+/// It shows usable space, the losses that each scheme survives, rebuild time and durability, and advises a number of metadata
+/// partitions. It needs no cluster
 #[derive(clap::Args)]
 pub struct Flags {
     /// Availability zones
@@ -21,22 +24,22 @@ pub struct Flags {
     #[arg(long, value_name = "NUMBER")]
     drives_per_node: u64,
     /// Size of each drive, such as 20TB
-    #[arg(long, value_name = "SIZE", value_parser = bytes)]
+    #[arg(long, value_name = "SIZE", value_parser = size::parse)]
     drive_size: u64,
-    /// List this `rs(k,m)` or `replicas(n)` too, and advise for it
+    /// Also list this scheme, `rs(k,m)` or `replicas(n)`, and base the advice on it
     #[arg(long)]
     scheme: Option<Scheme>,
-    /// Mean size of an object. Default: that at which --objects fill the cluster, or else 4MiB
-    #[arg(long, value_name = "SIZE", value_parser = bytes)]
+    /// Mean size of an object. Default: the size at which --objects fill the cluster, or else 4MiB
+    #[arg(long, value_name = "SIZE", value_parser = size::parse)]
     object_size: Option<u64>,
-    /// Objects, counting each version. Default: as many as fill the cluster
+    /// Number of objects, counting each version. Default: as many as fill the cluster
     #[arg(long, value_name = "NUMBER")]
     objects: Option<u64>,
     /// Drives that fail in a year, in percent
     #[arg(long, default_value_t = 2.0, value_name = "NUMBER")]
     failure_percent: f64,
-    /// Shard bytes that one node rebuilds in a second. The default was measured on a small virtual machine
-    #[arg(long, default_value = "19MiB", value_name = "SIZE", value_parser = bytes)]
+    /// Bytes that one node rebuilds per second. The default was measured on a small virtual machine
+    #[arg(long, default_value = "19MiB", value_name = "SIZE", value_parser = size::parse)]
     rebuild_rate: u64,
     /// Time until a failed drive is replaced. It counts only where no other drive can take over
     #[arg(long, default_value = "1d", value_name = "DURATION", value_parser = duration::parse)]
@@ -59,8 +62,4 @@ pub fn run(flags: &Flags) -> Result<(), Failure> {
         print!("{sizing}");
     }
     Ok(())
-}
-
-fn bytes(text: &str) -> Result<u64, &'static str> {
-    parse_size::parse_size(text).map_err(|_| "give a size such as 500MB or 1.5TiB")
 }

@@ -3,10 +3,14 @@
 mod confirmation;
 mod question;
 
+use crate::cli::list::{ListFlags, Listed};
 use crate::cli::ready_made::warn_of_missing_buckets;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, IN_FORCE_S, files, soon, user};
+use access::AccountId;
 use clap::{Args, Subcommand};
+use node::operator::KeyRights;
+use serde::Serialize;
 use std::path::PathBuf;
 
 #[derive(Subcommand)]
@@ -27,25 +31,24 @@ pub enum PolicyCommand {
         /// As `policy list` prints it
         name: String,
     },
-    /// List the names of all policies
-    List {
-        #[command(flatten)]
-        store: StoreFlags,
-    },
-    /// Remove a policy that no role has, and no user with a key. Users without a key lose it, and all others too if it has a Deny
+    /// List the stored policies, and name the ready-made ones
+    List(ListFlags),
+    /// Remove a stored policy. No role may have it, and no user that has an access key
+    ///
+    /// Users without a key lose it. If it contains a Deny, they lose all their policies, so that none gains rights
     Remove {
         #[command(flatten)]
         store: StoreFlags,
         /// As `policy list` prints it
         name: String,
     },
-    /// Give a user one more policy
+    /// Add a policy to a user. Its other policies stay, and their rights add up
     Attach(Attachment),
-    /// Take a policy from a user
+    /// Remove a policy from a user
     Detach(Attachment),
     /// Say whether an action would be allowed, and which statement decides. Exits with 0 only if it is allowed
     Test(question::Question),
-    /// Review the permissions after a recovery of the root group or a takeover, and put them in force again. Changes nothing without --apply
+    /// Review and re-enable all permissions after a recovery of the root group or a takeover. Changes nothing without --apply
     Confirm(confirmation::Confirmation),
 }
 
@@ -58,7 +61,7 @@ pub struct Attachment {
     /// As `user list` prints it
     #[arg(long, value_name = "NAME")]
     user: String,
-    /// The name or number of the user's account; by default the first account
+    /// The account, by name or number. Default: the first account
     #[arg(long, value_name = "ACCOUNT")]
     account: Option<String>,
 }
@@ -71,10 +74,9 @@ pub async fn run(command: PolicyCommand) -> Result<(), Failure> {
             println!("policy {name} is stored: {}", in_force());
         }
         PolicyCommand::Get { store, name } => println!("{}", store.connect()?.policy(&name, soon()).await?.trim_end()),
-        PolicyCommand::List { store } => {
-            for name in store.connect()?.policy_names(soon()).await? {
-                println!("{name}");
-            }
+        PolicyCommand::List(flags) => {
+            let names = flags.store.connect()?.policy_names(soon()).await?;
+            flags.print(&Vec::from_iter(names.into_iter().map(|name| PolicyRow { name })));
             eprintln!(
                 "ready-made: full, read-write, read-only, bucket:NAME, bucket:NAME:read-write, bucket:NAME:read-only, bucket:NAME:replica"
             );
@@ -85,7 +87,9 @@ pub async fn run(command: PolicyCommand) -> Result<(), Failure> {
             operator.remove_policy(&name, soon()).await?;
             println!("policy {name} is removed");
             if was_held {
-                eprintln!("Users without a key lost it, and all their policies if it had a Deny: see `keepstone user list`.");
+                eprintln!(
+                    "Users without a key have lost it. If it contained a Deny, they have lost all their policies: see `keepstone user list`."
+                );
             }
         }
         PolicyCommand::Attach(attachment) => attachment.set(true).await?,
@@ -102,11 +106,44 @@ impl Attachment {
         let (operator, account) = store.connect_to_account(account.as_deref()).await?;
         operator.set_policy_attached(account, &user, &name, attached, soon()).await?;
         println!("policy {name} is {} {user}: {}", if attached { "attached to" } else { "detached from" }, in_force());
+        // The change is made, whether or not this remark can be.
+        let is_named = |rights: &KeyRights| rights.owner.account == account && rights.owner.user.as_ref() == Some(&user);
+        if let Some(changed) = operator.users(soon()).await.into_iter().flatten().find(|listed| is_named(&listed.rights)) {
+            eprintln!("{}", other_policies(&changed.rights, &user, &name));
+        }
         eprintln!("Role sessions that the user began keep their rights: `keepstone identity end-sessions KEY` ends them.");
         if attached {
             warn_of_missing_buckets(&operator, &[name]).await;
         }
         Ok(())
+    }
+}
+
+/// What `user` has besides the policy `changed`. To attach `read-only` does not take `full` away.
+fn other_policies(rights: &KeyRights, user: &str, changed: &str) -> String {
+    let others: Vec<&str> = rights.policies.iter().map(String::as_str).filter(|name| *name != changed).collect();
+    let account = if rights.owner.account == AccountId::FIRST { String::new() } else { format!(" --account {}", rights.owner.account) };
+    match others.join(", ") {
+        all if others.contains(&"full") => format!(
+            "{user} still has {all}, and full allows everything in the account. To remove it, run `keepstone policy detach full --user {user}{account}`."
+        ),
+        _ if others.is_empty() => format!("{user} has no other policy."),
+        all => format!("{user} still has {all}."),
+    }
+}
+
+#[derive(Serialize)]
+struct PolicyRow {
+    name: String,
+}
+
+impl Listed for PolicyRow {
+    const KEY: &'static str = "policies";
+    const HEADER: &'static [&'static str] = &["STORED POLICY"];
+    const NONE: &'static str = "There are no stored policies.";
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.name.clone()]
     }
 }
 

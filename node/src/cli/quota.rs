@@ -1,34 +1,33 @@
 //! `keepstone quota`: the most that an account or a bucket may hold.
 
+use crate::cli::list::{ListFlags, Listed, optional};
 use crate::cli::maximum::{Maximum, changed, listed};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, soon};
 use clap::{ArgGroup, Args, Subcommand};
 use node::operator::{Quota, QuotaTarget, Usage, UsageScope};
 use node::overview::size;
+use serde::Serialize;
 
 #[derive(Subcommand)]
 pub enum QuotaCommand {
-    /// Set maximums. Those that are not given stay, and `none` lifts one. Nothing is deleted
+    /// Set a quota. Limits that are not given stay; `none` removes a limit. Nothing is deleted
     #[command(group(ArgGroup::new("maximum").required(true).multiple(true)))]
     Set {
         #[command(flatten)]
         target: QuotaFlags,
-        /// Most bytes, with old versions and unfinished parts, such as 500GB or 1TiB. Metadata may take as many again
+        /// Maximum size, such as 500GB or 1TiB, including old versions and unfinished uploads. Metadata gets a separate limit of this size
         #[arg(long, value_name = "SIZE", group = "maximum", value_parser = Maximum::bytes)]
         bytes: Option<Maximum>,
-        /// Most objects, with old versions and unfinished uploads. There may be as many delete markers
+        /// Maximum number of objects, including old versions and unfinished uploads. Delete markers get a separate limit of this number
         #[arg(long, value_name = "N", group = "maximum", value_parser = Maximum::count)]
         objects: Option<Maximum>,
-        /// Most buckets of the account
+        /// Maximum number of buckets of the account
         #[arg(long, value_name = "N", group = "maximum", value_parser = Maximum::count, conflicts_with = "bucket")]
         buckets: Option<Maximum>,
     },
-    /// List all quotas. `keepstone usage` shows them beside what is used, also as JSON
-    List {
-        #[command(flatten)]
-        store: StoreFlags,
-    },
+    /// List all quotas. `keepstone usage` shows them beside what is used
+    List(ListFlags),
     /// Remove a quota
     Remove {
         #[command(flatten)]
@@ -60,13 +59,12 @@ pub async fn run(command: QuotaCommand) -> Result<(), Failure> {
             change(target, set).await
         }
         QuotaCommand::Remove { target } => change(target, |_| Quota::default()).await,
-        QuotaCommand::List { store } => {
-            let report = store.connect()?.usage(&UsageScope::All, soon()).await?;
-            let accounts = report.accounts.iter().map(|account| ("account", &account.name, account.quota));
-            let all = accounts.chain(report.buckets.iter().map(|bucket| ("bucket", &bucket.name, bucket.quota)));
-            for (kind, name, quota) in all.filter(|(.., quota)| *quota != Quota::default()) {
-                println!("{kind} {name}: {}", describe(quota));
-            }
+        QuotaCommand::List(flags) => {
+            let report = flags.store.connect()?.usage(&UsageScope::All, soon()).await?;
+            let row = |kind, name, account, quota| QuotaRow { kind, name, account, quota };
+            let accounts = report.accounts.into_iter().map(|it| row("account", it.name, it.account, it.quota));
+            let all = accounts.chain(report.buckets.into_iter().map(|it| row("bucket", it.name, it.account, it.quota)));
+            flags.print(&Vec::from_iter(all.filter(|row| row.quota != Quota::default())));
             Ok(())
         }
     }
@@ -107,4 +105,24 @@ async fn change(QuotaFlags { store, account, bucket }: QuotaFlags, change: impl 
 pub fn describe(Quota { bytes, objects, buckets }: Quota) -> String {
     let counted = |count: Option<u64>, noun: &str| count.map(|count| format!("{count} {noun}{}", if count == 1 { "" } else { "s" }));
     listed([bytes.map(size), counted(objects, "object"), counted(buckets, "bucket")])
+}
+
+#[derive(Serialize)]
+struct QuotaRow {
+    /// `account` or `bucket`.
+    kind: &'static str,
+    name: String,
+    account: String,
+    quota: Quota,
+}
+
+impl Listed for QuotaRow {
+    const KEY: &'static str = "quotas";
+    const HEADER: &'static [&'static str] = &["KIND", "NAME", "MAX SIZE", "MAX OBJECTS", "MAX BUCKETS"];
+    const NONE: &'static str = "There are no quotas.";
+
+    fn cells(&self) -> Vec<String> {
+        let Quota { bytes, objects, buckets } = self.quota;
+        vec![self.kind.to_owned(), self.name.clone(), optional(bytes.map(size)), optional(objects), optional(buckets)]
+    }
 }

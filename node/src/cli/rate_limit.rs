@@ -1,34 +1,33 @@
-//! `keepstone limit`: the most that an account may ask of each gateway.
+//! `keepstone limit`: the requests and bandwidth that each node allows an account.
 
+use crate::cli::list::{ListFlags, Listed, optional};
 use crate::cli::maximum::{Maximum, changed, listed};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, soon};
 use clap::{ArgGroup, Args, Subcommand};
 use node::operator::{RateLimit, UsageScope};
 use node::overview::size;
+use serde::Serialize;
 
 #[derive(Subcommand)]
-pub enum LimitCommand {
-    /// Set rates, which each node applies by itself. Those that are not given stay, and `none` lifts one
+pub enum RateLimitCommand {
+    /// Set rate limits, which apply on each node separately. Limits that are not given stay; `none` removes a limit
     #[command(group(ArgGroup::new("rate").required(true).multiple(true)))]
     Set {
         #[command(flatten)]
         target: LimitFlags,
-        /// Most requests a second
+        /// Maximum requests per second
         #[arg(long, value_name = "N", group = "rate", value_parser = Maximum::count)]
         requests: Option<Maximum>,
-        /// Most bytes read a second, such as 100MB. At least 1MB
+        /// Maximum bytes read per second, such as 100MB. At least 1MB
         #[arg(long, value_name = "SIZE", group = "rate", value_parser = Maximum::bytes)]
         read: Option<Maximum>,
-        /// Most bytes uploaded or copied a second. At least 1MB
+        /// Maximum bytes uploaded or copied per second. At least 1MB
         #[arg(long, value_name = "SIZE", group = "rate", value_parser = Maximum::bytes)]
         write: Option<Maximum>,
     },
-    /// List all rate limits. `keepstone usage --json` has them too
-    List {
-        #[command(flatten)]
-        store: StoreFlags,
-    },
+    /// List all rate limits
+    List(ListFlags),
     /// Remove the rate limits of an account
     Remove {
         #[command(flatten)]
@@ -45,9 +44,9 @@ pub struct LimitFlags {
     account: String,
 }
 
-pub async fn run(command: LimitCommand) -> Result<(), Failure> {
+pub async fn run(command: RateLimitCommand) -> Result<(), Failure> {
     match command {
-        LimitCommand::Set { target, requests, read, write } => {
+        RateLimitCommand::Set { target, requests, read, write } => {
             let set = |old: RateLimit| RateLimit {
                 requests_per_s: changed(requests, old.requests_per_s),
                 read_bytes_per_s: changed(read, old.read_bytes_per_s),
@@ -55,12 +54,11 @@ pub async fn run(command: LimitCommand) -> Result<(), Failure> {
             };
             change(target, set).await
         }
-        LimitCommand::Remove { target } => change(target, |_| RateLimit::default()).await,
-        LimitCommand::List { store } => {
-            let report = store.connect()?.usage(&UsageScope::All, soon()).await?;
-            for account in report.accounts.iter().filter(|account| account.limit != RateLimit::default()) {
-                println!("account {}: {}", account.name, describe(account.limit));
-            }
+        RateLimitCommand::Remove { target } => change(target, |_| RateLimit::default()).await,
+        RateLimitCommand::List(flags) => {
+            let report = flags.store.connect()?.usage(&UsageScope::All, soon()).await?;
+            let limited = report.accounts.into_iter().filter(|account| account.limit != RateLimit::default());
+            flags.print(&Vec::from_iter(limited.map(|it| RateLimitRow { account: it.account, name: it.name, limit: it.limit })));
             Ok(())
         }
     }
@@ -79,4 +77,22 @@ fn describe(limit: RateLimit) -> String {
         limit.read_bytes_per_s.map(|rate| format!("read {}/s", size(rate))),
         limit.write_bytes_per_s.map(|rate| format!("write {}/s", size(rate))),
     ])
+}
+
+#[derive(Serialize)]
+struct RateLimitRow {
+    account: String,
+    name: String,
+    limit: RateLimit,
+}
+
+impl Listed for RateLimitRow {
+    const KEY: &'static str = "rate_limits";
+    const HEADER: &'static [&'static str] = &["ACCOUNT", "REQUESTS/S", "READ/S", "WRITE/S"];
+    const NONE: &'static str = "There are no rate limits.";
+
+    fn cells(&self) -> Vec<String> {
+        let RateLimit { requests_per_s, read_bytes_per_s, write_bytes_per_s } = self.limit;
+        vec![self.name.clone(), optional(requests_per_s), optional(read_bytes_per_s.map(size)), optional(write_bytes_per_s.map(size))]
+    }
 }

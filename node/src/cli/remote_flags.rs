@@ -16,7 +16,7 @@ pub struct RemoteFlags {
     /// Trust these PEM certificates in place of the system's
     #[arg(long, value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
-    /// The other store's region, if it does not name that itself
+    /// The other store's region, if it does not report one
     #[arg(long, value_name = "REGION")]
     pub remote_region: Option<String>,
 }

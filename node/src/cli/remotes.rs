@@ -1,5 +1,6 @@
 //! `keepstone remote`: the buckets in other stores that replicas and backups go to.
 
+use crate::cli::list::{ListFlags, Listed};
 use crate::cli::maximum::{self, Maximum};
 use crate::cli::remote_flags::RemoteFlags;
 use crate::cli::store_flags::StoreFlags;
@@ -9,7 +10,7 @@ use gateway::remotes::RemoteKind;
 use node::operator::{ListedRemote, Operator, RemoteOptionsChange, RemoteOwner, RemoteSettings};
 use node::overview::size;
 use runtime::fetch::Url;
-use serde_json::json;
+use serde::Serialize;
 use std::collections::BTreeMap;
 
 #[derive(Subcommand)]
@@ -51,13 +52,7 @@ pub enum RemoteCommand {
         tags: bool,
     },
     /// List the remotes, and the buckets that replicate to them
-    List {
-        #[command(flatten)]
-        store: StoreFlags,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-    },
+    List(ListFlags),
     /// Remove a remote that nothing uses. Its objects stay
     Remove {
         #[command(flatten)]
@@ -71,10 +66,10 @@ pub struct NamedRemote {
     store: StoreFlags,
     /// Up to 64 letters, digits and characters of +=,.@_-
     name: String,
-    /// The account whose buckets may replicate to it, by name or number [default: the first]
+    /// The account, by name or number. Default: the first account
     #[arg(long)]
     account: Option<String>,
-    /// It is for `keepstone backup schedule`, and no bucket can replicate to it
+    /// The remote is for metadata backups. No bucket can replicate to it
     #[arg(long, conflicts_with = "account")]
     backup: bool,
 }
@@ -83,14 +78,14 @@ pub struct NamedRemote {
 pub struct ConnectionFlags {
     #[command(flatten)]
     access: RemoteFlags,
-    /// The most bytes per second that each bucket replicates to it, such as 50MB, or `none`
+    /// Maximum bytes per second that each bucket replicates to it, such as 50MB, or `none`
     #[arg(long, value_name = "SIZE", value_parser = Maximum::bytes)]
     rate: Option<Maximum>,
     /// Send no tags, for a store that refuses them
     #[arg(long)]
     no_tags: bool,
-    /// The remote's KMS key (id, ARN or alias/NAME) for versions under the key NAME here, or under any other. Repeat it for each key.
-    /// `none`: keys have the same names on both sides
+    /// The remote's KMS key (id, ARN or alias/NAME) for objects that the key NAME encrypts here. Without NAME=, it is for all other keys.
+    /// May be repeated. `none`: keys have the same names on both sides
     #[arg(long, value_name = "[NAME=]KEY")]
     kms_key: Vec<String>,
 }
@@ -129,26 +124,10 @@ pub async fn run(command: RemoteCommand) -> Result<(), Failure> {
                 eprintln!("This applies to what is sent from now on. `keepstone replication resume` tries failed versions again at once.");
             }
         }
-        RemoteCommand::List { store, json: true } => {
-            let mut remotes = Vec::new();
-            for (remote, options) in store.connect()?.remotes_with_options(soon()).await? {
-                let mut remote = json!(remote);
-                (remote["no_tags"], remote["kms_keys"]) = (json!(options.no_tags), json!(options.kms_keys));
-                remotes.push(remote);
-            }
-            println!("{}", json!({ "remotes": remotes }))
-        }
-        RemoteCommand::List { store, json: false } => {
-            for (remote, options) in store.connect()?.remotes_with_options(soon()).await? {
-                let ListedRemote { owner, name, url, kind, bytes_per_s, buckets } = remote;
-                let owner = if owner == "backup" { "for backups".to_owned() } else { format!("account {owner}") };
-                let rate = bytes_per_s.map(|rate| format!(", at most {}/s", size(rate))).unwrap_or_default();
-                let used = if buckets.is_empty() { String::new() } else { format!(", used by {}", buckets.join(" ")) };
-                let tags = if options.no_tags { ", no tags" } else { "" };
-                let key = |(name, key): (&String, &String)| format!(", KMS key {name}{}{key}", if name.is_empty() { "" } else { "=" });
-                let keys: String = options.kms_keys.iter().map(key).collect();
-                println!("{name}  {url}  {}, {owner}{rate}{tags}{keys}{used}", describe(kind));
-            }
+        RemoteCommand::List(flags) => {
+            let remotes = flags.store.connect()?.remotes_with_options(soon()).await?.into_iter();
+            let rows = remotes.map(|(remote, options)| RemoteRow { remote, no_tags: options.no_tags, kms_keys: options.kms_keys });
+            flags.print(&Vec::from_iter(rows));
         }
         RemoteCommand::Remove { named } => {
             let (operator, owner) = named.connect().await?;
@@ -192,6 +171,29 @@ impl ConnectionFlags {
             );
         }
         Ok(settings)
+    }
+}
+
+#[derive(Serialize)]
+struct RemoteRow {
+    #[serde(flatten)]
+    remote: ListedRemote,
+    no_tags: bool,
+    kms_keys: BTreeMap<String, String>,
+}
+
+impl Listed for RemoteRow {
+    const KEY: &'static str = "remotes";
+    const HEADER: &'static [&'static str] = &["NAME", "URL", "KIND", "FOR", "USED BY", "OPTIONS"];
+    const NONE: &'static str = "There are no remotes.";
+
+    fn cells(&self) -> Vec<String> {
+        let ListedRemote { owner, name, url, kind, bytes_per_s, buckets } = &self.remote;
+        let owner = if owner == "backup" { "backups".to_owned() } else { format!("account {owner}") };
+        let rate = bytes_per_s.map(|rate| format!("at most {}/s", size(rate)));
+        let keys = self.kms_keys.iter().map(|(name, key)| format!("KMS key {name}{}{key}", if name.is_empty() { "" } else { "=" }));
+        let options: Vec<String> = rate.into_iter().chain(self.no_tags.then(|| "no tags".to_owned())).chain(keys).collect();
+        vec![name.clone(), url.clone(), describe(*kind).to_owned(), owner, buckets.join(" "), options.join(", ")]
     }
 }
 

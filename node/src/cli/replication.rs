@@ -19,11 +19,11 @@ const COMPARING_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Subcommand)]
 pub enum ReplicationCommand {
-    /// Let another Keepstone write replicas into a bucket of this cluster. The key can then choose the ids and dates of its versions
+    /// Let another Keepstone write replicas into a bucket of this cluster. Its access key can then set version ids and dates there
     Accept(SenderFlags),
-    /// Accept no more replicas from a key. Those that it wrote stay
+    /// Stop accepting replicas from an access key. Those that it wrote stay
     Revoke(SenderFlags),
-    /// Show how far each link is, and which keys may write replicas. Exits with 0 only if no link needs attention
+    /// Show how far each remote lags behind, and which access keys may write replicas. Exits with 0 only if nothing needs attention
     Status {
         #[command(flatten)]
         store: StoreFlags,
@@ -35,22 +35,22 @@ pub enum ReplicationCommand {
     },
     /// List the versions that could not be sent, and why
     Failed(LinkFlags),
-    /// Stop sending. Writes are still queued
+    /// Stop sending. New writes are queued until `resume`
     Pause(LinkFlags),
     /// Send again, and retry the failed versions now
     Resume(LinkFlags),
-    /// Compare versions, tags and locks with the remotes. Exits with 0 only if clients see the same of all that the rules select
+    /// Compare versions, tags and locks with the remotes. Exits with 0 only if all that the rules select is the same there
     Verify(CompareFlags),
-    /// Compare as `verify` does, and queue what differs. On a plain remote this replaces what clients wrote there
+    /// Compare as `verify` does, and send what differs. If the remote is not a Keepstone, this overwrites what clients wrote there
     Resync(CompareFlags),
     /// Wait until all that was written before now is replicated. Exits with 0 only if nothing of it is queued, failed or unsent
     Wait {
         #[command(flatten)]
         links: LinkFlags,
         /// Give up after this time, such as 10m
-        #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+        #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
         timeout: Option<Duration>,
-        /// Pass although the remote lacks versions that were written while no rule applied
+        /// Succeed even if the remote lacks versions that were written while no rule applied
         #[arg(long, value_name = "KIND", value_parser = ["unsent"])]
         accept: Option<String>,
     },
@@ -62,8 +62,8 @@ pub struct SenderFlags {
     store: StoreFlags,
     /// A bucket of this cluster, with versioning enabled
     bucket: String,
-    /// The access key that the other cluster signs with, or the name of its identity
-    #[arg(long, value_name = "KEY")]
+    /// The access key that the other cluster signs with, or its name
+    #[arg(long = "access-key", alias = "identity", value_name = "KEY")]
     identity: String,
     /// Print JSON
     #[arg(long)]
@@ -76,7 +76,7 @@ pub struct LinkFlags {
     store: StoreFlags,
     /// A bucket with replication rules
     bucket: String,
-    /// Only the link to this remote
+    /// Only this remote
     #[arg(long, value_name = "NAME")]
     remote: Option<String>,
     /// Print each line as a JSON object
@@ -94,7 +94,7 @@ pub struct CompareFlags {
     /// Include the versions that came by replication, as needed to fill a lost or restored source
     #[arg(long)]
     replicas: bool,
-    /// Kinds of gaps that pass, and are not queued. The daily verification accepts them too, until the bucket's settings change
+    /// Ignore these kinds of differences, and do not send them. The daily verification accepts them too, until the bucket's settings change
     #[arg(long, value_name = "KIND", value_enum, value_delimiter = ',')]
     accept: Vec<GapKind>,
 }
@@ -174,8 +174,8 @@ impl SenderFlags {
             _ if identities.iter().any(|identity| identity.access_key == *given) || self.store.is_own_key(given)? => given,
             [only] => &only.access_key,
             [] if !is_accepted => given,
-            [] => return Err("no identity has this access key or name: see `keepstone identity list`".into()),
-            _ => return Err("several identities have this name: give the access key from `keepstone identity list`".into()),
+            [] => return Err("there is no such access key, and none of this name: see `keepstone identity list`".into()),
+            _ => return Err("several access keys have this name: give the access key from `keepstone identity list`".into()),
         };
         if is_accepted {
             operator.accept_replicas(bucket, key, soon()).await?;

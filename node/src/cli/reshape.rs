@@ -2,40 +2,40 @@
 
 use crate::cli::class::ClassCommand;
 use crate::cli::drain::{ChangeFlags, DrainFlags, RemoveFlags, step_end, tell};
-use crate::cli::store_flags::StoreFlags;
+use crate::cli::list::{ListFlags, optional, print_table};
 use crate::cli::{Failure, soon};
 use clap::{ArgGroup, Subcommand};
 use node::operator::Hardware;
 use node::overview::size;
 use placement::live_map::survives_word;
 use placement::movement::DriveLoad;
-use placement::{Holds, LiveMap, MapDrive, MapEdit, MapNode, StorageClass};
+use placement::{Holds, LiveMap, MapDrive, MapEdit, MapNode, Membership, StorageClass};
 use protocol::{DriveId, NodeId};
 use serde_json::{Value, json};
 
 #[derive(Subcommand)]
 pub enum DriveChange {
-    /// Move all data and metadata off a drive, and wait for that
+    /// Move all data and metadata off a drive, and wait until it is empty
     Drain {
-        /// The drive's number, as `node list` shows it
+        /// The drive's number, as `drive list` shows it
         drive: u64,
         #[command(flatten)]
         flags: DrainFlags,
     },
-    /// Take a drained or lost drive out of the cluster, and say whether it is safe to wipe
+    /// Remove a drained or lost drive from the cluster, and say whether it is safe to wipe
     Remove {
-        /// The drive's number, as `node list` shows it
+        /// The drive's number, as `drive list` shows it
         drive: u64,
         #[command(flatten)]
         flags: RemoveFlags,
     },
-    /// Change what drives are used for. What they are no longer to hold moves away
+    /// Change what drives store, or their label. Data that no longer belongs there is moved
     #[command(group(ArgGroup::new("values").required(true).multiple(true)))]
     Set {
-        /// The drives' numbers, as `node list` shows them
+        /// The drives' numbers, as `drive list` shows them
         #[arg(value_name = "DRIVE", required = true)]
         drives: Vec<u64>,
-        /// shards, metadata or both
+        /// What the drives store: `shards` (object data), `metadata` or `both`
         #[arg(long, group = "values")]
         holds: Option<Holds>,
         /// A label such as hdd or ssd. Drives with the same label are filled evenly, and a class can be limited to them
@@ -49,21 +49,15 @@ pub enum DriveChange {
 #[derive(Subcommand)]
 pub enum NodeChange {
     /// List the nodes with their zones, addresses and drives
-    List {
-        #[command(flatten)]
-        store: StoreFlags,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-    },
-    /// Move all data and metadata off a node, and wait for that
+    List(ListFlags),
+    /// Move all data and metadata off a node, and wait until it is empty
     Drain {
         /// The node's id
         node: u64,
         #[command(flatten)]
         flags: DrainFlags,
     },
-    /// Take a drained or lost node out of the cluster, and say whether it is safe to wipe
+    /// Remove a drained or lost node from the cluster, and say whether it is safe to wipe
     Remove {
         /// The node's id
         node: u64,
@@ -97,21 +91,21 @@ pub enum ClusterChange {
     /// List the storage classes, or change how one is stored
     #[command(subcommand)]
     Class(ClassCommand),
-    /// Pause or resume the moves that even out the drives
+    /// Pause or resume the balancing of data across drives
     #[command(subcommand)]
     Balance(BalanceChange),
 }
 
 #[derive(Subcommand)]
 pub enum ZoneChange {
-    /// Move all data and metadata out of a zone, and wait for that
+    /// Move all data and metadata out of a zone, and wait until it is empty
     Drain {
         /// The zone's name
         zone: String,
         #[command(flatten)]
         flags: DrainFlags,
     },
-    /// Take the nodes of a drained or lost zone out of the cluster, and say whether they are safe to wipe
+    /// Remove the nodes of a drained or lost zone from the cluster, and say whether they are safe to wipe
     Remove {
         /// The zone's name
         zone: String,
@@ -122,9 +116,9 @@ pub enum ZoneChange {
 
 #[derive(Subcommand)]
 pub enum BalanceChange {
-    /// Start no more optional moves. Repair, spreading and drains go on
+    /// Pause balancing. Repairs, drains, and moves that make data safer continue
     Pause(ChangeFlags),
-    /// Even out the drives again
+    /// Resume balancing
     Resume(ChangeFlags),
 }
 
@@ -148,7 +142,7 @@ impl DriveChange {
 impl NodeChange {
     pub async fn run(self) -> Result<(), Failure> {
         match self {
-            NodeChange::List { store, json } => list(&store, json).await,
+            NodeChange::List(flags) => list(flags).await,
             NodeChange::Drain { node, flags } => flags.run(Hardware::Node(NodeId(node))).await,
             NodeChange::Remove { node, flags } => flags.run(Hardware::Node(NodeId(node))).await,
             NodeChange::Set { node, address, zone, rack, flags } => {
@@ -183,21 +177,50 @@ async fn change(flags: &ChangeFlags, edit: MapEdit, show: impl FnOnce(&LiveMap) 
     Ok(())
 }
 
-async fn list(store: &StoreFlags, json: bool) -> Result<(), Failure> {
+async fn list(ListFlags { store, json }: ListFlags) -> Result<(), Failure> {
     let operator = store.connect()?;
     let map = operator.placement().live_map_now(soon()).await?;
     // A leader that is new, or of an older release, has no count.
     let movement = operator.placement().movement(soon()).await.ok().filter(|movement| movement.counted);
     let moved_bytes = movement.as_ref().map(|movement| movement.moved_bytes);
     let (balance, loads) = movement.map_or(("not counted yet".to_owned(), Vec::new()), |count| (count.balance.to_string(), count.drives));
-    let (mut lines, nodes): (Vec<_>, Vec<_>) = map.members().map(|node| show_node(&map, node, &loads)).unzip();
     let (class_line, class) = show_class(&map);
-    lines.extend([class_line, format!("balance: {balance}")].into_iter().chain(map.waiting_advice()));
+    if !json {
+        let header = ["NODE", "ZONE", "RACK", "ADDRESS", "DRIVE", "STATE", "SIZE", "MEDIA", "HOLDS", "SHARDS", "FOLDER"];
+        print_table(&header, map.members().flat_map(|node| rows(&map, node, &loads)).collect(), "There are no nodes.");
+        [class_line, format!("balance: {balance}")].into_iter().chain(map.waiting_advice()).for_each(|line| println!("{line}"));
+        return Ok(());
+    }
+    let nodes: Vec<Value> = map.members().map(|node| show_node(&map, node, &loads).1).collect();
     let paused = map.head.balance_paused;
     let mut value = json!({ "version": map.head.version, "nodes": nodes, "class": class, "balance": balance, "balance_paused": paused });
     value["moved_bytes"] = moved_bytes.into();
-    println!("{}", if json { value.to_string() } else { lines.join("\n") });
+    println!("{value}");
     Ok(())
+}
+
+/// One row for each drive of the node, or one without a drive.
+fn rows(map: &LiveMap, node: &MapNode, loads: &[DriveLoad]) -> Vec<Vec<String>> {
+    let of_node = [node.id.to_string(), node.zone.clone(), node.rack.clone(), optional(node.address.as_ref())];
+    let of_drive = |drive: &MapDrive| {
+        let bytes = optional((drive.bytes > 0).then(|| size(drive.bytes)));
+        let shards = optional(loads.iter().find(|load| load.drive == drive.id).map(|load| size(load.shard_bytes)));
+        [drive.id.to_string(), state_word(drive), bytes, drive.media.clone(), drive.holds.to_string(), shards, drive.label.clone()]
+    };
+    let mut drives: Vec<[String; 7]> = map.drives_of(node.id).map(of_drive).collect();
+    if drives.is_empty() {
+        drives.push(Default::default());
+    }
+    drives.into_iter().map(|drive| of_node.iter().cloned().chain(drive).collect()).collect()
+}
+
+/// A drive's state for people. JSON says `in` for `active`.
+pub fn state_word(drive: &MapDrive) -> String {
+    match drive.state {
+        _ if drive.lost => "lost".to_owned(),
+        Membership::In => "active".to_owned(),
+        other => other.to_string(),
+    }
 }
 
 fn show_node(map: &LiveMap, MapNode { id, zone, rack, address, .. }: &MapNode, loads: &[DriveLoad]) -> (String, Value) {
@@ -207,12 +230,13 @@ fn show_node(map: &LiveMap, MapNode { id, zone, rack, address, .. }: &MapNode, l
     (text, json!({ "node": id, "zone": zone, "rack": rack, "address": address, "drives": drives }))
 }
 
-fn show_drive(MapDrive { id, label, bytes, media, holds, state, lost, .. }: &MapDrive, loads: &[DriveLoad]) -> (String, Value) {
+fn show_drive(drive: &MapDrive, loads: &[DriveLoad]) -> (String, Value) {
+    let MapDrive { id, label, bytes, media, holds, state, lost, .. } = drive;
     let (state, holds) = (if *lost { "lost".to_owned() } else { state.to_string() }, holds.to_string());
     let kind = format!("{} {media}", if *bytes > 0 { size(*bytes) } else { "size unknown".to_owned() });
     let used = loads.iter().find(|load| load.drive == *id).map(|load| load.shard_bytes);
     let shards = used.map_or(String::new(), |bytes| format!("{} of shards, ", size(bytes)));
-    let text = format!("drive {id}: {state}, {}, holds {holds}, {shards}{label}", kind.trim_end());
+    let text = format!("drive {id}: {}, {}, holds {holds}, {shards}{label}", state_word(drive), kind.trim_end());
     (text, json!({ "drive": id, "state": state, "bytes": bytes, "shard_bytes": used, "media": media, "holds": holds, "folder": label }))
 }
 

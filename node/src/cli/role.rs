@@ -1,42 +1,42 @@
 //! `keepstone role`: rights that callers take on for a while, with temporary credentials.
 
+use crate::cli::list::{ListFlags, Listed};
 use crate::cli::ready_made::warn_of_missing_buckets;
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, IN_FORCE_S, files, soon};
-use access::{AccountId, Kind, OpenTrust, Policy};
+use crate::cli::{Failure, IN_FORCE_S, duration, files, soon};
+use access::{AccountId, Kind, OpenTrust, Policy, Resource};
 use clap::{Args, Subcommand};
 use node::operator::{ListedRole, Operator};
+use serde::Serialize;
 use std::path::PathBuf;
+use std::time::Duration;
 
 #[derive(Subcommand)]
 pub enum RoleCommand {
-    /// Create or replace a role, and print its ARN. Sessions of a replaced role go on, with the new policies
+    /// Create or replace a role, and print its ARN. Sessions of a replaced role continue, with the new policies
     Put {
         #[command(flatten)]
         role: RoleFlags,
         /// The trust policy, which says who may assume the role: AWS's JSON, at most 4 KiB
         trust: PathBuf,
-        /// What its sessions may do: a stored policy, full, read-write, read-only, bucket:NAME:read-write, bucket:NAME:read-only or bucket:NAME.
-        /// May be repeated
+        /// What it may do: full, read-write, read-only, bucket:NAME (all rights on one bucket), bucket:NAME:read-write,
+        /// bucket:NAME:read-only, or a stored policy. May be repeated
         #[arg(long, value_name = "POLICY", required_unless_present = "no_policy")]
         policy: Vec<String>,
-        /// Give the role no policy: its sessions may do only what buckets allow them
+        /// Give the role no policy: its sessions may do only what bucket policies and ACLs allow them
         #[arg(long, conflicts_with = "policy")]
         no_policy: bool,
-        /// The longest session that a caller may ask for, from 900 to 43200
-        #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
-        max_duration: u32,
+        /// The longest session that a caller may ask for, from 15m to 12h
+        #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration::or_seconds)]
+        max_duration: Duration,
     },
     /// Print a role's trust policy
     Get(RoleFlags),
     /// List the roles of all accounts, with their policies
-    List {
-        #[command(flatten)]
-        store: StoreFlags,
-    },
-    /// End a role's present sessions within 30 seconds. Callers that it trusts can begin new ones
+    List(ListFlags),
+    /// Revoke the temporary credentials of a role, within 30 seconds. Callers that it trusts can obtain new ones
     EndSessions(RoleFlags),
-    /// Remove a role. Its sessions end within 30 seconds, for good
+    /// Remove a role. Its temporary credentials stop working within 30 seconds, permanently
     Remove(RoleFlags),
 }
 
@@ -46,7 +46,7 @@ pub struct RoleFlags {
     store: StoreFlags,
     /// Up to 64 letters, digits and characters of +=,.@_-
     name: String,
-    /// The name or number of the role's account; by default the first account
+    /// The account, by name or number. Default: the first account
     #[arg(long, value_name = "ACCOUNT")]
     account: Option<String>,
 }
@@ -57,7 +57,8 @@ pub async fn run(command: RoleCommand) -> Result<(), Failure> {
             let trust = files::read_document(&trust, access::POLICY_TEXT_BYTES_MAX)?;
             let (operator, account) = role.connect().await?;
             let open = Policy::parse(Kind::Trust, &trust).ok().and_then(|trust| trust.open_trust());
-            let arn = operator.put_role(account, &role.name, trust, policy.clone(), max_duration, soon()).await?;
+            let duration_s_max = max_duration.as_secs().try_into().unwrap_or(u32::MAX);
+            let arn = operator.put_role(account, &role.name, trust, policy.clone(), duration_s_max, soon()).await?;
             println!("{arn}");
             warn(&arn, open);
             warn_of_missing_buckets(&operator, &policy).await;
@@ -68,7 +69,7 @@ pub async fn run(command: RoleCommand) -> Result<(), Failure> {
             println!("{}", stored.trust.trim_end());
             warn(&role.name, stored.open_trust());
         }
-        RoleCommand::List { store } => print_all(&store.connect()?.roles(soon()).await?),
+        RoleCommand::List(flags) => list(&flags).await?,
         RoleCommand::EndSessions(role) => {
             let (operator, account) = role.connect().await?;
             operator.end_role_sessions(account, &role.name, soon()).await?;
@@ -83,7 +84,48 @@ pub async fn run(command: RoleCommand) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints one line for each role.
+#[derive(Serialize)]
+struct RoleRow {
+    arn: String,
+    account: String,
+    name: String,
+    trust: String,
+    policies: Vec<String>,
+    duration_s_max: u32,
+    warning: Option<String>,
+}
+
+impl Listed for RoleRow {
+    const KEY: &'static str = "roles";
+    const HEADER: &'static [&'static str] = &["ARN", "LONGEST SESSION", "POLICIES"];
+    const NONE: &'static str = "There are no roles.";
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.arn.clone(), duration::text(Duration::from_secs(self.duration_s_max.into())), self.policies.join(", ")]
+    }
+}
+
+async fn list(flags: &ListFlags) -> Result<(), Failure> {
+    let operator = flags.store.connect()?;
+    let (roles, directory) = (operator.roles(soon()).await?, operator.placement().directory(soon()).await?);
+    let rows = roles.iter().filter_map(|ListedRole { arn, role }| {
+        let Resource::Role(account, name) = Resource::parse(arn)? else { return None };
+        Some(RoleRow {
+            arn: arn.clone(),
+            account: account.to_string(),
+            name: name.to_owned(),
+            trust: directory.shown_policy(&role.trust, directory.trust_bound(account, name)),
+            policies: role.policies.clone(),
+            duration_s_max: role.duration_s_max,
+            warning: role.open_trust().map(|open| open.to_string()),
+        })
+    });
+    flags.print(&Vec::from_iter(rows));
+    roles.iter().for_each(|listed| warn(&listed.arn, listed.role.open_trust()));
+    Ok(())
+}
+
+/// For a review of permissions: prints one line for each role.
 pub fn print_all(roles: &[ListedRole]) {
     for ListedRole { arn, role } in roles {
         let policies = if role.policies.is_empty() { "no policy".to_owned() } else { role.policies.join(", ") };

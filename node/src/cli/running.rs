@@ -2,28 +2,28 @@
 
 use crate::cli::certificate::CertificateFiles;
 use crate::cli::secret_watch::SecretWatch;
-use crate::cli::{Failure, files};
+use crate::cli::{Failure, duration, files};
 use runtime::process::stop_requested;
 use std::path::PathBuf;
 use std::time::Duration;
 
 /// With the 10 s for the rest of a stop, it fits the 30 s that Kubernetes allows by default.
-const STOP_WAIT_S: u16 = 15;
+const STOP_WAIT: &str = "15s";
 
 // No doc comment: clap would show it as the description of the command.
 #[derive(clap::Args, Clone, Copy, Debug)]
 pub struct StopFlags {
-    /// After SIGTERM, serve on for this long while /health/ready answers 503, so that load balancers notice
-    #[arg(long, value_name = "SECONDS", default_value_t = 0)]
-    stop_delay: u16,
-    /// Then close the S3 port, and give running requests this long to end. A second signal cuts them at once
-    #[arg(long, value_name = "SECONDS", default_value_t = STOP_WAIT_S)]
-    stop_wait: u16,
+    /// After SIGTERM, keep serving for this long while /health/ready answers 503, so that load balancers notice
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::between(duration::or_seconds, "0s", "1d"))]
+    stop_delay: Duration,
+    /// After --stop-delay, close the S3 port and give running requests this long to end. A second signal ends them at once
+    #[arg(long, value_name = "DURATION", default_value = STOP_WAIT, value_parser = duration::between(duration::or_seconds, "0s", "1d"))]
+    stop_wait: Duration,
 }
 
 impl Default for StopFlags {
     fn default() -> StopFlags {
-        StopFlags { stop_delay: 0, stop_wait: STOP_WAIT_S }
+        StopFlags { stop_delay: Duration::ZERO, stop_wait: duration::parse(STOP_WAIT).expect("it has a unit") }
     }
 }
 
@@ -75,7 +75,7 @@ pub async fn run_until(
 
 /// Lets the node's requests end as `flags` allow. Then stops it, and waits at most 10 s for that.
 pub async fn shut_down(node: node::Node, flags: StopFlags) -> Result<(), Failure> {
-    let [delay, wait] = [flags.stop_delay, flags.stop_wait].map(|seconds| Duration::from_secs(seconds.into()));
+    let StopFlags { stop_delay: delay, stop_wait: wait } = flags;
     let finishing = async {
         eprintln!("keepstone: stopping; running requests get up to {} s, or until a second signal", (delay + wait).as_secs());
         node.finish_requests(delay, wait).await;

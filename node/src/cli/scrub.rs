@@ -19,7 +19,7 @@ pub struct Flags {
     /// Only this drive, by its number in `keepstone drive list`
     #[arg(long, value_name = "NUMBER")]
     drive: Option<u64>,
-    /// Print the result as JSON
+    /// Print JSON
     #[arg(long)]
     json: bool,
     #[command(flatten)]

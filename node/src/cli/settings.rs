@@ -1,24 +1,49 @@
 //! `keepstone settings`: the cluster-wide settings that are in force, and where a node's cluster file differs.
 
-use crate::cli::{FIND_WAIT, Failure, files, soon};
+use crate::cli::store_flags::StoreFlags;
+use crate::cli::{Failure, files, soon};
 use node::file_edits;
-use node::operator::Operator;
-use runtime::time::now;
-use std::path::Path;
+use serde::Serialize;
 
-pub async fn run(config: &Path) -> Result<(), Failure> {
-    let config = files::read_node_config(config)?;
-    let (contacts, faults) = config.contacts()?;
-    let configured = contacts.configured.clone();
-    let operator = Operator::find_at(contacts, now() + FIND_WAIT).await;
+#[derive(clap::Args)]
+pub struct Flags {
+    #[command(flatten)]
+    store: StoreFlags,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// With the keys of the cluster file.
+#[derive(Serialize)]
+struct SettingsInForce {
+    id: String,
+    region: String,
+    scheme: String,
+    best_effort: bool,
+    partitions: usize,
+}
+
+pub async fn run(Flags { store, json }: Flags) -> Result<(), Failure> {
+    let operator = store.find().await?;
     let (founded, live) = (operator.founding(soon()).await?, operator.placement().live_map_now(soon()).await?);
-    println!("id = \"{}\"", founded.map.cluster);
-    println!("region = \"{}\"", founded.region);
-    println!("scheme = \"{}\"", live.head.class.scheme);
-    println!("best_effort = {}", founded.best_effort);
-    println!("partitions = {}", founded.partitions.len());
-    for difference in faults.iter().map(ToString::to_string).chain(file_edits::advice(&founded, Some(&live), &configured)) {
-        eprintln!("the cluster's file of this node differs: {difference}");
+    let settings = SettingsInForce {
+        id: founded.map.cluster.to_string(),
+        region: founded.region.clone(),
+        scheme: live.head.class.scheme.to_string(),
+        best_effort: founded.best_effort,
+        partitions: founded.partitions.len(),
+    };
+    match json {
+        true => println!("{}", serde_json::to_string(&settings)?),
+        false => print!("{}", toml::to_string(&settings)?),
+    }
+    // The file of `keepstone up` has none of these settings but the region, which cannot differ.
+    if let Some(config) = &store.config {
+        let (contacts, faults) = files::read_node_config(config)?.contacts()?;
+        for difference in faults.iter().map(ToString::to_string).chain(file_edits::advice(&founded, Some(&live), &contacts.configured)) {
+            eprintln!("the cluster's file of this node differs: {difference}");
+        }
     }
     Ok(())
 }

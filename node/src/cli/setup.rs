@@ -28,7 +28,7 @@ pub struct SetupFlags {
     /// Where other nodes reach this one. A host name is resolved at each connection
     #[arg(long, value_name = "HOST:PORT", value_parser = config::dial_address)]
     pub address: String,
-    /// Where the node listens for them. Default: the IP address of --address, or all interfaces for a host name
+    /// Where this node listens for other nodes. Default: the IP address of --address, or all interfaces for a host name
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = config::listen_address)]
     pub rpc_listen: Option<SocketAddr>,
     /// The rack within the zone. Default: one of its own
@@ -48,10 +48,10 @@ pub struct SetupFlags {
     /// Short for --config DIR/node.toml
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// The folder that the running node writes to, besides its drives. Default: /var/lib/keepstone for the standard node file, else beside it
+    /// The folder for the node's own state. Default: /var/lib/keepstone for /etc/keepstone/node.toml, else a folder beside the node file
     #[arg(long, value_name = "DIR")]
     state: Option<PathBuf>,
-    /// Check and say what would be done, and change nothing
+    /// Check and say what would happen, but change nothing
     #[arg(long)]
     pub dry_run: bool,
     /// Print JSON

@@ -42,7 +42,7 @@ pub async fn run(config: Option<&Path>, data: &Path, json: bool) -> Result<(), F
     } else {
         print!("{overview}");
     }
-    if overview.is_well() { Ok(()) } else { Err("not all is well".into()) }
+    if overview.is_well() { Ok(()) } else { Err("the store has problems".into()) }
 }
 
 async fn look(operator: &Operator) -> Overview {

@@ -36,6 +36,13 @@ impl StoreFlags {
         Ok(Operator::at(contacts))
     }
 
+    /// Like [`Self::connect`], but first asks the nodes for the cluster's map and bootstrap record.
+    pub async fn find(&self) -> Result<Operator, Failure> {
+        let Some(config) = &self.config else { return self.connect() };
+        let (contacts, _) = files::read_node_config(config)?.contacts()?;
+        Ok(Operator::find_at(contacts, now() + FIND_WAIT).await)
+    }
+
     /// The folders of the node that the flags name.
     pub fn folders(&self) -> Result<NodeFolders, Failure> {
         let Some(config) = &self.config else { return Ok(up::node_folders(&self.data)) };

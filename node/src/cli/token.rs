@@ -1,5 +1,6 @@
 //! `keepstone token`: the bearer tokens of the admin API.
 
+use crate::cli::list::{ListFlags, Listed};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, IN_FORCE_S, duration, soon};
 use gateway::admin::{AdminScope, AdminToken};
@@ -12,24 +13,18 @@ pub enum TokenCommand {
     Create {
         #[command(flatten)]
         store: StoreFlags,
-        /// What the audit log calls it: up to 64 letters, digits and characters of +=,.@_-
+        /// Its name in the audit log: up to 64 letters, digits and characters of +=,.@_-
         name: String,
-        /// `view` reads state and settings. `admin` changes them, and reaches the objects of all accounts
+        /// `view` reads state and settings. `admin` also changes them, and can read and write the objects of all accounts
         #[arg(long, value_name = "view|admin")]
         scope: AdminScope,
         /// How long it lasts, such as 12h or 90d. Default: until it is removed
         #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
         expires: Option<Duration>,
     },
-    /// List the name, scope and end of each token
-    List {
-        #[command(flatten)]
-        store: StoreFlags,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-    },
-    /// Remove a token. It and the links that it shared are refused within 30 seconds
+    /// List the name, scope and expiry of each token
+    List(ListFlags),
+    /// Remove a token. It, and the download links that were made with it, are refused within 30 seconds
     Remove {
         #[command(flatten)]
         store: StoreFlags,
@@ -44,8 +39,7 @@ pub async fn run(command: TokenCommand) -> Result<(), Failure> {
             println!("{}", store.connect()?.create_token(&name, scope, expires, soon()).await?);
             eprintln!("The token is shown only once. Send it to the admin port as `Authorization: Bearer TOKEN`.");
         }
-        TokenCommand::List { store, json: true } => println!("{}", serde_json::json!({ "tokens": store.connect()?.tokens(soon()).await? })),
-        TokenCommand::List { store, json: false } => print_all(&store.connect()?.tokens(soon()).await?),
+        TokenCommand::List(flags) => flags.print(&flags.store.connect()?.tokens(soon()).await?),
         TokenCommand::Remove { store, name } => {
             store.connect()?.remove_token(&name, soon()).await?;
             println!("token {name} is removed: within {IN_FORCE_S} s every node will refuse it");
@@ -54,14 +48,27 @@ pub async fn run(command: TokenCommand) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints one line for each token.
+impl Listed for AdminToken {
+    const KEY: &'static str = "tokens";
+    const HEADER: &'static [&'static str] = &["NAME", "SCOPE", "CREATED", "EXPIRY"];
+    const NONE: &'static str = "There are no tokens.";
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.name.clone(), self.scope.name().to_owned(), format_iso(self.created_ms), expiry(self)]
+    }
+}
+
+/// For a review of permissions: prints one line for each token.
 pub fn print_all(tokens: &[AdminToken]) {
-    for AdminToken { name, scope, created_ms, expires_ms } in tokens {
-        let end = match *expires_ms {
-            None => "does not expire".to_owned(),
-            Some(end) if end <= runtime::time::wall_ms() => format!("expired {}", format_iso(end)),
-            Some(end) => format!("expires {}", format_iso(end)),
-        };
-        println!("{name}  {} token  made {}  {end}", scope.name(), format_iso(*created_ms));
+    for token in tokens {
+        println!("{}  {} token  made {}  {}", token.name, token.scope.name(), format_iso(token.created_ms), expiry(token));
+    }
+}
+
+fn expiry(token: &AdminToken) -> String {
+    match token.expires_ms {
+        None => "does not expire".to_owned(),
+        Some(end) if end <= runtime::time::wall_ms() => format!("expired {}", format_iso(end)),
+        Some(end) => format!("expires {}", format_iso(end)),
     }
 }

@@ -10,7 +10,7 @@ use crate::cli::certificate::CertificateFiles;
 use crate::cli::node_folders::NodeFolders;
 use crate::cli::running::{StopFlags, run_until};
 use crate::cli::startup::{gateway_settings, open_folders};
-use crate::cli::{Failure, author, files};
+use crate::cli::{Failure, author, duration, files};
 use banner::{Endpoint, banner};
 use clap::Args;
 use gateway::admin::AdminScope;
@@ -46,10 +46,12 @@ const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0)
 /// A file in the data folder with the address for `keepstone status`. It also identifies the folder, because a copy has this file too.
 const ADDRESS: &str = "rpc-address";
 
-/// Start a whole Keepstone on this machine: six drive folders, an S3 endpoint, one process.
+/// Run a complete store on this machine, without any setup
+///
+/// One process serves S3 and the web console from six folders, and prints the keys to use. For real disks, see `keepstone init`
 #[derive(Args, Debug, Clone)]
 pub struct Up {
-    /// Folder for the six drives, the cluster's identity and the credentials; created if missing
+    /// Folder for the six drives, the store's secret and its first keys; created if missing
     #[arg(long, default_value = DATA, value_name = "DIR")]
     data: PathBuf,
     /// Address of the S3 endpoint. A port alone listens on localhost; `:PORT` listens on all interfaces
@@ -66,7 +68,7 @@ pub struct Up {
     /// Where others reach S3, for the links that the console shares. Default: the address of --listen
     #[arg(long, value_name = "URL", value_parser = node::config::origin)]
     public_url: Option<String>,
-    /// Believe `X-Forwarded-For` and `X-Forwarded-Proto` from these IP addresses or networks. Separate them by commas, or repeat the flag
+    /// Trust `X-Forwarded-For` and `X-Forwarded-Proto` from these IP addresses or networks. Separate them by commas, or repeat the flag
     #[arg(long, alias = "trusted-proxy", value_name = "NETWORK", value_delimiter = ',', value_parser = node::config::network)]
     trusted_proxies: Vec<gateway::Network>,
     /// Serve virtual-host requests (BUCKET.DOMAIN) under these domains. Separate them by commas, or repeat the flag
@@ -75,10 +77,10 @@ pub struct Up {
     /// Region that clients must sign for. It cannot change after the first start. Default: us-east-1
     #[arg(long)]
     region: Option<String>,
-    /// Where other machines reach this one, so that they can join. It is remembered once one has
+    /// Where other machines reach this one, so that they can join. It is remembered after the first one has joined
     #[arg(long, value_name = "HOST:PORT", value_parser = node::config::dial_address)]
     rpc: Option<String>,
-    /// Where to listen for them. Default: the IP address of --rpc, or all interfaces for a host name
+    /// Where to listen for other machines. Default: the IP address of --rpc, or all interfaces for a host name
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = node::config::listen_address)]
     rpc_listen: Option<SocketAddr>,
     /// This machine's availability zone. After another machine has joined, `keepstone node set` changes it
@@ -98,17 +100,16 @@ pub struct Up {
     status_file: Option<PathBuf>,
     #[command(flatten)]
     stop: StopFlags,
-    /// Pause between two lifecycle walks. A short one lets you try out rules
-    #[arg(long, value_name = "SECONDS", default_value_t = settings::LIFECYCLE_EVERY.as_secs())]
-    #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
-    lifecycle_every: u64,
+    /// How often lifecycle rules are applied. A short time lets you try out rules
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration::between(duration::or_seconds, "1s", "1d"))]
+    lifecycle_every: Duration,
     /// Only for tests: the length of a day for access tiers, restores, and the lifecycle rules that are set meanwhile
     #[arg(long, value_name = "MILLISECONDS", hide = true, default_value_t = protocol::lifecycle::DAY_MS)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=protocol::lifecycle::DAY_MS))]
     test_day_ms: u64,
     /// Scrub every shard within this time, to measure the effect on clients
-    #[arg(long, value_name = "SECONDS", hide = true)]
-    scrub_within: Option<u64>,
+    #[arg(long, value_name = "DURATION", hide = true, value_parser = duration::or_seconds)]
+    scrub_within: Option<Duration>,
 }
 
 /// `up` cannot start.
@@ -303,10 +304,10 @@ impl Up {
             gateway,
             metrics: self.metrics.unwrap_or_default(),
             consensus: Default::default(),
-            lifecycle_every: Duration::from_secs(self.lifecycle_every),
+            lifecycle_every: self.lifecycle_every,
             rebuild_after: settings::REBUILD_AFTER.into(),
             stand_ins: Default::default(),
-            scrub_within: self.scrub_within.map_or(settings::SCRUB_WITHIN, |seconds| Duration::from_secs(seconds.max(1))),
+            scrub_within: self.scrub_within.map_or(settings::SCRUB_WITHIN, |time| time.max(Duration::from_secs(1))),
             collect_after: settings::COLLECT_AFTER,
             audit_after: settings::AUDIT_AFTER,
             open_folder: folders.opener(),

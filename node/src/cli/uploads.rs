@@ -1,7 +1,7 @@
 //! `keepstone uploads`: when the cluster aborts multipart uploads that are never finished.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, soon};
+use crate::cli::{Failure, duration, soon};
 use clap::Args;
 use placement::UploadExpiry;
 use protocol::lifecycle::DAY_MS;
@@ -10,19 +10,23 @@ use protocol::lifecycle::DAY_MS;
 pub struct Flags {
     #[command(flatten)]
     store: StoreFlags,
-    /// Abort uploads this many days after they began, unless a lifecycle rule covers them. Deletes the parts of older uploads, too
-    #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u64).range(1..=36_500))]
+    /// Abort uploads this long after they began, unless a lifecycle rule covers them. Whole days, such as 7d. It also applies to existing
+    /// uploads, whose parts are deleted
+    #[arg(long, value_name = "DURATION", value_parser = whole_days)]
+    abort_after: Option<u64>,
+    /// The former form of --abort-after
+    #[arg(long, hide = true, conflicts_with = "abort_after", value_name = "DAYS", value_parser = clap::value_parser!(u64).range(1..=36_500))]
     abort_after_days: Option<u64>,
     /// Abort uploads only where a lifecycle rule says so
-    #[arg(long, conflicts_with = "abort_after_days")]
+    #[arg(long, conflicts_with_all = ["abort_after", "abort_after_days"])]
     keep: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
 }
 
-pub async fn run(Flags { store, abort_after_days, keep, json }: Flags) -> Result<(), Failure> {
-    let operator = store.connect()?;
+pub async fn run(Flags { store, abort_after, abort_after_days, keep, json }: Flags) -> Result<(), Failure> {
+    let (operator, abort_after_days) = (store.connect()?, abort_after.or(abort_after_days));
     if keep || abort_after_days.is_some() {
         operator.placement().set_upload_expiry(UploadExpiry { after_ms: abort_after_days.map(|days| days * DAY_MS) }, soon()).await?;
     }
@@ -35,4 +39,9 @@ pub async fn run(Flags { store, abort_after_days, keep, json }: Flags) -> Result
         None => println!("unfinished uploads are kept, unless a lifecycle rule covers them"),
     }
     Ok(())
+}
+
+fn whole_days(text: &str) -> Result<u64, &'static str> {
+    let ms = u64::try_from(duration::parse(text)?.as_millis()).expect("it is at most a century");
+    if ms.is_multiple_of(DAY_MS) { Ok(ms / DAY_MS) } else { Err("it must be whole days, such as 7d") }
 }

@@ -1,7 +1,7 @@
 //! `keepstone usage`: what accounts and buckets hold.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, soon};
+use crate::cli::{Failure, list, soon};
 use clap::Args;
 use metadata::usage::Amount;
 use node::operator::{Usage, UsageReport, UsageScope};
@@ -81,14 +81,6 @@ fn figures(usage: Option<&Usage>) -> String {
 
 /// Aligns lines whose cells are separated by tabs. `None` without rows.
 fn table(head: String, rows: impl Iterator<Item = String>) -> Option<String> {
-    let mut widths = vec![0; head.split('\t').count()];
-    let lines: Vec<String> = std::iter::once(head).chain(rows).collect();
-    for line in &lines {
-        widths.iter_mut().zip(line.split('\t')).for_each(|(width, cell)| *width = cell.len().max(*width));
-    }
-    let aligned = |line: &String| {
-        let cells: Vec<String> = line.split('\t').zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
-        format!("{}\n", cells.join("  ").trim_end())
-    };
-    (lines.len() > 1).then(|| lines.iter().map(aligned).collect())
+    let rows: Vec<Vec<String>> = rows.map(|row| row.split('\t').map(str::to_owned).collect()).collect();
+    (!rows.is_empty()).then(|| list::aligned(&Vec::from_iter(head.split('\t')), rows).join("\n") + "\n")
 }

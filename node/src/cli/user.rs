@@ -1,33 +1,78 @@
-//! `keepstone user`: the holders of keys and policies.
+//! `keepstone user`: the holders of access keys and policies.
 
+use crate::cli::list::{ListFlags, Listed};
+use crate::cli::ready_made::warn_of_missing_buckets;
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, soon};
-use clap::Subcommand;
+use crate::cli::{Failure, account, soon};
+use clap::{Args, Subcommand};
 use node::operator::{ListedUser, Operator};
+use serde::Serialize;
 
 #[derive(Subcommand)]
 pub enum UserCommand {
-    /// List all users with their account, `aws:userid`, policies and keys
-    List {
+    /// Create a user. Then `access-key create --user NAME` gives it a key
+    ///
+    /// Without --policy, the user may do only what bucket policies and ACLs allow it
+    Create {
         #[command(flatten)]
-        store: StoreFlags,
+        user: UserFlags,
+        /// What it may do: full, read-write, read-only, bucket:NAME (all rights on one bucket), bucket:NAME:read-write,
+        /// bucket:NAME:read-only, or a stored policy. May be repeated
+        #[arg(long, value_name = "POLICY")]
+        policy: Vec<String>,
     },
-    /// Remove a user that has no key. A later user of its name gets nothing that bucket and trust policies grant to this one
-    Remove {
-        #[command(flatten)]
-        store: StoreFlags,
-        /// As `user list` prints it
-        name: String,
-        /// The name or number of its account; by default the first account
-        #[arg(long, value_name = "ACCOUNT")]
-        account: Option<String>,
-    },
+    /// List all users with their policies and access keys. The user id is the value of `aws:userid`
+    List(ListFlags),
+    /// Remove a user that has no access key. A new user of the same name does not inherit what buckets and roles grant to this one
+    Remove(UserFlags),
+}
+
+#[derive(Args)]
+pub struct UserFlags {
+    #[command(flatten)]
+    store: StoreFlags,
+    /// The user's name: up to 64 letters, digits and characters of +=,.@_-
+    name: String,
+    /// The account, by name or number. Default: the first account
+    #[arg(long, value_name = "ACCOUNT")]
+    account: Option<String>,
+}
+
+#[derive(Serialize)]
+struct UserRow {
+    account: String,
+    account_name: String,
+    name: String,
+    id: String,
+    policies: Vec<String>,
+    keys: Vec<String>,
 }
 
 pub async fn run(command: UserCommand) -> Result<(), Failure> {
     match command {
-        UserCommand::List { store } => print_all(&store.connect()?.users(soon()).await?),
-        UserCommand::Remove { store, name, account } => {
+        UserCommand::Create { user: UserFlags { store, name, account }, policy } => {
+            let (operator, id) = store.connect_to_account(account.as_deref()).await?;
+            let is_new = operator.create_user(id, &name, &policy, soon()).await?;
+            let policies = if policy.is_empty() { "no policy".to_owned() } else { policy.join(", ") };
+            println!("user {name} {}, with {policies}", if is_new { "is created" } else { "exists already" });
+            let account = account.map(|account| format!(" --account {account}")).unwrap_or_default();
+            eprintln!("To give it an access key, run `keepstone access-key create --user {name}{account}`.");
+            warn_of_missing_buckets(&operator, &policy).await;
+        }
+        UserCommand::List(flags) => {
+            let operator = flags.store.connect()?;
+            let (users, names) = (operator.users(soon()).await?, account::fetch_names(&operator).await?);
+            let rows = users.into_iter().map(|ListedUser { rights, id, keys }| UserRow {
+                account: rights.owner.account.to_string(),
+                account_name: names.get(&rights.owner.account).cloned().unwrap_or_default(),
+                name: rights.owner.user.unwrap_or_default(),
+                id,
+                policies: rights.policies,
+                keys,
+            });
+            flags.print(&Vec::from_iter(rows));
+        }
+        UserCommand::Remove(UserFlags { store, name, account }) => {
             let (operator, account) = store.connect_to_account(account.as_deref()).await?;
             operator.remove_user(account, &name, soon()).await?;
             println!("user {name} is removed");
@@ -36,7 +81,18 @@ pub async fn run(command: UserCommand) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints one line for each user.
+impl Listed for UserRow {
+    const KEY: &'static str = "users";
+    const HEADER: &'static [&'static str] = &["ACCOUNT NUMBER", "USER ID", "ACCOUNT", "USER", "POLICIES", "ACCESS KEYS"];
+    const NONE: &'static str = "There are no users. `keepstone user create NAME` creates one.";
+
+    fn cells(&self) -> Vec<String> {
+        let UserRow { account, account_name, name, id, policies, keys } = self;
+        vec![account.clone(), id.clone(), account_name.clone(), name.clone(), policies.join(", "), keys.join(" ")]
+    }
+}
+
+/// For a review of permissions: prints one line for each user.
 pub fn print_all(users: &[ListedUser]) {
     for ListedUser { rights, id, keys } in users {
         println!("{}  {id}  {rights}  {}", rights.owner.account, if keys.is_empty() { "no key".to_owned() } else { keys.join(" ") });

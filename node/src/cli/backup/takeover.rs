@@ -1,6 +1,7 @@
 //! `keepstone backup take-over`: reads its flags, prints the plan, and says what comes next.
 
-use super::{BackupFlags, SourceFlags};
+use super::SourceFlags;
+use crate::cli::list::ListFlags;
 use crate::cli::{Failure, files, soon};
 use node::takeover::{Automation, ItemState, TakeoverItem, TakeoverProgress, TakeoverRequest};
 use runtime::time::{now, since};
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
-/// Give this cluster the accounts, keys, policies and bucket settings in another cluster's backup. Changes nothing without --apply
+/// Copy the accounts, keys, policies and bucket settings from another cluster's backup. Changes nothing without --apply
 ///
 /// It brings no objects, and removes or replaces nothing. Afterwards only the keys in the nodes' own files work, until
 /// `keepstone policy confirm --apply`. It is safe to repeat
@@ -22,23 +23,23 @@ pub struct TakeoverFlags {
     store_secret_file: PathBuf,
     #[command(flatten)]
     chosen: SourceFlags,
-    /// The accounts of this name in both clusters are one tenant, whose keys get its buckets here. May be repeated
+    /// Merge the accounts of this name in both clusters: the backup's keys get access to the account's buckets here. May be repeated
     #[arg(long, value_name = "NAME")]
     same_account: Vec<String>,
-    /// The bucket of this name here gets the settings of the backup's, although it is not its replica. May be repeated
+    /// Apply the backup's settings to the bucket of this name, although it is no replica of the backup's bucket. May be repeated
     #[arg(long, value_name = "NAME")]
     same_bucket: Vec<String>,
-    /// Take over only these, which otherwise stay off because they delete or send data
+    /// Only switch on these parts. They otherwise stay off, because they delete or send data
     #[arg(long, value_name = "WHAT", value_delimiter = ',')]
     enable: Vec<Automation>,
-    /// Go on in spite of conflicts: keep what this cluster has, and leave out the items that are listed
+    /// Continue despite conflicts: keep what this cluster has, and leave out the items that are listed
     #[arg(long)]
     skip_conflicts: bool,
     /// Make the changes. Without this flag, only print them
     #[arg(long)]
     apply: bool,
     #[command(flatten)]
-    flags: BackupFlags,
+    flags: ListFlags,
 }
 
 impl TakeoverFlags {

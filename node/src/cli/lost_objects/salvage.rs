@@ -23,7 +23,7 @@ pub struct Flags {
     /// Where the files go; created if missing. Files of an earlier run are kept
     #[arg(value_name = "DIR")]
     folder: PathBuf,
-    /// Keys that may have been written, one a line and 16 MiB at most, such as from an access log. They name the blobs that match
+    /// Object keys, one per line and at most 16 MiB in all, such as from an access log. Files are named after the key that matches
     #[arg(long, value_name = "FILE")]
     keys: Option<PathBuf>,
 }

@@ -10,7 +10,7 @@ use repair::RecoveryReview;
 pub struct Flags {
     #[command(flatten)]
     store: StoreFlags,
-    /// Give up what is listed, permanently
+    /// Permanently delete what is listed
     #[arg(long)]
     apply: bool,
 }

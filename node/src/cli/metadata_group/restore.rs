@@ -19,7 +19,7 @@ pub struct Flags {
     /// Let groups without a surviving replica begin empty. With --backup, name the groups whose files are damaged
     #[arg(long, value_name = "GROUP", num_args = 0..=1, require_equals = true, value_delimiter = ',')]
     empty: Option<Vec<u64>>,
-    /// Go on without drives that do not answer, as they are gone for good. `most`: even if half of the nodes or more are gone
+    /// Continue without the drives that do not answer, because they are permanently lost. `most`: even if half of the nodes or more are gone
     #[arg(long, value_name = "HOW_MANY", num_args = 0..=1, require_equals = true, default_missing_value = "some", value_parser = ["some", "most"])]
     allow_absent: Option<String>,
     /// Carry out the restore. Without this flag, only print the plan and what would be lost

@@ -13,10 +13,10 @@ use std::time::Duration;
 pub struct Confirmation {
     #[command(flatten)]
     store: StoreFlags,
-    /// Put the permissions in force. Without this flag, only print them
+    /// Re-enable the permissions. Without this flag, only print them
     #[arg(long)]
     apply: bool,
-    /// First replace this bucket's policy by one that denies everything, until a root of its account sets another. May be repeated
+    /// First replace this bucket's policy by one that denies everything, until a root key of its account sets another. May be repeated
     #[arg(long, value_name = "BUCKET", requires = "apply")]
     close: Vec<String>,
     /// Confirm although `backup take-over` was interrupted, and some of its rights and restrictions are missing
@@ -67,7 +67,7 @@ async fn print_destinations(operator: &Operator) -> Result<(), Failure> {
         let owner = if remote.owner == "backup" { "for backups".to_owned() } else { format!("of account {}", remote.owner) };
         println!("remote {} {owner}: {}", remote.name, remote.url);
     }
-    operator.targets(soon()).await?.iter().for_each(|target| println!("target {}: {}", target.arn, target.host));
+    operator.targets(soon()).await?.iter().for_each(|target| println!("webhook {}: {}", target.arn, target.host));
     // Unlike the list of backups, the catalog needs no partition.
     if let Some(schedule) = BackupCatalog::of(&*operator.placement().directory_now(soon()).await?).schedule {
         let (every, remote) = (lasting(Duration::from_millis(schedule.every_ms)), schedule.remote.trim_start_matches("backup/"));

@@ -1,0 +1,49 @@
+//! The first page of `--help`: the commands, grouped by task.
+//!
+//! Always holds: every command is listed. A task takes all commands from its first one up to that of the next task.
+
+use clap::Command;
+
+/// Each task's heading, and its first command.
+const TASKS: [(&str, &str); 7] = [
+    ("Get started", "up"),
+    ("Set up and change a cluster", "plan"),
+    ("Accounts, permissions and limits", "account"),
+    ("Watch and check", "usage"),
+    ("Manage data", "import"),
+    ("Back up, replicate and recover", "backup"),
+    ("Shell and manual", "completions"),
+];
+
+/// Each task's heading, and its commands.
+pub fn tasks(keepstone: &Command) -> Vec<(&'static str, Vec<&Command>)> {
+    let mut tasks: Vec<(_, Vec<_>)> = Vec::new();
+    for command in keepstone.get_subcommands().filter(|command| command.get_name() != "help") {
+        tasks.extend(TASKS.iter().find(|(_, first)| *first == command.get_name()).map(|(heading, _)| (*heading, Vec::new())));
+        tasks.last_mut().expect("the first command begins a task").1.push(command);
+    }
+    tasks
+}
+
+/// `keepstone` with a page that has the first sentence about each command.
+pub fn by_task(keepstone: Command) -> Command {
+    let (strong, literal) = (*keepstone.get_styles().get_header(), *keepstone.get_styles().get_literal());
+    let width = keepstone.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or(0);
+    let mut page = "{about}\n\n{usage-heading} {usage}\n".to_owned();
+    for (heading, commands) in tasks(&keepstone) {
+        page += &format!("\n{strong}{heading}:{strong:#}\n");
+        for command in commands {
+            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+            let summary = about.split(". ").next().unwrap_or_default();
+            page += &format!("  {literal}{:width$}{literal:#}  {summary}\n", command.get_name());
+        }
+    }
+    let former = keepstone.get_subcommands().flat_map(|it| it.get_all_aliases().map(move |alias| format!("{alias} ({})", it.get_name())));
+    let former = former.collect::<Vec<_>>().join(", ");
+    page += &format!(
+        "\n{strong}Options:{strong:#}\n{{options}}\n\n\
+         To try it on this machine, run `keepstone up`. `keepstone COMMAND --help` explains a command.\n\
+         Former names still work: {former}.\n"
+    );
+    keepstone.help_template(page)
+}
