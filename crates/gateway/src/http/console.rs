@@ -154,6 +154,23 @@ impl ConsoleEntry {
         Ok(Box::pin(self.0.call(head, Body::empty(), facts, None)).await)
     }
 
+    /// The answer to a request with a small body, which a command makes as the root of `account`. The command's connection to the node is
+    /// authenticated, so policies see a secure request from loopback.
+    #[runtime::boxed]
+    pub async fn respond_to_command(&self, account: AccountId, at: &ObjectAddress<'_>, request: Request<String>) -> S3Result<HttpResponse> {
+        let (mut head, body) = request.into_parts();
+        head.headers.insert(header::CONTENT_LENGTH, HeaderValue::from(body.len()));
+        self.signer(&ConsoleCaller::Operator { account, token: None }, REQUEST_S).await?.sign(&mut head, at)?;
+        let admitted = match self.0.gate.admit(&mut head, wall_ms()) {
+            Ok(admitted) => admitted,
+            Err(refusal) => return Ok(refusal.into_response()),
+        };
+        let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
+        let source = proxies::source(&[], peer.ip(), true, &HeaderMap::new());
+        let facts = self.0.facts("command", peer, None, source, admitted, super::Seats::new(1).take(0), Arc::default());
+        Ok(Box::pin(self.0.call(head, Body::from(body), facts, None)).await)
+    }
+
     /// The path and query of a presigned GET that `host` accepts for `expires_s` seconds, at most a week.
     pub async fn presign(&self, caller: &ConsoleCaller, at: &ObjectAddress<'_>, host: &str, expires_s: u64) -> S3Result<String> {
         if matches!(caller, ConsoleCaller::Operator { .. }) {

@@ -129,6 +129,24 @@ impl Client {
         .await
     }
 
+    /// Create a user without a key, and return whether it is new. Refused if it exists with other policies. Requires level 3.
+    #[runtime::boxed]
+    pub async fn create_user(&self, account: AccountId, name: &str, policies: &[String], deadline: Instant) -> Result<bool, Error> {
+        check_name(name)?;
+        self.require_level_of(crate::level::LEVEL_3, deadline).await?;
+        self.require_level_for(policies, deadline).await?;
+        self.edit(deadline, |directory, edit| {
+            existing(directory, account)?;
+            let row = User::row_name(account, name);
+            match directory.get::<User>(&row) {
+                None => put_user(directory, edit, &row, policies.to_vec()).map(|()| true),
+                Some(user) if user.policies == sorted(policies.to_vec()) => Ok(false),
+                Some(_) => refuse(format!("the user {name} exists with other policies: use `keepstone policy attach` and `detach`")),
+            }
+        })
+        .await
+    }
+
     /// Remove a user that has no key. A later user of its name inherits nothing.
     #[runtime::boxed]
     pub async fn remove_user(&self, account: AccountId, name: &str, deadline: Instant) -> Result<(), Error> {
