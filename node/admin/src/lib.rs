@@ -3,6 +3,7 @@
 mod asset_list;
 mod assets;
 mod audit;
+mod bucket_requests;
 mod call;
 mod fault;
 mod logins;
@@ -55,8 +56,14 @@ pub async fn serve(roles: &mut Roles, settings: Settings) -> Result<AdminPort, E
     rpc.register(
         SERVICE,
         Arc::new(move |request| {
-            let body = asked.upgrade().and_then(|state| answer(&state, &request.body).ok()).unwrap_or_default();
-            Box::pin(std::future::ready(Reply { body: vec![body.into()], ..Reply::default() }))
+            let state = asked.upgrade();
+            Box::pin(async move {
+                let body = match state {
+                    Some(state) => answer(&state, &request.body).await.unwrap_or_default(),
+                    None => Vec::new(),
+                };
+                Reply { body: vec![body.into()], ..Reply::default() }
+            })
         }),
     );
     let serving = listener.map(|listener| {
@@ -73,13 +80,16 @@ pub async fn serve(roles: &mut Roles, settings: Settings) -> Result<AdminPort, E
 }
 
 /// Answers a peer, which has proved that it knows the cluster secret.
-fn answer(state: &State, question: &[u8]) -> serde_json::Result<Vec<u8>> {
+async fn answer(state: &State, question: &[u8]) -> serde_json::Result<Vec<u8>> {
     match serde_json::from_slice(question)? {
         AdminQuestion::Console { scope, author } => serde_json::to_vec(&session::link(state, scope, &author)),
         AdminQuestion::S3Port => serde_json::to_vec(&state.endpoint().map(|served| {
             let certificate = served.tls.map(|acceptor| acceptor.certificate().leaf().to_owned());
             S3Port { address: served.address, region: served.region, certificate }
         })),
+        AdminQuestion::Bucket { account, name, request } => {
+            serde_json::to_vec(&bucket_requests::respond(state, account, &name, request).await)
+        }
         AdminQuestion::Traffic => serde_json::to_vec(&*state.traffic()),
         AdminQuestion::Trace { cursor, filter } => {
             serde_json::to_vec(&state.endpoint().map(|served| served.figures.trace().read(cursor, &filter)).unwrap_or_default())

@@ -1,5 +1,6 @@
 //! RPC service 9: what commands and admin ports ask of other nodes. Messages are JSON, in the frame's body. An empty answer is a refusal.
 
+use access::AccountId;
 use bytes::Bytes;
 use gateway::admin::{AdminScope, TraceFilter};
 use protocol::NodeId;
@@ -24,6 +25,25 @@ pub enum AdminQuestion {
     Audit { author: String, change: String, outcome: String },
     /// The answer is an [`S3Port`], or null while the node does not serve S3.
     S3Port,
+    /// An S3 request of the root of `account`. The answer is a `Result<(), S3Refusal>`.
+    Bucket { account: AccountId, name: String, request: BucketRequest },
+}
+
+/// A change of a bucket.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BucketRequest {
+    Create { object_lock: bool },
+    SetVersioning { enabled: bool },
+    Remove,
+}
+
+/// S3's answer to a request that failed.
+#[derive(Serialize, Deserialize)]
+pub struct S3Refusal {
+    pub status: u16,
+    pub code: String,
+    pub message: String,
 }
 
 /// How a command on a node's machine reaches its gateway.

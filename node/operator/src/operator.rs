@@ -6,6 +6,7 @@
 mod accounts;
 mod activity;
 mod backups;
+mod buckets;
 mod classes;
 mod confirmation;
 mod contact;
@@ -31,6 +32,7 @@ mod tokens;
 mod users;
 
 pub use accounts::{AccountChange, KeyRights, ListedAccount};
+pub use buckets::BucketSummary;
 pub use classes::{ClassChange, ClassRequest, ListedClass};
 pub use confirmation::{BucketPermissions, UnconfirmedPermissions};
 pub use error::Error;

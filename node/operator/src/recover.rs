@@ -1,4 +1,4 @@
-//! `keepstone group recover`: plans and carries out the recovery of a group from one replica, after its quorum is permanently lost.
+//! `keepstone metadata-group recover`: plans and carries out the recovery of a group from one replica, after its quorum is permanently lost.
 //!
 //! Always holds: nothing changes while the given drives could form a quorum, or before the operator has declared every absent voter lost.
 //! The plan says what the recovery would lose.
@@ -36,7 +36,9 @@ pub struct Plan {
 /// Why nothing is done.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refusal {
-    #[error("these drives hold no replica of this group: see `keepstone group inspect`. If none is left, use `keepstone group restore`")]
+    #[error(
+        "these drives hold no replica of this group: see `keepstone metadata-group inspect`. If none is left, use `keepstone metadata-group restore`"
+    )]
     Nothing,
     #[error(
         "most voters of this group are present: start their nodes; no recovery is needed. If one cannot start, list it in --lost and choose another with --from REPLICA"
@@ -127,7 +129,7 @@ impl fmt::Display for Plan {
         }
         writeln!(
             f,
-            "if a delete is lost, the item reappears, though its data may be gone; older data keeps its space until `keepstone group confirm`"
+            "if a delete is lost, the item reappears, though its data may be gone; older data keeps its space until `keepstone metadata-group confirm`"
         )?;
         writeln!(f, "the latest retentions, legal holds and object lock configurations may be lost: set them again")?;
         writeln!(

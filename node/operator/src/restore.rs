@@ -1,4 +1,4 @@
-//! `keepstone group restore`: gives each group without a quorum a new life, from a backup, from a surviving replica, or empty. The nodes
+//! `keepstone metadata-group restore`: gives each group without a quorum a new life, from a backup, from a surviving replica, or empty. The nodes
 //! run meanwhile, and one operator's command directs them.
 //!
 //! The command leases all nodes, surveys their drives, and stages a replica for each such group. It amends the staged rows by what

@@ -1,4 +1,4 @@
-//! `keepstone group inspect`: what the drives of stopped nodes hold of each Raft group. It only reads.
+//! `keepstone metadata-group inspect`: what the drives of stopped nodes hold of each Raft group. It only reads.
 
 use consensus::inspect::{Checkpoint, LogView, ReplicaLog, decode_change, read_checkpoint};
 use consensus::{Members, ReplicaPlace};

@@ -53,7 +53,7 @@ pub enum Automation {
     Lifecycles,
     /// Remotes, and the buckets' replication rules
     Links,
-    /// Targets, and the buckets' event notifications
+    /// Webhooks, and the buckets' event notifications
     Notifications,
     /// The schedule of backups, and its remote
     Schedule,
@@ -113,7 +113,9 @@ pub(crate) async fn run(
     let (manifest, placement) = (backup.manifest(), &client.placement);
     let own = placement.live_map_now(soon()).await?;
     if (own.head.cluster, own.head.mark) == (manifest.map.head.cluster, manifest.map.head.mark) {
-        return Err(Error::Refused("this is the cluster's own backup: `keepstone group restore` brings back lost metadata".into()));
+        return Err(Error::Refused(
+            "this is the cluster's own backup: `keepstone metadata-group restore` brings back lost metadata".into(),
+        ));
     }
     let (region, theirs) = (placement.founding(soon()).await?.region, &manifest.bootstrap.region);
     let notes = Vec::from_iter((region != *theirs).then(|| format!("clients must sign for the region {region} here, not for {theirs}")));

@@ -45,11 +45,11 @@ pub enum AccessKeyCommand {
     },
     /// Replace the rights of an access key by these policies. A root key permanently becomes a user's key; the key pair stays the same
     ///
-    /// Role sessions that the key began keep their rights until `identity end-sessions`
+    /// Role sessions that the key began keep their rights until `access-key end-sessions`
     Restrict {
         #[command(flatten)]
         store: StoreFlags,
-        /// As `identity list` prints it
+        /// As `access-key list` prints it
         access_key: String,
         /// What it may do: full, read-write, read-only, bucket:NAME (all rights on one bucket), bucket:NAME:read-write,
         /// bucket:NAME:read-only, or a stored policy. May be repeated
@@ -65,7 +65,7 @@ pub enum AccessKeyCommand {
     Rotate {
         #[command(flatten)]
         store: StoreFlags,
-        /// As `identity list` prints it
+        /// As `access-key list` prints it
         access_key: String,
         /// Print JSON
         #[arg(long)]
@@ -75,28 +75,28 @@ pub enum AccessKeyCommand {
     Disable {
         #[command(flatten)]
         store: StoreFlags,
-        /// As `identity list` prints it
+        /// As `access-key list` prints it
         access_key: String,
     },
     /// Enable a disabled access key
     Enable {
         #[command(flatten)]
         store: StoreFlags,
-        /// As `identity list` prints it
+        /// As `access-key list` prints it
         access_key: String,
     },
     /// Revoke the temporary credentials that an access key has obtained, within 30 seconds. It can obtain new ones
     EndSessions {
         #[command(flatten)]
         store: StoreFlags,
-        /// As `identity list` prints it, or the key in the node's credentials file
+        /// As `access-key list` prints it, or the key in the node's credentials file
         access_key: String,
     },
     /// Remove an access key permanently. Its requests and sessions are refused within 30 seconds. A named user stays: see `user remove`
     Remove {
         #[command(flatten)]
         store: StoreFlags,
-        /// As `identity list` prints it
+        /// As `access-key list` prints it
         access_key: String,
     },
 }
@@ -136,8 +136,8 @@ pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
         AccessKeyCommand::Restrict { store, access_key, policy, user } => {
             let operator = connect_to_change(&store, &access_key)?;
             operator.restrict_identity(&access_key, user.as_deref(), &policy, soon()).await?;
-            println!("{access_key} is restricted to {}: within {IN_FORCE_S} s every gateway will apply the change", policy.join(", "));
-            eprintln!("Role sessions that it began keep their rights: `keepstone identity end-sessions {access_key}` ends them.");
+            println!("{access_key} is restricted to {}: within {IN_FORCE_S} s every node will apply the change", policy.join(", "));
+            eprintln!("Role sessions that it began keep their rights: `keepstone access-key end-sessions {access_key}` ends them.");
             warn_of_missing_buckets(&operator, &policy).await;
         }
         AccessKeyCommand::List(flags) => listing::run(flags).await?,
@@ -149,12 +149,12 @@ pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
             })?;
             let still = if issued.identity.enabled { "" } else { " It is still disabled." };
             show(&issued, still, json);
-            eprintln!("Within {IN_FORCE_S} s every gateway will refuse the old secret key.");
+            eprintln!("Within {IN_FORCE_S} s every node will refuse the old secret key.");
         }
         AccessKeyCommand::Disable { store, access_key } => {
             let operator = connect_to_change(&store, &access_key)?;
             operator.set_identity_enabled(&access_key, false, soon()).await.map_err(|error| late(&error))?;
-            println!("{access_key} is disabled: within {IN_FORCE_S} s every gateway will refuse its requests");
+            println!("{access_key} is disabled: within {IN_FORCE_S} s every node will refuse its requests");
         }
         AccessKeyCommand::Enable { store, access_key } => {
             let operator = connect_to_change(&store, &access_key)?;
@@ -164,7 +164,7 @@ pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
         AccessKeyCommand::EndSessions { store, access_key } => {
             let is_node_key = store.is_own_key(&access_key)?;
             store.connect()?.end_identity_sessions(&access_key, is_node_key, soon()).await?;
-            println!("the sessions of {access_key} are ended: within {IN_FORCE_S} s every gateway will refuse them");
+            println!("the sessions of {access_key} are ended: within {IN_FORCE_S} s every node will refuse them");
         }
         AccessKeyCommand::Remove { store, access_key } => remove(&connect_to_change(&store, &access_key)?, &access_key).await?,
     }
@@ -175,7 +175,7 @@ async fn create(operator: &Operator, label: &str, owner: OwnerFlags, json: bool)
     let keyless = if owner.user.is_some() { user::without_keys(operator).await? } else { Vec::new() };
     let issued = operator.create_identity_for(label, owner.into(), ANSWER_WAIT).await.map_err(|error| match error {
         operator::Error::Store(Error::Unknown(_)) => {
-            format!("{error}. Check `keepstone identity list`: if the key was created, remove it and try again")
+            format!("{error}. Check `keepstone access-key list`: if the key was created, remove it and try again")
         }
         other => other.to_string(),
     })?;
@@ -226,7 +226,7 @@ async fn remove(operator: &Operator, access_key: &str) -> Result<(), Failure> {
     // Only for a remark, which must not hold up the removal.
     let rights = operator.key_rights(access_key, now() + FIND_WAIT).await;
     operator.remove_identity(access_key, soon()).await.map_err(|error| late(&error))?;
-    println!("{access_key} is removed: within {IN_FORCE_S} s every gateway will refuse its requests");
+    println!("{access_key} is removed: within {IN_FORCE_S} s every node will refuse its requests");
     if let Ok(Some(rights)) = rights
         && user::without_keys(operator).await.is_ok_and(|users| users.iter().any(|user| user.rights.owner == rights.owner))
     {
@@ -240,7 +240,7 @@ fn late(error: &Error) -> String {
     match error {
         Error::Unknown(_) => {
             format!(
-                "{error}. It may still take effect, even after a later change: check `keepstone identity list` in a minute, and repeat the command"
+                "{error}. It may still take effect, even after a later change: check `keepstone access-key list` in a minute, and repeat the command"
             )
         }
         other => other.to_string(),
@@ -267,5 +267,8 @@ fn show(issued: &IssuedKeys, remark: &str, json: bool) {
         true => println!("{}", serde_json::json!(KeyPair { access_key: &issued.identity.access_key, secret_key: &issued.secret_key })),
         false => print!("{issued}"),
     }
-    eprintln!("The secret key is shown only once. If you lose it, run `keepstone identity rotate {}`.{remark}", issued.identity.access_key);
+    eprintln!(
+        "The secret key is shown only once. If you lose it, run `keepstone access-key rotate {}`.{remark}",
+        issued.identity.access_key
+    );
 }

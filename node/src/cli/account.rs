@@ -69,7 +69,7 @@ pub async fn run(command: AccountCommand) -> Result<(), Failure> {
         AccountCommand::Create { store, name, settings } => {
             let created = store.connect()?.create_account(&name, &settings.into(), soon()).await?;
             println!("account = \"{}\"\ncanonical_id = \"{}\"", created.account.id, created.canonical_id);
-            eprintln!("It has no access key yet: run `keepstone identity create --account {name} --root`.");
+            eprintln!("It has no access key yet: run `keepstone access-key create --account {name} --root`.");
         }
         AccountCommand::List(flags) => {
             flags.print(&Vec::from_iter(flags.store.connect()?.accounts(soon()).await?.iter().map(AccountRow::of)))

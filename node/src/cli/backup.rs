@@ -36,7 +36,7 @@ pub enum BackupCommand {
     Verify {
         /// A folder, or https://HOST/BUCKET
         source: String,
-        /// Your copy of the store secret, from `keepstone key export`
+        /// Your copy of the store secret, from `keepstone encryption-key export`
         #[arg(long, value_name = "FILE")]
         store_secret_file: PathBuf,
         #[command(flatten)]
@@ -84,7 +84,7 @@ pub struct ScheduleFlags {
     /// A remote from `remote add --backup`
     #[arg(long, value_name = "REMOTE", required_unless_present = "off")]
     to: Option<String>,
-    /// Your copy of the store secret, from `keepstone key export`. It is only checked: no backup can be read without it
+    /// Your copy of the store secret, from `keepstone encryption-key export`. It is only checked: no backup can be read without it
     #[arg(long, value_name = "FILE", required_unless_present = "off")]
     store_secret_file: Option<PathBuf>,
     /// The time between two backups
@@ -164,7 +164,7 @@ impl CreateFlags {
             "Data that is deleted from now on keeps its space until {}, or `keepstone backup release`.",
             format_iso(manifest.hold_until_ms)
         );
-        eprintln!("Keep the backup and the store secret (`keepstone key export`) away from the cluster's machines.");
+        eprintln!("Keep the backup and the store secret (`keepstone encryption-key export`) away from the cluster's machines.");
         taken.pruned.map(drop).map_err(|error| format!("the backup is complete, but older ones were not deleted: {error}").into())
     }
 }
@@ -182,7 +182,10 @@ impl ScheduleFlags {
             if let Some(config) = &flags.store.config
                 && files::mark_of(&files::read_node_config(config)?.secret_files.store)? == files::mark_of(&copy)?
             {
-                return Err("that is the node's own file: give a copy from `keepstone key export`, and keep it on another machine".into());
+                return Err(
+                    "that is the node's own file: give a copy from `keepstone encryption-key export`, and keep it on another machine"
+                        .into(),
+                );
             }
             operator
                 .schedule_backups(&remote, every, keep, hold, &secret)

@@ -1,4 +1,4 @@
-//! `keepstone key`: the key ring of server-side encryption, and the store secret that it depends on.
+//! `keepstone encryption-key`: the key ring of server-side encryption, and the store secret that it depends on.
 
 use crate::cli::list::{ListFlags, Listed};
 use crate::cli::store_flags::StoreFlags;
@@ -8,8 +8,7 @@ use gateway::gate::signing::format_iso;
 use protocol::encryption::Fingerprint;
 use serde::Serialize;
 
-const BACK_UP: &str =
-    "Without the store secret, all objects under these keys are lost. Keep what `keepstone key export` prints on another machine";
+const BACK_UP: &str = "Without the store secret, all objects under these keys are lost. Keep what `keepstone encryption-key export` prints on another machine";
 
 #[derive(Subcommand)]
 pub enum EncryptionKeyCommand {
@@ -46,7 +45,7 @@ pub enum EncryptionKeyCommand {
     /// SSE-S3 and SSE-KMS objects under the old secret stay stored, but cannot be read. Every access key needs
     /// `keepstone access-key rotate`. Give all nodes the same new secret and start them first
     Adopt {
-        /// The fingerprint of the lost secret, as `key list` prints it
+        /// The fingerprint of the lost secret, as `encryption-key list` prints it
         #[arg(long, value_name = "FINGERPRINT", value_parser = fingerprint)]
         lost: Fingerprint,
         #[command(flatten)]
@@ -70,7 +69,7 @@ pub async fn run(command: EncryptionKeyCommand) -> Result<(), Failure> {
         EncryptionKeyCommand::List(flags) => list(&flags).await?,
         EncryptionKeyCommand::Rotate { name, store } => {
             store.connect()?.rotate_key(&name, soon()).await?;
-            println!("key {name} has a new generation; `keepstone key retire {name}` moves existing objects to it");
+            println!("key {name} has a new generation; `keepstone encryption-key retire {name}` moves existing objects to it");
         }
         EncryptionKeyCommand::Retire { name, store } => {
             let rewrapped = store.connect()?.retire_key(&name).await?;
@@ -79,8 +78,10 @@ pub async fn run(command: EncryptionKeyCommand) -> Result<(), Failure> {
         EncryptionKeyCommand::Export { store } => export(&store).await?,
         EncryptionKeyCommand::Adopt { lost, store } => {
             store.connect()?.adopt_store_secret(lost, soon()).await?;
-            println!("the store uses the configured secret; give each access key a new secret key with `keepstone identity rotate`");
-            eprintln!("Objects under the lost secret cannot be read. Run `keepstone key retire NAME` for each key: it lists them");
+            println!("the store uses the configured secret; give each access key a new secret key with `keepstone access-key rotate`");
+            eprintln!(
+                "Objects under the lost secret cannot be read. Run `keepstone encryption-key retire NAME` for each key: it lists them"
+            );
         }
     }
     Ok(())

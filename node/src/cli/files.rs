@@ -112,7 +112,7 @@ impl SecretFiles {
     }
 }
 
-/// A copy of the store secret, as `keepstone key export` prints it.
+/// A copy of the store secret, as `keepstone encryption-key export` prints it.
 pub fn read_store_secret(path: &Path) -> Result<Secret, Error> {
     match read_secrets(path)? {
         (secret, None) => Ok(secret),

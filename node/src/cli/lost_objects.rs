@@ -1,4 +1,4 @@
-//! `keepstone objects`: lists the objects that cannot be read, and salvages data without metadata.
+//! `keepstone lost-objects`: lists the objects that cannot be read, and salvages data without metadata.
 
 mod salvage;
 
@@ -110,7 +110,7 @@ impl Tally {
     fn advice(self) -> Option<String> {
         let may_be_found = self.moved > 0 || (self.lost > 0 && !self.is_final);
         let parts = [
-            (may_be_found, "Do not delete them: `keepstone group confirm --apply` may find their data. Check again after it"),
+            (may_be_found, "Do not delete them: `keepstone metadata-group confirm --apply` may find their data. Check again after it"),
             (self.on_absent_drives > 0, "Do not delete those that are `away`: bring the named drives back"),
             (self.lost > 0 && !may_be_found, "If no former drive can come back, upload those that are `lost` again, or delete them"),
         ];
@@ -129,11 +129,13 @@ async fn list_forgotten(operator: &Operator, inventory: &repair::Inventory, buck
     let groups = confirmed.unconfirmed(inventory.walks.recoveries(&inventory.partitions));
     let marks = operator.restore_marks(&groups).await.unwrap_or_default();
     let of_group = |group| match marks.get(group).and_then(|mark| mark.backup_ms).map(remote::format_time) {
-        Some(time) => format!("what was written to group {group} after {time}: see `keepstone objects salvage`"),
-        None => format!("what group {group} forgot in its recovery: see `keepstone group confirm`"),
+        Some(time) => format!("what was written to group {group} after {time}: see `keepstone lost-objects salvage`"),
+        None => format!("what group {group} forgot in its recovery: see `keepstone metadata-group confirm`"),
     };
     let mut forgotten: Vec<String> = groups.keys().map(of_group).collect();
-    forgotten.extend(missed.iter().map(|missed| format!("{missed}: see `keepstone objects salvage` and `keepstone group confirm`")));
+    forgotten.extend(
+        missed.iter().map(|missed| format!("{missed}: see `keepstone lost-objects salvage` and `keepstone metadata-group confirm`")),
+    );
     if !(marks.is_empty() && missed.is_empty())
         && let Err(error) = list_outdated(operator, inventory, buckets, json).await
     {

@@ -1,4 +1,4 @@
-//! `keepstone group`: the metadata groups of a running cluster, and their recovery on the drives of stopped nodes.
+//! `keepstone metadata-group`: the metadata groups of a running cluster, and their recovery on the drives of stopped nodes.
 
 mod confirm;
 mod restore;
@@ -30,7 +30,7 @@ pub enum GroupCommand {
     Replace {
         #[command(flatten)]
         store: StoreFlags,
-        /// The drive's number, as `group status` prints it
+        /// The drive's number, as `metadata-group status` prints it
         #[arg(long, value_name = "NUMBER")]
         drive: u64,
         /// Stop waiting after this time; the replacement continues
@@ -50,10 +50,10 @@ pub enum GroupCommand {
     /// every drive that can be read. The group is recovered from the newest replica, on that replica's drive. Recover each group that has
     /// no quorum, the root group (0) first. Then start the nodes: the root group adds new replicas
     Recover {
-        /// The group's number, as `group inspect` prints it
+        /// The group's number, as `metadata-group inspect` prints it
         #[arg(long, value_name = "NUMBER")]
         group: u64,
-        /// The permanently lost replicas, as `group inspect` prints them. With --from, it may include replicas on these drives, to give up
+        /// The permanently lost replicas, as `metadata-group inspect` prints them. With --from, it may include replicas on these drives, to give up
         /// their data
         #[arg(long, value_name = "REPLICA", value_delimiter = ',')]
         lost: Vec<u64>,
@@ -151,8 +151,10 @@ fn recover_group(group: GroupId, wish: &recover::RecoveryRequest, apply: bool, p
         "group {group} is recovered as replica {new} on {}, with all entries to {to}: start its node; the root group will add voters",
         plan.label
     );
-    println!("see `keepstone group status`; for each lost drive, run: keepstone group replace --config FILE --drive NUMBER");
-    println!("if it gets a new disk, run `keepstone drive replace FOLDER` instead; at the end, run `keepstone group confirm`");
+    println!(
+        "see `keepstone metadata-group status`; for each lost drive, run: keepstone metadata-group replace --config FILE --drive NUMBER"
+    );
+    println!("if it gets a new disk, run `keepstone drive replace FOLDER` instead; at the end, run `keepstone metadata-group confirm`");
     Ok(())
 }
 

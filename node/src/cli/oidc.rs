@@ -71,7 +71,7 @@ pub async fn run(command: ProviderCommand) -> Result<(), Failure> {
         ProviderCommand::Remove(ProviderFlags { store, issuer, account }) => {
             let (operator, account) = store.connect_to_account(account.as_deref()).await?;
             operator.remove_provider(account, &issuer, soon()).await?;
-            println!("provider {issuer} is removed: within {IN_FORCE_S} s every gateway will refuse its sessions");
+            println!("provider {issuer} is removed: within {IN_FORCE_S} s every node will refuse its sessions");
         }
     }
     Ok(())

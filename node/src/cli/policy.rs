@@ -111,7 +111,7 @@ impl Attachment {
         if let Some(changed) = operator.users(soon()).await.into_iter().flatten().find(|listed| is_named(&listed.rights)) {
             eprintln!("{}", other_policies(&changed.rights, &user, &name));
         }
-        eprintln!("Role sessions that the user began keep their rights: `keepstone identity end-sessions KEY` ends them.");
+        eprintln!("Role sessions that the user began keep their rights: `keepstone access-key end-sessions KEY` ends them.");
         if attached {
             warn_of_missing_buckets(&operator, &[name]).await;
         }
@@ -148,5 +148,5 @@ impl Listed for PolicyRow {
 }
 
 fn in_force() -> String {
-    format!("within {IN_FORCE_S} s every gateway will apply the change")
+    format!("within {IN_FORCE_S} s every node will apply the change")
 }

@@ -1,4 +1,4 @@
-//! `keepstone limit`: the requests and bandwidth that each node allows an account.
+//! `keepstone rate-limit`: the requests and bandwidth that each node allows an account.
 
 use crate::cli::list::{ListFlags, Listed, optional};
 use crate::cli::maximum::{Maximum, changed, listed};

@@ -174,8 +174,8 @@ impl SenderFlags {
             _ if identities.iter().any(|identity| identity.access_key == *given) || self.store.is_own_key(given)? => given,
             [only] => &only.access_key,
             [] if !is_accepted => given,
-            [] => return Err("there is no such access key, and none of this name: see `keepstone identity list`".into()),
-            _ => return Err("several access keys have this name: give the access key from `keepstone identity list`".into()),
+            [] => return Err("there is no such access key, and none of this name: see `keepstone access-key list`".into()),
+            _ => return Err("several access keys have this name: give the access key from `keepstone access-key list`".into()),
         };
         if is_accepted {
             operator.accept_replicas(bucket, key, soon()).await?;

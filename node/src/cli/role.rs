@@ -73,12 +73,12 @@ pub async fn run(command: RoleCommand) -> Result<(), Failure> {
         RoleCommand::EndSessions(role) => {
             let (operator, account) = role.connect().await?;
             operator.end_role_sessions(account, &role.name, soon()).await?;
-            println!("the sessions of role {} are ended: within {IN_FORCE_S} s every gateway will refuse them", role.name);
+            println!("the sessions of role {} are ended: within {IN_FORCE_S} s every node will refuse them", role.name);
         }
         RoleCommand::Remove(role) => {
             let (operator, account) = role.connect().await?;
             operator.remove_role(account, &role.name, soon()).await?;
-            println!("role {} is removed: within {IN_FORCE_S} s every gateway will refuse its sessions", role.name);
+            println!("role {} is removed: within {IN_FORCE_S} s every node will refuse its sessions", role.name);
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! `keepstone target`: the webhooks that buckets may send their events to.
+//! `keepstone webhook`: the webhooks that buckets may send their events to.
 
 use crate::cli::list::{ListFlags, Listed};
 use crate::cli::store_flags::StoreFlags;

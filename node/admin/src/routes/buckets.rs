@@ -10,11 +10,10 @@ use crate::schema::Schema::{Flag, List, Object, OneOf, Text};
 use crate::schema::{COUNT, Fields};
 use crate::session::Rights;
 use crate::state::{BRIEF_WAIT, soon};
-use access::{AccountId, Acl, Action, Ask, Caller, CanonicalId, Facts, GivenValues, Policy, Resource};
+use access::{AccountId, Action, Ask, Caller, CanonicalId, Facts, GivenValues, Resource};
 use futures::future::join_all;
-use node_operator::operator::{UsageScope, bucket_facts};
+use node_operator::operator::{BucketSummary, UsageScope, bucket_facts};
 use placement::{BucketView, Directory};
-use protocol::Versioning;
 use runtime::time::now;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -113,42 +112,22 @@ impl Viewer {
         let report = call.operator().usage(&counted, now() + 2 * BRIEF_WAIT).await;
         let used: BTreeMap<&str, _> = report.iter().flat_map(|report| &report.buckets).map(|one| (one.name.as_str(), one)).collect();
         let describe = |view: &BucketView| {
-            let (bucket, owner, may) = (&view.bucket, view.owner().to_string(), |action| self.may(action, Some(view)));
-            let versioning = match bucket.versioning {
-                Versioning::Unversioned => "off",
-                Versioning::Enabled => "enabled",
-                Versioning::Suspended => "suspended",
-            };
-            let is_public = (may(Action::GetBucketPolicyStatus) && may(Action::GetBucketAcl)).then(|| self.is_public(view));
+            let (bucket, may) = (BucketSummary::of(view, &self.directory, None), |action| self.may(action, Some(view)));
+            let is_public = (may(Action::GetBucketPolicyStatus) && may(Action::GetBucketAcl)).then_some(bucket.public);
             json!({
                 "name": bucket.name,
-                "account": owner,
-                "account_name": self.directory.account(view.owner()).filter(|_| self.is_insider(view)).map(|account| account.name.clone()),
+                "account": bucket.account,
+                "account_name": bucket.account_name.as_ref().filter(|_| self.is_insider(view)),
                 "created_ms": bucket.created_ms,
                 "public": is_public,
-                "public_write": (is_public.is_some() && may(Action::GetBucketPolicy)).then(|| self.is_publicly_writable(view)),
+                "public_write": (is_public.is_some() && may(Action::GetBucketPolicy)).then_some(bucket.public_write),
                 "open_statements": may(Action::GetBucketPolicy).then(|| self.open_statements(view)),
-                "versioning": may(Action::GetBucketVersioning).then_some(versioning),
-                "usage": used.get(bucket.name.as_str()).filter(|used| used.account == owner).map(|used| &used.usage),
-                "quota": is_counted(view).then(|| self.directory.bucket_quota(bucket.id)),
+                "versioning": may(Action::GetBucketVersioning).then_some(bucket.versioning),
+                "usage": used.get(bucket.name.as_str()).filter(|used| used.account == bucket.account).map(|used| &used.usage),
+                "quota": is_counted(view).then_some(bucket.quota),
             })
         };
         views.iter().map(describe).collect()
-    }
-
-    fn is_public(&self, view: &BucketView) -> bool {
-        self.grants(view, Policy::is_public, Acl::is_public)
-    }
-
-    fn is_publicly_writable(&self, view: &BucketView) -> bool {
-        self.grants(view, Policy::is_publicly_writable, Acl::is_publicly_writable)
-    }
-
-    /// Whether its policy or ACL has such a public grant, and no block overrides that. The ACLs of objects are not looked at.
-    fn grants(&self, view: &BucketView, by_policy: fn(&Policy) -> bool, by_acl: fn(&Acl) -> bool) -> bool {
-        let facts = bucket_facts(view, &self.directory);
-        (facts.policy.is_some_and(by_policy) && !facts.block.restrict_public_buckets)
-            || (facts.ownership.acls_count() && by_acl(facts.acl) && !facts.block.ignore_public_acls)
     }
 
     fn open_statements(&self, view: &BucketView) -> Vec<usize> {

@@ -120,7 +120,7 @@ impl<'a> ImportDestination<'a> {
     pub async fn remove_own_key(&mut self) -> Result<(), Error> {
         let Some(key) = self.access_key.take() else { return Ok(()) };
         let stays = |error| {
-            Error::Incomplete(format!("the import's temporary key may still exist: {error}. Run `keepstone identity remove {key}`"))
+            Error::Incomplete(format!("the import's temporary key may still exist: {error}. Run `keepstone access-key remove {key}`"))
         };
         self.remove_key(&key).await.map_err(stays)
     }

@@ -78,7 +78,7 @@ pub struct ImportOptions {
     /// Permanently delete the imported versions that the source no longer has
     #[arg(long)]
     pub delete: bool,
-    /// The most versions to delete in a bucket. By default as many as earlier passes copied and the source still has
+    /// Maximum number of versions to delete in a bucket. Default: as many as earlier passes copied and the source still has
     #[arg(long, value_name = "N", requires = "delete")]
     pub max_delete: Option<u64>,
     /// The last pass, after the source's writers have stopped: update tags and locks, and set lifecycle, policy and other settings
@@ -93,7 +93,7 @@ pub struct ImportOptions {
     /// Do not check bytes against ETags, for a source whose ETags only look like MD5
     #[arg(long)]
     pub ignore_etags: bool,
-    /// Transfers at once, up to 1024. One of more than 1 MiB counts as four
+    /// Number of parallel transfers, up to 1024. A transfer of more than 1 MiB counts as four
     #[arg(long, value_name = "N", default_value = "64", value_parser = parallel)]
     pub parallel: NonZeroU16,
 }

@@ -88,7 +88,9 @@ impl fmt::Display for ImportObstacle {
             Source(error) | Here(error @ Error::Source(_)) => write!(f, "at the source, {error}"),
             Here(error) if is_unknown_key(error) => write!(f, "here, {error}. Another import may have taken over"),
             Here(error) if error.code() == Some("BadDigest") => f.write_str(MISMATCH),
-            Here(error) if error.code() == Some("KMS.NotFoundException") => write!(f, "here, {error}. Add it with `keepstone key create`"),
+            Here(error) if error.code() == Some("KMS.NotFoundException") => {
+                write!(f, "here, {error}. Add it with `keepstone encryption-key create`")
+            }
             Here(error) => write!(f, "here, {error}"),
             LeftOut(reason) | Failed(reason) => f.write_str(reason),
         }

@@ -114,7 +114,7 @@ impl Operator {
             }
             if now() >= deadline {
                 return Err(super::Error::Incomplete(format!(
-                    "drive {drive} is declared lost, but some of its replicas are not replaced yet; see `keepstone group status`"
+                    "drive {drive} is declared lost, but some of its replicas are not replaced yet; see `keepstone metadata-group status`"
                 )));
             }
             sleep(POLL_EVERY).await;
@@ -132,7 +132,7 @@ impl ClusterStatus {
     fn obstacle(&self, GroupStatus { row, view }: &GroupStatus) -> Option<&'static str> {
         let is_free = |drive: &DriveId| !self.lost.contains(drive) && row.drives().all(|own| own != *drive);
         if view.as_ref().is_none_or(|view| view.leader.is_none()) {
-            Some("a group has no leader: bring most of its voters back, or see `keepstone group recover --help`")
+            Some("a group has no leader: bring most of its voters back, or see `keepstone metadata-group recover --help`")
         } else if row.replacing.is_none() && !self.hosts.has_log.iter().any(|(drive, has_log)| *has_log && is_free(drive)) {
             Some("no drive is free for another replica: bring one back, or put in a new disk and run `keepstone drive replace FOLDER`")
         } else {

@@ -35,7 +35,9 @@ impl Operator {
             let is_same = row.and_then(|row| imported_keys::decrypt(&self.secret_keys, &access_key, &row)) == Some(secret_key);
             return match is_same && present.account == account {
                 true => Ok(false),
-                false => Err(invalid("it exists with another secret key or account: to replace it, run `keepstone identity remove` first")),
+                false => {
+                    Err(invalid("it exists with another secret key or account: to replace it, run `keepstone access-key remove` first"))
+                }
             };
         }
         let name = owner.user.clone().unwrap_or_else(|| access_key.clone());

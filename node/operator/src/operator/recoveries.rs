@@ -34,7 +34,7 @@ impl Operator {
         if let Some(drive) = review.silent_drives.first().or(found.silent_drives.first()) {
             return Err(Error::Incomplete(format!(
                 "nothing was confirmed, as drive {drive} could not be checked: bring it back, replace it with `keepstone drive replace FOLDER`, \
-                 or give it up with `keepstone group replace --drive {drive}`"
+                 or give it up with `keepstone metadata-group replace --drive {drive}`"
             )));
         }
         let confirmed = self.confirm_restores(&review.unconfirmed).await;

@@ -70,7 +70,7 @@ impl RemoteOptionsChange {
         } else if options.kms_keys.len() > KMS_KEYS_MAX || !options.kms_keys.values().all(is_key) {
             Err(invalid("a remote has at most 50 KMS keys, each of 1 to 2,048 visible ASCII characters"))
         } else if let Some(name) = options.kms_keys.keys().find(|name| !name.is_empty() && !protocol::encryption::is_key_name(name)) {
-            Err(invalid(format!("{name:?} is not the name of a KMS key of this cluster: see `keepstone key list`")))
+            Err(invalid(format!("{name:?} is not the name of a KMS key of this cluster: see `keepstone encryption-key list`")))
         } else {
             Ok(options)
         }

@@ -107,7 +107,7 @@ impl Operator {
         let ends_a_node = nodes.iter().any(|node| !map.nodes[node].removed && !map.drives_of(*node).any(|drive| drive.lost));
         if ends_a_node && self.placement.unconfirmed_recoveries(deadline).await?.contains(&ROOT) {
             let why = format!("the root group was recovered, and may have forgotten drives of {hardware}");
-            return Err(refused(format!("{why}. Start all nodes that still exist, and run `keepstone group confirm`")));
+            return Err(refused(format!("{why}. Start all nodes that still exist, and run `keepstone metadata-group confirm`")));
         }
         let edit = MapEdit::Remove { drives, nodes };
         if map.edited(&edit).map_err(refused)? == *map || (left.is_empty() && dry_run) {
@@ -141,7 +141,7 @@ impl Operator {
             let (all, left) = (group.voters.len(), group.voters.iter().filter(|voter| !gone.contains(&voter.drive)).count());
             if left <= all / 2 {
                 let why = format!("metadata group {} would keep {left} of its {all} voters", group.group);
-                return Err(refused(format!("{why}. {instead}. If they are gone for good, see `keepstone group recover --help`")));
+                return Err(refused(format!("{why}. {instead}. If they are gone for good, see `keepstone metadata-group recover --help`")));
             }
         }
         let mut unreadable = BTreeSet::new();

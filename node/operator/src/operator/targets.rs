@@ -28,7 +28,7 @@ impl Operator {
         deadline: Instant,
     ) -> Result<String, Error> {
         if !access::is_valid_name(name) {
-            return Err(Error::Invalid("a target's name has 1 to 64 letters, digits and characters of +=,.@_-".to_owned()));
+            return Err(Error::Invalid("a webhook's name has 1 to 64 letters, digits and characters of +=,.@_-".to_owned()));
         }
         self.check_store_secret(deadline).await?;
         let target = Target::new(webhook, &self.secret_keys).map_err(|error| Error::Invalid(error.to_string()))?;
@@ -38,7 +38,7 @@ impl Operator {
                 return Err(placement::Error::Refused(format!("there is no account {account}")));
             }
             if !replace && directory.get::<Target>(&row).is_some_and(|present| *present != target) {
-                return Err(placement::Error::Refused(format!("the target {name} exists: give --replace to change it")));
+                return Err(placement::Error::Refused(format!("the webhook {name} exists: give --replace to change it")));
             }
             edit.put(&row, &target);
             Ok(())
@@ -61,7 +61,7 @@ impl Operator {
         let row = Target::row_name(account, name);
         let remove = |directory: &Directory, edit: &mut Edit| {
             if directory.get::<Target>(&row).is_none() {
-                return Err(placement::Error::Refused(format!("the account has no target {name:?}: see `keepstone target list`")));
+                return Err(placement::Error::Refused(format!("the account has no webhook {name:?}: see `keepstone webhook list`")));
             }
             edit.remove::<Target>(&row);
             Ok(())

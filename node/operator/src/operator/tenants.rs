@@ -94,7 +94,7 @@ impl Operator {
 fn checked(limit: RateLimit) -> Result<RateLimit, Error> {
     if limit.requests_per_s == Some(0) {
         return Err(Error::Invalid(
-            "a limit allows at least 1 request a second. To lock an account out, disable its identities".to_owned(),
+            "a limit allows at least 1 request a second. To lock an account out, disable its access keys".to_owned(),
         ));
     }
     if [limit.read_bytes_per_s, limit.write_bytes_per_s].into_iter().flatten().any(|rate| rate < RateLimit::BYTES_PER_S_MIN) {
@@ -105,7 +105,7 @@ fn checked(limit: RateLimit) -> Result<RateLimit, Error> {
 
 fn of_lookup(error: placement::Error) -> Error {
     match error {
-        placement::Error::NoSuchBucket => Error::NotFound("there is no such bucket: `keepstone usage` lists all".to_owned()),
+        placement::Error::NoSuchBucket => Error::NotFound("there is no such bucket: see `keepstone bucket list`".to_owned()),
         other => other.into(),
     }
 }

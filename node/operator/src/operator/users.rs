@@ -1,4 +1,4 @@
-//! The operator's commands for users. A user is created with its first key.
+//! The operator's commands for users.
 
 use super::{KeyRights, Operator};
 use access::AccountId;
@@ -30,6 +30,12 @@ impl Operator {
             Some(ListedUser { rights, id: directory.user_caller(account, name)?.user_id(), keys: keys.remove(&row).unwrap_or_default() })
         });
         Ok(listed.collect())
+    }
+
+    /// Creates a user without a key, and returns whether it is new. Refused if it exists with other policies, or if a policy is unknown.
+    #[runtime::boxed]
+    pub async fn create_user(&self, account: AccountId, name: &str, policies: &[String], deadline: Instant) -> Result<bool, Error> {
+        self.placement.create_user(account, name, policies, deadline).await
     }
 
     /// Removes a user. A later user of its name inherits nothing. Refused if there is no such user, or while it has a key.

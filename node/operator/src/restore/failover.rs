@@ -104,7 +104,7 @@ impl RestoreRun<'_> {
         if plans.iter().any(|plan| !plan.failover.is_checked) {
             (self.report)(
                 "WARNING: if the store had gone on from the other drive, those changes are LOST. Older data keeps its space, and \
-                 lifecycles and replication wait, until `keepstone group confirm`",
+                 lifecycles and replication wait, until `keepstone metadata-group confirm`",
             );
         } else if !plans.is_empty() {
             (self.report)("no metadata was lost");
@@ -133,7 +133,7 @@ impl FailoverSurvey<'_> {
         let source = complete.max_by_key(|one| (is_current(one), one.whole_to)).ok_or_else(|| {
             format!(
                 "no drive that answers is sure to hold all of group {group}; that takes an intact one of two voters. Bring drives and \
-                 nodes back, and free space on full drives. If they are gone for good, `keepstone group restore` is the last resort, and may lose writes"
+                 nodes back, and free space on full drives. If they are gone for good, `keepstone metadata-group restore` is the last resort, and may lose writes"
             )
         })?;
         let (place, source_number, fence) = (source.place, source.members.recovery_number(), self.fence(group));
@@ -141,7 +141,7 @@ impl FailoverSurvey<'_> {
             let at = remote::format_time(fence.max(lost.recovery_number()) * 1000);
             return Err(format!(
                 "drive {} was left behind: group {group} went on without its replica at {at}, so it lacks all writes since. Bring the \
-                 other drive back, and restart its node. Only if that is gone for good, `keepstone group restore --allow-absent` gives \
+                 other drive back, and restart its node. Only if that is gone for good, `keepstone metadata-group restore --allow-absent` gives \
                  those writes up",
                 place.drive
             ));

@@ -38,7 +38,7 @@ pub(super) async fn find_nodes(rpc: &Rpc) -> Result<MapNote, String> {
         newest = Some(note);
     }
     newest.ok_or_else(|| {
-        "no node answers with the cluster's map. Start all nodes: they run without their metadata. Below level 5, use `keepstone group recover`".into()
+        "no node answers with the cluster's map. Start all nodes: they run without their metadata. Below level 5, use `keepstone metadata-group recover`".into()
     })
 }
 
@@ -54,7 +54,9 @@ impl Leases {
                 match reply {
                     Ok(LeaseReply::Done(_)) => {}
                     Ok(LeaseReply::Failed(why)) => obstacle = Some(format!("node {node}: {why}")),
-                    Ok(_) => obstacle = Some(format!("another `keepstone group restore` is using node {node}: wait until it has ended")),
+                    Ok(_) => {
+                        obstacle = Some(format!("another `keepstone metadata-group restore` is using node {node}: wait until it has ended"))
+                    }
                     Err(error) if error.to_string().contains("has no service") => {
                         obstacle = Some(format!("node {node} is still starting, or must be upgraded to this release"));
                     }

@@ -90,7 +90,7 @@ impl ClusterSurvey {
         if self.may_elect(lost) {
             return Err(format!(
                 "group {group} does not answer, but most of its voters are there and may repair each other. Check `keepstone status` and \
-                 the network between the nodes. If it stays down, use `keepstone group recover` for it first"
+                 the network between the nodes. If it stays down, use `keepstone metadata-group recover` for it first"
             ));
         }
         let manifest = request.backup.filter(|_| !request.empty.contains(&group)).map(|backup| backup.manifest());

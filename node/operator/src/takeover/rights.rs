@@ -267,7 +267,7 @@ impl Planner<'_> {
         for table in saved.directory.tables().into_iter().filter(|table| !is_known(table)) {
             self.note(format!("not taken over: the entries of type `{table}`"));
         }
-        self.note("a backup lacks the keys in the nodes' own files: `keepstone identity import` adds one that clients use".into());
+        self.note("a backup lacks the keys in the nodes' own files: `keepstone access-key import` adds one that clients use".into());
     }
 }
 

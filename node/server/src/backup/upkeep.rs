@@ -92,7 +92,7 @@ impl BackupClient {
         let partitions = self.placement.founding(soon()).await?.partitions;
         match self.placement.are_confirmed(Walks::new(self.groups.clone()).recoveries(&partitions), soon()).await? {
             true => Ok(()),
-            false => Err(Error::Refused("a metadata group was recovered or restored: run `keepstone group confirm` first".into())),
+            false => Err(Error::Refused("a metadata group was recovered or restored: run `keepstone metadata-group confirm` first".into())),
         }
     }
 

@@ -113,7 +113,7 @@ pub fn lost(node: NodeId) -> String {
         "node {node} belongs to an existing cluster, but its drives here are empty: what they held is missing, if it ever ran. \
          Bring its drives back, or mount them, and start it again. If they are gone for good, run `keepstone drive replace FOLDER` \
          for each empty folder, and start this node: its data is rebuilt. To give up the machine instead, leave this node off: \
-         `keepstone group status` names its drives, and `keepstone group replace --drive NUMBER` rebuilds each one elsewhere"
+         `keepstone metadata-group status` names its drives, and `keepstone metadata-group replace --drive NUMBER` rebuilds each one elsewhere"
     )
 }
 

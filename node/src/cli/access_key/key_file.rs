@@ -1,4 +1,4 @@
-//! The file of `keepstone identity import`: a table with a header, JSON, or lines of `name = value`.
+//! The file of `keepstone access-key import`: a table with a header, JSON, or lines of `name = value`.
 //!
 //! Always holds: no error quotes the file. An entry that states a restriction which cannot be kept is refused.
 

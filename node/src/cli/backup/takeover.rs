@@ -18,7 +18,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 pub struct TakeoverFlags {
     /// The folder with the other cluster's backups, or https://HOST/BUCKET
     source: String,
-    /// The other cluster's store secret, from `keepstone key export` there
+    /// The other cluster's store secret, from `keepstone encryption-key export` there
     #[arg(long, value_name = "FILE")]
     store_secret_file: PathBuf,
     #[command(flatten)]
@@ -81,7 +81,7 @@ impl TakeoverFlags {
             );
         }
         if request.enable.contains(&Automation::Schedule) {
-            eprintln!("This cluster's backups need its own store secret: keep `keepstone key export` on another machine.");
+            eprintln!("This cluster's backups need its own store secret: keep `keepstone encryption-key export` on another machine.");
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! `keepstone objects salvage`: writes the blobs that no object references to files. It changes nothing in the store.
+//! `keepstone lost-objects salvage`: writes the blobs that no object references to files. It changes nothing in the store.
 //!
 //! Always holds: no key or bucket name becomes a path as it is, and a file exists only with all its bytes.
 

@@ -1,4 +1,4 @@
-//! `keepstone group confirm`: says what a confirmation of group recoveries would delete, and gives it.
+//! `keepstone metadata-group confirm`: says what a confirmation of group recoveries would delete, and gives it.
 
 use crate::cli::lost_objects::BucketNames;
 use crate::cli::store_flags::StoreFlags;
@@ -35,7 +35,7 @@ pub async fn run(Flags { store, apply }: Flags) -> Result<(), Failure> {
         println!("- the restored objects of {} that clients had deleted", count(deleted.len() as u64, "bucket"));
     }
     if review.orphans > 0 && !apply {
-        println!("`keepstone objects salvage DIR` saves the orphan blobs as files");
+        println!("`keepstone lost-objects salvage DIR` saves the orphan blobs as files");
     }
     if review.unconfirmed.contains_key(&protocol::ROOT) {
         let map = operator.placement().live_map_now(soon()).await?;
@@ -55,7 +55,9 @@ pub async fn run(Flags { store, apply }: Flags) -> Result<(), Failure> {
         if moved > 0 {
             println!("{} of existing objects had moved: --apply first reattaches them, so keep those objects", count(moved, "blob"));
         }
-        println!("nothing was deleted. Check `keepstone objects lost`, and set lost locks and lifecycle rules again; then add --apply");
+        println!(
+            "nothing was deleted. Check `keepstone lost-objects list`, and set lost locks and lifecycle rules again; then add --apply"
+        );
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `keepstone group restore`: reads its flags, and says what comes next.
+//! `keepstone metadata-group restore`: reads its flags, and says what comes next.
 
 use crate::cli::Failure;
 use crate::cli::backup::SourceFlags;
@@ -52,7 +52,7 @@ pub async fn run(Flags { store, backup, source, empty, allow_absent, apply }: Fl
             count(groups.len() as u64, "group")
         );
         println!(
-            "nothing is deleted yet. Next: `keepstone policy confirm`, `keepstone objects lost`, `keepstone objects salvage DIR`, `keepstone group confirm`"
+            "nothing is deleted yet. Next: `keepstone policy confirm`, `keepstone lost-objects list`, `keepstone lost-objects salvage DIR`, `keepstone metadata-group confirm`"
         );
     } else {
         println!("nothing was changed; add --apply to restore");

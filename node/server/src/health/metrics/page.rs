@@ -1,4 +1,4 @@
-//! The page of `/metrics`. `docs/operating/monitoring.md` lists all that is on it; a test compares the two.
+//! The page of `/metrics`. `docs/reference/metrics.md` lists all that is on it; a test compares the two.
 
 use super::Source;
 use crate::health::overview::Labels;

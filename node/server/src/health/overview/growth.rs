@@ -46,8 +46,9 @@ impl Growth {
         let is_upgrading = matches!(obstacle, Some(Obstacle::Older(_) | Obstacle::Silent(_)));
         if let Some(rise) = map.due_rise().filter(|_| !is_upgrading) {
             let (old, new) = (self.voters, rise.voters);
-            self.troubles
-                .push(format!("the voters of each metadata group rise from {old} to {new} once the drives work and have room: wait"));
+            self.troubles.push(format!(
+                "the voting replicas of each metadata group rise from {old} to {new} once the drives work and have room: wait"
+            ));
         } else if groups.iter().any(Group::is_oversized) {
             let voters = count(self.voters.into(), "voter");
             self.troubles.push(format!("metadata groups are shrinking to {voters}: keep all drives online, and wait"));

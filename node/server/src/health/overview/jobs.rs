@@ -29,7 +29,7 @@ impl Overview {
         let failing = jobs().filter(|(_, name, _)| should_work && *name != mirror::JOB).filter_map(|(node, name, job)| {
             let (lasted, error) = (lasting(Duration::from_secs(job.failing_s?)), job.last_error.as_ref()?);
             Some(format!(
-                "the job {name} of node {node} has been failing for {lasted} ({error}), so its work is not done: mend the other problems first, then see the node's log with `--log debug`"
+                "the job {name} of node {node} has been failing for {lasted} ({error}), so its work is not done: fix the other problems first, then see the node's log with `--log debug`"
             ))
         });
         panics.chain(failing).collect()

@@ -109,7 +109,7 @@ fn a_search_for_lost_objects_is_a_problem_and_none_is_to_be_deleted_before_a_rec
         **said = Report { drives: said.drives.clone(), ..report };
     };
     change(&mut overview, Report { seeks_lost: true, ..Report::default() });
-    assert!(!overview.is_well() && overview.to_string().contains("keepstone objects lost"), "{overview}");
+    assert!(!overview.is_well() && overview.to_string().contains("keepstone lost-objects list"), "{overview}");
     let lost = vec![crate::health::report::LostObjects { partition: 1, objects: 2, some: Vec::new() }];
     change(&mut overview, Report { lost, ..Report::default() });
     assert!(overview.to_string().contains("or delete them"), "{overview}");

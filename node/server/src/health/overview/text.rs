@@ -21,8 +21,9 @@ impl fmt::Display for Overview {
             "{}",
             match (troubles.is_empty(), is_repairing) {
                 (true, _) => "all is well",
-                (false, false) => "NOT ALL IS WELL",
-                (false, true) => "not all is well, and repair is in progress",
+                (false, _) if self.root.is_err() => "unavailable",
+                (false, false) => "degraded",
+                (false, true) => "degraded, and repair is in progress",
             }
         )?;
         troubles.iter().try_for_each(|trouble| writeln!(f, "- {trouble}"))?;
@@ -150,7 +151,8 @@ impl Overview {
         let shares = || self.reports().flat_map(|(_, report, _)| &report.drives).filter_map(|drive| drive.scrubbed);
         let found: u64 = self.reports().map(|(_, report, _)| report.found_damaged).sum();
         let found = if found == 0 { "nothing damaged found".to_owned() } else { format!("{} found damaged", count(found, "shard")) };
-        let ended = self.scrub_age().map(|age| format!("; each drive ended one in the last {}", lasting(age.max(Duration::from_secs(2)))));
+        let ended =
+            self.scrub_age().map(|age| format!("; each drive completed one in the last {}", lasting(age.max(Duration::from_secs(2)))));
         let found = found + &ended.unwrap_or_default();
         match shares().count() {
             0 => writeln!(f, "scrub: not started yet; {found}"),

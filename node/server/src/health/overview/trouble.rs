@@ -21,13 +21,13 @@ impl Overview {
         let mut lines = Vec::from_iter(self.mirror_troubles());
         if let Err(why) = &self.root {
             lines.push(format!(
-                "the metadata has no majority online, so writes and many reads fail: restore the nodes and drives listed below ({why})"
+                "the metadata has no majority online, so writes and many reads fail: bring back the nodes and drives listed below ({why})"
             ));
         }
         lines.extend(self.lost_objects());
         lines.extend(self.unconfirmed());
         let missed = self.root.iter().flat_map(|root| &root.missed_restores).map(|missed| {
-            format!("{missed}: see `keepstone objects lost` and `keepstone objects salvage`, then run `keepstone group confirm`")
+            format!("{missed}: see `keepstone lost-objects list` and `keepstone lost-objects salvage`, then run `keepstone metadata-group confirm`")
         });
         lines.extend(some(missed.collect(), "such node"));
         lines.extend(self.lost_logs());
@@ -42,7 +42,7 @@ impl Overview {
             .filter_map(|(node, report, _)| Some(format!("{}: {}", self.node_name(node), report.wrong_store_secret.as_ref()?)));
         lines.extend(some(secrets.collect(), "such node"));
         let keys = self.root.iter().flat_map(|root| &root.keys_of_lost_secrets).map(|key| {
-            format!("objects that key {key} encrypted under the lost store secret cannot be read: `keepstone key retire {key}` lists them. Delete them, and run it again")
+            format!("objects that key {key} encrypted under the lost store secret cannot be read: `keepstone encryption-key retire {key}` lists them. Delete them, and run it again")
         });
         lines.extend(some(keys.collect(), "such key"));
         lines.extend(self.added_troubles.iter().cloned());
@@ -56,7 +56,7 @@ impl Overview {
         let drive = |drive: DriveId| self.name(drive);
         let closed =
             self.closed().into_iter().filter(|(closed, _)| !self.is_of(*closed, &away)).map(|(closed, why)| self.away_drive(closed, &why));
-        lines.extend(some(closed.collect(), "closed drive"));
+        lines.extend(some(closed.collect(), "offline drive"));
         lines.extend(some(self.stopped(), "such replica"));
         let open = || self.reports().flat_map(|(_, report, _)| &report.drives).filter(|drive| drive.closed.is_none());
         lines.extend(some(open().filter_map(|drive| self.failing(drive)).collect(), "failing drive"));
@@ -73,12 +73,12 @@ impl Overview {
                 root.layout.holds_a_quorum(root.growth.for_replicas.as_ref().unwrap_or(&self.map)).filter(|_| root.short == 0)
             {
                 lines.push(format!(
-                    "a metadata group would have no majority without {domain}: keep it online until the voters have spread out; see `keepstone group status`"
+                    "a metadata group would have no majority without {domain}: keep it online until the replicas have spread out; see `keepstone metadata-group status`"
                 ));
             }
             let silent = self.silent.iter().map(|group| {
                 format!(
-                    "metadata group {group} does not answer, so its objects cannot be read or written: restore the nodes and drives listed here"
+                    "metadata group {group} does not answer, so its objects cannot be read or written: bring back the nodes and drives listed here"
                 )
             });
             lines.extend(some(silent.collect(), "such group"));
@@ -142,7 +142,10 @@ impl Overview {
                     .map(|(class, why)| format!("writes to {class} are refused: {why}")),
             );
             if root.short > 0 {
-                lines.push(format!("too few voters in {}: see `keepstone group status`", count(root.short as u64, "metadata group")));
+                lines.push(format!(
+                    "too few voters in {}: see `keepstone metadata-group status`",
+                    count(root.short as u64, "metadata group")
+                ));
             }
             if root.health.cluster_time_held {
                 lines.push("the clocks of the nodes disagree, so expiry is paused: synchronize them".to_owned());
@@ -175,7 +178,7 @@ impl Overview {
         }
         // Some reasons end with their own advice for an intact disk.
         let intact = if why.contains("start again") { "" } else { " If the disk is intact, fix the cause and restart its node." };
-        format!("{name} is closed: {why}.{intact} If the disk is dead, swap it and run {}", self.replace_command(drive))
+        format!("{name} is offline: {why}.{intact} If the disk is dead, swap it and run {}", self.replace_command(drive))
     }
 
     /// With the drive's folder, if a shell takes that as it is.
@@ -216,15 +219,15 @@ impl Overview {
         })
     }
 
-    /// What waits for `keepstone group confirm`.
+    /// What waits for `keepstone metadata-group confirm`.
     fn unconfirmed(&self) -> Vec<String> {
         let recovered = self.root.iter().filter(|root| !root.recovered.is_empty()).map(|root| {
 let groups = count(root.recovered.len() as u64, "metadata group");
-format!("the recovery of {groups} is not confirmed, so older data keeps its space and lifecycles are paused: run `keepstone group confirm`")
+format!("the recovery of {groups} is not confirmed, so deleted data keeps its space and lifecycle rules are paused: run `keepstone metadata-group confirm`")
 });
         let held = self.reports().filter(|(_, report, _)| report.held_orphans > 0).map(|(node, report, _)| {
 let blobs = count(report.held_orphans, "blob");
-format!("node {node} found {blobs} that no object references, so metadata may be lost, and it deletes none: run `keepstone group confirm`")
+format!("node {node} found {blobs} that no object references, so metadata may be lost, and it deletes none: run `keepstone metadata-group confirm`")
 });
         some(recovered.chain(held).collect(), "such node")
     }
@@ -237,7 +240,7 @@ format!("node {node} found {blobs} that no object references, so metadata may be
                 "They are replaced within minutes, once any recovery is confirmed. If not, swap the disk and run `keepstone drive replace FOLDER`"
             }
             _ => {
-                "If its folder raft/ was moved, stop its node and put the folder back. Otherwise start all nodes and run `keepstone group restore`. Do not wipe the drive"
+                "If its folder raft/ was moved, stop its node and put the folder back. Otherwise start all nodes and run `keepstone metadata-group restore`. Do not wipe the drive"
             }
         };
         let drives = self.reports().flat_map(|(_, report, _)| &report.drives);
@@ -253,13 +256,15 @@ format!("node {node} found {blobs} that no object references, so metadata may be
         if number == 0 {
             let (node, ..) = self.reports().find(|(_, report, _)| report.seeks_lost)?;
             return Some(format!(
-                "objects may be unreadable, and node {node} is searching for them: `keepstone objects lost` lists them now"
+                "objects may be unreadable, and node {node} is searching for them: `keepstone lost-objects list` lists them now"
             ));
         }
         let is_final = self.root.as_ref().is_ok_and(|root| root.recovered.is_empty() && root.missed_restores.is_empty());
         let last = match is_final {
             true => "If that does not help, upload the objects again or delete them",
-            false => "Do not delete them while the metadata is offline or waits for `keepstone group confirm`, which may find their data",
+            false => {
+                "Do not delete them while the metadata is offline or waits for `keepstone metadata-group confirm`, which may find their data"
+            }
         };
         // Versions of a key are objects of their own.
         let names: BTreeSet<String> = some.iter().map(|lost| format!("{}/{}", lost.bucket, lost.key)).collect();
@@ -272,7 +277,7 @@ format!("node {node} found {blobs} that no object references, so metadata may be
         Some(format!(
             "{} cannot be read, as too few shards are on the drives in use: {named}{more}. Do not wipe a drive that is offline or was declared lost: \
              it may hold the rest. Bring such drives back{first}. {last}: \
-             `keepstone objects lost` lists them all",
+             `keepstone lost-objects list` lists them all",
             count(number, "object")
         ))
     }
