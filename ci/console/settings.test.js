@@ -168,7 +168,7 @@ task("a key gets a picked bucket in place of all buckets, and a misspelt one is 
   await tab.see("There is no bucket “fotos”");
   await tab.confirm("Create", { Policies: "", "Rights in the bucket": "Read only" });
   const pair = await keyPair(tab);
-  assert.match(await keepstone("user", "list"), /gallery with bucket:photos:read-only/);
+  assert.match(await keepstone("user", "list"), /gallery +bucket:photos:read-only/);
   await keepstone("identity", "remove", pair["Access key"]);
   await keepstone("user", "remove", "gallery");
 });

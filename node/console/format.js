@@ -23,7 +23,7 @@ export function exactSize(bytes) {
 
 /** @param {string} text */
 export function parseSize(text) {
-  const [, digits, prefix = "b", binary] = /^(\d+(?:\.\d+)?) *(?:([kmgtp])(i)?)?b$/.exec(text.trim().toLowerCase()) ?? [];
+  const [, digits, prefix = "b", binary] = /^(\d+(?:\.\d+)?) *(?:([kmgtp])(i)?b?|b)$/.exec(text.trim().toLowerCase()) ?? [];
   const bytes = Math.round(Number(digits) * (binary ? 1024 : 1000) ** "bkmgtp".indexOf(prefix));
   if (!Number.isSafeInteger(bytes)) throw new Error("Give a size below 8 PiB with its unit, such as 500 GiB or 2 TB.");
   return bytes;

@@ -10,7 +10,9 @@ use node_operator::admin_rpc::{BucketRequest, S3Refusal};
 pub(super) async fn respond(state: &State, account: AccountId, bucket: &str, request: BucketRequest) -> Result<(), S3Refusal> {
     let (head, query, body) = match request {
         BucketRequest::Create { object_lock: false } => (Request::put("/"), "", String::new()),
-        BucketRequest::Create { object_lock: true } => (Request::put("/").header("x-amz-bucket-object-lock-enabled", "true"), "", String::new()),
+        BucketRequest::Create { object_lock: true } => {
+            (Request::put("/").header("x-amz-bucket-object-lock-enabled", "true"), "", String::new())
+        }
         BucketRequest::SetVersioning { enabled } => {
             let status = if enabled { "Enabled" } else { "Suspended" };
             (Request::put("/"), "versioning", format!("<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>"))

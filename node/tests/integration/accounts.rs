@@ -37,7 +37,7 @@ pub fn await_newest_commands(client: &Client) {
 pub struct Commands<'a>(pub &'a Path);
 
 impl Commands<'_> {
-    fn run(&self, line: &str) -> CommandOutput {
+    pub fn run(&self, line: &str) -> CommandOutput {
         said(&line.split(' ').chain(["--data", self.0.to_str().unwrap()]).collect::<Vec<_>>())
     }
 
@@ -45,6 +45,11 @@ impl Commands<'_> {
         let said = self.run(line);
         assert!(said.success, "{line}: {said:?}");
         said.stdout
+    }
+
+    /// The lines of a list, with one space between their cells.
+    pub fn rows(&self, line: &str) -> Vec<String> {
+        self.ok(line).lines().map(|row| row.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
     }
 
     pub fn fails(&self, line: &str, why: &str) {
@@ -164,7 +169,7 @@ fn a_user_outlives_its_keys_and_holds_up_no_removal() {
     let (_up, commands) = (Up::start(&data), Commands(&data));
     let key = |flags: &str| printed(&commands.ok(&format!("identity create --account shop {flags}"))).access_key;
     let come_and_go = |flags: &str| commands.ok(&format!("identity remove {}", key(flags)));
-    let lists = |line: &str| assert!(commands.ok("user list").contains(line), "{line}");
+    let lists = |row: &str| assert!(commands.rows("user list").iter().any(|listed| listed.ends_with(row)), "{row}");
     commands.ok("account create shop");
     for (name, text) in [("denies", NO_SECRETS), ("allows", &NO_SECRETS.replace("Deny", "Allow"))] {
         std::fs::write(&file, text).unwrap();
@@ -174,17 +179,17 @@ fn a_user_outlives_its_keys_and_holds_up_no_removal() {
     assert_eq!(commands.ok("user list"), "");
     come_and_go("--user backup --policy read-only");
     come_and_go("--user backup");
-    lists("user backup with read-only  no key");
+    lists("shop backup read-only -");
     come_and_go("--user backup --policy full --policy allows --policy denies");
     commands.ok("policy remove allows");
-    lists("user backup with denies, full  no key");
+    lists("shop backup denies, full -");
     commands.ok("policy remove denies");
 
     let moved = key("--user backup");
     commands.fails("user remove backup --account shop", &format!("identity remove {moved}"));
     let restricted = commands.run(&format!("identity restrict {moved} --user other --policy read-only"));
     assert!(restricted.stderr.contains(&format!("end-sessions {moved}")));
-    lists("user backup with no policy  no key");
+    lists("shop backup - -");
     commands.ok("user remove backup --account shop");
     commands.fails("user remove backup --account shop", "no user");
     std::fs::write(&file, r#"{"Statement": {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": "123456789012"}}}"#)
@@ -234,5 +239,5 @@ fn mistakes_and_races_of_operators_change_nothing() {
     commands.ok("account rename shop store");
     assert!(commands.ok("account set store --new-buckets ObjectWriter").contains("store <shop@example.com>  new buckets: ObjectWriter"));
     commands.ok("account remove store");
-    assert_eq!(commands.ok("account list").lines().count(), 2);
+    assert_eq!(commands.ok("account list").lines().count(), 1);
 }

@@ -234,7 +234,7 @@ mod slow {
         let b = b.with(token.lines().next().unwrap());
         b.ok("POST accounts", json!({ "name": "acme" }));
         b.ok("PUT accounts/acme/targets/one", json!({ "url": format!("http://{}/hush", a.address), "token": "hush" }));
-        machines.run("b1", &format!("keepstone target add two http://{}/hush", a.address));
+        machines.run("b1", &format!("keepstone webhook add two http://{}/hush", a.address));
         machines.logs("b1", b.ok("POST identities", json!({}))["access_key"].as_str().unwrap());
         machines.logs("c1", "audit: author=\"ann@");
         machines.logs("c1", r#"change="keepstone token create ops --scope admin" outcome="done""#);

@@ -83,7 +83,7 @@ mod slow {
             machines.refuses("a1", &format!("keepstone remote {line}"), reason);
         }
         machines.run("a1", &format!("keepstone remote set peer --rate 1GiB --url {}/photos", b.replace("127.0.0.1", "localhost")));
-        assert!(machines.run("a1", "keepstone remote list").contains("at most 1.0 GiB/s, used by photos"));
+        assert!(machines.run("a1", "keepstone remote list").contains("photos   at most 1.0 GiB/s"));
     }
 
     fn a_paused_link_queues_and_is_not_complete(machines: &Machines) {

@@ -170,6 +170,6 @@ mod slow {
         assert!(!machines.run("c1", &join("c1", "--no-serve")).contains("is node 2 "));
         machines.serve("b1", "keepstone node");
         assert!(machines.run("b1", "keepstone drive add /disks/1").contains(&format!("drive {} ", 2 << 16 | 0x8000)));
-        machines.refuses("a1", "keepstone node remove 2 --dry-run", "keepstone group confirm");
+        machines.refuses("a1", "keepstone node remove 2 --dry-run", "keepstone metadata-group confirm");
     }
 }

@@ -67,7 +67,7 @@ fn encrypted_objects_outlive_rotation_retirement_and_an_edited_secret() {
             client.call(&of_upload("PUT").query("partNumber", "1").source(bodies[2].1.clone())).await.unwrap().header("etag").to_owned();
 
         key(&data, &["rotate", "pay"]).unwrap();
-        assert!(key(&data, &["list"]).unwrap().contains("generation 2"));
+        assert!(key(&data, &["list", "--json"]).unwrap().contains("\"rotations\":1"));
         assert!(key(&data, &["retire", "pay"]).unwrap().contains("rewrapped: 3"));
         assert!(key(&data, &["retire", "pay"]).unwrap().contains("rewrapped: 0"));
         let parts =
@@ -90,7 +90,7 @@ fn encrypted_objects_outlive_rotation_retirement_and_an_edited_secret() {
         up.client().call_whole(&object("GET", "plain")).await.unwrap();
         let unreadable = key(&data, &["retire", "pay"]).unwrap_err();
         assert!(["fingerprint", "inline", "blobs", "parts"].iter().all(|word| unreadable.contains(word)), "{unreadable}");
-        let is_named = || crate::watched::status_of(&data, &[]).stdout.contains("`keepstone key retire pay`");
+        let is_named = || crate::watched::status_of(&data, &[]).stdout.contains("`keepstone encryption-key retire pay`");
         assert!(is_named());
         up.kill();
 

@@ -150,7 +150,9 @@ fn assert_root_until_restricted(zones: &Zones, identity: &config::Credentials) {
     assert_eq!(block_on(made.get("plain", "sizes/1")).unwrap().1.len(), 1);
     // This waits for level 2, at which the identity of that time may still do everything, until it is restricted.
     zones.keepstone(1, &["account", "create", "later"]);
-    assert!(zones.keepstone(1, &["account", "list"]).stdout.contains(&format!("{}  root", identity.access_key)));
+    assert!(
+        zones.keepstone(1, &["identity", "list"]).stdout.lines().any(|row| row.starts_with(&identity.access_key) && row.contains("(root)"))
+    );
     let put = Request::object("PUT", "plain", "later").source("x".to_string());
     becomes(&made, &Request::bucket("PUT", "later"), 200);
     becomes(&made, &put, 200);

@@ -156,7 +156,7 @@ mod slow {
             ids.extend(store.put_versions("versioned").into_iter().map(|(id, key, _)| (id, key)));
             store.put("plain", "hot", life);
             store.lose(store.names(), "raft", "keepstone group restore");
-            store.machines.refuses("a1", &store.line("keepstone status"), "keepstone group restore");
+            store.machines.refuses("a1", &store.line("keepstone status"), "keepstone metadata-group restore");
             store.machines.refuses("a1", &store.line("keepstone group restore --apply"), "Add --backup");
             assert!(store.follow_manual().contains("outdated plain \"hot\""));
             store.reads("versioned", &versions);
@@ -293,7 +293,7 @@ mod slow {
         store.until_voters();
         store.machines.until("a1", &store.line("keepstone group confirm --apply"), "");
         store.machines.refuses("a1", &store.line("keepstone objects lost"), "or delete them");
-        store.machines.refuses("a1", &store.line("keepstone status"), "keepstone objects lost");
+        store.machines.refuses("a1", &store.line("keepstone status"), "keepstone lost-objects list");
         eventually(|| {
             let status = store.machines.attempt("a1", &store.line("keepstone status")).unwrap_err();
             if status.contains("2 objects cannot be read") { Ok(()) } else { Err(status) }
@@ -369,6 +369,10 @@ mod slow {
             if outcome.contains("of another cluster") { Ok(()) } else { Err(outcome) }
         });
         eventually(|| store.machines.attempt("a1", &store.line("keepstone backup create /mnt/backups --keep 1")).map(drop));
-        assert_eq!(store.run("keepstone backup list /mnt/backups").matches("of cluster").count(), 2, "the other cluster's backup stays");
+        assert_eq!(
+            store.run("keepstone backup list /mnt/backups").lines().filter(|line| !line.starts_with("ID")).count(),
+            2,
+            "the other cluster's backup stays"
+        );
     }
 }

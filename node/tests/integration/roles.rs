@@ -36,7 +36,7 @@ fn sessions_outlast_a_kill_and_end_when_the_operator_says() {
     commands.fails(&format!("{put_provider} --keys-url ftp://127.0.0.1/keys"), "must look like");
     let provider = commands.ok(&format!("{put_provider} --keys-file {}", keys.display()));
     assert_eq!(provider, "arn:aws:iam::000000000001:oidc-provider/cluster.test\n");
-    assert!(commands.ok("oidc list").contains("keys 2, from a file"));
+    assert!(commands.ok("oidc list").contains("2, from a file"));
 
     std::fs::write(&trust, TRUST.replace("PROVIDER", provider.trim())).unwrap();
     std::fs::write(&policy, commands.ok("policy get read-only")).unwrap();
@@ -46,7 +46,7 @@ fn sessions_outlast_a_kill_and_end_when_the_operator_says() {
     commands.fails(&format!("role put pod {} --no-policy", policy.display()), "invalid action");
     commands.fails(&format!("{put_role} --max-duration 60"), "900 to 43200");
     let role = commands.ok(&put_role);
-    assert_eq!(commands.ok("role list"), format!("{}  at most 3600 s  with reader\n", role.trim()));
+    assert_eq!(commands.rows("role list"), [format!("{} 1h reader", role.trim())]);
     assert!(commands.ok("role get pod").contains(provider.trim()));
     commands.fails("policy remove reader", "the role");
 
@@ -113,7 +113,7 @@ fn keys_are_discovered_and_fetched_with_a_token_that_rotates_and_stays_with_its_
     commands.fails(&put(&url), "the token file");
     std::fs::write(&token, "first\n").unwrap();
     commands.ok(&put(&url));
-    assert!(commands.ok("oidc list").contains(&format!("keys 5, from {url}/keys")));
+    assert!(commands.ok("oidc list").contains(&format!("5, from {url}/keys")));
     commands.fails(&put(&format!("https://other.test --keys-url {url}/here")), "is of the issuer \"https://cluster.test\"");
     commands.fails(&put(&format!("https://cluster.test --keys-url {url}/away")), "401; the token is not sent");
     let provider = commands.ok(&put(&format!("https://cluster.test --keys-url {url}/here")));

@@ -104,7 +104,7 @@ mod slow {
         join(&mut machines, "a2", "c");
         says(&machines, "keepstone node remove 3 --lost --wait 180 --json", r#""safe_to_wipe":false"#);
         machines.until("a1", "keepstone status", "survive the loss of any one zone");
-        says(&machines, "keepstone node list", "node 4: zone c");
+        says(&machines, "keepstone node list", "\n4     c ");
         read(&machines, "old");
     }
 }

@@ -232,7 +232,8 @@ mod slow {
         assert!(plan.contains("CONFLICT user keepstone/ann: its account") && plan.contains("CONFLICT bucket photos"), "{plan}");
         all.0.run("b1", "keepstone account rename globex keepstone");
         assert!(
-            all.0.run("b1", "keepstone policy confirm").contains("nothing to confirm") && all.0.run("b1", "keepstone role list").is_empty()
+            all.0.run("b1", "keepstone policy confirm").contains("nothing to confirm")
+                && all.0.run("b1", "keepstone role list").contains("no roles")
         );
 
         let cat = Request::object("GET", "photos", "cat");
@@ -274,7 +275,7 @@ mod slow {
         assert!(get(&shop, "shop", "encryption").contains("till") && all.0.run("b1", "keepstone oidc list").contains("cluster.test"));
         let limits = all.0.run("b1", "keepstone quota list") + &all.0.run("b1", "keepstone limit list");
         assert!(["77", "88", "999"].iter().all(|number| limits.contains(number)), "{limits}");
-        assert!(!get(&b, "photos", "lifecycle").contains("<ID>old") && all.0.run("b1", "keepstone remote list").is_empty());
+        assert!(!get(&b, "photos", "lifecycle").contains("<ID>old") && all.0.run("b1", "keepstone remote list").contains("no remotes"));
         assert!(!all.0.run("b1", "keepstone backup list").contains("scheduled"));
 
         assert!(type_in(usize::MAX).contains("EXPIRES objects after 30 days"));

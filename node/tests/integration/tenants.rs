@@ -64,7 +64,7 @@ fn every_write_obeys_the_quota_to_the_byte_and_usage_shows_it() {
     let (_, page) = get(up.metrics(), "/metrics");
     assert!(page.lines().any(|line| line.starts_with("keepstone_account_bytes{") && line.contains("} 100000")), "{page}");
     commands.ok("quota set --account shop --bytes none");
-    assert_eq!(commands.ok("quota list"), "account shop: 2 buckets\n");
+    assert_eq!(commands.rows("quota list"), ["account shop - - 2"]);
     becomes(&shop, &Request::object("PUT", "one", "c").source("x"), 200);
 }
 

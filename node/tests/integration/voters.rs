@@ -96,7 +96,7 @@ mod slow {
             std::fs::rename(machines.path(machine, "disks/1"), machines.path(machine, "dead")).unwrap();
         }
         eventually(|| match machines.attempt("c1", "keepstone status") {
-            Err(text) if text.matches("is closed").count() >= 2 => Ok(()),
+            Err(text) if text.matches("is offline").count() >= 2 => Ok(()),
             other => Err(format!("{other:?}")),
         });
         reads_all(&machines, "c1");

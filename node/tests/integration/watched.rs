@@ -68,13 +68,15 @@ fn every_metric_is_documented_and_there_and_tells_nobody_what_is_stored() {
         std::thread::sleep(Duration::from_millis(500));
     };
     let there: BTreeSet<&str> = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
-    let manual = include_str!("../../../docs/operating/monitoring.md");
+    let manual = include_str!("../../../docs/reference/metrics.md");
     let documented: BTreeSet<&str> = manual
         .lines()
         .filter_map(|line| line.strip_prefix("| `keepstone_"))
         .map(|line| line.split(['`', '{', ' ']).next().unwrap())
         .collect();
-    let documented: BTreeSet<String> = documented.into_iter().map(|name| format!("keepstone_{name}")).collect();
+    // Only a cluster with links has the others, and the test of the reference looks for those.
+    let documented = documented.into_iter().filter(|name| !name.starts_with("replication_"));
+    let documented: BTreeSet<String> = documented.map(|name| format!("keepstone_{name}")).collect();
     assert_eq!(there.into_iter().map(str::to_string).collect::<BTreeSet<_>>(), documented);
     assert!(page.contains("keepstone_s3_requests_total{operation=\"PutObject\",status=\"200\"} 1\n"), "{page}");
     assert!(page.contains("keepstone_cluster_volumes{spare=\"2\"} "), "{page}");
@@ -151,9 +153,9 @@ fn the_store_of_one_machine_says_how_it_is() {
 
     std::fs::rename(&folders(&data)[2], folder.path().join("pulled")).unwrap();
     let is_told =
-        |said: &CommandOutput| said.stdout.contains("is closed") && said.stdout.contains("each survives the loss of 1 more drive");
+        |said: &CommandOutput| said.stdout.contains("is offline") && said.stdout.contains("each survives the loss of 1 more drive");
     let broken = until(|| status_of(&data, &[]), is_told);
-    assert!(!broken.success && broken.stdout.starts_with("NOT ALL IS WELL\n"), "{broken:?}");
+    assert!(!broken.success && broken.stdout.starts_with("degraded\n"), "{broken:?}");
     assert!(broken.stdout.contains("drive-3") && broken.stdout.contains("keepstone drive replace"), "{broken:?}");
     up.kill();
     let ended = status_of(&data, &[]);
@@ -166,9 +168,9 @@ fn the_store_of_one_machine_says_how_it_is() {
     let mut starting = keepstone();
     starting.args(["up", "--listen", "127.0.0.1:0", "--metrics", "off", "--data"]).arg(&data).stdout(Stdio::null()).stderr(Stdio::null());
     let mut starting = starting.spawn().unwrap();
-    let stuck = until(|| status_of(&data, &[]), |said| said.stdout.matches("is closed").count() >= 4);
+    let stuck = until(|| status_of(&data, &[]), |said| said.stdout.matches("is offline").count() >= 4);
     let _ = (starting.kill(), starting.wait());
-    assert!(!stuck.success && stuck.stdout.contains("no majority") && stuck.stdout.matches("is closed").count() == 4, "{stuck:?}");
+    assert!(!stuck.success && stuck.stdout.contains("no majority") && stuck.stdout.matches("is offline").count() == 4, "{stuck:?}");
 }
 
 #[test]

@@ -202,7 +202,7 @@ def namesakes() -> None:
         expect(name, "GET", "/named/key", status)
         expect(name, "GET", f"/uploads/{name}", status, query={"uploadId": upload})
         expect(name, "POST", "/", status, query=assume)
-        [user_id] = re.findall(rf"(AIDA\w+)  user {name} ", keepstone("user list"))
+        [user_id] = re.findall(rf"(AIDA\w+) +\S+ +{name} ", keepstone("user list"))
         expect(name, "POST", "/", query={"Action": "GetCallerIdentity"}, contains=[f">{user_id}<"])
     setting("/named", "policy", "removed:" + named["AWS"][1])
 

@@ -117,7 +117,9 @@ impl Operator {
 
     async fn fetch_owner(&self, name: &str, wait: Duration) -> Result<AccountId, Error> {
         match self.placement.bucket_now(name, now() + wait).await {
-            Err(placement::Error::NoSuchBucket) => Err(Error::NotFound(format!("there is no bucket {name:?}: see `keepstone bucket list`"))),
+            Err(placement::Error::NoSuchBucket) => {
+                Err(Error::NotFound(format!("there is no bucket {name:?}: see `keepstone bucket list`")))
+            }
             found => Ok(AccountId::of_bucket_owner(&found?.owner)),
         }
     }
@@ -131,7 +133,9 @@ impl Operator {
         let message = message.trim_end_matches('.');
         Err(match code.as_str() {
             _ if status >= 500 => unknown(message.to_owned()),
-            "BucketNotEmpty" => Error::Invalid(format!("{message}. `keepstone bucket show {name}` counts its objects, old versions and delete markers")),
+            "BucketNotEmpty" => {
+                Error::Invalid(format!("{message}. `keepstone bucket show {name}` counts its objects, old versions and delete markers"))
+            }
             "AccessDenied" => Error::Invalid(format!("{message}. The bucket's policy may deny this even to the root of its account")),
             _ => Error::Invalid(message.to_owned()),
         })

@@ -151,9 +151,7 @@ fn what_is_not_well_is_named_with_what_to_do_and_how_long_it_takes() {
     root.volumes.add(5, 4, 6);
     let text = broken.to_string();
     assert!(
-        text.starts_with(
-            "not all is well, and repair is in progress\n- drive 20 (/data/0 on node 2 at n2:7100, zone z1) is closed: pulled."
-        ),
+        text.starts_with("degraded, and repair is in progress\n- drive 20 (/data/0 on node 2 at n2:7100, zone z1) is offline: pulled."),
         "{text}"
     );
     assert!(text.contains("- 7 volumes: 6 survive the loss of 2 more drives, 1 survives the loss of 1 more drive\n"), "{text}");
@@ -198,7 +196,7 @@ fn a_zone_that_is_away_is_one_line_and_many_troubles_are_few() {
     let closed = (100..200).flat_map(|node| [node * 10, node * 10 + 1]);
     root(&mut broken).health.closed_drives = closed.map(|drive| (DriveId(drive), "pulled".into())).collect();
     let text = broken.to_string();
-    assert!(text.contains("- and 193 more closed drives\n") && text.lines().count() < 22, "{text}");
+    assert!(text.contains("- and 193 more offline drives\n") && text.lines().count() < 22, "{text}");
 }
 
 #[test]
@@ -236,8 +234,8 @@ fn without_a_majority_it_still_says_who_is_away() {
     let Some(ReportAnswer::Said(report, _)) = broken.nodes.get_mut(&NodeId(1)) else { panic!() };
     report.drives[1].closed = Some("pulled".into());
     let text = broken.to_string();
-    assert!(text.starts_with("NOT ALL IS WELL\n- the metadata has no majority online"), "{text}");
-    assert!(text.contains("- drive 11 (/data/1 on node 1 at n1:7100, zone z1) is closed: pulled."), "{text}");
+    assert!(text.starts_with("unavailable\n- the metadata has no majority online"), "{text}");
+    assert!(text.contains("- drive 11 (/data/1 on node 1 at n1:7100, zone z1) is offline: pulled."), "{text}");
     assert!(text.contains("zone z2: none") && text.contains("zone z3: none"), "{text}");
     let json: serde_json::Value = serde_json::from_str(&broken.json()).unwrap();
     assert_eq!((json["well"].as_bool(), json["metadata_answers"].as_bool()), (Some(false), Some(false)));
@@ -267,17 +265,17 @@ fn a_voter_that_stopped_on_an_open_drive_is_not_counted_on() {
 fn what_does_not_answer_is_damaged_or_was_not_counted_is_not_well() {
     let mut silent = well(6);
     silent.silent = vec![GroupId(3)];
-    assert!(silent.to_string().starts_with("NOT ALL IS WELL\n- metadata group 3 does not answer"), "{silent}");
+    assert!(silent.to_string().starts_with("degraded\n- metadata group 3 does not answer"), "{silent}");
     let mut uncounted = well(6);
     root(&mut uncounted).uncounted = true;
     let (_, _, samples) = uncounted.gauges().into_iter().find(|(name, ..)| *name == "cluster_volumes").unwrap();
     assert_eq!(samples, [(vec![("spare", "2".to_owned())], 6.0)], "no zero is known");
-    assert!(uncounted.to_string().starts_with("NOT ALL IS WELL\n- the volumes could not all be counted"), "{uncounted}");
+    assert!(uncounted.to_string().starts_with("degraded\n- the volumes could not all be counted"), "{uncounted}");
     let mut damaged = well(6);
     let Some(ReportAnswer::Said(report, _)) = damaged.nodes.get_mut(&NodeId(2)) else { panic!() };
     report.drives[1].damage = 12;
     assert!(
-        damaged.to_string().starts_with("NOT ALL IS WELL\n- drive 21 (/data/1 on node 2 at n2:7100, zone z1) has 12 damaged parts"),
+        damaged.to_string().starts_with("degraded\n- drive 21 (/data/1 on node 2 at n2:7100, zone z1) has 12 damaged parts"),
         "{damaged}"
     );
 }
@@ -315,7 +313,7 @@ fn a_zone_with_most_voters_of_a_group_is_named_and_may_not_stop() {
     let mut uneven = well(6);
     root(&mut uneven).layout.groups.add([10, 20, 30, 31, 40].into_iter().map(DriveId), 3);
     let text = uneven.to_string();
-    assert!(text.starts_with("NOT ALL IS WELL\n- a metadata group would have no majority without zone z2"), "{text}");
+    assert!(text.starts_with("degraded\n- a metadata group would have no majority without zone z2"), "{text}");
     assert!(text.contains("reads and writes survive the loss of any one node"), "{text}");
     assert!(without(&uneven, &[3, 4]).starts_with("a metadata group would have no majority"));
     assert_eq!(
@@ -396,7 +394,7 @@ fn a_drive_that_stalls_fails_or_may_hide_damage_is_named() {
         let mut overview = well(6);
         change(&mut report(&mut overview, 1).drives[0]);
         assert!(
-            overview.to_string().starts_with(&format!("NOT ALL IS WELL\n- drive 10 (/data/0 on node 1 at n1:7100, zone z1) {line}")),
+            overview.to_string().starts_with(&format!("degraded\n- drive 10 (/data/0 on node 1 at n1:7100, zone z1) {line}")),
             "{overview}"
         );
         assert_eq!(overview.drives()[0].state, state);
