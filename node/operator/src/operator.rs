@@ -162,7 +162,7 @@ impl Operator {
         let mut buckets: Vec<Bucket> = Vec::new();
         loop {
             let after = buckets.last().map_or("", |last| &last.name);
-            let page = self.placement.list_buckets(after, BUCKET_PAGE, now() + page_wait).await?;
+            let page = self.placement.list_buckets(after, runtime::shrinkable("bucket-page", BUCKET_PAGE, 2), now() + page_wait).await?;
             if page.is_empty() {
                 return Ok(buckets);
             }

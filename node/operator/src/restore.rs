@@ -151,6 +151,7 @@ impl RestoreRun<'_> {
         for plan in &plans {
             self.stage(plan, backup).await?;
             (self.report)(&format!("group {} is loaded", plan.group()));
+            runtime::probe::waypoint("restore-group-loaded").await;
         }
         let catalogs = self.fetch_catalogs().await?;
         let (root, partitions) = plans.split_at(usize::from(plans[0].group() == ROOT));
@@ -199,6 +200,7 @@ impl RestoreRun<'_> {
         // Every node must still be leased. One that has restarted may have got its replicas back.
         self.leases.ask_all::<()>(&Step::CheckLease).await?;
         self.fence(plan).await?;
+        runtime::probe::waypoint("restore-group-fenced").await;
         self.leases.ask::<()>(plan.node(), &Step::Start(plan.group())).await?;
         (self.report)(&format!("group {} is restored", plan.group()));
         self.announce(&plan.members).await

@@ -171,12 +171,16 @@ async fn call_all(rpc: &Rpc, nodes: &[NodeId], method: Method, version: u64, bod
     join_all(nodes.iter().map(|node| ask(*node))).await.into_iter().flatten().collect()
 }
 
+fn sample_max() -> usize {
+    runtime::shrinkable("node-sample", SAMPLE_MAX, 3)
+}
+
 /// All of `nodes` in a small cluster, and otherwise [`SAMPLE_MAX`] random ones.
 pub fn sample(nodes: &[NodeId]) -> Vec<NodeId> {
     let mut nodes = nodes.to_vec();
-    if nodes.len() > SAMPLE_MAX {
+    if nodes.len() > sample_max() {
         nodes.sort_by_cached_key(|_| runtime::entropy::u64());
-        nodes.truncate(SAMPLE_MAX);
+        nodes.truncate(sample_max());
     }
     nodes
 }
@@ -188,9 +192,9 @@ pub async fn fetch_newer(rpc: &Rpc, nodes: &[NodeId], known: Option<&MapNote>, d
 
 /// As [`fetch_newer`], but content with a sample of many nodes if three quarters of it answer. The note may then be seconds behind.
 pub async fn fetch_recent(rpc: &Rpc, nodes: &[NodeId], known: Option<&MapNote>, deadline: Instant) -> Option<MapNote> {
-    if nodes.len() > SAMPLE_MAX {
+    if nodes.len() > sample_max() {
         let replies = ask_sample(rpc, nodes, known.map_or(0, |note| note.map.head.version), deadline).await;
-        if 4 * replies.len() >= 3 * SAMPLE_MAX {
+        if 4 * replies.len() >= 3 * sample_max() {
             return MapNote::newest(replies.into_iter().filter_map(|reply| reply.note));
         }
     }
@@ -210,7 +214,7 @@ pub(crate) async fn fetch_with_fences(
     deadline: Instant,
 ) -> (Option<MapNote>, Fences) {
     let (mut version, mut replies) = (known.map_or(0, |note| note.map.head.version), Vec::new());
-    if nodes.len() > SAMPLE_MAX {
+    if nodes.len() > sample_max() {
         // A note holds the whole map. A few nodes go first, so that the others send theirs only if it is newer still.
         replies = ask_sample(rpc, nodes, version, deadline).await;
         version = replies.iter().flat_map(|reply| &reply.note).map(|note| note.map.head.version).fold(version, u64::max);

@@ -217,13 +217,13 @@ impl Mover {
             }
         };
         *next = page.next;
-        let mut batches = Vec::new();
+        let (mut batches, batch_blobs) = (Vec::new(), runtime::shrinkable("mover-batch", BATCH_BLOBS, 2));
         for (mut entry, class) in page.entries {
             let blobs = std::mem::take(&mut entry.blobs);
             for urgency in [Urgency::Urgent, Urgency::Normal] {
                 let due: Vec<_> = blobs.iter().copied().filter(|blob| relocation.due(blob.volume, class) == Some(urgency)).collect();
                 batches
-                    .extend(due.chunks(BATCH_BLOBS).map(|some| ((urgency, class), StoredEntry { blobs: some.to_vec(), ..entry.clone() })));
+                    .extend(due.chunks(batch_blobs).map(|some| ((urgency, class), StoredEntry { blobs: some.to_vec(), ..entry.clone() })));
             }
         }
         batches

@@ -89,6 +89,7 @@ impl Copier {
         }
         let bytes = swaps.iter().map(|(old, _)| u64::from(old.bytes)).sum();
         runtime::probe::waypoint("gateway-before-commit").await;
+        runtime::probe::waypoint("mover-before-rebind").await;
         let command = self.cluster.metadata.rebind(partition, Rebind { at: entry.at.clone(), class, swaps }, soon());
         match written.send(command, |result| result.as_ref().err()).await {
             Ok(()) => {
@@ -111,6 +112,7 @@ impl Copier {
         let turn = self.pace.turn().await;
         let copy = self.write.place(home, to, bytes, soon(), written.clone()).await?;
         drop(turn);
+        runtime::probe::waypoint("mover-copy-written").await;
         self.read_back(&copy).await?;
         Ok(copy)
     }

@@ -56,7 +56,9 @@ impl Steps {
     }
 
     async fn spread_once(&self, view: &BucketView, deadline: Instant) -> S3Result<()> {
+        runtime::probe::waypoint("bucket-spreading-begun").await;
         self.send_access(&view.bucket, &view.access, deadline).await?;
+        runtime::probe::waypoint("bucket-spreading-everywhere").await;
         self.placement.finish_spreading(&view.bucket.name, view.bucket.attempt, deadline).await.map_err(error::of_placement)
     }
 

@@ -18,6 +18,10 @@ const SAMPLED_NODES: usize = 16;
 /// From this many nodes with drives on, works begin in batches, and go to the nodes that have the fewest.
 pub const MANY_NODES: usize = 16;
 
+pub(crate) fn many_nodes() -> usize {
+    runtime::shrinkable("many-nodes", MANY_NODES, 1)
+}
+
 /// [`MoveMap::excess`] for a single volume.
 pub fn excess(map: &ClusterMap, scheme: Scheme, slots: &[SlotPlace]) -> usize {
     MoveMap::new(map.clone()).excess(scheme, slots)
@@ -137,7 +141,7 @@ fn best_move(map: &MoveMap, volume: &Volume, slot: usize, targets: &Targets) -> 
             continue;
         }
         // The fills of a node share its rebuild rate.
-        let on_node = if map.node_count() >= MANY_NODES { targets.coming_to(node) } else { 0 };
+        let on_node = if map.node_count() >= many_nodes() { targets.coming_to(node) } else { 0 };
         let rank = |drive: DriveId| {
             let is_too_full = large_slot.is_some_and(|large| rooms.get(&drive).is_some_and(|room| *room < large.bytes));
             let (fill, coming) = (targets.fill(drive), coming.get(&drive).copied().unwrap_or(0));

@@ -39,7 +39,7 @@ pub(super) fn record(rows: &mut RowsMut<'_>, changed: &ChangedMapRows) {
         return rows.put(EXTENT, &wire::encode(&LogExtent { base_revision: revision, changes: 0 }));
     };
     rows.put(&numbered(PREFIX, revision), &wire::encode(changed));
-    if extent.changes < CHANGES_MAX {
+    if extent.changes < runtime::shrinkable("map-changes", CHANGES_MAX, 2) {
         extent.changes += 1;
     } else {
         let (oldest, _) = rows.first(PREFIX, PREFIX_END).expect("a change was just listed");

@@ -60,7 +60,8 @@ pub(super) fn store(rows: &mut RowsMut<'_>, before: &LiveMap, after: LiveMap) ->
 }
 
 fn reply(rows: &RowsMut<'_>, map: LiveMap) -> Reply {
-    let is_left_out = tables::standing(rows).level >= LEVEL_7 && wire::encode(&map).len() > REPLY_BYTES_MAX;
+    let is_left_out =
+        tables::standing(rows).level >= LEVEL_7 && wire::encode(&map).len() > runtime::shrinkable("map-reply", REPLY_BYTES_MAX, 0);
     if is_left_out { Reply::Done } else { Reply::Map(Box::new(map)) }
 }
 

@@ -36,6 +36,7 @@ impl RootLeader {
             Err(Error::StaleAttempt) => return Ok(false),
             Err(error) => return Err(error),
         }
+        runtime::probe::waypoint("placement-voters-raised").await;
         self.state().slot_moves.has_new_replacement = true;
         Ok(true)
     }
@@ -75,6 +76,7 @@ impl RootLeader {
     pub(super) async fn dismiss(&self, row: &Group, replacing: Replacement) -> Result<(), Error> {
         let (group, leaves, ticket) = (row.group, replacing.enters.replica, row.last);
         let is_safe = self.can_shrink(&*self.cluster()?, row);
+        runtime::probe::waypoint("placement-dismissal-recorded").await;
         if !is_safe || !matches!(self.groups.change(group, Change::Dismiss { leaves, ticket }, now() + STEP).await, Ok(Ok(_))) {
             // Once the ticket is barred, no late request can take effect.
             let barred = self.groups.change(group, Change::RemoveLearner(ticket), now() + STEP).await.map_err(leader::error_of)?;
@@ -87,6 +89,7 @@ impl RootLeader {
         loop {
             let members = self.groups.members(group, deadline).await.map_err(leader::error_of)?.members;
             if members.is_gone(leaves) {
+                runtime::probe::waypoint("placement-voter-dismissed").await;
                 self.propose(Command::FinishReplace { group, attempt: replacing.attempt }, now() + STEP).await?;
                 tracing::info!(%group, %leaves, voters = members.voters.len(), "dismissed a voter");
                 // It may be gone with its drive.

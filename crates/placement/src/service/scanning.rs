@@ -45,7 +45,7 @@ pub(super) async fn follow_volumes(root_leader: Arc<RootLeader>, job: Job) {
 pub(super) async fn scan(table: &VolumeTable, mut visit: impl FnMut(VolumeId, &VolumeRow)) {
     let mut rows = table.rows.iter();
     loop {
-        rows.by_ref().take(ROWS_AT_ONCE).for_each(|(id, row)| visit(*id, row));
+        rows.by_ref().take(runtime::shrinkable("volume-page", ROWS_AT_ONCE, 5)).for_each(|(id, row)| visit(*id, row));
         if rows.len() == 0 {
             return;
         }

@@ -359,6 +359,7 @@ impl RootLeader {
         match self.propose(Command::SealVolume { volume: volume.id, epoch: volume.epoch }, now() + STEP).await? {
             (revision, Reply::Volume(sealed)) => {
                 self.state().volumes.update(revision, sealed.clone());
+                runtime::probe::waypoint("placement-sealed-for-work").await;
                 Ok(Some(sealed).filter(|sealed| sealed.state == VolumeState::Sealed && sealed.slots == volume.slots))
             }
             (_, other) => Err(unexpected(&other)),

@@ -226,7 +226,7 @@ impl Changes {
     pub(crate) async fn gather(&self, since: u64) {
         let watchers = WATCHERS_MAX - self.inner.places.available_permits();
         let is_far_behind = self.ring().last.saturating_sub(since) > BOUNDS.page_changes as u64;
-        if watchers > UNBATCHED_WATCHERS_MAX && !is_far_behind {
+        if watchers > runtime::shrinkable("many-watchers", UNBATCHED_WATCHERS_MAX, 0) && !is_far_behind {
             let mut urgent = self.inner.urgent.subscribe();
             let _ = runtime::time::timeout(PAUSE_A_WATCHER * watchers as u32, urgent.wait_for(|revision| *revision > since)).await;
         }

@@ -114,6 +114,7 @@ impl Operator {
             return Ok(done);
         }
         if left.is_empty() {
+            runtime::probe::waypoint("removal-found-empty").await;
             // The version proves that the drives have taken nothing since they were asked.
             match self.placement.edit_map(Some(map.head.version), edit, deadline).await {
                 Ok(_) => return Ok(done),

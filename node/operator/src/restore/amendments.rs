@@ -17,7 +17,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// Volumes or buckets in one message.
-const PAGE: u32 = 1000;
+fn page_rows() -> u32 {
+    runtime::shrinkable("restore-rows", 1000, 2)
+}
 
 /// What each partition, staged or running, has of each bucket.
 type Catalogs = BTreeMap<BucketId, BTreeMap<GroupId, CatalogEntry>>;
@@ -43,7 +45,7 @@ impl RestoreRun<'_> {
         let (note, level) = (self.survey.note.clone(), self.survey.nodes.values().map(|node| node.level).max().unwrap_or_default());
         let mut known: Vec<Volume> = Vec::new();
         while let Reply::Volumes(page) =
-            self.query_root(Query::Volumes { after: known.last().map_or(VolumeId(0), |last| last.id), max: PAGE }).await?
+            self.query_root(Query::Volumes { after: known.last().map_or(VolumeId(0), |last| last.id), max: page_rows() }).await?
             && !page.is_empty()
         {
             known.extend(page);
@@ -59,8 +61,8 @@ impl RestoreRun<'_> {
         buckets.sort_by_key(|found| Reverse((found.is_deleted, found.id)));
 
         let mut amendments = vec![RootAmendment::Cluster { founding: Box::new(note.founding), map: Box::new(note.map), level }];
-        amendments.extend(census.volumes.chunks(PAGE as usize).map(|page| RootAmendment::Volumes(page.to_vec())));
-        amendments.extend(census.missing.chunks(PAGE as usize).map(|page| RootAmendment::MissingVolumes(page.to_vec())));
+        amendments.extend(census.volumes.chunks(page_rows() as usize).map(|page| RootAmendment::Volumes(page.to_vec())));
+        amendments.extend(census.missing.chunks(page_rows() as usize).map(|page| RootAmendment::MissingVolumes(page.to_vec())));
         amendments.extend(buckets.into_iter().map(|found| RootAmendment::Bucket(Box::new(found))));
         for amendment in amendments {
             let remark: Option<String> = self.leases.ask(plan.node(), &Step::AmendRoot(amendment)).await?;
@@ -114,7 +116,8 @@ impl RestoreRun<'_> {
 
     /// The root group's buckets, in whatever state.
     async fn fetch_buckets(&mut self) -> Result<BTreeMap<BucketId, Bucket>, String> {
-        let queries: [fn(String) -> Query; 2] = [|after| Query::UnfinishedBuckets { after }, |after| Query::Buckets { after, max: PAGE }];
+        let queries: [fn(String) -> Query; 2] =
+            [|after| Query::UnfinishedBuckets { after }, |after| Query::Buckets { after, max: page_rows() }];
         let mut all = BTreeMap::new();
         for query in queries {
             let mut after = String::new();

@@ -67,6 +67,7 @@ impl BackupClient {
             let _ = store.delete(cluster, &[number].into()).await;
             return Err(error);
         }
+        runtime::probe::waypoint("backup-before-manifest").await;
         if let Err(error) = self.write_manifest(store, &manifest).await {
             // A manifest that may exist keeps its hold.
             if store.delete(cluster, &[number].into()).await.is_ok() {
@@ -74,6 +75,7 @@ impl BackupClient {
             }
             return Err(error);
         }
+        runtime::probe::waypoint("backup-manifest-written").await;
         self.advance(manifest.id, BackupState::Completed { bytes: manifest.bytes() }).await?;
         let pruned = match request.keep {
             Some(keep) => self.prune(store, &manifest, keep, is_scheduled).await,
@@ -118,6 +120,7 @@ impl BackupClient {
         let of_partitions = async {
             for &partition in &partitions {
                 self.change_hold(partition, HoldChange::Place { backup: id.0, until_ms: manifest.hold_until_ms }).await?;
+                runtime::probe::waypoint("backup-hold-placed").await;
                 manifest.groups.push(self.write_group(store, name, partition).await.inspect(progress)?);
             }
             Ok::<(), Error>(())
@@ -203,6 +206,7 @@ impl BackupClient {
             }
         }
         let retired = self.placement.edit_backups(soon(), |catalog, _| Ok(catalog.retire(&stored, keep, is_scheduled))).await?;
+        runtime::probe::waypoint("backup-retired").await;
         store.delete(cluster, &retired).await?;
         Ok(retired.into_iter().map(BackupId).collect())
     }

@@ -37,6 +37,7 @@ impl BackupClient {
         if let Some(id) = ending.await? {
             return Err(Error::Refused(format!("nothing was released, as there is no backup {id}: see `keepstone backup list`")));
         }
+        runtime::probe::waypoint("backup-retired").await;
         for (partition, holds) in answers {
             for backup in holds?.into_keys() {
                 if held.contains(&backup) {

@@ -96,11 +96,13 @@ pub(crate) async fn add(follower: &MapFollower, place: usize, disk: &Arc<dyn Dis
     let added = added.filter(|drive| drive.node == node && !open.contains(&drive.id));
     let id = added.ok_or_else(|| Error::Refused("this request was used before: run `keepstone drive add` again".to_owned()))?.id;
     follower.adopt(&map).await;
+    runtime::probe::waypoint("new-drive-mapped").await;
     let (formatted, note) = (disk.clone(), MapNote { founding: follower.founding.clone(), map: LiveMap::clone(&map) });
     let made = disk::run(disk, move || -> Result<(), drive::Error> {
         founding_note::keep(&formatted, &note.founding)?;
         drive::format(&formatted, note.map.head.cluster, id)?;
         founding_note::keep_named(&formatted, crate::notes::map_note::NOTE, &note)?;
+        runtime::probe::blocking_waypoint("new-drive-formatted");
         Ok(finish(&formatted)?)
     });
     match made.await {

@@ -148,6 +148,7 @@ impl DriveReplacer {
         self.storage.add_drive(new, disk.clone()).await.map_err(|error| error.to_string())?;
         let without_replicas = self.host.add_drive(new, disk.clone()).await.map_err(|error| error.to_string());
         if without_replicas.is_ok() {
+            runtime::probe::waypoint("new-drive-log-created").await;
             let marked = disk.clone();
             disk::run(disk, move || mark_replicas_created(&marked)).await.map_err(|error| error.to_string())?;
         }
@@ -278,6 +279,7 @@ async fn make(
         placement::Error::Refused(why) => ReplacementFailure::Refused(why),
         error => ReplacementFailure::Passing(error.to_string()),
     })?;
+    runtime::probe::waypoint("new-drive-mapped").await;
     let mut replaces = vec![former];
     while let Some(earlier) = known.iter().find(|known| Some(&known.drive.id) == replaces.last()) {
         replaces.push(earlier.replaces);
@@ -293,6 +295,7 @@ async fn make(
             .and_then(|()| formatted.sync_dir(""));
         noted.map_err(|error| error.to_string())?;
         drive::format(&formatted, cluster, id).map_err(|error| error.to_string())?;
+        runtime::probe::blocking_waypoint("new-drive-formatted");
         formatted.remove(REQUEST).map_err(|error| error.to_string())
     });
     made.await.map(|()| id).map_err(ReplacementFailure::Refused)

@@ -222,7 +222,8 @@ impl ClusterView {
     async fn ask_nodes(&self, deadline: Instant) -> (BTreeMap<NodeId, ReportAnswer>, report::Addenda) {
         let all: Vec<NodeId> = self.last_map().nodes.iter().map(|node| node.id).collect();
         let soon = || deadline.min(now() + SUSPECT_WAIT);
-        let health = if all.len() > FEW_NODES_MAX { self.placement.health(soon()).await.ok() } else { None };
+        let health =
+            if all.len() > runtime::shrinkable("many-nodes", FEW_NODES_MAX, 1) { self.placement.health(soon()).await.ok() } else { None };
         let (suspects, others): (Vec<NodeId>, Vec<NodeId>) =
             all.into_iter().partition(|node| health.as_ref().is_some_and(|health| health.suspected_nodes.contains(node)));
         let (suspects, others) =

@@ -63,6 +63,7 @@ pub fn keep_named(disk: &Arc<dyn Disk>, name: &str, value: &impl Serialize) -> d
     file.write_at(4, &encoded)?;
     file.sync()?;
     disk.rename(&unfinished, name)?;
+    runtime::probe::blocking_waypoint("note-renamed");
     disk.sync_dir("")
 }
 

@@ -43,7 +43,7 @@ pub async fn fetch_forgotten(
     }
     let (mut forgotten, mut after) = (Vec::new(), String::new());
     while !remotes.is_empty() {
-        let page = placement.list_buckets(&after, BUCKET_PAGE, deadline).await?;
+        let page = placement.list_buckets(&after, runtime::shrinkable("bucket-page", BUCKET_PAGE, 2), deadline).await?;
         let Some(last) = page.last() else { break };
         after.clone_from(&last.name);
         for bucket in page {

@@ -265,7 +265,7 @@ impl VerifyPass<'_> {
                 self.verdict.totals.keys_only_at_remote += 1;
                 self.strays.extend(self.inspector.rules.covers(&self.inspector.link.remote, &entry.key).then_some(entry));
             }
-            if self.strays.len() >= STRAYS_MAX {
+            if self.strays.len() >= runtime::shrinkable("replication-verify-page", STRAYS_MAX, 3) {
                 self.judge_strays().await?;
             }
         }

@@ -139,6 +139,7 @@ impl RestoreAgent {
                 let staged = self.staged.remove(&group).ok_or("the group is not staged")?;
                 let number = staged.recovery_number();
                 self.start(group, staged).await?;
+                runtime::probe::waypoint("restore-group-started").await;
                 self.fence(group, number).await?;
             }
             Step::Announce(members) => {
@@ -174,6 +175,7 @@ impl RestoreAgent {
         let (group, number, is_checked) = (members.group, members.recovery_number(), failover.is_checked);
         let disk = members.voters.first().and_then(|voter| self.table.open_disks().remove(&voter.drive)).ok_or("its drive was closed")?;
         keep_failover(&disk, group, failover).await.map_err(|error| error.to_string())?;
+        runtime::probe::waypoint("failover-noted").await;
         self.staged.insert(group, self.host.stage_complete(&disk, members, from).await?);
         if group != ROOT {
             let restarted = self.staged(group)?.amend(move |rows| metadata::staging::restart_revisions(rows, number)).await?;
@@ -185,7 +187,9 @@ impl RestoreAgent {
         {
             return Err(format!("{why}: mend that"));
         }
+        runtime::probe::waypoint("failover-remembered").await;
         self.fence(group, number).await?;
+        runtime::probe::waypoint("failover-fenced").await;
         let staged = self.staged.remove(&group).ok_or("the group is not staged")?;
         self.start(group, staged).await
     }

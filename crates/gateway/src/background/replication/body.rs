@@ -125,7 +125,7 @@ impl<'a> OutgoingObject<'a> {
         let bytes = usize::try_from(self.record.bytes).unwrap_or(PIECE_BYTES).clamp(1, PIECE_BYTES);
         // Shards and what is made of them are held at once.
         let _admitted = self.sender.resources.admission.copy(bytes * 2, soon()).await.map_err(|_| read::Error::Busy)?;
-        let Some(pieces) = cursor.next(PIECE_BYTES).await? else { return Ok(None) };
+        let Some(pieces) = cursor.next(runtime::shrinkable("replication-piece", PIECE_BYTES, 64 << 10)).await? else { return Ok(None) };
         Ok(Some(pieces.iter().flat_map(|piece| piece.chunks(CHUNK_BYTES).map(|chunk| piece.slice_ref(chunk))).collect()))
     }
 

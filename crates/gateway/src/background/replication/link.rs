@@ -177,7 +177,10 @@ impl LinkWorker {
         if is_undated(&self.status) {
             walks.update_link(partition, link, LinkUpdate::SeenAt(wall_ms()), soon()).await?;
         }
-        if self.status.is_backfilling && self.status.paused.is_none() && self.status.pending.versions < BACKFILL_PENDING_MAX {
+        if self.status.is_backfilling
+            && self.status.paused.is_none()
+            && self.status.pending.versions < runtime::shrinkable("replication-backfill", BACKFILL_PENDING_MAX, 4)
+        {
             for _ in 0..BACKFILL_STEPS {
                 walks.backfill(partition, link, soon()).await?;
             }

@@ -83,6 +83,7 @@ impl<'a> OutgoingUpload<'a> {
         let created = bucket.create_upload(key, headers).await?;
         check_echo(replica, &created.headers)?;
         let remote = RemoteUpload { id: checked_id(created.id)?, change: task.change };
+        runtime::probe::waypoint("replication-upload-created").await;
         let result = TaskResult::UploadOpened(remote.id.clone());
         object.sender.report(TaskReport { place: object.assignment.place.clone(), change: task.change, result }).await?;
         Ok(UploadState::Open(OutgoingUpload { object, remote, arrived: BTreeMap::new() }))
@@ -106,13 +107,14 @@ impl<'a> OutgoingUpload<'a> {
         let OutgoingObject { sender, destination, assignment, source, .. } = self.object;
         let (mut sending, mut sent) = (FuturesUnordered::new(), Vec::new());
         for part in if destination.is_plain() { borders::even(parts) } else { borders::original(parts) } {
-            if sending.len() == STREAMS_MAX {
+            if sending.len() == runtime::shrinkable("replication-streams", STREAMS_MAX, 2) {
                 sent.extend(sending.try_next().await?);
             }
             sending.push(self.send_part(local, part));
         }
         sent.extend(sending.try_collect::<Vec<Part>>().await?);
         sent.sort_by_key(|part| part.number);
+        runtime::probe::waypoint("replication-before-complete").await;
         self.object.check_still_due().await?;
         sender.doubts.expect_etag(&assignment.place, etag_of(&sent));
         destination.bucket.complete_upload(&source.key, &self.remote.id, &sent, headers).await.map_err(|error| {

@@ -91,7 +91,7 @@ pub(crate) fn query_page(rows: &Rows<'_>, after: &str) -> Reply {
         if !replication.remotes.is_empty() || !replication.senders.is_empty() {
             page.extend(buckets::find(rows, &name).map(|bucket| (bucket, BucketReplication { rules: None, ..replication })));
         }
-        page.len() < PAGE_BUCKETS_MAX
+        page.len() < runtime::shrinkable("bucket-page", PAGE_BUCKETS_MAX, 2)
     });
     Reply::ReplicatedBuckets(page)
 }

@@ -4,7 +4,7 @@
 
 use super::CHOSEN_MAX;
 use crate::Error;
-use crate::policy::move_choice::{LargeSlot, MANY_NODES, NextMove};
+use crate::policy::move_choice::{LargeSlot, NextMove, many_nodes};
 use crate::root::volumes::works::works_max;
 use crate::rows::Plan;
 use crate::service::following::StoredCluster;
@@ -19,7 +19,7 @@ const NO_DRIVE: &str = "no drive is free (it needs 5% free space and no slot of 
 impl StoredCluster {
     /// The volumes in one batch.
     pub fn batch_size(&self) -> usize {
-        if self.moves().node_count() >= MANY_NODES { CHOSEN_MAX } else { 1 }
+        if self.moves().node_count() >= many_nodes() { CHOSEN_MAX } else { 1 }
     }
 }
 
@@ -27,7 +27,7 @@ impl State {
     /// `None` unless the last count found the volume's slots large.
     pub fn large_slot(&self, volume: VolumeId) -> Option<LargeSlot> {
         let bytes = self.slot_moves.counted.slot_bytes(volume);
-        (bytes > SLOT_BYTES_MAX)
+        (bytes > runtime::shrinkable("large-slot", SLOT_BYTES_MAX, 128 << 10))
             .then(|| LargeSlot { bytes, begun_on: self.healing.pauses.get(&volume).and_then(|backoff| backoff.begun_on) })
     }
 }

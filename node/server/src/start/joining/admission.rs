@@ -95,6 +95,7 @@ impl Admissions {
         let note = |map: &LiveMap| MapNote { founding: follower.founding.clone(), map: map.clone() };
         follower.announce(&note(&map), true).await?;
         let (node, map) = placement.join_node(Some(hash), newcomer, wall_ms(), deadline).await?;
+        runtime::probe::waypoint("join-node-entered").await;
         // From its note, a sole founder knows never to found the cluster again.
         follower.adopt(&map).await;
         if timeout_at(deadline, follower.written.subscribe().wait_for(|written| *written >= map.head.version)).await.is_err() {
