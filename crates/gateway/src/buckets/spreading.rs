@@ -5,8 +5,9 @@
 
 use super::setting::half_set;
 use super::{Buckets, Steps, reference, soon};
+use crate::error;
 use crate::events::configuration;
-use crate::{error, lock};
+use crate::values::lock;
 use metadata::Protection;
 use placement::{AccessPart, Bucket, BucketAccess, BucketState, BucketView};
 use protocol::BucketId;
@@ -55,7 +56,9 @@ impl Steps {
     }
 
     async fn spread_once(&self, view: &BucketView, deadline: Instant) -> S3Result<()> {
+        runtime::probe::waypoint("bucket-spreading-begun").await;
         self.send_access(&view.bucket, &view.access, deadline).await?;
+        runtime::probe::waypoint("bucket-spreading-everywhere").await;
         self.placement.finish_spreading(&view.bucket.name, view.bucket.attempt, deadline).await.map_err(error::of_placement)
     }
 

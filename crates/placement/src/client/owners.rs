@@ -3,14 +3,14 @@
 
 use super::Client;
 use crate::Error;
-use crate::accounts::{Account, FULL, Holder, KeyOwner, StoredPolicy, User};
 use crate::commands::{Command, Reply, applied_somehow};
+use crate::directory::accounts::{Account, FULL, Holder, KeyOwner, StoredPolicy, User};
+use crate::directory::imported_keys::ImportedKey;
+use crate::directory::roles::{KeyMark, Role, SessionMark};
+use crate::directory::tenants::{Quota, RateLimit};
 use crate::directory::{Directory, Edit, Row};
-use crate::imported_keys::ImportedKey;
 use crate::level::{LEVEL_6, LEVEL_8};
-use crate::roles::{KeyMark, Role, SessionMark};
 use crate::rows::{Identity, SALT_BYTES};
-use crate::tenants::{Quota, RateLimit};
 use access::{AccountId, Kind, Policy};
 use runtime::time::Instant;
 
@@ -125,6 +125,24 @@ impl Client {
                 }
             }
             give_key(directory, edit, access_key, &Holder::User { account: owner.account, name, policies: Some(policies.to_vec()) })
+        })
+        .await
+    }
+
+    /// Create a user without a key, and return whether it is new. Refused if it exists with other policies. Requires level 3.
+    #[runtime::boxed]
+    pub async fn create_user(&self, account: AccountId, name: &str, policies: &[String], deadline: Instant) -> Result<bool, Error> {
+        check_name(name)?;
+        self.require_level_of(crate::level::LEVEL_3, deadline).await?;
+        self.require_level_for(policies, deadline).await?;
+        self.edit(deadline, |directory, edit| {
+            existing(directory, account)?;
+            let row = User::row_name(account, name);
+            match directory.get::<User>(&row) {
+                None => put_user(directory, edit, &row, policies.to_vec()).map(|()| true),
+                Some(user) if user.policies == sorted(policies.to_vec()) => Ok(false),
+                Some(_) => refuse(format!("the user {name} exists with other policies: use `keepstone policy attach` and `detach`")),
+            }
         })
         .await
     }

@@ -7,8 +7,8 @@
 use super::State;
 use super::following::StoredCluster;
 use crate::Error;
-use crate::open_volumes::Decision;
-use crate::scheme_choice::SchemeChoice;
+use crate::policy::scheme_choice::SchemeChoice;
+use crate::soft_state::open_volumes::Decision;
 use protocol::{ClassName, DriveId, NodeId, SlotPlace, Volume, VolumeState};
 use runtime::time::Instant;
 use std::collections::BTreeSet;
@@ -37,7 +37,7 @@ pub(super) struct VolumeOffer {
 
 impl StoredCluster {
     pub fn has_few_drives(&self) -> bool {
-        self.live.drives.len() <= FEW_DRIVES_MAX
+        self.live.drives.len() <= runtime::shrinkable("many-drives", FEW_DRIVES_MAX, 0)
     }
 }
 

@@ -5,9 +5,9 @@
 use super::RootLeader;
 use crate::Error;
 use crate::commands::{Query, Reply, unexpected};
+use crate::messages::tally::{TallyRequest, VolumeCounter, VolumeTally};
 use crate::root::volumes::PAGE_MAX;
-use crate::tally::{TallyRequest, VolumeCounter, VolumeTally};
-use crate::volume_table::{VolumeRow, VolumeTable};
+use crate::soft_state::volume_table::{VolumeRow, VolumeTable};
 use protocol::VolumeId;
 use runtime::jobs::{Job, JobPace};
 use runtime::sync::MutexGuard;
@@ -45,7 +45,7 @@ pub(super) async fn follow_volumes(root_leader: Arc<RootLeader>, job: Job) {
 pub(super) async fn scan(table: &VolumeTable, mut visit: impl FnMut(VolumeId, &VolumeRow)) {
     let mut rows = table.rows.iter();
     loop {
-        rows.by_ref().take(ROWS_AT_ONCE).for_each(|(id, row)| visit(*id, row));
+        rows.by_ref().take(runtime::shrinkable("volume-page", ROWS_AT_ONCE, 5)).for_each(|(id, row)| visit(*id, row));
         if rows.len() == 0 {
             return;
         }

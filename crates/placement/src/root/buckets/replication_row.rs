@@ -3,8 +3,8 @@
 //! Always holds: the seed never changes. Rules and accepted replicas imply enabled versioning. Every remote that rules name exists.
 
 use crate::commands::{LEVEL_6, Reply};
-use crate::replication::{AcceptedSender, BucketReplication, ReplicationChange, SENDERS_MAX, SenderKind};
 use crate::root::{buckets, decode_row, identities, tables};
+use crate::rows::replication::{AcceptedSender, BucketReplication, ReplicationChange, SENDERS_MAX, SenderKind};
 use crate::{Error, refusals};
 use bytes::Bytes;
 use consensus::{Rows, RowsMut};
@@ -91,7 +91,7 @@ pub(crate) fn query_page(rows: &Rows<'_>, after: &str) -> Reply {
         if !replication.remotes.is_empty() || !replication.senders.is_empty() {
             page.extend(buckets::find(rows, &name).map(|bucket| (bucket, BucketReplication { rules: None, ..replication })));
         }
-        page.len() < PAGE_BUCKETS_MAX
+        page.len() < runtime::shrinkable("bucket-page", PAGE_BUCKETS_MAX, 2)
     });
     Reply::ReplicatedBuckets(page)
 }

@@ -1,0 +1,470 @@
+//! Runs s3s between the gate and the operations. s3s verifies signatures, parses the request, calls the operation and writes the reply.
+//!
+//! Two kinds of request pass s3s twice, because they must change *after* verification and *before* parsing:
+//! - Requests with an XML body. s3s can neither decode it from aws-chunked nor verify its digests.
+//! - Requests that s3s would read differently from S3 (`gate/restated.rs`), or does not know (`control.rs`).
+//!
+//! The first pass ends in [`RewriteRoute`], which runs only for screened requests. It puts the changed request into the response's
+//! extensions, without its signature but with a [`VerifiedMark`].
+//!
+//! Always holds: an operation is called only if s3s verified the signature, if there is one, and resolved the same operation and path as
+//! the gate. The request has then passed the [`Screen`] before its body was read, and a signed one again after its document.
+//!
+//! s3s logs `Authorization` at debug level, so the node's log filter must contain `s3s=off`.
+
+use std::sync::{Arc, Mutex};
+
+use async_trait::async_trait;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::{Bytes, BytesMut};
+use futures::StreamExt;
+use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
+use md5::{Digest, Md5};
+use protocol::limits::XML_BYTES_MAX;
+use s3s::access::{S3Access, S3AccessContext};
+use s3s::checksum::ChecksumHasher;
+use s3s::config::{S3Config, StaticConfigProvider};
+use s3s::crypto::Checksum as _;
+use s3s::dto::{
+    CompleteMultipartUploadInput, CopyObjectInput, CreateMultipartUploadInput, DeleteObjectInput, GetObjectInput, HeadObjectInput,
+    Metadata, PutObjectInput, StreamingBlob, UploadPartCopyInput, UploadPartInput,
+};
+use s3s::route::S3Route;
+use s3s::service::{S3Service, S3ServiceBuilder};
+use s3s::{Body, HttpRequest, HttpResponse, S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result, TrailingHeaders};
+use subtle::ConstantTimeEq;
+
+use crate::body::digest;
+use crate::body::{DecodedBody, classify};
+use crate::documents::diagnosis;
+use crate::documents::normal_form;
+use crate::documents::supplement::{BlockedType, Supplement};
+use crate::gate::Gate;
+use crate::gate::framing::{Framing, checksum_header};
+use crate::gate::operation::{Content, Operation};
+use crate::gate::permitted::ALGORITHMS;
+use crate::gate::refusal::Refusal;
+use crate::http::body_notes::BodyNotes;
+use crate::http::control;
+use crate::http::facts::{FormMetadata, RequestFacts};
+use crate::http::reply::RequestEcho;
+use crate::operations::{Order, interleave};
+use crate::permission::Screen;
+use crate::tenants::Tenants;
+use crate::values::text;
+
+/// s3s, set up.
+pub struct Dispatch {
+    service: S3Service,
+    pub screen: Arc<Screen>,
+}
+
+/// Marks the second pass of a request. Only [`RewriteRoute`] makes one; clients cannot send extensions.
+#[derive(Clone)]
+struct VerifiedMark;
+
+/// The request of the second pass.
+#[derive(Clone)]
+struct SecondPass(Arc<Mutex<Option<HttpRequest>>>);
+
+impl Dispatch {
+    pub fn new(operations: impl S3, gate: &Gate, tenants: Tenants) -> Dispatch {
+        let mut config = S3Config::default();
+        config.xml_max_body_size = XML_BYTES_MAX;
+        config.post_object_max_file_size = 0;
+        config.form_max_field_size = 0;
+        config.form_max_fields_size = 0;
+        config.form_max_parts = 0;
+        // The gate has judged the date, by our own clock.
+        config.presigned_url_max_skew_time_secs = u32::MAX;
+
+        let mut builder = S3ServiceBuilder::new(operations);
+        builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
+        builder.set_auth(gate.identities.clone());
+        builder.set_host(gate.hosts.clone());
+        let screen = Arc::new(Screen::new(gate, tenants));
+        builder.set_access(AccessHook(screen.clone()));
+        builder.set_route(RewriteRoute(screen.clone()));
+        Dispatch { service: builder.build(), screen }
+    }
+
+    /// Serve an admitted request, which carries its [`RequestFacts`].
+    pub async fn call(&self, request: HttpRequest) -> HttpResponse {
+        let asked = request.extensions().get::<RequestFacts>().map(|facts| RequestEcho::of(&request, facts));
+        let mut response = self.pass(request).await;
+        if let Some(second) = response.extensions_mut().remove::<SecondPass>() {
+            let request = second.0.lock().expect("no holder panics").take().expect("the first pass left it here, once");
+            let document = request.body().bytes();
+            response = self.pass(request).await;
+            if let Some(document) = document.filter(|_| response.status().is_client_error()) {
+                diagnosis::explain(&mut response, &document);
+            }
+        }
+        if let Some(blocked) = response.extensions_mut().remove::<BlockedType>()
+            && let Some(document) = response.body().bytes()
+        {
+            *response.body_mut() = Body::from(blocked.added_to(&document));
+        }
+        // s3s drops the status that an operation sets.
+        if let Some(status) = response.extensions_mut().remove::<http::StatusCode>() {
+            *response.status_mut() = status;
+        }
+        if let Some(order) = response.extensions_mut().remove::<Order>()
+            && let Some(document) = response.body().bytes()
+        {
+            *response.body_mut() = Body::from(interleave(&document, &order));
+        }
+        if let Some(asked) = asked {
+            asked.complete(&mut response);
+        }
+        response
+    }
+
+    async fn pass(&self, request: HttpRequest) -> HttpResponse {
+        match self.service.call(request).await {
+            Ok(response) => response,
+            Err(error) => {
+                tracing::error!(?error, "s3s cannot write a response");
+                Refusal::new(S3ErrorCode::InternalError, "The response cannot be written.").into_response()
+            }
+        }
+    }
+}
+
+/// Fill in the headers that are stored with an object and were hidden from s3s.
+macro_rules! texts {
+    ($request:ident) => {{
+        let restated = facts(&$request.extensions).restated.clone();
+        let kept = |name: HeaderName| restated.kept().get(name).map(text::kept);
+        let input = &mut $request.input;
+        input.cache_control = kept(header::CACHE_CONTROL).or(input.cache_control.take());
+        input.content_disposition = kept(header::CONTENT_DISPOSITION).or(input.content_disposition.take());
+        input.content_encoding = kept(header::CONTENT_ENCODING).or(input.content_encoding.take());
+        input.content_language = kept(header::CONTENT_LANGUAGE).or(input.content_language.take());
+        input.content_type = kept(header::CONTENT_TYPE).or(input.content_type.take());
+        for (name, value) in restated.kept() {
+            if let Some(name) = name.as_str().strip_prefix("x-amz-meta-") {
+                let value = String::from_utf8_lossy(value.as_bytes()).into_owned();
+                input.metadata.get_or_insert_with(Metadata::default).insert(name.to_owned(), value);
+            }
+        }
+        strip_aws_chunked(&mut $request.headers, &mut input.content_encoding);
+    }};
+}
+
+/// The last look at a request before its operation is called.
+struct AccessHook(Arc<Screen>);
+
+#[async_trait]
+impl S3Access for AccessHook {
+    async fn check(&self, cx: &mut S3AccessContext<'_>) -> S3Result<()> {
+        let admitted =
+            cx.extensions_mut().get::<RequestFacts>().map(|facts| (control::served_as(facts.operation).name(), facts.path.clone()));
+        let found = cx.s3_op().name();
+        if !admitted.as_ref().is_some_and(|(name, path)| *name == found && **path == *cx.s3_path()) {
+            tracing::error!(?admitted, found, "gate and s3s disagree about a request");
+            return Err(S3Error::with_message(S3ErrorCode::NotImplemented, "The request is ambiguous."));
+        }
+        if cx.extensions_mut().get::<VerifiedMark>().is_some() {
+            return Ok(());
+        }
+        let signer = cx.credentials().map(|credentials| credentials.access_key.clone());
+        let (uri, headers) = (cx.uri().clone(), cx.headers().clone());
+        self.0.pass(signer.as_deref(), &uri, headers, cx.extensions_mut()).await
+    }
+
+    async fn put_object(&self, request: &mut S3Request<PutObjectInput>) -> S3Result<()> {
+        restore(request);
+        texts!(request);
+        if let Some(FormMetadata(metadata)) = request.extensions.remove() {
+            request.input.metadata.get_or_insert_with(Metadata::default).extend(metadata);
+        }
+        request.trailing_headers = trailers(request);
+        let body = request.input.body.take();
+        (request.input.body, request.input.content_length) = guard_content(&request.extensions, body);
+        Ok(())
+    }
+
+    async fn upload_part(&self, request: &mut S3Request<UploadPartInput>) -> S3Result<()> {
+        strip_aws_chunked(&mut request.headers, &mut None);
+        request.trailing_headers = trailers(request);
+        let body = request.input.body.take();
+        (request.input.body, request.input.content_length) = guard_content(&request.extensions, body);
+        Ok(())
+    }
+
+    async fn create_multipart_upload(&self, request: &mut S3Request<CreateMultipartUploadInput>) -> S3Result<()> {
+        restore(request);
+        texts!(request);
+        Ok(())
+    }
+
+    async fn copy_object(&self, request: &mut S3Request<CopyObjectInput>) -> S3Result<()> {
+        restore(request);
+        texts!(request);
+        Ok(())
+    }
+
+    async fn upload_part_copy(&self, request: &mut S3Request<UploadPartCopyInput>) -> S3Result<()> {
+        restore(request);
+        Ok(())
+    }
+
+    async fn complete_multipart_upload(&self, request: &mut S3Request<CompleteMultipartUploadInput>) -> S3Result<()> {
+        restore(request);
+        Ok(())
+    }
+
+    async fn delete_object(&self, request: &mut S3Request<DeleteObjectInput>) -> S3Result<()> {
+        restore(request);
+        Ok(())
+    }
+
+    async fn get_object(&self, request: &mut S3Request<GetObjectInput>) -> S3Result<()> {
+        restore(request);
+        Ok(())
+    }
+
+    async fn head_object(&self, request: &mut S3Request<HeadObjectInput>) -> S3Result<()> {
+        restore(request);
+        Ok(())
+    }
+}
+
+fn facts(extensions: &Extensions) -> &RequestFacts {
+    extensions.get::<RequestFacts>().expect("the access hook has just found them")
+}
+
+/// Give the operation the headers that s3s was not to see.
+fn restore<T>(request: &mut S3Request<T>) {
+    facts(&request.extensions).restated.restore(&mut request.headers);
+}
+
+/// The trailers from the pass that decoded the body.
+fn trailers<T>(request: &S3Request<T>) -> Option<TrailingHeaders> {
+    request.trailing_headers.clone().or_else(|| request.extensions.get::<TrailingHeaders>().cloned())
+}
+
+/// The body as the operation reads it, and its length after decoding.
+fn guard_content(extensions: &Extensions, body: Option<StreamingBlob>) -> (Option<StreamingBlob>, Option<i64>) {
+    let facts = facts(extensions);
+    let length = facts.framing.length();
+    let body = body.unwrap_or_else(|| StreamingBlob::from(Body::empty()));
+    let body = match facts.framing {
+        // The reader of the form judges its length.
+        Framing::Form { .. } => body,
+        _ => StreamingBlob::new(DecodedBody::new(body, length, facts.body.clone())),
+    };
+    (Some(body), Some(i64::try_from(length).expect("at most 5 GiB")))
+}
+
+/// `aws-chunked` says how the request is framed; operations are not to see it.
+fn strip_aws_chunked(headers: &mut HeaderMap, field: &mut Option<String>) {
+    *field = field.take().and_then(text::without_aws_chunked);
+    let Some(encodings) = headers.get(header::CONTENT_ENCODING).and_then(|value| value.to_str().ok()) else { return };
+    match text::without_aws_chunked(encodings.to_owned()).and_then(|kept| HeaderValue::try_from(kept).ok()) {
+        Some(kept) => headers.insert(header::CONTENT_ENCODING, kept),
+        None => headers.remove(header::CONTENT_ENCODING),
+    };
+}
+
+/// Changes verified requests between their passes.
+struct RewriteRoute(Arc<Screen>);
+
+#[async_trait]
+impl S3Route for RewriteRoute {
+    fn is_match(&self, _method: &Method, _uri: &Uri, _headers: &HeaderMap, extensions: &mut Extensions) -> bool {
+        let is_first = extensions.get::<VerifiedMark>().is_none();
+        let must_change =
+            |facts: &RequestFacts| facts.content == Content::Xml || facts.restated.is_any() || facts.operation.is_of_control();
+        is_first && extensions.get::<RequestFacts>().is_some_and(must_change)
+    }
+
+    async fn check_access(&self, request: &mut S3Request<Body>) -> S3Result<()> {
+        let signer = request.credentials.as_ref().map(|credentials| credentials.access_key.as_str());
+        self.0.pass(signer, &request.uri, request.headers.clone(), &mut request.extensions).await
+    }
+
+    async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
+        let second = change(&self.0, request).await?;
+        let mut response = S3Response::new(Body::empty());
+        response.extensions.insert(SecondPass(Arc::new(Mutex::new(Some(second)))));
+        Ok(response)
+    }
+}
+
+async fn change(screen: &Screen, request: S3Request<Body>) -> S3Result<HttpRequest> {
+    let S3Request { input: mut body, method, uri, mut headers, mut extensions, trailing_headers, credentials, .. } = request;
+    let facts = facts(&extensions).clone();
+    let mut supplement = Supplement::of_head(facts.operation, &uri, &headers);
+    if facts.restated.drops_body {
+        read_document(&mut body, &facts).await?;
+        headers.remove(header::CONTENT_LENGTH);
+        body = Body::empty();
+    }
+    if facts.content == Content::Xml {
+        let document = read_document(&mut body, &facts).await?;
+        if let Some(notes) = extensions.get::<BodyNotes>() {
+            notes.note_document(&document);
+        }
+        let trailers = trailing_headers.as_ref().and_then(TrailingHeaders::take).unwrap_or_default();
+        facts.restated.restate(&mut headers);
+        verify_document(&document, facts.operation, &facts.framing, &headers, &trailers)?;
+        let mut document =
+            if facts.operation == Operation::PutBucketPolicy { document } else { normal_form::restate(&document, facts.operation)? };
+        supplement.take_from(facts.operation, &mut document)?;
+        headers.insert(header::CONTENT_LENGTH, HeaderValue::from(document.len()));
+        body = Body::from(document);
+    }
+    if let Some(credentials) = credentials.filter(|_| facts.content == Content::Xml || facts.restated.drops_body) {
+        screen.pass_again(&credentials, &uri, headers.clone(), &mut extensions).await?;
+    }
+    facts.restated.restate(&mut headers);
+    headers.remove(header::AUTHORIZATION);
+    if facts.content == Content::Bytes {
+        // The body is decoded; what was announced of it is still to be compared.
+        if let Some(trailers) = trailing_headers {
+            extensions.insert(trailers);
+        }
+    } else {
+        strip_aws_chunked(&mut headers, &mut None);
+        for name in ["x-amz-content-sha256", "x-amz-decoded-content-length", "x-amz-trailer", "transfer-encoding"] {
+            headers.remove(name);
+        }
+    }
+    extensions.insert(supplement);
+    extensions.insert(VerifiedMark);
+
+    let mut request = HttpRequest::new(body);
+    *request.method_mut() = method;
+    *request.uri_mut() = without_signature(uri, &facts)?;
+    *request.headers_mut() = headers;
+    *request.extensions_mut() = extensions;
+    if facts.operation.is_of_control() {
+        control::translate(&mut request, &facts);
+    }
+    Ok(request)
+}
+
+fn without_signature(uri: Uri, facts: &RequestFacts) -> S3Result<Uri> {
+    let query = facts.restated.query(uri.query().unwrap_or_default(), |name| facts.mechanism.is_parameter(name));
+    let path_and_query = if query.is_empty() { uri.path().to_owned() } else { format!("{}?{query}", uri.path()) };
+    let invalid = |_| S3Error::new(S3ErrorCode::InvalidURI);
+    path_and_query.parse::<Uri>().map_err(invalid)
+}
+
+async fn read_document(body: &mut Body, facts: &RequestFacts) -> S3Result<Bytes> {
+    let mut document = BytesMut::new();
+    while let Some(piece) = body.next().await {
+        let piece = piece.map_err(|error| {
+            // A failure that the body already recorded takes precedence.
+            let (code, message) = classify(&error.to_string());
+            facts.body.fail(code.clone(), message);
+            S3Error::with_message(code, message)
+        })?;
+        if document.len() + piece.len() > XML_BYTES_MAX {
+            return Err(S3Error::with_message(S3ErrorCode::MaxMessageLengthExceeded, "Your request was too large."));
+        }
+        document.extend_from_slice(&piece);
+    }
+    if document.len() as u64 != facts.framing.length() {
+        return Err(S3Error::with_message(S3ErrorCode::IncompleteBody, "The body is not as long as announced."));
+    }
+    Ok(document.freeze())
+}
+
+/// Compare every digest that the request gives of its document.
+fn verify_document(document: &Bytes, operation: Operation, framing: &Framing, headers: &HeaderMap, trailers: &HeaderMap) -> S3Result<()> {
+    let payload = headers.get("x-amz-content-sha256").map(HeaderValue::as_bytes).unwrap_or_default();
+    // A hash of the payload, or signed chunks, were verified on the way here.
+    let mut verified = payload.len() == 64 || matches!(framing, Framing::Chunked { signed: true, .. });
+    if let Some(given) = headers.get("content-md5") {
+        let given = BASE64.decode(given.as_bytes()).ok().filter(|digest| digest.len() == 16);
+        let given = given.ok_or_else(|| S3Error::with_message(S3ErrorCode::InvalidDigest, "The Content-MD5 you specified was invalid."))?;
+        let calculated = Md5::digest(document);
+        if !bool::from(calculated.as_slice().ct_eq(&given)) {
+            return Err(digest::bad_md5(&given, &calculated));
+        }
+        verified = true;
+    }
+    // On CompleteMultipartUpload the checksums are those of the object.
+    if operation != Operation::CompleteMultipartUpload {
+        for algorithm in ALGORITHMS {
+            let name = checksum_header(algorithm);
+            for given in [headers.get(&name), trailers.get(&name)].into_iter().flatten() {
+                let given = BASE64
+                    .decode(given.as_bytes())
+                    .map_err(|_| S3Error::with_message(S3ErrorCode::InvalidRequest, format!("Value for {name} header is invalid.")))?;
+                if BASE64.encode(given) != checksum(algorithm, document) {
+                    return Err(bad_digest(algorithm));
+                }
+                verified = true;
+            }
+        }
+        // A byte that was damaged on the way would delete what it should not.
+        if !verified && matches!(operation, Operation::DeleteObjects | Operation::PutBucketLifecycleConfiguration) {
+            return Err(S3Error::with_message(
+                S3ErrorCode::InvalidRequest,
+                "Missing required header for this request: Content-MD5 OR x-amz-checksum-*",
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn bad_digest(name: &str) -> S3Error {
+    S3Error::with_message(S3ErrorCode::BadDigest, format!("The {name} you specified did not match the calculated checksum."))
+}
+
+/// Base64 of the checksum of one of [`ALGORITHMS`].
+fn checksum(algorithm: &str, bytes: &[u8]) -> String {
+    let mut hasher = ChecksumHasher::default();
+    match algorithm {
+        "CRC32" => hasher.crc32 = Some(s3s::crypto::Crc32::new()),
+        "CRC32C" => hasher.crc32c = Some(s3s::crypto::Crc32c::new()),
+        "CRC64NVME" => hasher.crc64nvme = Some(s3s::crypto::Crc64Nvme::new()),
+        "SHA1" => hasher.sha1 = Some(s3s::crypto::Sha1::new()),
+        "SHA256" => hasher.sha256 = Some(s3s::crypto::Sha256::new()),
+        other => unreachable!("{other} is not in the table"),
+    }
+    hasher.update(bytes);
+    let sums = hasher.finalize();
+    let given = [sums.checksum_crc32, sums.checksum_crc32c, sums.checksum_crc64nvme, sums.checksum_sha1, sums.checksum_sha256];
+    given.into_iter().flatten().next().expect("one algorithm was set")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn documents_are_compared_with_every_digest() {
+        let document = Bytes::from_static(b"hello");
+        let plain = Framing::Plain { length: 5 };
+        let verify = |operation, pairs: &[(&'static str, &'static str)], trailers: &[(&'static str, &'static str)]| {
+            let map = |pairs: &[(&'static str, &'static str)]| {
+                pairs.iter().map(|(name, value)| (http::HeaderName::from_static(name), HeaderValue::from_static(value))).collect()
+            };
+            verify_document(&document, operation, &plain, &map(pairs), &map(trailers)).map_err(|error| error.code().clone())
+        };
+        use S3ErrorCode::*;
+        let delete = Operation::DeleteObjects;
+        assert_eq!(verify(delete, &[], &[]), Err(InvalidRequest));
+        assert_eq!(verify(delete, &[("content-md5", "XUFAKrxLKna5cZ2REBfFkg==")], &[]), Ok(()));
+        assert_eq!(verify(delete, &[("content-md5", "XUFAKrxLKna5cZ2REBfFkQ==")], &[]), Err(BadDigest));
+        assert_eq!(verify(delete, &[("content-md5", "XUFAKrxL")], &[]), Err(InvalidDigest));
+        assert_eq!(verify(delete, &[("x-amz-checksum-crc32", "NhCmhg==")], &[]), Ok(()));
+        assert_eq!(verify(delete, &[("x-amz-checksum-crc32", "NhCmhw==")], &[]), Err(BadDigest));
+        assert_eq!(verify(delete, &[("x-amz-checksum-crc32", "?")], &[]), Err(InvalidRequest));
+        assert_eq!(verify(delete, &[("x-amz-checksum-crc32c", "mnG7TA==")], &[]), Ok(()));
+        assert_eq!(verify(delete, &[("x-amz-checksum-crc64nvme", "M3eFcAZSQlc=")], &[]), Ok(()));
+        assert_eq!(verify(delete, &[("x-amz-checksum-sha1", "qvTGHdzF6KLavt4PO0gs2a6pQ00=")], &[]), Ok(()));
+        assert_eq!(verify(delete, &[("x-amz-checksum-sha256", "LPJNul+wow4m6DsqxbninhsWHlwfp0JecwQzYpOLmCQ=")], &[]), Ok(()));
+        assert_eq!(verify(delete, &[], &[("x-amz-checksum-crc32", "NhCmhg==")]), Ok(()));
+        assert_eq!(verify(delete, &[], &[("x-amz-checksum-crc32", "NhCmhw==")]), Err(BadDigest));
+        let complete = Operation::CompleteMultipartUpload;
+        assert_eq!(verify(complete, &[("x-amz-checksum-crc32", "AAAAAA==")], &[]), Ok(()));
+        assert_eq!(verify(complete, &[("content-md5", "XUFAKrxLKna5cZ2REBfFkQ==")], &[]), Err(BadDigest));
+    }
+}

@@ -1,0 +1,231 @@
+//! The repairer of a node's drives: carries out the work whose target is on this node. `slot_repairer/` has one part per job.
+//!
+//! It polls the root leader for work, and cancels work that the leader no longer lists. No other node fills or removes slots here. If the
+//! repairer dies, its drives go silent with it, which the leader notices anyway.
+
+mod comparing;
+mod fill;
+mod following;
+mod holders;
+mod last_copies;
+mod passes;
+mod proving;
+mod removed_slots;
+mod schedule;
+mod shard;
+mod vacuum;
+
+use crate::losses::Losses;
+use fill::FillError;
+use last_copies::NeededStrays;
+use metadata::Walks;
+use placement::{DriveRoom, Error, RoomySlot, Work};
+use protocol::{DriveId, GroupId, NodeId, SlotIndex, VolumeId};
+use runtime::jobs::JobPace;
+use runtime::sync::Semaphore;
+use runtime::task::{Task, spawn};
+use runtime::time::{now, sleep};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+pub use passes::ComparisonProgress;
+pub use proving::listing::{LossFinding, UnreadableObject};
+pub use schedule::ComparisonSchedule;
+
+/// How often the root's leader is asked for work.
+const ASK_EVERY: Duration = Duration::from_secs(2);
+/// How often slots with room are reported.
+const TELL_EVERY: Duration = Duration::from_secs(1);
+/// The longest wait for its answer.
+const ANSWER_WAIT: Duration = Duration::from_secs(5);
+/// Most damaged slots per drive in one report. The others follow once these are rebuilt.
+const DAMAGED_MAX: usize = 8;
+/// Most slots with room in one report, per drive and scheme. The emptiest are chosen.
+const ROOMY_MAX: usize = 32;
+/// The pause before an outcome is reported again.
+const PAUSE: Duration = Duration::from_secs(1);
+/// Chunks of blobs that are rebuilt at a time, for all slots together: each is held in memory.
+const CHUNKS_AT_ONCE: usize = 2;
+
+/// Fills slots on the drives of a node.
+pub struct SlotRepairer {
+    node: NodeId,
+    placement: placement::Client,
+    storage: storage::Client,
+    server: Arc<storage::Server>,
+    walks: Walks,
+    /// All partitions of the cluster. Any of them may reference a blob.
+    partitions: Vec<GroupId>,
+    /// The root group has confirmed `partitions`. Its list never changes, and comes with the whole first map.
+    knows_partitions: AtomicBool,
+    /// The age of the oldest object read in progress at this node's gateway.
+    reading: Box<dyn Fn() -> Duration + Send + Sync>,
+    chunks: Semaphore,
+    filled_bytes: AtomicU64,
+    /// Some of this node's damaged slots.
+    damaged: Mutex<Vec<(DriveId, VolumeId, SlotIndex)>>,
+    /// Objects that cannot be read, as this node knows them.
+    losses: Arc<Losses>,
+    /// Stray slots that hold last copies.
+    needed: Mutex<NeededStrays>,
+    followed: Mutex<following::FollowedMap>,
+    passes: passes::Passes,
+}
+
+impl SlotRepairer {
+    pub fn new(
+        node: NodeId,
+        placement: placement::Client,
+        storage: storage::Client,
+        server: Arc<storage::Server>,
+        walks: Walks,
+        partitions: Vec<GroupId>,
+        reading: impl Fn() -> Duration + Send + Sync + 'static,
+    ) -> Arc<SlotRepairer> {
+        let chunks = Semaphore::new(CHUNKS_AT_ONCE);
+        Arc::new(SlotRepairer {
+            node,
+            placement,
+            storage,
+            server,
+            walks,
+            partitions,
+            knows_partitions: AtomicBool::new(false),
+            reading: Box::new(reading),
+            chunks,
+            filled_bytes: AtomicU64::new(0),
+            damaged: Mutex::default(),
+            losses: Arc::default(),
+            needed: Mutex::default(),
+            followed: Mutex::default(),
+            passes: passes::Passes::default(),
+        })
+    }
+
+    /// Carry out work, and compare slots on `schedule`, until the task is dropped.
+    pub fn run(self: &Arc<SlotRepairer>, schedule: ComparisonSchedule) -> Task<()> {
+        let repairer = self.clone();
+        spawn(async move {
+            // Separate from polling, because a failing drive may be slow to answer.
+            let _looking = spawn(repairer.clone().look_for_damage());
+            let _comparing = repairer.placement.job("compare-slots").spawn_vital(repairer.clone().compare_slots(schedule));
+            let _telling = spawn(repairer.clone().tell_room());
+            let _waste = spawn(repairer.clone().tell_waste());
+            let _removed = spawn(repairer.clone().delete_removed_slots());
+            let _needed = spawn(repairer.clone().tell_last_copies());
+            repairer.ask_for_work().await;
+        })
+    }
+
+    async fn ask_for_work(self: Arc<SlotRepairer>) {
+        let job = self.placement.job("rebuild-slots");
+        let parts = job.clone();
+        let round = async move |under_way: &mut BTreeMap<u64, Task<()>>| {
+            // A copy of the node would fill a slot on its own drives, and the layout would then name the original's.
+            let damaged = if self.placement.stands_aside() { Vec::new() } else { self.damaged() };
+            let mut works = self.placement.works(self.node, &damaged, (self.reading)(), now() + ANSWER_WAIT).await?;
+            works.retain(|_| !self.placement.stands_aside());
+            under_way.retain(|attempt, task| !task.is_finished() && works.iter().any(|work| work.attempt == *attempt));
+            for work in works {
+                under_way.entry(work.attempt).or_insert_with(|| parts.spawn_part(self.clone().carry_out(work)));
+            }
+            Ok(())
+        };
+        job.repeat(JobPace::every(ASK_EVERY).at_once(), round).await;
+    }
+
+    /// Keep the list of damaged slots current.
+    async fn look_for_damage(self: Arc<SlotRepairer>) {
+        let job = self.placement.job("find-damage");
+        let round = async move |(): &mut ()| {
+            let damaged = self.server.damaged_slots(DAMAGED_MAX).await;
+            let damaged = damaged.into_iter().map(|(drive, at)| (drive, at.volume, at.slot)).collect();
+            *self.damaged.lock().expect("nothing panics under this lock") = damaged;
+            Ok(())
+        };
+        job.repeat(JobPace::every(ASK_EVERY).at_once(), round).await;
+    }
+
+    /// Report slots with room. Open volumes are included, so that the leader already knows when they get sealed.
+    async fn tell_room(self: Arc<SlotRepairer>) {
+        let job = self.placement.job("report-room");
+        let round = async move |(): &mut ()| {
+            let mut told = Vec::new();
+            for (id, drive) in self.server.open_drives() {
+                // While a drive is still loading, its previous report stands.
+                let Some(slots) = drive.roomy_slots(ROOMY_MAX) else { continue };
+                let slots = slots.into_iter().map(|(at, scheme, used_bytes)| RoomySlot { at, scheme, used_bytes }).collect();
+                told.push(DriveRoom { drive: id, slots });
+            }
+            Ok(self.placement.tell_room(told, now() + ANSWER_WAIT).await?)
+        };
+        job.repeat(JobPace::every(TELL_EVERY).at_once(), round).await;
+    }
+
+    /// This node's damaged slots, at most 8 per drive.
+    pub fn damaged(&self) -> Vec<(DriveId, VolumeId, SlotIndex)> {
+        self.damaged.lock().expect("nothing panics under this lock").clone()
+    }
+
+    /// Objects that cannot be read, as this node knows them.
+    pub fn losses(&self) -> &Arc<Losses> {
+        &self.losses
+    }
+
+    /// An inventory with this repairer's clients.
+    pub fn inventory(&self) -> crate::inventory::Inventory {
+        let (placement, storage, walks) = (self.placement.clone(), self.storage.clone(), self.walks.clone());
+        crate::inventory::Inventory { placement, storage, walks, partitions: self.partitions.clone() }
+    }
+
+    /// Bytes of shards that were filled in since the start.
+    pub fn filled_bytes(&self) -> u64 {
+        self.filled_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Fails unless `partitions` are all that the cluster has. Blobs that another one references would pass for garbage.
+    async fn check_partitions(&self) -> Result<(), String> {
+        if !self.knows_partitions.load(Ordering::Relaxed) {
+            let founding = self.placement.founding(now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
+            if founding.partitions != self.partitions {
+                return Err("this node's list of partitions differs from the cluster's: restart the node".to_owned());
+            }
+            self.knows_partitions.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    fn note_filled(&self, bytes: usize) {
+        self.filled_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Leave the drives to clients after work that took so long.
+    async fn rest(&self, took: Duration) {
+        self.server.pace().rest(took).await;
+    }
+
+    async fn carry_out(self: Arc<SlotRepairer>, work: Work) {
+        let outcome = self.fill(&work).await;
+        tracing::debug!(volume = %work.volume, ?outcome, "a fill ended");
+        runtime::probe::waypoint("repair-slot-filled").await;
+        loop {
+            let until = now() + ANSWER_WAIT;
+            let told = match &outcome {
+                Ok(()) if self.placement.stands_aside() => return,
+                Ok(()) => self.placement.filled(&work, until).await,
+                Err(FillError::Over) => return,
+                Err(FillError::Stuck(refusal)) => self.placement.not_filled(&work, refusal.clone(), until).await,
+            };
+            match told {
+                Ok(()) => return,
+                Err(error @ (Error::StaleAttempt | Error::Refused(_) | Error::NoSuchVolume)) => {
+                    return tracing::debug!(volume = %work.volume, %error, "the outcome of a fill was refused");
+                }
+                Err(error) => tracing::debug!(%error, "the outcome of a fill could not be reported yet"),
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}

@@ -1,0 +1,333 @@
+//! Fills one slot of a sealed volume on a target drive, from the other slots.
+//!
+//! Always holds (I7): a rebuilt shard is written only if it matches its writer's checksum. The slot counts only after all of it was read
+//! back. It holds every referenced blob, with two exceptions (see `check_gaps`): the sources are lost for good, or they have too few
+//! shards while stray slots hold last copies.
+
+use super::SlotRepairer;
+use super::shard::{RebuildOutcome, agreed, shard_bytes};
+use crate::sources::{ListedBlob, Sources, reported_copies};
+use futures::stream::{StreamExt, iter};
+use placement::{FillFailure, Plan, Work};
+use protocol::layout::SlotAddress;
+use protocol::{BlobId, Epoch, SlotIndex, SlotPlace, Volume, VolumeState};
+use runtime::time::{now, sleep};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use storage::Filling;
+
+/// The longest wait for the root group or a partition.
+const ANSWER_WAIT: Duration = Duration::from_secs(10);
+/// Limits of a chunk: the blobs that are rebuilt together. Without clients they are synced once.
+const CHUNK_BLOBS: usize = 64;
+const CHUNK_BYTES: usize = 16 << 20;
+/// Blobs of a chunk that are read concurrently. More would time out while they wait for their turn at the sources.
+const BLOBS_AT_ONCE: usize = 8;
+/// Blobs per query for references.
+const NAMED_AT_ONCE: usize = 10_000;
+/// Blobs that are unreadable for the moment are retried at the end: the most blobs, the tries, and the pause between tries.
+const LATER_MAX: usize = 10_000;
+const LATER_TRIES: usize = 5;
+const LATER_PAUSE: Duration = Duration::from_secs(3);
+
+/// Why a slot was not filled.
+#[derive(Debug)]
+pub(crate) enum FillError {
+    /// The work was finished or abandoned.
+    Over,
+    /// It cannot be done there, or not now.
+    Stuck(FillFailure),
+}
+
+/// A failure for which the target drive is not at fault.
+fn stuck(why: impl ToString) -> FillError {
+    FillError::Stuck(FillFailure { why: why.to_string(), target: false, seen: Epoch(0) })
+}
+
+/// A failure of the target drive.
+fn refused(error: impl Into<storage::Error>) -> FillError {
+    let why = match error.into() {
+        storage::Error::Full => placement::NO_ROOM.to_owned(),
+        error => error.to_string(),
+    };
+    FillError::Stuck(FillFailure { why, target: true, seen: Epoch(0) })
+}
+
+/// Blobs that the new slot does not get, and how it compares with the current one.
+#[derive(Default)]
+struct MissingBlobs {
+    gaps: BTreeSet<BlobId>,
+    dead: BTreeSet<BlobId>,
+    /// The slot's current file lists one of the gaps. Some blocks of that shard may be readable.
+    is_gap_listed: bool,
+    /// The new slot has a shard that the current file lacks.
+    has_gained: bool,
+}
+
+impl SlotRepairer {
+    /// Fill the slot of `work` on its new drive. When this returns it is whole and durable there, and no reader knows of it yet.
+    pub(crate) async fn fill(&self, work: &Work) -> Result<(), FillError> {
+        let Plan::Move { slot, to, .. } = work.plan;
+        let volume = self.placement.refresh_volume(work.volume, now() + ANSWER_WAIT).await.map_err(stuck)?;
+        if volume.state != VolumeState::Sealed || volume.epoch != work.epoch {
+            return Err(FillError::Over);
+        }
+        let copies = reported_copies(self.placement.last_copies(work.volume, now() + ANSWER_WAIT).await).map_err(stuck)?;
+        // This holds for any slot of the volume, not only for those with last copies.
+        let saves = !copies.is_empty();
+        let mut sources = Sources::open(self.storage.clone(), &volume, copies.into_iter().chain([(slot, to)]).collect()).await;
+        let (answered, needed, seen) = (sources.answered(), volume.scheme.data(), sources.epoch_seen());
+        let is_written_off = answered < needed && self.placement.is_written_off(&volume, now() + ANSWER_WAIT).await;
+        if (answered < needed && !is_written_off) || seen > volume.epoch {
+            let why = format!("{answered} slots answer, {needed} are needed: {}", sources.failures());
+            return Err(FillError::Stuck(FillFailure { why, target: false, seen }));
+        }
+        let at = SlotAddress { volume: volume.id, generation: volume.generation, slot };
+        let mut filling = self.begin_file(&volume, at, to, &sources).await?;
+        runtime::probe::waypoint("repair-filling-begun").await;
+        let (mut missing, mut later) = (MissingBlobs::default(), Vec::new());
+        let mut left_behind: Vec<ListedBlob> = Vec::new();
+        loop {
+            let chunk = next_chunk(&mut sources, &volume).await;
+            if chunk.is_empty() {
+                break;
+            }
+            // A blob that only stray slots list may have been deleted while their drives were away.
+            let (alone, chunk): (Vec<ListedBlob>, Vec<ListedBlob>) =
+                chunk.into_iter().partition(|found| found.holders.iter().all(|holder| holder.is_former));
+            left_behind.extend(alone);
+            if chunk.is_empty() {
+                continue;
+            }
+            later.extend(self.rebuild(&volume, slot, chunk, &mut filling, &mut missing).await?);
+            if later.len() > runtime::shrinkable("later-blobs", LATER_MAX, 80) {
+                return Err(stuck(format!("{} blobs of it cannot be read now", later.len())));
+            }
+        }
+        let named = self.named(left_behind.iter().map(|found| found.blob)).await?;
+        // After a group recovery, an unreferenced blob may be all that is left of an acknowledged write.
+        let keeps_all = crate::references::check_trusted(&self.placement, &self.walks, &self.partitions).await.is_err();
+        let (living, dead): (Vec<ListedBlob>, Vec<ListedBlob>) =
+            left_behind.into_iter().partition(|found| keeps_all || named.contains(&found.blob));
+        missing.dead.extend(dead.into_iter().map(|found| found.blob));
+        for chunk in chunks(living.into_iter(), &volume) {
+            later.extend(self.rebuild(&volume, slot, chunk, &mut filling, &mut missing).await?);
+        }
+        let may_lack = saves && self.are_gone(&volume, slot, to, &sources, &missing).await?;
+        if !sources.are_complete() && !may_lack && !is_written_off {
+            return Err(stuck(format!("too few slots gave a complete list of their blobs: {}", sources.failures())));
+        }
+        for _ in 0..LATER_TRIES {
+            if later.is_empty() {
+                break;
+            }
+            runtime::probe!("repair: blobs were read again later");
+            sleep(LATER_PAUSE).await;
+            let (all, mut left) = (std::mem::take(&mut later).into_iter(), Vec::new());
+            for chunk in chunks(all, &volume) {
+                left.extend(self.rebuild(&volume, slot, chunk, &mut filling, &mut missing).await?);
+            }
+            later = left;
+        }
+        if !later.is_empty() {
+            return Err(stuck(format!("{} blobs of it cannot be read now", later.len())));
+        }
+        let awaited = self.check_gaps(&volume, slot, to, &missing.gaps, &sources, may_lack).await?;
+        // An old file on the target may have such a blob, and only have failed to read it. Then that file must not be replaced.
+        let given_up = missing.gaps.union(&missing.dead).filter(|blob| !awaited.contains(blob)).copied().collect();
+        filling.finish_in_turns(given_up, || self.server.pace().turn()).await.map_err(refused)?;
+        let is_poorer = !awaited.is_empty() || !sources.are_complete();
+        if is_poorer && !self.are_gone(&volume, slot, to, &sources, &missing).await? {
+            // The switch would drop a returned drive that has the missing blobs. The file here stays a stray slot.
+            return Err(stuck("a drive is back that has what this slot lacks"));
+        }
+        Ok(())
+    }
+
+    /// Begin or resume the slot's new file. The target must keep room for clients, unless it replaces the slot's drive.
+    async fn begin_file(&self, volume: &Volume, at: SlotAddress, to: SlotPlace, sources: &Sources) -> Result<Filling, FillError> {
+        let new_drives = self.placement.new_drives(now() + ANSWER_WAIT).await.map_err(stuck)?;
+        let from = volume.slots[usize::from(at.slot.0)].drive;
+        let filling = self.server.resume_filling(to.drive, at, volume.epoch, volume.scheme).await.map_err(refused)?;
+        if placement::NewDrive::successor(&new_drives, from) == Some(to) {
+            return Ok(filling.inherited());
+        }
+        let bytes = sources.slot_bytes(|header| shard_bytes(volume, header)).await;
+        let filling = filling.expecting(bytes).await.map_err(refused)?;
+        if !filling.is_in_place() {
+            runtime::probe::tell("repair-fills-a-drive", &[to.drive.0]);
+        }
+        Ok(filling)
+    }
+
+    /// Write the shards of these blobs into the slot. Returns the blobs to retry later.
+    async fn rebuild(
+        &self,
+        volume: &Volume,
+        slot: SlotIndex,
+        mut chunk: Vec<ListedBlob>,
+        filling: &mut Filling,
+        missing: &mut MissingBlobs,
+    ) -> Result<Vec<ListedBlob>, FillError> {
+        let is_listed = |found: &ListedBlob| found.holders.iter().any(|holder| holder.slot == slot && !holder.is_former);
+        chunk.retain(|found| {
+            let is_reused = agreed(found).is_some_and(|(header, _)| filling.reuse(found.blob, header));
+            missing.has_gained |= is_reused && !is_listed(found);
+            !is_reused
+        });
+        if chunk.is_empty() {
+            return Ok(Vec::new());
+        }
+        let _chunk = self.chunks.acquire().await.expect("never closed");
+        let (mut shards, mut later) = (Vec::with_capacity(chunk.len()), Vec::new());
+        let each: Vec<_> = chunk.iter().map(|found| self.shard(volume, slot, found)).collect();
+        let rebuilt: Vec<RebuildOutcome> = iter(each).buffered(BLOBS_AT_ONCE).collect().await;
+        assert_eq!(rebuilt.len(), chunk.len(), "a blob without an outcome would be left out of the slot unnoticed");
+        for (found, rebuilt) in chunk.into_iter().zip(rebuilt) {
+            let is_listed = is_listed(&found);
+            match rebuilt {
+                RebuildOutcome::Shard(shard) => {
+                    shards.push(shard);
+                    missing.has_gained |= !is_listed;
+                }
+                RebuildOutcome::Gap => {
+                    missing.gaps.insert(found.blob);
+                    missing.is_gap_listed |= is_listed;
+                }
+                RebuildOutcome::Dead => _ = missing.dead.insert(found.blob),
+                RebuildOutcome::Later => later.push(found),
+            }
+        }
+        while !shards.is_empty() {
+            let _turn = self.server.pace().turn().await;
+            let (wanted, mut count, mut bytes) = (self.server.pace().write_bytes(), 0, 0);
+            while count < shards.len() && bytes < wanted {
+                bytes += shards[count].2.len();
+                count += 1;
+            }
+            filling.add(shards.drain(..count).collect()).await.map_err(refused)?;
+            self.note_filled(bytes);
+        }
+        Ok(later)
+    }
+
+    /// Decide whether the slot may lack the `gaps`: blobs with too few shards to rebuild.
+    ///
+    /// Broken and hedged writes leave unreferenced gaps in every volume; those are ignored. A referenced gap waits for silent slots. It is
+    /// lost only if none is left to wait for and the slot's former drive was declared lost.
+    ///
+    /// With `may_lack` stray slots hold last copies, and the slot goes without the gaps. Any shards of them stay on the former drive,
+    /// which reports them when it is there. Returns those blobs, and none in any other case.
+    async fn check_gaps(
+        &self,
+        volume: &Volume,
+        slot: SlotIndex,
+        to: SlotPlace,
+        gaps: &BTreeSet<BlobId>,
+        sources: &Sources,
+        may_lack: bool,
+    ) -> Result<BTreeSet<BlobId>, FillError> {
+        let named = self.named(gaps.iter().copied()).await?;
+        if named.is_empty() {
+            return Ok(named);
+        }
+        let drive = volume.slots[usize::from(slot.0)].drive;
+        if drive == to.drive {
+            // Blocks of a damaged shard may be whole, and readers can use them: the file stays.
+            return Err(stuck(format!("{} blobs of it are damaged in too many slots to be rebuilt", named.len())));
+        }
+        if may_lack {
+            runtime::probe!("repair: a slot came back without all that its volume had");
+            tracing::error!(volume = %volume.id, blobs = named.len(), first = ?named.first(), "object data cannot be read or rebuilt; bring the offline drives back");
+            self.losses.seek();
+            return Ok(named);
+        }
+        let lost = self.placement.lost_drives(now() + ANSWER_WAIT).await.map_err(stuck)?;
+        if !sources.all_answered_but(slot, &lost) {
+            return Err(stuck(format!("{} blobs of it can be read from too few slots now: {}", named.len(), sources.failures())));
+        }
+        if !lost.contains(&drive) {
+            let why = "are damaged elsewhere, and may be whole on the drive that is away";
+            return Err(stuck(format!("{} blobs of it {why}: bring drive {drive} back, or declare it lost", named.len())));
+        }
+        runtime::probe!("repair: a rebuilt slot lacks what is lost");
+        self.losses.seek();
+        tracing::error!(volume = %volume.id, blobs = named.len(), first = ?named.first(), "object data is lost: more shards are missing than parity can restore");
+        Ok(BTreeSet::new())
+    }
+
+    /// Whether the root leader counts as gone all drives that the move waits for: the silent ones, and the slot's current drive. That one
+    /// may stay if the move only adds shards to the slot. Waiting for a healthy drive to go would block such a move for good.
+    async fn are_gone(
+        &self,
+        volume: &Volume,
+        slot: SlotIndex,
+        to: SlotPlace,
+        sources: &Sources,
+        missing: &MissingBlobs,
+    ) -> Result<bool, FillError> {
+        let drive = volume.slots[usize::from(slot.0)].drive;
+        if drive == to.drive {
+            return Ok(false);
+        }
+        let is_awaited = missing.is_gap_listed || !missing.has_gained;
+        for drive in sources.silent_drives().into_iter().chain(is_awaited.then_some(drive)) {
+            if self.placement.left_on(drive, now() + ANSWER_WAIT).await.map_err(stuck)?.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Which of these blobs are referenced, or are garbage that is still queued. Such garbage stays while a drive of its volume is away.
+    pub(crate) async fn named(&self, blobs: impl Iterator<Item = BlobId>) -> Result<BTreeSet<BlobId>, FillError> {
+        let (all, mut named) = (blobs.collect::<Vec<_>>(), BTreeSet::new());
+        if all.is_empty() {
+            return Ok(named);
+        }
+        self.check_partitions().await.map_err(stuck)?;
+        for asked in all.chunks(runtime::shrinkable("gap-batch", NAMED_AT_ONCE, 2)) {
+            for partition in &self.partitions {
+                let found = self.walks.named(*partition, asked.to_vec(), now() + ANSWER_WAIT).await;
+                named.extend(found.map_err(stuck)?);
+            }
+        }
+        Ok(named)
+    }
+}
+
+/// The same blobs in runs of a bounded size.
+fn chunks(all: impl Iterator<Item = ListedBlob>, volume: &Volume) -> Vec<Vec<ListedBlob>> {
+    let (mut chunks, mut bytes) = (vec![Vec::new()], 0);
+    for found in all {
+        let last = chunks.last_mut().expect("there is one from the start");
+        if is_full(last, bytes) {
+            bytes = 0;
+            chunks.push(Vec::new());
+        }
+        bytes += blob_bytes(volume, &found);
+        chunks.last_mut().expect("there is one from the start").push(found);
+    }
+    chunks
+}
+
+/// Whether a chunk of so many bytes takes no more blobs.
+fn is_full(chunk: &[ListedBlob], bytes: usize) -> bool {
+    chunk.len() >= runtime::shrinkable("rebuild-chunk", CHUNK_BLOBS, 8)
+        || bytes >= runtime::shrinkable("chunk-bytes", CHUNK_BYTES, 256 << 10)
+}
+
+fn blob_bytes(volume: &Volume, found: &ListedBlob) -> usize {
+    found.holders.first().map_or(0, |holder| shard_bytes(volume, &holder.header)) * volume.scheme.data()
+}
+
+/// Some blobs that follow one another; none at the end.
+async fn next_chunk(sources: &mut Sources, volume: &Volume) -> Vec<ListedBlob> {
+    let (mut chunk, mut bytes) = (Vec::new(), 0);
+    while !is_full(&chunk, bytes) {
+        let Some(found) = sources.next().await else { break };
+        bytes += blob_bytes(volume, &found);
+        chunk.push(found);
+    }
+    chunk
+}

@@ -1,0 +1,447 @@
+//! Walks from records to shards, to check that every stored object is readable. Comparing slots finds what some of them lack. A blob that
+//! too few slots hold looks like an orphan, and only its record shows the loss.
+//!
+//! Always holds: an object counts as lost only if all of this is true:
+//!
+//! - All slots answered, except those on drives declared lost, and their shards do not suffice for a blob.
+//! - The root leader answered that it knows of no stray slot that helps.
+//! - The layout was the same before and after.
+//! - The record, read after the slots answered, still references the blob.
+//!
+//! So a blob that is moving, just deleted, or on silent drives of its layout never counts as lost. One that only stray slots on missing
+//! drives can complete does, because nothing knows of those slots. Telling a slot that it lacks a blob needs the same proof.
+
+pub(super) mod listing;
+
+use super::SlotRepairer;
+use crate::inventory::slots;
+use crate::losses::{Losses, LostObject};
+use crate::sources::reported_copies;
+use erasure::Code;
+use futures::StreamExt;
+use futures::future::{join, join_all};
+use futures::stream::iter;
+use metadata::{StoredEntry, StoredPosition, Walks};
+use protocol::layout::{ShardAddress, SlotAddress};
+use protocol::limits::SHARD_BLOCK_BYTES;
+use protocol::{BlobId, BlobRef, BucketId, DriveId, GroupId, SlotPlace, Volume, VolumeId};
+use runtime::jobs::Job;
+use runtime::probe;
+use runtime::task::{Task, spawn};
+use runtime::time::{Instant, now, since, sleep};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use storage::SOUGHT_MAX;
+
+/// The longest wait for one answer. A slot may have to be read first.
+const WAIT: Duration = Duration::from_secs(30);
+/// Approximate blobs per page, and volumes that are asked concurrently.
+const BLOBS: u32 = 1000;
+const VOLUMES_AT_ONCE: usize = 4;
+/// After each page a walk rests so many times as long as it took.
+const REST: u32 = 4;
+/// The longest interval between the two checks that prove a loss, and between later checks of a lost object.
+const APART_MAX: Duration = Duration::from_secs(180);
+/// The same while a volume is beyond repair.
+const APART_HURRIED: Duration = Duration::from_secs(10);
+/// The longest delay before a partition's new leader walks over it. Leaders may change often.
+const FIRST_MAX: Duration = Duration::from_secs(600);
+/// A round divided by this is the pause before a first walk, between two checks, and before repeating an incomplete walk.
+const SHARES: u32 = 8;
+/// Attempts to find the objects that a rebuild left out, while slots do not answer.
+const SEEKS: u32 = 5;
+/// Buckets that are asked for at a time.
+const BUCKETS: u32 = 1000;
+
+/// Walks over the partitions that this node leads.
+struct Prover {
+    placement: placement::Client,
+    storage: storage::Client,
+    walks: Walks,
+    /// All partitions of the cluster.
+    partitions: Vec<GroupId>,
+    /// Each partition is walked over once in this time.
+    round: Duration,
+    losses: Arc<Losses>,
+}
+
+impl SlotRepairer {
+    /// Walk over each partition that `led` says this node leads once in `round`, until the task is dropped.
+    pub fn prove_records(&self, round: Duration, led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static) -> Task<()> {
+        let SlotRepairer { placement, storage, walks, partitions, losses, .. } = self;
+        let (placement, storage, walks) = (placement.clone(), storage.clone(), walks.clone());
+        let prover = Prover { placement, storage, walks, partitions: partitions.clone(), round, losses: losses.clone() };
+        spawn(async move {
+            let job = prover.placement.job("check-records");
+            join(job.clone().keep(|| prover.walk_on(&job, &led)), job.clone().keep(|| prover.look_again())).await;
+        })
+    }
+}
+
+/// How closely slots are looked at.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CheckDepth {
+    /// Use the cached layout.
+    Quick,
+    /// Use the root group's layout, which must not change meanwhile.
+    Exact,
+    /// Also read the shards.
+    Reading,
+}
+
+/// What slots said of blobs.
+#[derive(Default)]
+struct BlobFindings {
+    /// Unreadable blobs, each with the drives declared lost that may hold the missing shards.
+    lost: BTreeMap<BlobId, BTreeSet<DriveId>>,
+    /// Blobs that cannot be read now, each with the silent drives or those with stray slots that may complete it.
+    away: BTreeMap<BlobId, BTreeSet<DriveId>>,
+    /// Slots that lack readable blobs.
+    lacking: BTreeMap<SlotAddress, (SlotPlace, Vec<BlobId>)>,
+    /// Slots did not answer, or layouts changed.
+    is_partial: bool,
+}
+
+impl BlobFindings {
+    fn take(&mut self, other: BlobFindings) {
+        self.lost.extend(other.lost);
+        self.away.extend(other.away);
+        self.lacking.extend(other.lacking);
+        self.is_partial |= other.is_partial;
+    }
+
+    fn concerns(&self, stored: &StoredEntry) -> bool {
+        let lacks = |blob: &BlobId| self.lacking.values().any(|(_, blobs)| blobs.contains(blob));
+        stored.blobs.iter().any(|named| self.lost.contains_key(&named.blob) || lacks(&named.blob))
+    }
+}
+
+impl Prover {
+    fn share(&self) -> Duration {
+        self.round / SHARES
+    }
+
+    /// Wait between two checks.
+    async fn pause(&self) {
+        let until = now() + self.share().min(APART_MAX);
+        loop {
+            runtime::time::sleep_until(until.min(now() + APART_HURRIED)).await;
+            if now() >= until || self.losses.is_hurried() {
+                return;
+            }
+        }
+    }
+
+    async fn walk_on(&self, job: &Job, led: &(dyn Fn() -> Vec<GroupId> + Sync)) {
+        let mut due: BTreeMap<GroupId, Instant> = BTreeMap::new();
+        loop {
+            self.seek().await;
+            let leads = led();
+            due.retain(|partition, _| leads.contains(partition));
+            if leads.is_empty() {
+                job.note_success();
+            }
+            for partition in leads {
+                let first = now() + self.share().min(FIRST_MAX);
+                if now() < *due.entry(partition).or_insert(first) {
+                    continue;
+                }
+                let walked = self.walk(partition, || led().contains(&partition) && self.losses.sought().is_none()).await;
+                job.note(walked.as_ref().map(drop).map_err(|error| format!("partition {partition}: {error}")));
+                let pause = match walked {
+                    Ok(true) => self.round,
+                    Ok(false) => self.share(),
+                    Err(_) => self.share().min(FIRST_MAX),
+                };
+                due.insert(partition, now() + pause);
+            }
+            sleep(self.share().min(Duration::from_secs(10))).await;
+        }
+    }
+
+    /// A slot was rebuilt without some referenced blobs: find the affected objects.
+    async fn seek(&self) {
+        for _ in 0..SEEKS {
+            let Some(sought) = self.losses.sought() else { return };
+            let mut is_whole = true;
+            for partition in &self.partitions {
+                is_whole &= self.walk(*partition, || true).await.unwrap_or(false);
+            }
+            if is_whole {
+                self.losses.end_seeking(sought);
+            } else {
+                sleep(self.share().min(FIRST_MAX)).await;
+            }
+        }
+        // Give up. The regular walks of the partition leaders continue.
+        self.losses.sought().iter().for_each(|sought| self.losses.end_seeking(*sought));
+    }
+
+    /// Walk over a partition while `goes_on` holds. True if everything could be checked.
+    async fn walk(&self, partition: GroupId, goes_on: impl Fn() -> bool) -> Result<bool, String> {
+        let (mut at, mut is_whole) = (StoredPosition::default(), true);
+        self.losses.begin_walk(partition);
+        while goes_on() {
+            let begun = now();
+            let blobs_max = runtime::shrinkable("record-page", BLOBS, 16);
+            let page = self.walks.stored(partition, at, blobs_max, soon()).await.map_err(|error| error.to_string())?;
+            let seen = self.look(&page.entries, CheckDepth::Quick).await?;
+            sleep(since(begun) * REST).await;
+            is_whole &= !seen.is_partial;
+            let suspects: Vec<StoredEntry> = page.entries.into_iter().filter(|stored| seen.concerns(stored)).collect();
+            if !suspects.is_empty() {
+                if !self.losses.is_hurried() {
+                    self.pause().await;
+                }
+                is_whole &= self.judge(partition, suspects).await?;
+            }
+            let Some(next) = page.next else {
+                self.losses.end_walk(partition);
+                return Ok(is_whole);
+            };
+            at = next;
+        }
+        Err("it has another leader, or something is more urgent".to_owned())
+    }
+
+    /// Check the suspects again, and report confirmed losses. True if all could be checked.
+    async fn judge(&self, partition: GroupId, suspects: Vec<StoredEntry>) -> Result<bool, String> {
+        let mut seen = self.look(&suspects, CheckDepth::Exact).await?;
+        let mut named = BTreeSet::new();
+        for stored in suspects {
+            // What was deleted before the slots answered is not missed.
+            if !seen.concerns(&stored) {
+                continue;
+            }
+            let stored = self.still_referenced(partition, stored).await?;
+            named.extend(stored.blobs.iter().map(|named| named.blob));
+            let lost: Vec<BlobId> = stored.blobs.iter().map(|named| named.blob).filter(|blob| seen.lost.contains_key(blob)).collect();
+            if let Some(first) = lost.first() {
+                let drives = lost.iter().filter_map(|blob| seen.lost.get(blob)).flatten().copied().collect();
+                probe::tell("repair-tells-a-loss", &[first.writer.0, first.counter]);
+                self.tell(partition, &stored, drives).await;
+            }
+        }
+        for (at, (place, mut blobs)) in std::mem::take(&mut seen.lacking) {
+            blobs.retain(|blob| named.contains(blob));
+            if blobs.is_empty() {
+                continue;
+            }
+            probe!("repair: a walk from records missed a shard");
+            tracing::error!(slot = %at, blobs = blobs.len(), "a metadata scan found a slot that lacks referenced blobs: rebuilding it from the other slots");
+            // Comparing finds it, too, if this is not heard.
+            let _ = self.storage.held(place, at, blobs, true, soon()).await;
+        }
+        Ok(!seen.is_partial)
+    }
+
+    async fn tell(&self, partition: GroupId, stored: &StoredEntry, drives: BTreeSet<DriveId>) {
+        let bucket = self.bucket(stored.bucket).await;
+        let object = LostObject { bucket: bucket.clone(), key: stored.key.clone(), drives };
+        if self.losses.enter(partition, stored.at.clone(), object) {
+            probe!("repair: an object is lost");
+            let (key, blobs) = (&stored.key, &stored.blobs);
+            tracing::error!(bucket, key, %partition, first = ?blobs.first(), "an object cannot be read: too few of its shards are on the drives in use; do not wipe any offline drive");
+        }
+    }
+
+    /// Look again and again at what is known to be lost.
+    async fn look_again(&self) {
+        loop {
+            self.pause().await;
+            for (partition, at) in self.losses.kept() {
+                let begun = now();
+                match self.is_lost(partition, &at).await {
+                    Ok(true) => {}
+                    Ok(false) => self.losses.forget(partition, &at),
+                    Err(error) => tracing::debug!(%partition, error, "whether an object is still lost is not known"),
+                }
+                sleep(since(begun) * REST).await;
+            }
+        }
+    }
+
+    async fn is_lost(&self, partition: GroupId, at: &StoredPosition) -> Result<bool, String> {
+        let Some(stored) = self.still(partition, at).await? else { return Ok(false) };
+        // A node forgets known rot when it restarts, so read the shards before calling an object readable again.
+        for care in [CheckDepth::Exact, CheckDepth::Reading] {
+            let seen = self.look(std::slice::from_ref(&stored), care).await?;
+            if !seen.lost.is_empty() {
+                return Ok(true);
+            }
+            if seen.is_partial {
+                return Err("some slots do not answer".to_owned());
+            }
+        }
+        Ok(false)
+    }
+
+    /// The entry at this position now.
+    async fn still(&self, partition: GroupId, at: &StoredPosition) -> Result<Option<StoredEntry>, String> {
+        let page = self.walks.stored(partition, at.clone(), 1, soon()).await.map_err(|error| error.to_string())?;
+        Ok(page.entries.into_iter().next().filter(|stored| stored.at == *at))
+    }
+
+    /// `stored` without the blobs that its row has given up since. A Rebind replaces some, and leaves the unreadable ones.
+    async fn still_referenced(&self, partition: GroupId, mut stored: StoredEntry) -> Result<StoredEntry, String> {
+        let present = self.still(partition, &stored.at).await?.map(|present| present.blobs).unwrap_or_default();
+        stored.blobs.retain(|blob| present.contains(blob));
+        Ok(stored)
+    }
+
+    /// The name of a bucket; its number if it has none any more.
+    async fn bucket(&self, id: BucketId) -> String {
+        let mut after = String::new();
+        while let Ok(page) = self.placement.list_buckets(&after, BUCKETS, soon()).await {
+            let Some(last) = page.last() else { break };
+            after.clone_from(&last.name);
+            if let Some(found) = page.into_iter().find(|bucket| bucket.id == id) {
+                return found.name;
+            }
+        }
+        format!("bucket {id}")
+    }
+
+    /// Ask the slots of all volumes concerned.
+    async fn look(&self, stored: &[StoredEntry], care: CheckDepth) -> Result<BlobFindings, String> {
+        let mut volumes: BTreeMap<VolumeId, Vec<BlobRef>> = BTreeMap::new();
+        for named in stored.iter().flat_map(|stored| &stored.blobs) {
+            volumes.entry(named.volume).or_default().push(*named);
+        }
+        let mut all = BlobFindings::default();
+        if volumes.is_empty() {
+            return Ok(all);
+        }
+        let gone = self.placement.lost_drives(soon()).await.map_err(|error| error.to_string())?;
+        let looks = iter(volumes).map(async |(id, blobs)| (id, self.look_at(id, &blobs, &gone, care).await));
+        let seen: Vec<_> = looks.buffer_unordered(VOLUMES_AT_ONCE).collect().await;
+        for (volume, seen) in seen {
+            all.take(seen.unwrap_or_else(|error| {
+                tracing::debug!(%volume, error, "whether all blobs of a volume can be read is not known");
+                BlobFindings { is_partial: true, ..BlobFindings::default() }
+            }));
+        }
+        Ok(all)
+    }
+
+    async fn look_at(&self, id: VolumeId, blobs: &[BlobRef], gone: &[DriveId], care: CheckDepth) -> Result<BlobFindings, String> {
+        if self.was_removed(id).await {
+            return Ok(BlobFindings { lost: blobs.iter().map(|named| (named.blob, BTreeSet::new())).collect(), ..BlobFindings::default() });
+        }
+        let volume = match care {
+            CheckDepth::Quick => (*self.placement.volume(id, soon()).await.map_err(|error| error.to_string())?).clone(),
+            CheckDepth::Exact | CheckDepth::Reading => self.at_rest(id).await?,
+        };
+        let mut seen = BlobFindings::default();
+        for blobs in blobs.chunks(runtime::shrinkable("lookup-batch", SOUGHT_MAX, 5)) {
+            self.ask(&volume, blobs, gone, care, &mut seen).await?;
+        }
+        if care != CheckDepth::Quick && self.at_rest(id).await?.epoch != volume.epoch {
+            return Err("its layout has changed".to_owned());
+        }
+        Ok(seen)
+    }
+
+    /// Ask all slots of a volume for these blobs.
+    async fn ask(
+        &self,
+        volume: &Volume,
+        blobs: &[BlobRef],
+        gone: &[DriveId],
+        care: CheckDepth,
+        seen: &mut BlobFindings,
+    ) -> Result<(), String> {
+        let asked: Vec<BlobId> = blobs.iter().map(|named| named.blob).collect();
+        let slots: Vec<(SlotAddress, SlotPlace)> = slots(volume).collect();
+        let answers = join_all(slots.iter().map(|(at, place)| self.storage.held(*place, *at, asked.clone(), false, soon()))).await;
+        let (mut silent, mut away, mut answered) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        for ((at, place), answer) in slots.into_iter().zip(answers) {
+            match answer {
+                Ok(held) => answered.push((at, place, held.intact, held.absent.into_iter().collect::<BTreeSet<BlobId>>())),
+                // Its file is gone, or cannot be read any more.
+                Err(storage::Error::NotFound | storage::Error::Corrupt { .. }) => {}
+                Err(_) if gone.contains(&place.drive) => _ = away.insert(place.drive),
+                Err(_) => _ = silent.insert(place.drive),
+            }
+        }
+        for named in blobs {
+            let has = |slot: &&(_, _, _, BTreeSet<BlobId>)| !slot.3.contains(&named.blob);
+            let holders: Vec<(SlotAddress, SlotPlace)> = answered.iter().filter(has).map(|(at, place, ..)| (*at, *place)).collect();
+            let sound = answered.iter().filter(has).filter(|(_, _, intact, _)| *intact && care != CheckDepth::Reading).count();
+            let needed = volume.scheme.data();
+            if sound >= needed {
+                for (at, place, ..) in answered.iter().filter(|(_, _, intact, absent)| *intact && absent.contains(&named.blob)) {
+                    seen.lacking.entry(*at).or_insert((*place, Vec::new())).1.push(named.blob);
+                }
+            } else if !silent.is_empty() {
+                seen.away.insert(named.blob, silent.clone());
+                seen.is_partial = true;
+            } else if holders.len() < needed || !self.can_be_read(volume, named, &holders).await? {
+                // Stray slots may hold it, and will then move back.
+                match reported_copies(self.placement.last_copies(volume.id, soon()).await) {
+                    Ok(copies) if copies.is_empty() => _ = seen.lost.insert(named.blob, away.clone()),
+                    Ok(copies) => {
+                        seen.away.insert(named.blob, copies.iter().map(|(_, place)| place.drive).collect());
+                        seen.is_partial = true;
+                    }
+                    Err(error) => return Err(error.to_string()),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether these slots give enough of each stripe of a blob: of a damaged shard some blocks may be whole.
+    async fn can_be_read(&self, volume: &Volume, named: &BlobRef, holders: &[(SlotAddress, SlotPlace)]) -> Result<bool, String> {
+        let code = Code { data: volume.scheme.data(), parity: volume.scheme.parity() };
+        let blocks = erasure::shard_bytes(code, named.bytes as usize).div_ceil(SHARD_BLOCK_BYTES);
+        let mut whole = vec![0; blocks.max(1)];
+        for (at, place) in holders {
+            let read = async |first: usize, count: usize| {
+                let shard = ShardAddress { at: *at, blob: named.blob };
+                let (first, count) = (u32::try_from(first), u32::try_from(count));
+                let (Ok(first), Ok(count)) = (first, count) else { return Ok(false) };
+                match self.storage.read_to_repair(*place, shard, first, count, soon()).await {
+                    Ok(_) => Ok(true),
+                    Err(storage::Error::Corrupt { .. } | storage::Error::NotFound) => Ok(false),
+                    Err(error) => Err(error.to_string()),
+                }
+            };
+            let is_whole = read(0, blocks).await?;
+            for (block, count) in whole.iter_mut().enumerate() {
+                *count += usize::from(is_whole || (blocks > 1 && read(block, 1).await?));
+            }
+        }
+        Ok(whole.iter().all(|count| *count >= code.data))
+    }
+
+    /// Whether the volume is gone for good: it was removed, or a confirmed recovery of the root group has found no file of it. Only a
+    /// partition that has lost commands still references such a volume.
+    async fn was_removed(&self, id: VolumeId) -> bool {
+        if self.placement.level() < placement::level::LEVEL_5 || !self.is_unknown(id).await {
+            return false;
+        }
+        let of_root = self.walks.recoveries(&[]);
+        // A confirmation adopts volumes first, so the volume is looked up again behind it.
+        self.placement.removed_volumes(soon()).await.is_ok_and(|removed| removed.contains(id))
+            || (!of_root.is_empty() && self.placement.are_confirmed(of_root, soon()).await == Ok(true) && self.is_unknown(id).await)
+    }
+
+    async fn is_unknown(&self, id: VolumeId) -> bool {
+        self.placement.volume(id, soon()).await == Err(placement::Error::NoSuchVolume)
+    }
+
+    /// The volume, if there is no work on it.
+    async fn at_rest(&self, id: VolumeId) -> Result<Volume, String> {
+        match self.placement.volume_and_work(id, soon()).await {
+            Ok((volume, None)) => Ok(volume),
+            Ok((_, Some(_))) => Err("its layout changes".to_owned()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+}
+
+fn soon() -> Instant {
+    now() + WAIT
+}

@@ -1,0 +1,172 @@
+//! The client behind the operator's commands. It connects like a node, under an id that no node has, and stores nothing.
+//!
+//! Always holds: its methods take and return values. They print nothing and read no configuration file, so any front end can call them.
+//! Every gateway applies a change of identities or permissions within [`placement::IDENTITY_AGE_MAX`].
+
+mod accounts;
+mod activity;
+mod backups;
+mod buckets;
+mod classes;
+mod confirmation;
+mod contact;
+mod error;
+mod groups;
+mod identities;
+mod imported_keys;
+mod keys;
+mod policies;
+mod providers;
+mod question;
+mod recoveries;
+mod remotes;
+mod removal;
+mod replication;
+mod reshaping;
+mod restoring;
+mod roles;
+mod scrubs;
+mod targets;
+mod tenants;
+mod tokens;
+mod users;
+
+pub use accounts::{AccountChange, KeyRights, ListedAccount};
+pub use buckets::BucketSummary;
+pub use classes::{ClassChange, ClassRequest, ListedClass};
+pub use confirmation::{BucketPermissions, UnconfirmedPermissions};
+pub use error::Error;
+pub use groups::{ClusterStatus, GroupStatus};
+pub use identities::{IdentityList, IssuedKeys, RequestedOwner};
+pub use imported_keys::ExistingKeys;
+pub use keys::{KeyRing, RetirementWalk};
+pub use node_server::discovery::connect_rpc;
+pub use node_server::health::usage::{AccountUsage, BucketUsage, Usage, UsageReport, UsageScope};
+pub use placement::tenants::{Quota, RateLimit};
+pub use providers::{ListedProvider, ProviderKeys};
+pub use question::bucket_facts;
+pub use question::{AccessAnswer, AccessQuestion, SigningIdentity};
+pub use remotes::{ListedRemote, RemoteOptionsChange, RemoteOwner, RemoteSettings};
+pub use removal::{Remainder, Removal};
+pub use replication::FailedVersion;
+pub use reshaping::{Hardware, MapChange};
+pub use roles::ListedRole;
+pub use scrubs::DriveScrub;
+pub use targets::ListedTarget;
+pub use tenants::QuotaTarget;
+pub use users::ListedUser;
+
+use gateway::secret_keys::SecretKeys;
+use node_server::discovery::Contacts;
+use node_server::health::overview::{ClusterView, Overview};
+use node_server::secrets::Secrets;
+use node_server::settings::Bootstrap;
+use placement::Bucket;
+use protocol::{ClusterMap, GroupId};
+use runtime::rpc::Rpc;
+use runtime::task::Task;
+use runtime::time::{Instant, now};
+use std::time::Duration;
+
+/// Buckets that are fetched at a time.
+const BUCKET_PAGE: u32 = 500;
+
+/// A connection to a running cluster.
+pub struct Operator {
+    map: ClusterMap,
+    groups: consensus::Client,
+    placement: placement::Client,
+    secret_keys: SecretKeys,
+    founded: Bootstrap,
+    view: ClusterView,
+    /// Learns of nodes that join or move.
+    _following: Option<Task<()>>,
+}
+
+/// The former name of [`connect_rpc`].
+pub use connect_rpc as line;
+
+impl Operator {
+    /// Connects with the bootstrap record that a node returns by `deadline`, or else with `configured`.
+    #[runtime::boxed]
+    pub async fn find(configured: &Bootstrap, secrets: Secrets, deadline: Instant) -> Operator {
+        Operator::find_at(Contacts::of(configured, secrets), deadline).await
+    }
+
+    /// Connects to the nodes that `bootstrap` lists, and no others. For a cluster that may have grown, use [`Operator::at`].
+    pub fn new(bootstrap: &Bootstrap, secrets: Secrets) -> Operator {
+        Operator::over(connect_rpc(&bootstrap.map, &secrets), bootstrap, bootstrap.map.clone(), &secrets)
+    }
+
+    fn over(rpc: Rpc, bootstrap: &Bootstrap, map: ClusterMap, secrets: &Secrets) -> Operator {
+        let secret_keys = SecretKeys::new(&secrets.store, map.cluster);
+        let groups = consensus::Client::new(rpc.clone(), node_server::raft_groups::groups(bootstrap));
+        let placement = placement::Client::new(rpc.clone(), groups.clone());
+        let partitions = bootstrap.partitions.clone();
+        let view = ClusterView { map: map.clone(), partitions, rpc, placement: placement.clone(), groups: groups.clone() };
+        Operator { map, groups, placement, secret_keys, founded: bootstrap.clone(), view, _following: None }
+    }
+
+    /// The bootstrap record, or the cluster file's values if no node answered.
+    pub fn founded(&self) -> &Bootstrap {
+        &self.founded
+    }
+
+    /// The client of the root group.
+    pub fn placement(&self) -> &placement::Client {
+        &self.placement
+    }
+
+    /// A client of the partitions, under a new writer id.
+    pub(crate) async fn metadata_writer(&self, deadline: Instant) -> Result<metadata::Client, placement::Error> {
+        Ok(metadata::Client::new(self.groups.clone(), self.placement.open_writer(deadline).await?))
+    }
+
+    /// What derives keys from the store secret.
+    pub fn secret_keys(&self) -> &SecretKeys {
+        &self.secret_keys
+    }
+
+    /// Whether the cluster is well.
+    pub async fn overview(&self, deadline: Instant) -> Overview {
+        self.view.overview(deadline).await
+    }
+
+    /// See [`ClusterView::brief_overview`].
+    #[runtime::boxed]
+    pub async fn brief_overview(&self, stopping: &[protocol::NodeId], deadline: Instant) -> Overview {
+        self.view.brief_overview(stopping, deadline).await
+    }
+
+    /// See [`ClusterView::count_objects`].
+    #[runtime::boxed]
+    pub async fn count_objects(&self, overview: &mut Overview, deadline: Instant) {
+        self.view.count_objects(overview, deadline).await;
+    }
+
+    /// Fetches the bootstrap record from the root group.
+    #[runtime::boxed]
+    pub async fn founding(&self, deadline: Instant) -> Result<Bootstrap, placement::Error> {
+        self.placement.founding(deadline).await
+    }
+
+    /// Whether a partition has deleted blobs that await garbage collection.
+    pub async fn has_garbage(&self, partition: GroupId, deadline: Instant) -> Result<bool, String> {
+        let queued = metadata::Walks::new(self.groups.clone()).garbage(partition, None, 1, deadline).await;
+        queued.map(|queued| !queued.is_empty()).map_err(|error| error.to_string())
+    }
+
+    /// All buckets, by name. They are fetched in pages, each of which may take `page_wait`.
+    #[runtime::boxed]
+    pub async fn buckets(&self, page_wait: Duration) -> Result<Vec<Bucket>, placement::Error> {
+        let mut buckets: Vec<Bucket> = Vec::new();
+        loop {
+            let after = buckets.last().map_or("", |last| &last.name);
+            let page = self.placement.list_buckets(after, runtime::shrinkable("bucket-page", BUCKET_PAGE, 2), now() + page_wait).await?;
+            if page.is_empty() {
+                return Ok(buckets);
+            }
+            buckets.extend(page);
+        }
+    }
+}

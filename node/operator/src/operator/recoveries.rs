@@ -1,0 +1,45 @@
+//! The operator's commands after a loss: listing unreadable objects, and confirming group recoveries.
+
+use super::{Error, Operator};
+use node_server::raft_groups::presumed;
+use repair::{Inventory, RecoveryReview};
+use runtime::time::Instant;
+
+impl Operator {
+    /// What [lists lost objects](Inventory::list_losses) and [reviews recoveries](Inventory::review). Fails without the root group.
+    #[runtime::boxed]
+    pub async fn inventory(&self, deadline: Instant) -> Result<Inventory, placement::Error> {
+        // This machine's copy of the map may lack nodes, whose drives would count as away.
+        let (map, known) = (self.placement.live_map_now(deadline).await?, self.view.rpc.known_peers());
+        for node in map.members().filter(|node| !known.contains(&node.id)) {
+            node.address.iter().for_each(|address| self.view.rpc.introduce_at(node.id, address));
+        }
+        // Groups may have moved off all of their original nodes.
+        self.placement.groups(deadline).await?.iter().for_each(|row| self.groups.learn(row.group, &presumed(row)));
+        Ok(Inventory {
+            partitions: self.placement.founding(deadline).await?.partitions,
+            placement: self.placement.clone(),
+            storage: storage::Client::new(self.view.rpc.clone()),
+            walks: metadata::Walks::new(self.groups.clone()),
+        })
+    }
+
+    /// [Reattaches](Inventory::reattach) moved data, then gives up for good the rest of what `review` has counted. `deadline` is extended
+    /// by the time of the first step. [`Error::Incomplete`] if that fails, or some drive could not be checked.
+    #[runtime::boxed]
+    pub async fn confirm_recoveries(&self, review: &RecoveryReview, deadline: Instant) -> Result<(), Error> {
+        let begun = runtime::time::now();
+        let found = self.inventory(deadline).await?.reattach(true).await;
+        let found = found.map_err(|error| Error::Incomplete(format!("nothing was confirmed; repeat the command: {error}")))?;
+        if let Some(drive) = review.silent_drives.first().or(found.silent_drives.first()) {
+            return Err(Error::Incomplete(format!(
+                "nothing was confirmed, as drive {drive} could not be checked: bring it back, replace it with `keepstone drive replace FOLDER`, \
+                 or give it up with `keepstone metadata-group replace --drive {drive}`"
+            )));
+        }
+        let confirmed = self.confirm_restores(&review.unconfirmed).await;
+        confirmed.map_err(|error| Error::Incomplete(format!("not all restores were confirmed; repeat the command: {error}")))?;
+        let (orphans, deadline) = (review.orphans.saturating_sub(found.blobs), deadline + runtime::time::since(begun));
+        Ok(self.placement.confirm_recoveries(review.unconfirmed.clone(), orphans, deadline).await?)
+    }
+}

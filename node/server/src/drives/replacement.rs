@@ -1,0 +1,396 @@
+//! Replaces lost drives. The operator requests this with the file `new-drive` in an empty drive folder.
+//!
+//! 1. A running node checks its folders without an open drive every second. A starting node with requests and no drive first
+//!    fetches the bootstrap record from the other nodes, with up to 60 attempts.
+//! 2. The node picks the drive to replace: the one named, the only one missing, or any if there are requests for all missing drives.
+//! 3. The root group declares that drive lost and issues a new drive id.
+//! 4. The node writes its notes, formats the folder, and uses the drive at once.
+//! 5. The file `left-to-rebuild` shows the progress until everything is rebuilt. It warns while a volume or group has no spare left.
+//!
+//! Always holds: no folder is formatted without a request or while it holds data, and no working drive is replaced. The new drive has its
+//! own id, so the old one can never be mistaken for it. Every step can be interrupted and repeated.
+
+use crate::drives::addition::{self, AdditionRequest};
+use crate::drives::spare_watch::SpareWatch;
+use crate::drives::{DriveFolder, DriveTable, OpenFolder, mark_replicas_created};
+use crate::health::report::{self, ReportAnswer};
+use crate::map_follower::MapFollower;
+use crate::notes::founding_note;
+use crate::notes::text_notes::{REPLACES, read, replaced_by, write};
+use crate::notes::waiting_note::{Causes, WaitingNote, unusable};
+use drive::{Inspection, REQUEST};
+use placement::{Bootstrap, NewDrive};
+use protocol::{DriveId, NodeId};
+use runtime::disk::{self, Disk, Open};
+use runtime::rpc::Rpc;
+use runtime::time::{now, sleep, timeout};
+use std::collections::BTreeSet;
+use std::fmt::Write;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often the folders of drives that are missing are looked at.
+const LOOK: Duration = Duration::from_secs(1);
+/// The longest wait for the root group.
+const ANSWER_WAIT: Duration = Duration::from_secs(10);
+/// A file on a new drive: how much is left to rebuild, as a line of text. A second line is a warning about missing spares. The file is
+/// removed when the rebuild is complete.
+pub const LEFT: &str = drive::NOTES[3];
+/// The prefix of [`LEFT`] if the rebuild has ended and objects are lost.
+pub const LOST: &str = "lost: ";
+/// The prefix of a refusal, which overwrites the request.
+pub const REFUSED: &str = "refused: ";
+/// Why an [`OpenFolder`] leaves a folder closed that nothing is wrong with.
+pub const NO_REQUEST: &str = "it holds no request";
+/// How the cause begins while a request waits for a quorum.
+const NO_ROOT_GROUP: &str = "the root group does not answer";
+/// A request expires after this time.
+const REQUEST_LASTS: Duration = Duration::from_secs(86_400);
+
+/// A replacement request. It may name the drive to replace.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Request {
+    /// The folder's position in the node file.
+    pub place: usize,
+    replaces: Option<DriveId>,
+}
+
+/// Why a folder did not become a new drive.
+enum ReplacementFailure {
+    /// The root group does not answer, or heard of the former drive a moment ago.
+    Passing(String),
+    Refused(String),
+}
+
+/// Replaces and adds drives while the node runs.
+pub(crate) struct DriveReplacer {
+    pub node: NodeId,
+    pub founding: Bootstrap,
+    pub open: OpenFolder,
+    pub drive_table: Arc<DriveTable>,
+    pub placement: placement::Client,
+    pub storage: Arc<storage::Server>,
+    pub host: Arc<consensus::Host>,
+    pub rpc: Rpc,
+    pub follower: Arc<MapFollower>,
+    pub spares: SpareWatch,
+}
+
+impl DriveReplacer {
+    /// Replaces drives and reports on their rebuilds, until it is dropped.
+    pub async fn run(self) {
+        futures::future::join(self.serve_requests(), self.spares.run()).await;
+    }
+
+    /// Polls for replacement requests and carries them out.
+    async fn serve_requests(&self) {
+        let mut waiting = WaitingNote::new(self.follower.local.state.clone());
+        loop {
+            sleep(LOOK).await;
+            self.say_what_is_left().await;
+            let (mut asked, mut causes) = (Vec::new(), Causes::new());
+            self.drive_table.extend_places(self.follower.local.folder_count.as_ref().map_or(0, |count| count()));
+            for place in self.drive_table.empty_places() {
+                let disk = match (self.open)(place) {
+                    Ok(disk) => disk,
+                    Err(refused) => {
+                        causes.extend((refused.reason != NO_REQUEST).then(|| (place, unusable(&refused.reason))));
+                        continue;
+                    }
+                };
+                if let Some(request) = request(place, &disk).await {
+                    asked.push((disk, request));
+                } else if let Some(request) = addition::requested(&disk).await {
+                    causes.extend(self.add(place, &disk, &request).await.map(|why| (place, why)));
+                } else {
+                    causes.extend(unreadable_request(&disk).await.map(|why| (place, why)));
+                }
+            }
+            let taken = self.drive_table.drives();
+            let replaced = replace(self.node, &self.founding, &self.placement, &taken, asked, &mut causes).await;
+            if self.follower.note().is_some_and(|note| note.map.head.voters == 2) {
+                let stopped = causes.values_mut().filter(|why| why.starts_with(NO_ROOT_GROUP));
+                stopped.for_each(|why| why.push_str(". The metadata is on two drives: first run `keepstone drive failover`"));
+            }
+            waiting.tell(causes).await;
+            for (place, disk, new) in replaced {
+                if let Err(error) = self.take_in(place, &disk, new).await {
+                    tracing::error!(drive = disk.label(), error, "a new drive cannot be used yet: restart this node");
+                    continue;
+                }
+                runtime::probe!("node: a new drive took the place of a lost one");
+                tracing::warn!(drive = disk.label(), id = %new, "a new drive replaced a lost one; the rebuild begins");
+            }
+        }
+    }
+
+    /// Returns the cause if the request must wait.
+    async fn add(&self, place: usize, disk: &Arc<dyn Disk>, request: &AdditionRequest) -> Option<String> {
+        match addition::add(&self.follower, place, disk, request).await {
+            Ok(new) => match self.take_in(place, disk, new).await {
+                Ok(()) => tracing::info!(drive = disk.label(), id = %new, "a drive was added"),
+                Err(error) => tracing::error!(drive = disk.label(), error, "a new drive cannot be used yet: restart this node"),
+            },
+            Err(placement::Error::Refused(why)) => {
+                tracing::error!(drive = disk.label(), why, "the drive was not added");
+                let told = disk.clone();
+                let _ = disk::run(disk, move || write(&told, REQUEST, &format!("{REFUSED}{why}\n"))).await;
+            }
+            Err(why) => return Some(why.to_string()),
+        }
+        None
+    }
+
+    /// Use a new drive from now on.
+    async fn take_in(&self, place: usize, disk: &Arc<dyn Disk>, new: DriveId) -> Result<(), String> {
+        let (opened, cluster) = (disk.clone(), self.founding.map.cluster);
+        disk::run(disk, move || drive::mount(&opened, cluster, new)).await.map_err(|error| error.to_string())?;
+        self.storage.add_drive(new, disk.clone()).await.map_err(|error| error.to_string())?;
+        let without_replicas = self.host.add_drive(new, disk.clone()).await.map_err(|error| error.to_string());
+        if without_replicas.is_ok() {
+            runtime::probe::waypoint("new-drive-log-created").await;
+            let marked = disk.clone();
+            disk::run(disk, move || mark_replicas_created(&marked)).await.map_err(|error| error.to_string())?;
+        }
+        self.drive_table.put(place, new, disk.clone(), without_replicas.is_err());
+        without_replicas
+    }
+
+    /// Updates [`LEFT`] on each new drive whose rebuild is not complete.
+    async fn say_what_is_left(&self) {
+        for disk in self.drive_table.disks() {
+            // One drive that hangs holds up no other.
+            let _ = timeout(ANSWER_WAIT, self.say_what_is_left_of(&disk)).await;
+        }
+    }
+
+    async fn say_what_is_left_of(&self, disk: &Arc<dyn Disk>) {
+        let looked = disk.clone();
+        let former = disk::run(disk, move || unfinished(&looked)).await;
+        if former.is_empty() {
+            return;
+        }
+        // Asked first, so that the count runs while the root leader still counts what is left.
+        let warning = self.spares.warning().map_or(String::new(), |warning| format!("{warning}\n"));
+        let until = now() + ANSWER_WAIT;
+        let Ok(groups) = self.placement.groups(until).await else { return };
+        // After a failover the former drive has no voter, and the mirror is still to be restored.
+        let lacks_its_mirror = |group: &placement::Group| group.wanted == 2 && group.is_short();
+        let is_left = |group: &&placement::Group| lacks_its_mirror(group) || group.voters.iter().any(|voter| former.contains(&voter.drive));
+        let replicas = groups.iter().filter(is_left).count();
+        let mut volumes = 0;
+        for drive in former {
+            let Ok(Some(left)) = self.placement.left_on(drive, until).await else { return };
+            volumes += left;
+        }
+        let left = match (volumes, replicas) {
+            (0, 0) => self.lost().await,
+            _ => Some(format!("{volumes} volumes, {replicas} replicas\n{warning}")),
+        };
+        let written = disk.clone();
+        let _ = disk::run(disk, move || match left {
+            None => written.remove(LEFT),
+            Some(left) => write(&written, LEFT, &left),
+        })
+        .await;
+    }
+
+    /// The text of [`LEFT`] after the rebuild, if objects are lost or a node is still searching for lost ones.
+    async fn lost(&self) -> Option<String> {
+        let nodes: Vec<NodeId> = self.rpc.known_peers().into_iter().chain([self.node]).collect();
+        let heard = report::ask(&self.rpc, &nodes, now() + ANSWER_WAIT).await;
+        let reports = || {
+            heard.values().filter_map(|heard| match heard {
+                ReportAnswer::Said(report, _) => Some(report),
+                ReportAnswer::Older | ReportAnswer::Silent(_) => None,
+            })
+        };
+        if reports().any(|report| report.seeks_lost) {
+            return Some("it is being found out which objects are lost\n".to_owned());
+        }
+        reports().any(|report| !report.lost.is_empty()).then(|| format!("{LOST}objects that cannot be read, see `keepstone status`\n"))
+    }
+}
+
+/// Gets a new drive id for each request in `asked`, and formats its folder. `taken` lists the drives that the node has. A refusal is
+/// written into the folder. For a request that must wait, the cause is added to `causes`.
+pub(crate) async fn replace(
+    node: NodeId,
+    founding: &Bootstrap,
+    placement: &placement::Client,
+    taken: &BTreeSet<DriveId>,
+    asked: Vec<(Arc<dyn Disk>, Request)>,
+    causes: &mut Causes,
+) -> Vec<(usize, Arc<dyn Disk>, DriveId)> {
+    let mut ready = Vec::new();
+    if asked.is_empty() {
+        return ready;
+    }
+    let known = futures::future::try_join(placement.new_drives(now() + ANSWER_WAIT), placement.live_map_now(now() + ANSWER_WAIT)).await;
+    let (known, map) = match known {
+        Ok(known) => known,
+        Err(why) => {
+            causes.extend(asked.iter().map(|(_, request)| (request.place, format!("{NO_ROOT_GROUP} ({why})"))));
+            return ready;
+        }
+    };
+    let mut missing: Vec<_> =
+        map.drives_of(node).filter(|drive| !taken.contains(&drive.id)).map(|drive| (drive.id, drive.label.clone())).collect();
+    // Where all that are missing are replaced, any folder can take any. But an added drive's role belongs to its folder.
+    let is_clear = asked.len() >= missing.len();
+    for (disk, Request { place, replaces }) in asked {
+        let found = match replaces {
+            Some(drive) => missing.iter().position(|(missing, _)| *missing == drive),
+            None if is_clear || missing.len() == 1 => {
+                missing.iter().position(|(_, label)| label == disk.label()).or((!missing.is_empty()).then_some(0))
+            }
+            None => None,
+        };
+        let outcome = match found {
+            Some(at) => {
+                let (former, _) = missing.remove(at);
+                make(&disk, founding, placement, former, &known).await
+            }
+            None => Err(ReplacementFailure::Refused(unclear(replaces, &missing))),
+        };
+        match outcome {
+            Ok(new) => ready.push((place, disk, new)),
+            // The request stays, and is tried again.
+            Err(ReplacementFailure::Passing(why)) => _ = causes.insert(place, why),
+            Err(ReplacementFailure::Refused(why)) => {
+                tracing::warn!(drive = disk.label(), why, "drive replacement refused");
+                let told = disk.clone();
+                let _ = disk::run(&disk, move || write(&told, REQUEST, &format!("{REFUSED}{why}\n"))).await;
+            }
+        }
+    }
+    ready
+}
+
+/// A new drive in this folder, in the place of `former`.
+async fn make(
+    disk: &Arc<dyn Disk>,
+    founding: &Bootstrap,
+    placement: &placement::Client,
+    former: DriveId,
+    known: &[NewDrive],
+) -> Result<DriveId, ReplacementFailure> {
+    let new = placement.replace_drive(former, true, now() + ANSWER_WAIT).await.map_err(|error| match error {
+        placement::Error::Refused(why) => ReplacementFailure::Refused(why),
+        error => ReplacementFailure::Passing(error.to_string()),
+    })?;
+    runtime::probe::waypoint("new-drive-mapped").await;
+    let mut replaces = vec![former];
+    while let Some(earlier) = known.iter().find(|known| Some(&known.drive.id) == replaces.last()) {
+        replaces.push(earlier.replaces);
+    }
+    let id = new.drive.id;
+    let (formatted, cluster, note) = (disk.clone(), founding.map.cluster, founding.clone());
+    let made = disk::run(disk, move || {
+        // Write the notes first, so that a formatted drive has them even after a crash.
+        let lines = replaces.iter().fold(String::new(), |lines, drive| format!("{lines}{drive}\n"));
+        let noted = founding_note::keep(&formatted, &note)
+            .and_then(|()| write(&formatted, REPLACES, &lines))
+            .and_then(|()| write(&formatted, LEFT, "not counted yet\n"))
+            .and_then(|()| formatted.sync_dir(""));
+        noted.map_err(|error| error.to_string())?;
+        drive::format(&formatted, cluster, id).map_err(|error| error.to_string())?;
+        runtime::probe::blocking_waypoint("new-drive-formatted");
+        formatted.remove(REQUEST).map_err(|error| error.to_string())
+    });
+    made.await.map(|()| id).map_err(ReplacementFailure::Refused)
+}
+
+fn unclear(said: Option<DriveId>, missing: &[(DriveId, String)]) -> String {
+    if missing.is_empty() {
+        return "this node has all of its drives: nothing is to be replaced. `keepstone drive add` adds one".to_owned();
+    }
+    let mut text = match said {
+        Some(drive) => format!("drive {drive} is not missing here. Missing are:"),
+        None => "more than one drive is missing here. Say which one is gone for good, with --drive:".to_owned(),
+    };
+    for (drive, label) in missing {
+        let _ = write!(text, " {drive} ({label})");
+    }
+    text
+}
+
+/// The request in a folder that holds nothing else.
+async fn request(place: usize, disk: &Arc<dyn Disk>) -> Option<Request> {
+    let looked = disk.clone();
+    disk::run(disk, move || {
+        let text = read(&looked, REQUEST)?;
+        let is_empty = matches!(drive::inspect(&looked), Ok(Inspection::Empty));
+        let (asked_ms, replaces) = parse(&text)?;
+        // A forgotten request may lie hidden under a mounted disk. It must not take effect when that mount fails one day.
+        let is_old = runtime::time::wall_ms().abs_diff(asked_ms) > u64::try_from(REQUEST_LASTS.as_millis()).expect("less than a year");
+        (is_empty && !is_old).then_some(Request { place, replaces })
+    })
+    .await
+}
+
+/// Why the request in a folder cannot be opened, if there is one. A drive that has failed is reported elsewhere.
+async fn unreadable_request(disk: &Arc<dyn Disk>) -> Option<String> {
+    let looked = disk.clone();
+    match disk::run(disk, move || looked.open(REQUEST, Open::Existing).err()).await? {
+        error @ disk::Error::Io { .. } => Some(unusable(&error.to_string())),
+        _ => None,
+    }
+}
+
+/// The text of a request: its time in milliseconds since 1970, and optionally the drive to replace.
+pub fn print(asked_ms: u64, replaces: Option<DriveId>) -> String {
+    format!("{asked_ms}\n{}", replaces.map_or(String::new(), |drive| format!("{drive}\n")))
+}
+
+/// `None` if the text is not a request, for example a refusal.
+fn parse(text: &str) -> Option<(u64, Option<DriveId>)> {
+    let mut lines = text.lines();
+    Some((lines.next()?.parse().ok()?, lines.next().and_then(|drive| drive.parse().ok()).map(DriveId)))
+}
+
+/// The drives that lie in these folders.
+pub(crate) async fn formatted(slots: &[DriveFolder]) -> BTreeSet<DriveId> {
+    let mut found = BTreeSet::new();
+    for disk in slots.iter().flatten() {
+        let looked = disk.clone();
+        if let Ok(Inspection::Formatted(identity)) = disk::run(disk, move || drive::inspect(&looked)).await {
+            found.insert(identity.drive);
+        }
+    }
+    found
+}
+
+/// Requests in all of these folders.
+pub(crate) async fn requests(slots: &[DriveFolder]) -> Vec<(Arc<dyn Disk>, Request)> {
+    let mut found = Vec::new();
+    for (place, disk) in slots.iter().enumerate() {
+        if let Ok(disk) = disk {
+            found.extend(request(place, disk).await.map(|request| (disk.clone(), request)));
+        }
+    }
+    found
+}
+
+/// The drives that this one replaces, while their rebuild is not complete.
+fn unfinished(disk: &Arc<dyn Disk>) -> Vec<DriveId> {
+    if read(disk, LEFT).is_none_or(|left| left.starts_with(LOST)) {
+        return Vec::new();
+    }
+    // The request was carried out; a crash may have left the file behind.
+    let _ = disk.remove(REQUEST);
+    replaced_by(disk)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_comes_back_and_an_answer_is_none() {
+        assert_eq!(parse(&print(5, None)), Some((5, None)));
+        assert_eq!(parse(&print(5, Some(DriveId(9)))), Some((5, Some(DriveId(9)))));
+        assert_eq!(parse(&format!("{REFUSED}why")), None);
+        assert_eq!(parse(""), None);
+    }
+}

@@ -1,0 +1,196 @@
+//! An overview as text: the verdict, the problems, then a summary. It stays short however large the cluster is.
+
+use super::{Overview, Root};
+use crate::health::report::ReportAnswer;
+use crate::health::survival::reported_shared_disks;
+use crate::plural::count;
+use protocol::{NodeId, Scheme};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::Duration;
+
+/// Nodes that one line names.
+const NAMED_MAX: usize = 8;
+
+impl fmt::Display for Overview {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let troubles = self.troubles();
+        let is_repairing = self.root.as_ref().is_ok_and(|root| root.rebuilding > 0);
+        writeln!(
+            f,
+            "{}",
+            match (troubles.is_empty(), is_repairing) {
+                (true, _) => "all is well",
+                (false, _) if self.root.is_err() => "unavailable",
+                (false, false) => "degraded",
+                (false, true) => "degraded, and repair is in progress",
+            }
+        )?;
+        troubles.iter().try_for_each(|trouble| writeln!(f, "- {trouble}"))?;
+        writeln!(f, "{}", self.extent())?;
+        if let Ok(root) = &self.root {
+            let uncounted = if root.uncounted { " (and more, which were not counted in time)" } else { "" };
+            if root.volumes.lacking == 0 {
+                writeln!(f, "{}{uncounted}", root.volumes.describe("volume", "drive"))?;
+            }
+            if root.groups.lacking == 0 {
+                writeln!(f, "{}", root.groups.describe("metadata group", "replica"))?;
+            }
+            root.survival().iter().try_for_each(|survival| writeln!(f, "{survival}"))?;
+            writeln!(f, "{}", root.layout.tolerance())?;
+            reported_shared_disks(&self.nodes).iter().try_for_each(|line| writeln!(f, "{line}"))?;
+            self.stand_ins(root, f)?;
+            root.classes.notices(root.layout.class).try_for_each(|line| writeln!(f, "{line}"))?;
+            root.backups.lines().iter().try_for_each(|line| writeln!(f, "{line}"))?;
+        }
+        self.capacity(f)?;
+        self.bytes(f)?;
+        self.scrub(f)?;
+        self.replication_line().iter().try_for_each(|line| writeln!(f, "{line}"))?;
+        let clocks = self.clocks();
+        if let (Some(first), Some(last)) = (clocks.values().min(), clocks.values().max())
+            && clocks.len() > 1
+        {
+            let tenths = last.abs_diff(*first).div_ceil(100).max(1);
+            writeln!(f, "clocks: within {}.{} s", tenths / 10, tenths % 10)?;
+        }
+        if let Ok(root) = &self.root {
+            let lack =
+                if root.standing.level < 2 { "permissions, encryption and locks cannot be set" } else { "the upgrade is not complete" };
+            let waits = root.obstacle.map(|obstacle| format!(", so {lack}: {obstacle}"));
+            writeln!(f, "level {}{}", root.standing.level, waits.unwrap_or_default())?;
+        }
+        let older: BTreeSet<NodeId> =
+            self.nodes.iter().filter(|(_, heard)| **heard == ReportAnswer::Older).map(|(node, _)| *node).collect();
+        if !older.is_empty() {
+            writeln!(f, "{}: an older release, which does not report on its drives", named(&older))?;
+        }
+        if let Some(warning) = crate::look_alikes::warning(&self.map) {
+            writeln!(f, "warning: {warning}")?;
+        }
+        for (what, nodes) in &self.not_in_force {
+            writeln!(f, "ignored in the configuration of {}: {what}", named(nodes))?;
+        }
+        Ok(())
+    }
+}
+
+impl Overview {
+    /// `3 zones, 6 nodes, 12 drives: 41 % full, the fullest 44 %`
+    fn extent(&self) -> String {
+        let zones: BTreeSet<&str> = self.map.nodes.iter().map(|node| node.zone.as_str()).collect();
+        let drives: usize = self.map.nodes.iter().map(|node| node.drives.len()).sum();
+        let mut text = format!(
+            "{}, {}, {}",
+            count(zones.len() as u64, "zone"),
+            count(self.map.nodes.len() as u64, "node"),
+            count(drives as u64, "drive")
+        );
+        let known = || self.reports().flat_map(|(_, report, _)| &report.drives).filter(|drive| drive.total_bytes > 0);
+        let full = |free: u64, total: u64| 100.0 * (1.0 - free as f64 / total as f64);
+        let (free, total) = known().fold((0, 0), |(free, total), drive| (free + drive.free_bytes, total + drive.total_bytes));
+        if total > 0 {
+            let fullest = known().map(|drive| full(drive.free_bytes, drive.total_bytes)).fold(0.0, f64::max);
+            text += &format!(": {:.0} % full, the fullest {fullest:.0} %", full(free, total));
+        }
+        text
+    }
+
+    fn stand_ins(&self, root: &Root, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let class = root.layout.class;
+        if let Some(scheme) = root.write_scheme().ok().filter(|scheme| *scheme != class) {
+            writeln!(f, "notice: new objects are stored as {scheme} instead of {class}")?;
+        }
+        for (scheme, bytes) in self.stand_in_bytes(root) {
+            let less = scheme.parse::<Scheme>().ok().map(|scheme| scheme.parity()).filter(|parity| *parity < class.parity());
+            let less =
+                less.map(|parity| format!(", which survives the loss of {} instead of {}", count(parity as u64, "drive"), class.parity()));
+            writeln!(f, "notice: {} on the drives were written during outages as {scheme}{}", size(bytes), less.unwrap_or_default())?;
+        }
+        Ok(())
+    }
+
+    fn capacity(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(available) = self.available_bytes() else { return Ok(()) };
+        if let Some(objects) = self.objects {
+            let least = if objects.all_counted { "" } else { "at least " };
+            write!(f, "{least}{} in {}; ", size(objects.bytes), count(objects.count, "object"))?;
+        }
+        writeln!(f, "room for up to {} more", size(available))
+    }
+
+    fn bytes(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let drives = || self.reports().flat_map(|(_, report, _)| &report.drives);
+        let (stored, given_back) = (
+            drives().map(|drive| drive.shard_bytes).sum::<u64>(),
+            self.reports().map(|(_, report, _)| report.given_back_bytes).sum::<u64>(),
+        );
+        let unread: u64 = drives().map(|drive| drive.unread).sum();
+        let partly =
+            if unread > 0 { format!(", not counting {} still unread since startup", count(unread, "slot")) } else { String::new() };
+        write!(f, "{} stored on the drives{partly}", size(stored))?;
+        if self.metadata_bytes() > 0 {
+            write!(f, ", and {} of metadata and inline objects", size(self.metadata_bytes()))?;
+        }
+        if let Some(deleted) = self.deleted.filter(|deleted| deleted.bytes > 0) {
+            write!(f, "; deleted and not yet reclaimed: {}{}", size(deleted.bytes), if deleted.more { " or more" } else { "" })?;
+        }
+        writeln!(f, "; reclaimed since the nodes started: {}", size(given_back))
+    }
+
+    /// The longest time since a drive with shards ended a scrub. `None` if one never did, or a node does not answer.
+    pub(super) fn scrub_age(&self) -> Option<Duration> {
+        let ages = self.reports().flat_map(|(_, report, _)| {
+            let used = report.drives.iter().filter(|drive| drive.shards > 0);
+            used.map(|drive| Some(report.clock_ms.saturating_sub(drive.scrub.as_ref()?.ended_ms?)))
+        });
+        ages.reduce(|a, b| Some(a?.max(b?)))?.filter(|_| self.away().is_empty()).map(Duration::from_millis)
+    }
+
+    fn scrub(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let shares = || self.reports().flat_map(|(_, report, _)| &report.drives).filter_map(|drive| drive.scrubbed);
+        let found: u64 = self.reports().map(|(_, report, _)| report.found_damaged).sum();
+        let found = if found == 0 { "nothing damaged found".to_owned() } else { format!("{} found damaged", count(found, "shard")) };
+        let ended =
+            self.scrub_age().map(|age| format!("; each drive completed one in the last {}", lasting(age.max(Duration::from_secs(2)))));
+        let found = found + &ended.unwrap_or_default();
+        match shares().count() {
+            0 => writeln!(f, "scrub: not started yet; {found}"),
+            drives => writeln!(f, "scrub: {:.0} % of this round; {found}", 100.0 * shares().sum::<f64>() / drives as f64),
+        }
+    }
+}
+
+/// Bytes for people, such as `1.5 GiB`.
+pub fn size(bytes: u64) -> String {
+    const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
+    let mut value = bytes as f64;
+    let mut unit = "bytes";
+    for next in UNITS {
+        if value < 1024.0 {
+            break;
+        }
+        (value, unit) = (value / 1024.0, next);
+    }
+    if bytes == 1 {
+        return "1 byte".to_owned();
+    }
+    if unit == "bytes" || value >= 100.0 { format!("{value:.0} {unit}") } else { format!("{value:.1} {unit}") }
+}
+
+/// `12 minutes`
+pub fn lasting(time: Duration) -> String {
+    let seconds = time.as_secs();
+    match seconds {
+        0..120 => count(seconds.max(1), "second"),
+        120..7200 => count(seconds / 60, "minute"),
+        7200..172_800 => count(seconds / 3600, "hour"),
+        _ => count(seconds / 86_400, "day"),
+    }
+}
+
+fn named(nodes: &BTreeSet<NodeId>) -> String {
+    let some: Vec<String> = nodes.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+    let more = if nodes.len() > NAMED_MAX { format!(" and {} more", nodes.len() - NAMED_MAX) } else { String::new() };
+    format!("node{} {}{more}", if nodes.len() == 1 { "" } else { "s" }, some.join(", "))
+}

@@ -1,0 +1,63 @@
+//! How a running node stops serving, and the changes of the map after which it must.
+
+use super::Roles;
+use crate::discovery;
+use crate::notes::map_note::MapNote;
+use crate::start::founding;
+use runtime::time::{sleep, timeout};
+use std::time::Duration;
+
+/// How long [`Roles::shut_down`] waits for running requests.
+pub(super) const REQUESTS_WAIT: Duration = Duration::from_secs(5);
+
+impl Roles {
+    /// Turns unready, and serves on for `delay`, so that load balancers notice. Then closes the S3 port, and gives running requests `wait`
+    /// to end. Those that are left are cut when the node ends. A call after the port was closed returns at once.
+    pub async fn finish_requests(&self, delay: Duration, wait: Duration) {
+        let stop = self.ready.borrow().iter().flatten().map(|served| served.stop.clone()).find(|stop| !stop.is_closing());
+        let Some(stop) = stop else { return };
+        stop.turn_unready();
+        sleep(delay).await;
+        if timeout(wait, stop.close()).await.is_err() {
+            tracing::warn!("cutting the requests that have not ended within {} s", wait.as_secs());
+        }
+    }
+
+    /// Waits until this node has been removed from the cluster and has noted that. Returns what to tell the operator.
+    pub async fn removed(&self) -> String {
+        let node = self.rpc.node();
+        self.noted(|note| note.is_removed(node).then(|| founding::removed(node))).await
+    }
+
+    /// Waits until this node has noted a new address of its own, at which it does not listen. Returns what to tell the operator.
+    ///
+    /// The caller must then end the node: its heartbeats would pass for health, although no peer reaches it. Its next start listens there.
+    pub async fn moved(&self) -> String {
+        let (node, local, listens_at) = (self.rpc.node(), &self.follower.local, self.rpc.listens_at());
+        let advice = |note: &MapNote| {
+            let is_from_map = local.listen.is_none() && !local.addresses.overrides.contains_key(&node);
+            let address = note.map.nodes.get(&node)?.address.as_ref().filter(|_| is_from_map)?;
+            let differs = discovery::default_listen(address)? != listens_at;
+            differs.then(|| format!("node {node} has the new address {address}, but listens on {listens_at}: start it again"))
+        };
+        self.noted(advice).await
+    }
+
+    /// Waits until the other nodes are found to reach another process as this node, as when one is a cloned VM. Returns what to tell the
+    /// operator. This process uses its drives no more, and the caller must end it.
+    pub async fn displaced(&self) -> String {
+        self.identity.displaced().await
+    }
+
+    /// Waits for a note that is on the drives, and of which `tell` has something to say.
+    async fn noted(&self, tell: impl Fn(&MapNote) -> Option<String>) -> String {
+        let mut written = self.follower.written.subscribe();
+        loop {
+            let version = *written.borrow_and_update();
+            if let Some(text) = self.map_note().filter(|note| note.map.head.version <= version).and_then(|note| tell(&note)) {
+                return text;
+            }
+            written.changed().await.expect("the follower is held here");
+        }
+    }
+}

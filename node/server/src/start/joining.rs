@@ -1,0 +1,204 @@
+//! How a machine joins a cluster by invitation. This file is the newcomer's side.
+//!
+//! Always holds: the nonce is durable before the cluster sees it. So a repeated join gets the same node id, and a wiped machine gets a new
+//! one. Drives are not part of a join: the running node [adds](crate::drives::addition) them.
+
+mod admission;
+mod token;
+
+pub(crate) use admission::Admissions;
+pub use token::Token;
+
+use crate::config::{Credentials, Encryption, Repair};
+use crate::notes::founding_note;
+use crate::notes::map_note::MapNote;
+use crate::secrets::Secrets;
+use placement::stand_in::StandIns;
+use protocol::{NodeId, wire};
+use runtime::disk::{self, Disk};
+use runtime::io::{AsyncReadExt, AsyncWriteExt};
+use runtime::net::TcpListener;
+use runtime::rpc::{Secret, call_invited};
+use runtime::time::{Instant, now, sleep, timeout};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The note in the state folder that holds the nonce.
+pub const NONCE_NOTE: &str = "join";
+/// Between two rounds over the token's addresses.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// A machine that wants to join.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Applicant {
+    /// `HOST:PORT`, as other nodes dial it.
+    pub address: String,
+    /// Where it listens. The port must be free: the cluster dials back.
+    pub listen: SocketAddr,
+    /// By default the invitation's zone, or the cluster's only one.
+    pub zone: Option<String>,
+    /// By default a rack of its own.
+    pub rack: Option<String>,
+}
+
+/// What a new node needs to start. It holds secrets, so it cannot be printed.
+#[derive(Serialize, Deserialize)]
+pub struct Welcome {
+    pub node: NodeId,
+    pub note: MapNote,
+    /// Where the answering node dials each node.
+    pub seeds: BTreeMap<NodeId, String>,
+    /// Those of the answering node, so that clients' keys work on the new one.
+    pub credentials: Credentials,
+    pub repair: Repair,
+    pub stand_ins: StandIns,
+    cluster_secret: Vec<u8>,
+    second_secret: Option<Vec<u8>>,
+    store_secret: Vec<u8>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct JoinRequest {
+    secret: [u8; 32],
+    nonce: u128,
+    applicant: Applicant,
+    dry_run: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+enum JoinReply {
+    Joined(Box<Welcome>),
+    WouldJoin { zone: String },
+}
+
+#[derive(Serialize, Deserialize)]
+enum JoinFailure {
+    /// Another node, or a later attempt, may succeed.
+    Passing(String),
+    Refused(String),
+}
+
+impl Welcome {
+    /// The cluster's secrets.
+    pub fn secrets(&self) -> Secrets {
+        let secret = |bytes: &[u8]| Secret(Arc::from(bytes));
+        let second = self.second_secret.as_deref().map(secret);
+        Secrets { cluster: secret(&self.cluster_secret), second, store: secret(&self.store_secret), encryption: Encryption::Require }
+    }
+}
+
+/// Enters the map, and writes the note `map` into the state folder. No attempt begins after `deadline`. After an error or a crash, call it
+/// again with the same `state`.
+#[runtime::boxed]
+pub async fn join(token: &Token, applicant: &Applicant, state: &Arc<dyn Disk>, deadline: Instant) -> Result<Welcome, String> {
+    let (noted, drawn) = (state.clone(), new_nonce());
+    let nonce = disk::run(state, move || {
+        let nonce = founding_note::read_named(&noted, NONCE_NOTE)?.unwrap_or(drawn);
+        // Also one that was read: its process may have died before the sync.
+        founding_note::keep_named(&noted, NONCE_NOTE, &nonce).map(|()| nonce)
+    });
+    let nonce = nonce.await.map_err(|error| error.to_string())?;
+    let request = JoinRequest { secret: token.secret, nonce, applicant: applicant.clone(), dry_run: false };
+    let JoinReply::Joined(welcome) = send(token, &request, deadline).await? else { return Err("the cluster sent no node id".to_owned()) };
+    welcome.note.keep(state).await.map_err(|error| error.to_string())?;
+    Ok(*welcome)
+}
+
+/// Checks the invitation and the address as [`join`] does, and returns the zone. Changes nothing.
+#[runtime::boxed]
+pub async fn check(token: &Token, applicant: &Applicant, deadline: Instant) -> Result<String, String> {
+    let request = JoinRequest { secret: token.secret, nonce: new_nonce(), applicant: applicant.clone(), dry_run: true };
+    match send(token, &request, deadline).await? {
+        JoinReply::WouldJoin { zone } => Ok(zone),
+        JoinReply::Joined(_) => Err("the cluster took the check for a join".to_owned()),
+    }
+}
+
+async fn send(token: &Token, request: &JoinRequest, deadline: Instant) -> Result<JoinReply, String> {
+    let listen = request.applicant.listen;
+    let unusable = |error| format!("cannot listen on {listen}: {error}. Correct --address, or give --rpc-listen");
+    let listener = TcpListener::bind(listen).await.map_err(unusable)?;
+    runtime::select! {
+        reply = ask_each(token, request, deadline) => reply,
+        never = answer_dial_back(&listener, request.nonce) => match never {},
+    }
+}
+
+async fn ask_each(token: &Token, request: &JoinRequest, deadline: Instant) -> Result<JoinReply, String> {
+    let (encoded, mut failures) = (wire::encode(request), BTreeMap::new());
+    while now() < deadline {
+        for address in token.addresses.iter().take_while(|_| now() < deadline) {
+            let reply = call_invited(address, &token.public_key, &encoded).await.map_err(|error| error.to_string());
+            match reply.and_then(|reply| wire::decode::<Result<JoinReply, JoinFailure>>(&reply).map_err(|error| error.to_string())) {
+                Ok(Ok(reply)) => return Ok(reply),
+                Ok(Err(JoinFailure::Refused(why))) => return Err(format!("the cluster refuses this machine: {why}")),
+                Ok(Err(JoinFailure::Passing(why))) | Err(why) => {
+                    if failures.insert(address, format!("\n  {address}: {why}")).is_none() {
+                        tracing::warn!(address, why, "not joined yet; trying again");
+                    }
+                }
+            }
+        }
+        sleep(PAUSE).await;
+    }
+    Err(format!("the join is not complete. Fix the cause, and repeat the command:{}", failures.into_values().collect::<String>()))
+}
+
+/// Shows the cluster that the address leads to this machine.
+async fn answer_dial_back(listener: &TcpListener, nonce: u128) -> std::convert::Infallible {
+    loop {
+        let Ok((mut stream, _)) = listener.accept().await else {
+            sleep(PAUSE).await;
+            continue;
+        };
+        if stream.write_all(&dial_back_proof(nonce)).await.is_ok() {
+            let _ = timeout(PAUSE, stream.read_u8()).await;
+        }
+    }
+}
+
+fn dial_back_proof(nonce: u128) -> [u8; 32] {
+    Sha256::digest(nonce.to_le_bytes()).into()
+}
+
+/// 128 random bits.
+pub fn new_nonce() -> u128 {
+    let mut bytes = [0; 16];
+    runtime::entropy::fill(&mut bytes);
+    u128::from_le_bytes(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The messages embed parts of the node file, where a new key would change them.
+    #[test]
+    fn the_bytes_of_the_messages_stay_as_they_are() {
+        let applicant = Applicant { address: "h:1".into(), listen: ([127, 0, 0, 1], 2).into(), zone: Some("b".into()), rack: None };
+        let request = JoinRequest { secret: [7; 32], nonce: 9, applicant, dry_run: true };
+        assert_eq!(wire::encode(&request), [&[1][..], &[7; 32], b"\x09\x03h:1\0\x7f\0\0\x01\x02\x01\x01b\0\x01"].concat());
+
+        let (reply, note) = (|reply: &Result<JoinReply, JoinFailure>| wire::encode(reply), crate::notes::map_note::tests::note());
+        assert_eq!(reply(&Ok(JoinReply::WouldJoin { zone: "b".into() })), [1, 0, 1, 1, b'b']);
+        assert_eq!(reply(&Err(JoinFailure::Passing("p".into()))), [1, 1, 0, 1, b'p']);
+        assert_eq!(reply(&Err(JoinFailure::Refused("r".into()))), [1, 1, 1, 1, b'r']);
+        let welcome = Welcome {
+            node: NodeId(2),
+            note: note.clone(),
+            seeds: [(NodeId(1), "s".into())].into(),
+            credentials: Credentials { access_key: "a".into(), secret_key: "k".into() },
+            repair: Repair { after_minutes: 3, zone_after_minutes: Some(4), reclaim_after_seconds: 5, scrub_days: 6 },
+            stand_ins: StandIns::FullParity,
+            cluster_secret: vec![7],
+            second_secret: Some(vec![8]),
+            store_secret: vec![9],
+        };
+        let rest = [1, 1, 1, b's', 1, b'a', 1, b'k', 3, 1, 4, 5, 6, 1, 1, 7, 1, 1, 8, 1, 9];
+        assert_eq!(reply(&Ok(JoinReply::Joined(Box::new(welcome)))), [&[1, 0, 0, 2][..], &wire::encode(&note)[1..], &rest].concat());
+    }
+}

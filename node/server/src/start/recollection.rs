@@ -1,0 +1,190 @@
+//! What a starting node finds out about its cluster before it listens: from its drives, its state folder and its peers.
+//!
+//! Always holds: drives from a second bootstrap never run in, or beside, a cluster that this node knows to have grown.
+
+use super::Error;
+use crate::discovery::{self, Contacts};
+use crate::drives::addition;
+use crate::drives::{self, DriveFolder, MountedDrive, RefusedDrive};
+use crate::look_alikes;
+use crate::notes::fence_note::{self, Fences};
+use crate::notes::founding_note;
+use crate::notes::map_note::MapNote;
+use crate::settings::{Bootstrap, LocalSettings, Settings};
+use crate::start::founding::{self, FoundingState};
+use placement::{LiveMap, MapDrive, Membership};
+use protocol::{DriveId, NodeId};
+use runtime::rpc::{self, Rpc};
+use runtime::time;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The longest wait for the peers' notes.
+const PEERS_WAIT: Duration = Duration::from_secs(1);
+/// The same for peers that may have to store fences first.
+const FENCING_WAIT: Duration = Duration::from_secs(3);
+
+pub(super) struct Recollection {
+    pub mounted: Vec<MountedDrive>,
+    /// Without the folders that wait to be added.
+    pub refused: Vec<RefusedDrive>,
+    /// The labels of those. The map may have their drives already.
+    pub pending: Vec<String>,
+    pub standing: FoundingState,
+    pub note: Option<MapNote>,
+    pub fences: Fences,
+}
+
+/// Mounts `drives`. Fails if the node must not run.
+pub(super) async fn recollect(settings: &Settings, local: &LocalSettings, drives: Vec<DriveFolder>) -> Result<Recollection, Error> {
+    let (node, given, cluster) = (settings.node, drives.len(), settings.configured.map.cluster);
+    let mut contacts = Contacts { addresses: local.addresses.clone(), ..Contacts::of(&settings.configured, settings.secrets.clone()) };
+    if let Some(state) = &local.state {
+        contacts.note = MapNote::read(state).await.filter(|note| note.map.head.cluster == cluster);
+    }
+    super::renewal::renew(settings, local, &mut contacts, &drives).await;
+    let mut pending = Vec::new();
+    for disk in drives.iter().flatten() {
+        pending.extend(addition::requested(disk).await.map(|_| disk.label().to_owned()));
+    }
+    let (mounted, mut refused) = mount(settings, drives).await.map_err(Error::DuplicateDrive)?;
+    refused.retain(|drive| !pending.contains(&drive.label));
+    let standing = if mounted.is_empty() { None } else { Some(standing(settings, &mounted, given).await?) };
+    let is_new = matches!(standing, Some(FoundingState::New(_) | FoundingState::Noting(_)));
+    let identities: Vec<_> = mounted.iter().map(|drive| drive.identity).collect();
+    let mut notes = Vec::from_iter(contacts.note.take());
+    for drive in &mounted {
+        notes.extend(MapNote::read(&drive.disk).await);
+    }
+    for foreign in notes.extract_if(.., |note| is_new || note.disowns(&identities)) {
+        foreign.permit_founding().map_err(Error::Founding)?;
+    }
+    let mut note = MapNote::newest(notes);
+    let mut fences = if is_new { Fences::new() } else { fence_note::read(&mounted).await };
+    // The node may have been moved or removed while it was stopped.
+    let may_have_moved = !is_new && (local.state.is_some() || note.as_ref().is_some_and(MapNote::has_grown));
+    contacts.note.clone_from(&note);
+    if let Some(note) = note.as_ref().filter(|_| !may_have_moved || !fences.is_empty()) {
+        // Nodes that missed a restore may be acknowledging writes right now, and this node may be one of them.
+        let (rpc, wait) = (contacts.connect(), if fences.is_empty() { PEERS_WAIT } else { FENCING_WAIT });
+        let others: Vec<NodeId> = rpc.known_peers().into_iter().filter(|other| *other != node).collect();
+        let heard = discovery::exchange_fences(&rpc, &others, note, &fences, time::now() + wait).await;
+        consensus::restore::merge_fences(&mut fences, heard);
+    }
+    if may_have_moved {
+        let rpc = contacts.connect();
+        let (newer, heard) = discovery::fetch_with_fences(&rpc, &rpc.known_peers(), note.as_ref(), time::now() + PEERS_WAIT).await;
+        consensus::restore::merge_fences(&mut fences, heard);
+        let is_ours =
+            |newer: &MapNote| standing.as_ref().is_none_or(|own| own.founding().is_same_as(&newer.founding)) && !newer.disowns(&identities);
+        let is_complete = |newer: &MapNote| note.as_ref().is_none_or(|own| own.readmission(node, &newer.map).is_none());
+        note = newer.filter(is_ours).filter(is_complete).or(note);
+    }
+    if note.as_ref().is_some_and(|note| note.is_removed(node)) {
+        return Err(Error::Founding(founding::removed(node)));
+    }
+    let needs_no_drive = |map: &LiveMap| map.nodes.contains_key(&node) && (!pending.is_empty() || map.drives_of(node).next().is_none());
+    let standing = match (standing, &note) {
+        (Some(standing), _) => standing,
+        (None, Some(note)) if needs_no_drive(&note.map) => FoundingState::Founded(note.founding.clone()),
+        (None, _) if refused.is_empty() => {
+            let advice =
+                "Check `drives` and `state` in its file, and that other nodes run. If its data is gone, delete its files and join again";
+            return Err(Error::Founding(format!("node {node} has no drive here, and no map that lists it without drives. {advice}")));
+        }
+        (None, _) => return Err(Error::NoDrives(refused)),
+    };
+    Ok(Recollection { mounted, refused, pending, standing, note, fences })
+}
+
+/// Drops the drives that were emptied and removed, and reports each drive of `node` that no folder holds.
+pub(super) fn judge(
+    founded: &Bootstrap,
+    note: Option<&MapNote>,
+    node: NodeId,
+    mounted: &mut Vec<MountedDrive>,
+    refused: &mut Vec<RefusedDrive>,
+) {
+    let is_emptied = |drive: &MapDrive| drive.node == node && drive.state == Membership::Removed && !drive.lost;
+    let founded_with = founded.map.node(node).map(|node| node.drives.len());
+    let has_changed = |map: &&LiveMap| founded_with != Some(map.drives_of(node).count()) || map.drives.values().any(is_emptied);
+    let Some(map) = note.map(|note| &note.map).filter(has_changed) else { return drives::judge_by(founded, node, mounted, refused) };
+    // A drive that the note lacks may be newer than the note.
+    let stays = |id: DriveId| map.drives.get(&id).map_or(id.is_replacement(), |drive| !is_emptied(drive));
+    mounted.retain(|drive| stays(drive.identity.drive));
+    let mut folders = std::mem::take(refused);
+    for drive in map.drives_of(node).filter(|drive| mounted.iter().all(|mounted| mounted.identity.drive != drive.id)) {
+        let folder = folders.extract_if(.., |folder| folder.drive == drive.id || folder.label == drive.label).next();
+        let unlisted = || (drive.label.clone(), "no folder holds it: mount its disk, or list its folder in the node's file".to_owned());
+        let renamed = |folder: RefusedDrive| {
+            (folder.label, folder.reason.replace(&format!("drive {} ", folder.drive), &format!("drive {} ", drive.id)))
+        };
+        let (label, reason) = folder.map_or_else(unlisted, renamed);
+        refused.push(RefusedDrive { drive: drive.id, label, reason });
+    }
+    for RefusedDrive { label, .. } in folders {
+        tracing::warn!("{label} holds no drive of this node, and is not used; `keepstone drive add {label}` would add it");
+    }
+}
+
+/// The node's endpoint, with the peers of `note`, or else of the bootstrap record.
+pub(super) fn open_rpc(settings: &Settings, local: &LocalSettings, founding: &Bootstrap, note: Option<&MapNote>) -> Result<Rpc, Error> {
+    let (node, cluster, secret) = (settings.node, founding.map.cluster, settings.secrets.cluster.clone());
+    let address = local.addresses.address(node, note);
+    let listen = local.listen.or_else(|| discovery::default_listen(address.as_ref()?)).ok_or(Error::NotListed(node))?;
+    let rpc = Rpc::new(rpc::Settings { node, cluster, secret, listen, peers: BTreeMap::new() });
+    settings.secrets.apply(&rpc);
+    introduce(&rpc, local, founding, note);
+    Ok(rpc)
+}
+
+pub(super) fn introduce(rpc: &Rpc, local: &LocalSettings, founding: &Bootstrap, note: Option<&MapNote>) {
+    let mut addresses = local.addresses.clone().or_from(&founding.map);
+    if founding.map.node(rpc.node()).is_some() {
+        // An edited cluster file makes no peers.
+        addresses.hints.retain(|node, _| founding.map.node(*node).is_some());
+    }
+    addresses.apply(rpc, note);
+}
+
+/// The node's bootstrap state, from what its drives hold.
+async fn standing(settings: &Settings, mounted: &[MountedDrive], given: usize) -> Result<FoundingState, Error> {
+    let has_run = mounted.iter().any(|drive| drive.has_had_replicas || drive.identity.drive.is_replacement());
+    if let Some(noted) = mounted.iter().find_map(|drive| drive.founding.clone()) {
+        return Ok(if has_run { FoundingState::Founded(noted) } else { FoundingState::Noting(noted) });
+    }
+    if has_run {
+        for drive in mounted {
+            let (disk, id) = (drive.disk.clone(), drive.identity.drive);
+            if let Some(stored) = runtime::disk::run(&drive.disk, move || founding_note::stored(&disk, id)).await {
+                return Ok(FoundingState::Founded(stored));
+            }
+        }
+        return Ok(FoundingState::Unsure(settings.configured.clone()));
+    }
+    let configured = &settings.configured;
+    let listed = configured.map.node(settings.node).ok_or(Error::NotListed(settings.node))?.drives.len();
+    if listed != given {
+        return Err(Error::Drives { node: settings.node, listed, given });
+    }
+    if let Some(fault) = settings.faults.first() {
+        return Err(Error::Founding(fault.to_string()));
+    }
+    look_alikes::check(&configured.map).and_then(|()| configured.check()).map_err(Error::Founding)?;
+    Ok(FoundingState::New(configured.clone()))
+}
+
+async fn mount(settings: &Settings, drives: Vec<DriveFolder>) -> Result<(Vec<MountedDrive>, Vec<RefusedDrive>), drives::DuplicateDrive> {
+    let Some(first) = drives.iter().flatten().next().cloned() else {
+        return Ok((Vec::new(), drives.into_iter().filter_map(Result::err).collect()));
+    };
+    let (cluster, node) = (settings.configured.map.cluster, settings.node);
+    let (mounted, refused) = runtime::disk::run(&first, move || drives::mount(cluster, node, drives)).await?;
+    for drive in mounted.iter().filter(|drive| drive.identity.drive.is_replacement() && !drive.has_had_replicas) {
+        let disk = drive.disk.clone();
+        if let Err(error) = runtime::disk::run(&drive.disk, move || addition::finish(&disk)).await {
+            drive.disk.close(&error.to_string());
+        }
+    }
+    Ok((mounted, refused))
+}

@@ -1,0 +1,145 @@
+//! Starts a node's S3 gateway, and counts the memory that requests hold.
+//!
+//! Always holds: S3 is served only after the root group has given this start a writer id.
+
+use crate::drives::DriveTable;
+use crate::start::identity_check::IdentityCheck;
+use runtime::rpc::Rpc;
+use runtime::sync::watch;
+use runtime::time;
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// One try to get a writer id from the root group.
+pub(crate) const WRITER_TRY: Duration = Duration::from_secs(10);
+
+/// A running gateway.
+#[derive(Clone)]
+pub struct S3Endpoint {
+    pub address: SocketAddr,
+    memory: gateway::BodyMemory,
+    pub reads: Arc<gateway::Reads>,
+    pub health: Arc<gateway::Health>,
+    pub stop: gateway::OrderlyStop,
+    pub figures: gateway::Figures,
+    pub region: String,
+    pub spool: Weak<gateway::Spool>,
+    pub websites: Weak<gateway::WebsitePort>,
+    pub console: Weak<gateway::admin::ConsoleEntry>,
+    pub tls: Option<runtime::tls::Acceptor>,
+}
+
+/// What a gateway uses of its own node.
+pub(crate) struct Local {
+    pub pace: Arc<storage::Pace>,
+    /// Access logs are spooled there.
+    pub drive_table: Arc<DriveTable>,
+    /// The state folder. It takes the spool if no drive does.
+    pub state: Option<Arc<dyn runtime::disk::Disk>>,
+    /// The partitions that the node leads. It delivers their events and moves their blobs.
+    pub led: Box<dyn Fn() -> Vec<protocol::GroupId> + Send + Sync>,
+    /// Whether the node leads the root group. It then refreshes the keys of OIDC providers.
+    pub leads_root: Box<dyn Fn() -> bool + Send + Sync>,
+    /// What the node's lifecycle walks expire, for access logs.
+    pub expiries: repair::Expiries,
+    pub identity: Arc<IdentityCheck>,
+}
+
+/// `None` until it is known whether S3 can be served.
+pub type Readiness = watch::Receiver<Option<Result<S3Endpoint, String>>>;
+
+/// Bytes held for requests in progress, by memory budget. All are 0 on an idle node.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct HeldBytes {
+    /// Bodies of objects, at the gateway.
+    pub bodies: usize,
+    /// Requests of other nodes and its own.
+    pub requests: usize,
+    /// Appends and reads of drives.
+    pub shards: usize,
+    /// Commands, and entries of other nodes, that wait to be taken by a drive's replicas.
+    pub inboxes: usize,
+}
+
+impl HeldBytes {
+    pub(crate) fn now(ready: &Readiness, rpc: &Rpc, host: &consensus::Host, storage: &storage::Server) -> HeldBytes {
+        let bodies = ready.borrow().iter().flatten().map(|served| served.memory.held_bytes()).sum();
+        let inboxes = host.entries_held().queued;
+        HeldBytes { bodies, requests: rpc.held_bytes(), shards: storage.held_bytes(), inboxes }
+    }
+}
+
+/// Get a writer id, then serve S3 for as long as the node lives.
+pub(crate) async fn serve_s3(
+    mut settings: gateway::Settings,
+    placement: placement::Client,
+    groups: consensus::Client,
+    storage: storage::Client,
+    secret_keys: gateway::secret_keys::SecretKeys,
+    Local { pace, drive_table, state, led, leads_root, expiries, identity }: Local,
+    ready: watch::Sender<Option<Result<S3Endpoint, String>>>,
+) {
+    let writer = loop {
+        match placement.open_writer(time::now() + WRITER_TRY).await {
+            Ok(writer) => break writer,
+            Err(error) => tracing::warn!(%error, "waiting for the root group"),
+        }
+        time::sleep(Duration::from_millis(200)).await;
+    };
+    // Every gateway serves the region of the bootstrap record, whatever its configuration says.
+    let placement::Bootstrap { region, partitions, .. } = loop {
+        match placement.founding(time::now() + WRITER_TRY).await {
+            Ok(founding) => break founding,
+            Err(error) => tracing::warn!(%error, "waiting for the bootstrap record"),
+        }
+        time::sleep(Duration::from_millis(200)).await;
+    };
+    if region != settings.region {
+        tracing::error!(founded = region, configured = settings.region, "ignoring the configured region: it cannot change after bootstrap");
+        settings.region = region.clone();
+    }
+    identity.confirmed_soon().await;
+    let metadata = metadata::Client::new(groups, writer);
+    let jobs = placement.clone();
+    let cluster = gateway::Cluster { placement, metadata, storage, writer, partitions, secret_keys };
+    let tls = settings.tls.clone();
+    match gateway::Gateway::start(settings, cluster).await {
+        Ok(gateway) => {
+            let moving_pace = pace.clone();
+            // Small objects reach no slot, so only the gateway knows their latency.
+            gateway.figures().listen(move |changed, took| {
+                let kind = if changed { storage::Kind::Changed } else { storage::Kind::Asked };
+                pace.note(kind, time::now().checked_sub(took).unwrap_or_else(time::now));
+            });
+            let disks = move || drive_table.disks().into_iter().chain(state.clone()).collect();
+            let spool = Arc::new(gateway.spool(disks));
+            ready.send_replace(Some(Ok(S3Endpoint {
+                address: gateway.address(),
+                memory: gateway.memory().clone(),
+                reads: gateway.reads().clone(),
+                health: gateway.health().clone(),
+                stop: gateway.stop().clone(),
+                figures: gateway.figures().clone(),
+                region,
+                spool: Arc::downgrade(&spool),
+                websites: Arc::downgrade(gateway.websites()),
+                console: Arc::downgrade(gateway.console()),
+                tls,
+            })));
+            // Held for as long as this task runs: until the node is dropped.
+            runtime::select! {
+                () = jobs.job("deliver-events").keep(|| gateway.deliver_events(&led)) => {}
+                () = jobs.job("move-blobs").keep(|| gateway.move_blobs(moving_pace.clone(), &led)) => {}
+                () = jobs.job("replicate").keep(|| gateway.replicate(&led)) => {}
+                () = jobs.job("note-reads").keep(|| gateway.note_reads()) => {}
+                () = gateway.log_expiries(expiries) => {}
+                () = spool.run() => {}
+                () = jobs.job("refresh-oidc-keys").keep(|| gateway.refresh_provider_keys(&leads_root)) => {}
+            }
+        }
+        Err(error) => {
+            ready.send_replace(Some(Err(error.to_string())));
+        }
+    }
+}

@@ -1,0 +1,274 @@
+//! `keepstone access-key`: S3 key pairs in addition to the one in each node's credentials file. The library calls them identities.
+
+mod key_file;
+mod listing;
+
+use crate::cli::list::ListFlags;
+use crate::cli::ready_made::warn_of_missing_buckets;
+use crate::cli::store_flags::StoreFlags;
+use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, IN_FORCE_S, files, soon, user};
+use clap::{Args, Subcommand};
+use node::operator::{self, IssuedKeys, Operator, RequestedOwner};
+use placement::Error;
+use runtime::time::now;
+use std::path::{Path, PathBuf};
+
+#[derive(Subcommand)]
+pub enum AccessKeyCommand {
+    /// Create an access key, and print it with its secret key
+    ///
+    /// The secret key is printed only once, in the format of a credentials file. Without --policy or --user, the key may read, write and
+    /// delete everything in its account
+    Create {
+        #[command(flatten)]
+        store: StoreFlags,
+        /// A label for the key, at most 64 bytes
+        #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
+        name: String,
+        #[command(flatten)]
+        owner: OwnerFlags,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Import key pairs from another store, so that its clients keep their keys. Exits with 0 only if all of them exist afterwards
+    ///
+    /// The secret keys are stored encrypted under the store secret. Give each key its rights in the file, or by flags
+    Import {
+        #[command(flatten)]
+        store: StoreFlags,
+        /// A private file: CSV with the columns access_key, secret_key and optionally account, user, policy, name and status; or the
+        /// same fields as JSON, TOML or an AWS credentials file
+        file: PathBuf,
+        #[command(flatten)]
+        owner: OwnerFlags,
+    },
+    /// Replace the rights of an access key by these policies. A root key permanently becomes a user's key; the key pair stays the same
+    ///
+    /// Role sessions that the key began keep their rights until `access-key end-sessions`
+    Restrict {
+        #[command(flatten)]
+        store: StoreFlags,
+        /// As `access-key list` prints it
+        access_key: String,
+        /// What it may do: full, read-write, read-only, bucket:NAME (all rights on one bucket), bucket:NAME:read-write,
+        /// bucket:NAME:read-only, or a stored policy. May be repeated
+        #[arg(long, value_name = "POLICY", required = true)]
+        policy: Vec<String>,
+        /// Move the key to this user of its account
+        #[arg(long, value_name = "NAME")]
+        user: Option<String>,
+    },
+    /// List all access keys with their owners and policies. It shows no secret keys
+    List(ListFlags),
+    /// Give an access key a new secret key, and print that once. The old one stops working within 30 seconds
+    Rotate {
+        #[command(flatten)]
+        store: StoreFlags,
+        /// As `access-key list` prints it
+        access_key: String,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Disable an access key. Its requests are refused within 30 seconds
+    Disable {
+        #[command(flatten)]
+        store: StoreFlags,
+        /// As `access-key list` prints it
+        access_key: String,
+    },
+    /// Enable a disabled access key
+    Enable {
+        #[command(flatten)]
+        store: StoreFlags,
+        /// As `access-key list` prints it
+        access_key: String,
+    },
+    /// Revoke the temporary credentials that an access key has obtained, within 30 seconds. It can obtain new ones
+    EndSessions {
+        #[command(flatten)]
+        store: StoreFlags,
+        /// As `access-key list` prints it, or the key in the node's credentials file
+        access_key: String,
+    },
+    /// Remove an access key permanently. Its requests and sessions are refused within 30 seconds. A named user stays: see `user remove`
+    Remove {
+        #[command(flatten)]
+        store: StoreFlags,
+        /// As `access-key list` prints it
+        access_key: String,
+    },
+}
+
+/// Whose a new key is.
+#[derive(Args)]
+pub struct OwnerFlags {
+    /// The account, by name or number. Default: the first account
+    #[arg(long, value_name = "ACCOUNT")]
+    account: Option<String>,
+    /// Make a root key of the account. It has all rights there, and can repair any bucket policy
+    #[arg(long, conflicts_with_all = ["user", "policy", "no_policy"])]
+    root: bool,
+    /// The key's user, which is created if it does not exist. Default: a new user that is named after the key
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// What it may do: full, read-write, read-only, bucket:NAME (all rights on one bucket), bucket:NAME:read-write,
+    /// bucket:NAME:read-only, or a stored policy. May be repeated. Default: full for a new user. It replaces the policies of
+    /// an existing user, unless that has another key
+    #[arg(long, value_name = "POLICY")]
+    policy: Vec<String>,
+    /// Give the user no policy: it may do only what bucket policies and ACLs allow it
+    #[arg(long, conflicts_with = "policy")]
+    no_policy: bool,
+}
+
+impl From<OwnerFlags> for RequestedOwner {
+    fn from(OwnerFlags { account, root, user, policy, no_policy }: OwnerFlags) -> RequestedOwner {
+        RequestedOwner { account, root, user, policies: (no_policy || !policy.is_empty()).then_some(policy) }
+    }
+}
+
+pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
+    match command {
+        AccessKeyCommand::Create { store, name, owner, json } => create(&store.connect()?, &name, owner, json).await?,
+        AccessKeyCommand::Import { store, file, owner } => import(&store, &file, &owner.into()).await?,
+        AccessKeyCommand::Restrict { store, access_key, policy, user } => {
+            let operator = connect_to_change(&store, &access_key)?;
+            operator.restrict_identity(&access_key, user.as_deref(), &policy, soon()).await?;
+            println!("{access_key} is restricted to {}: within {IN_FORCE_S} s every node will apply the change", policy.join(", "));
+            eprintln!("Role sessions that it began keep their rights: `keepstone access-key end-sessions {access_key}` ends them.");
+            warn_of_missing_buckets(&operator, &policy).await;
+        }
+        AccessKeyCommand::List(flags) => listing::run(flags).await?,
+        AccessKeyCommand::Rotate { store, access_key, json } => {
+            let operator = connect_to_change(&store, &access_key)?;
+            let issued = operator.rotate_identity(&access_key, soon()).await.map_err(|error| match error {
+                Error::Unknown(_) => format!("{error}. Its secret key may have changed already: rotate again"),
+                other => other.to_string(),
+            })?;
+            let still = if issued.identity.enabled { "" } else { " It is still disabled." };
+            show(&issued, still, json);
+            eprintln!("Within {IN_FORCE_S} s every node will refuse the old secret key.");
+        }
+        AccessKeyCommand::Disable { store, access_key } => {
+            let operator = connect_to_change(&store, &access_key)?;
+            operator.set_identity_enabled(&access_key, false, soon()).await.map_err(|error| late(&error))?;
+            println!("{access_key} is disabled: within {IN_FORCE_S} s every node will refuse its requests");
+        }
+        AccessKeyCommand::Enable { store, access_key } => {
+            let operator = connect_to_change(&store, &access_key)?;
+            operator.set_identity_enabled(&access_key, true, soon()).await.map_err(|error| late(&error))?;
+            println!("{access_key} is enabled");
+        }
+        AccessKeyCommand::EndSessions { store, access_key } => {
+            let is_node_key = store.is_own_key(&access_key)?;
+            store.connect()?.end_identity_sessions(&access_key, is_node_key, soon()).await?;
+            println!("the sessions of {access_key} are ended: within {IN_FORCE_S} s every node will refuse them");
+        }
+        AccessKeyCommand::Remove { store, access_key } => remove(&connect_to_change(&store, &access_key)?, &access_key).await?,
+    }
+    Ok(())
+}
+
+async fn create(operator: &Operator, label: &str, owner: OwnerFlags, json: bool) -> Result<(), Failure> {
+    let keyless = if owner.user.is_some() { user::without_keys(operator).await? } else { Vec::new() };
+    let issued = operator.create_identity_for(label, owner.into(), ANSWER_WAIT).await.map_err(|error| match error {
+        operator::Error::Store(Error::Unknown(_)) => {
+            format!("{error}. Check `keepstone access-key list`: if the key was created, remove it and try again")
+        }
+        other => other.to_string(),
+    })?;
+    show(&issued, "", json);
+    // The key exists, whether or not this remark can be made.
+    if let Ok(Some(rights)) = operator.key_rights(&issued.identity.access_key, soon()).await {
+        let full = if rights.is_full() { " It may read, write and delete everything there." } else { "" };
+        eprintln!("It belongs to the {rights}, in account {}.{full}", rights.owner.account);
+        if keyless.iter().any(|user| user.rights.owner == rights.owner) {
+            eprintln!("This user existed already, so the key also gets what buckets and roles grant to it.");
+        }
+        warn_of_missing_buckets(operator, &rights.policies).await;
+    }
+    Ok(())
+}
+
+async fn import(store: &StoreFlags, file: &Path, default: &RequestedOwner) -> Result<(), Failure> {
+    let entries =
+        key_file::parse(&files::read_secret_text(file)?).map_err(|why| format!("{}: {why}. Nothing was imported", file.display()))?;
+    let (operator, own_key, mut left_out) = (store.connect()?, store.own_key()?.map(|(own, _)| own), 0);
+    for entry in &entries {
+        let why = match entry.keys(default) {
+            Err(why) => why.to_owned(),
+            Ok(keys) if own_key.as_ref() == Some(&keys.access_key) => "the node's credentials file has this access key".to_owned(),
+            Ok(keys) => match operator.import_identity(&keys, soon()).await {
+                Ok(is_new) => {
+                    let outcome = if is_new { "is imported" } else { "was imported before, and is unchanged" };
+                    println!("{} {outcome}{}", keys.access_key, if is_new && !keys.enabled { ", disabled" } else { "" });
+                    warn_of_missing_buckets(&operator, keys.owner.policies.as_deref().unwrap_or_default()).await;
+                    continue;
+                }
+                Err(operator::Error::Store(error @ (Error::Unknown(_) | Error::Unavailable(_) | Error::Busy))) => {
+                    return Err(format!("{error}. The import stopped at {}: run the command again", entry.place).into());
+                }
+                Err(error) => error.to_string(),
+            },
+        };
+        println!("{} is left out: {why}", entry.place);
+        left_out += 1;
+    }
+    match left_out {
+        0 => Ok(()),
+        _ => Err(format!("left out {left_out} of {} key pairs: correct them, and run the command again", entries.len()).into()),
+    }
+}
+
+async fn remove(operator: &Operator, access_key: &str) -> Result<(), Failure> {
+    // Only for a remark, which must not hold up the removal.
+    let rights = operator.key_rights(access_key, now() + FIND_WAIT).await;
+    operator.remove_identity(access_key, soon()).await.map_err(|error| late(&error))?;
+    println!("{access_key} is removed: within {IN_FORCE_S} s every node will refuse its requests");
+    if let Ok(Some(rights)) = rights
+        && user::without_keys(operator).await.is_ok_and(|users| users.iter().any(|user| user.rights.owner == rights.owner))
+    {
+        eprintln!("The {rights} stays without a key, and keeps its grants. `keepstone user remove` removes it.");
+    }
+    Ok(())
+}
+
+/// The message for a failed change, which may still take effect.
+fn late(error: &Error) -> String {
+    match error {
+        Error::Unknown(_) => {
+            format!(
+                "{error}. It may still take effect, even after a later change: check `keepstone access-key list` in a minute, and repeat the command"
+            )
+        }
+        other => other.to_string(),
+    }
+}
+
+/// Connects to the store. Fails if `access_key` is the node's own: no command can change it.
+fn connect_to_change(store: &StoreFlags, access_key: &str) -> Result<Operator, Failure> {
+    match store.own_key()? {
+        Some((own, file)) if own == access_key => {
+            Err(format!("{own} comes from the node's credentials file, {}: change it there", file.display()).into())
+        }
+        _ => store.connect(),
+    }
+}
+
+fn show(issued: &IssuedKeys, remark: &str, json: bool) {
+    #[derive(serde::Serialize)]
+    struct KeyPair<'a> {
+        access_key: &'a str,
+        secret_key: &'a str,
+    }
+    match json {
+        true => println!("{}", serde_json::json!(KeyPair { access_key: &issued.identity.access_key, secret_key: &issued.secret_key })),
+        false => print!("{issued}"),
+    }
+    eprintln!(
+        "The secret key is shown only once. If you lose it, run `keepstone access-key rotate {}`.{remark}",
+        issued.identity.access_key
+    );
+}

@@ -1,0 +1,89 @@
+//! `keepstone metadata-group confirm`: says what a confirmation of group recoveries would delete, and gives it.
+
+use crate::cli::lost_objects::BucketNames;
+use crate::cli::store_flags::StoreFlags;
+use crate::cli::{Failure, soon};
+use node::plural::count;
+use repair::RecoveryReview;
+
+#[derive(clap::Args)]
+pub struct Flags {
+    #[command(flatten)]
+    store: StoreFlags,
+    /// Permanently delete what is listed
+    #[arg(long)]
+    apply: bool,
+}
+
+pub async fn run(Flags { store, apply }: Flags) -> Result<(), Failure> {
+    let operator = store.connect()?;
+    operator.placement().require_level_of(placement::level::LEVEL_4, soon()).await?;
+    // Before the review, so that it counts the orphan blobs of these nodes.
+    let missed = operator.missed_restores(soon()).await?;
+    let review = operator.inventory(soon()).await?.review().await;
+    let review =
+        review.map_err(|error| format!("nothing was confirmed, as the store could not be checked; see `keepstone status`: {error}"))?;
+    missed.iter().for_each(|missed| println!("{missed}"));
+    if review.unconfirmed.is_empty() && review.orphans == 0 && review.silent_drives.is_empty() && missed.is_empty() {
+        println!("nothing waits for a confirmation");
+        return Ok(());
+    }
+    print_review(&review, &BucketNames::fetch(&operator).await?);
+    let marks = operator.restore_marks(&review.unconfirmed).await?;
+    let deleted: std::collections::BTreeSet<_> = marks.values().flat_map(|mark| &mark.deleted).collect();
+    if !deleted.is_empty() {
+        println!("- the restored objects of {} that clients had deleted", count(deleted.len() as u64, "bucket"));
+    }
+    if review.orphans > 0 && !apply {
+        println!("`keepstone lost-objects salvage DIR` saves the orphan blobs as files");
+    }
+    if review.unconfirmed.contains_key(&protocol::ROOT) {
+        let map = operator.placement().live_map_now(soon()).await?;
+        let classes: Vec<String> = map.defined_classes().map(|(name, class)| format!("{name} {}", class.scheme)).collect();
+        println!("a confirmation re-encodes stored objects to the scheme of their class, even if that is weaker: {}", classes.join(", "));
+        println!("  if the recovery has forgotten a `keepstone class set`, repeat that first, with --no-wait");
+    }
+    if apply {
+        operator.confirm_recoveries(&review, soon()).await?;
+        operator.confirm_missed_restores(&missed, soon()).await?;
+        println!("confirmed: deleted objects give their space back within minutes, orphan blobs after the next scrub round");
+        if !marks.is_empty() {
+            println!("take a new backup now. `keepstone status` shows groups that still lack voters, and links that wait to be resumed");
+        }
+    } else {
+        let moved = operator.inventory(soon()).await?.reattach(false).await.map_err(|error| error.to_string())?.blobs;
+        if moved > 0 {
+            println!("{} of existing objects had moved: --apply first reattaches them, so keep those objects", count(moved, "blob"));
+        }
+        println!(
+            "nothing was deleted. Check `keepstone lost-objects list`, and set lost locks and lifecycle rules again; then add --apply"
+        );
+    }
+    Ok(())
+}
+
+fn print_review(review: &RecoveryReview, buckets: &BucketNames) {
+    review.unconfirmed.keys().for_each(|group| println!("group {group} was recovered, and may have lost acknowledged commands"));
+    println!("a confirmation permanently deletes:");
+    println!("- {}: the data of failed uploads, and of writes whose metadata is lost", count(review.orphans, "orphan blob"));
+    println!("  (except moved data that an object still needs)");
+    for (bucket, (blobs, bytes)) in &review.orphans_by_bucket {
+        println!("    {}: {}, {}", buckets.of(*bucket), count(*blobs, "blob"), count(*bytes, "byte"));
+    }
+    let unmeasured = review.orphans - review.orphans_by_bucket.values().map(|(blobs, _)| blobs).sum::<u64>();
+    if unmeasured > 0 {
+        println!("    not measured: {}", count(unmeasured, "blob"));
+    }
+    if !review.unconfirmed.is_empty() {
+        println!("- the data of {}: at least {}", count(review.deleted, "deleted object"), count(review.deleted_bytes, "byte"));
+        println!("- stray slots that no object needs");
+        println!("- the metadata files of any drive whose Raft log is still damaged");
+        println!("  (a restore replaces such logs, and the former replicas' files that it has set aside stay in raft/)");
+    }
+    review.lifecycles.iter().for_each(|bucket| println!("- all that the lifecycle rules of {} expire", buckets.of(*bucket)));
+    review
+        .unadopted
+        .iter()
+        .for_each(|volume| println!("volume {volume} was forgotten, and too few of its slots were found: its files stay"));
+    review.silent_drives.iter().for_each(|drive| println!("NOT CHECKED: drive {drive} does not answer, and may hold more"));
+}
