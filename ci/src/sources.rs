@@ -69,7 +69,7 @@ const ALLOWED: &[Excuse] = &[
     ("sim/src/", "files", "reads scenarios, writes reports"),
     ("sim/src/", "threads", "each simulation needs a fresh thread; the driver waits for processes"),
     ("sim/src/", "clocks", "the driver shows how long a sweep took"),
-    ("sim/drills/src/replication/import.rs", "runtimes", "a command whose future cannot be sent needs a local task"),
+    ("sim/", "runtimes", "the second composition root is built only for madsim, and a drill spawns a local task"),
     ("sim/src/heap.rs", "unsafe", "a simulation has a heap of its own"),
 ];
 
