@@ -28,7 +28,7 @@ pub async fn begin(
     operator.placement().require_level(deadline).await?;
     if kind == Protection::Classes {
         // So that transitions move bytes: into each of these, and with DEEP_ARCHIVE back to the volumes of STANDARD.
-        let standard = operator.placement().seeded_map(deadline).await?.head.class.clone();
+        let standard = operator.placement().seeded_map(deadline).await?.head.class;
         for (class, scheme) in [(ClassName::StandardIa, "rs(4,2)"), (ClassName::Glacier, "rs(6,3)")] {
             let request = ClassRequest { class, scheme: scheme.parse().ok(), ..ClassRequest::default() };
             // Where that scheme does not fit, or would be less safe.

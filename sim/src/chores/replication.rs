@@ -68,7 +68,8 @@ impl Replication {
             repeated(deadline, || operator.accept_replicas(BUCKET, Site::Peer.keys().0, deadline)).await
         });
         accepting.await?;
-        let replication = Replication { source: stage.cluster.clone(), peer, clients: stage.clients.to_vec(), seed, acknowledged: Vec::new() };
+        let replication =
+            Replication { source: stage.cluster.clone(), peer, clients: stage.clients.to_vec(), seed, acknowledged: Vec::new() };
         stage.machine.spawn(async move { replication.set_rule(deadline).await.map(|()| replication) }).await
     }
 
@@ -170,7 +171,8 @@ async fn create_versioned(client: &Client, deadline: Instant) -> Result<(), Stri
 
 async fn set(client: &Client, setting: &str, document: String, deadline: Instant) -> Result<(), String> {
     let body = Bytes::from(document);
-    let request = Request::bucket("PUT", BUCKET).query(setting, "").header(Checksum::Crc32.header(), Checksum::Crc32.of(&body)).source(body);
+    let request =
+        Request::bucket("PUT", BUCKET).query(setting, "").header(Checksum::Crc32.header(), Checksum::Crc32.of(&body)).source(body);
     repeated(deadline, || client.call_whole(&request)).await.map(drop)
 }
 

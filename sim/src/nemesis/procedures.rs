@@ -169,7 +169,8 @@ impl Procedures {
         self.idle(5).await;
         let deadline = self.deadline();
         while world.judge.has_voter_on(world.id(place)) {
-            let fail_over = |operator: Operator| async move { Ok(operator.fail_over(false, |line| tracing::info!(line, "failover")).await?) };
+            let fail_over =
+                |operator: Operator| async move { Ok(operator.fail_over(false, |line| tracing::info!(line, "failover")).await?) };
             self.command("`drive failover`", fail_over).await?;
             self.pause(deadline, format!("`drive failover` succeeds, and a voter stays on {place}")).await?;
         }
