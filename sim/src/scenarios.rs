@@ -115,6 +115,12 @@ pub fn large() -> Result<Vec<String>, String> {
     listed("large.txt")
 }
 
+/// The seeds of the swarm that both suites run. Fails at a line that is no number.
+pub fn swarm_seeds() -> Result<Vec<u64>, String> {
+    let path = folder().join("swarm.txt");
+    lines(&path)?.iter().map(|line| line.parse().map_err(|_| format!("{}: `{line}` is not a seed", path.display()))).collect()
+}
+
 fn listed(file: &str) -> Result<Vec<String>, String> {
     let path = folder().join(file);
     chosen(&lines(&path)?).map_err(|reason| format!("{}: {reason}", path.display()))

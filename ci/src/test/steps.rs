@@ -113,7 +113,7 @@ fn tests(full: bool) -> Step {
 fn sweep(full: bool, wall: Option<u32>) -> Step {
     let sweep = |arguments: &[&str], json| with(Command::new(workspace::simulator()), &[&["sweep"], arguments, &["--json", json]].concat());
     let (suite, scenarios) = if full { ("full", "every scenario") } else { ("quick", "the listed scenarios") };
-    let mut what = format!("simulation: past failures, canaries, {scenarios}, each drill");
+    let mut what = format!("simulation: past failures, canaries, {scenarios}, fixed seeds of the swarm, each drill");
     let mut commands = vec![sweep(&["--suite", suite], "target/ci/sweep.json")];
     if let Some(wall) = wall {
         what += &format!("; new seeds for {wall} s");

@@ -11,7 +11,8 @@ use crate::scenarios;
 
 const DRILL_SEED: u64 = 1;
 
-/// Which scenarios run. Both suites also run past failures, the canaries, each drill, and one seed a second time.
+/// Which scenarios run. Both suites also run past failures, the canaries, some seeds of the swarm, each drill, and one seed a
+/// second time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Suite {
     /// The scenarios in chaos-scenarios/quick.txt
@@ -26,9 +27,11 @@ impl Suite {
         let quick = scenarios::quick()?;
         let others = all.iter().filter(|name| self == Suite::Full && !quick.contains(name));
         let seeds = quick.iter().chain(others).map(|name| NextRun::Fixed(Purpose::Seed, seeded(name)));
+        let mix = |seed| NextRun::Fixed(Purpose::Seed, Source::Seed { scenario: jepsen_like::swarm::NAME.to_owned(), seed });
+        let mixes = scenarios::swarm_seeds()?.into_iter().map(mix);
         let again = quick.first().map(|name| NextRun::Fixed(Purpose::Again, seeded(name)));
         let drills = Drill::value_variants().iter().map(|&drill| NextRun::Fixed(Purpose::Drill, Source::Drill { drill, seed: DRILL_SEED }));
-        Ok(seeds.chain(again).chain(drills).collect())
+        Ok(seeds.chain(mixes).chain(again).chain(drills).collect())
     }
 }
 
@@ -52,7 +55,8 @@ mod tests {
         let all = scenarios::chosen(&[scenarios::ALL.to_owned()]).unwrap();
         let (quick, full) = (Suite::Quick.runs(&all).unwrap(), Suite::Full.runs(&all).unwrap());
         let count = |purpose| full.iter().filter(|run| run.purpose() == purpose).count();
-        assert_eq!([Purpose::Seed, Purpose::Again, Purpose::Drill].map(count), [all.len(), 1, Drill::value_variants().len()]);
+        let seeds = all.len() + scenarios::swarm_seeds().unwrap().len();
+        assert_eq!([Purpose::Seed, Purpose::Again, Purpose::Drill].map(count), [seeds, 1, Drill::value_variants().len()]);
         assert!(quick.len() < full.len() && quick.iter().all(|run| full.contains(run)));
     }
 }
