@@ -54,7 +54,14 @@ pub fn name_in(command: &Command) -> Option<String> {
 
 impl BucketRows {
     /// Apply `command` and return its reply; `None` if it is about no bucket.
-    pub fn predict(&mut self, command: &Command, founded: &Bootstrap, has_access: bool, ids: &mut Ids, said: &Outcome) -> Option<Outcome> {
+    pub(super) fn predict(
+        &mut self,
+        command: &Command,
+        founded: &Bootstrap,
+        has_access: bool,
+        ids: &mut Ids,
+        said: &Outcome,
+    ) -> Option<Outcome> {
         let name = name_in(command)?;
         let id = self.rows.get(&name).map(|row| row.bucket.id);
         let (owner, created_ms, access) = match command {

@@ -82,7 +82,7 @@ impl GroupRows {
     }
 
     /// Apply `command` and return its reply; `None` if it is about no group or drive.
-    pub fn predict(&mut self, command: &Command, founded: &Bootstrap, ids: &mut Ids, said: &Outcome) -> Option<Outcome> {
+    pub(super) fn predict(&mut self, command: &Command, founded: &Bootstrap, ids: &mut Ids, said: &Outcome) -> Option<Outcome> {
         Some(match *command {
             Command::LoseDrive { drive } => self.find(founded, drive).ok_or_else(refused).map(|_| {
                 self.lost.insert(drive);
