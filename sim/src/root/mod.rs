@@ -94,6 +94,14 @@ fn shows(rows: &MemoryRows, query: &Query, due: &Outcome) -> Result<(), String> 
     same(|| format!("{query:?}"), &ask(rows, query), due)
 }
 
+/// The map after an edit that succeeded. A reply leaves a large map out, and else must have the stored one.
+fn edited_map(said: &Outcome, rows: &MemoryRows) -> Result<Option<placement::LiveMap>, String> {
+    if let Ok(Reply::Map(_)) = said {
+        shows(rows, &Query::Map, said)?;
+    }
+    Ok(node::inspect::live_map(rows).filter(|_| said.is_ok()))
+}
+
 impl RootModel {
     /// `command` of the log was applied at `version`, gave `answer`, and left `rows`.
     pub fn judge(&mut self, command: &[u8], version: u32, answer: &[u8], rows: &MemoryRows) -> Option<Violation> {
@@ -192,17 +200,15 @@ impl RootModel {
                 None
             }
             (Command::SeedMap { .. } | Command::EditMap { .. } | Command::JoinNode { .. }, _) => {
-                if let Ok(Reply::Map(map)) = said {
-                    self.groups.follow(map)?;
-                    shows(rows, &Query::Map, said)?;
+                if let Some(map) = edited_map(said, rows)? {
+                    self.groups.follow(&map)?;
                 }
                 None
             }
             (Command::ResizeMap { .. }, _) => {
-                if let Ok(Reply::Map(map)) = said {
+                if let Some(map) = edited_map(said, rows)? {
                     self.groups.rows.values_mut().for_each(|row| row.wanted = map.head.voters);
-                    self.groups.follow(map)?;
-                    shows(rows, &Query::Map, said)?;
+                    self.groups.follow(&map)?;
                     self.groups.shows(rows)?;
                 }
                 None
