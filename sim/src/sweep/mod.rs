@@ -128,7 +128,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
 }
 
 fn schedule(arguments: &Arguments, chosen: &[String], has_drills: bool) -> Result<Schedule, String> {
-    let plans = scenarios::past_failures()?.into_iter().filter(|(scenario, _)| chosen.contains(scenario));
+    let plans = scenarios::past_failures()?.into_iter().filter(|(scenario, _)| has_drills || chosen.contains(scenario));
     let mut past: Vec<Source> = plans.map(|(_, path)| Source::Plan(path)).collect();
     if has_drills {
         crate::drill::program()?;
