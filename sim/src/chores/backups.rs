@@ -90,7 +90,7 @@ impl Backups {
             // One whose attempt seemed to fail may be among the newest.
             Ok(listed) => {
                 let listed: BTreeSet<_> = listed.into_iter().map(|(id, _)| id).collect();
-                shelf.kept().retain(|kept| listed.range(kept.id..).count() <= KEPT as usize);
+                shelf.kept().retain(|kept| listed.contains(&kept.id) && listed.range(kept.id..).count() <= KEPT as usize);
             }
             Err(error) => wrong(error.to_string()),
         }

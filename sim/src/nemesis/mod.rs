@@ -270,11 +270,6 @@ impl World {
         *self.done.lock().expect("nothing panics under this lock").procedures.entry(procedure.to_owned()).or_default() += 1;
     }
 
-    #[allow(clippy::disallowed_methods, reason = "a trial")]
-    fn sabotaged(&self, step: &str) -> bool {
-        std::env::var("SABOTAGE").is_ok_and(|named| named == step)
-    }
-
     fn damaged(&self, places: &[DriveAddress]) {
         self.done.lock().expect("nothing panics under this lock").damaged.extend(places);
     }

@@ -86,9 +86,7 @@ impl Procedures {
                 return Err(format!("the cluster is at level {level}, and node {} knows only level {from_level}", node + 1));
             }
             world.stop(node).await;
-            if !world.sabotaged("upgrade") {
-                world.cluster.install_this_release(node);
-            }
+            world.cluster.install_this_release(node);
             world.machine(node).set_unknown_methods(&[]);
             world.bring_up(node);
             self.idle(8).await;
@@ -142,14 +140,13 @@ impl Procedures {
         tracing::info!(?lost, backup = %backup.id, "groups are lost");
         sleep(NOTICED_AFTER).await;
 
-        let other = shelf.kept().iter().map(|kept| kept.id).find(|id| *id != backup.id && world.sabotaged("restore"));
-        let (source, id) = (shelf.clone(), other.unwrap_or(backup.id));
-        self.command("`group restore`", move |operator| restore(operator, source.clone(), id)).await?;
+        let (source, id) = (shelf.clone(), backup.id);
+        self.command("`metadata-group restore`", move |operator| restore(operator, source.clone(), id)).await?;
         // The restored groups know no hold of a later backup.
         shelf.kept().retain(|kept| kept.id <= backup.id);
         drop((no_change, no_backup));
         self.idle(20).await;
-        self.command("`group confirm`", confirm).await?;
+        self.command("`metadata-group confirm`", confirm).await?;
         world.cluster.forget_refusals();
         world.await_voters(voters).await;
         drop(fragile);
