@@ -35,7 +35,9 @@ pub(super) fn kinds(mix: &Mix, random: &mut ChaCha12Rng) -> Vec<Fault> {
     let first = kinds.iter().position(|fault| cost(*fault) == Cost::Outage && !ONCE.contains(fault)).expect("a kill suits every mix");
     kinds.swap(0, first);
     kinds.truncate(one(random, &[3, 5, 8, 8, 12, 20]));
-    kinds
+    // A copy of a machine that has a majority of the voters is a cluster of its own, and no node can tell.
+    let has_majority = mix.changes.nodes_min < 3;
+    kinds.into_iter().map(|fault| if has_majority && fault == Fault::NodeCloned { Fault::Kill } else { fault }).collect()
 }
 
 /// Whether `fault` has something to strike in the mix, and the checks can judge what follows.

@@ -27,6 +27,7 @@ fn all_faults_and_features_are_drawn_and_each_seed_leaves_most_out() {
     for scenario in (0..600).map(parsed) {
         let own: BTreeSet<Fault> = scenario.nemeses.iter().map(|nemesis| nemesis.fault).collect();
         assert!(own.len() <= Fault::ALL.len() / 2 && features(&scenario).len() <= FEATURES.len() / 2);
+        assert!(scenario.cluster.nodes() >= 3 || !own.contains(&Fault::NodeCloned));
         kinds.extend(own);
         had.extend(features(&scenario));
         calms += usize::from(!scenario.skipped_phases.contains(&Phase::Calm));
