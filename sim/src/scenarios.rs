@@ -115,10 +115,14 @@ pub fn large() -> Result<Vec<String>, String> {
     listed("large.txt")
 }
 
-/// The seeds of the swarm that both suites run. Fails at a line that is no number.
+/// The seeds of the swarm that both suites run. Fails if there are none, or at a line that is no number.
 pub fn swarm_seeds() -> Result<Vec<u64>, String> {
     let path = folder().join("swarm.txt");
-    lines(&path)?.iter().map(|line| line.parse().map_err(|_| format!("{}: `{line}` is not a seed", path.display()))).collect()
+    let seeds = lines(&path)?;
+    if seeds.is_empty() {
+        return Err(format!("{} has no seed", path.display()));
+    }
+    seeds.iter().map(|line| line.parse().map_err(|_| format!("{}: `{line}` is not a seed", path.display()))).collect()
 }
 
 fn listed(file: &str) -> Result<Vec<String>, String> {
