@@ -23,7 +23,7 @@ pub enum AccessKeyCommand {
         #[command(flatten)]
         store: StoreFlags,
         /// A label for the key, at most 64 bytes
-        #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
+        #[arg(long, value_name = "NAME", default_value = "")]
         name: String,
         #[command(flatten)]
         owner: OwnerFlags,
