@@ -63,9 +63,10 @@ struct RestoreRun<'a> {
 }
 
 /// See [`Operator::restore`](crate::operator::Operator::restore).
-pub(crate) async fn run(
-    view: &ClusterView,
-    request: RestoreRequest<'_>,
+#[runtime::boxed]
+pub(crate) async fn run<'a>(
+    view: &'a ClusterView,
+    request: RestoreRequest<'a>,
     report: &mut (dyn FnMut(&str) + Send),
 ) -> Result<Vec<GroupId>, String> {
     let note = lease::find_nodes(&view.rpc).await?;

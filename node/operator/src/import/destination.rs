@@ -35,6 +35,7 @@ pub(super) struct ImportDestination<'a> {
 
 impl<'a> ImportDestination<'a> {
     /// `node` must run on this machine. S3 requests need [`Self::issue_key`] first.
+    #[runtime::boxed(?Send)]
     pub async fn open(operator: &'a Operator, node: NodeId, account: Option<&str>) -> Result<Self, Error> {
         let no_port = |why: String| Error::Invalid(format!("{why}. Start node {node}, or run this command on another node"));
         let S3Port { mut address, region, certificate } = operator.s3_port(node, soon()).await.map_err(no_port)?;
@@ -56,6 +57,7 @@ impl<'a> ImportDestination<'a> {
     }
 
     /// Creates a key of the account's root for a pass over this bucket. [`Self::remove_own_key`] removes it.
+    #[runtime::boxed(?Send)]
     pub async fn issue_key(&mut self, bucket: &str) -> Result<(), Error> {
         let account = self.account;
         let new = self.operator.issue_key(&label(bucket), |_| Holder::Root(account), soon()).await?;
@@ -117,6 +119,7 @@ impl<'a> ImportDestination<'a> {
         finish_import(self.operator.placement(), &self.metadata, name).await.map_err(ImportObstacle::failed)
     }
 
+    #[runtime::boxed(?Send)]
     pub async fn remove_own_key(&mut self) -> Result<(), Error> {
         let Some(key) = self.access_key.take() else { return Ok(()) };
         let stays = |error| {

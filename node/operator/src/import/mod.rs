@@ -117,7 +117,7 @@ impl Import {
             let log = Arc::new(PassLog::new(name, self.observer.clone()));
             runtime::select! {
                 () = &mut stop => outcome = Err("the import was interrupted"),
-                result = Box::pin(self.pass(&destination, name, &log, accepted, &mut census)) => if let Err(obstacle) = result {
+                result = self.pass(&destination, name, &log, accepted, &mut census) => if let Err(obstacle) = result {
                     log.note_obstacle(None, None, &obstacle);
                     if let ImportObstacle::Source(remote::Error::Unreachable(_)) | ImportObstacle::Here(remote::Error::Unreachable(_)) = obstacle {
                         outcome = Err("the import stopped, because a store does not answer");
@@ -137,6 +137,7 @@ impl Import {
     }
 
     /// Asks without retries, so that a wrong address or key fails at once.
+    #[runtime::boxed(?Send)]
     async fn find_buckets(&self, operator: &Operator) -> Result<Vec<String>, Error> {
         let unusable = |error: remote::Error| {
             let remedy = if error.code() == Some("AccessDenied") { "Name the buckets with --bucket" } else { "Check its URL and keys" };
@@ -158,6 +159,7 @@ impl Import {
         }
     }
 
+    #[runtime::boxed(?Send)]
     async fn pass(
         &self,
         destination: &ImportDestination<'_>,
@@ -291,6 +293,7 @@ fn doubt(pass: &BucketPass, compared: &WalkSummary, settings: &LateSettings) -> 
     }
 }
 
+#[runtime::boxed(?Send)]
 async fn clean_up(destination: &ImportDestination<'_>, name: &str, log: &PassLog) {
     let (uploads, bucket) = (std::mem::take(&mut log.state().uploads), destination.client.bucket(name));
     let _ = destination.release(name).await;

@@ -247,7 +247,7 @@ impl Operator {
         found: &mut (dyn FnMut(Gap) + Send),
     ) -> Result<LinkVerdict, Error> {
         self.check_store_secret(now() + STEP_WAIT).await?;
-        let verified = Box::pin(self.view.link_verifier(&self.secret_keys).verify(link, purpose, found)).await;
+        let verified = self.view.link_verifier(&self.secret_keys).verify(link, purpose, found).await;
         verified.map_err(|error| Error::Incomplete(format!("{link}: the comparison did not reach the end: {error}")))
     }
 

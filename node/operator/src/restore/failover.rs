@@ -39,6 +39,7 @@ struct FailoverSurvey<'a> {
 }
 
 /// See [`Operator::fail_over`](crate::operator::Operator::fail_over).
+#[runtime::boxed]
 pub(crate) async fn run(view: &ClusterView, is_unchecked: bool, report: &mut (dyn FnMut(&str) + Send)) -> Result<Vec<GroupId>, String> {
     let note = lease::find_nodes(&view.rpc).await?;
     let leases = Leases::take(&view.rpc, &note.map).await?;

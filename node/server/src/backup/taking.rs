@@ -53,6 +53,7 @@ impl BackupRequest {
 
 impl BackupClient {
     /// `progress` hears of each group that is written.
+    #[runtime::boxed]
     pub async fn take(
         &self,
         store: &Store,

@@ -156,6 +156,7 @@ struct Availability {
 
 impl ClusterView {
     /// Builds an overview from the layouts of all volumes. It may overrun `deadline` by a few seconds.
+    #[runtime::boxed]
     pub async fn overview(&self, deadline: Instant) -> Overview {
         self.look(None, deadline).await
     }

@@ -97,6 +97,7 @@ type BucketCounts = (WeighedUsage, ColdAmounts);
 
 impl UsageReport {
     #[doc(hidden)]
+    #[runtime::boxed]
     pub async fn fetch(placement: &Client, walks: &Walks, scope: &UsageScope, deadline: Instant) -> Result<UsageReport, Error> {
         let (directory, buckets) = futures::try_join!(placement.directory_now(deadline), scope.fetch_buckets(placement, deadline))?;
         let references: Vec<_> = buckets.iter().map(|bucket| BucketRef { id: bucket.id, partitions: bucket.partitions.clone() }).collect();

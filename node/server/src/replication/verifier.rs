@@ -90,10 +90,11 @@ impl KeyCount {
 
 impl LinkVerifier {
     /// Calls `found` for each gap, page by page.
-    pub async fn verify(
+    #[runtime::boxed]
+    pub async fn verify<'a>(
         &self,
-        link: &ReplicationLink,
-        purpose: PassPurpose<'_>,
+        link: &'a ReplicationLink,
+        purpose: PassPurpose<'a>,
         found: &mut (dyn FnMut(Gap) + Send),
     ) -> Result<LinkVerdict, Error> {
         let (inspector, review) = self.prepare(link, purpose).await?;
