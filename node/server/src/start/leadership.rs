@@ -4,7 +4,7 @@ use protocol::{GroupId, ROOT};
 use std::sync::Arc;
 
 /// Which of these groups the replicas of this node lead at present.
-pub(super) fn led(host: &Arc<consensus::Host>, groups: &[GroupId]) -> impl Fn() -> Vec<GroupId> + Clone + Send + Sync + 'static {
+pub(super) fn led(host: &Arc<consensus::Host>, groups: &[GroupId]) -> impl Fn() -> Vec<GroupId> + Clone + Send + Sync + use<> {
     // Weak: the caller must not keep the replicas alive.
     let (host, groups) = (Arc::downgrade(host), groups.to_vec());
     move || match host.upgrade() {

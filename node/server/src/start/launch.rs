@@ -1,0 +1,279 @@
+//! The third phase of a start: spawns the node's tasks, up to the gateway.
+//!
+//! The order of the spawns is part of every simulated run: another order gives each seed another history.
+
+use super::fingerprint::FingerprintCheck;
+use super::founding;
+use super::joining::Admissions;
+use super::leadership::{leads_root, led};
+use super::membership::Membership;
+use super::serving::{Local, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
+use super::stores::Stores;
+use crate::backup::BackupClient;
+use crate::drives::replacement::DriveReplacer;
+use crate::drives::spare_watch::SpareWatch;
+use crate::drives::{DriveTable, MountedDrive, drive_watch, lost_logs};
+use crate::health::metrics::{self, ListenerState};
+use crate::health::mirror;
+use crate::health::overview::ClusterView;
+use crate::health::report::Reporter;
+use crate::map_follower::MapFollower;
+use crate::notes::level_note;
+use crate::settings::{Bootstrap, LocalSettings, Settings};
+use crate::{file_edits, restore};
+use gateway::secret_keys::SecretKeys;
+use metadata::Walks;
+use placement::Heartbeat;
+use protocol::{GroupId, NodeId};
+use runtime::jobs::Job;
+use runtime::sync::watch;
+use runtime::task::{self, Task};
+use runtime::time;
+use std::collections::BTreeSet;
+use std::mem::take;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The pause before the root group is asked again for its bootstrap record.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A node whose tasks are being spawned.
+pub(super) struct Launch<'a> {
+    settings: &'a Settings,
+    stores: &'a Stores,
+    /// It also holds the clients, the table of drives and the bootstrap record.
+    pub follower: Arc<MapFollower>,
+    pub tasks: Vec<Task<()>>,
+}
+
+impl<'a> Launch<'a> {
+    /// Follows the cluster's level and map, watches the drives, and sends heartbeats.
+    pub fn follow_cluster(settings: &'a Settings, local: LocalSettings, member: &mut Membership, stores: &'a Stores) -> Launch<'a> {
+        let Stores { host, storage, without_replicas, .. } = stores;
+        let placement = placement::Client::new(member.rpc.clone(), host.client());
+        placement.learn_level(member.level);
+        let job = |name| member.rpc.jobs().job(name);
+        let disks = member.mounted.iter().map(|drive| drive.disk.clone()).collect();
+        let mut tasks = vec![
+            job("follow-level").spawn_vital(level_note::keep(placement.clone(), disks)),
+            job("follow-level").spawn_vital(level_note::allow_large_slots(placement.clone(), Arc::downgrade(storage))),
+        ];
+        let drive_table = DriveTable::new(take(&mut member.places), &member.mounted, &member.refused, without_replicas);
+        // The first heartbeat must know the free space.
+        drive_table.health(&BTreeSet::new());
+        tasks.push(task::spawn(drive_watch::run(job("watch-drives"), drive_table.clone(), host.clone(), storage.clone())));
+        tasks.push(placement.heartbeat(pulse(settings.node, drive_table.clone(), host.clone())));
+        tasks.push(placement.watch());
+        let follower = Arc::new(MapFollower {
+            founding: member.founded.clone(),
+            local,
+            rpc: member.rpc.clone(),
+            placement,
+            groups: host.client(),
+            drive_table,
+            host: Arc::downgrade(host),
+            storage: Arc::downgrade(storage),
+            identities: member.mounted.iter().map(|drive| drive.identity).collect(),
+            note: watch::channel(member.note.take().map(Arc::new)).0,
+            written: watch::channel(0).0,
+            written_fences: Default::default(),
+        });
+        tasks.push(job("follow-map").spawn_vital(follower.clone().run()));
+        Launch { settings, stores, follower, tasks }
+    }
+
+    /// Applies lifecycle rules and counts usage in the partitions that the node leads. Returns what the rules expire.
+    pub fn walk_partitions(&mut self, is_new_cluster: bool) -> repair::Expiries {
+        let (every, day_ms) = (self.settings.lifecycle_every, self.settings.gateway.day_ms);
+        let (walker, expiries) = repair::carry_out_lifecycles_and_tiers(self.placement(), self.walks(), every, day_ms, self.led());
+        self.tasks.push(walker);
+        self.tasks.push(task::spawn(repair::seed_usage(self.placement(), self.walks(), self.led())));
+        if is_new_cluster {
+            self.tasks.push(self.job("start").spawn_vital(self.placement().seed_upload_expiry()));
+        }
+        expiries
+    }
+
+    /// Audits, collects and repairs slots, and takes part in restores. Returns the keeper of this node's slots, and the client of all.
+    pub fn keep_slots(&mut self, member: &Membership, ready: &Readiness) -> (Arc<repair::Keeper>, storage::Client) {
+        let (settings, Stores { host, storage, without_replicas, .. }) = (self.settings, self.stores);
+        let (shards, walks, served) = (storage::Client::new(member.rpc.clone()), self.walks(), ready.clone());
+        let reading = move || served.borrow().iter().flatten().map(|served: &S3Endpoint| served.reads.oldest()).max().unwrap_or_default();
+        let (node, partitions) = (settings.node, &member.founded.partitions);
+        let keeper = repair::Keeper::new(node, self.placement(), shards.clone(), storage.clone(), walks.clone(), partitions.clone(), reading);
+        let auditor = repair::Auditor {
+            node,
+            placement: self.placement(),
+            storage: shards.clone(),
+            walks: walks.clone(),
+            partitions: partitions.clone(),
+            round: settings.scrub_within,
+            after: settings.audit_after,
+        };
+        self.tasks.push(auditor.run_and_report(keeper.losses().clone()));
+        self.tasks.push(keeper.inventory().adopt_volumes(leads_root(host)));
+        self.tasks.push(keeper.inventory().remove_volumes(keeper.losses().clone(), leads_root(host)));
+        self.tasks.push(keeper.inventory().write_off_volumes(keeper.losses().clone(), leads_root(host)));
+        let renewing = lost_logs::renew(host.clone(), self.follower.drive_table.clone(), keeper.inventory(), &member.mounted, without_replicas);
+        self.tasks.push(self.job("renew-logs").spawn_vital(renewing));
+        self.tasks.push(self.job("restore").spawn_vital(restore::agent::serve(host, &self.follower)));
+        self.tasks.push(task::spawn(mirror::watch(self.job(mirror::JOB), self.follower.clone())));
+        self.tasks.push(task::spawn(keeper.inventory().name_buckets(self.led())));
+        self.tasks.push(keeper.prove_records(settings.scrub_within, self.led()));
+        let collector = repair::Collector { placement: self.placement(), storage: shards.clone(), walks, after: settings.collect_after };
+        self.tasks.push(collector.run(self.led(), BTreeSet::new));
+        self.tasks.push(keeper.run(repair::ComparisonSchedule { round: settings.scrub_within, strays_stay: settings.rebuild_after.drive }));
+        self.tasks.push(self.job("check-identity").spawn_vital(member.identity.clone().run(self.follower.clone(), Arc::downgrade(&keeper))));
+        self.tasks.push(keeper.follow_map(consensus::inspect::stored_replicas));
+        (keeper, shards)
+    }
+
+    /// Scrubs the drives, answers requests for the node's report, and opens the monitoring port.
+    pub async fn report(
+        &mut self,
+        member: &mut Membership,
+        keeper: &Arc<repair::Keeper>,
+        ready: &Readiness,
+    ) -> (Arc<Reporter>, ClusterView, watch::Receiver<ListenerState>) {
+        let (settings, Stores { host, storage, .. }) = (self.settings, self.stores);
+        let rounds = Arc::<storage::Rounds>::default();
+        self.tasks.push(storage::scrub(storage.clone(), settings.scrub_within, rounds.clone()));
+        let reporter = Reporter::new(self.follower.drive_table.clone(), host, storage, keeper, rounds, take(&mut member.not_in_force));
+        reporter.note_stand_ins(settings.stand_ins);
+        self.tasks.push(reporter.run(&member.rpc));
+        let faults = settings.faults.iter().map(ToString::to_string).collect();
+        let edits = report_edits(self.follower.clone(), reporter.clone(), settings.configured.clone(), faults);
+        self.tasks.push(self.job("follow-map").spawn_vital(edits));
+        let view = ClusterView {
+            map: member.map.clone(),
+            partitions: member.founded.partitions.clone(),
+            rpc: member.rpc.clone(),
+            placement: self.placement(),
+            groups: host.client(),
+        };
+        let source = metrics::Source::new(reporter.clone(), view.clone(), ready.clone(), host, storage);
+        let (metrics, telling) = metrics::start(settings.metrics, source).await;
+        self.tasks.push(self.job("serve-metrics").spawn_vital(telling));
+        (reporter, view, metrics)
+    }
+
+    /// Carries out the requests in drive folders.
+    pub fn replace_drives(&mut self, view: &ClusterView) {
+        let replacer = DriveReplacer {
+            node: self.settings.node,
+            founding: self.follower.founding.clone(),
+            open: self.settings.open_folder.clone(),
+            drive_table: self.follower.drive_table.clone(),
+            placement: self.placement(),
+            storage: self.stores.storage.clone(),
+            host: self.stores.host.clone(),
+            rpc: self.follower.rpc.clone(),
+            follower: self.follower.clone(),
+            spares: SpareWatch::new(view.clone()),
+        };
+        self.tasks.push(self.job("replace-drives").spawn_vital(replacer.run()));
+    }
+
+    /// Verifies replication links and takes scheduled backups, while the node leads the root group.
+    pub fn guard_copies(&mut self, view: ClusterView, keys: &SecretKeys) {
+        let host = &self.stores.host;
+        let backups = BackupClient { rpc: view.rpc.clone(), placement: self.placement(), groups: host.client(), keys: keys.clone() };
+        let (keys, leads) = (keys.clone(), leads_root(host));
+        let is_leader = leads.clone();
+        self.tasks.push(task::spawn(self.job("verify-replicas").keep(move || view.link_verifier(&keys).verify_daily(is_leader.clone()))));
+        self.tasks.push(task::spawn(self.job("back-up").keep(move || backups.clone().run(leads.clone()))));
+    }
+
+    /// Compares the bootstrap record on `mounted` with the root group's, once that answers.
+    pub fn confirm_founding(&mut self, mounted: Vec<MountedDrive>) {
+        self.tasks.push(self.job("start").spawn_vital(confirm(self.placement(), self.follower.founding.clone(), mounted)));
+    }
+
+    /// Admits new nodes. Serves S3 once the map has this node and its drives, and the store secret is the cluster's.
+    pub fn serve(
+        &mut self,
+        member: &Membership,
+        reporter: &Arc<Reporter>,
+        (shards, keys, expiries): (storage::Client, SecretKeys, repair::Expiries),
+        ready: watch::Sender<Option<Result<S3Endpoint, String>>>,
+    ) -> Arc<Admissions> {
+        let (settings, Stores { host, storage, .. }) = (self.settings, self.stores);
+        let local = Local {
+            pace: storage.pace().clone(),
+            drive_table: self.follower.drive_table.clone(),
+            state: self.follower.local.state.clone(),
+            led: Box::new(self.led()),
+            leads_root: Box::new(leads_root(host)),
+            expiries,
+            identity: member.identity.clone(),
+        };
+        let joined = member.founded.map.node(settings.node).is_none().then(|| (self.follower.clone(), member.pending.clone()));
+        let held = gateway::encryption::keys::StoreKey::new(&keys).fingerprint();
+        let admissions = Admissions::start(self.follower.clone(), settings, held);
+        let check = FingerprintCheck { placement: self.placement(), reporter: reporter.clone(), held, is_shared: settings.secrets.is_undivided() };
+        let serving = serve_s3(settings.gateway.clone(), self.placement(), host.client(), shards, keys, local, ready);
+        self.tasks.push(self.job("serve-s3").spawn_vital(async move {
+            if let Some((follower, pending)) = joined {
+                follower.until_listed().await;
+                follower.until_added(&pending).await;
+            }
+            check.before(serving).await;
+        }));
+        admissions
+    }
+
+    fn job(&self, name: &'static str) -> Job {
+        self.follower.rpc.jobs().job(name)
+    }
+
+    fn placement(&self) -> placement::Client {
+        self.follower.placement.clone()
+    }
+
+    fn walks(&self) -> Walks {
+        Walks::new(self.stores.host.client())
+    }
+
+    /// The partitions that the node leads.
+    fn led(&self) -> impl Fn() -> Vec<GroupId> + Clone + Send + Sync + use<> {
+        led(&self.stores.host, &self.follower.founding.partitions)
+    }
+}
+
+/// Keeps the report's list of ignored settings current: a command may bring the map into line with the file.
+async fn report_edits(follower: Arc<MapFollower>, reporter: Arc<Reporter>, configured: Bootstrap, faults: Vec<String>) {
+    let mut notes = follower.note.subscribe();
+    loop {
+        let edits = file_edits::advice(&follower.founding, notes.borrow_and_update().as_ref().map(|note| &note.map), &configured);
+        reporter.note_not_in_force([faults.clone(), edits].concat());
+        notes.changed().await.expect("the follower is held here");
+    }
+}
+
+/// Compares this node's bootstrap record with the root group's, and corrects it.
+async fn confirm(placement: placement::Client, founded: Bootstrap, mut drives: Vec<MountedDrive>) {
+    let stored = loop {
+        match placement.founding(time::now() + WRITER_TRY).await {
+            Ok(stored) => break stored,
+            Err(_) => time::sleep(VERIFY_INTERVAL).await,
+        }
+    };
+    let differences = stored.differences(&founded);
+    if !differences.is_empty() {
+        founding::correct(&mut drives, &stored).await;
+        let differences = differences.join("; ");
+        tracing::error!(differences, "corrected a wrong bootstrap record on the drives: restart this node");
+    }
+}
+
+/// What heartbeats say of this node's drives and replicas.
+fn pulse(node: NodeId, drive_table: Arc<DriveTable>, host: Arc<consensus::Host>) -> impl Fn() -> Heartbeat + Send + Sync + 'static {
+    let incarnation = runtime::entropy::u64();
+    move || {
+        let drives = drive_table.last_health(&host.failed_drives());
+        let to_be_replaced = host.to_be_replaced(placement::TO_BE_REPLACED_MAX);
+        let refounded = host.recovered_groups(placement::REFOUNDED_MAX);
+        Heartbeat { node, incarnation, drives, clock_ms: time::wall_ms(), to_be_replaced, refounded }
+    }
+}
+

@@ -1,0 +1,112 @@
+//! The first phase of a start: mounts the drives, and settles which cluster the node belongs to. No replica runs yet.
+
+use super::Error;
+use super::founding::{self, FoundingState};
+use super::identity_check::IdentityCheck;
+use super::recollection::{self, Recollection, introduce, open_rpc, recollect};
+use crate::drives::{DriveFolder, MountedDrive, RefusedDrive, drive_watch};
+use crate::notes::fence_note::Fences;
+use crate::notes::level_note;
+use crate::notes::map_note::MapNote;
+use crate::settings::{Bootstrap, ListenPolicy, LocalSettings, Settings};
+use crate::{file_edits, look_alikes};
+use protocol::ClusterMap;
+use runtime::disk::Disk;
+use runtime::rpc::Rpc;
+use runtime::task::Task;
+use std::mem::take;
+use std::sync::{Arc, Weak};
+
+/// A node that knows its cluster. Later phases take out what they use up.
+pub(super) struct Membership {
+    pub rpc: Rpc,
+    pub listener: Option<Task<()>>,
+    listens_early: bool,
+    pub identity: Arc<IdentityCheck>,
+    pub founded: Bootstrap,
+    pub is_new_cluster: bool,
+    pub note: Option<MapNote>,
+    /// The nodes and drives in service: of the note, or else of the bootstrap record.
+    pub map: ClusterMap,
+    /// The level that the drives have noted.
+    pub level: u32,
+    pub fences: Fences,
+    /// The disk in each configured folder, if that opened.
+    pub places: Vec<Option<Weak<dyn Disk>>>,
+    pub mounted: Vec<MountedDrive>,
+    pub refused: Vec<RefusedDrive>,
+    /// The labels of the folders that wait to be added.
+    pub pending: Vec<String>,
+    /// The parts of the configuration that are ignored.
+    pub not_in_force: Vec<String>,
+}
+
+impl Membership {
+    /// Fails if the node must not run. In a new cluster, this waits until all nodes have taken part in the bootstrap.
+    pub async fn establish(settings: &mut Settings, local: &mut LocalSettings, drives: Vec<DriveFolder>) -> Result<Membership, Error> {
+        local.addresses = take(&mut local.addresses).or_from(&settings.configured.map);
+        let drives = drive_watch::with_timers(drives, &mut settings.open_folder);
+        let places = drives.iter().map(|disk| disk.as_ref().ok().map(Arc::downgrade)).collect();
+        let Recollection { mut mounted, mut refused, pending, standing, note, fences } = recollect(settings, local, drives).await?;
+        local.addresses = take(&mut local.addresses).or_from(&standing.founding().map);
+        let rpc = open_rpc(settings, local, standing.founding(), note.as_ref())?;
+        let level = level_note::read(&mounted).await.max(if note.is_some() { placement::level::LEVEL_5 } else { 1 });
+        placement::level::refuse_older(&rpc, level);
+        let (mut listener, identity) = (None, IdentityCheck::new(&rpc));
+        let is_new_cluster = matches!(standing, FoundingState::New(_));
+        let listens_early = !matches!(standing, FoundingState::Founded(_));
+        if listens_early {
+            // The others ask this node as well. Once there are replicas, it listens only when they can be served.
+            listener = listen(&rpc, settings.listens).await?;
+        }
+        let founded = founding::settle(&rpc, standing, &mut mounted, &refused).await.map_err(Error::Founding)?;
+        recollection::judge(&founded, note.as_ref(), settings.node, &mut mounted, &mut refused);
+        refused.retain(|drive| !pending.contains(&drive.label));
+        if mounted.is_empty() && note.is_none() {
+            return Err(Error::NoDrives(refused));
+        }
+        let not_in_force = warn_of_ignored(settings, &founded, note.as_ref());
+        let map = note.as_ref().map_or_else(|| founded.map.clone(), |note| note.map.in_service());
+        if let Some(warning) = look_alikes::warning(&map) {
+            tracing::warn!("{warning}");
+        }
+        introduce(&rpc, local, &founded, note.as_ref());
+        identity.begin(!mounted.is_empty());
+        Ok(Membership { rpc, listener, listens_early, identity, founded, is_new_cluster, note, map, level, fences, places, mounted, refused, pending, not_in_force })
+    }
+
+    /// Opens the RPC port, unless the bootstrap has needed it earlier. Call it once the replicas can be served.
+    pub async fn listen_with_replicas(&mut self, listens: ListenPolicy) -> Result<(), Error> {
+        if !self.listens_early {
+            self.listener = listen(&self.rpc, listens).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Logs and returns the parts of the configuration that are invalid, or differ from the cluster.
+fn warn_of_ignored(settings: &Settings, founded: &Bootstrap, note: Option<&MapNote>) -> Vec<String> {
+    for fault in &settings.faults {
+        tracing::warn!(%fault, "ignoring an invalid part of the configuration");
+    }
+    let differences = file_edits::advice(founded, note.map(|note| &note.map), &settings.configured);
+    for difference in &differences {
+        tracing::warn!(difference, "ignoring an edit of the cluster file");
+    }
+    settings.faults.iter().map(ToString::to_string).chain(differences).collect()
+}
+
+async fn listen(rpc: &Rpc, listens: ListenPolicy) -> Result<Option<Task<()>>, Error> {
+    if listens == ListenPolicy::Never {
+        return Ok(None);
+    }
+    match rpc.listen().await {
+        Ok(task) => Ok(Some(rpc.jobs().job("serve-rpc").spawn_vital(task))),
+        Err(error) if listens == ListenPolicy::IfPossible => {
+            tracing::warn!(%error, "`keepstone status` cannot reach this process until it restarts: no port could be opened");
+            Ok(None)
+        }
+        Err(error) => Err(Error::Listen { address: rpc.listens_at(), reason: error.to_string() }),
+    }
+}
+

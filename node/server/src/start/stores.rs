@@ -1,0 +1,87 @@
+//! The second phase of a start: opens the Raft replicas and the slots on the mounted drives. A drive that fails here is refused.
+
+use super::membership::Membership;
+use crate::drives::{self, MountedDrive, RefusedDrive};
+use crate::raft_groups;
+use crate::settings::Settings;
+use protocol::{DriveId, GroupId, ROOT};
+use std::sync::Arc;
+
+/// What a node stores: replicas and slots.
+pub(super) struct Stores {
+    pub host: Arc<consensus::Host>,
+    pub storage: Arc<storage::Server>,
+    /// Fed by this node's replica of the root group.
+    pub changes: placement::Changes,
+    /// Drives whose log is damaged. Their shards are served.
+    pub without_replicas: Vec<RefusedDrive>,
+}
+
+impl Stores {
+    pub async fn open(settings: &Settings, member: &mut Membership) -> Stores {
+        let Membership { rpc, founded, fences, mounted, refused, .. } = member;
+        let fences = std::mem::take(fences);
+        let groups = raft_groups::groups(founded);
+        let host_drives = mounted.iter().map(host_drive).collect();
+        let changes = placement::Changes::default();
+        let machine = fed(settings.machine, changes.clone());
+        let (host, failed) =
+            consensus::Host::open_fenced(settings.consensus.clone(), rpc.clone(), host_drives, groups, fences, machine).await;
+        let host = Arc::new(host);
+        let mut without_replicas = Vec::new();
+        for (drive, error) in failed {
+            // What a damaged log held is lost, votes and all, so that its replicas never run again. Slots do not depend on it.
+            let slots_remain = matches!(error, consensus::Error::Damaged { .. });
+            note_refused(if slots_remain { &mut without_replicas } else { &mut *refused }, mounted, drive, &error.to_string());
+        }
+        mark_first_start(mounted, refused, &without_replicas).await;
+        let drives = mounted.iter().map(|drive| (drive.identity.drive, drive.disk.clone())).collect();
+        let (storage, failed) = storage::Server::open(rpc, drives).await;
+        let storage = Arc::new(storage);
+        for (drive, error) in failed {
+            note_refused(refused, mounted, drive, &error.to_string());
+        }
+        for drive in refused.iter() {
+            tracing::error!(drive = %drive.label, reason = %drive.reason, "drive refused");
+        }
+        for drive in &without_replicas {
+            storage.full_scrubs().suspect(drive.drive);
+            tracing::error!(drive = %drive.label, reason = %drive.reason, "the drive's metadata replicas cannot run; its shards are still served");
+        }
+        Stores { host, storage, changes, without_replicas }
+    }
+}
+
+/// The machines of a node, of which the root group's feeds `changes`.
+fn fed(
+    machine: fn(GroupId) -> Arc<dyn consensus::StateMachine>,
+    changes: placement::Changes,
+) -> impl Fn(GroupId) -> Arc<dyn consensus::StateMachine> {
+    move |group| if group == ROOT { changes.fed_by(machine(group)) } else { machine(group) }
+}
+
+fn host_drive(drive: &MountedDrive) -> consensus::HostDrive {
+    let bootstrap = if drive.first_start { consensus::Bootstrap::First } else { consensus::Bootstrap::Again };
+    consensus::HostDrive { drive: drive.identity.drive, disk: drive.disk.clone(), bootstrap }
+}
+
+fn note_refused(refused: &mut Vec<RefusedDrive>, mounted: &[MountedDrive], drive: DriveId, reason: &str) {
+    let label = mounted.iter().find(|mounted| mounted.identity.drive == drive).map_or("?", |mounted| mounted.disk.label());
+    // Errors of drives begin with the drive's name.
+    let reason = drives::without_label(label, reason);
+    refused.push(RefusedDrive { drive, label: label.to_string(), reason: reason.to_string() });
+}
+
+async fn mark_first_start(mounted: &[MountedDrive], refused: &mut Vec<RefusedDrive>, without_replicas: &[RefusedDrive]) {
+    for drive in mounted.iter().filter(|drive| drive.first_start) {
+        let id = drive.identity.drive;
+        if refused.iter().chain(without_replicas).any(|refused| refused.drive == id) {
+            continue;
+        }
+        let disk = drive.disk.clone();
+        if let Err(error) = runtime::disk::run(&drive.disk, move || drives::mark_replicas_created(&disk)).await {
+            note_refused(refused, mounted, id, &error.to_string());
+        }
+    }
+}
+
