@@ -48,10 +48,11 @@ pub mod drives {
 pub mod operator {
     pub use node_operator::operator::{
         AccessAnswer, AccessQuestion, AccountChange, AccountUsage, BucketPermissions, BucketSummary, BucketUsage, ClassChange,
-        ClassRequest, ClusterStatus, DriveScrub, Error, ExistingKeys, FailedVersion, GroupStatus, Hardware, IdentityList, IssuedKeys,
-        KeyRights, KeyRing, ListedAccount, ListedClass, ListedProvider, ListedRemote, ListedRole, ListedTarget, ListedUser, MapChange,
-        Operator, ProviderKeys, Quota, QuotaTarget, RateLimit, Remainder, RemoteOptionsChange, RemoteOwner, RemoteSettings, Removal,
-        RequestedOwner, RetirementWalk, SigningIdentity, UnconfirmedPermissions, Usage, UsageReport, UsageScope, connect_rpc, line,
+        ClassRequest, ClusterStatus, DetailedUsage, DriveScrub, Error, ExistingKeys, FailedVersion, GroupStatus, Hardware, IdentityList,
+        IssuedKeys, KeyRights, KeyRing, ListedAccount, ListedClass, ListedProvider, ListedRemote, ListedRole, ListedTarget, ListedUser,
+        MapChange, Operator, ProviderKeys, Quota, QuotaTarget, RateLimit, Remainder, RemoteOptionsChange, RemoteOwner, RemoteSettings,
+        Removal, RequestedOwner, RetirementWalk, SigningIdentity, UnconfirmedPermissions, Usage, UsageReport, UsageScope, connect_rpc,
+        line,
     };
 }
 

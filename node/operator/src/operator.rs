@@ -41,7 +41,7 @@ pub use identities::{IdentityList, IssuedKeys, RequestedOwner};
 pub use imported_keys::ExistingKeys;
 pub use keys::{KeyRing, RetirementWalk};
 pub use node_server::discovery::connect_rpc;
-pub use node_server::health::usage::{AccountUsage, BucketUsage, Usage, UsageReport, UsageScope};
+pub use node_server::health::usage::{AccountUsage, BucketUsage, DetailedUsage, Usage, UsageReport, UsageScope};
 pub use placement::tenants::{Quota, RateLimit};
 pub use providers::{ListedProvider, ProviderKeys};
 pub use question::bucket_facts;

@@ -5,7 +5,7 @@ use crate::cli::maximum::{Maximum, changed, listed};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, soon};
 use clap::{ArgGroup, Args, Subcommand};
-use node::operator::{Quota, QuotaTarget, Usage, UsageScope};
+use node::operator::{DetailedUsage, Quota, QuotaTarget, UsageScope};
 use node::overview::size;
 use serde::Serialize;
 
@@ -79,9 +79,9 @@ async fn change(QuotaFlags { store, account, bucket }: QuotaFlags, change: impl 
     let quota = operator.change_quota(&target, change, soon()).await?;
     println!("quota of {name}: {}", describe(quota));
     if quota != Quota::default()
-        && let Ok(report) = operator.usage(&scope, soon()).await
+        && let Ok(report) = operator.detailed_usage(&scope, soon()).await
     {
-        let sum = |figure: fn(&Usage) -> u64| report.buckets.iter().flat_map(|bucket| &bucket.usage).map(figure).sum::<u64>();
+        let sum = |figure: fn(&DetailedUsage) -> u64| report.buckets.iter().flat_map(|bucket| &bucket.usage).map(figure).sum::<u64>();
         let beyond = |maximum: Option<u64>, used: u64| maximum.filter(|maximum| used > *maximum).map(|_| used);
         let exceeded = Quota {
             bytes: beyond(quota.bytes, sum(|usage| usage.bytes)),

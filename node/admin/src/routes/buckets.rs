@@ -109,7 +109,7 @@ impl Viewer {
         let listings = [Action::ListBucket, Action::ListBucketVersions, Action::ListBucketMultipartUploads];
         let is_counted = |view: &BucketView| self.is_insider(view) && listings.iter().all(|action| self.may(*action, Some(view)));
         let counted = UsageScope::Buckets(views.iter().filter(|view| is_counted(view)).map(|view| view.bucket.name.clone()).collect());
-        let report = call.operator().usage(&counted, now() + 2 * BRIEF_WAIT).await;
+        let report = call.operator().detailed_usage(&counted, now() + 2 * BRIEF_WAIT).await;
         let used: BTreeMap<&str, _> = report.iter().flat_map(|report| &report.buckets).map(|one| (one.name.as_str(), one)).collect();
         let describe = |view: &BucketView| {
             let (bucket, may) = (BucketSummary::of(view, &self.directory, None), |action| self.may(action, Some(view)));

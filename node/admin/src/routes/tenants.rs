@@ -36,7 +36,7 @@ pub const ACCOUNT: Fields = &[
 pub async fn list_accounts(call: &Call) -> Outcome {
     let accounts = call.operator().accounts(soon()).await?;
     let directory = call.operator().placement().directory(soon()).await?;
-    let report = call.operator().usage(&UsageScope::All, now() + 2 * BRIEF_WAIT).await;
+    let report = call.operator().detailed_usage(&UsageScope::All, now() + 2 * BRIEF_WAIT).await;
     let used: BTreeMap<&str, _> = report.iter().flat_map(|report| &report.accounts).map(|one| (one.account.as_str(), one)).collect();
     let shown = accounts.iter().map(|ListedAccount { account, canonical_id, keys }| {
         let used = used.get(account.id.to_string().as_str()).copied();

@@ -2,7 +2,7 @@
 
 use super::{Error, Operator};
 use access::AccountId;
-use node_server::health::usage::{UsageReport, UsageScope};
+use node_server::health::usage::{DetailedUsage, UsageReport, UsageScope};
 use placement::level::LEVEL_5;
 use placement::tenants::{Quota, RateLimit};
 use placement::{Directory, Edit, Row};
@@ -27,6 +27,12 @@ impl Operator {
     /// silent partition is waited for until `deadline`, and makes figures unknown. [`Error::NotFound`] for a missing bucket.
     #[runtime::boxed]
     pub async fn usage(&self, scope: &UsageScope, deadline: Instant) -> Result<UsageReport, Error> {
+        Ok(self.detailed_usage(scope, deadline).await?.into_basic())
+    }
+
+    /// As [`usage`](Self::usage), with the weight of metadata and the access tiers.
+    #[runtime::boxed]
+    pub async fn detailed_usage(&self, scope: &UsageScope, deadline: Instant) -> Result<UsageReport<DetailedUsage>, Error> {
         UsageReport::fetch(&self.placement, &metadata::Walks::new(self.groups.clone()), scope, deadline).await.map_err(of_lookup)
     }
 

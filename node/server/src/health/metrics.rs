@@ -8,7 +8,7 @@ mod page;
 use crate::config::{METRICS, MetricsAddress};
 use crate::health::overview::{ClusterView, Overview};
 use crate::health::report::Reporter;
-use crate::health::usage::{AccountUsage, UsageReport, UsageScope};
+use crate::health::usage::{AccountUsage, DetailedUsage, UsageReport, UsageScope};
 use crate::start::serving::Readiness;
 use bytes::Bytes;
 use gateway::health::Question;
@@ -60,7 +60,7 @@ pub(crate) struct Source {
     /// The cluster as it was last seen, and when, while this node leads the root group.
     overview: Mutex<Option<(Instant, Overview)>>,
     /// What accounts held, and when that was asked.
-    accounts: runtime::sync::Mutex<Option<(Instant, Vec<AccountUsage>)>>,
+    accounts: runtime::sync::Mutex<Option<(Instant, Vec<AccountUsage<DetailedUsage>>)>>,
 }
 
 /// Whether the monitoring port is open.
@@ -203,7 +203,7 @@ impl Source {
     }
 
     /// Only a scrape asks the partitions, and at most every [`LOOK_EVERY`]. Empty if the root group does not answer.
-    async fn fetch_accounts(&self) -> Vec<AccountUsage> {
+    async fn fetch_accounts(&self) -> Vec<AccountUsage<DetailedUsage>> {
         let mut last = self.accounts.lock().await;
         if let Some((_, accounts)) = last.as_ref().filter(|(asked, _)| since(*asked) < LOOK_EVERY) {
             return accounts.clone();

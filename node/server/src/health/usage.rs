@@ -13,6 +13,7 @@ use protocol::{ClassName, GroupId};
 use runtime::time::{Instant, now};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,38 +33,38 @@ pub enum UsageScope {
     Buckets(Vec<String>),
 }
 
-/// What `keepstone usage --json` prints.
+/// What accounts and buckets hold. `keepstone usage --json` prints it with [`DetailedUsage`] for `U`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct UsageReport {
+pub struct UsageReport<U = Usage> {
     /// By number. Empty if the scope names buckets.
-    pub accounts: Vec<AccountUsage>,
+    pub accounts: Vec<AccountUsage<U>>,
     /// By name.
-    pub buckets: Vec<BucketUsage>,
+    pub buckets: Vec<BucketUsage<U>>,
     /// For each bucket of unknown usage, a partition that did not answer.
     pub silent_partitions: BTreeSet<GroupId>,
 }
 
 /// All buckets of an account together.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct AccountUsage {
+pub struct AccountUsage<U = Usage> {
     /// Its number, in 12 digits.
     pub account: String,
     pub name: String,
     pub buckets: u64,
     /// `None`: a partition did not answer.
-    pub usage: Option<Usage>,
+    pub usage: Option<U>,
     pub quota: Quota,
     pub limit: RateLimit,
 }
 
 /// One bucket.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct BucketUsage {
+pub struct BucketUsage<U = Usage> {
     pub name: String,
     /// Its owner's number, in 12 digits.
     pub account: String,
     /// `None`: a partition did not answer.
-    pub usage: Option<Usage>,
+    pub usage: Option<U>,
     pub quota: Quota,
 }
 
@@ -82,23 +83,39 @@ pub struct Usage {
     pub uploads: u64,
     /// The part of `bytes` that they hold.
     pub part_bytes: u64,
-    /// The [weight](metadata::usage::weight) of keys, headers and tags. It is no part of `bytes`.
-    pub metadata_bytes: u64,
     /// Versions by the name of their storage class.
     pub classes: BTreeMap<&'static str, Amount>,
-    /// The versions of INTELLIGENT_TIERING by access tier: `FREQUENT`, `INFREQUENT` and `ARCHIVE_INSTANT`. Empty without such versions.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub tiers: BTreeMap<&'static str, Amount>,
     /// Data from before an upgrade is still being counted: noncurrent versions, markers, parts, metadata and classes may be too low.
     pub counting: bool,
 }
 
+/// A [`Usage`], to which it dereferences, and further figures. In JSON they are one object.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct DetailedUsage {
+    #[serde(flatten)]
+    pub basic: Usage,
+    /// The [weight](metadata::usage::weight) of keys, headers and tags. It is no part of `bytes`.
+    pub metadata_bytes: u64,
+    /// The versions of INTELLIGENT_TIERING by access tier: `FREQUENT`, `INFREQUENT` and `ARCHIVE_INSTANT`. Empty without such versions.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub tiers: BTreeMap<&'static str, Amount>,
+}
+
+impl Deref for DetailedUsage {
+    type Target = Usage;
+
+    fn deref(&self) -> &Usage {
+        &self.basic
+    }
+}
+
 type BucketCounts = (WeighedUsage, ColdAmounts);
 
-impl UsageReport {
+impl UsageReport<DetailedUsage> {
     #[doc(hidden)]
     #[runtime::boxed]
-    pub async fn fetch(placement: &Client, walks: &Walks, scope: &UsageScope, deadline: Instant) -> Result<UsageReport, Error> {
+    pub async fn fetch(placement: &Client, walks: &Walks, scope: &UsageScope, deadline: Instant) -> Result<Self, Error> {
         let (directory, buckets) = futures::try_join!(placement.directory_now(deadline), scope.fetch_buckets(placement, deadline))?;
         let references: Vec<_> = buckets.iter().map(|bucket| BucketRef { id: bucket.id, partitions: bucket.partitions.clone() }).collect();
         let counted = fetch_counts(placement, walks, &references, deadline).await?;
@@ -109,7 +126,7 @@ impl UsageReport {
             let (owner, counts, quota) =
                 (AccountId::of_bucket_owner(&bucket.owner), counts.as_ref().ok(), directory.bucket_quota(bucket.id));
             owned.entry(owner).or_default().push(counts);
-            report.buckets.push(BucketUsage { name: bucket.name, account: owner.to_string(), usage: Usage::sum(&[counts]), quota });
+            report.buckets.push(BucketUsage { name: bucket.name, account: owner.to_string(), usage: DetailedUsage::sum(&[counts]), quota });
         }
         let is_covered = |account: &Arc<Account>| [UsageScope::All, UsageScope::Account(account.id)].contains(scope);
         for account in directory.accounts().into_iter().filter(is_covered) {
@@ -118,12 +135,32 @@ impl UsageReport {
                 account: account.id.to_string(),
                 name: account.name.clone(),
                 buckets: own.len() as u64,
-                usage: Usage::sum(&own),
+                usage: DetailedUsage::sum(&own),
                 quota: directory.account_quota(account.id),
                 limit: directory.rate_limit(account.id),
             });
         }
         Ok(report)
+    }
+
+    /// The same report without the further figures.
+    pub fn into_basic(self) -> UsageReport {
+        let basic = |usage: Option<DetailedUsage>| usage.map(|usage| usage.basic);
+        let accounts = self.accounts.into_iter().map(|AccountUsage { account, name, buckets, usage, quota, limit }| AccountUsage {
+            account,
+            name,
+            buckets,
+            usage: basic(usage),
+            quota,
+            limit,
+        });
+        let buckets = self.buckets.into_iter().map(|BucketUsage { name, account, usage, quota }| BucketUsage {
+            name,
+            account,
+            usage: basic(usage),
+            quota,
+        });
+        UsageReport { accounts: accounts.collect(), buckets: buckets.collect(), silent_partitions: self.silent_partitions }
     }
 }
 
@@ -170,9 +207,9 @@ impl UsageScope {
     }
 }
 
-impl Usage {
+impl DetailedUsage {
     /// `None` if one of `buckets` is unknown.
-    fn sum(buckets: &[Option<&BucketCounts>]) -> Option<Usage> {
+    fn sum(buckets: &[Option<&BucketCounts>]) -> Option<DetailedUsage> {
         let (mut sum, mut cold) = BucketCounts::default();
         for counts in buckets {
             let (usage, amounts) = (*counts)?;
@@ -184,7 +221,7 @@ impl Usage {
             let frequent = all.saturating_sub(cold.infrequent).saturating_sub(cold.archive_instant);
             [("FREQUENT", frequent), ("INFREQUENT", cold.infrequent), ("ARCHIVE_INSTANT", cold.archive_instant)]
         });
-        Some(Usage {
+        let basic = Usage {
             bytes: sum.bytes(),
             objects: sum.versions.objects,
             noncurrent_objects: sum.breakdown.noncurrent.objects,
@@ -192,10 +229,9 @@ impl Usage {
             delete_markers: sum.breakdown.delete_markers,
             uploads: sum.uploads,
             part_bytes: sum.breakdown.part_bytes,
-            metadata_bytes,
             classes: sum.classes().map(|(class, amount)| (class.as_str(), amount)).collect(),
-            tiers: tiers.into_iter().flatten().collect(),
             counting: sum.is_partial,
-        })
+        };
+        Some(DetailedUsage { basic, metadata_bytes, tiers: tiers.into_iter().flatten().collect() })
     }
 }

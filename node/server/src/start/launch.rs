@@ -100,7 +100,8 @@ impl<'a> Launch<'a> {
         let (shards, walks, served) = (storage::Client::new(member.rpc.clone()), self.walks(), ready.clone());
         let reading = move || served.borrow().iter().flatten().map(|served: &S3Endpoint| served.reads.oldest()).max().unwrap_or_default();
         let (node, partitions) = (settings.node, &member.founded.partitions);
-        let keeper = repair::Keeper::new(node, self.placement(), shards.clone(), storage.clone(), walks.clone(), partitions.clone(), reading);
+        let keeper =
+            repair::Keeper::new(node, self.placement(), shards.clone(), storage.clone(), walks.clone(), partitions.clone(), reading);
         let auditor = repair::Auditor {
             node,
             placement: self.placement(),
@@ -114,7 +115,8 @@ impl<'a> Launch<'a> {
         self.tasks.push(keeper.inventory().adopt_volumes(leads_root(host)));
         self.tasks.push(keeper.inventory().remove_volumes(keeper.losses().clone(), leads_root(host)));
         self.tasks.push(keeper.inventory().write_off_volumes(keeper.losses().clone(), leads_root(host)));
-        let renewing = lost_logs::renew(host.clone(), self.follower.drive_table.clone(), keeper.inventory(), &member.mounted, without_replicas);
+        let renewing =
+            lost_logs::renew(host.clone(), self.follower.drive_table.clone(), keeper.inventory(), &member.mounted, without_replicas);
         self.tasks.push(self.job("renew-logs").spawn_vital(renewing));
         self.tasks.push(self.job("restore").spawn_vital(restore::agent::serve(host, &self.follower)));
         self.tasks.push(task::spawn(mirror::watch(self.job(mirror::JOB), self.follower.clone())));
@@ -123,7 +125,8 @@ impl<'a> Launch<'a> {
         let collector = repair::Collector { placement: self.placement(), storage: shards.clone(), walks, after: settings.collect_after };
         self.tasks.push(collector.run(self.led(), BTreeSet::new));
         self.tasks.push(keeper.run(repair::ComparisonSchedule { round: settings.scrub_within, strays_stay: settings.rebuild_after.drive }));
-        self.tasks.push(self.job("check-identity").spawn_vital(member.identity.clone().run(self.follower.clone(), Arc::downgrade(&keeper))));
+        self.tasks
+            .push(self.job("check-identity").spawn_vital(member.identity.clone().run(self.follower.clone(), Arc::downgrade(&keeper))));
         self.tasks.push(keeper.follow_map(consensus::inspect::stored_replicas));
         (keeper, shards)
     }
@@ -210,7 +213,8 @@ impl<'a> Launch<'a> {
         let joined = member.founded.map.node(settings.node).is_none().then(|| (self.follower.clone(), member.pending.clone()));
         let held = gateway::encryption::keys::StoreKey::new(&keys).fingerprint();
         let admissions = Admissions::start(self.follower.clone(), settings, held);
-        let check = FingerprintCheck { placement: self.placement(), reporter: reporter.clone(), held, is_shared: settings.secrets.is_undivided() };
+        let check =
+            FingerprintCheck { placement: self.placement(), reporter: reporter.clone(), held, is_shared: settings.secrets.is_undivided() };
         let serving = serve_s3(settings.gateway.clone(), self.placement(), host.client(), shards, keys, local, ready);
         self.tasks.push(self.job("serve-s3").spawn_vital(async move {
             if let Some((follower, pending)) = joined {
@@ -276,4 +280,3 @@ fn pulse(node: NodeId, drive_table: Arc<DriveTable>, host: Arc<consensus::Host>)
         Heartbeat { node, incarnation, drives, clock_ms: time::wall_ms(), to_be_replaced, refounded }
     }
 }
-

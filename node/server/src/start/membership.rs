@@ -72,7 +72,23 @@ impl Membership {
         }
         introduce(&rpc, local, &founded, note.as_ref());
         identity.begin(!mounted.is_empty());
-        Ok(Membership { rpc, listener, listens_early, identity, founded, is_new_cluster, note, map, level, fences, places, mounted, refused, pending, not_in_force })
+        Ok(Membership {
+            rpc,
+            listener,
+            listens_early,
+            identity,
+            founded,
+            is_new_cluster,
+            note,
+            map,
+            level,
+            fences,
+            places,
+            mounted,
+            refused,
+            pending,
+            not_in_force,
+        })
     }
 
     /// Opens the RPC port, unless the bootstrap has needed it earlier. Call it once the replicas can be served.
@@ -109,4 +125,3 @@ async fn listen(rpc: &Rpc, listens: ListenPolicy) -> Result<Option<Task<()>>, Er
         Err(error) => Err(Error::Listen { address: rpc.listens_at(), reason: error.to_string() }),
     }
 }
-

@@ -84,4 +84,3 @@ async fn mark_first_start(mounted: &[MountedDrive], refused: &mut Vec<RefusedDri
         }
     }
 }
-

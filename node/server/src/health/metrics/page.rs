@@ -3,7 +3,7 @@
 use super::Source;
 use crate::health::overview::Labels;
 use crate::health::report::{DriveReport, Report};
-use crate::health::usage::AccountUsage;
+use crate::health::usage::{AccountUsage, DetailedUsage};
 use crate::start::serving::HeldBytes;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet, prometheus_text};
 use prometheus_client::metrics::MetricType;
@@ -59,8 +59,8 @@ impl Page {
 }
 
 /// A figure that is unknown has no line.
-fn accounts(page: &mut Page, accounts: &[AccountUsage]) {
-    let mut gauges = |name: &str, help: &str, figure: fn(&AccountUsage) -> Option<f64>| {
+fn accounts(page: &mut Page, accounts: &[AccountUsage<DetailedUsage>]) {
+    let mut gauges = |name: &str, help: &str, figure: fn(&AccountUsage<DetailedUsage>) -> Option<f64>| {
         let lines = accounts.iter().filter_map(|it| Some((vec![("account", it.account.clone())], figure(it)?)));
         page.gauges(name, help, lines.collect());
     };
@@ -81,7 +81,7 @@ fn accounts(page: &mut Page, accounts: &[AccountUsage]) {
 }
 
 impl Source {
-    pub(super) fn page(&self, usage: &[AccountUsage]) -> String {
+    pub(super) fn page(&self, usage: &[AccountUsage<DetailedUsage>]) -> String {
         let mut page = Page(Registry::with_prefix("keepstone"));
         let report = self.reporter.report();
         self.process(&mut page, &report);
