@@ -1,7 +1,8 @@
 //! A node with more slots than the system lets it open files.
 
 use crate::ports;
-use crate::server::{ACCESS_KEY, SECRET_KEY, Up, folders, spawn_until, wait_until_unlocked};
+use crate::process::{BINARY, Process};
+use crate::server::{ACCESS_KEY, SECRET_KEY, Up, folders, wait_until_unlocked};
 use drive::SlotFile;
 use jepsen_like::s3::{Client, Content, Credentials};
 use protocol::layout::SlotAddress;
@@ -30,10 +31,10 @@ fn all_slots_are_served_and_leave_files_for_connections() {
     folders(&data).iter().for_each(|folder| wait_until_unlocked(folder));
     let address = SocketAddr::from(([127, 0, 0, 1], ports::reserve()));
     let mut command = Command::new("sh");
-    command.args(["-c", &format!("ulimit -n {FILES}; exec \"$0\" \"$@\""), env!("CARGO_BIN_EXE_keepstone")]);
+    command.args(["-c", &format!("ulimit -n {FILES}; exec \"$0\" \"$@\""), BINARY]);
     command.arg("up").arg("--data").arg(&data).arg("--listen").arg(address.to_string());
     command.args(["--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY, "--metrics", "127.0.0.1:0"]);
-    let (mut child, _) = spawn_until(command, "Ctrl-C").unwrap();
+    let (server, _) = Process::start_until(command, "Ctrl-C").unwrap();
     block_on(async {
         let client = Client::new(address, Credentials::new(ACCESS_KEY, SECRET_KEY), "us-east-1");
         client.create_bucket("bucket").await.unwrap();
@@ -47,9 +48,7 @@ fn all_slots_are_served_and_leave_files_for_connections() {
         let status = crate::three_zones::said(&["status", "--data", data.to_str().unwrap()]);
         status.success
     });
-    let open = std::fs::read_dir(format!("/proc/{}/fd", child.id())).unwrap().count() as u64;
-    child.kill().unwrap();
-    child.wait().unwrap();
+    let open = std::fs::read_dir(format!("/proc/{}/fd", server.pid())).unwrap().count() as u64;
     assert!(is_well, "some slots are not read");
     assert!(open < FILES / 2, "{open} files are open");
 }

@@ -1,25 +1,16 @@
 //! What people meet first: typed, pasted, piped into `head`, started twice.
 
 use crate::ports;
-use crate::server::{Up, folders, keepstone, spawn_until};
+use crate::process::Process;
+use crate::server::{Up, folders, keepstone};
 use jepsen_like::s3::{Client, Credentials};
 use runtime::process::block_on;
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
-
-/// Killed when dropped.
-struct ChildGuard(Child);
-
-impl Drop for ChildGuard {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// Whether `keepstone` succeeded with a closed stdout, and its stderr.
 fn unread(arguments: &[&str]) -> (bool, String) {
@@ -37,8 +28,7 @@ fn an_address_may_be_short_and_a_key_may_have_dashes() {
         let mut command = keepstone();
         command.args(["up", "--listen", &format!("{host}{port}"), "--data"]).arg(folder.path().join("data"));
         command.args(["--access-key", "my-app_1", "--secret-key", "it's/a-secret", "--metrics", "127.0.0.1:0"]);
-        let (child, printed) = spawn_until(command, "Ctrl-C").unwrap();
-        let _running = ChildGuard(child);
+        let (_running, printed) = Process::start_until(command, "Ctrl-C").unwrap();
         assert!(printed.contains(&format!("AWS_ENDPOINT_URL=http://127.0.0.1:{port}\n")), "{printed}");
         assert!(!printed.contains("ERROR"), "another port than last time is no error: {printed}");
         let client = Client::new(SocketAddr::from(([127, 0, 0, 1], port)), Credentials::new("my-app_1", "it's/a-secret"), "us-east-1");
@@ -53,7 +43,7 @@ fn an_address_that_is_taken_is_named_with_the_flag_that_changes_it_and_without_c
     let address = taken.local_addr().unwrap().to_string();
     let mut command = keepstone();
     command.args(["up", "--log", "info", "--listen", &address, "--data"]).arg(folder.path().join("data"));
-    let printed = spawn_until(command, "Ctrl-C").expect_err("somebody else listens there");
+    let printed = Process::start_until(command, "Ctrl-C").expect_err("somebody else listens there");
     assert!(printed.contains(&address) && printed.contains("in use") && printed.contains("--listen"), "{printed}");
     assert!(printed.contains("INFO") && !printed.contains('\u{1b}'), "{printed}");
 }
@@ -103,7 +93,7 @@ fn a_reader_that_has_seen_enough_ends_no_command() {
     assert!(ended_well && !said.contains("panicked"), "{said}");
     let mut command = keepstone();
     command.args(["node", "--config", &config]);
-    let _running = ChildGuard(spawn_until(command, "serves S3").unwrap().0);
+    let _running = Process::start_until(command, "serves S3").unwrap();
     for arguments in [&["group", "status"][..], &["settings"], &["identity", "list"], &["identity", "create"]] {
         let (ended_well, said) = unread(&[arguments, &["--config", &config]].concat());
         assert!(ended_well && !said.contains("panicked"), "{arguments:?}: {said}");
@@ -122,14 +112,13 @@ fn a_server_whose_output_nobody_reads_serves_on() {
     let mut command = keepstone();
     command.args(["up", "--log", "info", "--listen", &port.to_string(), "--access-key", "key", "--secret-key", "unread-secret"]);
     command.args(["--metrics", "127.0.0.1:0", "--data"]);
-    let mut child = command.arg(folder.path().join("data")).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    drop((child.stdout.take(), child.stderr.take()));
-    let mut running = ChildGuard(child);
+    let mut running = Process::start(command.arg(folder.path().join("data")).stdout(Stdio::piped()).stderr(Stdio::piped()));
+    running.close_output();
     let client = Client::new(SocketAddr::from(([127, 0, 0, 1], port)), Credentials::new("key", "unread-secret"), "us-east-1");
     let deadline = Instant::now() + Duration::from_secs(120);
     block_on(async {
         while let Err(error) = client.create_bucket("bucket").await {
-            assert!(running.0.try_wait().unwrap().is_none(), "it ended");
+            assert!(!running.has_ended(), "it ended");
             assert!(Instant::now() < deadline, "{error}");
             runtime::time::sleep(Duration::from_millis(200)).await;
         }

@@ -1,6 +1,7 @@
 //! `keepstone key` and the store secret, with the real binary.
 
-use crate::server::{Up, keepstone, spawn_until};
+use crate::process::Process;
+use crate::server::{Up, keepstone};
 use jepsen_like::s3::Request;
 use runtime::process::block_on;
 use std::fs;
@@ -34,13 +35,12 @@ fn change_secret(data: &Path, from: &str, to: &str) {
     fs::write(&file, fs::read_to_string(&file).unwrap().replace(from, to)).unwrap();
     let mut command = keepstone();
     command.args(["up", "--listen", "127.0.0.1:0", "--metrics", "127.0.0.1:0", "--data"]).arg(data);
-    let (mut child, printed) = spawn_until(command, "S3 is not served").unwrap();
+    let (server, printed) = Process::start_until(command, "S3 is not served").unwrap();
     let lost = printed.split_once("the store's has ").map_or("", |(_, rest)| &rest[..16]);
     let status = keepstone().args(["status", "--data"]).arg(data).output().unwrap();
     let refused = [key(data, &["export"]), key(data, &["create", "other"]), key(data, &["adopt", "--lost", "0000000000000000"])];
     let adopted = key(data, &["adopt", "--lost", lost]);
-    child.kill().unwrap();
-    child.wait().unwrap();
+    drop(server);
     assert!(!printed.contains("serves S3") && String::from_utf8_lossy(&status.stdout).contains("fingerprint"), "{printed} {status:?}");
     assert!(refused.iter().all(|said| said.as_ref().is_err_and(|why| why.contains("fingerprint"))), "{refused:?}");
     adopted.unwrap();

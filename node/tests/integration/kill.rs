@@ -1,7 +1,8 @@
 //! The real binary on real files, killed at any time.
 
 use crate::ports;
-use crate::server::{Up, folders, keepstone, spawn_until};
+use crate::process::Process;
+use crate::server::{Up, folders, keepstone};
 use crate::small_clusters::put_with_retries;
 use crate::three_zones::said;
 use jepsen_like::s3::Content;
@@ -166,9 +167,7 @@ fn keys_are_made_once_and_kept_private() {
             .arg(&data)
             .arg("--listen")
             .arg(format!("127.0.0.1:{}", ports::reserve()));
-        let (mut child, text) = spawn_until(command, "Ctrl-C").unwrap();
-        child.kill().unwrap();
-        child.wait().unwrap();
+        let (_, text) = Process::start_until(command, "Ctrl-C").unwrap();
         let keys: Vec<String> = text.lines().filter(|line| line.contains(" key ")).map(str::to_string).collect();
         assert_eq!(keys.len(), 2, "{text}");
         assert!(text.contains("rs(4,2)"), "{text}");

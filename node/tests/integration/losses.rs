@@ -145,14 +145,14 @@ mod slow {
         let replacing = [1, 2].map(|drive| {
             let drive = zones.drive(3, drive);
             fs::create_dir_all(&drive).unwrap();
-            let mut child = crate::server::keepstone()
+            let mut command = crate::server::keepstone();
+            command
                 .args(["drive", "replace", "--wait", "400"])
                 .arg(&drive)
                 .stdout(std::process::Stdio::null())
-                .stderr(std::process::Stdio::null())
-                .spawn()
-                .unwrap();
-            while fs::read_dir(&drive).unwrap().all(|entry| entry.unwrap().file_name() == "lock") && child.try_wait().unwrap().is_none() {
+                .stderr(std::process::Stdio::null());
+            let mut child = crate::process::Process::start(&mut command);
+            while fs::read_dir(&drive).unwrap().all(|entry| entry.unwrap().file_name() == "lock") && !child.has_ended() {
                 std::thread::sleep(Duration::from_millis(100));
             }
             child
@@ -169,6 +169,6 @@ mod slow {
         delete(&zones, 0..30);
         until_status(&zones, "well", true);
         until_status(&zones, "deleted_bytes", 0);
-        replacing.into_iter().for_each(|mut child| assert!(child.wait().unwrap().success()));
+        replacing.into_iter().for_each(|mut child| assert!(child.wait().success()));
     }
 }

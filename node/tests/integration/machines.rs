@@ -2,11 +2,12 @@
 //! folder, which carries invitations.
 
 use crate::ports;
+use crate::process::{BINARY, Process};
 use jepsen_like::s3::{Client, Credentials};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 const NAMES: [&str; 5] = ["a1", "b1", "c1", "a2", "g1"];
@@ -15,7 +16,7 @@ const NAMES: [&str; 5] = ["a1", "b1", "c1", "a2", "g1"];
 pub struct Machines {
     root: tempfile::TempDir,
     first_port: u16,
-    servers: BTreeMap<String, Child>,
+    servers: BTreeMap<String, Process>,
 }
 
 impl Machines {
@@ -44,7 +45,7 @@ impl Machines {
         if ["keepstone init", "keepstone node join", "keepstone up"].iter().any(|command| line.starts_with(command)) {
             line += &format!(" --listen {} --metrics off", self.port(machine) + 1);
         }
-        let binaries = Path::new(env!("CARGO_BIN_EXE_keepstone")).parent().unwrap();
+        let binaries = Path::new(BINARY).parent().unwrap();
         let mut command = Command::new("sh");
         command.arg("-c").arg(format!("exec {line}")).current_dir(self.root.path()).stdin(Stdio::null());
         command.env("PATH", format!("{}:/usr/bin:/bin", binaries.display()));
@@ -75,16 +76,16 @@ impl Machines {
 
     pub fn start(&mut self, machine: &str, line: &str) {
         let log = File::create(self.path(machine, "log")).unwrap();
-        let server = self.command(machine, line).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
+        let server = Process::start(self.command(machine, line).stdout(log.try_clone().unwrap()).stderr(log));
         assert!(self.servers.insert(machine.to_owned(), server).is_none());
     }
 
     /// Waits until the machine's server has printed `wanted`.
     pub fn logs(&mut self, machine: &str, wanted: &str) {
         eventually(|| {
-            let ended = self.servers.get_mut(machine).unwrap().try_wait().unwrap();
+            let ended = self.servers.get_mut(machine).unwrap().has_ended();
             let log = fs::read_to_string(self.path(machine, "log")).unwrap();
-            assert!(ended.is_none() || log.contains(wanted), "{machine} has ended");
+            assert!(!ended || log.contains(wanted), "{machine} has ended");
             if log.contains(wanted) { Ok(()) } else { Err(format!("{machine} does not say {wanted:?}")) }
         });
     }
@@ -96,16 +97,12 @@ impl Machines {
 
     /// Sends `signal` to the machine's server.
     pub fn signal(&self, machine: &str, signal: &str) {
-        Command::new("kill").args(["-s", signal, &self.servers[machine].id().to_string()]).status().unwrap();
+        self.servers[machine].signal(signal);
     }
 
     /// Sends `signal` to the machine's server, and waits for its end.
     pub fn stop(&mut self, machine: &str, signal: &str) {
-        let mut server = self.servers.remove(machine).unwrap();
-        if server.try_wait().unwrap().is_none() {
-            Command::new("kill").args(["-s", signal, &server.id().to_string()]).status().unwrap();
-        }
-        server.wait().unwrap();
+        self.servers.remove(machine).unwrap().stop(signal);
     }
 
     /// A client with the keys in the machine's own file.
@@ -118,8 +115,8 @@ impl Machines {
 
 impl Drop for Machines {
     fn drop(&mut self) {
-        for (machine, mut server) in std::mem::take(&mut self.servers) {
-            let _ = (server.kill(), server.wait());
+        for (machine, server) in std::mem::take(&mut self.servers) {
+            drop(server);
             eprintln!("log of {machine}:\n{}", fs::read_to_string(self.path(&machine, "log")).unwrap_or_default());
         }
     }

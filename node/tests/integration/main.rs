@@ -36,6 +36,7 @@ mod moves;
 mod new_drives;
 mod packaging;
 mod ports;
+mod process;
 mod reach;
 mod recover;
 mod reencoding;

@@ -110,20 +110,20 @@ mod slow {
             let (mut reply, mut verifier) = (client.get_stream("small", "long").await.unwrap(), Verifier::new(long));
             let mut setting = crate::server::keepstone();
             setting.args(["class", "set", "STANDARD", "rs(3,3)", "--wait=150", "--config"]).arg(zones.data.join("node-1.toml"));
-            let (mut setting, mut rounds_since) = (setting.spawn().unwrap(), 0);
+            let (mut setting, mut rounds_since) = (crate::process::Process::start(&mut setting), 0);
             for key in (20..30).cycle() {
                 verifier.feed(&reply.next().await.unwrap().unwrap()).unwrap();
                 client.copy("small", &(key - 20).to_string(), "small", &key.to_string()).await.unwrap();
                 assert!(client.get("small", &key.to_string()).await.unwrap().1 == Content::new(key - 20, BYTES).bytes());
                 client.delete("small", &(key + 10).to_string()).await.unwrap();
                 put(&client, key..key + 1).await;
-                rounds_since += usize::from(setting.try_wait().unwrap().is_some());
+                rounds_since += usize::from(setting.has_ended());
                 if rounds_since > 24 {
                     break;
                 }
                 sleep(Duration::from_secs(2)).await;
             }
-            assert!(setting.wait().unwrap().success());
+            assert!(setting.wait().success());
             while let Some(piece) = reply.next().await.unwrap() {
                 verifier.feed(&piece).unwrap();
             }

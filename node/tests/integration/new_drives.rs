@@ -1,6 +1,7 @@
 //! Disks die and are swapped, one after another, and so are whole machines: nothing is lost, though more die than any parity has.
 
 use crate::accounts::await_newest_commands;
+use crate::process::Process;
 use crate::released::archive;
 use crate::released::want::ExpectedContent;
 use crate::server::{Up, folders, keepstone};
@@ -10,7 +11,7 @@ use runtime::process::block_on;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 const BUCKET: &str = "lasting";
@@ -84,10 +85,10 @@ fn what_the_first_release_stored_is_made_whole_again_and_gives_its_space_back() 
 }
 
 /// Waits for a new drive in `folder`.
-fn replacing(folder: &Path) -> Child {
+fn replacing(folder: &Path) -> Process {
     let mut command = keepstone();
     command.args(["drive", "replace", "--wait", "240"]).arg(folder).stdout(Stdio::null());
-    command.spawn().unwrap()
+    Process::start(&mut command)
 }
 
 mod slow {
@@ -147,13 +148,13 @@ mod slow {
             zones.kill(node);
             let drives: Vec<_> = (1..=2).map(|drive| zones.drive(node, drive)).collect();
             drives.iter().for_each(|drive| empty(drive));
-            let waiting: Vec<Child> = drives.iter().map(|drive| replacing(drive)).collect();
+            let waiting: Vec<Process> = drives.iter().map(|drive| replacing(drive)).collect();
             std::thread::sleep(Duration::from_millis(300));
             zones.start(node);
             zones.serves(node);
             let began = Instant::now();
             for mut replacing in waiting {
-                assert!(replacing.wait().unwrap().success(), "node {node} after {:?}", began.elapsed());
+                assert!(replacing.wait().success(), "node {node} after {:?}", began.elapsed());
             }
             read(&clients[usize::from(node) - 1], 0..8);
         }

@@ -1,15 +1,16 @@
 //! What the binary does with secrets: what it takes, what it prints, and to whom.
 
 use crate::ports;
+use crate::process::Process;
 use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::Duration;
 use tempfile::TempDir;
 
 fn keepstone(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_keepstone")).args(arguments).output().unwrap()
+    crate::process::keepstone().args(arguments).output().unwrap()
 }
 
 fn write_secret(path: &Path, content: &str) {
@@ -64,11 +65,11 @@ fn a_journal_never_sees_the_secret_key_and_programs_do() {
         let (data, printed) = (folder.path().join("data"), folder.path().join("printed"));
         let output = File::create(&printed).unwrap();
         let identity = output.metadata().unwrap();
-        let mut up = Command::new(env!("CARGO_BIN_EXE_keepstone"));
+        let mut up = crate::process::keepstone();
         up.args(["up", "--listen", "127.0.0.1:0", "--metrics", "127.0.0.1:0", "--data"]).arg(&data).stdout(output);
         // As systemd sets it for a service; another number is what a program inherits whose output goes elsewhere.
         let inode = if is_journal { identity.ino() } else { identity.ino() + 1 };
-        let mut up = up.env("JOURNAL_STREAM", format!("{}:{inode}", identity.dev())).spawn().unwrap();
+        let up = Process::start(up.env("JOURNAL_STREAM", format!("{}:{inode}", identity.dev())));
         let mut text = String::new();
         for _ in 0..600 {
             text = fs::read_to_string(&printed).unwrap();
@@ -77,8 +78,7 @@ fn a_journal_never_sees_the_secret_key_and_programs_do() {
             }
             std::thread::sleep(Duration::from_millis(100));
         }
-        up.kill().unwrap();
-        up.wait().unwrap();
+        drop(up);
         let credentials = fs::read_to_string(data.join("credentials.toml")).unwrap();
         let secret = credentials.split('"').nth(3).unwrap();
         assert!(text.contains("Keepstone serves S3"), "{text}");

@@ -1,29 +1,23 @@
-//! Starts the real binary for tests and stops it, gently or not.
+//! A `keepstone up` for tests, and its folders.
+
+pub use crate::process::keepstone;
 
 use crate::ports;
+use crate::process::Process;
 use jepsen_like::s3::{Client, Credentials};
-use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 pub const ACCESS_KEY: &str = "TESTACCESSKEY";
 pub const SECRET_KEY: &str = "test-secret-key-0123456789";
-const START: Duration = Duration::from_secs(60);
 
 /// A running `keepstone up`; killed with SIGKILL when dropped.
 pub struct Up {
-    child: Child,
+    pub process: Process,
     pub address: SocketAddr,
     /// Its output until it was ready.
     pub printed: String,
-}
-
-/// The binary under test.
-pub fn keepstone() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_keepstone"))
 }
 
 impl Up {
@@ -43,8 +37,8 @@ impl Up {
         let mut command = keepstone();
         command.arg("up").arg("--data").arg(data).arg("--listen").arg(address.to_string());
         command.args(["--metrics", "127.0.0.1:0"]).args(flags).envs(variables.iter().copied());
-        let (child, printed) = spawn_until(command, "Ctrl-C")?;
-        Ok(Up { child, address, printed })
+        let (process, printed) = Process::start_until(command, "Ctrl-C")?;
+        Ok(Up { process, address, printed })
     }
 
     pub fn client(&self) -> Client {
@@ -57,33 +51,17 @@ impl Up {
     }
 
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.pid()
     }
 
     /// SIGKILL, and wait until it is gone.
-    pub fn kill(mut self) {
-        self.end();
+    pub fn kill(self) {
+        drop(self.process);
     }
 
     /// SIGTERM; panics if it does not stop by itself.
-    pub fn stop(mut self) {
-        assert!(Command::new("kill").arg(self.pid().to_string()).status().unwrap().success());
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while self.child.try_wait().unwrap().is_none() {
-            assert!(Instant::now() < deadline, "did not stop on SIGTERM");
-            std::thread::sleep(Duration::from_millis(20));
-        }
-    }
-
-    fn end(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-impl Drop for Up {
-    fn drop(&mut self) {
-        self.end();
+    pub fn stop(self) {
+        self.process.stop("TERM");
     }
 }
 
@@ -91,40 +69,6 @@ impl Drop for Up {
 pub fn address_of_metrics(printed: &str) -> SocketAddr {
     let url = printed.split_whitespace().rfind(|word| word.ends_with("/metrics")).unwrap_or_else(|| panic!("{printed}"));
     url.trim_start_matches("http://").trim_end_matches("/metrics").parse().unwrap()
-}
-
-/// Start `command` and wait until a line of its stdout contains `word`; else what it printed.
-pub fn spawn_until(mut command: Command, word: &'static str) -> Result<(Child, String), String> {
-    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let (sender, lines) = mpsc::channel();
-    for stream in [Box::new(child.stdout.take().unwrap()) as Box<dyn std::io::Read + Send>, Box::new(child.stderr.take().unwrap())] {
-        let sender = sender.clone();
-        std::thread::spawn(move || {
-            for line in BufReader::new(stream).lines().map_while(Result::ok) {
-                // The receiver is gone after the start, but the pipe must still be drained.
-                let _ = sender.send(line);
-            }
-        });
-    }
-    drop(sender);
-    let mut printed = String::new();
-    let deadline = Instant::now() + START;
-    loop {
-        match lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-            Ok(line) => {
-                printed.push_str(&line);
-                printed.push('\n');
-                if line.contains(word) {
-                    return Ok((child, printed));
-                }
-            }
-            Err(_) => {
-                let _ = child.kill();
-                let _ = child.wait();
-                return Err(printed);
-            }
-        }
-    }
 }
 
 /// The six folders of a data folder.

@@ -6,7 +6,6 @@ use jepsen_like::s3::{Auth, Request};
 use runtime::process::block_on;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::Command;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -28,10 +27,6 @@ fn running_put(up: &Up) -> TcpStream {
     stream
 }
 
-fn terminate(up: &Up) {
-    assert!(Command::new("kill").arg(up.pid().to_string()).status().unwrap().success());
-}
-
 fn until_health_says(address: &str, wanted: &str) {
     eventually(|| {
         let said = String::from_utf8(keepstone().args(["health", address]).output().unwrap().stderr).unwrap();
@@ -50,7 +45,7 @@ fn a_running_request_is_answered_and_an_idle_connection_is_not_waited_for() {
     let up = start(&data, &["--stop-wait", "600"]);
     let (_idle, mut put) = (TcpStream::connect(up.address).unwrap(), running_put(&up));
     let begun = Instant::now();
-    terminate(&up);
+    up.process.signal("TERM");
     until_health_says(&up.address.to_string(), "no answer");
     put.write_all(b"data").unwrap();
     let mut answer = String::new();
@@ -64,7 +59,7 @@ fn a_running_request_is_answered_and_an_idle_connection_is_not_waited_for() {
 fn a_node_serves_on_while_it_is_unready_until_a_second_signal() {
     let data = TempDir::new().unwrap();
     let up = start(&data, &["--stop-delay", "600"]);
-    terminate(&up);
+    up.process.signal("TERM");
     until_health_says(&up.address.to_string(), "cannot serve objects");
     until_health_says(&up.metrics().to_string(), "cannot serve objects");
     block_on(up.client().create_bucket("another")).unwrap();
@@ -76,7 +71,7 @@ fn a_request_that_outlasts_the_wait_is_cut() {
     let data = TempDir::new().unwrap();
     let up = start(&data, &["--stop-wait", "1"]);
     let mut put = running_put(&up);
-    terminate(&up);
+    up.process.signal("TERM");
     assert_eq!(put.read(&mut [0]).unwrap_or(0), 0, "a body that stalls would be refused after 30 s");
     until_ended(&up);
 }

@@ -1,6 +1,7 @@
 //! Six real processes in three zones, through the example's own script.
 
 use crate::ports;
+use crate::process::{BINARY, keepstone};
 use jepsen_like::s3::{Client, Credentials};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -27,7 +28,7 @@ impl Zones {
         let output = Command::new("bash")
             .arg(script)
             .args(arguments)
-            .env("KEEPSTONE", env!("CARGO_BIN_EXE_keepstone"))
+            .env("KEEPSTONE", BINARY)
             .env("KEEPSTONE_DATA", &self.data)
             .env("S3_PORT", self.s3_port.to_string())
             .env("METRICS_PORT", "0")
@@ -58,7 +59,7 @@ impl Zones {
     pub fn start(&self, node: u16) {
         let path = |what: &str| self.data.join(format!("node-{node}.{what}"));
         let log = std::fs::File::create(path("log")).unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_keepstone"));
+        let mut command = keepstone();
         command.arg("node").arg("--config").arg(path("toml")).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         std::fs::write(path("pid"), command.spawn().unwrap().id().to_string()).unwrap();
     }
@@ -133,7 +134,7 @@ fn has_threads(pid: &str) -> bool {
 
 /// What `keepstone` says to these arguments, whatever comes of it.
 pub fn said(arguments: &[&str]) -> CommandOutput {
-    let output = Command::new(env!("CARGO_BIN_EXE_keepstone")).args(arguments).output().unwrap();
+    let output = keepstone().args(arguments).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     CommandOutput { success: output.status.success(), stdout: text(&output.stdout), stderr: text(&output.stderr) }
 }

@@ -1,7 +1,8 @@
 //! TLS on the S3 port of the real binary: the certificate of `up --tls`, those of a node file, and their renewal.
 
 use crate::ports;
-use crate::server::{ACCESS_KEY, SECRET_KEY, keepstone, spawn_until};
+use crate::process::Process;
+use crate::server::{ACCESS_KEY, SECRET_KEY, keepstone};
 use jepsen_like::s3::{Auth, Client, Credentials, Payload, Request};
 use runtime::io::{AsyncReadExt, AsyncWriteExt, Duplex};
 use runtime::net::TcpStream;
@@ -12,22 +13,25 @@ use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
 
 /// A wait this long will not end.
 const HANG: Duration = Duration::from_secs(120);
 
-/// A process that is killed when dropped, and its output until it was ready.
-struct Running(Child, String);
+/// A server, and its output until it was ready.
+struct Running {
+    _process: Process,
+    printed: String,
+}
 
 impl Running {
     fn start(command: Command, word: &'static str) -> Result<Running, String> {
-        spawn_until(command, word).map(|(child, printed)| Running(child, printed))
+        Process::start_until(command, word).map(|(_process, printed)| Running { _process, printed })
     }
 
     fn address(&self) -> SocketAddr {
-        self.1.split_whitespace().find_map(|word| word.strip_prefix("https://")).expect(&self.1).parse().unwrap()
+        self.printed.split_whitespace().find_map(|word| word.strip_prefix("https://")).expect(&self.printed).parse().unwrap()
     }
 
     async fn connect(&self, name: &str, trusted: &str) -> std::io::Result<Box<dyn Duplex>> {
@@ -56,13 +60,6 @@ impl Running {
     }
 }
 
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 fn up(data: &Path, flags: &[&str], word: &'static str) -> Result<Running, String> {
     let mut command = keepstone();
     command.args(["up", "--metrics", "off", "--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY, "--data"]).arg(data).args(flags);
@@ -83,7 +80,7 @@ fn up_makes_a_certificate_says_how_to_trust_it_and_keeps_it() {
     let folder = tempfile::tempdir().unwrap();
     let start = |name| up(folder.path(), &["--listen", "0", "--tls", "--tls-name", name], "Ctrl-C");
     let first = start("s3.test").unwrap();
-    let trusted = &fs::read_to_string(between(&first.1, "AWS_CA_BUNDLE='", "'")).unwrap();
+    let trusted = &fs::read_to_string(between(&first.printed, "AWS_CA_BUNDLE='", "'")).unwrap();
     block_on(async {
         first.ask(trusted, "PUT", "/bucket", &[], "").await;
         let created = first.ask(trusted, "POST", "/bucket/key", &[("uploads", "")], "").await;
@@ -112,7 +109,7 @@ fn plain_http_beyond_loopback_and_an_expired_certificate_are_warned_of() {
     write(&both, &format!("{}{}", pem.key, pem.chain), 0o600);
     let flags = ["--listen", ":0", "--tls-certificate", both.to_str().unwrap(), "--tls-key", both.to_str().unwrap()];
     let running = up(&folder.path().join("expired"), &flags, "has expired").unwrap();
-    assert!(!running.1.contains("without TLS"), "{}", running.1);
+    assert!(!running.printed.contains("without TLS"), "{}", running.printed);
 }
 
 #[test]

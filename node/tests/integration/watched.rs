@@ -1,6 +1,7 @@
 //! Monitoring: `keepstone status`, `/health` and `/metrics`.
 
-use crate::server::{ACCESS_KEY, Up, address_of_metrics, folders, keepstone, spawn_until};
+use crate::process::Process;
+use crate::server::{ACCESS_KEY, Up, address_of_metrics, folders, keepstone};
 use crate::three_zones::{CommandOutput, Zones, said};
 use jepsen_like::s3::Content;
 use runtime::process::block_on;
@@ -167,9 +168,9 @@ fn the_store_of_one_machine_says_how_it_is() {
     }
     let mut starting = keepstone();
     starting.args(["up", "--listen", "127.0.0.1:0", "--metrics", "off", "--data"]).arg(&data).stdout(Stdio::null()).stderr(Stdio::null());
-    let mut starting = starting.spawn().unwrap();
+    let starting = Process::start(&mut starting);
     let stuck = until(|| status_of(&data, &[]), |said| said.stdout.matches("is offline").count() >= 4);
-    let _ = (starting.kill(), starting.wait());
+    drop(starting);
     assert!(!stuck.success && stuck.stdout.contains("no majority") && stuck.stdout.matches("is offline").count() == 4, "{stuck:?}");
 }
 
@@ -183,8 +184,8 @@ fn a_store_serves_where_it_cannot_say_how_to_watch_it() {
     std::fs::create_dir_all(data.join("rpc-address")).unwrap();
     let mut command = keepstone();
     command.args(["up", "--listen", "127.0.0.1:0", "--data"]).arg(&data);
-    let (mut child, printed) = spawn_until(command, "Ctrl-C").unwrap_or_else(|printed| panic!("{printed}"));
-    let _ = (child.kill(), child.wait());
+    let (server, printed) = Process::start_until(command, "Ctrl-C").unwrap_or_else(|printed| panic!("{printed}"));
+    drop(server);
     assert!(!printed.contains("/metrics"), "{printed}");
     let status = status_of(&data, &[]);
     assert!(!status.success && status.stderr.contains("has no address file"), "{status:?}");

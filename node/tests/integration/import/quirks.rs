@@ -1,6 +1,7 @@
 //! Imports from a scripted store that behaves as Ceph, MinIO, SeaweedFS or AWS do.
 
 use super::{BUCKET, Site, object, setting};
+use crate::process::Process;
 use crate::server::keepstone;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -218,11 +219,10 @@ fn a_pass_removes_the_keys_of_killed_ones_that_had_not_yet_taken_the_bucket() {
         usual(question, &["a"], true)
     });
     for flags in ["", "--dry-run --verify"] {
-        let mut killed =
-            keepstone().current_dir(&site.folder).args(format!("{stalling} {flags} --data data").split_whitespace()).spawn().unwrap();
+        let killed =
+            Process::start(keepstone().current_dir(&site.folder).args(format!("{stalling} {flags} --data data").split_whitespace()));
         let arrival = arrivals.recv_timeout(Duration::from_secs(120));
-        killed.kill().unwrap();
-        killed.wait().unwrap();
+        drop(killed);
         arrival.unwrap();
     }
     assert_eq!(site.run("identity list", 0, "").matches("(temporary) moved").count(), 2);
