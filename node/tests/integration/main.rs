@@ -21,6 +21,7 @@ mod fences;
 mod few_files;
 mod files;
 mod first_minutes;
+mod frozen;
 mod full;
 mod identities;
 mod import;
