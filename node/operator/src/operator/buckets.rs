@@ -3,7 +3,7 @@
 //! Always holds: there is no second way to change a bucket. A node makes each change as an S3 request of the account's root, so S3's
 //! rules for names, quotas, policies and emptiness apply.
 
-use super::{Error, Operator, Quota, Usage, UsageScope, bucket_facts};
+use super::{DetailedUsage, Error, Operator, Quota, UsageScope, bucket_facts};
 use crate::admin_rpc::{AdminQuestion, BucketRequest, S3Refusal};
 use access::{AccountId, Acl, Policy};
 use futures::StreamExt;
@@ -40,13 +40,13 @@ pub struct BucketSummary {
     pub object_lock: bool,
     pub default_encryption: bool,
     /// `None`: a partition did not answer.
-    pub usage: Option<Usage>,
+    pub usage: Option<DetailedUsage>,
     pub quota: Quota,
 }
 
 impl BucketSummary {
     /// The bucket of `view`, with its `usage` if that is known.
-    pub fn of(view: &BucketView, directory: &Directory, usage: Option<Usage>) -> BucketSummary {
+    pub fn of(view: &BucketView, directory: &Directory, usage: Option<DetailedUsage>) -> BucketSummary {
         let facts = bucket_facts(view, directory);
         let grants = |by_policy: fn(&Policy) -> bool, by_acl: fn(&Acl) -> bool| {
             (facts.policy.is_some_and(by_policy) && !facts.block.restrict_public_buckets)
@@ -76,7 +76,7 @@ impl Operator {
     /// The buckets in `scope`, by name. Each step may take `wait`. [`Error::NotFound`] if `scope` is one bucket that does not exist.
     #[runtime::boxed]
     pub async fn bucket_summaries(&self, scope: &UsageScope, wait: Duration) -> Result<Vec<BucketSummary>, Error> {
-        let used = self.usage(scope, now() + wait).await?.buckets;
+        let used = self.detailed_usage(scope, now() + wait).await?.buckets;
         let (directory, mut summaries) = (self.placement.directory_now(now() + wait).await?, Vec::new());
         for some in used.chunks(FETCHED_AT_ONCE) {
             let fetches: Vec<_> = some.iter().map(|bucket| self.placement.bucket_view_now(&bucket.name, now() + wait)).collect();
