@@ -2,51 +2,107 @@
 
 use crate::drives::RefusedDrive;
 use crate::node::Node;
+use consensus::{Members, ReplicaPlace, ReplicaStatus};
+use protocol::{DriveId, GroupId, ReplicaId};
+use serde::Serialize;
+use storage::DriveStatus;
 
-/// One JSON object: drives, replicas, and what the process has synced so far.
+#[derive(Serialize)]
+struct NodeFigures<'a> {
+    syncs: u64,
+    drives: Vec<DriveFigures>,
+    /// Slots are read in the background after startup, so this falls to 0.
+    slots_unread: u64,
+    replicas: Vec<ReplicaFigures>,
+    refused: Vec<UnusedDrive<'a>>,
+    without_replicas: Vec<UnusedDrive<'a>>,
+}
+
+#[derive(Serialize)]
+struct DriveFigures {
+    drive: DriveId,
+    label: String,
+    closed: Option<String>,
+    slots: u64,
+    shards: u64,
+    bytes: u64,
+}
+
+#[derive(Serialize)]
+struct ReplicaFigures {
+    group: GroupId,
+    replica: ReplicaId,
+    drive: DriveId,
+    term: u64,
+    leader: Option<ReplicaId>,
+    applied: u64,
+    committed: u64,
+    /// In 16 hex digits.
+    state_hash: String,
+    trouble: Option<String>,
+    program_too_old: bool,
+    members: Option<MemberIds>,
+}
+
+#[derive(Serialize)]
+struct MemberIds {
+    version: u64,
+    voters: Vec<ReplicaId>,
+    outgoing: Vec<ReplicaId>,
+    parting: Vec<ReplicaId>,
+    learners: Vec<ReplicaId>,
+}
+
+#[derive(Serialize)]
+struct UnusedDrive<'a> {
+    label: &'a str,
+    reason: &'a str,
+}
+
+/// One JSON object with sorted keys: drives, replicas, and what the process has synced so far.
 pub fn figures(node: &Node) -> String {
-    let drives: Vec<_> = node
-        .storage()
-        .status()
-        .into_iter()
-        .map(|drive| {
-            serde_json::json!({
-                "drive": drive.drive.0, "label": drive.label, "closed": drive.closed,
-                "slots": drive.slots, "shards": drive.shards, "bytes": drive.bytes,
-            })
-        })
-        .collect();
-    let replicas: Vec<_> = node
-        .host()
-        .status()
-        .into_iter()
-        .map(|replica| {
-            serde_json::json!({
-                "group": replica.group.0, "replica": replica.replica.0, "drive": replica.drive.0, "term": replica.term,
-                "leader": replica.leader.map(|leader| leader.0), "applied": replica.applied, "committed": replica.committed,
-                "state_hash": format!("{:016x}", replica.state_hash),
-                "trouble": replica.trouble, "program_too_old": replica.program_too_old,
-                "members": replica.members.map(|members| serde_json::json!({
-                    "version": members.version,
-                    "voters": members.voters.iter().map(|place| place.replica.0).collect::<Vec<_>>(),
-                    "outgoing": members.outgoing.iter().map(|place| place.replica.0).collect::<Vec<_>>(),
-                    "parting": members.parting.iter().map(|place| place.replica.0).collect::<Vec<_>>(),
-                    "learners": members.learners.iter().map(|place| place.replica.0).collect::<Vec<_>>(),
-                })),
-            })
-        })
-        .collect();
-    let named = |drives: &[RefusedDrive]| -> Vec<_> {
-        drives.iter().map(|drive| serde_json::json!({ "label": drive.label, "reason": drive.reason })).collect()
+    let figures = NodeFigures {
+        drives: node.storage().status().into_iter().map(drive).collect(),
+        replicas: node.host().status().into_iter().map(replica).collect(),
+        syncs: runtime::disk::syncs(),
+        slots_unread: node.storage().unread_slots(),
+        refused: unused(node.refused()),
+        without_replicas: unused(node.without_replicas()),
     };
-    serde_json::json!({
-        "syncs": runtime::disk::syncs(),
-        "drives": drives,
-        // Slots are read in the background after startup, so this falls to 0.
-        "slots_unread": node.storage().unread_slots(),
-        "replicas": replicas,
-        "refused": named(node.refused()),
-        "without_replicas": named(node.without_replicas()),
-    })
-    .to_string()
+    serde_json::to_value(figures).expect("it has only text as keys").to_string()
+}
+
+fn drive(DriveStatus { drive, label, closed, slots, shards, bytes, .. }: DriveStatus) -> DriveFigures {
+    DriveFigures { drive, label, closed, slots, shards, bytes }
+}
+
+fn replica(status: ReplicaStatus) -> ReplicaFigures {
+    ReplicaFigures {
+        group: status.group,
+        replica: status.replica,
+        drive: status.drive,
+        term: status.term,
+        leader: status.leader,
+        applied: status.applied,
+        committed: status.committed,
+        state_hash: format!("{:016x}", status.state_hash),
+        trouble: status.trouble,
+        program_too_old: status.program_too_old,
+        members: status.members.as_ref().map(member_ids),
+    }
+}
+
+fn member_ids(members: &Members) -> MemberIds {
+    let ids = |places: &[ReplicaPlace]| places.iter().map(|place| place.replica).collect::<Vec<_>>();
+    MemberIds {
+        version: members.version,
+        voters: ids(&members.voters),
+        outgoing: ids(&members.outgoing),
+        parting: ids(&members.parting),
+        learners: ids(&members.learners),
+    }
+}
+
+fn unused(drives: &[RefusedDrive]) -> Vec<UnusedDrive<'_>> {
+    drives.iter().map(|drive| UnusedDrive { label: &drive.label, reason: &drive.reason }).collect()
 }

@@ -6,7 +6,8 @@ use crate::state::{State, soon};
 use access::AccountId;
 use gateway::admin::AdminClient;
 use node_operator::operator::Operator;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,7 +15,25 @@ use std::sync::Arc;
 const PAGE_ITEMS: usize = 100;
 
 /// What a route returns.
-pub(crate) type Outcome = Result<Value, Fault>;
+pub(crate) type Outcome<T = Value> = Result<T, Fault>;
+
+/// Some items of a list.
+#[derive(Serialize)]
+pub(crate) struct Page<T> {
+    items: Vec<T>,
+    /// The `after` of the next page. `None` on the last one.
+    next: Option<String>,
+}
+
+/// The answer of a change that has nothing to tell.
+#[derive(Serialize)]
+pub(crate) struct Done {}
+
+/// The answer that names what was created.
+#[derive(Serialize)]
+pub(crate) struct CreatedResource {
+    pub arn: String,
+}
 
 pub(crate) struct Call {
     pub state: Arc<State>,
@@ -67,18 +86,21 @@ impl Call {
         self.number("limit").and_then(|limit| limit.try_into().ok()).unwrap_or(PAGE_ITEMS)
     }
 
-    /// The requested page of `items`. The fields `order`, joined by slashes, are an item's unique key, and what `prefix` is compared with.
-    pub fn page(&self, order: &[&str], items: Vec<Value>) -> Outcome {
-        let part = |value: &Value| value.as_u64().map_or_else(|| value.as_str().unwrap_or_default().to_owned(), |id| format!("{id:020}"));
-        let keyed = items.into_iter().map(|item| (order.iter().map(|name| part(&item[name])).collect::<Vec<_>>().join("/"), item));
-        let wanted: BTreeMap<String, Value> =
+    /// The requested page of `items`, in the order of their unique `key`. That is also what `prefix` is compared with.
+    pub fn page<T>(&self, items: impl IntoIterator<Item = T>, key: fn(&T) -> String) -> Page<T> {
+        let keyed = items.into_iter().map(|item| (key(&item), item));
+        let wanted: BTreeMap<String, T> =
             keyed.filter(|(key, _)| key.as_str() > self.text("after") && key.starts_with(self.text("prefix"))).collect();
-        let next = wanted.keys().nth(self.limit() - 1).filter(|_| wanted.len() > self.limit());
-        Ok(json!({ "items": wanted.values().take(self.limit()).collect::<Vec<_>>(), "next": next }))
+        let next = wanted.keys().nth(self.limit() - 1).filter(|_| wanted.len() > self.limit()).cloned();
+        Page { items: wanted.into_values().take(self.limit()).collect(), next }
     }
 }
 
-/// The answer of a change that has nothing to tell.
-pub(crate) fn done<T>(result: Result<T, impl Into<Fault>>) -> Outcome {
-    result.map(|_| json!({})).map_err(Into::into)
+pub(crate) fn done<T>(result: Result<T, impl Into<Fault>>) -> Outcome<Done> {
+    result.map(|_| Done {}).map_err(Into::into)
+}
+
+/// The JSON of a route's answer.
+pub(crate) fn encoded(outcome: Outcome<impl Serialize>) -> Outcome {
+    outcome.map(|answer| serde_json::to_value(answer).expect("an answer has only text and numbers as keys"))
 }

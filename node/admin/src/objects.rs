@@ -16,7 +16,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, header};
 use hyper::body::Incoming;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use runtime::time::wall_ms;
-use serde_json::json;
+use serde::Serialize;
 use std::net::IpAddr;
 
 const TICKET_MS: u64 = 60_000;
@@ -90,20 +90,27 @@ pub(crate) async fn download(state: &State, mut request: Request<Incoming>, clie
     Ok(as_attachment(state.gateway()?.respond(&caller, &at, request, client).await?, &key))
 }
 
-pub(crate) async fn create_ticket(call: &Call) -> Outcome {
+/// A URL that reads one object until it expires.
+#[derive(Serialize)]
+pub(crate) struct ObjectLink {
+    url: String,
+    expires_ms: u64,
+}
+
+pub(crate) async fn create_ticket(call: &Call) -> Outcome<ObjectLink> {
     let (_, query) = readable(call).await?;
     let download = Some([call.text("bucket").to_owned(), call.text("key").to_owned(), query]);
     let claim = Claim { credential: call.session().credential.clone(), expires_ms: wall_ms() + TICKET_MS, download };
-    Ok(json!({ "url": format!("download?ticket={}", claim.sign(&call.state)), "expires_ms": claim.expires_ms }))
+    Ok(ObjectLink { url: format!("download?ticket={}", claim.sign(&call.state)), expires_ms: claim.expires_ms })
 }
 
-pub(crate) async fn create_share(call: &Call) -> Outcome {
+pub(crate) async fn create_share(call: &Call) -> Outcome<ObjectLink> {
     let ((caller, query), expires_s) = (readable(call).await?, call.number("expires_s").unwrap_or_default());
     let url = s3_url(call).ok_or_else(|| Fault::invalid("the address of S3 is not known: set `public_url` under `[s3]`"))?;
     let at = ObjectAddress { bucket: call.text("bucket"), key: Some(call.text("key")), query: &query };
     let path = call.state.gateway()?.presign(&caller, &at, url.split_once("://").expect("it has a scheme").1, expires_s).await?;
     let token_ends_ms = call.session().expires_ms.filter(|_| matches!(call.session().credential, Credential::Stored(_)));
-    Ok(json!({ "url": url + &path, "expires_ms": token_ends_ms.unwrap_or(u64::MAX).min(wall_ms() + expires_s * 1000) }))
+    Ok(ObjectLink { url: url + &path, expires_ms: token_ends_ms.unwrap_or(u64::MAX).min(wall_ms() + expires_s * 1000) })
 }
 
 /// Where the caller reaches S3. On all interfaces, that is under the name by which it reached this port.

@@ -30,7 +30,8 @@ pub(crate) const COUNT: Schema = Schema::Whole(0, i64::MAX as u64);
 pub(crate) const TEXTS: Schema = Schema::List(&Schema::Text);
 
 impl Schema {
-    /// Why `value`, which is called `name`, does not fit. The reason quotes no value. Only a request is `strict`: an answer may have more.
+    /// Why `value`, which is called `name`, does not fit. The reason quotes no value. A field that is not described never fits.
+    /// Only a request is `strict`: its lists have a limit.
     pub fn check(&self, name: &str, value: &Value, strict: bool) -> Result<(), String> {
         let expected = match (self, value) {
             (Schema::Flag, Value::Bool(_)) | (Schema::Number, Value::Number(_)) | (Schema::Described(_), Value::Object(_)) => return Ok(()),
@@ -96,7 +97,10 @@ pub(crate) fn field(fields: Fields, name: &str) -> Option<&'static Schema> {
 }
 
 fn check_fields(fields: Fields, object: &Map<String, Value>, strict: bool) -> Result<(), String> {
-    if let Some(unknown) = object.keys().find(|name| strict && field(fields, name).is_none()) {
+    if let Some(unknown) = object.keys().find(|name| field(fields, name).is_none()) {
+        if !strict {
+            return Err(format!("`{unknown}` is not described"));
+        }
         let known: Vec<&str> = fields.iter().map(|(name, _)| name.trim_end_matches('?')).collect();
         return Err(format!("`{unknown:.64}` is not one of this request's fields: [{}]", known.join(", ")));
     }

@@ -15,7 +15,8 @@ use gateway::gate::query::Query;
 use http::{HeaderValue, Method, Request, StatusCode, header, request};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::{Map, Value};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -120,8 +121,8 @@ fn checked(fields: Fields, value: Value) -> Result<Map<String, Value>, Fault> {
 fn read_query(head: &request::Parts, fields: Fields) -> Outcome {
     let query = Query::parse(head.uri.query()).map_err(|refusal| Fault::invalid(&refusal.message))?;
     let typed = |(name, text): (&str, &str)| match (schema::field(fields, name), text.parse::<u64>()) {
-        (Some(Schema::Whole(..)), Ok(number)) => (name.to_owned(), json!(number)),
-        _ => (name.to_owned(), json!(text)),
+        (Some(Schema::Whole(..)), Ok(number)) => (name.to_owned(), Value::from(number)),
+        _ => (name.to_owned(), Value::from(text)),
     };
     Ok(Value::Object(query.iter().map(typed).collect()))
 }
@@ -136,7 +137,7 @@ async fn read_body(head: &request::Parts, mut body: Incoming) -> Outcome {
         }
     }
     if bytes.is_empty() {
-        return Ok(json!({}));
+        return Ok(Value::Object(Map::new()));
     }
     // A page of another site cannot send this type, so it cannot use up a visitor's logins.
     if !head.headers.get(header::CONTENT_TYPE).is_some_and(|given| given.as_bytes().to_ascii_lowercase().starts_with(b"application/json")) {
@@ -151,8 +152,16 @@ fn json_response(text: String) -> HttpResponse {
     response
 }
 
+/// The body of every response that is not a success.
+#[derive(Serialize)]
+struct ErrorAnswer {
+    code: &'static str,
+    message: String,
+}
+
 fn failure(fault: &Fault) -> HttpResponse {
-    let mut response = json_response(json!({ "code": fault.code(), "message": format!("{:.2000}", fault.1) }).to_string());
+    let answer = ErrorAnswer { code: fault.code(), message: format!("{:.2000}", fault.1) };
+    let mut response = json_response(serde_json::to_string(&answer).expect("it is only text"));
     *response.status_mut() = fault.0;
     if fault.0 == StatusCode::UNAUTHORIZED {
         response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 pub mod admin_rpc;
+pub mod answers;
 pub mod import;
 pub mod operator;
 pub mod recover;

@@ -1,6 +1,4 @@
 #![doc = include_str!("../README.md")]
-// `json!` recurses for each key of the status.
-#![recursion_limit = "256"]
 
 pub mod backup;
 pub mod config;

@@ -8,6 +8,7 @@ use crate::cli::ready_made::warn_of_missing_buckets;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, IN_FORCE_S, files, soon, user};
 use clap::{Args, Subcommand};
+use node::answers::KeyPair;
 use node::operator::{self, IssuedKeys, Operator, RequestedOwner};
 use placement::Error;
 use runtime::time::now;
@@ -258,13 +259,8 @@ fn connect_to_change(store: &StoreFlags, access_key: &str) -> Result<Operator, F
 }
 
 fn show(issued: &IssuedKeys, remark: &str, json: bool) {
-    #[derive(serde::Serialize)]
-    struct KeyPair<'a> {
-        access_key: &'a str,
-        secret_key: &'a str,
-    }
     match json {
-        true => println!("{}", serde_json::json!(KeyPair { access_key: &issued.identity.access_key, secret_key: &issued.secret_key })),
+        true => println!("{}", serde_json::json!(KeyPair::from(issued))),
         false => print!("{issued}"),
     }
     eprintln!(

@@ -5,9 +5,9 @@ use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, soon};
 use access::{AccountId, Ownership, PublicAccessBlock};
 use clap::{Args, Subcommand};
+use node::answers::AccountRow;
 use node::operator::{AccountChange, ListedAccount, Operator};
 use placement::Account;
-use serde::Serialize;
 use std::collections::BTreeMap;
 
 #[derive(Subcommand)]
@@ -72,7 +72,7 @@ pub async fn run(command: AccountCommand) -> Result<(), Failure> {
             eprintln!("It has no access key yet: run `keepstone access-key create --account {name} --root`.");
         }
         AccountCommand::List(flags) => {
-            flags.print(&Vec::from_iter(flags.store.connect()?.accounts(soon()).await?.iter().map(AccountRow::of)))
+            flags.print(&Vec::from_iter(flags.store.connect()?.accounts(soon()).await?.iter().map(AccountRow::from)))
         }
         AccountCommand::Rename { store, account, name } => {
             let (operator, id) = store.connect_to_account(Some(&account)).await?;
@@ -89,31 +89,6 @@ pub async fn run(command: AccountCommand) -> Result<(), Failure> {
         }
     }
     Ok(())
-}
-
-#[derive(Serialize)]
-struct AccountRow {
-    account: String,
-    name: String,
-    email: Option<String>,
-    canonical_id: String,
-    new_buckets: &'static str,
-    block_public_access: bool,
-    keys: usize,
-}
-
-impl AccountRow {
-    fn of(ListedAccount { account, canonical_id, keys }: &ListedAccount) -> AccountRow {
-        AccountRow {
-            account: account.id.to_string(),
-            name: account.name.clone(),
-            email: account.email.clone(),
-            canonical_id: canonical_id.to_string(),
-            new_buckets: account.new_buckets.name(),
-            block_public_access: account.block != PublicAccessBlock::default(),
-            keys: keys.len(),
-        }
-    }
 }
 
 impl Listed for AccountRow {

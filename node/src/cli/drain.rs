@@ -3,6 +3,7 @@
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, duration};
 use clap::Args;
+use node::answers::DrainEffect;
 use node::operator::{Error, Hardware, MapChange, Remainder, Removal};
 use node::overview::{lasting, size};
 use placement::MapDrive;
@@ -104,7 +105,9 @@ impl DrainFlags {
             }
             ("drained", format!("{hardware} is drained. Keep it running, and run `{}`", hardware.command("remove")))
         };
-        flags.print(&text, json!({ "state": state, "changed": change.before != change.after, "moving_bytes": change.moving_bytes }));
+        let mut value = json!(DrainEffect::from(&change));
+        value["state"] = state.into();
+        flags.print(&text, value);
         Ok(())
     }
 }

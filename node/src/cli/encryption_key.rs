@@ -5,8 +5,8 @@ use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, files, soon, up};
 use clap::Subcommand;
 use gateway::gate::signing::format_iso;
+use node::answers::EncryptionKeyRow;
 use protocol::encryption::Fingerprint;
-use serde::Serialize;
 
 const BACK_UP: &str = "Without the store secret, all objects under these keys are lost. Keep what `keepstone encryption-key export` prints on another machine";
 
@@ -87,13 +87,6 @@ pub async fn run(command: EncryptionKeyCommand) -> Result<(), Failure> {
     Ok(())
 }
 
-#[derive(Serialize)]
-struct EncryptionKeyRow {
-    name: String,
-    rotations: u64,
-    since_ms: u64,
-}
-
 impl Listed for EncryptionKeyRow {
     const KEY: &'static str = "encryption_keys";
     const HEADER: &'static [&'static str] = &["NAME", "GENERATION", "SINCE"];
@@ -106,7 +99,7 @@ impl Listed for EncryptionKeyRow {
 
 async fn list(flags: &ListFlags) -> Result<(), Failure> {
     let ring = flags.store.connect()?.key_ring(soon()).await?;
-    let rows = ring.keys.into_iter().map(|(name, key)| EncryptionKeyRow { name, rotations: key.rotations, since_ms: key.since_ms });
+    let rows = ring.keys.into_iter().map(|(name, key)| EncryptionKeyRow::new(name, &key));
     flags.print(&Vec::from_iter(rows));
     if let Some(fingerprint) = ring.fingerprint {
         eprintln!("the store secret has the fingerprint {fingerprint}");

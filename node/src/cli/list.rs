@@ -15,7 +15,7 @@ pub struct ListFlags {
     pub json: bool,
 }
 
-/// Something that a command lists. Its JSON has the keys of the admin route that lists the same.
+/// Something that a command lists. If an admin route lists the same, it is or contains a type of [`node::answers`].
 pub trait Listed: Serialize {
     /// The key of the list in JSON.
     const KEY: &'static str;

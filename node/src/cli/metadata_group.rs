@@ -7,14 +7,12 @@ use crate::cli::list::ListFlags;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, duration, files, soon};
 use clap::Subcommand;
-use consensus::ReplicaPlace;
-use node::operator::GroupStatus;
+use node::answers::GroupRow;
 use node::plural::count;
 use node::{drives, recover, settings};
 use protocol::{DriveId, GroupId, ReplicaId};
 use runtime::disk::Disk;
 use runtime::time::now;
-use serde::Serialize;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,18 +91,10 @@ pub async fn run(command: GroupCommand) -> Result<(), Failure> {
     }
 }
 
-#[derive(Serialize)]
-struct GroupRow {
-    group: GroupId,
-    voters: Vec<ReplicaPlace>,
-    leader: Option<ReplicaId>,
-}
-
 async fn group_status(ListFlags { store, json }: ListFlags) -> Result<(), Failure> {
     let status = store.find().await?.status(soon()).await?;
     if json {
-        let row = |GroupStatus { row, view }| GroupRow { group: row.group, voters: row.voters, leader: view.and_then(|view| view.leader) };
-        println!("{}", serde_json::json!({ "groups": Vec::from_iter(status.groups.into_iter().map(row)) }));
+        println!("{}", serde_json::json!({ "groups": Vec::from_iter(status.groups.into_iter().map(GroupRow::from)) }));
     } else {
         print!("{status}");
     }

@@ -5,6 +5,7 @@ use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, IN_FORCE_S, files, soon};
 use clap::{Args, Subcommand};
 use gateway::oidc::{KEY_SET_BYTES_MAX, KeySet, KeySource, TokenFile};
+use node::answers::ProviderRow;
 use node::operator::{ListedProvider, ProviderKeys};
 use serde::Serialize;
 use std::path::PathBuf;
@@ -66,7 +67,7 @@ pub async fn run(command: ProviderCommand) -> Result<(), Failure> {
             println!("{arn}");
         }
         ProviderCommand::List(flags) => {
-            flags.print(&Vec::from_iter(flags.store.connect()?.providers(soon()).await?.iter().map(ProviderRow::of)));
+            flags.print(&Vec::from_iter(flags.store.connect()?.providers(soon()).await?.iter().map(ProviderWithKeys::of)));
         }
         ProviderCommand::Remove(ProviderFlags { store, issuer, account }) => {
             let (operator, account) = store.connect_to_account(account.as_deref()).await?;
@@ -78,30 +79,29 @@ pub async fn run(command: ProviderCommand) -> Result<(), Failure> {
 }
 
 #[derive(Serialize)]
-struct ProviderRow {
-    arn: String,
-    issuer: String,
-    audiences: Vec<String>,
+struct ProviderWithKeys {
+    #[serde(flatten)]
+    row: ProviderRow,
     keys: usize,
     /// `None`: the keys came from a file.
     keys_url: Option<String>,
 }
 
-impl ProviderRow {
-    fn of(ListedProvider { arn, provider }: &ListedProvider) -> ProviderRow {
-        let (issuer, audiences, keys) = (provider.issuer.clone(), provider.audiences.clone(), provider.keys.count());
-        ProviderRow { arn: arn.clone(), issuer, audiences, keys, keys_url: provider.source.as_ref().map(|source| source.url.clone()) }
+impl ProviderWithKeys {
+    fn of(listed: &ListedProvider) -> ProviderWithKeys {
+        let keys_url = listed.provider.source.as_ref().map(|source| source.url.clone());
+        ProviderWithKeys { row: ProviderRow::from(listed), keys: listed.provider.keys.count(), keys_url }
     }
 }
 
-impl Listed for ProviderRow {
+impl Listed for ProviderWithKeys {
     const KEY: &'static str = "providers";
     const HEADER: &'static [&'static str] = &["ARN", "ISSUER", "AUDIENCES", "PUBLIC KEYS"];
     const NONE: &'static str = "There are no OpenID Connect providers.";
 
     fn cells(&self) -> Vec<String> {
         let keys = format!("{}, from {}", self.keys, self.keys_url.as_deref().unwrap_or("a file"));
-        vec![self.arn.clone(), self.issuer.clone(), self.audiences.join(", "), keys]
+        vec![self.row.arn.clone(), self.row.issuer.clone(), self.row.audiences.join(", "), keys]
     }
 }
 

@@ -9,8 +9,8 @@ use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, IN_FORCE_S, files, soon, user};
 use access::AccountId;
 use clap::{Args, Subcommand};
+use node::answers::PolicyRow;
 use node::operator::KeyRights;
-use serde::Serialize;
 use std::path::PathBuf;
 
 #[derive(Subcommand)]
@@ -76,7 +76,7 @@ pub async fn run(command: PolicyCommand) -> Result<(), Failure> {
         PolicyCommand::Get { store, name } => println!("{}", store.connect()?.policy(&name, soon()).await?.trim_end()),
         PolicyCommand::List(flags) => {
             let names = flags.store.connect()?.policy_names(soon()).await?;
-            flags.print(&Vec::from_iter(names.into_iter().map(|name| PolicyRow { name })));
+            flags.print(&Vec::from_iter(names.into_iter().map(PolicyRow::from)));
             eprintln!(
                 "ready-made: full, read-write, read-only, bucket:NAME, bucket:NAME:read-write, bucket:NAME:read-only, bucket:NAME:replica"
             );
@@ -130,11 +130,6 @@ fn other_policies(rights: &KeyRights, user: &str, changed: &str) -> String {
         _ if others.is_empty() => format!("{user} has no other policy."),
         all => format!("{user} still has {all}."),
     }
-}
-
-#[derive(Serialize)]
-struct PolicyRow {
-    name: String,
 }
 
 impl Listed for PolicyRow {

@@ -4,10 +4,10 @@ use crate::cli::list::{ListFlags, Listed};
 use crate::cli::ready_made::warn_of_missing_buckets;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, IN_FORCE_S, duration, files, soon};
-use access::{AccountId, Kind, OpenTrust, Policy, Resource};
+use access::{AccountId, Kind, OpenTrust, Policy};
 use clap::{Args, Subcommand};
+use node::answers::RoleRow;
 use node::operator::{ListedRole, Operator};
-use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -84,17 +84,6 @@ pub async fn run(command: RoleCommand) -> Result<(), Failure> {
     Ok(())
 }
 
-#[derive(Serialize)]
-struct RoleRow {
-    arn: String,
-    account: String,
-    name: String,
-    trust: String,
-    policies: Vec<String>,
-    duration_s_max: u32,
-    warning: Option<String>,
-}
-
 impl Listed for RoleRow {
     const KEY: &'static str = "roles";
     const HEADER: &'static [&'static str] = &["ARN", "LONGEST SESSION", "POLICIES"];
@@ -108,18 +97,7 @@ impl Listed for RoleRow {
 async fn list(flags: &ListFlags) -> Result<(), Failure> {
     let operator = flags.store.connect()?;
     let (roles, directory) = (operator.roles(soon()).await?, operator.placement().directory(soon()).await?);
-    let rows = roles.iter().filter_map(|ListedRole { arn, role }| {
-        let Resource::Role(account, name) = Resource::parse(arn)? else { return None };
-        Some(RoleRow {
-            arn: arn.clone(),
-            account: account.to_string(),
-            name: name.to_owned(),
-            trust: directory.shown_policy(&role.trust, directory.trust_bound(account, name)),
-            policies: role.policies.clone(),
-            duration_s_max: role.duration_s_max,
-            warning: role.open_trust().map(|open| open.to_string()),
-        })
-    });
+    let rows = roles.iter().filter_map(|role| RoleRow::new(role, &directory));
     flags.print(&Vec::from_iter(rows));
     roles.iter().for_each(|listed| warn(&listed.arn, listed.role.open_trust()));
     Ok(())

@@ -5,6 +5,7 @@ use crate::cli::ready_made::warn_of_missing_buckets;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, account, soon};
 use clap::{Args, Subcommand};
+use node::answers::UserRow;
 use node::operator::{ListedUser, Operator};
 use serde::Serialize;
 
@@ -39,13 +40,10 @@ pub struct UserFlags {
 }
 
 #[derive(Serialize)]
-struct UserRow {
-    account: String,
+struct UserInAccount {
+    #[serde(flatten)]
+    row: UserRow,
     account_name: String,
-    name: String,
-    id: String,
-    policies: Vec<String>,
-    keys: Vec<String>,
 }
 
 pub async fn run(command: UserCommand) -> Result<(), Failure> {
@@ -62,13 +60,9 @@ pub async fn run(command: UserCommand) -> Result<(), Failure> {
         UserCommand::List(flags) => {
             let operator = flags.store.connect()?;
             let (users, names) = (operator.users(soon()).await?, account::fetch_names(&operator).await?);
-            let rows = users.into_iter().map(|ListedUser { rights, id, keys }| UserRow {
-                account: rights.owner.account.to_string(),
-                account_name: names.get(&rights.owner.account).cloned().unwrap_or_default(),
-                name: rights.owner.user.unwrap_or_default(),
-                id,
-                policies: rights.policies,
-                keys,
+            let rows = users.into_iter().map(|user| {
+                let account_name = names.get(&user.rights.owner.account).cloned().unwrap_or_default();
+                UserInAccount { row: UserRow::from(user), account_name }
             });
             flags.print(&Vec::from_iter(rows));
         }
@@ -81,13 +75,13 @@ pub async fn run(command: UserCommand) -> Result<(), Failure> {
     Ok(())
 }
 
-impl Listed for UserRow {
+impl Listed for UserInAccount {
     const KEY: &'static str = "users";
     const HEADER: &'static [&'static str] = &["ACCOUNT NUMBER", "USER ID", "ACCOUNT", "USER", "POLICIES", "ACCESS KEYS"];
     const NONE: &'static str = "There are no users. `keepstone user create NAME` creates one.";
 
     fn cells(&self) -> Vec<String> {
-        let UserRow { account, account_name, name, id, policies, keys } = self;
+        let UserInAccount { row: UserRow { account, name, id, policies, keys, .. }, account_name } = self;
         vec![account.clone(), id.clone(), account_name.clone(), name.clone(), policies.join(", "), keys.join(" ")]
     }
 }

@@ -5,7 +5,7 @@ use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, files, soon};
 use clap::{Args, Subcommand};
 use gateway::events::Webhook;
-use serde::Serialize;
+use node::answers::WebhookRow;
 use std::path::PathBuf;
 
 const FILE_BYTES_MAX: usize = 32 << 10;
@@ -60,7 +60,7 @@ pub async fn run(command: WebhookCommand) -> Result<(), Failure> {
         }
         WebhookCommand::List(flags) => {
             let webhooks = flags.store.connect()?.targets(soon()).await?;
-            flags.print(&Vec::from_iter(webhooks.into_iter().map(|webhook| WebhookRow { arn: webhook.arn, host: webhook.host })));
+            flags.print(&Vec::from_iter(webhooks.into_iter().map(WebhookRow::from)));
         }
         WebhookCommand::Remove { target: WebhookFlags { store, name, account } } => {
             let (operator, account) = store.connect_to_account(account.as_deref()).await?;
@@ -69,12 +69,6 @@ pub async fn run(command: WebhookCommand) -> Result<(), Failure> {
         }
     }
     Ok(())
-}
-
-#[derive(Serialize)]
-struct WebhookRow {
-    arn: String,
-    host: String,
 }
 
 impl Listed for WebhookRow {

@@ -29,6 +29,44 @@ fn the_committed_document_is_that_of_the_routes() {
 }
 
 #[test]
+fn answers_have_the_described_fields_and_no_others() {
+    let (admin, _up) = start();
+    assert_eq!(admin.send("PUT /s3/site", &[], "").status, 200);
+    let account = admin.ok("POST accounts", json!({ "name": "acme" }))["account"].clone();
+    let policy = |statement: Value| json!({ "Version": "2012-10-17", "Statement": [statement] }).to_string();
+    let trust = policy(json!({ "Effect": "Allow", "Principal": { "AWS": account }, "Action": "sts:AssumeRole" }));
+    let hook = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    for (line, body) in [
+        ("POST tokens", json!({ "name": "view", "scope": "view" })),
+        ("POST identities", json!({ "account": "acme", "user": "ann" })),
+        ("PUT policies/reader", json!({ "document": policy(json!({ "Effect": "Allow", "Action": "s3:GetObject", "Resource": "*" })) })),
+        ("PUT accounts/acme/roles/reader", json!({ "trust": trust, "policies": ["reader"] })),
+        ("PUT accounts/acme/targets/hook", json!({ "url": format!("http://{}/", hook.local_addr().unwrap()) })),
+        ("PUT keys/files", json!({})),
+        ("POST policy-tests", json!({ "action": "s3:ListBucket", "resource": "arn:aws:s3:::site" })),
+        ("POST scrubs", json!({})),
+    ] {
+        admin.ok(line, body);
+    }
+    let document = admin.get("openapi.json");
+    for (path, methods) in document["paths"].as_object().unwrap().iter().filter(|(path, _)| !path.contains('{')) {
+        let path = path.trim_start_matches("/admin/v1/");
+        // Only commands add providers and remotes.
+        if methods["get"].is_null() || ["providers", "remotes", "replication"].contains(&path) {
+            continue;
+        }
+        let (mut schema, mut answer) = (&methods["get"]["responses"]["200"]["content"]["application/json"]["schema"], admin.get(path));
+        if answer["items"].is_array() {
+            (schema, answer) = (&schema["properties"]["items"]["items"], answer["items"][0].clone());
+        }
+        let Some(described) = schema["properties"].as_object() else { continue };
+        let given = answer.as_object().unwrap_or_else(|| panic!("{path} lists nothing"));
+        // An operator's session has no key holder.
+        assert!(given.keys().eq(described.keys()) || path == "session", "{path}: {answer}");
+    }
+}
+
+#[test]
 fn each_route_refuses_a_missing_or_lesser_token() {
     let (admin, _up) = start();
     let view = admin.obtain("POST tokens", json!({ "name": "view", "scope": "view" }));

@@ -3,8 +3,8 @@
 //! Always holds: a user learns a fact only if its key may do the S3 action that reveals it. Neither a list nor its cursor names a bucket
 //! of another account.
 
-use super::tenants::{BUCKET_QUOTA, USAGE};
-use crate::call::{Call, Outcome};
+use super::tenants::{QUOTA, USAGE};
+use crate::call::{Call, Outcome, Page};
 use crate::fault::Fault;
 use crate::schema::Schema::{Flag, List, Object, OneOf, Text};
 use crate::schema::{COUNT, Fields};
@@ -12,10 +12,10 @@ use crate::session::Rights;
 use crate::state::{BRIEF_WAIT, soon};
 use access::{AccountId, Action, Ask, Caller, CanonicalId, Facts, GivenValues, Resource};
 use futures::future::join_all;
-use node_operator::operator::{BucketSummary, UsageScope, bucket_facts};
+use node_operator::operator::{BucketSummary, DetailedUsage, Quota, UsageScope, bucket_facts};
 use placement::{BucketView, Directory};
 use runtime::time::now;
-use serde_json::{Value, json};
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -33,8 +33,23 @@ pub const BUCKET: Fields = &[
     ("open_statements?", List(&COUNT)),
     ("versioning?", OneOf(&["off", "enabled", "suspended"])),
     USAGE,
-    ("quota?", Object(BUCKET_QUOTA)),
+    ("quota?", Object(QUOTA)),
 ];
+
+/// What the caller may not learn is `None`.
+#[derive(Serialize)]
+pub struct BucketRow {
+    name: String,
+    account: String,
+    account_name: Option<String>,
+    created_ms: u64,
+    public: Option<bool>,
+    public_write: Option<bool>,
+    open_statements: Option<Vec<usize>>,
+    versioning: Option<&'static str>,
+    usage: Option<DetailedUsage>,
+    quota: Option<Quota>,
+}
 
 struct Viewer {
     directory: Arc<Directory>,
@@ -42,7 +57,7 @@ struct Viewer {
     user: Option<(Arc<Caller>, GivenValues)>,
 }
 
-pub async fn list_buckets(call: &Call) -> Outcome {
+pub async fn list_buckets(call: &Call) -> Outcome<Page<BucketRow>> {
     let (viewer, placement, prefix) = (Viewer::of(call).await?, call.operator().placement(), call.text("prefix"));
     let account = match (&viewer.user, call.optional("account")) {
         (Some(_), Some(_)) => return Err(Fault::forbidden("only an operator can choose the account")),
@@ -69,10 +84,11 @@ pub async fn list_buckets(call: &Call) -> Outcome {
             }
         }
     }
-    call.page(&["name"], viewer.describe(call, &views).await)
+    let rows = viewer.describe(call, &views).await;
+    Ok(call.page(rows, |row| row.name.clone()))
 }
 
-pub async fn get_bucket(call: &Call) -> Outcome {
+pub async fn get_bucket(call: &Call) -> Outcome<BucketRow> {
     let (viewer, view) = (Viewer::of(call).await?, call.operator().placement().bucket_view_now(call.text("bucket"), soon()).await?);
     if !viewer.sees(&view) {
         return Err(Fault::forbidden("this key may not list the bucket"));
@@ -104,7 +120,7 @@ impl Viewer {
         (self.is_insider(view) && self.may(Action::ListAllMyBuckets, None)) || self.may(Action::ListBucket, Some(view))
     }
 
-    async fn describe(&self, call: &Call, views: &[BucketView]) -> Vec<Value> {
+    async fn describe(&self, call: &Call, views: &[BucketView]) -> Vec<BucketRow> {
         // Usage sums up what these list.
         let listings = [Action::ListBucket, Action::ListBucketVersions, Action::ListBucketMultipartUploads];
         let is_counted = |view: &BucketView| self.is_insider(view) && listings.iter().all(|action| self.may(*action, Some(view)));
@@ -114,18 +130,18 @@ impl Viewer {
         let describe = |view: &BucketView| {
             let (bucket, may) = (BucketSummary::of(view, &self.directory, None), |action| self.may(action, Some(view)));
             let is_public = (may(Action::GetBucketPolicyStatus) && may(Action::GetBucketAcl)).then_some(bucket.public);
-            json!({
-                "name": bucket.name,
-                "account": bucket.account,
-                "account_name": bucket.account_name.as_ref().filter(|_| self.is_insider(view)),
-                "created_ms": bucket.created_ms,
-                "public": is_public,
-                "public_write": (is_public.is_some() && may(Action::GetBucketPolicy)).then_some(bucket.public_write),
-                "open_statements": may(Action::GetBucketPolicy).then(|| self.open_statements(view)),
-                "versioning": may(Action::GetBucketVersioning).then_some(bucket.versioning),
-                "usage": used.get(bucket.name.as_str()).filter(|used| used.account == bucket.account).map(|used| &used.usage),
-                "quota": is_counted(view).then_some(bucket.quota),
-            })
+            BucketRow {
+                name: bucket.name.clone(),
+                account: bucket.account.clone(),
+                account_name: bucket.account_name.clone().filter(|_| self.is_insider(view)),
+                created_ms: bucket.created_ms,
+                public: is_public,
+                public_write: (is_public.is_some() && may(Action::GetBucketPolicy)).then_some(bucket.public_write),
+                open_statements: may(Action::GetBucketPolicy).then(|| self.open_statements(view)),
+                versioning: may(Action::GetBucketVersioning).then_some(bucket.versioning),
+                usage: used.get(bucket.name.as_str()).filter(|used| used.account == bucket.account).and_then(|used| used.usage.clone()),
+                quota: is_counted(view).then_some(bucket.quota),
+            }
         };
         views.iter().map(describe).collect()
     }

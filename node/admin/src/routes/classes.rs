@@ -1,17 +1,44 @@
 //! Routes for storage classes.
 
-use crate::call::{Call, Outcome};
+use crate::call::{Call, Outcome, Page};
 use crate::fault::Fault;
-use crate::schema::Fields;
-use crate::schema::Schema::{Flag, Number, OneOf, Text};
+use crate::schema::Schema::{Flag, Number, Object, OneOf, Text};
+use crate::schema::{COUNT, Fields, Schema, TEXTS};
 use crate::state::{ANSWER_WAIT, soon};
-use node_operator::operator::ClassRequest;
+use node_operator::operator::{ClassChange, ClassRequest, ListedClass};
 use placement::durability::Domain;
 use protocol::{ClassName, Scheme};
 use runtime::time::now;
-use serde_json::json;
+use serde::Serialize;
 
-pub const CLASS: Fields = &[("class", Text), ("like?", Text), ("scheme", Text), ("media?", Text), ("survives", Text), ("cost", Number)];
+const LOSSES: Schema = Object(&[("drives", COUNT), ("nodes", COUNT), ("racks", COUNT), ("zones", COUNT)]);
+pub const CLASS: Fields = &[
+    ("class", Text),
+    ("like?", Text),
+    ("scheme", Text),
+    ("media?", Text),
+    ("survives", Text),
+    ("cost", Number),
+    ("losses", LOSSES),
+    ("nines", COUNT),
+    ("stored_bytes", COUNT),
+];
+pub const CHANGED: Schema = Object(&[
+    ("class", Text),
+    ("like?", Text),
+    ("scheme", Text),
+    ("media?", Text),
+    ("survives", Text),
+    ("cost", Number),
+    ("losses", LOSSES),
+    ("nines", COUNT),
+    ("stored_bytes", COUNT),
+    ("changed", Flag),
+    ("voters", COUNT),
+    ("moving_bytes?", COUNT),
+    ("added_bytes?", Number),
+    ("side_effects", TEXTS),
+]);
 pub const CHANGE: Fields = &[
     ("scheme?", Text),
     ("survives?", OneOf(&["zone", "rack", "node", "drive", "nothing"])),
@@ -22,11 +49,18 @@ pub const CHANGE: Fields = &[
     ("dry_run?", Flag),
 ];
 
-pub async fn list_classes(call: &Call) -> Outcome {
-    call.page(&["class"], call.operator().classes(soon()).await?.iter().map(|class| json!(class)).collect())
+#[derive(Serialize)]
+pub struct ChangedClass {
+    #[serde(flatten)]
+    class: ClassChange,
+    side_effects: Vec<String>,
 }
 
-pub async fn change_class(call: &Call) -> Outcome {
+pub async fn list_classes(call: &Call) -> Outcome<Page<ListedClass>> {
+    Ok(call.page(call.operator().classes(soon()).await?, |row| row.class.to_owned()))
+}
+
+pub async fn change_class(call: &Call) -> Outcome<ChangedClass> {
     let domain = |word| [Domain::Zone, Domain::Rack, Domain::Node, Domain::Drive].into_iter().find(|domain| domain.to_string() == word);
     let request = ClassRequest {
         class: call
@@ -41,7 +75,5 @@ pub async fn change_class(call: &Call) -> Outcome {
         best_effort: call.flag("best_effort"),
     };
     let (class, change) = call.operator().set_class_in_map(&request, call.flag("dry_run"), now() + 5 * ANSWER_WAIT).await?;
-    let mut value = json!(class);
-    value["side_effects"] = json!(change.side_effects());
-    Ok(value)
+    Ok(ChangedClass { class, side_effects: change.side_effects() })
 }

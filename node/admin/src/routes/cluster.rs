@@ -1,17 +1,29 @@
 //! Routes for the cluster as a whole: health, hardware, traffic and encryption keys.
 
-use crate::call::{Call, Outcome, done};
+use crate::call::{Call, Done, Outcome, Page, done};
 use crate::fault::Fault;
 use crate::schema::Schema::{Described, Flag, List, Number, Object, Text};
 use crate::schema::{COUNT, Fields, Schema, TEXTS};
 use crate::state::{ANSWER_WAIT, BRIEF_WAIT, STEP_MS, soon};
-use node_operator::operator::Hardware;
+use node_operator::answers::{DrainEffect, EncryptionKeyRow, GroupRow};
+use node_operator::operator::{DriveScrub, Hardware};
+use node_server::health::overview::ListedDrive;
 use placement::MapEdit;
+use placement::movement::{DriveLoad, Movement};
 use protocol::{DriveId, NodeId};
 use runtime::time::now;
-use serde_json::{Value, json};
+use serde::Serialize;
 
-const LOAD: Schema = Object(&[("drive", COUNT), ("slots", COUNT), ("shard_bytes", COUNT), ("voters", COUNT), ("blocked", TEXTS)]);
+const LOAD: Schema = Object(&[
+    ("drive", COUNT),
+    ("slots", COUNT),
+    ("shard_bytes", COUNT),
+    ("free_bytes", COUNT),
+    ("total_bytes", COUNT),
+    ("voters", COUNT),
+    ("blocked", TEXTS),
+    ("files?", Object(&[("slots", COUNT), ("replicas", COUNT)])),
+]);
 pub const HARDWARE: Schema = Object(&[
     ("drives", List(&Described("As in `keepstone drive list --json`, with `membership`: waiting, in, draining or null"))),
     ("movement?", Object(&[("counted", Flag), ("drives", List(&LOAD)), ("moves", COUNT), ("moved_bytes", COUNT), ("balance", Text)])),
@@ -31,66 +43,134 @@ pub const GROUP: Fields =
     &[("group", COUNT), ("leader?", COUNT), ("voters", List(&Object(&[("replica", COUNT), ("node", COUNT), ("drive", COUNT)])))];
 pub const DRAIN: Fields = &[("drive?", COUNT), ("node?", COUNT), ("zone?", Text), ("cancel?", Flag), ("dry_run?", Flag)];
 
+#[derive(Serialize)]
+pub struct HardwareAnswer {
+    drives: Vec<DriveRow>,
+    /// `None` if the root leader did not answer.
+    movement: Option<MovementAnswer>,
+}
+
+#[derive(Serialize)]
+struct DriveRow {
+    #[serde(flatten)]
+    listed: ListedDrive,
+    membership: Option<String>,
+}
+
+/// A [`Movement`] whose balance is told in words.
+#[derive(Serialize)]
+struct MovementAnswer {
+    counted: bool,
+    drives: Vec<DriveLoad>,
+    moves: u64,
+    moved_bytes: u64,
+    balance: String,
+}
+
+#[derive(Serialize)]
+pub struct TrafficAnswer {
+    step_ms: u64,
+    silent_nodes: Vec<NodeId>,
+    samples: Vec<TrafficSample>,
+}
+
+#[derive(Serialize)]
+struct TrafficSample {
+    /// The end of its step.
+    time_ms: u64,
+    requests_per_s: f64,
+    errors_per_s: f64,
+    received_bytes_per_s: f64,
+    sent_bytes_per_s: f64,
+    p50_ms: Option<f64>,
+    p99_ms: Option<f64>,
+}
+
+#[derive(Serialize)]
+pub struct NodeRow {
+    node: NodeId,
+    zone: String,
+    rack: String,
+    address: Option<String>,
+    drives: Vec<DriveId>,
+}
+
+#[derive(Serialize)]
+pub struct StartedScrubs {
+    drives: Vec<DriveScrub>,
+}
+
+#[derive(Serialize)]
+pub struct DrainAnswer {
+    #[serde(flatten)]
+    effect: DrainEffect,
+    side_effects: Vec<String>,
+}
+
 pub async fn get_status(call: &Call) -> Outcome {
     Ok(serde_json::from_str(&call.state.overview().await.json()).expect("it was written as JSON"))
 }
 
-pub async fn get_hardware(call: &Call) -> Outcome {
+pub async fn get_hardware(call: &Call) -> Outcome<HardwareAnswer> {
     let placement = call.operator().placement();
     let (overview, movement) = futures::join!(call.state.overview(), placement.movement(now() + BRIEF_WAIT));
     let map = placement.known_map();
     let drives = overview.drives().into_iter().map(|listed| {
-        let mut drive = json!(listed);
-        drive["membership"] =
-            json!(map.as_ref().and_then(|map| Some(format!("{:?}", map.drives.get(&listed.drive)?.state).to_lowercase())));
-        drive
+        let membership = map.as_ref().and_then(|map| Some(format!("{:?}", map.drives.get(&listed.drive)?.state).to_lowercase()));
+        DriveRow { listed, membership }
     });
-    let movement = movement.ok().map(|movement| {
-        let mut shown = json!(movement);
-        shown["balance"] = json!(movement.balance.to_string());
-        shown
+    let movement = movement.ok().map(|Movement { counted, drives, moves, moved_bytes, balance }| MovementAnswer {
+        counted,
+        drives,
+        moves,
+        moved_bytes,
+        balance: balance.to_string(),
     });
-    Ok(json!({ "drives": drives.collect::<Value>(), "movement": movement }))
+    Ok(HardwareAnswer { drives: drives.collect(), movement })
 }
 
-pub async fn get_traffic(call: &Call) -> Outcome {
-    let (steps, silent) = call.operator().traffic(now() + BRIEF_WAIT).await;
+pub async fn get_traffic(call: &Call) -> Outcome<TrafficAnswer> {
+    let (steps, silent_nodes) = call.operator().traffic(now() + BRIEF_WAIT).await;
     let per_s = |count: u64| count as f64 * 1000.0 / STEP_MS as f64;
-    let samples = steps.iter().map(|(end_ms, step)| {
-        json!({
-            "time_ms": end_ms,
-            "requests_per_s": per_s(step.requests()),
-            "errors_per_s": per_s(step.errors),
-            "received_bytes_per_s": per_s(step.received_bytes),
-            "sent_bytes_per_s": per_s(step.sent_bytes),
-            "p50_ms": step.latency_ms(50),
-            "p99_ms": step.latency_ms(99),
-        })
+    let samples = steps.iter().map(|(end_ms, step)| TrafficSample {
+        time_ms: *end_ms,
+        requests_per_s: per_s(step.requests()),
+        errors_per_s: per_s(step.errors),
+        received_bytes_per_s: per_s(step.received_bytes),
+        sent_bytes_per_s: per_s(step.sent_bytes),
+        p50_ms: step.latency_ms(50),
+        p99_ms: step.latency_ms(99),
     });
-    Ok(json!({ "step_ms": STEP_MS, "silent_nodes": silent, "samples": samples.collect::<Value>() }))
+    Ok(TrafficAnswer { step_ms: STEP_MS, silent_nodes, samples: samples.collect() })
 }
 
-pub async fn list_nodes(call: &Call) -> Outcome {
+pub async fn list_nodes(call: &Call) -> Outcome<Page<NodeRow>> {
     let map = call.operator().placement().live_map_now(soon()).await?;
-    let nodes = map.members().map(|node| {
-        let drives: Vec<DriveId> = map.drives_of(node.id).map(|drive| drive.id).collect();
-        json!({ "node": node.id, "zone": node.zone, "rack": node.rack, "address": node.address, "drives": drives })
+    let rows = map.members().map(|node| NodeRow {
+        node: node.id,
+        zone: node.zone.clone(),
+        rack: node.rack.clone(),
+        address: node.address.clone(),
+        drives: map.drives_of(node.id).map(|drive| drive.id).collect(),
     });
-    call.page(&["node"], nodes.collect())
+    Ok(call.page(rows, |row| sortable(row.node.0)))
 }
 
-pub async fn list_groups(call: &Call) -> Outcome {
-    let groups = call.operator().status(soon()).await?.groups.into_iter();
-    let shown =
-        groups.map(|one| json!({ "group": one.row.group, "voters": one.row.voters, "leader": one.view.and_then(|view| view.leader) }));
-    call.page(&["group"], shown.collect())
+pub async fn list_groups(call: &Call) -> Outcome<Page<GroupRow>> {
+    let groups = call.operator().status(soon()).await?.groups;
+    Ok(call.page(groups.into_iter().map(GroupRow::from), |row| sortable(row.group.0)))
 }
 
-pub async fn start_scrubs(call: &Call) -> Outcome {
-    Ok(json!({ "drives": call.operator().start_scrubs(call.number("drive").map(DriveId), soon()).await? }))
+/// Text that sorts as the number does.
+fn sortable(id: u64) -> String {
+    format!("{id:020}")
 }
 
-pub async fn drain(call: &Call) -> Outcome {
+pub async fn start_scrubs(call: &Call) -> Outcome<StartedScrubs> {
+    Ok(StartedScrubs { drives: call.operator().start_scrubs(call.number("drive").map(DriveId), soon()).await? })
+}
+
+pub async fn drain(call: &Call) -> Outcome<DrainAnswer> {
     let hardware = match (call.number("drive"), call.number("node"), call.optional("zone")) {
         (Some(drive), None, None) => Hardware::Drive(DriveId(drive)),
         (None, Some(node), None) => Hardware::Node(NodeId(node)),
@@ -98,22 +178,22 @@ pub async fn drain(call: &Call) -> Outcome {
         _ => return Err(Fault::invalid("name exactly one of `drive`, `node` and `zone`")),
     };
     let change = call.operator().drain(&hardware, call.flag("cancel"), call.flag("dry_run"), now() + 5 * ANSWER_WAIT).await?;
-    Ok(json!({ "changed": change.before != change.after, "moving_bytes": change.moving_bytes, "side_effects": change.side_effects() }))
+    Ok(DrainAnswer { effect: DrainEffect::from(&change), side_effects: change.side_effects() })
 }
 
-pub async fn set_balance(call: &Call) -> Outcome {
+pub async fn set_balance(call: &Call) -> Outcome<Done> {
     done(call.operator().change_map(&MapEdit::PauseBalance(call.flag("paused")), false, soon()).await)
 }
 
-pub async fn list_keys(call: &Call) -> Outcome {
-    let keys = call.operator().key_ring(soon()).await?.keys.into_iter();
-    call.page(&["name"], keys.map(|(name, key)| json!({ "name": name, "rotations": key.rotations, "since_ms": key.since_ms })).collect())
+pub async fn list_keys(call: &Call) -> Outcome<Page<EncryptionKeyRow>> {
+    let keys = call.operator().key_ring(soon()).await?.keys;
+    Ok(call.page(keys.into_iter().map(|(name, key)| EncryptionKeyRow::new(name, &key)), |row| row.name.clone()))
 }
 
-pub async fn create_key(call: &Call) -> Outcome {
+pub async fn create_key(call: &Call) -> Outcome<Done> {
     done(call.operator().create_key(call.text("key"), soon()).await)
 }
 
-pub async fn rotate_key(call: &Call) -> Outcome {
+pub async fn rotate_key(call: &Call) -> Outcome<Done> {
     done(call.operator().rotate_key(call.text("key"), soon()).await)
 }

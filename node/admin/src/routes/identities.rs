@@ -1,12 +1,12 @@
 //! Routes for users and their access keys.
 
-use crate::call::{Call, Outcome, done};
+use crate::call::{Call, Done, Outcome, Page, done};
 use crate::fault::Fault;
 use crate::schema::Schema::{Flag, Text};
 use crate::schema::{COUNT, Fields, TEXTS};
 use crate::state::{ANSWER_WAIT, soon};
-use node_operator::operator::{IssuedKeys, KeyRights, ListedUser, RequestedOwner};
-use serde_json::{Value, json};
+use node_operator::answers::{AccessKeyRow, KeyPair, UserRow};
+use node_operator::operator::{KeyRights, RequestedOwner};
 use std::collections::BTreeMap;
 
 pub const USER: Fields = &[("account", Text), ("name", Text), ("id", Text), ("policies", TEXTS), ("keys", TEXTS)];
@@ -22,60 +22,49 @@ pub const IDENTITY: Fields = &[
 ];
 pub const NEW_IDENTITY: Fields = &[("name?", Text), ("account?", Text), ("root?", Flag), ("user?", Text), ("policies?", TEXTS)];
 
-pub async fn list_users(call: &Call) -> Outcome {
-    let users = call.operator().users(soon()).await?.into_iter().map(|ListedUser { rights: KeyRights { owner, policies }, id, keys }| {
-        json!({ "account": owner.account.to_string(), "name": owner.user, "id": id, "policies": policies, "keys": keys })
-    });
-    call.page(&["name", "account"], users.collect())
+pub async fn list_users(call: &Call) -> Outcome<Page<UserRow>> {
+    let users = call.operator().users(soon()).await?;
+    Ok(call.page(users.into_iter().map(UserRow::from), |row| format!("{}/{}", row.name, row.account)))
 }
 
-pub async fn remove_user(call: &Call) -> Outcome {
+pub async fn remove_user(call: &Call) -> Outcome<Done> {
     done(call.operator().remove_user(call.account().await?, call.text("user"), soon()).await)
 }
 
-pub async fn list_identities(call: &Call) -> Outcome {
+pub async fn list_identities(call: &Call) -> Outcome<Page<AccessKeyRow>> {
     let identities = call.operator().identities(soon()).await?.0;
     let rights: BTreeMap<String, KeyRights> = call.operator().accounts(soon()).await?.into_iter().flat_map(|listed| listed.keys).collect();
-    let shown = identities.iter().map(|identity| {
+    let rows = identities.into_iter().map(|identity| {
         let rights = rights.get(&identity.access_key);
-        json!({
-            "access_key": identity.access_key,
-            "name": identity.name,
-            "enabled": identity.enabled,
-            "created_ms": identity.created_ms,
-            "generation": identity.generation,
-            "account": rights.map(|rights| rights.owner.account.to_string()),
-            "user": rights.map(|rights| &rights.owner.user),
-            "policies": rights.map(|rights| rights.policies.clone()).unwrap_or_default(),
-        })
+        AccessKeyRow::new(identity, rights)
     });
-    call.page(&["access_key"], shown.collect())
+    Ok(call.page(rows, |row| row.access_key.clone()))
 }
 
-pub async fn create_identity(call: &Call) -> Outcome {
+pub async fn create_identity(call: &Call) -> Outcome<KeyPair> {
     let [account, user] = ["account", "user"].map(|name| call.optional(name).map(str::to_owned));
     let owner = RequestedOwner { account, root: call.flag("root"), user, policies: call.texts("policies") };
-    Ok(key_pair(call.operator().create_identity_for(call.text("name"), owner, ANSWER_WAIT).await?))
+    Ok(KeyPair::from(&call.operator().create_identity_for(call.text("name"), owner, ANSWER_WAIT).await?))
 }
 
-pub async fn change_identity(call: &Call) -> Outcome {
+pub async fn change_identity(call: &Call) -> Outcome<Done> {
     done(call.operator().set_identity_enabled(stored_key(call)?, call.flag("enabled"), soon()).await)
 }
 
-pub async fn remove_identity(call: &Call) -> Outcome {
+pub async fn remove_identity(call: &Call) -> Outcome<Done> {
     done(call.operator().remove_identity(stored_key(call)?, soon()).await)
 }
 
-pub async fn rotate_identity(call: &Call) -> Outcome {
-    Ok(key_pair(call.operator().rotate_identity(stored_key(call)?, soon()).await?))
+pub async fn rotate_identity(call: &Call) -> Outcome<KeyPair> {
+    Ok(KeyPair::from(&call.operator().rotate_identity(stored_key(call)?, soon()).await?))
 }
 
-pub async fn restrict_identity(call: &Call) -> Outcome {
+pub async fn restrict_identity(call: &Call) -> Outcome<Done> {
     let policies = call.texts("policies").unwrap_or_default();
     done(call.operator().restrict_identity(stored_key(call)?, call.optional("user"), &policies, soon()).await)
 }
 
-pub async fn end_identity_sessions(call: &Call) -> Outcome {
+pub async fn end_identity_sessions(call: &Call) -> Outcome<Done> {
     let access_key = call.text("access_key");
     done(call.operator().end_identity_sessions(access_key, access_key == call.state.settings.node_key, soon()).await)
 }
@@ -83,8 +72,4 @@ pub async fn end_identity_sessions(call: &Call) -> Outcome {
 fn stored_key(call: &Call) -> Result<&str, Fault> {
     let stored = Some(call.text("access_key")).filter(|key| *key != call.state.settings.node_key);
     stored.ok_or_else(|| Fault::invalid("this key comes from the node's credentials file: change it there"))
-}
-
-fn key_pair(issued: IssuedKeys) -> Value {
-    json!({ "access_key": issued.identity.access_key, "secret_key": issued.secret_key })
 }

@@ -10,11 +10,12 @@ mod replication;
 mod sessions;
 mod tenants;
 
-use super::call::{Call, Outcome};
+use super::call::{Call, Outcome, encoded};
 use super::objects;
 use super::schema::Schema::{Described, Flag, List, Object, Page, Secret, Text, Whole};
 use super::schema::{COUNT, Fields, Schema, TEXTS};
 use super::session::Audience;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value};
@@ -45,7 +46,7 @@ macro_rules! routes {
             input: $input,
             output: $output,
             name: concat!(stringify!($module), "::", stringify!($function)),
-            run: |call| Box::pin($module::$function(call)),
+            run: |call| Box::pin($module::$function(call).map(encoded)),
         }),*]
     };
 }
@@ -75,11 +76,11 @@ pub(super) const ROUTES: &[Route] = routes! {
     POST "/scrubs" Admin "Start a full scrub of one drive, or of all"
         cluster::start_scrubs(&[("drive?", COUNT)]) -> Object(&[("drives", List(&Described("As in `keepstone scrub --json`")))]);
     POST "/drains" Admin "Begin or cancel the drain of exactly one drive, node or zone"
-        cluster::drain(cluster::DRAIN) -> Object(&[("changed", Flag), ("moving_bytes", COUNT)]);
+        cluster::drain(cluster::DRAIN) -> Object(&[("changed", Flag), ("moving_bytes", COUNT), ("side_effects", TEXTS)]);
     PUT "/balance" Admin "Pause or resume optional moves" cluster::set_balance(&[("paused", Flag)]) -> DONE;
     GET "/classes" View "List the storage classes" classes::list_classes(PAGED) -> Page(classes::CLASS);
     PATCH "/classes/{class}" Admin "Define a class, as `keepstone class set` does. Stored objects follow"
-        classes::change_class(classes::CHANGE) -> Object(classes::CLASS);
+        classes::change_class(classes::CHANGE) -> classes::CHANGED;
 
     GET "/buckets" Any "List the buckets that the caller may see"
         buckets::list_buckets(&[("account?", Text), ("after?", Text), ("prefix?", Text), LIMIT]) -> Page(buckets::BUCKET);

@@ -1,11 +1,12 @@
 //! Routes for bucket replication. A remote is added only by command: it lets objects leave the cluster.
 
-use crate::call::{Call, Outcome, done};
+use crate::call::{Call, Done, Outcome, Page, done};
 use crate::fault::Fault;
 use crate::schema::Schema::{Flag, OneOf, Text};
 use crate::schema::{COUNT, Fields, TEXTS};
 use crate::state::soon;
-use serde_json::json;
+use node_operator::operator::ListedRemote;
+use node_server::replication::LinkSummary;
 
 pub const REMOTE: Fields = &[
     ("owner", Text),
@@ -36,16 +37,16 @@ pub const LINK: Fields = &[
     ("differing_by_bytes", COUNT),
 ];
 
-pub async fn list_remotes(call: &Call) -> Outcome {
-    call.page(&["name", "owner"], call.operator().remotes(soon()).await?.iter().map(|remote| json!(remote)).collect())
+pub async fn list_remotes(call: &Call) -> Outcome<Page<ListedRemote>> {
+    Ok(call.page(call.operator().remotes(soon()).await?, |row| format!("{}/{}", row.name, row.owner)))
 }
 
-pub async fn list_links(call: &Call) -> Outcome {
+pub async fn list_links(call: &Call) -> Outcome<Page<LinkSummary>> {
     let links = call.operator().replication_links(None, soon()).await?;
-    call.page(&["bucket", "remote"], call.operator().link_summaries(&links, soon()).await?.iter().map(|link| json!(link)).collect())
+    Ok(call.page(call.operator().link_summaries(&links, soon()).await?, |row| format!("{}/{}", row.bucket, row.remote)))
 }
 
-pub async fn change_link(call: &Call) -> Outcome {
+pub async fn change_link(call: &Call) -> Outcome<Done> {
     let links = call.operator().replication_links(Some(call.text("bucket")), soon()).await?;
     let link = links.iter().find(|link| link.remote_name() == call.text("remote"));
     let link = link.ok_or_else(|| Fault::not_found("the bucket has no replication rule for this remote"))?;

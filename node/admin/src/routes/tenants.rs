@@ -1,14 +1,15 @@
 //! Routes for accounts, quotas and rate limits.
 
-use crate::call::{Call, Outcome, done};
+use crate::call::{Call, Done, Outcome, Page, done};
 use crate::schema::Schema::{Described, Flag, Object, OneOf, Text, Whole};
 use crate::schema::{COUNT, Fields, Schema};
 use crate::state::{BRIEF_WAIT, soon};
-use access::{Ownership, PublicAccessBlock};
-use node_operator::operator::{AccountChange, ListedAccount, QuotaTarget, UsageScope};
+use access::Ownership;
+use node_operator::answers::AccountRow;
+use node_operator::operator::{AccountChange, DetailedUsage, QuotaTarget, UsageScope};
 use placement::tenants::{Quota, RateLimit};
 use runtime::time::now;
-use serde_json::json;
+use serde::Serialize;
 use std::collections::BTreeMap;
 
 const OWNERSHIP: Schema = OneOf(&["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]);
@@ -33,51 +34,62 @@ pub const ACCOUNT: Fields = &[
     ("limit", Object(RATES)),
 ];
 
-pub async fn list_accounts(call: &Call) -> Outcome {
+#[derive(Serialize)]
+pub struct AccountWithUsage {
+    #[serde(flatten)]
+    row: AccountRow,
+    /// This and the next are `None` if they could not be counted in time.
+    buckets: Option<u64>,
+    usage: Option<DetailedUsage>,
+    quota: Quota,
+    limit: RateLimit,
+}
+
+#[derive(Serialize)]
+pub struct CreatedAccount {
+    account: String,
+}
+
+pub async fn list_accounts(call: &Call) -> Outcome<Page<AccountWithUsage>> {
     let accounts = call.operator().accounts(soon()).await?;
     let directory = call.operator().placement().directory(soon()).await?;
     let report = call.operator().detailed_usage(&UsageScope::All, now() + 2 * BRIEF_WAIT).await;
     let used: BTreeMap<&str, _> = report.iter().flat_map(|report| &report.accounts).map(|one| (one.account.as_str(), one)).collect();
-    let shown = accounts.iter().map(|ListedAccount { account, canonical_id, keys }| {
-        let used = used.get(account.id.to_string().as_str()).copied();
-        json!({
-            "account": account.id.to_string(),
-            "name": account.name,
-            "email": account.email,
-            "canonical_id": canonical_id.to_string(),
-            "new_buckets": account.new_buckets.name(),
-            "block_public_access": account.block != PublicAccessBlock::default(),
-            "keys": keys.len(),
-            "buckets": used.map(|used| used.buckets),
-            "usage": used.map(|used| &used.usage),
-            "quota": directory.account_quota(account.id),
-            "limit": directory.rate_limit(account.id),
-        })
+    let rows = accounts.iter().map(|listed| {
+        let row = AccountRow::from(listed);
+        let used = used.get(row.account.as_str()).copied();
+        AccountWithUsage {
+            buckets: used.map(|used| used.buckets),
+            usage: used.and_then(|used| used.usage.clone()),
+            quota: directory.account_quota(listed.account.id),
+            limit: directory.rate_limit(listed.account.id),
+            row,
+        }
     });
-    call.page(&["name"], shown.collect())
+    Ok(call.page(rows, |account| account.row.name.clone()))
 }
 
-pub async fn create_account(call: &Call) -> Outcome {
-    Ok(json!({ "account": call.operator().create_account(call.text("name"), &settings(call), soon()).await?.account.id.to_string() }))
+pub async fn create_account(call: &Call) -> Outcome<CreatedAccount> {
+    Ok(CreatedAccount { account: call.operator().create_account(call.text("name"), &settings(call), soon()).await?.account.id.to_string() })
 }
 
-pub async fn change_account(call: &Call) -> Outcome {
+pub async fn change_account(call: &Call) -> Outcome<Done> {
     done(call.operator().rename_and_change_account(call.account().await?, call.optional("name"), &settings(call), soon()).await)
 }
 
-pub async fn remove_account(call: &Call) -> Outcome {
+pub async fn remove_account(call: &Call) -> Outcome<Done> {
     done(call.operator().remove_account(call.account().await?, soon()).await)
 }
 
-pub async fn set_account_quota(call: &Call) -> Outcome {
+pub async fn set_account_quota(call: &Call) -> Outcome<Done> {
     done(call.operator().set_quota(&QuotaTarget::Account(call.account().await?), quota(call), soon()).await)
 }
 
-pub async fn set_bucket_quota(call: &Call) -> Outcome {
+pub async fn set_bucket_quota(call: &Call) -> Outcome<Done> {
     done(call.operator().set_quota(&QuotaTarget::Bucket(call.text("bucket").to_owned()), quota(call), soon()).await)
 }
 
-pub async fn set_limit(call: &Call) -> Outcome {
+pub async fn set_limit(call: &Call) -> Outcome<Done> {
     let limit = RateLimit {
         requests_per_s: call.number("requests_per_s"),
         read_bytes_per_s: call.number("read_bytes_per_s"),

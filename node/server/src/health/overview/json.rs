@@ -1,139 +1,258 @@
 //! An overview for programs. Keys are never removed, nor is their meaning changed. The lines in `troubles` are text for people, and
 //! their wording may change.
 
-use super::{Overview, Root, spares::Spares, trouble::is_full};
-use crate::health::report::{DriveReport, ReportAnswer};
-use protocol::Node;
-use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use super::capacity::ObjectCount;
+use super::spares::Spares;
+use super::trouble::is_full;
+use super::{Overview, Root};
+use crate::backup::BackupSummary;
+use crate::health::report::{DriveComparison, DriveReport, LostObject, ReportAnswer, StoppedReplica};
+use crate::health::survival::{Survival, reported_shared_disks};
+use crate::replication::LinkSummary;
+use placement::relocation::Reencoding;
+use protocol::{DriveId, GroupId, Node, NodeId};
+use runtime::jobs::JobStatus;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use storage::ScrubStatus;
+
+/// The answer of `status --json`, and of the route `/status`.
+#[derive(Serialize)]
+struct StatusAnswer<'a> {
+    well: bool,
+    troubles: Vec<String>,
+    warnings: Vec<String>,
+    metadata_answers: bool,
+    level: Option<u32>,
+    level_waits_for: Option<String>,
+    permissions_unconfirmed: Option<bool>,
+    recoveries_unconfirmed: Option<&'a Vec<GroupId>>,
+    restores_missed: Option<usize>,
+    orphans_held: u64,
+    nodes_away: BTreeSet<NodeId>,
+    drives_closed: Vec<ClosedDrive>,
+    partitions_silent: Option<&'a Vec<GroupId>>,
+    not_whole_elsewhere: Option<Vec<LeavingDrive>>,
+    slots_being_rebuilt: Option<usize>,
+    slots_to_be_rebuilt: Option<u64>,
+    rebuilt_bytes_per_s: u64,
+    rebuilt_in_s: Option<u64>,
+    groups_short_of_voters: Option<usize>,
+    groups: Option<GroupCounts>,
+    volumes: Option<VolumeCounts>,
+    reads_survive: Option<String>,
+    writes_survive: Option<String>,
+    survival: Option<Survival>,
+    survival_text: Option<String>,
+    shared_disks: Option<String>,
+    write_scheme: Option<String>,
+    stand_in_bytes: Option<BTreeMap<&'a str, u64>>,
+    reencoding: Option<&'a Reencoding>,
+    backup: Option<&'a BackupSummary>,
+    suggested_scheme: Option<String>,
+    clocks_disagree: Option<bool>,
+    stored_bytes: u64,
+    metadata_bytes: u64,
+    available_bytes: Option<u64>,
+    objects: Option<ObjectCount>,
+    replication: Option<&'a Vec<LinkSummary>>,
+    scrub_age_s: Option<u64>,
+    deleted_bytes: Option<u64>,
+    given_back_bytes: u64,
+    objects_lost: u64,
+    some_lost: BTreeSet<&'a LostObject>,
+    found_damaged: u64,
+    zones: BTreeSet<&'a str>,
+    nodes: Vec<NodeAnswer<'a>>,
+    not_in_force: Vec<SettingNotInForce<'a>>,
+}
+
+#[derive(Serialize)]
+struct ClosedDrive {
+    drive: DriveId,
+    reason: String,
+}
+
+/// What is left to rebuild of a lost or closed drive.
+#[derive(Serialize)]
+struct LeavingDrive {
+    drive: DriveId,
+    /// `None` if they are not counted yet.
+    volumes: Option<u64>,
+    replicas: usize,
+}
+
+#[derive(Serialize)]
+struct GroupCounts {
+    by_spare: BTreeMap<String, u64>,
+    without_majority: u64,
+}
+
+#[derive(Serialize)]
+struct VolumeCounts {
+    open: u64,
+    sealed: u64,
+    at_risk: u64,
+    by_spare: BTreeMap<String, u64>,
+    unreadable: u64,
+    all_counted: bool,
+}
+
+/// What only the node knows is `None` while it does not answer.
+#[derive(Serialize)]
+struct NodeAnswer<'a> {
+    node: NodeId,
+    zone: &'a str,
+    address: Option<&'a String>,
+    answers: bool,
+    version: Option<&'a str>,
+    running_s: Option<u64>,
+    clock_ahead_ms: Option<i64>,
+    replicas_stopped: Option<&'a Vec<StoppedReplica>>,
+    jobs: Option<&'a Vec<JobStatus>>,
+    comparisons: Option<&'a Vec<DriveComparison>>,
+    drives: Option<Vec<DriveAnswer<'a>>>,
+}
+
+#[derive(Serialize)]
+struct DriveAnswer<'a> {
+    drive: u64,
+    label: &'a str,
+    closed: Option<&'a str>,
+    file_system: Option<u64>,
+    full: bool,
+    free_bytes: u64,
+    total_bytes: u64,
+    slots: u64,
+    stored_bytes: u64,
+    damaged_parts: u64,
+    scrubbed: Option<f64>,
+    scrub: Option<&'a ScrubStatus>,
+}
+
+#[derive(Serialize)]
+struct SettingNotInForce<'a> {
+    what: &'a str,
+    nodes: &'a BTreeSet<NodeId>,
+}
 
 impl Overview {
-    /// One object. What only the root group knows is null while that does not answer.
+    /// One object, with sorted keys. What only the root group knows is null while that does not answer.
     pub fn json(&self) -> String {
-        let root = self.root.as_ref().ok();
-        let (speed, lasts) = self.rebuilding();
-        let drives = || self.reports().flat_map(|(_, report, _)| &report.drives);
-        let nodes: Vec<Value> = {
-            let clocks = self.clocks();
-            self.map.nodes.iter().map(|node| self.node(node, clocks.get(&node.id).copied())).collect()
-        };
-        let not_in_force = self.not_in_force.iter().map(|(what, nodes)| {
-            let nodes: Vec<u64> = nodes.iter().map(|node| node.0).collect();
-            json!({ "what": what, "nodes": nodes })
-        });
-        let tolerance = root.map(|root| root.layout.tolerance());
-        let survival = root.and_then(Root::survival);
-        let mut value = json!({
-            "well": self.is_well(),
-            "troubles": self.troubles(),
-            "warnings": crate::look_alikes::warning(&self.map).as_slice(),
-            "metadata_answers": root.is_some(),
-            "level": root.map(|root| root.standing.level),
-            "level_waits_for": root.and_then(|root| root.obstacle).map(|obstacle| obstacle.to_string()),
-            "permissions_unconfirmed": root.map(|root| root.standing.unconfirmed),
-            "recoveries_unconfirmed": root.map(|root| &root.recovered),
-            "restores_missed": root.map(|root| root.missed_restores.len()),
-            "orphans_held": self.reports().map(|(_, report, _)| report.held_orphans).sum::<u64>(),
-            "nodes_away": self.away().iter().map(|node| node.0).collect::<Vec<_>>(),
-            "drives_closed": self.closed().iter().map(|(drive, why)| json!({ "drive": drive.0, "reason": why })).collect::<Vec<_>>(),
-            "partitions_silent": root.map(|_| self.silent.iter().map(|partition| partition.0).collect::<Vec<_>>()),
-            "not_whole_elsewhere": root.map(leaving),
-            "slots_being_rebuilt": root.map(|root| root.rebuilding),
-            "slots_to_be_rebuilt": root.map(|root| root.slots_left()),
-            "rebuilt_bytes_per_s": speed,
-            "rebuilt_in_s": lasts.map(|lasts| lasts.as_secs()),
-            "groups_short_of_voters": root.map(|root| root.short),
-            "groups": root.map(groups),
-            "volumes": root.map(volumes),
-            "reads_survive": tolerance.and_then(|tolerance| tolerance.reads).map(|domain| domain.to_string()),
-            "writes_survive": tolerance.and_then(|tolerance| tolerance.writes).map(|domain| domain.to_string()),
-            "write_scheme": root.and_then(|root| root.write_scheme().ok()).map(|scheme| scheme.to_string()),
-            "stand_in_bytes": root.map(|root| self.stand_in_bytes(root)),
-            "reencoding": root.and_then(|root| root.classes.reencoding.as_ref()),
-            "backup": root.map(|root| &root.backups),
-            "suggested_scheme": root.and_then(|root| root.classes.suggested).map(|scheme| scheme.to_string()),
-            "clocks_disagree": root.map(|root| root.health.cluster_time_held),
-            "stored_bytes": drives().map(|drive| drive.shard_bytes).sum::<u64>(),
-            "metadata_bytes": self.metadata_bytes(),
-            "available_bytes": self.available_bytes(),
-            "objects": self.objects,
-            "replication": self.links,
-            "scrub_age_s": self.scrub_age().map(|age| age.as_secs()),
-            "deleted_bytes": self.deleted.map(|deleted| deleted.bytes),
-            "given_back_bytes": self.reports().map(|(_, report, _)| report.given_back_bytes).sum::<u64>(),
-            "objects_lost": self.lost().0,
-            "some_lost": self.lost().1.iter().map(|lost| json!(lost)).collect::<Vec<_>>(),
-            "found_damaged": self.reports().map(|(_, report, _)| report.found_damaged).sum::<u64>(),
-            "zones": self.map.nodes.iter().map(|node| node.zone.as_str()).collect::<BTreeSet<_>>(),
-            "nodes": nodes,
-            "not_in_force": not_in_force.collect::<Vec<_>>(),
-        });
-        value["survival"] = json!(survival);
-        value["survival_text"] = json!(survival.map(|survival| survival.to_string()));
-        value["shared_disks"] = json!(crate::health::survival::reported_shared_disks(&self.nodes));
-        value.to_string()
+        serde_json::to_value(self.status_answer()).expect("it has only text as keys").to_string()
     }
 
-    fn node(&self, node: &Node, ahead_ms: Option<i64>) -> Value {
+    fn status_answer(&self) -> StatusAnswer<'_> {
+        let root = self.root.as_ref().ok();
+        let reports = || self.reports().map(|(_, report, _)| report);
+        let ((speed, lasts), (objects_lost, some_lost), clocks) = (self.rebuilding(), self.lost(), self.clocks());
+        let (tolerance, survival) = (root.map(|root| root.layout.tolerance()), root.and_then(Root::survival));
+        StatusAnswer {
+            well: self.is_well(),
+            troubles: self.troubles(),
+            warnings: crate::look_alikes::warning(&self.map).into_iter().collect(),
+            metadata_answers: root.is_some(),
+            level: root.map(|root| root.standing.level),
+            level_waits_for: root.and_then(|root| root.obstacle).map(|obstacle| obstacle.to_string()),
+            permissions_unconfirmed: root.map(|root| root.standing.unconfirmed),
+            recoveries_unconfirmed: root.map(|root| &root.recovered),
+            restores_missed: root.map(|root| root.missed_restores.len()),
+            orphans_held: reports().map(|report| report.held_orphans).sum(),
+            nodes_away: self.away(),
+            drives_closed: self.closed().into_iter().map(|(drive, reason)| ClosedDrive { drive, reason }).collect(),
+            partitions_silent: root.map(|_| &self.silent),
+            not_whole_elsewhere: root.map(leaving),
+            slots_being_rebuilt: root.map(|root| root.rebuilding),
+            slots_to_be_rebuilt: root.map(|root| root.slots_left()),
+            rebuilt_bytes_per_s: speed,
+            rebuilt_in_s: lasts.map(|lasts| lasts.as_secs()),
+            groups_short_of_voters: root.map(|root| root.short),
+            groups: root.map(|root| GroupCounts { by_spare: by_spare(&root.groups), without_majority: root.groups.dead() }),
+            volumes: root.map(volumes),
+            reads_survive: tolerance.and_then(|tolerance| tolerance.reads).map(|domain| domain.to_string()),
+            writes_survive: tolerance.and_then(|tolerance| tolerance.writes).map(|domain| domain.to_string()),
+            survival,
+            survival_text: survival.map(|survival| survival.to_string()),
+            shared_disks: reported_shared_disks(&self.nodes),
+            write_scheme: root.and_then(|root| root.write_scheme().ok()).map(|scheme| scheme.to_string()),
+            stand_in_bytes: root.map(|root| self.stand_in_bytes(root)),
+            reencoding: root.and_then(|root| root.classes.reencoding.as_ref()),
+            backup: root.map(|root| &root.backups),
+            suggested_scheme: root.and_then(|root| root.classes.suggested).map(|scheme| scheme.to_string()),
+            clocks_disagree: root.map(|root| root.health.cluster_time_held),
+            stored_bytes: reports().flat_map(|report| &report.drives).map(|drive| drive.shard_bytes).sum(),
+            metadata_bytes: self.metadata_bytes(),
+            available_bytes: self.available_bytes(),
+            objects: self.objects,
+            replication: self.links.as_ref(),
+            scrub_age_s: self.scrub_age().map(|age| age.as_secs()),
+            deleted_bytes: self.deleted.map(|deleted| deleted.bytes),
+            given_back_bytes: reports().map(|report| report.given_back_bytes).sum(),
+            objects_lost,
+            some_lost,
+            found_damaged: reports().map(|report| report.found_damaged).sum(),
+            zones: self.map.nodes.iter().map(|node| node.zone.as_str()).collect(),
+            nodes: self.map.nodes.iter().map(|node| self.node(node, clocks.get(&node.id).copied())).collect(),
+            not_in_force: self.not_in_force.iter().map(|(what, nodes)| SettingNotInForce { what, nodes }).collect(),
+        }
+    }
+
+    fn node<'a>(&'a self, node: &'a Node, clock_ahead_ms: Option<i64>) -> NodeAnswer<'a> {
         let heard = self.nodes.get(&node.id);
         let report = match heard {
             Some(ReportAnswer::Said(report, _)) => Some(report),
             _ => None,
         };
-        json!({
-            "node": node.id.0,
-            "zone": node.zone,
-            "address": self.addresses.get(&node.id),
-            "answers": !matches!(heard, Some(ReportAnswer::Silent(_)) | None),
-            "version": report.map(|report| report.version.as_str()),
-            "running_s": report.map(|report| report.running_s),
-            "clock_ahead_ms": ahead_ms,
-            "replicas_stopped": report.map(|report| json!(report.stopped_replicas)),
-            "jobs": report.and(self.addenda.get(&node.id)).map(|addendum| &addendum.jobs),
-            "comparisons": report.and(self.addenda.get(&node.id)).map(|addendum| &addendum.comparisons),
-            "drives": report.map(|report| report.drives.iter().map(drive).collect::<Vec<_>>()),
-        })
+        let addendum = report.and(self.addenda.get(&node.id));
+        NodeAnswer {
+            node: node.id,
+            zone: &node.zone,
+            address: self.addresses.get(&node.id),
+            answers: !matches!(heard, Some(ReportAnswer::Silent(_)) | None),
+            version: report.map(|report| report.version.as_str()),
+            running_s: report.map(|report| report.running_s),
+            clock_ahead_ms,
+            replicas_stopped: report.map(|report| &report.stopped_replicas),
+            jobs: addendum.map(|addendum| &addendum.jobs),
+            comparisons: addendum.map(|addendum| &addendum.comparisons),
+            drives: report.map(|report| report.drives.iter().map(drive).collect()),
+        }
     }
 }
 
-fn drive(drive: &DriveReport) -> Value {
-    json!({
-        "drive": drive.drive,
-        "label": drive.label,
-        "closed": drive.closed,
-        "file_system": drive.device,
-        "full": is_full(drive),
-        "free_bytes": drive.free_bytes,
-        "total_bytes": drive.total_bytes,
-        "slots": drive.slots,
-        "stored_bytes": drive.shard_bytes,
-        "damaged_parts": drive.damage,
-        "scrubbed": drive.scrubbed,
-        "scrub": drive.scrub,
-    })
+fn drive(drive: &DriveReport) -> DriveAnswer<'_> {
+    DriveAnswer {
+        drive: drive.drive,
+        label: &drive.label,
+        closed: drive.closed.as_deref(),
+        file_system: drive.device,
+        full: is_full(drive),
+        free_bytes: drive.free_bytes,
+        total_bytes: drive.total_bytes,
+        slots: drive.slots,
+        stored_bytes: drive.shard_bytes,
+        damaged_parts: drive.damage,
+        scrubbed: drive.scrubbed,
+        scrub: drive.scrub.as_ref(),
+    }
 }
 
-fn leaving(root: &Root) -> Vec<Value> {
-    let leaving = root.leaving.iter();
-    leaving.map(|(drive, (volumes, replicas))| json!({ "drive": drive.0, "volumes": volumes, "replicas": replicas })).collect()
+fn leaving(root: &Root) -> Vec<LeavingDrive> {
+    root.leaving.iter().map(|(&drive, &(volumes, replicas))| LeavingDrive { drive, volumes, replicas }).collect()
 }
 
-fn by_spare(spares: &Spares) -> Value {
-    let living = spares.by_spare.iter().filter(|(spare, _)| **spare >= 0);
-    Value::Object(living.map(|(spare, number)| (spare.to_string(), json!(number))).collect())
+/// How many volumes or groups can lose each number of drives.
+fn by_spare(spares: &Spares) -> BTreeMap<String, u64> {
+    spares.by_spare.iter().filter(|(spare, _)| **spare >= 0).map(|(spare, number)| (spare.to_string(), *number)).collect()
 }
 
-fn groups(root: &Root) -> Value {
-    json!({ "by_spare": by_spare(&root.groups), "without_majority": root.groups.dead() })
-}
-
-fn volumes(root: &Root) -> Value {
-    json!({
-        "open": root.health.volumes_open,
-        "sealed": root.health.volumes_sealed,
-        "at_risk": root.health.volumes_at_risk,
-        "by_spare": by_spare(&root.volumes),
-        "unreadable": root.volumes.dead(),
-        "all_counted": !root.uncounted,
-    })
+fn volumes(root: &Root) -> VolumeCounts {
+    VolumeCounts {
+        open: root.health.volumes_open,
+        sealed: root.health.volumes_sealed,
+        at_risk: root.health.volumes_at_risk,
+        by_spare: by_spare(&root.volumes),
+        unreadable: root.volumes.dead(),
+        all_counted: !root.uncounted,
+    }
 }
