@@ -112,8 +112,8 @@ impl Roles {
         let (sender, ready) = watch::channel(None);
         let mut launch = Launch::follow_cluster(&settings, local, &mut member, &stores);
         let expiries = launch.walk_partitions(member.is_new_cluster);
-        let (keeper, shards) = launch.keep_slots(&member, &ready);
-        let (reporter, view, metrics) = launch.report(&mut member, &keeper, &ready).await;
+        let (repairer, shards) = launch.keep_slots(&member, &ready);
+        let (reporter, view, metrics) = launch.report(&mut member, &repairer, &ready).await;
         launch.replace_drives(&view);
         let keys = SecretKeys::new(&settings.secrets.store, member.map.cluster);
         launch.guard_copies(view, &keys);

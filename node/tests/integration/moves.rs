@@ -1,4 +1,4 @@
-//! What the root leader and the keepers do unasked after a change of the map, on three machines with one drive each.
+//! What the root leader and the repairers do unasked after a change of the map, on three machines with one drive each.
 
 mod slow {
     use crate::small_clusters::{put_with_retries, three_machines};

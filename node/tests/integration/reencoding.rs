@@ -38,7 +38,7 @@ mod slow {
 
     fn until_gone(files: &BTreeSet<PathBuf>) {
         assert!(!files.is_empty());
-        // The grace period of garbage and two censuses take a minute each.
+        // The grace period of garbage and two slot counts take a minute each.
         let end = Instant::now() + Duration::from_secs(420);
         while let Some(file) = files.iter().find(|file| file.exists()) {
             assert!(Instant::now() < end, "{} stays", file.display());

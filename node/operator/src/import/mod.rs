@@ -10,7 +10,6 @@
 
 mod attributes;
 mod bucket_settings;
-mod census;
 mod compare;
 mod copy;
 mod destination;
@@ -24,6 +23,7 @@ mod plan;
 mod report;
 mod second_listing;
 mod source;
+mod source_count;
 mod walk;
 
 pub use gap::{AcceptedGaps, ImportGap};
@@ -31,7 +31,6 @@ pub use report::{BucketReport, FindingKind, ImportEvent, ImportFinding, Observer
 
 use crate::operator::{Error, Operator};
 use bucket_settings::LateSettings;
-use census::Census;
 use destination::ImportDestination;
 use metadata::BucketRef;
 use node_server::plural::count;
@@ -41,6 +40,7 @@ use protocol::NodeId;
 use runtime::sync::Semaphore;
 use runtime::time::{sleep, timeout};
 use source::SourceBucket;
+use source_count::SourceCount;
 use std::collections::BTreeSet;
 use std::num::NonZeroU16;
 use std::pin::pin;
@@ -109,7 +109,7 @@ impl Import {
     pub async fn run_accepting(&self, operator: &Operator, accepted: &AcceptedGaps, stop: impl Future<Output = ()>) -> Result<(), Error> {
         let buckets = self.find_buckets(operator).await?;
         let mut destination = ImportDestination::open(operator, self.node, self.account.as_deref()).await?;
-        let (mut stop, mut outcome, mut census) = (pin!(stop), Ok(()), Census::default());
+        let (mut stop, mut outcome, mut source_count) = (pin!(stop), Ok(()), SourceCount::default());
         for name in &buckets {
             if !self.options.dry_run || self.options.verify {
                 destination.issue_key(name).await?;
@@ -117,7 +117,7 @@ impl Import {
             let log = Arc::new(PassLog::new(name, self.observer.clone()));
             runtime::select! {
                 () = &mut stop => outcome = Err("the import was interrupted"),
-                result = self.pass(&destination, name, &log, accepted, &mut census) => if let Err(obstacle) = result {
+                result = self.pass(&destination, name, &log, accepted, &mut source_count) => if let Err(obstacle) = result {
                     log.note_obstacle(None, None, &obstacle);
                     if let ImportObstacle::Source(remote::Error::Unreachable(_)) | ImportObstacle::Here(remote::Error::Unreachable(_)) = obstacle {
                         outcome = Err("the import stopped, because a store does not answer");
@@ -166,7 +166,7 @@ impl Import {
         name: &str,
         log: &Arc<PassLog>,
         accepted: &AcceptedGaps,
-        census: &mut Census,
+        source_count: &mut SourceCount,
     ) -> Attempt<()> {
         let (mut view, mut options) = (destination.find(name).await?, self.options);
         if view.as_ref().and_then(|view| view.access.replication.as_ref()).is_some_and(|row| row.import_finished) {
@@ -198,7 +198,7 @@ impl Import {
             transfers,
         });
         if pass.compares {
-            census.begin(&pass).await;
+            source_count.begin(&pass).await;
         }
         let settings = LateSettings::fetch(&pass, destination.account).await?;
         if view.is_none() && !options.dry_run {
@@ -227,7 +227,7 @@ impl Import {
                 Some(_) => {}
                 None => {
                     compared.second.iter().for_each(|second| second.report(&pass));
-                    census.check(&pass, compared.listed).await?;
+                    source_count.check(&pass, compared.listed).await?;
                 }
             }
             if let Some(why) = change.or_else(|| doubt(&pass, &compared, &settings)).filter(|_| !options.force) {

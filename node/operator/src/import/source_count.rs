@@ -34,7 +34,7 @@ pub(super) struct ListedCounts {
 
 /// One for all buckets of an import.
 #[derive(Default)]
-pub(super) struct Census {
+pub(super) struct SourceCount {
     /// MinIO's time at its first answer about scans. This and the next count milliseconds since 1970.
     begun_ms: Option<u64>,
     /// The ends of the first [`SCANS`] that were seen since.
@@ -67,7 +67,7 @@ struct MinioBucketUsage {
     objects_count: u64,
 }
 
-impl Census {
+impl SourceCount {
     /// Call it before the bucket is copied, so that MinIO can renew its count meanwhile.
     pub async fn begin(&mut self, pass: &BucketPass) {
         if pass.source.is_minio && self.begun_ms.is_none() {
@@ -115,7 +115,7 @@ impl Census {
             if is_decided || is_needless || self.deadline.is_none_or(|deadline| now() >= deadline) {
                 return Ok(());
             }
-            if pass.log.is_first("census") {
+            if pass.log.is_first("source count") {
                 let scans = count((SCANS + 1 - self.scans_ms.len()) as u64, "more scan");
                 pass.accepted.remark(&format!(
                     "Waiting for MinIO to count its keys anew, which shows hidden ones. That takes {scans}, by default one a minute. \
@@ -192,9 +192,9 @@ mod tests {
     fn a_count_is_current_only_after_17_scans_that_ended_during_the_import() {
         let is_current = |answers: &[std::ops::Range<u64>], updated_s: u64| {
             let latest = MinioUsage { last_update: remote::format_time(updated_s * 1000), buckets_usage_info: None };
-            let mut census = Census { latest, ..Census::default() };
-            answers.iter().for_each(|ends| _ = census.note_scans(100_000, &Vec::from_iter(ends.clone().map(|end_s| end_s * 1000))));
-            census.is_current()
+            let mut source_count = SourceCount { latest, ..SourceCount::default() };
+            answers.iter().for_each(|ends| _ = source_count.note_scans(100_000, &Vec::from_iter(ends.clone().map(|end_s| end_s * 1000))));
+            source_count.is_current()
         };
         assert!(is_current(&[0..0, 101..117, 102..118], 118));
         assert!(!is_current(&[0..0, 101..117, 102..118], 117), "the count is older than the last scan");

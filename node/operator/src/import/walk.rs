@@ -2,7 +2,6 @@
 //!
 //! Always holds: a version is deleted only if a second question to the source confirms that it is gone.
 
-use super::census::ListedCounts;
 use super::compare::compare;
 use super::copy::{confirmed, copy};
 use super::gap::ImportGap;
@@ -12,6 +11,7 @@ use super::pass::BucketPass;
 use super::plan::{Counterpart, KeyPlan};
 use super::report::{BucketReport, FindingKind};
 use super::second_listing::SecondListing;
+use super::source_count::ListedCounts;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryFutureExt};
 use metadata::BucketRef;

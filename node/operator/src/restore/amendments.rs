@@ -12,7 +12,7 @@ use placement::Bucket;
 use placement::commands::{Answer, Query, Reply};
 use placement::root::restoring::{FoundBucket, RootAmendment};
 use protocol::{BucketId, GroupId, ROOT, Volume, VolumeId, wire};
-use repair::VolumeCensus;
+use repair::FoundVolumes;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -51,8 +51,8 @@ impl RestoreRun<'_> {
             known.extend(page);
         }
         let (storage, open) = (storage::Client::new(self.view.rpc.clone()), self.survey.open_drives());
-        let census = VolumeCensus::take(&storage, &note.map, &open, known).await?;
-        (self.report)(&format!("the drives hold {}", node_server::plural::count(census.volumes.len() as u64, "volume")));
+        let found = FoundVolumes::take(&storage, &note.map, &open, known).await?;
+        (self.report)(&format!("the drives hold {}", node_server::plural::count(found.volumes.len() as u64, "volume")));
 
         let (named, mut running) = (self.fetch_buckets().await?, note.founding.partitions.clone());
         running.retain(|group| self.plans.iter().all(|plan| plan.group() != *group));
@@ -61,8 +61,8 @@ impl RestoreRun<'_> {
         buckets.sort_by_key(|found| Reverse((found.is_deleted, found.id)));
 
         let mut amendments = vec![RootAmendment::Cluster { founding: Box::new(note.founding), map: Box::new(note.map), level }];
-        amendments.extend(census.volumes.chunks(page_rows() as usize).map(|page| RootAmendment::Volumes(page.to_vec())));
-        amendments.extend(census.missing.chunks(page_rows() as usize).map(|page| RootAmendment::MissingVolumes(page.to_vec())));
+        amendments.extend(found.volumes.chunks(page_rows() as usize).map(|page| RootAmendment::Volumes(page.to_vec())));
+        amendments.extend(found.missing.chunks(page_rows() as usize).map(|page| RootAmendment::MissingVolumes(page.to_vec())));
         amendments.extend(buckets.into_iter().map(|found| RootAmendment::Bucket(Box::new(found))));
         for amendment in amendments {
             let remark: Option<String> = self.leases.ask(plan.node(), &Step::AmendRoot(amendment)).await?;

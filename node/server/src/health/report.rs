@@ -217,7 +217,7 @@ pub struct Reporter {
     // Weak: a connection must not keep the node alive.
     host: Weak<consensus::Host>,
     storage: Weak<storage::Server>,
-    keeper: Weak<repair::Keeper>,
+    repairer: Weak<repair::SlotRepairer>,
     rounds: Arc<storage::Rounds>,
     not_in_force: Mutex<Vec<String>>,
     wrong_store_secret: Mutex<Option<String>>,
@@ -232,16 +232,16 @@ impl Reporter {
         drive_table: Arc<DriveTable>,
         host: &Arc<consensus::Host>,
         storage: &Arc<storage::Server>,
-        keeper: &Arc<repair::Keeper>,
+        repairer: &Arc<repair::SlotRepairer>,
         rounds: Arc<storage::Rounds>,
         not_in_force: Vec<String>,
     ) -> Arc<Reporter> {
-        let (host, storage, keeper) = (Arc::downgrade(host), Arc::downgrade(storage), Arc::downgrade(keeper));
+        let (host, storage, repairer) = (Arc::downgrade(host), Arc::downgrade(storage), Arc::downgrade(repairer));
         Arc::new(Reporter {
             drive_table,
             host,
             storage,
-            keeper,
+            repairer,
             rounds,
             not_in_force: Mutex::new(not_in_force),
             wrong_store_secret: Mutex::default(),
@@ -281,14 +281,14 @@ impl Reporter {
             let chosen = storage.open_drives().into_iter().filter(|(id, _)| only.is_none_or(|only| only == *id));
             for (id, _) in chosen {
                 storage.full_scrubs().request(id);
-                self.keeper.upgrade().iter().for_each(|keeper| keeper.compare_again(id));
+                self.repairer.upgrade().iter().for_each(|repairer| repairer.compare_again(id));
             }
         }
         if request.method == SEEK_LOSSES {
-            self.keeper.upgrade().iter().for_each(|keeper| keeper.losses().seek_now());
+            self.repairer.upgrade().iter().for_each(|repairer| repairer.losses().seek_now());
         }
         // In this order, the report shows all that a finished comparison has found.
-        let comparisons = self.keeper.upgrade().map(|keeper| comparisons(&keeper)).unwrap_or_default();
+        let comparisons = self.repairer.upgrade().map(|repairer| comparisons(&repairer)).unwrap_or_default();
         (self.report(), comparisons)
     }
 
@@ -305,7 +305,7 @@ impl Reporter {
     /// The node's current report.
     pub fn report(&self) -> Report {
         let (rebuilt_bytes, rebuilt_bytes_per_s) = self.rebuilt();
-        let keeper = self.keeper.upgrade();
+        let repairer = self.repairer.upgrade();
         let drive::metrics::Figures { given_back_bytes, scrubbed_bytes, found_damaged } = drive::metrics::figures();
         Report {
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -323,9 +323,9 @@ impl Reporter {
             wrong_store_secret: self.wrong_store_secret.lock().expect("nothing panics under this lock").clone(),
             stand_ins: self.stand_ins.get().copied(),
             not_in_force: self.not_in_force.lock().expect("nothing panics under this lock").clone(),
-            lost: keeper.as_ref().map(|keeper| lost(keeper.losses())).unwrap_or_default(),
-            held_orphans: keeper.as_ref().map_or(0, |keeper| keeper.losses().held_orphans()),
-            seeks_lost: keeper.is_some_and(|keeper| keeper.losses().is_seeking()),
+            lost: repairer.as_ref().map(|repairer| lost(repairer.losses())).unwrap_or_default(),
+            held_orphans: repairer.as_ref().map_or(0, |repairer| repairer.losses().held_orphans()),
+            seeks_lost: repairer.is_some_and(|repairer| repairer.losses().is_seeking()),
         }
     }
 
@@ -376,9 +376,9 @@ impl Reporter {
     }
 
     fn note_speed(&self) {
-        let Some(keeper) = self.keeper.upgrade() else { return };
+        let Some(repairer) = self.repairer.upgrade() else { return };
         let mut rebuilt = self.rebuilt.lock().expect("nothing panics under this lock");
-        rebuilt.push_back((time::now(), keeper.filled_bytes()));
+        rebuilt.push_back((time::now(), repairer.filled_bytes()));
         if rebuilt.len() > NOTES {
             rebuilt.pop_front();
         }
@@ -386,7 +386,7 @@ impl Reporter {
 
     /// Bytes rebuilt since startup, and the recent rate in bytes a second.
     fn rebuilt(&self) -> (u64, u64) {
-        let bytes = self.keeper.upgrade().map_or(0, |keeper| keeper.filled_bytes());
+        let bytes = self.repairer.upgrade().map_or(0, |repairer| repairer.filled_bytes());
         let rebuilt = self.rebuilt.lock().expect("nothing panics under this lock");
         let Some((since, before)) = rebuilt.front() else { return (bytes, 0) };
         let seconds = time::since(*since).as_secs_f64().max(1.0);
@@ -394,12 +394,12 @@ impl Reporter {
     }
 }
 
-fn comparisons(keeper: &repair::Keeper) -> Vec<DriveComparison> {
+fn comparisons(repairer: &repair::SlotRepairer) -> Vec<DriveComparison> {
     let sent = |(drive, progress): (DriveId, repair::ComparisonProgress)| {
         let repair::ComparisonProgress { slots_left, is_doubted, lacking_slots, obstacle, .. } = progress;
         DriveComparison { drive: drive.0, slots_left, is_doubted, lacking_slots, obstacle }
     };
-    keeper.comparisons().into_iter().map(sent).collect()
+    repairer.comparisons().into_iter().map(sent).collect()
 }
 
 fn lost(losses: &repair::Losses) -> Vec<LostObjects> {

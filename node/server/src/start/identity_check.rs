@@ -114,7 +114,7 @@ impl IdentityCheck {
     }
 
     /// Asks witnesses until the process is displaced.
-    pub async fn run(self: Arc<Self>, follower: Arc<MapFollower>, keeper: Weak<repair::Keeper>) {
+    pub async fn run(self: Arc<Self>, follower: Arc<MapFollower>, repairer: Weak<repair::SlotRepairer>) {
         let (begun, mut retries, mut has_warned) = (now(), RETRIES, false);
         let (mut has_served, mut proofs, mut first) = (!self.rpc.stands_aside(), 0, 0);
         // It serves without a witness's word; a witness has failed to reach it.
@@ -155,7 +155,7 @@ impl IdentityCheck {
                     self.set_serving(true);
                 }
             }
-            keeper.upgrade().filter(|_| may_lack_shards).into_iter().for_each(|keeper| keeper.doubt_drives());
+            repairer.upgrade().filter(|_| may_lack_shards).into_iter().for_each(|repairer| repairer.doubt_drives());
             if self.rpc.stands_aside() && !has_warned && since(begun) >= PATIENCE {
                 has_warned = self.warn(&follower, &found);
             }

@@ -94,14 +94,14 @@ impl<'a> Launch<'a> {
         expiries
     }
 
-    /// Audits, collects and repairs slots, and takes part in restores. Returns the keeper of this node's slots, and the client of all.
-    pub fn keep_slots(&mut self, member: &Membership, ready: &Readiness) -> (Arc<repair::Keeper>, storage::Client) {
+    /// Audits, collects and repairs slots, and takes part in restores. Returns the repairer of this node's slots, and the client of all.
+    pub fn keep_slots(&mut self, member: &Membership, ready: &Readiness) -> (Arc<repair::SlotRepairer>, storage::Client) {
         let (settings, Stores { host, storage, without_replicas, .. }) = (self.settings, self.stores);
         let (shards, walks, served) = (storage::Client::new(member.rpc.clone()), self.walks(), ready.clone());
         let reading = move || served.borrow().iter().flatten().map(|served: &S3Endpoint| served.reads.oldest()).max().unwrap_or_default();
         let (node, partitions) = (settings.node, &member.founded.partitions);
-        let keeper =
-            repair::Keeper::new(node, self.placement(), shards.clone(), storage.clone(), walks.clone(), partitions.clone(), reading);
+        let repairer =
+            repair::SlotRepairer::new(node, self.placement(), shards.clone(), storage.clone(), walks.clone(), partitions.clone(), reading);
         let auditor = repair::Auditor {
             node,
             placement: self.placement(),
@@ -111,37 +111,38 @@ impl<'a> Launch<'a> {
             round: settings.scrub_within,
             after: settings.audit_after,
         };
-        self.tasks.push(auditor.run_and_report(keeper.losses().clone()));
-        self.tasks.push(keeper.inventory().adopt_volumes(leads_root(host)));
-        self.tasks.push(keeper.inventory().remove_volumes(keeper.losses().clone(), leads_root(host)));
-        self.tasks.push(keeper.inventory().write_off_volumes(keeper.losses().clone(), leads_root(host)));
+        self.tasks.push(auditor.run_and_report(repairer.losses().clone()));
+        self.tasks.push(repairer.inventory().adopt_volumes(leads_root(host)));
+        self.tasks.push(repairer.inventory().remove_volumes(repairer.losses().clone(), leads_root(host)));
+        self.tasks.push(repairer.inventory().write_off_volumes(repairer.losses().clone(), leads_root(host)));
         let renewing =
-            lost_logs::renew(host.clone(), self.follower.drive_table.clone(), keeper.inventory(), &member.mounted, without_replicas);
+            lost_logs::renew(host.clone(), self.follower.drive_table.clone(), repairer.inventory(), &member.mounted, without_replicas);
         self.tasks.push(self.job("renew-logs").spawn_vital(renewing));
         self.tasks.push(self.job("restore").spawn_vital(restore::agent::serve(host, &self.follower)));
         self.tasks.push(task::spawn(mirror::watch(self.job(mirror::JOB), self.follower.clone())));
-        self.tasks.push(task::spawn(keeper.inventory().name_buckets(self.led())));
-        self.tasks.push(keeper.prove_records(settings.scrub_within, self.led()));
+        self.tasks.push(task::spawn(repairer.inventory().name_buckets(self.led())));
+        self.tasks.push(repairer.prove_records(settings.scrub_within, self.led()));
         let collector = repair::Collector { placement: self.placement(), storage: shards.clone(), walks, after: settings.collect_after };
         self.tasks.push(collector.run(self.led(), BTreeSet::new));
-        self.tasks.push(keeper.run(repair::ComparisonSchedule { round: settings.scrub_within, strays_stay: settings.rebuild_after.drive }));
         self.tasks
-            .push(self.job("check-identity").spawn_vital(member.identity.clone().run(self.follower.clone(), Arc::downgrade(&keeper))));
-        self.tasks.push(keeper.follow_map(consensus::inspect::stored_replicas));
-        (keeper, shards)
+            .push(repairer.run(repair::ComparisonSchedule { round: settings.scrub_within, strays_stay: settings.rebuild_after.drive }));
+        self.tasks
+            .push(self.job("check-identity").spawn_vital(member.identity.clone().run(self.follower.clone(), Arc::downgrade(&repairer))));
+        self.tasks.push(repairer.follow_map(consensus::inspect::stored_replicas));
+        (repairer, shards)
     }
 
     /// Scrubs the drives, answers requests for the node's report, and opens the monitoring port.
     pub async fn report(
         &mut self,
         member: &mut Membership,
-        keeper: &Arc<repair::Keeper>,
+        repairer: &Arc<repair::SlotRepairer>,
         ready: &Readiness,
     ) -> (Arc<Reporter>, ClusterView, watch::Receiver<ListenerState>) {
         let (settings, Stores { host, storage, .. }) = (self.settings, self.stores);
         let rounds = Arc::<storage::Rounds>::default();
         self.tasks.push(storage::scrub(storage.clone(), settings.scrub_within, rounds.clone()));
-        let reporter = Reporter::new(self.follower.drive_table.clone(), host, storage, keeper, rounds, take(&mut member.not_in_force));
+        let reporter = Reporter::new(self.follower.drive_table.clone(), host, storage, repairer, rounds, take(&mut member.not_in_force));
         reporter.note_stand_ins(settings.stand_ins);
         self.tasks.push(reporter.run(&member.rpc));
         let faults = settings.faults.iter().map(ToString::to_string).collect();
