@@ -7,6 +7,7 @@ use crate::schema::{COUNT, Fields, Schema, TEXTS};
 use crate::state::{ANSWER_WAIT, BRIEF_WAIT, STEP_MS, soon};
 use node_operator::answers::{DrainEffect, EncryptionKeyRow, GroupRow};
 use node_operator::operator::{DriveScrub, Hardware};
+use node_server::backup::BackupList;
 use node_server::health::overview::ListedDrive;
 use placement::MapEdit;
 use placement::movement::{DriveLoad, Movement};
@@ -109,6 +110,10 @@ pub struct DrainAnswer {
 
 pub async fn get_status(call: &Call) -> Outcome {
     Ok(serde_json::from_str(&call.state.overview().await.json()).expect("it was written as JSON"))
+}
+
+pub async fn get_backups(call: &Call) -> Outcome<BackupList> {
+    Ok(call.operator().backups(soon()).await?)
 }
 
 pub async fn get_hardware(call: &Call) -> Outcome<HardwareAnswer> {

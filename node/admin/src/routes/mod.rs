@@ -73,6 +73,7 @@ pub(super) const ROUTES: &[Route] = routes! {
     GET "/traffic" View "Requests, bytes and latency in the last hour" cluster::get_traffic(NONE) -> cluster::TRAFFIC;
     GET "/nodes" View "List the nodes" cluster::list_nodes(PAGED) -> Page(cluster::NODE);
     GET "/groups" View "List the metadata groups" cluster::list_groups(PAGED) -> Page(cluster::GROUP);
+    GET "/backups" View "The metadata backups and their schedule" cluster::get_backups(NONE) -> Described("As `keepstone backup list --json`");
     POST "/scrubs" Admin "Start a full scrub of one drive, or of all"
         cluster::start_scrubs(&[("drive?", COUNT)]) -> Object(&[("drives", List(&Described("As in `keepstone scrub --json`")))]);
     POST "/drains" Admin "Begin or cancel the drain of exactly one drive, node or zone"
