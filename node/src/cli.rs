@@ -12,6 +12,7 @@ pub mod audit;
 pub mod backup;
 pub mod bootstrap;
 pub mod bucket;
+pub mod bucket_restore;
 pub mod console;
 pub mod drive;
 pub mod drive_add;

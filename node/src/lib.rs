@@ -6,7 +6,7 @@ pub mod status;
 
 pub use crate::node::Node;
 pub use crate::settings::Settings;
-pub use node_operator::{answers, import, recover, restore, sizing, survey, takeover};
+pub use node_operator::{answers, bucket_restore, import, recover, restore, sizing, survey, takeover};
 pub use node_server::drives::{addition, replacement};
 pub use node_server::health::{missed_restores, overview};
 pub use node_server::notes::{map_note, waiting_note};

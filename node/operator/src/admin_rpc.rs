@@ -55,6 +55,18 @@ pub struct S3Port {
     pub certificate: Option<String>,
 }
 
+impl S3Port {
+    /// For a client on the node's machine, which pins the certificate.
+    pub(crate) fn endpoint(self, credentials: remote::Credentials) -> remote::Endpoint {
+        let S3Port { mut address, region, certificate } = self;
+        if address.ip().is_unspecified() {
+            address.set_ip(if address.is_ipv4() { std::net::Ipv4Addr::LOCALHOST.into() } else { std::net::Ipv6Addr::LOCALHOST.into() });
+        }
+        let url = format!("{}://{address}", if certificate.is_some() { "https" } else { "http" });
+        remote::Endpoint { url, region, credentials, trusted: certificate }
+    }
+}
+
 impl AdminQuestion {
     /// The answer of `node`, or why there is none.
     pub async fn ask<T: DeserializeOwned>(&self, rpc: &Rpc, node: NodeId, deadline: Instant) -> Result<T, String> {

@@ -2,6 +2,7 @@
 
 pub mod admin_rpc;
 pub mod answers;
+pub mod bucket_restore;
 pub mod import;
 pub mod operator;
 pub mod recover;

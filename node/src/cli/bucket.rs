@@ -2,7 +2,7 @@
 
 use crate::cli::list::{ListFlags, Listed, optional};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{ANSWER_WAIT, Failure, quota};
+use crate::cli::{ANSWER_WAIT, Failure, bucket_restore, quota};
 use clap::{Args, Subcommand};
 use gateway::gate::signing::format_iso;
 use node::operator::{BucketSummary, UsageScope};
@@ -49,6 +49,7 @@ pub enum BucketCommand {
         #[arg(long, value_name = "STATE", value_parser = ["enabled", "suspended"])]
         versioning: String,
     },
+    Restore(bucket_restore::RestoreFlags),
     /// Remove a bucket that holds no objects, old versions or delete markers. Its unfinished uploads are discarded
     Remove(BucketFlags),
 }
@@ -89,6 +90,7 @@ pub async fn run(command: BucketCommand) -> Result<(), Failure> {
             store.connect()?.set_bucket_versioning(&name, versioning == "enabled", ANSWER_WAIT).await?;
             println!("versioning of bucket {name} is {versioning}");
         }
+        BucketCommand::Restore(flags) => bucket_restore::run(flags).await?,
         BucketCommand::Remove(BucketFlags { store, name }) => {
             store.connect()?.remove_bucket(&name, ANSWER_WAIT).await?;
             println!("bucket {name} is removed");

@@ -3,7 +3,6 @@
 //! Always holds: the key's secret is never shown. A bucket accepts one import at a time, so a slow pass cannot undo a later one.
 
 use super::obstacle::{Attempt, ImportObstacle, retry};
-use crate::admin_rpc::S3Port;
 use crate::operator::{Error, Operator};
 use access::AccountId;
 use futures::TryFutureExt;
@@ -15,7 +14,6 @@ use protocol::NodeId;
 use remote::{Client, Credentials, Endpoint, Request};
 use runtime::time::{Instant, now};
 use sha2::{Digest, Sha256};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 /// The label of a key goes on with its bucket. Those of earlier releases end here.
@@ -38,20 +36,13 @@ impl<'a> ImportDestination<'a> {
     #[runtime::boxed(?Send)]
     pub async fn open(operator: &'a Operator, node: NodeId, account: Option<&str>) -> Result<Self, Error> {
         let no_port = |why: String| Error::Invalid(format!("{why}. Start node {node}, or run this command on another node"));
-        let S3Port { mut address, region, certificate } = operator.s3_port(node, soon()).await.map_err(no_port)?;
+        let port = operator.s3_port(node, soon()).await.map_err(no_port)?;
         operator.placement().require_level_of(placement::level::LEVEL_6, soon()).await?;
         if let Err(error) = operator.placement().require_level_of(placement::level::LEVEL_8, soon()).await {
             tracing::warn!(%error, "the cluster is below level 8, so the copies will not show the version ids of the source");
         }
         let (account, metadata) = (operator.account_id(account, soon()).await?, operator.metadata_writer(soon()).await?);
-        match address {
-            SocketAddr::V4(_) if address.ip().is_unspecified() => address.set_ip(Ipv4Addr::LOCALHOST.into()),
-            SocketAddr::V6(_) if address.ip().is_unspecified() => address.set_ip(Ipv6Addr::LOCALHOST.into()),
-            _ => {}
-        }
-        let credentials = Credentials { access_key: "unused".into(), secret_key: "unused".into(), session_token: None };
-        let url = format!("{}://{address}", if certificate.is_some() { "https" } else { "http" });
-        let endpoint = Endpoint { url, region, credentials, trusted: certificate };
+        let endpoint = port.endpoint(Credentials { access_key: "unused".into(), secret_key: "unused".into(), session_token: None });
         let client = Client::pinned(&endpoint).map_err(|error| no_port(error.to_string()))?;
         Ok(ImportDestination { operator, account, access_key: None, endpoint, client, metadata })
     }
