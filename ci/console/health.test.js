@@ -25,6 +25,7 @@ task("a killed drive turns red, and heals", link, async (tab) => {
   await tab.see("to rebuild", tab.region("Repair"));
   await tab.screenshots("drive-dead");
   await tab.page.locator(".drive.bad").click();
+  const command = (await tab.field("Command").inputValue()).split(" ").slice(1);
   await tab.screenshots("drive");
   await tab.press("Close");
   await tab.follow("Overview");
@@ -33,7 +34,7 @@ task("a killed drive turns red, and heals", link, async (tab) => {
   await tab.screenshots("trouble");
   await tab.follow("Hardware");
   mkdirSync(drive);
-  await keepstone("drive", "replace", drive);
+  await keepstone(...command);
   await tab.page.locator(".drive.good").nth(5).waitFor();
   await tab.page.locator(".bad").first().waitFor({ state: "detached" });
   assert.ok((await s3("GET", "kept", { key: "one" })) === body);

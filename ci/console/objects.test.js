@@ -26,7 +26,7 @@ task("dropped files and folders are uploaded, previewed, shared and deleted", li
   await open(tab, "photos", ["trip.txt"]);
   // More than one batch of the browser's folder reader.
   for (let index = 0; index < 101; index++) file(`trip/days/${index}.txt`, `day ${index}`);
-  const files = [join(folder, "trip"), file("grüße 1+1.txt", "hello"), file("empty", ""), file("screen.png", await tab.page.screenshot())];
+  const files = [join(folder, "trip"), file("grüße 1+1.txt", "hello"), file("empty", ""), file("screen", await tab.page.screenshot())];
   const devtools = await tab.page.context().newCDPSession(tab.page);
   for (const type of /** @type {const} */ (["dragEnter", "dragOver", "drop"])) {
     await devtools.send("Input.dispatchDragEvent", { type, x: 700, y: 400, data: { items: [], files, dragOperationsMask: 1 } });
@@ -37,7 +37,7 @@ task("dropped files and folders are uploaded, previewed, shared and deleted", li
   const saved = await tab.download("grüße");
   assert.deepEqual([saved.suggestedFilename(), readFileSync(await saved.path(), "utf8")], ["grüße 1+1.txt", "hello"]);
   await tab.screenshots("objects");
-  await tab.press("screen.png");
+  await tab.press("screen");
   await tab.top.getByAltText("Preview").waitFor();
   await tab.press("Add tag");
   await tab.confirm("Add", { Name: "place", Value: "Lisbon" });
@@ -46,6 +46,7 @@ task("dropped files and folders are uploaded, previewed, shared and deleted", li
   await tab.press("Close");
   await tab.press("Share", tab.row("grüße"));
   await tab.confirm("Create link");
+  await tab.see("works only on the node's own machine");
   assert.equal(await (await fetch(await tab.field("Link").inputValue())).text(), "hello");
   await tab.press("Close");
   await tab.press("Delete", tab.row("trip/"));
@@ -53,6 +54,8 @@ task("dropped files and folders are uploaded, previewed, shared and deleted", li
   await tab.screenshots("delete");
   await s3("PUT", "photos", { key: "trip/late" }, "not counted");
   await tab.confirm("Delete", { "Type “delete” to confirm": "delete" });
+  await tab.see("changes since the preview: 1 object");
+  await tab.press("Close");
   const left = await s3("GET", "photos", { prefix: "trip" });
   assert.deepEqual(left?.match(/(?<=<Key>)[^<]*/g), ["trip.txt", "trip/late"]);
   await tab.press("New folder");
@@ -94,6 +97,34 @@ task("an upload asks before it replaces, and versions bring objects back", link,
   assert.equal((await s3("GET", "versions", { versions: "" }))?.match(/<Version>/g)?.length, 3);
 });
 
+task("metadata is shown and edited, and an upload stores none of the browser's", link, async (tab) => {
+  await open(tab, "described");
+  await tab.upload(file("notes.txt", "text"));
+  await tab.press("Dismiss");
+  await tab.press("notes.txt");
+  await tab.press("Edit metadata");
+  assert.equal(await tab.field("Headers").inputValue(), "content-type: text/plain");
+  await tab.fill({ Headers: "content-type: text/csv\nowner: ann" });
+  await tab.press("Save");
+  await tab.see("is no header that S3 stores");
+  await tab.confirm("Save", { Headers: `content-type: text/csv\nx-amz-meta-owner: Zoë ${MARKUP}` });
+  await tab.press("notes.txt");
+  for (const text of ["text/csv", `Zoë ${MARKUP}`]) await tab.see(text);
+  await tab.screenshots("metadata");
+  assert.equal(await s3("GET", "described", { key: "notes.txt" }), "text");
+});
+
+task("a folder is sorted, and searched at any depth in any case", link, async (tab) => {
+  await open(tab, "sorted", ["a", "ccc", "bb", "deep/Tax Report"]);
+  const shows = (/** @type {string[]} */ ...names) =>
+    eventually(async () => assert.deepEqual(await tab.page.locator("td .name").allTextContents(), names));
+  await tab.fill({ Order: "Largest first" });
+  await shows("deep/", "ccc", "bb", "a");
+  await tab.fill({ "Find by prefix": "report" });
+  await tab.press("Search anywhere in names and subfolders");
+  await shows("deep/Tax Report");
+});
+
 task("an odd key is deleted, and its look-alike stays", link, async (tab) => {
   const odd = ["a/../kept", "a/./b", "a//b", "a/b ", "a/b\r", "a/\u0001", "a/%62", "a/c+d", "a/b&versionId=1#?", "a/<b>"];
   const kept = ["kept", "a/b", "a/b\n", "a/c d"];
@@ -118,7 +149,7 @@ task("markup in keys, tags, types and files runs nothing", link, async (tab) => 
   for (const [name, type] of Object.entries(types)) {
     await tab.press(name);
     await tab.see(type);
-    await tab.see(name === "a.png" ? "no preview" : script);
+    await tab.see(script);
     await tab.press("Close");
     const { headers } = await fetch((await tab.download(name)).url());
     assert.equal(headers.get("content-type"), "application/octet-stream");

@@ -183,7 +183,7 @@ task("only an empty bucket is deleted", link, async (tab) => {
   await tab.press("Delete bucket");
   await tab.fill({ "Type “old” to confirm": "old" });
   await tab.press("Delete");
-  await tab.dialog.getByRole("alert").waitFor();
+  await tab.see("Choose “Empty bucket” first");
   assert.equal(await s3("GET", "old", { key: "last" }), "archived");
   await s3("DELETE", "old", { key: "last" });
   await tab.confirm("Delete");
@@ -271,8 +271,8 @@ task("a user sees only what its key may, until the key is disabled", link, async
   await tab.follow("orders");
   await tab.press("Delete");
   await tab.press("Delete", tab.dialog);
-  await tab.see("could not be deleted");
-  await tab.press("Cancel");
+  await tab.see("Deleted 0 of 1 object");
+  await tab.press("Close");
   assert.equal(readFileSync(await (await tab.download("orders.csv")).path(), "utf8"), "1");
   await tab.follow("Buckets");
   await tab.press("Open by name");
@@ -292,7 +292,7 @@ task("a user sees only what its key may, until the key is disabled", link, async
 
 task("a view token is offered no change and no object", viewLink, async (tab) => {
   await s3("PUT", "viewed");
-  for (const name of ["Buckets", "viewed", "Access", "Accounts"]) {
+  for (const name of ["Copies", "Buckets", "viewed", "Access", "Accounts", "Tokens"]) {
     await tab.follow(name);
     assert.deepEqual(await tab.page.locator("main button").allTextContents(), []);
   }

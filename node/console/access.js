@@ -8,6 +8,7 @@ import { keys } from "./keys.js";
 import { policies, roles } from "./policies.js";
 import { policyTest } from "./policy_test.js";
 import { address, parameter } from "./route.js";
+import { tokens } from "./tokens.js";
 import { card, facts, heading, prose, tab } from "./widgets.js";
 
 const TABS = /** @type {const} */ ([
@@ -16,6 +17,7 @@ const TABS = /** @type {const} */ ([
   { name: "accounts", title: "Accounts", draw: accounts },
   { name: "roles", title: "Roles", draw: roles },
   { name: "policies", title: "Policies", draw: policies },
+  { name: "tokens", title: "Tokens", draw: tokens },
   { name: "test", title: "Test", draw: policyTest },
 ]);
 

@@ -7,7 +7,7 @@
  * @typedef {{scope: "view" | "admin" | "user", name: string, expires_ms: Maybe<number>, s3_url: Maybe<string>, region: string,
  *   account_name: Maybe<string>, user: Maybe<string>, policies: Maybe<string[]>, keys: Maybe<string[]>}} Session
  *
- * @typedef {{node: number, zone: string, answers: boolean, version: Maybe<string>, running_s: Maybe<number>,
+ * @typedef {{node: number, zone: string, address: Maybe<string>, answers: boolean, version: Maybe<string>, running_s: Maybe<number>,
  *   drives: Maybe<{file_system: Maybe<number>}[]>}} ClusterNode
  * @typedef {{counted: boolean, pending_bytes: number, seconds_left: Maybe<number>, waiting: string[]}} Reencoding
  * @typedef {{bucket: string, remote: string, all_counted: boolean, paused: boolean, backfilling: boolean, pending_versions: number,
@@ -46,9 +46,17 @@
  * @typedef {{access_key: string, name: string, enabled: boolean, account: Maybe<string>, user: Maybe<string>, policies: string[]}} Identity
  * @typedef {{arn: string, account: string, name: string, trust: string, policies: string[], duration_s_max: number,
  *   warning: Maybe<string>}} Role
+ * @typedef {{name: string, scope: string, created_ms: number, expires_ms: Maybe<number>}} Token
  *
- * @typedef {{session: Session, status: Status, hardware: Hardware, traffic: Traffic}} Answers
- * @typedef {{buckets: Bucket, accounts: Account, users: User, identities: Identity, roles: Role, policies: {name: string}}} Lists
+ * @typedef {{id: string, state: string, destination: Maybe<string>, bytes: Maybe<number>, held_until_ms: Maybe<number>,
+ *   held_bytes: number, failure: Maybe<string>}} Backup
+ * @typedef {{backups: Backup[], age_s: Maybe<number>, held_bytes: Maybe<number>, remote: Maybe<string>, every_s: Maybe<number>,
+ *   keep: Maybe<number>, failure: Maybe<string>}} Backups
+ * @typedef {{name: string, owner: string, url: string, buckets: string[]}} Remote
+ *
+ * @typedef {{session: Session, status: Status, hardware: Hardware, traffic: Traffic, backups: Backups}} Answers
+ * @typedef {{buckets: Bucket, accounts: Account, users: User, identities: Identity, roles: Role, policies: {name: string},
+ *   tokens: Token, replication: Link, remotes: Remote, keys: {name: string}}} Lists
  */
 
 export {};

@@ -7,6 +7,8 @@ import * as xml from "./xml.js";
 /** Several clusters may be behind one proxy. */
 const TOKEN = `keepstone-token:${location.pathname}`;
 const TIMEOUT_MS = 60_000;
+/** The pauses between the attempts add up to a minute, which outlasts a node's restart. */
+const ATTEMPTS_MAX = 7;
 export const PAGE_ITEMS = 100;
 
 /**
@@ -63,6 +65,25 @@ export async function send(url, request) {
     redraw();
   }
   throw refusal;
+}
+
+/** Whether the node, and not the request, is at fault. @param {unknown} error */
+export const mayPass = (error) => error instanceof Refusal && [0, 429, 500, 502, 503, 504].includes(error.status);
+
+/** @template Result @param {() => Promise<Result>} attempt @param {AbortSignal} signal */
+export async function retried(attempt, signal) {
+  for (let attempts = 1; ; attempts++) {
+    signal.throwIfAborted();
+    try {
+      return await attempt();
+    } catch (error) {
+      if (!mayPass(error) || signal.aborted || attempts === ATTEMPTS_MAX) throw error;
+    }
+    await new Promise((resume) => {
+      setTimeout(resume, 500 * 2 ** attempts);
+      signal.addEventListener("abort", resume);
+    });
+  }
 }
 
 /** Encodes the names in a path. @param {TemplateStringsArray} parts @param {string[]} names */

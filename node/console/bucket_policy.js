@@ -1,15 +1,21 @@
-// A bucket's policy, and the switch between public and private.
+// A bucket's policy, its public access block, and the switch between public and private.
 // Always holds: the switch grants nothing but downloads, not even for a moment. It removes only statements that its dialog has shown.
 
 /** @import { Bucket } from "./answers.js" */
 import { call, path, tolerate } from "./api.js";
 import { ask } from "./dialogs.js";
-import { div, element, paragraph } from "./dom.js";
+import { div, element, fill, paragraph, small } from "./dom.js";
 import { redraw } from "./route.js";
 import * as s3 from "./s3.js";
-import { badge, button, editor, field, notice } from "./widgets.js";
+import { badge, button, checkbox, editor, field, input, notice } from "./widgets.js";
 import * as xml from "./xml.js";
 
+const BLOCK_LABELS = {
+  BlockPublicAcls: "Refuse new public ACLs",
+  IgnorePublicAcls: "Ignore public ACLs",
+  BlockPublicPolicy: "Refuse a new public policy",
+  RestrictPublicBuckets: "Ignore a public policy",
+};
 const ACL_BLOCKS = ["BlockPublicAcls", "IgnorePublicAcls"];
 const POLICY_BLOCKS = ["BlockPublicPolicy", "RestrictPublicBuckets"];
 
@@ -23,13 +29,55 @@ const putPolicy = (bucket, body) =>
 /** @param {string} bucket */
 export async function bucketPolicy(bucket) {
   const policy = await fetchPolicy(bucket);
-  function edit() {
+  async function edit() {
     const text = editor(policy);
-    const content = field("Document", text, "AWS's JSON. Saving an empty text removes the policy, with all that it allows and denies.");
+    const blocks = await s3.setting(bucket, { publicAccessBlock: "" }).catch(tolerate(403));
+    const content = [
+      field("Document", text, "AWS's JSON. Saving an empty text removes the policy, with all that it allows and denies."),
+      POLICY_BLOCKS.some((name) => xml.text(blocks, name) === "true") &&
+        small("A public policy is refused or ignored now. To allow one, first choose “Edit block”."),
+    ];
     ask({ title: `Policy of ${bucket}`, content, verb: "Save", submit: () => putPolicy(bucket, text.value.trim()), done: redraw });
   }
   const summary = policy ? "It applies together with each caller's own policies." : "This bucket has no policy.";
   return [policy && element("pre", {}, policy), div("spread", summary, button("Edit policy", edit))];
+}
+
+/** @param {string} bucket */
+export async function publicAccessBlock(bucket) {
+  const stored = await s3.setting(bucket, { publicAccessBlock: "" });
+  const switches = Object.entries(BLOCK_LABELS).map(([name, label]) => ({ name, label, isOn: xml.text(stored, name) === "true" }));
+  async function edit() {
+    const [plan, warnings] = [await fetchPlan(bucket), div("stack")];
+    const boxes = switches.map((one) => ({ ...one, box: input({ checked: one.isOn, onchange: warn }) }));
+    const lifts = (/** @type {string} */ lifted) => boxes.some(({ name, isOn, box }) => name === lifted && isOn && !box.checked);
+    function warn() {
+      const statements = plan.policy ? element("pre", {}, JSON.stringify(plan.open, null, 2)) : "Your key may not read them.";
+      const revives = lifts("RestrictPublicBuckets") && (!plan.policy || plan.open.length > 0);
+      fill(
+        warnings,
+        revives && notice("warn", paragraph("The policy's statements for the public and for other accounts apply again:"), statements),
+        lifts("IgnorePublicAcls") && notice("warn", "Public ACLs of the bucket and its objects apply again, if ACLs are enabled."),
+      );
+    }
+    async function submit() {
+      await requirePlan(bucket, plan);
+      await block(
+        bucket,
+        boxes.filter(({ box }) => box.checked).map(({ name }) => name),
+      );
+    }
+    const content = [...boxes.map(({ label, box }) => checkbox(label, box)), warnings];
+    ask({ title: `Public access block of ${bucket}`, content, verb: "Save", submit, done: redraw });
+  }
+  const states = switches.map(({ label, isOn }) => div("spread", label, badge(isOn ? "accent" : "plain", isOn ? "On" : "Off")));
+  return [div("tight", states), div("spread", small("The account's block applies too."), button("Edit block", edit))];
+}
+
+/** @param {string} bucket @param {Plan} shown */
+async function requirePlan(bucket, shown) {
+  if (JSON.stringify(await fetchPlan(bucket)) !== JSON.stringify(shown))
+    throw new Error("The policy has changed meanwhile. Nothing was done. Cancel, and try again.");
 }
 
 /** Nothing if the caller may not know. @param {Bucket} bucket */
@@ -53,8 +101,7 @@ export async function publicAccess(name) {
     const warning = "These statements grant access to the public or to other accounts. They are removed from the policy.";
     const removal = others.length > 0 && div("stack", notice("warn", warning), element("pre", {}, JSON.stringify(others, null, 2)));
     async function submit() {
-      if (JSON.stringify(await fetchPlan(name)) !== JSON.stringify(plan))
-        throw new Error("The policy has changed meanwhile. Nothing was done. Cancel, and try again.");
+      await requirePlan(name, plan);
       await (bucket.public ? makePrivate(name, plan) : makePublic(name, plan));
     }
     ask({ title: `${verb}: ${name}`, content: [paragraph(effect), removal], verb, danger: !bucket.public, submit, done: redraw });
@@ -122,5 +169,5 @@ async function makePublic(bucket, plan) {
 /** @param {string} bucket @param {string[]} names */
 function block(bucket, names) {
   const flags = [...ACL_BLOCKS, ...POLICY_BLOCKS].map((name) => xml.tag(name, `${names.includes(name)}`));
-  return s3.request("PUT", bucket, { publicAccessBlock: "" }, s3.checksummed(xml.tag("PublicAccessBlockConfiguration", ...flags)));
+  return s3.putSetting(bucket, "publicAccessBlock", xml.tag("PublicAccessBlockConfiguration", ...flags));
 }

@@ -13,6 +13,7 @@ import { objects } from "./objects.js";
 import { bytesUsed, objectsUsed } from "./quota.js";
 import { address, parameter } from "./route.js";
 import * as s3 from "./s3.js";
+import { unfinished } from "./unfinished.js";
 import { addButton, badge, button, empty, field, heading, input, searchBox, tab, table } from "./widgets.js";
 
 export function buckets() {
@@ -41,12 +42,14 @@ function row(bucket) {
 /** @param {string} bucket */
 function oneBucket(bucket) {
   if (!isAdmin() && !isUser()) return [heading(bucket), bucketUsage(bucket)];
-  const inSettings = parameter("tab") === "settings";
+  const chosen = parameter("tab");
   const tabs = [
-    tab("Objects", address("buckets", { bucket }), !inSettings),
-    tab("Settings", address("buckets", { bucket, tab: "settings" }), inSettings),
+    tab("Objects", address("buckets", { bucket }), !chosen),
+    tab("Unfinished uploads", address("buckets", { bucket, tab: "uploads" }), chosen === "uploads"),
+    tab("Settings", address("buckets", { bucket, tab: "settings" }), chosen === "settings"),
   ];
-  return [heading(bucket), element("nav", "tabs", tabs), inSettings ? bucketSettings(bucket) : objects(bucket, parameter("prefix"))];
+  const draw = chosen === "settings" ? bucketSettings : chosen === "uploads" ? unfinished : objects;
+  return [heading(bucket), element("nav", "tabs", tabs), draw(bucket, parameter("prefix"))];
 }
 
 async function createBucket() {

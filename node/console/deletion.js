@@ -1,76 +1,128 @@
-// Deleting and undeleting objects. Always holds: only keys that the question counted are deleted.
+// Deleting and undeleting objects, and emptying a bucket.
+// Always holds: a key's current version goes last, and only if no older one was refused. So a deletion of all versions brings none back.
 
+/** @import { Run, Step, Work } from "./bulk.js" */
 /** @import { Entry } from "./s3.js" */
-import { tolerate } from "./api.js";
-import { ask, toast, typedConfirmation } from "./dialogs.js";
-import { div, element, fill, literal, paragraph } from "./dom.js";
-import { count, number, size, sum } from "./format.js";
+import { retried, tolerate } from "./api.js";
+import { named, propose } from "./bulk.js";
+import { toast, typedConfirmation } from "./dialogs.js";
+import { paragraph } from "./dom.js";
+import { count, size } from "./format.js";
 import * as s3 from "./s3.js";
-import { bar, notice } from "./widgets.js";
-import * as xml from "./xml.js";
-
-const TARGETS_MAX = 100_000;
-const BATCH_TARGETS = 250;
-const NAMED_MAX = 5;
+import { abort } from "./unfinished.js";
+import { facts, notice } from "./widgets.js";
 
 /** @param {{bucket: string, versions: boolean, reload: () => unknown}} place @param {Entry[]} chosen */
 export async function askToDelete({ bucket, versions, reload }, chosen) {
-  const targets = await expand(bucket, chosen, versions);
-  const versioning = await s3.setting(bucket, { versioning: "" }).catch(tolerate(403));
-  const isPermanent = versions || xml.text(versioning, "Status") !== "Enabled";
-  const what = count(targets.length, versions ? "version" : "object");
-  const names = targets.slice(0, NAMED_MAX).map(({ key }) => element("li", {}, literal(key)));
-  const progress = div("stack");
-  const content = [
-    paragraph(`${size(sum(targets.map(({ bytes }) => bytes)))} in ${bucket}:`),
-    element("ul", {}, names, targets.length > NAMED_MAX && element("li", {}, `and ${number(targets.length - NAMED_MAX)} more`)),
-    isPermanent
-      ? notice("warn", "This cannot be undone.")
-      : paragraph("The bucket keeps versions. You can undelete under “Show versions”."),
-    versions && targets.some(({ latest }) => latest) && paragraph("Where an older version remains, it becomes the current one."),
-    isPermanent && targets.length > 1 && typedConfirmation("delete"),
-    progress,
-  ];
-  let deleted = 0;
-  /** @param {AbortSignal} closed */
-  async function submit(closed) {
-    try {
-      while (deleted < targets.length && !closed.aborted) {
-        const batch = targets.slice(deleted, deleted + BATCH_TARGETS);
-        await s3.remove(bucket, batch);
-        deleted += batch.length;
-        fill(progress, bar("Deleted", deleted / targets.length));
-      }
-    } finally {
-      await reload();
-    }
+  const isPermanent = versions || (await s3.versioning(bucket).catch(tolerate(403))) !== "Enabled";
+  const noun = versions ? "version" : "object";
+  async function* entries(/** @type {AbortSignal} */ signal) {
+    for (const entry of chosen) yield* entry.kind === "folder" ? s3.walk(bucket, { prefix: entry.key, versions }, signal) : [entry];
   }
-  ask({
-    title: `Delete ${what}?`,
-    content,
-    verb: "Delete",
-    danger: true,
-    submit,
-    done: () => toast(`Deleted ${number(deleted)} of ${what}`),
+  await propose({
+    ...deletion(bucket, entries, reload),
+    noun,
+    idle: () => "The folder is empty.",
+    question: ({ all, of }) => ({
+      title: `Delete ${count(all.count, noun)}?`,
+      content: [
+        paragraph(`${size(all.bytes)} in ${bucket}:`),
+        named(all),
+        isPermanent
+          ? notice("warn", "This cannot be undone.")
+          : paragraph("The bucket keeps versions. You can undelete under “Show versions”, or restore the folder to an earlier time."),
+        versions && of("current").count > 0 && paragraph("Where an older version remains, it becomes the current one."),
+        isPermanent && all.count > 1 && typedConfirmation("delete"),
+      ],
+      verb: "Delete",
+      danger: true,
+    }),
   });
 }
 
-/** Replaces folders by what they hold. @param {string} bucket @param {Entry[]} chosen @param {boolean} versions */
-async function expand(bucket, chosen, versions) {
-  const targets = chosen.filter(({ kind }) => kind !== "folder");
-  for (const { key } of chosen.filter(({ kind }) => kind === "folder")) {
-    let cursor = "";
-    do {
-      const page = await s3.list(bucket, { prefix: key, cursor, versions, limit: 1000 });
-      targets.push(...page.entries);
-      if (targets.length > TARGETS_MAX)
-        throw new Error(`Nothing was deleted. For more than ${count(TARGETS_MAX, "object")}, add a lifecycle rule.`);
-      cursor = page.next;
-      if (cursor) toast(`Counting: ${number(targets.length)}`);
-    } while (cursor);
+/** Deletes all versions, and aborts all uploads. @param {string} bucket @param {() => unknown} reload */
+export function askToEmpty(bucket, reload) {
+  async function* entries(/** @type {AbortSignal} */ signal) {
+    yield* s3.walk(bucket, { prefix: "", versions: true }, signal);
+    yield* s3.walk(bucket, { prefix: "", uploads: true }, signal);
   }
-  // Current versions go last, so that an interrupted deletion brings no older one back.
-  return targets.sort((a, b) => Number(a.latest) - Number(b.latest));
+  return propose({
+    ...deletion(bucket, entries, reload),
+    noun: "item",
+    idle: () => "The bucket is empty.",
+    question: ({ all, of }) => ({
+      title: `Empty ${bucket}?`,
+      content: [
+        facts({
+          Current: count(of("current").count, "version"),
+          Old: count(of("old").count, "version"),
+          Size: size(all.bytes),
+          Unfinished: count(of("upload").count, "upload"),
+        }),
+        notice("warn", "All objects, old versions and delete markers are deleted. This cannot be undone."),
+        paragraph("The bucket keeps its settings. Locked versions stay, and are listed afterwards."),
+        typedConfirmation(bucket),
+      ],
+      verb: "Empty",
+      danger: true,
+    }),
+  });
+}
+
+/**
+ * @param {string} bucket @param {(signal: AbortSignal) => AsyncIterable<Entry>} entries @param {() => unknown} reload
+ * @returns {Pick<Work, "past" | "steps" | "act" | "end">}
+ */
+function deletion(bucket, entries, reload) {
+  /** @param {AbortSignal} signal */
+  async function* steps(signal) {
+    /** @type {Step | undefined} */
+    let current;
+    for await (const entry of entries(signal)) {
+      if (current && (entry.latest || entry.key !== current.entry.key)) {
+        yield current;
+        current = undefined;
+      }
+      if (entry.kind === "upload") yield { kind: "upload", entry };
+      else if (entry.latest) current = { kind: "current", entry };
+      else yield { kind: "old", entry };
+    }
+    if (current) yield current;
+  }
+  /** Keys of which an old version stays. */
+  const kept = new Set();
+  /** @param {Step[]} batch @param {Run} run */
+  async function act(batch, run) {
+    const having = (/** @type {string} */ kind) => batch.filter((step) => step.kind === kind);
+    for (const key of await remove(bucket, having("old"), run)) kept.add(key);
+    const isKept = (/** @type {Step} */ step) => kept.has(step.entry.key);
+    for (const step of having("current").filter(isKept))
+      run.fail(step, "It was kept, because an older version stays and would take its place.");
+    await remove(
+      bucket,
+      having("current").filter((step) => !isKept(step)),
+      run,
+    );
+    await run.each(having("upload"), ({ entry }) => retried(() => abort(bucket, entry), run.signal));
+  }
+  return { past: "Deleted", steps, act, end: async () => reload() };
+}
+
+/** Returns the keys of those that failed. @param {string} bucket @param {Step[]} steps @param {Run} run */
+async function remove(bucket, steps, run) {
+  const targets = steps.map((step) => {
+    const { key, versionId, latest, etag } = step.entry;
+    // No other object can take the place of a numbered version.
+    return { step, key, versionId, etag: latest && (versionId ?? "null") === "null" ? etag : "" };
+  });
+  const refused = await retried(() => s3.remove(bucket, targets), run.signal);
+  // A condition needs the right to read, which a key that only cleans up lacks.
+  const denied = targets.filter((target) => target.etag && refused.get(target)?.status === 403);
+  for (const target of denied) refused.delete(Object.assign(target, { etag: "" }));
+  for (const [target, error] of await s3.remove(bucket, denied)) refused.set(target, error);
+  run.done += steps.length - refused.size;
+  for (const [{ step }, error] of refused) run.fail(step, error.status === 412 ? "It was replaced after it was listed." : error);
+  return [...refused.keys()].map(({ key }) => key);
 }
 
 /** Removes the delete markers above the newest version. @param {string} bucket @param {string} key */
@@ -78,6 +130,6 @@ export async function undelete(bucket, key) {
   const { entries } = await s3.versions(bucket, key, "", 1000);
   const newest = entries.findIndex(({ kind }) => kind === "object");
   if (newest < 0) throw new Error("This key has only delete markers: there is no version to bring back.");
-  await s3.remove(bucket, entries.slice(0, newest));
+  for (const error of (await s3.remove(bucket, entries.slice(0, newest))).values()) throw error;
   toast("The object is back");
 }

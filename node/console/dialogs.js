@@ -73,13 +73,14 @@ export function typedConfirmation(word) {
   return field(`Type “${word}” to confirm`, typed);
 }
 
-/** @param {string} text */
-export function toast(text) {
+/** @param {string} text @param {boolean} waits It stays until the next click or key, as the reader may be away. */
+export function toast(text, waits = false) {
   document.querySelector(".toast")?.remove();
   const shown = element("div", { className: "toast", role: "status", popover: "manual" }, text);
   document.body.append(shown);
   shown.showPopover();
-  setTimeout(() => shown.remove(), 3000);
+  if (waits) for (const name of ["pointerdown", "keydown"]) addEventListener(name, () => shown.remove(), { once: true });
+  else setTimeout(() => shown.remove(), 3000);
 }
 
 /** @param {string} label @param {string} value */

@@ -3,14 +3,14 @@
 /** @import { ClusterNode, Drive, Maybe, Status } from "./answers.js" */
 import { activity } from "./activity.js";
 import { call, get, isAdmin } from "./api.js";
-import { ask, openDialog, toast } from "./dialogs.js";
-import { div, element, paragraph, small } from "./dom.js";
+import { ask, copyable, openDialog, toast } from "./dialogs.js";
+import { div, element, literal, paragraph, small } from "./dom.js";
 import { capitalized, count, date, duration, number, size } from "./format.js";
 import { icon } from "./icons.js";
 import { polled } from "./loading.js";
 import { verdict } from "./overview.js";
 import { redraw } from "./route.js";
-import { badge, bar, button, card, facts, heading, prose } from "./widgets.js";
+import { badge, bar, button, card, facts, heading, notice, prose } from "./widgets.js";
 
 export function hardware() {
   const drawActivity = activity();
@@ -77,7 +77,11 @@ function details(id, drives, status) {
   });
   const cancel = () => call("POST", "drains", { drive: id, cancel: true }).then(redraw);
   const draining = drive.membership === "draining" ? button("Cancel drain", cancel) : button("Drain", () => drain(id));
+  const node = status.nodes.find(({ node }) => node === drive.node);
+  if (["closed", "lost"].includes(drive.state)) return [replacement(drive, node), known];
+  if (node?.answers === false) return [silence(node), known];
   return [
+    ["hung", "failing"].includes(drive.state) && replacement(drive, node),
     known,
     isAdmin() &&
       div(
@@ -86,6 +90,44 @@ function details(id, drives, status) {
         draining,
       ),
   ];
+}
+
+/** @param {ClusterNode | undefined} node */
+const machineOf = (node) => (node?.address && !node.address.endsWith(":0") ? `node ${node.node} (${node.address})` : "its machine");
+
+/** @param {Drive} drive @param {ClusterNode | undefined} node */
+function replacement({ drive, folder, state }, node) {
+  const place = folder ?? "FOLDER";
+  const quoted = /^[\w./-]+$/.test(place) ? place : `'${place.replaceAll("'", "'\\''")}'`;
+  const steps = [
+    state === "closed" && "If the disk is only unmounted or its folder was moved, put it back. That needs no rebuild.",
+    ["hung", "failing"].includes(state) && "If it does not recover, stop the node, unless that has closed the drive.",
+    [
+      "Unmount the old disk, and mount an empty one at ",
+      element("code", {}, literal(place)),
+      ", owned by the node's user. If drives are plain folders, an empty folder will do.",
+    ],
+    [`On ${machineOf(node)}, run the command below. If the node is stopped, start it then.`],
+    "Watch Repair on this screen. Keep the old disk until all is well.",
+  ];
+  const list = element(
+    "ol",
+    "tight",
+    steps.map((step) => step && element("li", {}, step)),
+  );
+  return div(
+    "stack",
+    element("h3", {}, "Replace this drive"),
+    list,
+    copyable("Command", `keepstone drive replace ${quoted} --drive ${drive}`),
+  );
+}
+
+/** @param {ClusterNode} node */
+function silence(node) {
+  const advice =
+    "If the machine is dead, restore its configuration and secrets on a new one, and run `keepstone drive replace FOLDER` there for each drive.";
+  return notice("bad", paragraph(`The node does not answer. Check ${machineOf(node)}, and start it again.`), paragraph(prose(advice)));
 }
 
 /** @param {number} [drive] */

@@ -43,7 +43,7 @@ export async function lifecycle(bucket) {
 }
 
 /** @param {Element} rule */
-function scope(rule) {
+export function scope(rule) {
   const conditions = [
     text(rule, "Prefix") && `keys that begin with “${text(rule, "Prefix")}”`,
     ...all(rule, "Tag").map((pair) => `tag ${text(pair, "Key")}=${text(pair, "Value")}`),

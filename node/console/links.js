@@ -5,7 +5,7 @@ import { call } from "./api.js";
 import { ask, copyable, openDialog } from "./dialogs.js";
 import { element, literal, paragraph, small } from "./dom.js";
 import { date } from "./format.js";
-import { field, select } from "./widgets.js";
+import { field, notice, prose, select } from "./widgets.js";
 
 /** The browser streams it to disk. @param {string} bucket @param {Target} target */
 export async function download(bucket, { key, versionId }) {
@@ -28,6 +28,20 @@ export function share(bucket, { key, versionId }) {
     ],
     verb: "Create link",
     submit: () => call("POST", "shares", { bucket, key, version: versionId, expires_s: Number(lifetime.value) }),
-    done: ({ url, expires_ms }) => openDialog("Shared link", [copyable("Link", url), small(`It expires on ${date(expires_ms)}.`)]),
+    done: ({ url, expires_ms }) =>
+      openDialog("Shared link", [loopbackWarning(url), copyable("Link", url), small(`It expires on ${date(expires_ms)}.`)]),
   });
+}
+
+/** @param {string} url */
+function loopbackWarning(url) {
+  const advice = "This link works only on the node's own machine. To share with others, an operator must set `public_url` under `[s3]`.";
+  return /^(localhost|127(\.\d+){3}|\[::1\])$/.test(new URL(url).hostname) && notice("warn", paragraph(prose(advice)));
+}
+
+/** Hands a file that was made here to the browser's downloads. @param {string} name @param {Blob} content */
+export function save(name, content) {
+  const href = URL.createObjectURL(content);
+  element("a", { href, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
 }

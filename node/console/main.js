@@ -4,6 +4,7 @@
 import { access } from "./access.js";
 import { get, isUser, login, setToken, token } from "./api.js";
 import { buckets } from "./buckets.js";
+import { copies } from "./copies.js";
 import { ask, openDialog } from "./dialogs.js";
 import { div, element, fill, paragraph, small } from "./dom.js";
 import { count, reason } from "./format.js";
@@ -18,6 +19,7 @@ import { brand, button, iconButton, notice, prose, tab } from "./widgets.js";
 const SCREENS = /** @type {const} */ ([
   { name: "overview", title: "Overview", icon: "overview", draw: overview, forUsers: false },
   { name: "hardware", title: "Hardware", icon: "node", draw: hardware, forUsers: false },
+  { name: "copies", title: "Copies", icon: "copy", draw: copies, forUsers: false },
   { name: "buckets", title: "Buckets", icon: "bucket", draw: buckets, forUsers: true },
   { name: "access", title: "Access", icon: "key", draw: access, forUsers: true },
 ]);

@@ -3,23 +3,24 @@
 /** @import { Entry, Target } from "./s3.js" */
 import { askToDelete, undelete } from "./deletion.js";
 import { ask, openDialog } from "./dialogs.js";
-import { div, element, literal, paragraph, small } from "./dom.js";
+import { div, element, literal, small } from "./dom.js";
 import { count, date, size } from "./format.js";
 import { icon } from "./icons.js";
 import { download, share } from "./links.js";
 import { loaded, paged } from "./loading.js";
+import { editMetadata, metadataFacts } from "./metadata.js";
+import { makeCurrent } from "./restoring.js";
 import * as s3 from "./s3.js";
 import { badge, button, facts, field, figure, iconButton, input, table } from "./widgets.js";
 import * as xml from "./xml.js";
 
-const IMAGE_TYPES = ["image/png", "image/jpeg", "image/gif", "image/webp"];
+/** By their first bytes, since many clients store no type. */
+const IMAGE_TYPES = { "image/png": /^\x89PNG/, "image/jpeg": /^\xff\xd8\xff/, "image/gif": /^GIF8[79]a/, "image/webp": /^RIFF.{4}WEBP/s };
 const IMAGE_BYTES_MAX = 16 << 20;
 const TEXT_BYTES_MAX = 64 << 10;
-/** A copy loses these unless the request repeats them. */
-const COPIED_HEADERS = ["x-amz-storage-class", "x-amz-server-side-encryption", "x-amz-server-side-encryption-aws-kms-key-id"];
 
 /** @param {string} bucket @param {Entry} entry @param {() => unknown} changed */
-export function openObject(bucket, { key, versionId, kind }, changed) {
+export function openObject(bucket, { key, versionId, kind, latest }, changed) {
   const target = { key, versionId };
   function reload() {
     dialog.close();
@@ -35,12 +36,13 @@ export function openObject(bucket, { key, versionId, kind }, changed) {
       next,
     };
   });
-  const parts = kind === "marker" ? [] : [loaded(() => summary(bucket, target, reload)), element("h3", {}, "Tags"), tags(bucket, target)];
+  const parts =
+    kind === "marker" ? [] : [loaded(() => summary(bucket, target, latest, reload)), element("h3", {}, "Tags"), tags(bucket, target)];
   const dialog = openDialog(literal(key), [...parts, element("h3", {}, "Versions"), history], "drawer");
 }
 
-/** @param {string} bucket @param {Target} target @param {() => unknown} reload */
-async function summary(bucket, target, reload) {
+/** @param {string} bucket @param {Target} target @param {boolean} isCurrent @param {() => unknown} reload */
+async function summary(bucket, target, isCurrent, reload) {
   const { headers } = await s3.request("HEAD", bucket, target);
   const [bytes, type] = [Number(headers.get("content-length")), headers.get("x-keepstone-content-type") ?? ""];
   const storageClass = headers.get("x-amz-storage-class") ?? "STANDARD";
@@ -55,6 +57,8 @@ async function summary(bucket, target, reload) {
     Encryption: headers.get("x-amz-server-side-encryption"),
     Locked: lockedUntil && `${headers.get("x-amz-object-lock-mode")} until ${date(lockedUntil)}`,
     "Legal hold": headers.get("x-amz-object-lock-legal-hold"),
+    Replication: headers.get("x-amz-replication-status"),
+    ...metadataFacts(headers),
   });
   if (["GLACIER", "DEEP_ARCHIVE"].includes(storageClass) && !headers.has("x-amz-restore")) {
     const week = s3.checksummed(xml.tag("RestoreRequest", xml.tag("Days", "7")));
@@ -67,19 +71,23 @@ async function summary(bucket, target, reload) {
       "row",
       save,
       button([icon("share"), "Share"], () => share(bucket, target)),
+      isCurrent && button("Edit metadata", () => editMetadata(bucket, target.key, reload)),
     ),
-    bytes > 0 && loaded(() => preview(bucket, target, type, bytes)),
+    bytes > 0 && loaded(() => preview(bucket, target, bytes)),
     known,
   ];
 }
 
-/** @param {string} bucket @param {Target} target @param {string} type @param {number} bytes */
-async function preview(bucket, target, type, bytes) {
-  const isImage = IMAGE_TYPES.includes(type) && bytes <= IMAGE_BYTES_MAX;
-  const range = `bytes=0-${(isImage ? IMAGE_BYTES_MAX : TEXT_BYTES_MAX) - 1}`;
-  const body = await (await s3.request("GET", bucket, target, { headers: { range } })).arrayBuffer();
+/** @param {string} bucket @param {Target} target @param {number} bytes */
+async function preview(bucket, target, bytes) {
+  const first = async (/** @type {number} */ most) =>
+    (await s3.request("GET", bucket, target, { headers: { range: `bytes=0-${most - 1}` } })).arrayBuffer();
+  const start = await first(TEXT_BYTES_MAX);
+  const magic = String.fromCharCode(...new Uint8Array(start.slice(0, 12)));
+  const type = Object.entries(IMAGE_TYPES).find(([, pattern]) => pattern.test(magic))?.[0];
   const none = small("There is no preview of this file.");
-  if (isImage) {
+  if (type && bytes <= IMAGE_BYTES_MAX) {
+    const body = bytes > TEXT_BYTES_MAX ? await first(IMAGE_BYTES_MAX) : start;
     const image = element("img", { className: "preview", alt: "Preview", src: URL.createObjectURL(new Blob([body], { type })) });
     const shown = await image.decode().then(
       () => image,
@@ -88,7 +96,7 @@ async function preview(bucket, target, type, bytes) {
     URL.revokeObjectURL(image.src);
     return shown;
   }
-  const text = new TextDecoder().decode(body, { stream: true });
+  const text = new TextDecoder().decode(start, { stream: true });
   if (text.includes("\0") || text.includes("\ufffd")) return none;
   return [element("pre", {}, text), bytes > TEXT_BYTES_MAX && small(`The first ${size(TEXT_BYTES_MAX)}.`)];
 }
@@ -138,18 +146,4 @@ function versionRow(bucket, entry, reload) {
     figure(isMarker ? "Delete marker" : size(entry.bytes)),
     actions,
   ];
-}
-
-/** @param {string} bucket @param {Entry} entry @param {() => unknown} done */
-function makeCurrent(bucket, { key, versionId, modified }, done) {
-  async function submit() {
-    const versioning = xml.text(await s3.setting(bucket, { versioning: "" }), "Status");
-    if (versioning !== "Enabled") throw new Error("The copy could replace the current version permanently. Enable versioning first.");
-    const source = await s3.request("HEAD", bucket, { key, versionId });
-    const headers = [...source.headers].filter(([name]) => COPIED_HEADERS.includes(name));
-    headers.push(["x-amz-copy-source", `${bucket}/${encodeURIComponent(key)}?versionId=${versionId}`]);
-    await s3.result(await s3.request("PUT", bucket, { key }, { headers, signal: null }));
-  }
-  const content = paragraph(`A copy of the version of ${date(modified)} becomes the current one. All versions stay.`);
-  ask({ title: "Make this version current?", content, verb: "Copy", submit, done });
 }

@@ -1,20 +1,32 @@
 // The objects of one folder, a page at a time.
 
 /** @import { Entry } from "./s3.js" */
+import { openActions } from "./actions_menu.js";
+import { tolerate } from "./api.js";
 import { askToDelete, undelete } from "./deletion.js";
 import { ask } from "./dialogs.js";
 import { div, element, literal } from "./dom.js";
-import { date, size } from "./format.js";
+import { count, date, size } from "./format.js";
 import { icon } from "./icons.js";
 import { download, share } from "./links.js";
 import { paged } from "./loading.js";
+import { lockWarning } from "./lock.js";
 import { openObject } from "./object_details.js";
+import { askToRestore } from "./restoring.js";
 import { address, parameter } from "./route.js";
 import * as s3 from "./s3.js";
+import { findAnywhere, listInOrder } from "./search.js";
 import { droppedFiles, enqueue, whenUploaded } from "./uploads.js";
-import { badge, button, checkbox, empty, field, figure, iconButton, input, searchBox, table } from "./widgets.js";
+import { badge, button, checkbox, empty, field, figure, iconButton, input, searchBox, select, table } from "./widgets.js";
 
 /** @typedef {{bucket: string, prefix: string, versions: boolean, reload: () => unknown}} Folder */
+
+/** @type {[string, string][]} */
+const ORDERS = [
+  ["", "By name"],
+  ["newest", "Newest first"],
+  ["largest", "Largest first"],
+];
 
 /** @param {Folder} folder @param {string} prefix */
 const addressOf = ({ bucket, versions }, prefix) => address("buckets", { bucket, prefix, versions: versions ? "yes" : "" });
@@ -24,35 +36,77 @@ export function objects(bucket, prefix) {
   const versions = Boolean(parameter("versions"));
   /** @type {Folder} */
   const folder = { bucket, prefix, versions, reload: () => listing.reload() };
-  const search = searchBox("Find by prefix", () => listing.restart());
+  const search = searchBox("Find by prefix", () => {
+    isAnywhere = false;
+    return listing.restart();
+  });
+  const order = Object.assign(select(ORDERS), { ariaLabel: "Order", onchange: () => listing.restart() });
+  let isAnywhere = false;
+  function searchAnywhere() {
+    isAnywhere = true;
+    return listing.restart();
+  }
+  /** @param {string} cursor */
+  function fetchPage(cursor) {
+    order.disabled = isAnywhere;
+    if (isAnywhere) return findAnywhere(bucket, { prefix, cursor, versions }, search.value);
+    const wanted = { prefix: prefix + search.value, cursor, delimiter: "/", versions };
+    return order.value ? listInOrder(bucket, wanted, order.value) : s3.list(bucket, wanted);
+  }
   const listing = paged(async (cursor) => {
-    const { entries, next } = await s3.list(bucket, { prefix: prefix + search.value, cursor, delimiter: "/", versions });
+    const { entries, next } = await fetchPage(cursor);
     const shown = entries.filter((entry) => entry.key !== prefix || entry.bytes > 0);
-    if (shown.length > 0) return { content: entryTable(folder, shown), next };
-    if (search.value)
-      return { content: empty("folder", "No key matches", "The search compares the beginning of names, with their case."), next };
-    return {
-      content: empty("upload", next ? "Nothing on this page" : "Nothing here yet", "Drop files or folders here to upload them."),
-      next,
-    };
+    /** @type {import("./dom.js").Content} */
+    const wider = search.value && !isAnywhere && div("row", button("Search anywhere in names and subfolders", searchAnywhere));
+    if (shown.length > 0) return { content: [entryTable(folder, shown), wider], next };
+    if (next) return { content: empty("folder", "Nothing on this page", "More keys follow."), next };
+    if (!search.value) return { content: await emptyFolder(folder) };
+    const advice = isAnywhere ? "No name here or below has this text." : "The search compares the beginning of names, with their case.";
+    return { content: [empty("folder", "No key matches", advice), wider] };
   });
   const toggle = input({ checked: versions, onchange: () => location.assign(addressOf({ ...folder, versions: !versions }, prefix)) });
   const actions = div(
     "row",
+    button("More", () => openActions({ bucket, key: prefix, isFolder: true }, folder.reload)),
     button("New folder", () => createFolder(folder)),
     button("Upload folder", () => pickFiles(folder, true)),
     button([icon("upload"), "Upload"], () => pickFiles(folder, false), "primary"),
   );
-  const tools = div("spread", div("spread", search, checkbox("Show versions", toggle)), actions);
+  const tools = div("spread", div("spread", search, order, checkbox("Show versions", toggle)), actions);
   const browser = div("browser stack", prefix && breadcrumbs(folder), tools, listing);
   browser.ondragover = () => browser.classList.add("dropping");
   browser.ondragleave = () => browser.classList.remove("dropping");
   browser.ondrop = async ({ dataTransfer }) => {
     browser.classList.remove("dropping");
-    if (dataTransfer) enqueue(bucket, prefix, await droppedFiles(dataTransfer));
+    if (dataTransfer) await upload(folder, await droppedFiles(dataTransfer));
   };
   whenUploaded(() => browser.isConnected && listing.reload());
   return browser;
+}
+
+/** @param {Folder} folder */
+async function emptyFolder(folder) {
+  const { bucket, prefix, versions } = folder;
+  const history = versions ? null : await s3.list(bucket, { prefix, versions: true, limit: 2 }).catch(tolerate(403));
+  if (!history?.entries.some(({ key, latest }) => key !== prefix || !latest))
+    return empty("upload", "Nothing here yet", "Drop files or folders here to upload them.");
+  const made = empty("time", "Only deleted objects", "Their old versions remain, and take space.");
+  const show = button("Show them", () => location.assign(addressOf({ ...folder, versions: true }, prefix)));
+  made.append(
+    div(
+      "row",
+      show,
+      button("Restore to a point in time", () => askToRestore(bucket, prefix, folder.reload)),
+    ),
+  );
+  return made;
+}
+
+/** Asks first if the bucket will lock them. @param {Folder} folder @param {import("./uploads.js").NamedFile[]} files */
+async function upload({ bucket, prefix }, files) {
+  const [content, done] = [files.length > 0 && (await lockWarning(bucket)), () => enqueue(bucket, prefix, files)];
+  if (!content) return done();
+  ask({ title: `Upload and lock ${count(files.length, "file")}?`, content, verb: "Upload and lock", submit: async () => null, done });
 }
 
 /** @param {Folder} folder */
@@ -86,9 +140,10 @@ function row(folder, entry, box) {
   const { bucket, prefix, reload } = folder;
   const name = literal(entry.key.slice(prefix.length) || entry.key);
   const remove = iconButton("remove", "Delete", () => askToDelete(folder, [entry]));
+  const more = iconButton("more", "More actions", () => openActions({ bucket, key: entry.key, isFolder: entry.kind === "folder" }, reload));
   if (entry.kind === "folder") {
     const link = element("a", { className: "name", href: addressOf(folder, entry.key) }, icon("folder"), name);
-    return [div("entry", box, link), element("span", "muted", "Folder"), "", div("actions", remove)];
+    return [div("entry", box, link), element("span", "muted", "Folder"), "", div("actions", more, remove)];
   }
   const isMarker = entry.kind === "marker";
   const state = isMarker ? badge("bad", entry.latest ? "Deleted" : "Old marker") : !entry.latest && badge("plain", "Old version");
@@ -100,26 +155,25 @@ function row(folder, entry, box) {
     div("entry", box, open, state),
     !isMarker && figure(size(entry.bytes)),
     figure(date(entry.modified)),
-    div("actions", actions, remove),
+    div("actions", actions, entry.latest && !isMarker && more, remove),
   ];
 }
 
 /** @param {Folder} folder @param {boolean} webkitdirectory */
-function pickFiles({ bucket, prefix }, webkitdirectory) {
+function pickFiles(folder, webkitdirectory) {
   const picker = input({ type: "file", multiple: true, webkitdirectory });
   picker.onchange = () =>
-    enqueue(
-      bucket,
-      prefix,
+    upload(
+      folder,
       [...(picker.files ?? [])].map((file) => ({ name: file.webkitRelativePath || file.name, file })),
     );
   picker.click();
 }
 
 /** @param {Folder} folder */
-function createFolder({ bucket, prefix, reload }) {
+async function createFolder({ bucket, prefix, reload }) {
   const name = input({ required: true });
   const submit = () =>
     s3.request("PUT", bucket, { key: `${prefix}${name.value.replace(/\/$/, "")}/` }, { headers: { "if-none-match": "*" } });
-  ask({ title: "New folder", content: field("Name", name), verb: "Create", submit, done: reload });
+  ask({ title: "New folder", content: [field("Name", name), await lockWarning(bucket)], verb: "Create", submit, done: reload });
 }

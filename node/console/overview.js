@@ -1,13 +1,15 @@
 // The Overview screen. Always holds: what the cluster does not know shows as unknown, never as well or as zero.
 
-/** @import { Link, Status, Traffic } from "./answers.js" */
+/** @import { Status, Traffic } from "./answers.js" */
 /** @import { Content } from "./dom.js" */
 import { get } from "./api.js";
+import { LINK_TITLES, linkRow } from "./copies.js";
 import { div, element, paragraph, small } from "./dom.js";
 import { capitalized, count, duration, number, size } from "./format.js";
 import { polled } from "./loading.js";
 import { plot } from "./plot.js";
-import { badge, bar, card, figure, heading, notice, prose, table } from "./widgets.js";
+import { address } from "./route.js";
+import { bar, card, heading, notice, prose, table } from "./widgets.js";
 
 const NO_QUORUM = "The metadata does not answer";
 const LINKS_MAX = 10;
@@ -23,7 +25,8 @@ export function overview() {
 
 /** @param {Status} status */
 export function verdict(status) {
-  const loss = (/** @type {Status["reads_survive"]} */ domain) => (domain ? `the loss of any one ${domain}` : "no further loss");
+  const loss = (/** @type {Status["reads_survive"]} */ domain) =>
+    domain ? `the loss of any one ${domain === "drive" && status.shared_disks ? "folder" : domain}` : "no further loss";
   const [reads, writes] = [loss(status.reads_survive), loss(status.writes_survive)];
   const survives = reads === writes ? `Reads and writes survive ${reads}.` : `Reads survive ${reads}. Writes survive ${writes}.`;
   const statements = [status.survival_text, status.shared_disks].flatMap((text) =>
@@ -78,26 +81,9 @@ function copies({ backup, replication }) {
   return card(
     "Copies",
     paragraph(`Metadata backup: ${backup ? age + held : "unknown"}. Replication: ${replication ? summary : "unknown"}.`),
-    links.length > 0 && table(["Bucket", "Remote", "State", "Pending", "Lag"], links.slice(0, LINKS_MAX).map(linkRow)),
-    links.length > LINKS_MAX && small(prose("`keepstone replication status` lists all links.")),
+    links.length > 0 && table(LINK_TITLES, links.slice(0, LINKS_MAX).map(linkRow)),
+    paragraph(element("a", { href: address("copies") }, "All backups and links")),
   );
-}
-
-/** @param {Link} link */
-function linkRow(link) {
-  const figures = [`${count(link.pending_versions, "version")}, ${size(link.pending_bytes)}`, link.lag_s ? duration(link.lag_s) : "None"];
-  return [link.bucket, link.remote, linkState(link), ...figures.map((text) => figure(link.all_counted ? text : "Unknown"))];
-}
-
-/** @param {Link} link */
-function linkState(link) {
-  if (!link.all_counted) return badge("warn", "Unknown");
-  if (link.failed_versions) return badge("bad", `${number(link.failed_versions)} failed`);
-  if (link.differing_keys) return badge("bad", "Differs");
-  if (link.paused || link.problem) return badge("warn", link.paused ? "Paused" : "Retrying");
-  if (link.disabled) return badge("warn", "Disabled");
-  if (link.backfilling) return badge("warn", "Backfilling");
-  return badge("good", link.pending_versions ? "Sending" : "Up to date");
 }
 
 /** @param {Traffic} traffic */

@@ -1,11 +1,22 @@
 // S3 requests through the admin port. Always holds: a key travels in the query, because browsers rewrite `a/../b` in a path.
 
-import { PAGE_ITEMS, path, Refusal, send, tolerate } from "./api.js";
+import { PAGE_ITEMS, path, Refusal, retried, send, tolerate } from "./api.js";
+import { crc32 } from "./crc32.js";
 import * as xml from "./xml.js";
 
 /** @typedef {Record<string, string | undefined>} Query */
 /** @typedef {{key: string, versionId?: string}} Target */
-/** @typedef {Target & {kind: "folder" | "object" | "marker", bytes: number, modified: string, latest: boolean}} Entry */
+/**
+ * A row of a listing. An upload's `modified` is when it began.
+ * @typedef {Target & {kind: "folder" | "object" | "marker" | "upload", bytes: number, modified: string, latest: boolean, etag: string,
+ *   uploadId?: string}} Entry
+ * @typedef {{prefix: string, cursor?: string, delimiter?: string, versions?: boolean, uploads?: boolean, limit?: number}} Listing
+ */
+
+/** @type {Record<string, number>} */
+const STATUSES = { AccessDenied: 403, PreconditionFailed: 412, InternalError: 500, ServiceUnavailable: 503, SlowDown: 503 };
+/** @type {Record<string, Entry["kind"]>} */
+const KINDS = { CommonPrefixes: "folder", DeleteMarker: "marker", Upload: "upload" };
 
 /** @param {string} bucket @param {Query} query */
 export function url(bucket, query) {
@@ -27,15 +38,18 @@ export async function result(response) {
 /** Null if it is not set. @param {string} bucket @param {Query} query */
 export const setting = (bucket, query) => request("GET", bucket, query).then(result, tolerate(404));
 
+/** Without a document, the setting is removed. @param {string} bucket @param {string} name @param {Element | null} root */
+export const putSetting = (bucket, name, root) =>
+  root ? request("PUT", bucket, { [name]: "" }, checksummed(root)) : request("DELETE", bucket, { [name]: "" });
+
+/** "Enabled", "Suspended", or empty if it was never set. @param {string} bucket */
+export const versioning = async (bucket) => xml.text(await setting(bucket, { versioning: "" }), "Status");
+
 /** A request body with the digest that S3 demands of some documents. @param {Element} root */
 export function checksummed(root, headers = {}) {
   const body = new TextEncoder().encode(xml.serialize(root));
-  let crc = ~0;
-  for (const byte of body) {
-    crc ^= byte;
-    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0xedb88320 : 0);
-  }
-  const digest = btoa(String.fromCharCode(...[24, 16, 8, 0].map((shift) => (~crc >>> shift) & 255)));
+  const crc = crc32(body);
+  const digest = btoa(String.fromCharCode(...[24, 16, 8, 0].map((shift) => (crc >>> shift) & 255)));
   return { body, headers: { "x-amz-checksum-crc32": digest, ...headers } };
 }
 
@@ -43,35 +57,52 @@ export function checksummed(root, headers = {}) {
 const decoded = (parent, selector) => decodeURIComponent(xml.text(parent, selector).replaceAll("+", " "));
 
 /**
- * One page of a listing, folders first. `next` is the following page's cursor, or empty.
- * @param {string} bucket @param {{prefix: string, cursor?: string, delimiter?: string, versions?: boolean, limit?: number}} listing
+ * One page of a listing: folders, and then keys in the order of their bytes, each with its newest version first.
+ * `next` is the following page's cursor, or empty.
+ * @param {string} bucket @param {Listing} listing
  */
-export async function list(bucket, { prefix, cursor, delimiter, versions, limit = PAGE_ITEMS }) {
-  const kind = versions ? { versions: "" } : { "list-type": "2" };
-  const query = { ...kind, prefix, delimiter, "encoding-type": "url", "max-keys": `${limit}`, ...JSON.parse(cursor || "{}") };
+export async function list(bucket, { prefix, cursor, delimiter, versions, uploads, limit = PAGE_ITEMS }) {
+  const kind = uploads ? { uploads: "" } : versions ? { versions: "" } : { "list-type": "2" };
+  const most = { [uploads ? "max-uploads" : "max-keys"]: `${limit}` };
+  const query = { ...kind, prefix, delimiter, "encoding-type": "url", ...most, ...JSON.parse(cursor || "{}") };
   const page = await result(await request("GET", bucket, query));
-  const next = versions
-    ? { "key-marker": decoded(page, "NextKeyMarker"), "version-id-marker": xml.text(page, "NextVersionIdMarker") || undefined }
-    : { "continuation-token": xml.text(page, "NextContinuationToken") };
-  const rows = xml.all(page, "Contents, Version, DeleteMarker").map(entry);
-  const entries = [...xml.all(page, "CommonPrefixes").map(entry), ...rows.sort(byKeyThenNewest)];
+  const next = {
+    "continuation-token": xml.text(page, "NextContinuationToken") || undefined,
+    "key-marker": decoded(page, "NextKeyMarker") || undefined,
+    "version-id-marker": xml.text(page, "NextVersionIdMarker") || undefined,
+    "upload-id-marker": xml.text(page, "NextUploadIdMarker") || undefined,
+  };
+  const entries = [...xml.all(page, "CommonPrefixes"), ...xml.all(page, "Contents, Version, DeleteMarker, Upload")].map(entry);
   return { entries, next: xml.text(page, "IsTruncated") === "true" ? JSON.stringify(next) : "" };
 }
 
-/** A listing may have its delete markers apart from its versions. @param {Entry} a @param {Entry} b */
-function byKeyThenNewest(a, b) {
-  if (a.key !== b.key) return a.key < b.key ? -1 : 1;
-  return Number(b.latest) - Number(a.latest) || b.modified.localeCompare(a.modified);
+/** A whole listing, with one page in memory at a time. @param {string} bucket @param {Listing} listing @param {AbortSignal} signal */
+export async function* walk(bucket, listing, signal) {
+  let cursor = "";
+  do {
+    const page = await retried(() => list(bucket, { limit: 1000, ...listing, cursor }), signal);
+    yield* page.entries;
+    cursor = page.next;
+  } while (cursor);
+}
+
+/** Whether `a` is listed before `b`. JavaScript's own order differs beyond U+FFFF. @param {string} a @param {string} b */
+export function precedes(a, b) {
+  let place = 0;
+  while (place < a.length && a[place] === b[place]) place++;
+  return (a.codePointAt(place) ?? -1) < (b.codePointAt(place) ?? -1);
 }
 
 /** @param {Element} row @returns {Entry} */
 function entry(row) {
   return {
-    kind: row.matches("CommonPrefixes") ? "folder" : row.matches("DeleteMarker") ? "marker" : "object",
+    kind: KINDS[row.localName] ?? "object",
     key: decoded(row, "Key, Prefix"),
     versionId: xml.text(row, "VersionId") || undefined,
     bytes: Number(xml.text(row, "Size")),
-    modified: xml.text(row, "LastModified"),
+    modified: xml.text(row, "LastModified, Initiated"),
+    etag: xml.text(row, "ETag"),
+    uploadId: xml.text(row, "UploadId") || undefined,
     latest: xml.text(row, "IsLatest") !== "false",
   };
 }
@@ -83,16 +114,35 @@ export async function versions(bucket, key, cursor = "", limit = PAGE_ITEMS) {
   return { entries, next: entries.length === page.entries.length ? page.next : "" };
 }
 
-/** Deletes up to 1000 targets. Throws if one of them stays. @param {string} bucket @param {Target[]} targets */
+/**
+ * Deletes up to 1000 targets, and returns those that stay. One with an `etag` goes only if that is the current version's.
+ * @template {Target & {etag?: string}} Chosen
+ * @param {string} bucket @param {Chosen[]} targets @returns {Promise<Map<Chosen, Refusal>>}
+ */
 export async function remove(bucket, targets) {
-  const batch = [];
-  for (const { key, versionId } of targets) {
-    // XML cannot carry most of these characters, and parsers may change the others.
-    if (/[\p{Cc}\u2028\ufffe\uffff]/u.test(key)) await request("DELETE", bucket, { key, versionId });
-    else batch.push(xml.tag("Object", xml.tag("Key", key), versionId ? xml.tag("VersionId", versionId) : ""));
+  const refused = new Map();
+  // XML cannot carry most of these characters, and parsers may change the others.
+  const isOdd = (/** @type {Target} */ { key }) => /[\p{Cc}\u2028\ufffe\uffff]/u.test(key);
+  for (const target of targets.filter(isOdd)) {
+    const { key, versionId, etag } = target;
+    await request("DELETE", bucket, { key, versionId }, { headers: etag ? { "if-match": etag } : {} }).catch((error) => {
+      if (![400, 403, 404, 412].includes(error.status)) throw error;
+      if (error.status !== 404) refused.set(target, error);
+    });
   }
-  if (batch.length === 0) return;
-  const answer = await result(await request("POST", bucket, { delete: "" }, checksummed(xml.tag("Delete", ...batch))));
-  const failed = xml.all(answer, "Error").length;
-  if (failed) throw new Error(`${failed} could not be deleted, such as “${xml.text(answer, "Error Key")}”: ${xml.text(answer, "Message")}`);
+  const batch = targets.filter((target) => !isOdd(target));
+  if (batch.length === 0) return refused;
+  const objects = batch.map(({ key, versionId, etag }) =>
+    xml.tag("Object", xml.tag("Key", key), versionId ? xml.tag("VersionId", versionId) : "", etag ? xml.tag("ETag", etag) : ""),
+  );
+  const answer = await result(await request("POST", bucket, { delete: "" }, checksummed(xml.tag("Delete", ...objects))));
+  const outcomes = new Map(xml.all(answer, "Deleted, Error").map((row) => [`${xml.text(row, "VersionId")} ${xml.text(row, "Key")}`, row]));
+  for (const target of batch) {
+    const row = outcomes.get(`${target.versionId ?? ""} ${target.key}`) ?? null;
+    const code = xml.text(row, "Code");
+    if (row && (!code || code === "NoSuchKey")) continue;
+    const message = xml.text(row, "Message") || code || "The answer does not say that it was deleted.";
+    refused.set(target, Object.assign(new Refusal(STATUSES[code] ?? 400), { message }));
+  }
+  return refused;
 }

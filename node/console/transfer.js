@@ -1,14 +1,12 @@
 // Sends one file. Always holds: the file is never read into memory, and it replaces an object only if `replace` is set.
 
-import { Refusal, token, tolerate } from "./api.js";
+import { Refusal, retried, token, tolerate } from "./api.js";
 import * as s3 from "./s3.js";
 import * as xml from "./xml.js";
 
 const PART_BYTES = 16 << 20;
 const PARTS_MAX = 10_000;
 const PARTS_AT_ONCE = 2;
-/** The pauses between the attempts add up to a minute, which outlasts a node's restart. */
-const ATTEMPTS_MAX = 7;
 const STALL_MS_MAX = 120_000;
 
 /** @typedef {{bucket: string, key: string, file: File, replace: boolean, sentBytes: number}} Transfer */
@@ -57,23 +55,6 @@ async function sendParts(transfer, upload, signal) {
   }
   await Promise.all(Array.from({ length: PARTS_AT_ONCE }, work));
   return parts;
-}
-
-/** @template Result @param {() => Promise<Result>} attempt @param {AbortSignal} signal */
-async function retried(attempt, signal) {
-  for (let attempts = 1; ; attempts++) {
-    signal.throwIfAborted();
-    try {
-      return await attempt();
-    } catch (error) {
-      const mayPass = error instanceof Refusal && [0, 429, 500, 502, 503, 504].includes(error.status);
-      if (!mayPass || signal.aborted || attempts === ATTEMPTS_MAX) throw error;
-    }
-    await new Promise((resume) => {
-      setTimeout(resume, 500 * 2 ** attempts);
-      signal.addEventListener("abort", resume);
-    });
-  }
 }
 
 /**

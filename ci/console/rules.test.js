@@ -1,0 +1,51 @@
+// The parts of the console that need no browser.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { Fingerprints } from "../../node/console/fingerprints.js";
+import { restoreSteps } from "../../node/console/restore_rule.js";
+import { isSafeName, Spool, Zip } from "../../node/console/zip.js";
+import { unzip } from "./unzip.js";
+
+// Made before the first test begins: the runner slows each await.
+const many = new Spool();
+const zip = new Zip(many);
+for (let place = 0; place < 66_000; place++)
+  await zip.add(`ü/${place}`, new Date(), 2, [Buffer.from("A"), Buffer.from("AB".charAt(place % 2))]);
+await zip.finish();
+
+// A case has a key's versions (`v`) and delete markers (`m`), newest first, each with its second. Its step names one by its place.
+test("a restore follows the table that the command follows", async () => {
+  for (const { claim, versions, time, keep_new, step } of JSON.parse(
+    readFileSync(new URL("restore_cases.json", import.meta.url), "utf8"),
+  )) {
+    const history = (/** @type {string} */ key) =>
+      versions.split(" ").map((/** @type {string} */ version, /** @type {number} */ place) => ({
+        key,
+        versionId: `${place}`,
+        kind: version[0] === "m" ? "marker" : "object",
+        modified: new Date(1000 * Number(version.slice(1))).toISOString(),
+      }));
+    const steps = [];
+    for await (const { kind, entry } of restoreSteps(["a", "b"].flatMap(history), 1000 * time, Boolean(keep_new)))
+      steps.push(kind === "none" ? kind : `${kind} ${entry.versionId}`);
+    assert.deepEqual(steps, [step, step], claim);
+  }
+});
+
+test("fingerprints know their members, and no others", () => {
+  const [counted, places] = [new Fingerprints(), [...Array(100_000).keys()]];
+  for (const place of places) if (place % 2) counted.add(`key ${place}`);
+  assert.ok(places.every((place) => counted.has(`key ${place}`) === Boolean(place % 2)));
+});
+
+test("an archive holds more files than a plain ZIP can count", async () => {
+  const files = unzip(Buffer.from(await many.blob().arrayBuffer()));
+  assert.deepEqual([Object.keys(files).length, files["ü/65999"]], [66_000, "AB"]);
+});
+
+test("no name in an archive leaves its folder", () => {
+  assert.deepEqual(["../a", "a/../b", "a/.. /b", "a/./b", "/a", "a//b", "a\\b", "c:/a", "a/b\n", ""].filter(isSafeName), []);
+  assert.ok(["a/", "a/.b", "a/b..", "a/12:00 ü"].every(isSafeName));
+});

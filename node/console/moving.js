@@ -1,0 +1,138 @@
+// Copying, moving and renaming an object or a folder.
+//
+// Always holds:
+// - A source is deleted only after it was found unchanged and equal to its copy, and only under the condition of its ETag.
+// - An object at the destination is replaced only if the preview named it, and the user chose that.
+
+/** @import { Preview, Run, Step } from "./bulk.js" */
+/** @import { Entry } from "./s3.js" */
+import { retried, tolerate } from "./api.js";
+import { NONE, named, propose } from "./bulk.js";
+import { ask } from "./dialogs.js";
+import { literal, paragraph, small } from "./dom.js";
+import { count, size } from "./format.js";
+import { lockWarning } from "./lock.js";
+import { areSame, copyObject, describe, holdTheSame } from "./object_copy.js";
+import * as s3 from "./s3.js";
+import { checkbox, field, input, notice } from "./widgets.js";
+
+/** @typedef {{bucket: string, key: string, isFolder: boolean}} Subject A folder's key ends with a slash. That of the bucket is empty. */
+/** @typedef {"Copy" | "Move" | "Rename"} Verb */
+
+const PAST = { Copy: "Copied", Move: "Moved", Rename: "Renamed" };
+
+/** Asks for the destination. @param {Verb} verb @param {Subject} from @param {() => unknown} reload */
+export function askToMove(verb, from, reload) {
+  const whole = from.isFolder ? from.key.slice(0, -1) : from.key;
+  const parent = verb === "Rename" ? whole.slice(0, whole.lastIndexOf("/") + 1) : "";
+  const bucket = input({ value: from.bucket, required: true });
+  const name = input({ value: whole.slice(parent.length), required: verb === "Rename" || !from.isFolder });
+  const hint = from.isFolder ? "The folder's whole new name, such as `archive/2024`." : "The whole new key. After a slash, the name stays.";
+  function destination() {
+    const key = parent + name.value;
+    if (from.isFolder) return key.replace(/[^/]$/, "$&/");
+    return key.endsWith("/") ? key + whole.slice(whole.lastIndexOf("/") + 1) : key;
+  }
+  async function submit() {
+    const to = { ...from, bucket: bucket.value, key: destination() };
+    const overlap = from.isFolder ? to.key.startsWith(from.key) || from.key.startsWith(to.key) : to.key === from.key;
+    if (to.bucket === from.bucket && overlap)
+      throw new Error(to.key === from.key ? "Choose another name." : "Neither folder may lie within the other. Choose one beside it.");
+    await s3.list(to.bucket, { prefix: to.key, limit: 1 });
+    return to;
+  }
+  ask({
+    title: [`${verb} `, literal(from.key || from.bucket)],
+    content: verb === "Rename" ? field("New name", name) : [field("Bucket", bucket, "In the same account."), field("Path", name, hint)],
+    verb: "Preview",
+    submit,
+    done: (to) => proposeMove(verb, from, to, reload),
+  });
+}
+
+/** @param {Verb} verb @param {Subject} from @param {Subject} to @param {() => unknown} reload */
+async function proposeMove(verb, from, to, reload) {
+  const moves = verb !== "Copy";
+  const [here, there] = await Promise.all([from, to].map(({ bucket }) => s3.versioning(bucket).catch(tolerate(403))));
+  const [lock, replace] = [await lockWarning(to.bucket), input()];
+  const keyOf = (/** @type {Entry} */ entry) => to.key + entry.key.slice(from.key.length);
+
+  /** Merges the two listings. @param {AbortSignal} signal @returns {AsyncIterable<Step>} */
+  async function* steps(signal) {
+    const existing = objectsOf(to, signal);
+    let other = await existing.next();
+    for await (const entry of objectsOf(from, signal)) {
+      const key = keyOf(entry);
+      // The top of a bucket needs no empty object to stand for it.
+      if (!key && entry.bytes === 0) continue;
+      while (other.value && s3.precedes(other.value.key, key)) other = await existing.next();
+      const replaced = other.value && other.value.key === key ? other.value : undefined;
+      const isThere =
+        replaced?.bytes === entry.bytes && (await holdTheSame({ bucket: from.bucket, key: entry.key }, { bucket: to.bucket, key }, signal));
+      yield { kind: isThere ? (moves ? "there" : NONE) : replaced ? "taken" : "new", entry, replaced };
+    }
+  }
+
+  /** @param {Step} step @param {Run} run */
+  async function act({ kind, entry, replaced }, run) {
+    if (kind === "taken" && !replace.checked) throw new Error("Another object has its name at the destination, and was not replaced.");
+    const target = { bucket: to.bucket, key: keyOf(entry) };
+    const source = await describe({ bucket: from.bucket, key: entry.key }, run.signal);
+    if (source.etag !== entry.etag) throw new Error("It was replaced after it was listed.");
+    const copy = await (kind === "there" ? describe(target, run.signal) : copyObject(source, { ...target, replaces: replaced?.etag }, run));
+    if (!moves) return;
+    const now = await describe(source.place, run.signal);
+    const changed = new Error("It or its copy changed during the move, so it was not deleted.");
+    if (now.version !== source.version || now.etag !== source.etag || !areSame(now, copy)) throw changed;
+    const remove = () => s3.request("DELETE", from.bucket, { key: entry.key }, { headers: { "if-match": source.etag } });
+    await retried(remove, run.signal).catch((error) => {
+      if (error.status === 412) throw changed;
+      if (error.status !== 404)
+        throw Object.assign(error, error.status ? { message: `It was copied, but not deleted: ${error.message}` } : {});
+    });
+  }
+
+  /** @param {Preview} preview */
+  function question({ all, of }) {
+    const [taken, same] = [of("taken"), of("there").count + of(NONE).count];
+    const loss = there === "Enabled" ? "They stay as old versions." : "This cannot be undone.";
+    const suspended = [there === "Suspended" && to.bucket, moves && here === "Suspended" && from.bucket].find(Boolean);
+    const content = [
+      paragraph(`${size(all.bytes)} to `, literal(`${to.bucket}/${to.key}`), ":"),
+      named(all),
+      same > 0 && paragraph(`Already there, and not copied again: ${count(same, "object")}.`),
+      taken.count > 0 &&
+        notice(
+          "warn",
+          paragraph(`The destination has other objects under ${count(taken.count, "name")}:`),
+          named(taken),
+          checkbox(`Replace them. ${loss}`, replace),
+        ),
+      suspended &&
+        notice("warn", `Versioning is suspended in ${suspended}: a write or deletion permanently replaces the key's null version.`),
+      lock,
+      small("Copies keep metadata, tags, class and encryption. They get today's date, and no old versions, locks or ACLs."),
+      moves && small(`Each object is deleted once its copy is verified.${here ? " Its versions stay under the old name." : ""}`),
+    ];
+    return { title: `${verb} ${count(all.count, "object")}?`, content, verb };
+  }
+
+  await propose({
+    past: PAST[verb],
+    noun: "object",
+    steps,
+    idle: ({ of }) => (of(NONE).count ? "The destination has the same objects already." : "There is no current object here."),
+    question,
+    begin: async () => Object.assign(replace, { disabled: true }),
+    act: (batch, run) => run.each(batch, (step) => act(step, run)),
+    end: async () => reload(),
+  });
+}
+
+/** @param {Subject} subject @param {AbortSignal} signal */
+async function* objectsOf({ bucket, key, isFolder }, signal) {
+  for await (const entry of s3.walk(bucket, { prefix: key, limit: isFolder ? 1000 : 1 }, signal)) {
+    if (isFolder || entry.key === key) yield entry;
+    if (!isFolder) return;
+  }
+}

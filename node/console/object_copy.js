@@ -1,0 +1,165 @@
+// Copies one object within the store, with its metadata, tags, class and encryption. No byte passes through the browser.
+//
+// Always holds:
+// - A copy reads only the source that was described, and replaces only the object that the caller names by its ETag.
+// - It succeeds only after the result was compared with the source. Parts keep their sizes, so that checksums and ETags stay comparable.
+
+import { retried, tolerate } from "./api.js";
+import * as s3 from "./s3.js";
+import * as xml from "./xml.js";
+
+const ALGORITHMS = ["crc64nvme", "crc32", "crc32c", "sha1", "sha256"];
+/** The admin port returns these under `x-keepstone-`. */
+export const CONTENT_HEADERS = ["cache-control", "content-disposition", "content-encoding", "content-language", "content-type", "expires"];
+export const REDIRECT = "x-amz-website-redirect-location";
+const STORAGE_HEADERS = /^x-amz-(storage-class|server-side-encryption(-aws-kms-key-id|-bucket-key-enabled)?)$/;
+const COPY_BYTES_MAX = 5 * 2 ** 30;
+
+/**
+ * @typedef {{bucket: string, key: string, versionId?: string}} Place
+ * @typedef {Awaited<ReturnType<typeof describe>>} Described
+ */
+
+/** The headers that a writer chose, by name. @param {Headers} headers @returns {Record<string, string>} */
+export function metadataOf(headers) {
+  const pairs = [...headers].flatMap(([name, value]) => {
+    if (name.startsWith("x-amz-meta-") || name === REDIRECT) return [[name, value]];
+    return CONTENT_HEADERS.some((known) => name === `x-keepstone-${known}`) ? [[name.slice("x-keepstone-".length), value]] : [];
+  });
+  return Object.fromEntries(pairs);
+}
+
+/** All that a copy must keep. @param {Place} place @param {AbortSignal} signal */
+export async function describe(place, signal) {
+  const { bucket, key, versionId } = place;
+  const head = () => s3.request("HEAD", bucket, { key, versionId }, { headers: { "x-amz-checksum-mode": "ENABLED" } });
+  const { headers } = await retried(head, signal).catch((error) => {
+    // The answer to a HEAD has no message.
+    if (error.status === 400) error.message = "It needs its customer's encryption key (SSE-C), or its name is not valid.";
+    if (error.status === 404) error.message = "It no longer exists.";
+    throw error;
+  });
+  const fetchTags = () => s3.request("GET", bucket, { key, versionId, tagging: "" }).then(s3.result);
+  const tags = headers.has("x-amz-tagging-count") ? xml.all(await retried(fetchTags, signal), "Tag") : [];
+  const algorithm = ALGORITHMS.find((name) => headers.has(`x-amz-checksum-${name}`));
+  return {
+    place,
+    version: headers.get("x-amz-version-id"),
+    bytes: Number(headers.get("content-length")),
+    etag: headers.get("etag") ?? "",
+    checksum: algorithm && { algorithm, type: headers.get("x-amz-checksum-type"), value: headers.get(`x-amz-checksum-${algorithm}`) },
+    metadata: metadataOf(headers),
+    storage: Object.fromEntries([...headers].filter(([name]) => STORAGE_HEADERS.test(name))),
+    tags: tags
+      .map((pair) => ["Key", "Value"].map((name) => encodeURIComponent(xml.text(pair, name))).join("="))
+      .sort()
+      .join("&"),
+  };
+}
+
+/** Whether they are known to have the same bytes, metadata and tags. @param {Described} a @param {Described} b */
+export function areSame(a, b) {
+  const sorted = (/** @type {Described} */ { metadata }) => JSON.stringify(Object.entries(metadata).sort());
+  if (a.bytes !== b.bytes || a.tags !== b.tags || sorted(a) !== sorted(b)) return false;
+  if (a.bytes === 0 || a.etag === b.etag) return true;
+  // Two MD5s that differ outweigh 32 bits that agree.
+  const isMd5 = (/** @type {Described} */ one) => !one.etag.includes("-") && one.storage["x-amz-server-side-encryption"] !== "aws:kms";
+  if (!a.checksum || (a.checksum.algorithm.startsWith("crc32") && isMd5(a) && isMd5(b))) return false;
+  return JSON.stringify(a.checksum) === JSON.stringify(b.checksum);
+}
+
+/** Like `areSame`. False also if one cannot be read. @param {Place} a @param {Place} b @param {AbortSignal} signal */
+export async function holdTheSame(a, b, signal) {
+  const both = await Promise.all([describe(a, signal), describe(b, signal)]).catch(tolerate(400, 403, 404));
+  return both !== null && areSame(...both);
+}
+
+/**
+ * Returns what the copy is. Without `replaces`, the target must not exist. `metadata` takes the place of the source's.
+ * `progress.bytes` grows by what is copied.
+ * @param {Described} source @param {Place & {replaces?: string, metadata?: Record<string, string>}} target
+ * @param {{signal: AbortSignal, bytes?: number}} progress
+ */
+export async function copyObject(source, target, progress) {
+  const { bucket, key, versionId } = source.place;
+  const wanted = { ...source, metadata: target.metadata ?? source.metadata };
+  const from = {
+    "x-amz-copy-source": `${bucket}/${encodeURIComponent(key)}${versionId ? `?versionId=${encodeURIComponent(versionId)}` : ""}`,
+    "x-amz-copy-source-if-match": source.etag,
+  };
+  /** @type {Record<string, string>} */
+  const condition = target.replaces ? { "if-match": target.replaces } : { "if-none-match": "*" };
+  const parts = await countParts(source, progress.signal);
+  const copying = parts
+    ? copyParts(wanted, parts, target, from, condition, progress)
+    : copyWhole(wanted, target, from, condition, progress);
+  // After a lost answer, the retry meets the copy that the first try made.
+  const isRefused = (await copying.catch(tolerate(412))) === null;
+  const copy = await describe({ bucket: target.bucket, key: target.key }, progress.signal).catch(tolerate(404));
+  if (copy && areSame(wanted, copy)) return copy;
+  throw new Error(isRefused ? "It or its destination changed after it was listed." : "Its copy differs from it, or has changed since.");
+}
+
+/** Zero unless it is stored in parts. @param {Described} source @param {AbortSignal} signal */
+async function countParts(source, signal) {
+  if (source.bytes === 0 || (!source.etag.includes("-") && source.bytes <= COPY_BYTES_MAX)) return 0;
+  return Number((await headPart(source, 1, signal)).get("x-amz-mp-parts-count"));
+}
+
+/** @param {Described} source @param {number} part @param {AbortSignal} signal */
+async function headPart({ place: { bucket, key, versionId } }, part, signal) {
+  return (await retried(() => s3.request("HEAD", bucket, { key, versionId, partNumber: `${part}` }), signal)).headers;
+}
+
+/**
+ * A copy is answered when it is complete, so it has no time limit.
+ * @param {string} method @param {string} bucket @param {s3.Query} query @param {RequestInit} more @param {AbortSignal} signal
+ */
+const write = (method, bucket, query, more, signal) =>
+  retried(() => s3.request(method, bucket, query, { ...more, signal: null }).then(s3.result), signal);
+
+/**
+ * @param {Described} wanted @param {Place & {metadata?: object}} target @param {object} from @param {object} condition
+ * @param {{signal: AbortSignal, bytes?: number}} progress
+ */
+async function copyWhole({ metadata, storage, bytes }, target, from, condition, progress) {
+  const redirect = Object.fromEntries(Object.entries(metadata).filter(([name]) => name === REDIRECT));
+  const chosen = target.metadata ? { ...metadata, "x-amz-metadata-directive": "REPLACE" } : redirect;
+  const headers = { ...chosen, ...storage, ...from, ...condition };
+  await write("PUT", target.bucket, { key: target.key }, { headers }, progress.signal);
+  progress.bytes = (progress.bytes ?? 0) + bytes;
+}
+
+/**
+ * @param {Described} wanted @param {number} count @param {Place} target @param {object} from @param {Record<string, string>} condition
+ * @param {{signal: AbortSignal, bytes?: number}} progress
+ */
+async function copyParts(wanted, count, { bucket, key }, from, condition, progress) {
+  const [{ checksum, place }, { signal }] = [wanted, progress];
+  // A caller that may not read tags is not told of them. The copy would lack them.
+  await retried(() => s3.request("GET", place.bucket, { key: place.key, versionId: place.versionId, tagging: "" }), signal);
+  const headers = {
+    ...wanted.metadata,
+    ...wanted.storage,
+    ...(wanted.tags && { "x-amz-tagging": wanted.tags }),
+    ...(checksum && { "x-amz-checksum-algorithm": checksum.algorithm.toUpperCase(), "x-amz-checksum-type": `${checksum.type}` }),
+  };
+  const upload = { key, uploadId: xml.text(await write("POST", bucket, { key, uploads: "" }, { headers }, signal), "UploadId") };
+  try {
+    const parts = [];
+    for (let [part, start] = [1, 0]; part <= count && start < wanted.bytes; part++) {
+      const bytes = Number((await headPart(wanted, part, signal)).get("content-length"));
+      const headers = { ...from, "x-amz-copy-source-range": `bytes=${start}-${start + bytes - 1}` };
+      const etag = xml.text(await write("PUT", bucket, { ...upload, partNumber: `${part}` }, { headers }, signal), "ETag");
+      parts.push(xml.tag("Part", xml.tag("PartNumber", `${part}`), xml.tag("ETag", etag)));
+      start += bytes;
+      progress.bytes = (progress.bytes ?? 0) + bytes;
+    }
+    const body = xml.serialize(xml.tag("CompleteMultipartUpload", ...parts));
+    await write("POST", bucket, upload, { body, headers: { ...condition, "x-amz-mp-object-size": `${wanted.bytes}` } }, signal);
+  } catch (error) {
+    // The first failure is the one to report.
+    await s3.request("DELETE", bucket, upload).catch(() => null);
+    throw error;
+  }
+}
