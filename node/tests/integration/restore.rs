@@ -93,7 +93,7 @@ mod slow {
         /// Runs the manual's steps, and returns what they print.
         fn follow_manual(&self) -> String {
             let run = |line: &str| match self.machines.attempt("a1", &self.line(line)) {
-                Err(printed) if line == "keepstone objects lost" => printed,
+                Err(printed) if line == "keepstone lost-objects list" => printed,
                 outcome => outcome.unwrap_or_else(|printed| panic!("{line}\n{printed}")),
             };
             let printed: String = MANUAL.lines().map(str::trim).filter(|line| line.starts_with("keepstone ")).map(run).collect();
