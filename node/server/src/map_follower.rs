@@ -8,6 +8,7 @@ use crate::discovery::{self, AddressBook, Caller, NoteReply};
 use crate::drives::{DriveTable, REMOVED, times};
 use crate::notes::fence_note::{self, Fences};
 use crate::notes::map_note::MapNote;
+use crate::notes::versioned_writes::VersionedWrites;
 use crate::settings::LocalSettings;
 use futures::FutureExt;
 use futures::future::join_all;
@@ -47,7 +48,7 @@ pub(crate) struct MapFollower {
     pub identities: Vec<drive::Identity>,
     /// `None` until the cluster stores a map.
     pub note: watch::Sender<Option<Arc<MapNote>>>,
-    /// The version that was last written to the drives and the state folder, as far as they took it.
+    /// The last version that was offered to all drives and the state folder, and is durable on at least one.
     pub written: watch::Sender<u64>,
     /// What each drive has taken since the start.
     pub written_fences: futures::lock::Mutex<BTreeMap<DriveId, Fences>>,
@@ -199,25 +200,24 @@ impl MapFollower {
     async fn keep_notes(&self) {
         let mut notes = self.note.subscribe();
         // The state folder has no id.
-        let mut versions: BTreeMap<Option<DriveId>, u64> = BTreeMap::new();
+        let mut writes: VersionedWrites<Option<DriveId>> = VersionedWrites::new();
         loop {
             let note = notes.borrow_and_update().clone();
             if let Some(note) = note {
                 let version = note.map.head.version;
                 let drives = self.drive_table.open().into_iter().map(|(drive, disk)| (Some(drive), disk));
                 let all = drives.chain(self.local.state.clone().map(|state| (None, state)));
-                let due: Vec<_> = all.filter(|(id, _)| versions.get(id) != Some(&version)).collect();
-                // A drive that hangs has the write in its queue, and gets no second one.
-                let outcomes = join_all(due.iter().map(|(_, disk)| timeout(WAIT, note.keep(disk)))).await;
-                for ((id, _), outcome) in due.into_iter().zip(outcomes) {
-                    match outcome {
-                        Ok(Err(error)) => tracing::debug!(%error, "cannot write the note `map` yet"),
-                        _ => _ = versions.insert(id, version),
-                    }
-                }
+                let write = |(id, disk): (Option<DriveId>, Arc<dyn Disk>)| {
+                    let note = note.clone();
+                    (id, async move { note.keep(&disk).await }.boxed())
+                };
+                let due = all.map(write).collect();
+                let is_durable = writes.round(version, due, WAIT).await;
                 let removed = note.map.drives.values().filter(|drive| drive.state == Membership::Removed && !drive.lost);
                 removed.filter(|drive| drive.node == self.rpc.node()).for_each(|drive| self.release(drive));
-                self.written.send_replace(version);
+                if is_durable {
+                    self.written.send_replace(version);
+                }
             }
             let _ = timeout(LOOK, notes.changed()).await;
         }

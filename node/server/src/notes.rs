@@ -6,4 +6,5 @@ pub(crate) mod founding_note;
 pub(crate) mod level_note;
 pub mod map_note;
 pub(crate) mod text_notes;
+pub(crate) mod versioned_writes;
 pub mod waiting_note;

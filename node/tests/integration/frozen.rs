@@ -10,7 +10,10 @@ use sha2::{Digest, Sha256};
 #[test]
 fn a_program_of_an_earlier_release_runs_unchanged() {
     let checksum = hex::encode(Sha256::digest(include_bytes!("../released/cadc43d/program.rs")));
-    assert_eq!(checksum, "d36a955003f99d1b13b10450e753b9696c635aad98753d03ba610559fc6bf220", "the program was edited: mend the library instead");
+    assert_eq!(
+        checksum, "d36a955003f99d1b13b10450e753b9696c635aad98753d03ba610559fc6bf220",
+        "the program was edited: mend the library instead"
+    );
     let data = crate::machines::roomy_folder();
     program::main(data.path(), ([127, 0, 0, 1], crate::ports::reserve()).into());
 }

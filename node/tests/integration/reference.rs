@@ -69,7 +69,10 @@ fn the_page_of_status_lines_names_each_line_and_no_other() {
     let lines = ["backups", "classes", "comparisons", "growth", "jobs", "reach", "text", "trouble"];
     let lines: Vec<String> = lines.iter().flat_map(|file| strings(&format!("overview/{file}"))).collect();
     // Advice follows a line, and begins with a capital or a sign.
-    let is_line = |text: &&String| text.split(' ').filter(|word| !word.contains('{')).count() >= LINE_WORDS_MIN && text.starts_with(|first: char| first == '{' || first.is_lowercase());
+    let is_line = |text: &&String| {
+        text.split(' ').filter(|word| !word.contains('{')).count() >= LINE_WORDS_MIN
+            && text.starts_with(|first: char| first == '{' || first.is_lowercase())
+    };
     for line in lines.iter().filter(is_line) {
         assert!(phrases.iter().any(|phrase| line.contains(phrase)), "give this line a row in docs/reference/status.md: {line}");
     }
