@@ -106,8 +106,6 @@ task("a replication rule is added, and its link is paused; a backup is listed", 
   await tab.press("Replicate");
   await tab.confirm("Add", { Remote: "second", Prefix: "docs/" });
   await tab.see("New versions, existing ones, delete markers", tab.row("second"));
-  await tab.region("Replication").evaluate((card) => card.scrollIntoView());
-  await tab.screenshots("replication");
   await eventually(async () => assert.equal(await s3("GET", "replica", { key: "docs/early" }), "1"));
   await keepstone("backup", "create", join(folder, "backups"));
   await tab.follow("Copies");

@@ -157,30 +157,36 @@ task("a move replaces and deletes only what it showed and verified, and names th
   assert.deepEqual(await keys("from"), ["f/archived"]);
 });
 
-task("a copy shows its progress, stops with its dialog, and goes on when it is repeated", link, async (tab) => {
+task("a copy shows its progress, stops with its dialog or screen, and goes on when it is repeated", link, async (tab) => {
   for (const bucket of ["long", "twin"]) await s3("PUT", bucket);
-  const names = [..."abcdefghijkl"];
+  const names = [..."abcdefghijklmnop"];
   await put("long", names);
-  await tab.follow("Buckets", "long");
+  let copied = 0;
+  for (const way of ["Cancel", "Back"]) {
+    await tab.follow("Buckets", "long");
+    await choose(tab, "", "Copy", { Bucket: "twin" });
+    await tab.see(`Copy ${16 - copied} objects?`);
+    let release = () => {};
+    const held = new Promise((resume) => {
+      release = () => resume(null);
+    });
+    // Two pass, and four wait.
+    await tab.page.route(new RegExp(`twin\\?key=[${names[copied + 2]}-p]`), (route) => held.then(() => route.continue()));
+    await tab.press("Copy");
+    await tab.see(`Copied 2 of ${16 - copied} objects`);
+    if (way === "Cancel") await tab.screenshots("progress");
+    await (way === "Cancel" ? tab.press("Cancel") : tab.page.goBack());
+    await tab.see(way === "Cancel" ? "Stopping" : "Create bucket");
+    release();
+    await tab.see("It was stopped");
+    await tab.page.unrouteAll({ behavior: "wait" });
+    await tab.press("Close");
+    const before = copied;
+    copied = (await keys("twin")).length;
+    assert.ok(copied <= before + 6);
+  }
+  await tab.follow("long");
   await choose(tab, "", "Copy", { Bucket: "twin" });
-  let release = () => {};
-  const held = new Promise((resume) => {
-    release = () => resume(null);
-  });
-  await tab.page.route(/twin\?key=[c-l]/, (route) => held.then(() => route.continue()));
-  await tab.see("Copy 12 objects?");
-  await tab.press("Copy");
-  await tab.see("Copied 2 of 12 objects");
-  await tab.screenshots("progress");
-  await tab.press("Cancel");
-  await tab.see("Stopping", tab.page.locator("body"));
-  release();
-  await tab.see("It was stopped");
-  const copied = (await keys("twin")).length;
-  assert.ok(copied <= 6);
-  await tab.press("Close");
-  await choose(tab, "", "Copy", { Bucket: "twin" });
-  await tab.see(`Copy ${12 - copied} objects?`);
   await tab.confirm("Copy");
   assert.deepEqual([await keys("twin"), await keys("long")], [names, names]);
   await choose(tab, "", "Copy", { Bucket: "twin" });

@@ -153,8 +153,10 @@ async function survey(work, counted) {
 async function perform(work, counted, total, progress, closed) {
   const [left, began] = [new AbortController(), performance.now()];
   const run = new Run(AbortSignal.any([closed, left.signal]));
-  const draw = () => (progress.isConnected ? fill(progress, meter(work, total, run, performance.now() - began)) : left.abort());
+  const draw = () => fill(progress, meter(work, total, run, performance.now() - began));
   const timer = setInterval(draw, DRAW_MS);
+  // Another screen, or the end of the session, removes the dialog without closing it.
+  addEventListener("hashchange", () => left.abort(), { signal: left.signal });
   addEventListener("beforeunload", (event) => event.preventDefault(), { signal: left.signal });
   closed.addEventListener("abort", () => toast("Stopping", true), { signal: left.signal });
   draw();
