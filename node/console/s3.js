@@ -13,6 +13,8 @@ import * as xml from "./xml.js";
  * @typedef {{prefix: string, cursor?: string, delimiter?: string, versions?: boolean, uploads?: boolean, limit?: number}} Listing
  */
 
+/** The browser adds a `Cache-Control` of its own to some requests. This header says which one an object is to have. */
+export const CACHE_CONTROL = "x-keepstone-cache-control";
 /** @type {Record<string, number>} */
 const STATUSES = { AccessDenied: 403, PreconditionFailed: 412, InternalError: 500, ServiceUnavailable: 503, SlowDown: 503 };
 /** @type {Record<string, Entry["kind"]>} */
@@ -25,7 +27,11 @@ export function url(bucket, query) {
 }
 
 /** @param {string} method @param {string} bucket @param {Query} query @param {RequestInit} more */
-export const request = (method, bucket, query = {}, more = {}) => send(url(bucket, query), { method, ...more });
+export function request(method, bucket, query = {}, more = {}) {
+  const headers = new Headers(more.headers);
+  headers.set(CACHE_CONTROL, headers.get("cache-control") ?? "none");
+  return send(url(bucket, query), { method, ...more, headers });
+}
 
 /** The document of an answer. A long operation reports its failure there, after status 200. @param {Response} response */
 export async function result(response) {

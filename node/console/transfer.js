@@ -66,7 +66,8 @@ async function put(transfer, query, body, headers, signal) {
   const abort = () => request.abort();
   let [counted, stall] = [0, window.setTimeout(abort, STALL_MS_MAX)];
   request.open("PUT", s3.url(transfer.bucket, query));
-  for (const [name, value] of Object.entries({ ...headers, authorization: `Bearer ${token()}` })) request.setRequestHeader(name, value);
+  for (const [name, value] of Object.entries({ ...headers, [s3.CACHE_CONTROL]: "none", authorization: `Bearer ${token()}` }))
+    request.setRequestHeader(name, value);
   request.upload.onprogress = ({ loaded }) => {
     transfer.sentBytes += loaded - counted;
     counted = loaded;

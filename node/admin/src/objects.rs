@@ -22,6 +22,8 @@ use std::net::IpAddr;
 const TICKET_MS: u64 = 60_000;
 /// Names the account whose root an operator acts as.
 const ACCOUNT: &str = "x-keepstone-account";
+/// Takes the place of `Cache-Control`, or removes it if it is `none`. Browsers add one of their own, which S3 would store.
+const CACHE_CONTROL: &str = "x-keepstone-cache-control";
 const COPY_SOURCE: &str = "x-amz-copy-source";
 /// Headers of S3's answer that pass, besides `x-amz-*`, and those that pass under the prefix `x-keepstone-`.
 const PASSED: [&str; 7] = ["accept-ranges", "connection", "content-length", "content-range", "date", "etag", "last-modified"];
@@ -52,6 +54,11 @@ pub(crate) async fn forward(
         .map(|change| AuditedChange::begin(session.author(), source, change));
     if let Some(audited) = &mut audited {
         request.extensions_mut().insert(audited.watch_body(bucket));
+    }
+    match request.headers_mut().remove(CACHE_CONTROL) {
+        Some(chosen) if chosen == "none" => _ = request.headers_mut().remove(header::CACHE_CONTROL),
+        Some(chosen) => _ = request.headers_mut().insert(header::CACHE_CONTROL, chosen),
+        None => {}
     }
     let answer = state.gateway()?.respond(&caller, &at, request, client).await.map_err(Fault::from);
     if let Some(audited) = audited {
