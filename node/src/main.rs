@@ -31,7 +31,7 @@ enum Command {
     },
     /// Print a link that logs in to the web console for an hour. It works even if most nodes are down
     Console(cli::console::Flags),
-    /// Create, list, show and remove buckets
+    /// Create, list, show, restore and remove buckets
     #[command(subcommand)]
     Bucket(cli::bucket::BucketCommand),
     /// Create, list, rotate and remove the keys that S3 clients sign in with

@@ -18,8 +18,8 @@ use std::path::{Path, PathBuf};
 pub enum AccessKeyCommand {
     /// Create an access key, and print it with its secret key
     ///
-    /// The secret key is printed only once, in the format of a credentials file. Without --policy or --user, the key may read, write and
-    /// delete everything in its account
+    /// The secret key is printed only once, in the format of a credentials file. Without --policy, the key may read, write and delete
+    /// everything in its account, unless --user names an existing user
     Create {
         #[command(flatten)]
         store: StoreFlags,

@@ -27,7 +27,7 @@ Every command of `keepstone`, as its `--help` describes it. The [index](../READM
 - **Exit codes.** 0 is success, 1 is failure, and 2 is an invalid command line.
 - **Former names** keep working. The [audit log](../operating/admin.md) records a command under its former name, whichever was typed.
 
-These flags mean the same wherever they are not explained:
+An argument that several subcommands share is explained with the first of them. These are shared by many commands:
 
 ";
 
@@ -41,10 +41,13 @@ pub fn run(mut keepstone: Command) -> Result<(), Failure> {
         page += &format!("\n## {heading}\n");
         for command in commands {
             page += &format!("\n### {}\n{}{}\n", command.get_name(), about(command), former_names(command));
+            let mut explained = shared.clone();
             for (path, one) in runnable("keepstone", command) {
-                page += &format!("\n**`{}`**", synopsis(&path, one, &shared));
+                page += &format!("\n**`{}`**", synopsis(&path, one, &explained));
                 page += &if std::ptr::eq(one, command) { "\n".to_owned() } else { format!("  \n{}{}\n", about(one), former_names(one)) };
-                page.extend(arguments(one).map(explain).filter(|line| !shared.contains(line)));
+                let lines: Vec<String> = arguments(one).map(explain).filter(|line| !explained.contains(line)).collect();
+                page += &lines.concat();
+                explained.extend(lines);
             }
         }
     }
@@ -76,10 +79,10 @@ fn shared_flags<'a>(commands: impl Iterator<Item = (String, &'a Command)>) -> Ve
     most_used.filter(|(_, uses)| *uses >= SHARED_BY_MIN).map(|(line, _)| line).collect()
 }
 
-/// The positional arguments, the required flags, and the shared ones. Only the explanations name the others.
-fn synopsis(path: &str, command: &Command, shared: &[String]) -> String {
-    let is_shared = |flag: &Arg| shared.contains(&explain(flag)) && !IMPLIED.contains(&flag.get_id().as_str());
-    let flags = arguments(command).filter(|flag| !flag.is_positional() && (flag.is_required_set() || is_shared(flag)));
+/// The positional arguments, the required flags, and those that were explained before. Only their explanations name the others.
+fn synopsis(path: &str, command: &Command, explained: &[String]) -> String {
+    let is_known = |flag: &Arg| explained.contains(&explain(flag)) && !IMPLIED.contains(&flag.get_id().as_str());
+    let flags = arguments(command).filter(|flag| !flag.is_positional() && (flag.is_required_set() || is_known(flag)));
     let words = arguments(command).filter(|argument| argument.is_positional()).chain(flags);
     let words = words.map(|word| if word.is_required_set() { format!(" {}", spelling(word)) } else { format!(" [{}]", spelling(word)) });
     format!("{path}{}", words.collect::<String>())
