@@ -43,7 +43,7 @@ pub struct WebhookFlags {
     store: StoreFlags,
     /// Up to 64 letters, digits and characters of +=,.@_-
     name: String,
-    /// The account, by name or number. Default: the first account
+    /// The account whose buckets may use it, by name or number [default: the first]
     #[arg(long)]
     account: Option<String>,
 }
