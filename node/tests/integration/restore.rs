@@ -155,7 +155,7 @@ mod slow {
         for life in [10_000, 10_001] {
             ids.extend(store.put_versions("versioned").into_iter().map(|(id, key, _)| (id, key)));
             store.put("plain", "hot", life);
-            store.lose(store.names(), "raft", "keepstone group restore");
+            store.lose(store.names(), "raft", "keepstone metadata-group restore");
             store.machines.refuses("a1", &store.line("keepstone status"), "keepstone metadata-group restore");
             store.machines.refuses("a1", &store.line("keepstone group restore --apply"), "Add --backup");
             assert!(store.follow_manual().contains("outdated plain \"hot\""));
@@ -185,7 +185,7 @@ mod slow {
         let document = format!("<ReplicationConfiguration><Role></Role>{rule}</ReplicationConfiguration>");
         block_on(store.client().call_whole(&Request::bucket("PUT", "source").query("replication", "").source(document))).unwrap();
         store.run("keepstone backup create /mnt/backups");
-        store.lose(&["a1"], "raft", "keepstone group restore");
+        store.lose(&["a1"], "raft", "keepstone metadata-group restore");
         store.run(RESTORE);
         let until_status = |wanted: &str| {
             eventually(|| {
@@ -218,7 +218,7 @@ mod slow {
             }
         };
         rename(&store, "raft", "former");
-        store.start("keepstone group restore");
+        store.start("keepstone metadata-group restore");
         store.machines.until("a1", &store.line("keepstone group restore --empty --apply"), "is restored");
         eventually(|| block_on(store.client().create_bucket("new")).map_err(|error| error.to_string()));
         assert!(format!("{:?}", block_on(store.client().delete_bucket("new"))).contains("group confirm"));
@@ -279,7 +279,7 @@ mod slow {
         store.run("keepstone backup create /mnt/backups");
         store.machines.stop("a1", "KILL");
         store.machines.run("a1", "rm -r /data/drive-*/raft /data/drive-*/slots/*");
-        store.start("keepstone group restore");
+        store.start("keepstone metadata-group restore");
         store.machines.until("a1", &store.line("keepstone group restore --backup /mnt/backups"), "the backup of group 1 is intact");
         store.machines.run("a1", "cp -r /mnt/backups /mnt/damaged");
         store.machines.run("a1", "truncate -s -1 /mnt/damaged/*.g1-*");
@@ -356,7 +356,7 @@ mod slow {
         store.machines.stop("a1", "TERM");
         store.machines.run("a1", "rm /data/drive-[1-5]/raft/log-*");
         store.machines.run("a1", "touch /data/drive-6/raft/abandoned.segments");
-        store.start("keepstone group restore");
+        store.start("keepstone metadata-group restore");
         store.machines.until("a1", &store.line("keepstone group restore"), "surviving replica");
         assert!(!store.follow_manual().contains("from the backup"));
         store.reads("new", &new);
