@@ -64,14 +64,18 @@ impl BucketVersions {
         BucketVersions { bucket, uploads: Mutex::default() }
     }
 
-    /// Whether two versions of a key have the same bytes, metadata and tags. False also if one cannot be read.
+    /// Whether two versions of a key have the same bytes, metadata, tags, class and encryption. False also if one cannot be read.
     pub async fn hold_the_same(&self, one: &Entry, other: &Entry) -> Result<bool, Error> {
         if one.size != other.size {
             return Ok(false);
         }
         let compared = async {
             let first = self.describe(&one.key, one.version_id.as_deref()).await?;
-            self.are_same(&one.key, &first, &self.describe(&one.key, other.version_id.as_deref()).await?).await
+            let second = self.describe(&one.key, other.version_id.as_deref()).await?;
+            // A bucket's default may have encrypted a copy of a plain version.
+            let is_stored_alike = first.storage.get(STORAGE[0]) == second.storage.get(STORAGE[0])
+                && first.storage.iter().all(|(name, value)| second.storage.get(name) == Some(value));
+            if is_stored_alike { self.are_same(&one.key, &first, &second).await } else { Ok(false) }
         };
         match compared.await {
             Err(Error::Refused { status: 400 | 403 | 404, .. }) => Ok(false),
@@ -170,8 +174,8 @@ impl BucketVersions {
         match (&one.checksum, &other.checksum) {
             _ if one.etag == other.etag => Ok(true),
             (Some(first), Some(second)) if is_whole && first.0 == second.0 && first.1 != second.1 => Ok(false),
-            // 32 bits that agree are too few where the ETags differ.
-            (Some(first), Some(second)) if first == second && !first.0.starts_with("crc32") => Ok(true),
+            // Other bytes can be given any CRC.
+            (Some(first), Some(second)) if first == second && first.0.starts_with("sha") => Ok(true),
             _ => Ok(retry(|| self.fetch_digest(key, &one.id)).await? == retry(|| self.fetch_digest(key, &other.id)).await?),
         }
     }
