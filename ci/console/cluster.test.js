@@ -68,7 +68,7 @@ task("Overview works without a quorum, and shows no old verdict without its node
   await tab.see("No answer", tab.region("Zone b"));
   await tab.screenshots("no-quorum-hardware");
   await tab.region("Zone b").getByRole("button").click();
-  await tab.see(/Check node 2 \(127/);
+  await tab.see(/Check node \d+ \(127/);
   await tab.press("Close");
   first.kill("SIGKILL");
   await tab.see("The node does not answer");

@@ -11,6 +11,9 @@ import { unzip } from "./unzip.js";
 
 /** @typedef {import("./browser.js").Tab} Tab */
 
+/** More than the command copies in one request. Its checksum is of a kind that parts cannot have. */
+const LARGE = Buffer.alloc(65 << 20, "large");
+const LARGE_SHA256 = createHash("sha256").update(LARGE).digest("base64");
 const { link, origin, token, s3 } = await up();
 await keepstone("key", "create", "payroll");
 const PART = "p".repeat(5 << 20);
@@ -99,7 +102,7 @@ task("a renamed folder keeps its odd keys, metadata, tags, classes, encryption a
   // Listings order these two otherwise than JavaScript does.
   await s3("PUT", "work", { key: "new/\u{1f600}" }, "old/\u{1f600}");
   await choose(tab, "old/", "Rename", { "New name": "new" });
-  await tab.see("Already there, and not copied again: 1 object");
+  await tab.see("Already there, and copied again: 1 object");
   await tab.confirm("Rename");
   await tab.see("Renamed 12 objects");
   assert.deepEqual(await keys("work"), [...listed.map((key) => key.replace("old", "new")), "old.txt", "older/kept"]);
@@ -273,9 +276,7 @@ test("the command restores by the same rule, names what fails, and can be repeat
   await s3("PUT", "records", { key: "d/rich" }, "1,2", RICH);
   await s3("PUT", "records", { key: "d/archived" }, "cold", { "x-amz-storage-class": "GLACIER" });
   await (await sendParts("records", "d/parts", [PART, "end"], RICH))();
-  // More than the command copies in one request, and with a checksum that parts cannot have.
-  const large = `${PART.repeat(13)}end`;
-  await s3("PUT", "records", { key: "d/large" }, large, { "x-amz-checksum-sha256": createHash("sha256").update(large).digest("base64") });
+  await s3("PUT", "records", { key: "d/large" }, LARGE, { "x-amz-checksum-sha256": LARGE_SHA256 });
   const described = () => Promise.all(["d/rich", "d/parts"].map((key) => attributes("records", key)));
   const [before, good] = [await described(), await endOfSecond()];
   for (const key of ["d/rich", "d/parts", "d/new", "outside"]) await s3("PUT", "records", { key }, "bad");
@@ -288,7 +289,7 @@ test("the command restores by the same rule, names what fails, and can be repeat
   assert.deepEqual(await described(), before);
   const texts = await Promise.all([odd, "d/new", "outside"].map((key) => s3("GET", "records", { key })));
   assert.deepEqual(texts, [odd, null, "bad"]);
-  assert.ok((await s3("GET", "records", { key: "d/large" })) === large);
+  assert.ok((await s3("GET", "records", { key: "d/large" })) === LARGE.toString());
   assert.equal((await keys("records", { versions: "" })).length, versions.length + 5);
   const left = JSON.parse(await restore("--prefix", "d/", "--json"));
   assert.deepEqual([left.keys.length, left.keys[0].key, left.totals.unchanged], [1, "d/archived", 6]);
@@ -299,6 +300,20 @@ test("the command restores by the same rule, names what fails, and can be repeat
     await (await fetch(`${origin}/admin/v1/identities`, { headers: { authorization: `Bearer ${token}` } })).text(),
     /restore/,
   );
+});
+
+task("deleting a null marker spares the object that has taken its place", link, async (tab) => {
+  await s3("PUT", "paused");
+  await setVersioning("paused", "Suspended");
+  await s3("DELETE", "paused", { key: "note" });
+  await tab.follow("Buckets", "paused");
+  await tab.press("Show them");
+  await tab.press("Delete", tab.row("note"));
+  await tab.see("Delete 1 version?");
+  await put("paused", ["note"]);
+  await tab.confirm("Delete");
+  await tab.see("It was replaced after it was listed");
+  assert.equal(await s3("GET", "paused", { key: "note" }), "note");
 });
 
 task("unfinished uploads are listed and aborted", link, async (tab) => {

@@ -91,7 +91,7 @@ export async function connect(...flags) {
   const link = await keepstone("console", ...flags);
   const { origin } = new URL(link);
   const token = await keepstone("token", "create", "operator", "--scope", "admin", ...flags);
-  /** @param {string} method @param {string} bucket @param {Record<string, string>} query @param {string} [body] */
+  /** @param {string} method @param {string} bucket @param {Record<string, string>} query @param {string | Buffer<ArrayBuffer>} [body] */
   async function s3(method, bucket, query = {}, body = undefined, more = {}) {
     const headers = { authorization: `Bearer ${token}`, ...more };
     const response = await fetch(`${origin}/s3/${bucket}?${new URLSearchParams(query)}`, { method, headers, body });

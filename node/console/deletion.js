@@ -3,7 +3,7 @@
 
 /** @import { Run, Step, Work } from "./bulk.js" */
 /** @import { Entry } from "./s3.js" */
-import { retried, tolerate } from "./api.js";
+import { Refusal, retried, tolerate } from "./api.js";
 import { named, propose } from "./bulk.js";
 import { toast, typedConfirmation } from "./dialogs.js";
 import { paragraph } from "./dom.js";
@@ -19,8 +19,13 @@ export async function askToDelete({ bucket, versions, reload }, chosen) {
   async function* entries(/** @type {AbortSignal} */ signal) {
     for (const entry of chosen) yield* entry.kind === "folder" ? s3.walk(bucket, { prefix: entry.key, versions }, signal) : [entry];
   }
+  const work = deletion(bucket, entries, reload);
   await propose({
-    ...deletion(bucket, entries, reload),
+    ...work,
+    async act(batch, run) {
+      if (!isPermanent) await s3.requireStillVersioned(bucket, run.signal);
+      await work.act(batch, run);
+    },
     noun,
     idle: () => "The folder is empty.",
     question: ({ all, of }) => ({
@@ -115,14 +120,34 @@ async function remove(bucket, steps, run) {
     // No other object can take the place of a numbered version.
     return { step, key, versionId, etag: latest && (versionId ?? "null") === "null" ? etag : "" };
   });
-  const refused = await retried(() => s3.remove(bucket, targets), run.signal);
+  /** @type {Map<(typeof targets)[number], Refusal>} */
+  const refused = new Map();
+  /** @param {typeof targets} chosen */
+  async function send(chosen) {
+    // A write takes the place of a null version. Where no condition can guard against that, the key is listed once more.
+    const unguarded = chosen.filter(({ versionId, etag }) => !etag && (versionId ?? "null") === "null");
+    const replaced = await Promise.all(unguarded.map(({ step }) => isReplaced(bucket, step.entry, run.signal)));
+    for (const target of unguarded.filter((_, place) => replaced[place])) refused.set(target, new Refusal(412));
+    const left = chosen.filter((target) => !refused.has(target));
+    for (const [target, error] of await retried(() => s3.remove(bucket, left), run.signal)) refused.set(target, error);
+  }
+  await send(targets);
   // A condition needs the right to read, which a key that only cleans up lacks.
   const denied = targets.filter((target) => target.etag && refused.get(target)?.status === 403);
   for (const target of denied) refused.delete(Object.assign(target, { etag: "" }));
-  for (const [target, error] of await s3.remove(bucket, denied)) refused.set(target, error);
+  if (denied.length > 0) await send(denied);
   run.done += steps.length - refused.size;
   for (const [{ step }, error] of refused) run.fail(step, error.status === 412 ? "It was replaced after it was listed." : error);
   return [...refused.keys()].map(({ key }) => key);
+}
+
+/** @param {string} bucket @param {Entry} listed @param {AbortSignal} signal */
+async function isReplaced(bucket, { key, versionId, etag, modified }, signal) {
+  for await (const now of s3.walk(bucket, { prefix: key, versions: Boolean(versionId), limit: 20 }, signal)) {
+    if (now.key !== key) break;
+    if (now.versionId === versionId) return now.etag !== etag || now.modified !== modified;
+  }
+  return false;
 }
 
 /** Removes the delete markers above the newest version. @param {string} bucket @param {string} key */

@@ -56,6 +56,8 @@ export async function editMetadata(bucket, key, done) {
     await copyObject(source, { bucket, key, replaces: source.etag, metadata }, { signal });
   }
   const isKept = (await s3.versioning(bucket).catch(tolerate(403))) === "Enabled";
+  if (!isKept && (source.version ?? "null") !== "null")
+    throw new Error("Unless versioning is enabled, the copy could permanently replace an older version. Enable it first.");
   const content = [
     field("Headers", text, "One on each line, such as `x-amz-meta-owner: ann`."),
     paragraph(`A copy with today's date and no ACL or lock replaces the object.${isKept ? " The present version stays." : ""}`),

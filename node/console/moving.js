@@ -79,11 +79,12 @@ async function proposeMove(verb, from, to, reload) {
     const target = { bucket: to.bucket, key: keyOf(entry) };
     const source = await describe({ bucket: from.bucket, key: entry.key }, run.signal);
     if (source.etag !== entry.etag) throw new Error("It was replaced after it was listed.");
-    const copy = await (kind === "there" ? describe(target, run.signal) : copyObject(source, { ...target, replaces: replaced?.etag }, run));
+    // A move copies even what is there already: that object's bytes may be unreadable.
+    const copy = await copyObject(source, { ...target, replaces: replaced?.etag }, run);
     if (!moves) return;
     const now = await describe(source.place, run.signal);
     const changed = new Error("It or its copy changed during the move, so it was not deleted.");
-    if (now.version !== source.version || now.etag !== source.etag || !areSame(now, copy)) throw changed;
+    if (now.version !== source.version || now.etag !== source.etag || !areSame(now, copy, true)) throw changed;
     const remove = () => s3.request("DELETE", from.bucket, { key: entry.key }, { headers: { "if-match": source.etag } });
     await retried(remove, run.signal).catch((error) => {
       if (error.status === 412) throw changed;
@@ -100,7 +101,7 @@ async function proposeMove(verb, from, to, reload) {
     const content = [
       paragraph(`${size(all.bytes)} to `, literal(`${to.bucket}/${to.key}`), ":"),
       named(all),
-      same > 0 && paragraph(`Already there, and not copied again: ${count(same, "object")}.`),
+      same > 0 && paragraph(`Already there, and ${moves ? "" : "not "}copied again: ${count(same, "object")}.`),
       taken.count > 0 &&
         notice(
           "warn",
@@ -124,7 +125,11 @@ async function proposeMove(verb, from, to, reload) {
     idle: ({ of }) => (of(NONE).count ? "The destination has the same objects already." : "There is no current object here."),
     question,
     begin: async () => Object.assign(replace, { disabled: true }),
-    act: (batch, run) => run.each(batch, (step) => act(step, run)),
+    async act(batch, run) {
+      if (there === "Enabled") await s3.requireStillVersioned(to.bucket, run.signal);
+      if (moves && here === "Enabled") await s3.requireStillVersioned(from.bucket, run.signal);
+      await run.each(batch, (step) => act(step, run));
+    },
     end: async () => reload(),
   });
 }

@@ -57,21 +57,28 @@ export async function describe(place, signal) {
   };
 }
 
-/** Whether they are known to have the same bytes, metadata and tags. @param {Described} a @param {Described} b */
-export function areSame(a, b) {
+/**
+ * Whether they are known to have the same bytes, metadata and tags. Other bytes can be given any CRC, so one counts only if `isCopy`.
+ * @param {Described} a @param {Described} b @param {boolean} isCopy The store has just made `b` from `a`.
+ */
+export function areSame(a, b, isCopy) {
   const sorted = (/** @type {Described} */ { metadata }) => JSON.stringify(Object.entries(metadata).sort());
   if (a.bytes !== b.bytes || a.tags !== b.tags || sorted(a) !== sorted(b)) return false;
   if (a.bytes === 0 || a.etag === b.etag) return true;
-  // Two MD5s that differ outweigh 32 bits that agree.
-  const isMd5 = (/** @type {Described} */ one) => !one.etag.includes("-") && one.storage["x-amz-server-side-encryption"] !== "aws:kms";
-  if (!a.checksum || (a.checksum.algorithm.startsWith("crc32") && isMd5(a) && isMd5(b))) return false;
+  if (!a.checksum || !(isCopy || a.checksum.algorithm.startsWith("sha"))) return false;
   return JSON.stringify(a.checksum) === JSON.stringify(b.checksum);
 }
 
-/** Like `areSame`. False also if one cannot be read. @param {Place} a @param {Place} b @param {AbortSignal} signal */
+/**
+ * Whether `b` makes a copy of `a` needless. It may be encrypted where `a` is not. False also if one cannot be read.
+ * @param {Place} a @param {Place} b @param {AbortSignal} signal
+ */
 export async function holdTheSame(a, b, signal) {
   const both = await Promise.all([describe(a, signal), describe(b, signal)]).catch(tolerate(400, 403, 404));
-  return both !== null && areSame(...both);
+  if (!both) return false;
+  const [one, other] = both;
+  const isStoredAlike = ["x-amz-storage-class", ...Object.keys(one.storage)].every((name) => one.storage[name] === other.storage[name]);
+  return isStoredAlike && areSame(one, other, false);
 }
 
 /**
@@ -96,7 +103,7 @@ export async function copyObject(source, target, progress) {
   // After a lost answer, the retry meets the copy that the first try made.
   const isRefused = (await copying.catch(tolerate(412))) === null;
   const copy = await describe({ bucket: target.bucket, key: target.key }, progress.signal).catch(tolerate(404));
-  if (copy && areSame(wanted, copy)) return copy;
+  if (copy && areSame(wanted, copy, !isRefused)) return copy;
   throw new Error(isRefused ? "It or its destination changed after it was listed." : "Its copy differs from it, or has changed since.");
 }
 

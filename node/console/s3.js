@@ -51,6 +51,11 @@ export const putSetting = (bucket, name, root) =>
 /** "Enabled", "Suspended", or empty if it was never set. @param {string} bucket */
 export const versioning = async (bucket) => xml.text(await setting(bucket, { versioning: "" }), "Status");
 
+/** For work whose preview has promised that versions stay. @param {string} bucket @param {AbortSignal} signal */
+export async function requireStillVersioned(bucket, signal) {
+  if ((await retried(() => versioning(bucket), signal)) !== "Enabled") throw new Error(`Versioning of ${bucket} was suspended meanwhile.`);
+}
+
 /** A request body with the digest that S3 demands of some documents. @param {Element} root */
 export function checksummed(root, headers = {}) {
   const body = new TextEncoder().encode(xml.serialize(root));
