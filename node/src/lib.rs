@@ -6,7 +6,7 @@ pub mod status;
 
 pub use crate::node::Node;
 pub use crate::settings::Settings;
-pub use node_operator::{import, recover, restore, sizing, survey, takeover};
+pub use node_operator::{answers, bucket_restore, import, recover, restore, sizing, survey, takeover};
 pub use node_server::drives::{addition, replacement};
 pub use node_server::health::{missed_restores, overview};
 pub use node_server::notes::{map_note, waiting_note};
@@ -48,10 +48,11 @@ pub mod drives {
 pub mod operator {
     pub use node_operator::operator::{
         AccessAnswer, AccessQuestion, AccountChange, AccountUsage, BucketPermissions, BucketSummary, BucketUsage, ClassChange,
-        ClassRequest, ClusterStatus, DriveScrub, Error, ExistingKeys, FailedVersion, GroupStatus, Hardware, IdentityList, IssuedKeys,
-        KeyRights, KeyRing, ListedAccount, ListedClass, ListedProvider, ListedRemote, ListedRole, ListedTarget, ListedUser, MapChange,
-        Operator, ProviderKeys, Quota, QuotaTarget, RateLimit, Remainder, RemoteOptionsChange, RemoteOwner, RemoteSettings, Removal,
-        RequestedOwner, RetirementWalk, SigningIdentity, UnconfirmedPermissions, Usage, UsageReport, UsageScope, connect_rpc, line,
+        ClassRequest, ClusterStatus, DetailedUsage, DriveScrub, Error, ExistingKeys, FailedVersion, GroupStatus, Hardware, IdentityList,
+        IssuedKeys, KeyRights, KeyRing, ListedAccount, ListedClass, ListedProvider, ListedRemote, ListedRole, ListedTarget, ListedUser,
+        MapChange, Operator, ProviderKeys, Quota, QuotaTarget, RateLimit, Remainder, RemoteOptionsChange, RemoteOwner, RemoteSettings,
+        Removal, RequestedOwner, RetirementWalk, SigningIdentity, UnconfirmedPermissions, Usage, UsageReport, UsageScope, connect_rpc,
+        line,
     };
 }
 

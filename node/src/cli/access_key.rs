@@ -8,6 +8,7 @@ use crate::cli::ready_made::warn_of_missing_buckets;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, IN_FORCE_S, files, soon, user};
 use clap::{Args, Subcommand};
+use node::answers::KeyPair;
 use node::operator::{self, IssuedKeys, Operator, RequestedOwner};
 use placement::Error;
 use runtime::time::now;
@@ -17,13 +18,13 @@ use std::path::{Path, PathBuf};
 pub enum AccessKeyCommand {
     /// Create an access key, and print it with its secret key
     ///
-    /// The secret key is printed only once, in the format of a credentials file. Without --policy or --user, the key may read, write and
-    /// delete everything in its account
+    /// The secret key is printed only once, in the format of a credentials file. Without --policy, the key may read, write and delete
+    /// everything in its account, unless --user names an existing user
     Create {
         #[command(flatten)]
         store: StoreFlags,
         /// A label for the key, at most 64 bytes
-        #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
+        #[arg(long, value_name = "NAME", default_value = "")]
         name: String,
         #[command(flatten)]
         owner: OwnerFlags,
@@ -258,13 +259,8 @@ fn connect_to_change(store: &StoreFlags, access_key: &str) -> Result<Operator, F
 }
 
 fn show(issued: &IssuedKeys, remark: &str, json: bool) {
-    #[derive(serde::Serialize)]
-    struct KeyPair<'a> {
-        access_key: &'a str,
-        secret_key: &'a str,
-    }
     match json {
-        true => println!("{}", serde_json::json!(KeyPair { access_key: &issued.identity.access_key, secret_key: &issued.secret_key })),
+        true => println!("{}", serde_json::json!(KeyPair::from(issued))),
         false => print!("{issued}"),
     }
     eprintln!(

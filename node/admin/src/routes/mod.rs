@@ -10,11 +10,12 @@ mod replication;
 mod sessions;
 mod tenants;
 
-use super::call::{Call, Outcome};
+use super::call::{Call, Outcome, encoded};
 use super::objects;
 use super::schema::Schema::{Described, Flag, List, Object, Page, Secret, Text, Whole};
 use super::schema::{COUNT, Fields, Schema, TEXTS};
 use super::session::Audience;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value};
@@ -45,7 +46,7 @@ macro_rules! routes {
             input: $input,
             output: $output,
             name: concat!(stringify!($module), "::", stringify!($function)),
-            run: |call| Box::pin($module::$function(call)),
+            run: |call| Box::pin($module::$function(call).map(encoded)),
         }),*]
     };
 }
@@ -72,14 +73,15 @@ pub(super) const ROUTES: &[Route] = routes! {
     GET "/traffic" View "Requests, bytes and latency in the last hour" cluster::get_traffic(NONE) -> cluster::TRAFFIC;
     GET "/nodes" View "List the nodes" cluster::list_nodes(PAGED) -> Page(cluster::NODE);
     GET "/groups" View "List the metadata groups" cluster::list_groups(PAGED) -> Page(cluster::GROUP);
+    GET "/backups" View "The metadata backups and their schedule" cluster::get_backups(NONE) -> Described("As `keepstone backup list --json`");
     POST "/scrubs" Admin "Start a full scrub of one drive, or of all"
         cluster::start_scrubs(&[("drive?", COUNT)]) -> Object(&[("drives", List(&Described("As in `keepstone scrub --json`")))]);
     POST "/drains" Admin "Begin or cancel the drain of exactly one drive, node or zone"
-        cluster::drain(cluster::DRAIN) -> Object(&[("changed", Flag), ("moving_bytes", COUNT)]);
+        cluster::drain(cluster::DRAIN) -> Object(&[("changed", Flag), ("moving_bytes", COUNT), ("side_effects", TEXTS)]);
     PUT "/balance" Admin "Pause or resume optional moves" cluster::set_balance(&[("paused", Flag)]) -> DONE;
     GET "/classes" View "List the storage classes" classes::list_classes(PAGED) -> Page(classes::CLASS);
     PATCH "/classes/{class}" Admin "Define a class, as `keepstone class set` does. Stored objects follow"
-        classes::change_class(classes::CHANGE) -> Object(classes::CLASS);
+        classes::change_class(classes::CHANGE) -> classes::CHANGED;
 
     GET "/buckets" Any "List the buckets that the caller may see"
         buckets::list_buckets(&[("account?", Text), ("after?", Text), ("prefix?", Text), LIMIT]) -> Page(buckets::BUCKET);
