@@ -39,7 +39,9 @@ impl AuditedCommand {
         let (name, arguments) = (command.get_name(), arguments(command, matches));
         let flag = |id| matches.try_get_one::<bool>(id).ok().flatten().copied();
         let only_reads = EXEMPT.split(' ').any(|exempt| exempt == name) || (READING_WHEN_BARE.contains(&name) && arguments.is_empty());
-        if only_reads || flag("dry_run") == Some(true) || flag("apply") == Some(false) {
+        // The preview of `bucket restore` issues a key for itself.
+        let is_preview = flag("apply") == Some(false) && words[1..] != ["bucket", "restore"];
+        if only_reads || flag("dry_run") == Some(true) || is_preview {
             return None;
         }
         let path = |id| matches.try_get_one::<PathBuf>(id).ok().flatten().cloned();
