@@ -84,7 +84,8 @@ impl GroupDrill {
         }
         self.set_traffic(Traffic::Light);
         is_over.store(true, Ordering::Relaxed);
-        let ended = time::timeout(PATIENCE, join_all(changing)).await;
+        // A learner whose transfer the storm broke may first have to wait out its timeout.
+        let ended = time::timeout(2 * PATIENCE, join_all(changing)).await;
         let ended = ended.map_err(|_| format!("a change of members does not end: {}", self.troubles()))?;
         for members in ended {
             let members = members?;
