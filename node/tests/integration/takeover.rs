@@ -293,7 +293,7 @@ mod slow {
         becomes(&all.client("b1", &revoked), &cat, 503);
         let review = all.0.run("b1", "keepstone policy confirm");
         assert!(
-            ["remote far of account", "remote vault for backups", "target arn:aws:sqs", "scheduled every"]
+            ["remote far of account", "remote vault for backups", "webhook arn:aws:sqs", "scheduled every"]
                 .iter()
                 .all(|line| review.contains(line)),
             "{review}"
