@@ -40,8 +40,8 @@ const blocksCustomerKeys = (rule) => text(rule, "EncryptionType") === "SSE-C";
 async function edit(bucket, rule) {
   const [form, key] = [select(FORMS, text(rule, "SSEAlgorithm")), input({ value: text(rule, "KMSMasterKeyID"), placeholder: "s3" })];
   const [blocks, details] = [input({ checked: blocksCustomerKeys(rule) }), div("stack")];
-  const keyField = field("Key", key, "Made by `keepstone key create`. With an unknown key, all uploads fail.");
-  const secret = "Without the store secret, encrypted objects cannot be read. An operator must keep a copy: `keepstone key export`.";
+  const keyField = field("Key", key, "Made by `keepstone encryption-key create`. With an unknown key, all uploads fail.");
+  const secret = "Encrypted objects cannot be read without the store secret. Keep a copy: `keepstone encryption-key export`.";
   const rest = [checkbox("Refuse customers' keys (SSE-C)", blocks), notice("warn", paragraph(prose(secret)))];
   const draw = () => fill(details, form.value === "aws:kms" && keyField, form.value && rest);
   form.onchange = draw;
@@ -51,7 +51,7 @@ async function edit(bucket, rule) {
     const named = form.value === "aws:kms" ? key.value.trim() : "";
     const short = named.split("/").at(-1);
     if (named && short !== "s3" && isAdmin() && !(await listAll("keys")).some(({ name }) => name === short))
-      throw new Error(`There is no key “${short}”. Create it with \`keepstone key create\`.`);
+      throw new Error(`There is no key “${short}”. Create it with \`keepstone encryption-key create\`.`);
     const wanted = tag(
       "Rule",
       tag("ApplyServerSideEncryptionByDefault", tag("SSEAlgorithm", form.value), named && tag("KMSMasterKeyID", named)),

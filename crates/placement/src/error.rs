@@ -36,9 +36,9 @@ pub enum Error {
     /// Certainly not done: shed for load.
     #[error("busy")]
     Busy,
-    #[error("no such identity")]
+    #[error("no such access key")]
     NoSuchIdentity,
     /// The root group holds as many identities as it may; remove one first.
-    #[error("{limit} identities exist, which is the limit")]
+    #[error("{limit} access keys exist, which is the limit")]
     TooManyIdentities { limit: u64 },
 }

@@ -30,7 +30,7 @@ pub(crate) async fn check_trusted(placement: &placement::Client, walks: &Walks, 
     }
     match placement.are_confirmed(walks.recoveries(partitions), now() + WAIT).await {
         Ok(true) => Ok(()),
-        Ok(false) => Err("a recovered group may have lost references: see `keepstone group confirm`".to_owned()),
+        Ok(false) => Err("a recovered group may have lost references: see `keepstone metadata-group confirm`".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }

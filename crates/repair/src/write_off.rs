@@ -68,7 +68,7 @@ impl Inventory {
             }
         }
         if losses.held_orphans() > 0 {
-            return Err("too many blobs are unreferenced: see `keepstone group confirm`".into());
+            return Err("too many blobs are unreferenced: see `keepstone metadata-group confirm`".into());
         }
         Ok(check_trusted(&self.placement, &self.walks, &partitions).await?)
     }

@@ -153,7 +153,7 @@ fn what_an_operator_grants_and_withdraws_is_obeyed_and_outlasts_a_kill() {
     commands.ok("policy detach read-only --account shop --user backup");
     becomes(&as_reader, &get, 403);
 
-    commands.fails("account remove shop", "has the identity");
+    commands.fails("account remove shop", "has the access key");
     for keys in [&root, &reader, &second] {
         commands.ok(&format!("identity remove {}", keys.access_key));
     }
@@ -186,7 +186,7 @@ fn a_user_outlives_its_keys_and_holds_up_no_removal() {
     commands.ok("policy remove denies");
 
     let moved = key("--user backup");
-    commands.fails("user remove backup --account shop", &format!("identity remove {moved}"));
+    commands.fails("user remove backup --account shop", &format!("access-key remove {moved}"));
     let restricted = commands.run(&format!("identity restrict {moved} --user other --policy read-only"));
     assert!(restricted.stderr.contains(&format!("end-sessions {moved}")));
     lists("shop backup - -");
@@ -223,7 +223,7 @@ fn mistakes_and_races_of_operators_change_nothing() {
         ("identity create --policy readonly", "no policy"),
         ("identity create --policy bucket:*", "no policy"),
         ("identity create --user ann --name \u{7}", "control characters"),
-        ("identity restrict KSNOBODYNOBODYNOBO --policy full", "no such identity"),
+        ("identity restrict KSNOBODYNOBODYNOBO --policy full", "no such access key"),
         ("policy attach full --user ann", "no user"),
         ("policy confirm --apply --close orders", "nothing to confirm"),
     ] {

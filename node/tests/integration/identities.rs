@@ -120,7 +120,7 @@ fn identities_come_and_go_at_every_gateway_and_no_file_has_their_secrets() {
     });
     assert!(!identity(2, &["list"]).stdout.contains(&first.access_key));
     let gone = zones.try_keepstone(2, &["identity", "rotate", &first.access_key]);
-    assert!(!gone.success && gone.stderr.contains("no such identity"), "{gone:?}");
+    assert!(!gone.success && gone.stderr.contains("no such access key"), "{gone:?}");
 
     // The one in the node's file is not the cluster's to end.
     let own = std::fs::read_to_string(zones.data.join("credentials.toml")).unwrap();

@@ -64,7 +64,7 @@ fn sessions_outlast_a_kill_and_end_when_the_operator_says() {
         becomes(&holder(&up, session), &list, 200);
     }
     becomes(&holder(&up, &of_role), &Request::bucket("PUT", "bucket"), 403);
-    commands.fails("identity end-sessions KSAAAAAAAAAAAAAAAA", "no such identity");
+    commands.fails("identity end-sessions KSAAAAAAAAAAAAAAAA", "no such access key");
     for (command, session) in [(format!("identity end-sessions {}", parent.access_key), of_key), ("role end-sessions pod".into(), of_role)]
     {
         commands.ok(&command);

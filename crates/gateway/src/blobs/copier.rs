@@ -81,7 +81,7 @@ impl Copier {
                     Err(error) => return MoveOutcome { moved_bytes: 0, problem: Some(format!("a write to {class} failed: {error}")) },
                 },
                 Err(_) if self.is_gone(partition, entry, old).await => return MoveOutcome::default(),
-                Err(error) => outcome.problem = Some(format!("some data cannot be read ({error}). See `keepstone objects lost`")),
+                Err(error) => outcome.problem = Some(format!("some data cannot be read ({error}). See `keepstone lost-objects list`")),
             }
         }
         if swaps.is_empty() {

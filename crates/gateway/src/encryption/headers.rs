@@ -131,7 +131,7 @@ pub fn key_name(id: Option<&str>) -> S3Result<&str> {
 
 /// 400 for a key that the key ring does not have.
 pub fn no_such_key(id: &str) -> S3Error {
-    let message = format!("Invalid keyId '{}'. The operator creates keys with `keepstone key create`.", id.escape_debug());
+    let message = format!("Invalid keyId '{}'. The operator creates keys with `keepstone encryption-key create`.", id.escape_debug());
     let mut error = S3Error::with_message(S3ErrorCode::Custom("KMS.NotFoundException".into()), message);
     error.set_status_code(StatusCode::BAD_REQUEST);
     error

@@ -106,7 +106,7 @@ fn of_arn(arn: &str, is_topic: bool, region: &str, owner: AccountId) -> S3Result
     let start = Target::arn(service(is_topic), region, &Target::row_name(owner, ""));
     match arn.strip_prefix(&start) {
         Some(name) if access::is_valid_name(name) => Ok(Target::row_name(owner, name)),
-        _ => Err(s3_error!(InvalidArgument, "The ARN must name a target of the bucket's account: {start}NAME")),
+        _ => Err(s3_error!(InvalidArgument, "The ARN must name a webhook of the bucket's account: {start}NAME")),
     }
 }
 

@@ -74,7 +74,7 @@ impl Target {
     pub fn webhook(&self, keys: &SecretKeys) -> io::Result<Webhook> {
         let mut bytes = self.webhook.clone();
         let plain = key(keys).open_in_place(Nonce::assume_unique_for_key(self.nonce), Aad::empty(), &mut bytes);
-        let plain = plain.map_err(|_| io::Error::other("the target was added under another store secret"))?;
+        let plain = plain.map_err(|_| io::Error::other("the webhook was added under another store secret"))?;
         wire::decode(plain).map_err(io::Error::other)
     }
 

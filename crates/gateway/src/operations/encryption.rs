@@ -157,7 +157,7 @@ impl Operations {
         match placement.directory_now(soon()).await.map_err(error::of_placement)?.get::<RingKey>(name) {
             Some(key) => Ok(key.current.clone()),
             None if name == DEFAULT_KEY => {
-                tracing::warn!("encryption is in use from now on: back up the store secret, which `keepstone key export` prints");
+                tracing::warn!("encryption is now in use: back up the store secret, which `keepstone encryption-key export` prints");
                 placement.create_ring_key(&self.store_key.draw_master(name), soon()).await.map_err(error::of_placement)
             }
             None => Err(headers::no_such_key(name)),

@@ -48,7 +48,7 @@ impl Operations {
         for rule in &rules.rules {
             let arn = configuration::arn(rule, &self.region);
             let target = directory.get::<Target>(&rule.target);
-            let target = target.ok_or_else(|| configuration::invalid_destination(&arn, "The target does not exist"))?;
+            let target = target.ok_or_else(|| configuration::invalid_destination(&arn, "The webhook does not exist"))?;
             targets.insert(arn, target);
         }
         if !sends_test {
@@ -60,8 +60,8 @@ impl Operations {
             posts.push(async move {
                 let posted = async { target.open(&self.cluster.secret_keys)?.post(test).await }.await;
                 posted.map_err(|error| {
-                    tracing::warn!(arn, %error, "a target did not accept its test event");
-                    configuration::invalid_destination(&arn, "The target did not accept the test event")
+                    tracing::warn!(arn, %error, "a webhook did not accept its test event");
+                    configuration::invalid_destination(&arn, "The webhook did not accept the test event")
                 })
             });
         }

@@ -56,6 +56,6 @@ impl DigestReader {
                 }
             }
         }
-        Err("its data was deleted; see `keepstone objects lost`".to_owned())
+        Err("its data was deleted; see `keepstone lost-objects list`".to_owned())
     }
 }

@@ -104,7 +104,7 @@ fn an_unreadable_blob_is_reported_and_the_others_move_but_only_to_a_target() {
         let volume = cluster.placement.volume(lost.volume, soon()).await.unwrap();
         cluster.parts.1.storage.delete_everywhere(&volume, &[lost.blob], Duration::from_secs(20)).await.unwrap();
         let outcome = relocate(&cluster, &cluster.operations, &object, ClassName::Standard).await;
-        assert!(outcome.moved_bytes == 1000 && outcome.problem.unwrap().contains("objects lost"));
+        assert!(outcome.moved_bytes == 1000 && outcome.problem.unwrap().contains("lost-objects list"));
         cluster.put("bucket", "key", b"new").await.unwrap();
         assert_eq!(relocate(&cluster, &cluster.operations, &object, ClassName::Standard).await, MoveOutcome::default());
     });

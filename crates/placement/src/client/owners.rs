@@ -55,7 +55,7 @@ impl Client {
                 return refuse("the first account cannot be removed".into());
             }
             if let Some((access_key, _)) = directory.all::<KeyOwner>().iter().find(|(_, owner)| owner.account == id) {
-                return refuse(format!("the account has the identity {access_key}: remove its buckets, and then its identities"));
+                return refuse(format!("the account has the access key {access_key}: remove its buckets, and then its access keys"));
             }
             let own = format!("{id}/");
             let mut rows = directory.rows.keys().filter_map(|key| key.split_once('/')).filter(|(table, _)| *table != User::TABLE);
@@ -154,7 +154,7 @@ impl Client {
             existing_user(directory, account, name)?;
             let row = User::row_name(account, name);
             if let Some(access_key) = directory.keys_of_users().get(&row).and_then(|keys| keys.first()) {
-                return refuse(format!("the user {name} has a key: run `keepstone identity remove {access_key}` first"));
+                return refuse(format!("the user {name} has a key: run `keepstone access-key remove {access_key}` first"));
             }
             edit.remove_principal::<User>(&row);
             Ok(())

@@ -63,7 +63,7 @@ impl Directory {
         match self.fingerprint() {
             Some(recorded) if recorded != held => Err(Error::Refused(format!(
                 "the store secret here has the fingerprint {held}, but the store's has {recorded}. Restore it from another node or a \
-                 backup, and restart the node. If it is lost for good, see `keepstone key adopt --help`"
+                 backup, and restart the node. If it is lost for good, see `keepstone encryption-key adopt --help`"
             ))),
             _ => Ok(()),
         }

@@ -384,7 +384,7 @@ impl SlotRepairer {
             after = next;
         }
         if self.losses.held_orphans() > 0 {
-            return Err("too many blobs are unreferenced: see `keepstone group confirm`".into());
+            return Err("too many blobs are unreferenced: see `keepstone metadata-group confirm`".into());
         }
         // Checked last, because the answers above reveal a group recovery.
         crate::references::check_trusted(&self.placement, &self.walks, &self.partitions).await

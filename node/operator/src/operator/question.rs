@@ -104,7 +104,7 @@ impl Operator {
             SigningIdentity::NodeKey => Ok(Caller::new(Principal::Root { account: AccountId::FIRST }, directory.cluster(), Vec::new())),
             SigningIdentity::Stored(access_key) => {
                 if !self.placement.identity(access_key, deadline).await?.ok_or(NoSuchIdentity)?.enabled {
-                    return Err(Error::Invalid("the identity is disabled, so all of its requests are refused".to_owned()));
+                    return Err(Error::Invalid("the access key is disabled, so all of its requests are refused".to_owned()));
                 }
                 Ok(Caller::clone(&*directory.caller(access_key).ok_or(NoSuchIdentity)?))
             }

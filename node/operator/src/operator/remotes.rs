@@ -287,7 +287,7 @@ impl Operator {
                 return Err(invalid(format!("the bucket {name} has no versioning, {harm}: enable it, or accept that with --unversioned")));
             }
             (RemoteOwner::Account(_), Some(peer)) if !peer.accepted => {
-                let command = format!("keepstone replication accept {name} --identity {}", endpoint.credentials.access_key);
+                let command = format!("keepstone replication accept {name} --access-key {}", endpoint.credentials.access_key);
                 return Err(invalid(format!("the bucket takes no replicas from this key: run `{command}` in its cluster")));
             }
             (_, Some(_)) => RemoteKind::Keepstone,

@@ -161,7 +161,7 @@ impl ClusterSurvey {
                 RowSource::Survivor(replica) => {
                     format!("from its surviving replica {replica}, the newest copy; its last changes may be LOST")
                 }
-                RowSource::Empty if group == ROOT => "EMPTY; all accounts, identities and policies are LOST".into(),
+                RowSource::Empty if group == ROOT => "EMPTY; all accounts, access keys and policies are LOST".into(),
                 RowSource::Empty => "EMPTY; its share of the objects of each bucket is LOST".into(),
             };
             format!("group {group} has no quorum: restore it on drive {drive} of node {}, {from}", plan.node())

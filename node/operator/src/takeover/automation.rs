@@ -103,7 +103,7 @@ impl<'a> Planner<'a> {
         let what = format!("notifications of bucket {name}");
         match (self.existing_pair(name), self.event_rules(&bytes)) {
             (Err(why), _) => self.conflict(what, &why),
-            (_, None) => self.conflict(what, "one of their targets is left out"),
+            (_, None) => self.conflict(what, "one of their webhooks is left out"),
             (Ok(pair), Some(rules)) => {
                 let is_same = stored(&pair.access_here()).map(|own| own == rules);
                 self.offer(what, is_same, pair.step(BucketChange::Access(AccessPart::Notification(Some(rules)))));

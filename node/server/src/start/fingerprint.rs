@@ -52,7 +52,7 @@ impl FingerprintCheck {
         let mut logged = None;
         loop {
             if let Some(directory) = self.placement.last_directory() {
-                self.compare(&directory, "encrypted objects and identities are not served", &mut logged);
+                self.compare(&directory, "encrypted objects and access keys are not served", &mut logged);
                 if directory.fingerprint().is_none()
                     && self.placement.level() >= 2
                     && let Err(error) = self.record().await

@@ -18,7 +18,7 @@ pub(super) enum SendFault {
     #[error("{0}")]
     Local(String),
     /// The blobs were deleted. Usually the version was removed or moved after its record was read.
-    #[error("the version's data was deleted in this cluster; see `keepstone objects lost`")]
+    #[error("the version's data was deleted in this cluster; see `keepstone lost-objects list`")]
     Gone,
 }
 
@@ -47,7 +47,7 @@ impl From<read::Error> for SendFault {
         match error {
             read::Error::Gone => SendFault::Gone,
             read::Error::Damaged | read::Error::TooFew { lost: true, .. } => {
-                SendFault::Version(format!("the version cannot be read in this cluster ({error}); see `keepstone objects lost`"))
+                SendFault::Version(format!("the version cannot be read in this cluster ({error}); see `keepstone lost-objects list`"))
             }
             _ => SendFault::Local(error.to_string()),
         }

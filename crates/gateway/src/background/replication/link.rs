@@ -192,7 +192,7 @@ impl LinkWorker {
         let Resources { walks, cluster, .. } = &*self.sender.resources;
         let recoveries = walks.recoveries(&[self.sender.partition]);
         if recoveries != self.confirmed && cluster.placement.are_confirmed(recoveries.clone(), soon()).await != Ok(true) {
-            self.problem = Some(("a recovery is not confirmed: see `keepstone group confirm`".into(), now()));
+            self.problem = Some(("a recovery is not confirmed: see `keepstone metadata-group confirm`".into(), now()));
             return false;
         }
         self.confirmed = recoveries;

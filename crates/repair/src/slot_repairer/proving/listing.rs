@@ -28,7 +28,7 @@ pub struct UnreadableObject {
     pub upload: Option<UploadId>,
     /// Stored bytes that the drives in use cannot give.
     pub lost_bytes: u64,
-    /// Stored bytes that depend on silent drives, on stray slots, or on a volume or copy that `group confirm` may still find.
+    /// Stored bytes that depend on silent drives, on stray slots, or on a volume or copy that `metadata-group confirm` may still find.
     pub away_bytes: u64,
     /// Drives that may hold the missing shards, including those declared lost.
     pub drives: BTreeSet<DriveId>,
