@@ -14,7 +14,6 @@ mod uploads;
 mod usage;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use protocol::{
     BlobId, BucketId, GroupId, Home, Lifecycle, Record, Revision, UploadId, Version, VersionId, Versioning, WriterId, key_hash, wire,
 };
@@ -30,12 +29,12 @@ use crate::answers::{self, WithExtra};
 use crate::commands::{self, Command, Page, Query, Reply, VERSION_3};
 use crate::error::{UNKNOWN_COMMAND, UNKNOWN_QUERY};
 use crate::extra::Naming;
-use crate::replies::{answer_of, reading_by, reading_of};
+use crate::replies::{answer_of, reading_by, reading_of, with_extent};
 use crate::rows::Share;
 use crate::session::Sessions;
 use crate::{
-    AppliedWrite, BucketRef, BucketUsage, Deletion, Error, FoundVersion, Garbage, GarbageId, ListPage, ListQuery, Part, Preconditions,
-    Protection, Terms, VersionPage, VersionQuery, merge,
+    AppliedWrite, BucketRef, BucketUsage, Deletion, Error, FoundVersion, Garbage, GarbageId, ListPage, ListQuery, Part, Partitions,
+    Preconditions, Protection, Terms, VersionPage, VersionQuery, Visit, merge,
 };
 
 /// Pause before a group is asked again for the outcome of a command.
@@ -115,8 +114,7 @@ impl Client {
     /// Open the incarnation in each of its partitions under `attempt` (from the root group, rising). Idempotent.
     #[runtime::boxed]
     pub async fn open_bucket(&self, bucket: &BucketRef, attempt: u64, deadline: Instant) -> Result<(), Error> {
-        let opened: Vec<()> = self.everywhere(bucket, deadline, |share| Command::OpenBucket { bucket: bucket.id, attempt, share }).await?;
-        assert_eq!(opened.len(), bucket.partitions.len());
+        let _: Vec<()> = self.everywhere(bucket, deadline, |share| Command::OpenBucket { bucket: bucket.id, attempt, share }).await?;
         Ok(())
     }
 
@@ -346,12 +344,20 @@ impl Client {
         let of = u32::try_from(bucket.partitions.len()).map_err(|_| Error::Malformed("too many partitions".into()))?;
         check_partitions(bucket)?;
         let commands: Vec<Command> = (0..of).map(|index| command(Share { index, of })).collect();
-        let sent = bucket.partitions.iter().zip(&commands).map(|(group, command)| async move {
-            let answer = self.command(*group, command, deadline).await;
-            waypoint("bucket-step-in-one-partition").await;
-            answer
-        });
-        Ok(join_all(sent).await)
+        let send = |visit: Visit| {
+            let index = bucket.partitions.iter().position(|lineage| *lineage == visit.lineage).expect("only its lineages are visited");
+            self.command_in(visit, &commands[index], deadline)
+        };
+        let outcomes = Partitions::of_bucket(&self.walks(), bucket).cover(send).await;
+        Ok(outcomes.into_iter().map(|outcome| outcome.result).collect())
+    }
+
+    /// Send a bucket's command to the partition of `visit`.
+    async fn command_in<T: DeserializeOwned>(&self, visit: Visit, command: &Command, deadline: Instant) -> Result<T, Error> {
+        let send = || async { self.answer::<T>(visit.partition, command, deadline.into()).await.map(with_extent) };
+        let reply = visit.count(deadline, send).await;
+        waypoint("bucket-step-in-one-partition").await;
+        reply?.result
     }
 
     /// Exchange blobs for their copies. Retries have the same number, so a refusal proves that it was never applied. Needs level 5.

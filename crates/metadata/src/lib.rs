@@ -9,6 +9,7 @@ pub mod catalog;
 pub mod client;
 pub mod commands;
 mod completion;
+mod coverage;
 mod error;
 pub mod events;
 mod extra;
@@ -24,6 +25,7 @@ mod naming;
 mod object;
 mod overdue;
 pub mod partition;
+mod partitions;
 mod prefixed;
 mod protection;
 mod range;
@@ -53,12 +55,14 @@ mod versions;
 pub use client::{Client, Wait};
 pub use commands::Rebind;
 pub use completion::CompletedUpload;
+pub use coverage::{ActiveChild, Extent};
 pub use error::Error;
 pub use extra::{Extra, Guard, Initiator, RankFacts, Replica, Terms, VersionSource};
 pub use lifecycle::Walks;
 pub use lock::{BucketLock, DefaultRetention, Lock, LockChange, LockMode, Period, Retention, Time};
 pub use overdue::OverduePage;
 pub use partition::Partition;
+pub use partitions::{Cover, Partitions, Visit, VisitOutcome};
 pub use range::{Position, Range};
 pub use ranks::{RankingRow, alias_of};
 pub use rewrap::{EnvelopePage, FormerEnvelope, Rewrap};
@@ -70,8 +74,8 @@ use protocol::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A bucket as its requests reach partitions: incarnation and the partitions that hold its keys.
-/// Key k lies in `partitions[key_hash % partitions.len()]`.
+/// A bucket as its requests reach partitions: incarnation and the lineages that hold its keys.
+/// Key k lies in `partitions[key_hash % partitions.len()]`. To reach all of them, use [`Partitions::of_bucket`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct BucketRef {
     pub id: BucketId,

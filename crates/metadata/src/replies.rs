@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 
 use crate::Error;
 use crate::commands::Reply;
+use crate::coverage::Extent;
 
 /// What a group answered to a command.
 pub(crate) fn answer_of<T: DeserializeOwned>(proposed: Result<Bytes, consensus::client::Error>) -> Result<Reply<T>, Error> {
@@ -33,10 +34,23 @@ pub(crate) fn reading_by<T>(
     read: Result<Bytes, consensus::client::Error>,
     decode: impl FnOnce(&[u8]) -> Result<Reply<T>, wire::Error>,
 ) -> Result<(T, Revision), Error> {
+    let reply = reply_of(read, decode)?;
+    Ok((reply.result?, reply.revision))
+}
+
+/// The reply to a query, which may be a refusal.
+pub(crate) fn reply_of<T>(
+    read: Result<Bytes, consensus::client::Error>,
+    decode: impl FnOnce(&[u8]) -> Result<Reply<T>, wire::Error>,
+) -> Result<Reply<T>, Error> {
     let reply = read.map_err(|error| match error {
         consensus::client::Error::Busy { .. } => Error::Busy,
         error => Error::Unavailable(error.to_string()),
     })?;
-    let reply = decode(&reply).map_err(|error| Error::Unavailable(format!("the reply does not decode: {error}")))?;
-    Ok((reply.result?, reply.revision))
+    decode(&reply).map_err(|error| Error::Unavailable(format!("the reply does not decode: {error}")))
+}
+
+/// A reply with what it speaks for. No partition splits, so that is its whole lineage.
+pub(crate) fn with_extent<T>(reply: Reply<T>) -> (Reply<T>, Extent) {
+    (reply, Extent::WHOLE)
 }

@@ -7,8 +7,8 @@ use futures::FutureExt;
 use futures::future::join_all;
 use metadata::commands::Query;
 use metadata::{
-    BucketRef, Client, Completion, Deletion, Error, Etags, ListEntry, ListQuery, NamedPart, Part, Partition, Preconditions, UploadQuery,
-    VersionQuery, Wait,
+    BucketRef, Client, Completion, Deletion, Error, Etags, ListEntry, ListQuery, NamedPart, Part, Partition, Partitions, Preconditions,
+    UploadQuery, VersionQuery, Wait,
 };
 use protocol::record::{Headers, run};
 use protocol::{
@@ -216,6 +216,11 @@ fn an_upload_is_completed_settled_deleted_and_collected() {
         let asked = vec![(home, blob(1, 5).blob), (home, blob(1, 6).blob)];
         assert_eq!(client.settle(wrong, WriterId(1), 6, asked.clone(), soon()).await, Err(Error::NotOpen));
         assert_eq!(client.settle(group, WriterId(1), 6, asked, soon()).await, Ok(vec![blob(1, 5).blob]));
+        // More blobs than one query takes.
+        let many: Vec<BlobId> = (5..=10_010).map(|counter| blob(1, counter).blob).collect();
+        let (all, wait) = (Partitions::new(&client.walks(), &bucket.partitions), Duration::from_secs(20));
+        assert_eq!(all.references(&many, wait).await, Ok([many[0]].into()));
+        assert!(Partitions::new(&client.walks(), &[group, GroupId(9)]).references(&many[..1], wait).await.is_err());
         let late = client.put(bucket, "k", record_of(6), Preconditions::default(), soon()).await.result;
         assert_eq!(late, Err(Error::Settled));
 

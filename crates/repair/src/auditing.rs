@@ -17,10 +17,10 @@
 
 use crate::bulk_limit::{BulkLimit, VolumeTally};
 use crate::losses::Losses;
-use crate::references::{by_home, check_trusted};
+use crate::references::{by_home, check_founding, check_trusted};
 use crate::sources::{ListedBlob, Sources};
 use futures::future::join_all;
-use metadata::Walks;
+use metadata::{Partitions, Walks};
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, GroupId, NodeId, SlotIndex, Volume, VolumeId, VolumeState, WriterId};
 use runtime::jobs::Job;
@@ -51,7 +51,7 @@ pub struct Auditor {
     pub placement: placement::Client,
     pub storage: storage::Client,
     pub walks: Walks,
-    /// All partitions of the cluster.
+    /// The founding partitions of the cluster.
     pub partitions: Vec<GroupId>,
     /// Each volume is looked at once in this time.
     pub round: Duration,
@@ -192,8 +192,8 @@ impl Auditor {
             is_last = listed.len() < page_max;
             tally.blobs += listed.len() as u64;
             let homes = by_home(listed.iter().map(|(blob, (_, home))| (*blob, *home)), &self.partitions);
-            for (partition, asked) in homes {
-                let named = self.walks.named(partition, asked, soon()).await.map_err(|error| error.to_string())?;
+            for (lineage, asked) in homes {
+                let named = Partitions::new(&self.walks, &[lineage]).references(&asked, WAIT).await.map_err(|error| error.to_string())?;
                 named.iter().for_each(|blob| _ = listed.remove(blob));
             }
             not_at_home.append(&mut listed);
@@ -214,21 +214,19 @@ impl Auditor {
     /// Delete the candidates that are not referenced and never can be. The error says why that is uncertain or incomplete.
     async fn bury(&self, id: VolumeId, noted: &[(BlobId, u64)]) -> Result<(), String> {
         self.at_rest(id).await?;
-        let founding = self.placement.founding(soon()).await.map_err(|error| error.to_string())?;
-        if founding.partitions != self.partitions {
-            return Err("this node's list of partitions differs from the cluster's: restart the node".to_owned());
-        }
+        check_founding(&self.placement, &self.partitions, soon()).await?;
         // A floor would keep a recovered partition from taking back the copies that it has forgotten.
-        check_trusted(&self.placement, &self.walks, &self.partitions).await?;
-        let recoveries = self.walks.recoveries(&self.partitions);
+        check_trusted(&self.placement, &self.partitions()).await?;
+        let recoveries = self.partitions().recoveries();
         let mut floors: BTreeMap<WriterId, u64> = BTreeMap::new();
         for (blob, _) in noted {
             let floor = floors.entry(blob.writer).or_default();
             *floor = (*floor).max(blob.counter);
         }
         for (writer, up_to) in floors {
-            for partition in &self.partitions {
-                self.walks.raise_floor(*partition, writer, up_to, soon()).await.map_err(|error| error.to_string())?;
+            let mut cover = self.partitions().cover_in_turn();
+            while let Some(visit) = cover.next_visit().map_err(|error| error.to_string())? {
+                visit.walks.raise_floor(visit.partition, writer, up_to, soon()).await.map_err(|error| error.to_string())?;
             }
         }
         // From here on an unreferenced blob stays unreferenced.
@@ -237,7 +235,7 @@ impl Auditor {
             let named = self.named(asked.iter().map(|(blob, _)| *blob).collect()).await?;
             left.retain(|(blob, _)| !named.contains(blob));
         }
-        if self.walks.recoveries(&self.partitions) != recoveries {
+        if self.partitions().recoveries() != recoveries {
             return Err("a group was recovered meanwhile, and may have lost the floors".to_owned());
         }
         if left.is_empty() {
@@ -256,12 +254,13 @@ impl Auditor {
 
     /// Which of these blobs some partition references.
     async fn named(&self, asked: Vec<BlobId>) -> Result<BTreeSet<BlobId>, String> {
-        let mut named = BTreeSet::new();
-        for partition in &self.partitions {
-            named.extend(self.walks.named(*partition, asked.clone(), soon()).await.map_err(|error| error.to_string())?);
-        }
-        check_trusted(&self.placement, &self.walks, &self.partitions).await?;
+        let named = self.partitions().references(&asked, WAIT).await.map_err(|error| error.to_string())?;
+        check_trusted(&self.placement, &self.partitions()).await?;
         Ok(named)
+    }
+
+    fn partitions(&self) -> Partitions {
+        Partitions::new(&self.walks, &self.partitions)
     }
 
     /// The volume, if it is sealed and there is no work on it.

@@ -1,6 +1,6 @@
 //! The clients with which a node or an operator's command compares all drives with all metadata after a loss.
 
-use metadata::Walks;
+use metadata::{Partitions, Walks};
 use protocol::layout::SlotAddress;
 use protocol::{GroupId, SlotIndex, SlotPlace, Volume, VolumeId};
 use runtime::time::{Instant, now};
@@ -16,11 +16,16 @@ pub struct Inventory {
     pub placement: placement::Client,
     pub storage: storage::Client,
     pub walks: Walks,
-    /// All partitions of the cluster.
+    /// The founding partitions of the cluster.
     pub partitions: Vec<GroupId>,
 }
 
 impl Inventory {
+    /// All partitions of the cluster.
+    pub fn partitions(&self) -> Partitions {
+        Partitions::new(&self.walks, &self.partitions)
+    }
+
     pub(crate) async fn fetch_volumes(&self) -> Result<BTreeMap<VolumeId, Volume>, placement::Error> {
         let mut all = BTreeMap::new();
         loop {

@@ -7,7 +7,7 @@
 
 use crate::inventory::{Inventory, slots, soon};
 use crate::references::is_unconfirmed;
-use metadata::{Rebind, StoredPosition};
+use metadata::{Rebind, StoredPosition, Visit};
 use protocol::{BlobId, BlobRef, ClassName, DriveId, GroupId, Home, Volume, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 use storage::Error::{Corrupt, NotFound};
@@ -57,10 +57,11 @@ impl Inventory {
     pub async fn reattach(&self, apply: bool) -> Result<Reattachment, Failure> {
         let lost = self.placement.lost_drives(soon()).await?;
         let mut search = CopySearch { inventory: self, apply, sought: BTreeMap::new(), lost, result: Reattachment::default() };
-        for &partition in &self.partitions {
+        let mut cover = self.partitions().cover_in_turn();
+        while let Some(visit) = cover.next_visit()? {
             let mut next = Some(StoredPosition::default());
             while let Some(from) = next {
-                next = search.note_page(partition, from).await?;
+                next = search.note_page(&visit, from).await?;
                 if search.sought.len() >= runtime::shrinkable("reattached-blobs", SOUGHT_MAX, 3) {
                     search.search_volumes().await?;
                 }
@@ -74,8 +75,9 @@ impl Inventory {
 
 impl CopySearch<'_> {
     /// Note the blobs of one page that lack shards. Returns where the next page begins.
-    async fn note_page(&mut self, partition: GroupId, from: StoredPosition) -> Result<Option<StoredPosition>, Failure> {
-        let page = match self.inventory.walks.classed(partition, from, runtime::shrinkable("record-page", BLOBS, 16), soon()).await {
+    async fn note_page(&mut self, visit: &Visit, from: StoredPosition) -> Result<Option<StoredPosition>, Failure> {
+        let partition = visit.partition;
+        let page = match visit.walks.classed(partition, from, runtime::shrinkable("record-page", BLOBS, 16), soon()).await {
             // A release that has never moved a blob.
             Err(metadata::Error::Malformed(_)) => return Ok(None),
             page => page?,

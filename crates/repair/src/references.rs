@@ -1,15 +1,15 @@
 //! Where to look for a reference to a blob, and whether a blob without one may be given up.
 
-use metadata::Walks;
+use metadata::{Partitions, Walks};
 use placement::root::buckets::choose_partitions;
 use protocol::{BlobId, GroupId, Home};
-use runtime::time::now;
+use runtime::time::{Instant, now};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 const WAIT: Duration = Duration::from_secs(10);
 
-/// Groups blobs by the partition of the key that they were written for. That is only a hint: a reference there settles the question, but
+/// Groups blobs by the lineage of the key that they were written for. That is only a hint: a reference there settles the question, but
 /// its absence proves nothing. A restored machine reuses blob ids under other keys, and the bucket's row is not read.
 pub(crate) fn by_home(blobs: impl Iterator<Item = (BlobId, Home)>, partitions: &[GroupId]) -> BTreeMap<GroupId, Vec<BlobId>> {
     let (mut of_buckets, mut grouped) = (BTreeMap::new(), BTreeMap::<GroupId, Vec<BlobId>>::new());
@@ -22,13 +22,21 @@ pub(crate) fn by_home(blobs: impl Iterator<Item = (BlobId, Home)>, partitions: &
     grouped
 }
 
+/// Fails unless `lineages` are all that the cluster was founded with. Blobs that another one references would pass for garbage.
+pub(crate) async fn check_founding(placement: &placement::Client, lineages: &[GroupId], deadline: Instant) -> Result<(), String> {
+    if placement.founding(deadline).await.map_err(|error| error.to_string())?.partitions != lineages {
+        return Err("this node's list of partitions differs from the cluster's: restart the node".to_owned());
+    }
+    Ok(())
+}
+
 /// Fails if the root group or one of `partitions` may have lost commands, and no operator has accepted that. Call it after the answers
 /// that it is to vouch for: only they reveal a group recovery.
-pub(crate) async fn check_trusted(placement: &placement::Client, walks: &Walks, partitions: &[GroupId]) -> Result<(), String> {
-    if walks.has_gone_back(partitions) {
+pub(crate) async fn check_trusted(placement: &placement::Client, partitions: &Partitions) -> Result<(), String> {
+    if partitions.has_gone_back() {
         return Err("a partition has gone back to an earlier state, and may have lost references".to_owned());
     }
-    match placement.are_confirmed(walks.recoveries(partitions), now() + WAIT).await {
+    match placement.are_confirmed(partitions.recoveries(), now() + WAIT).await {
         Ok(true) => Ok(()),
         Ok(false) => Err("a recovered group may have lost references: see `keepstone metadata-group confirm`".to_owned()),
         Err(error) => Err(error.to_string()),

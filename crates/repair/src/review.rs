@@ -1,6 +1,6 @@
 //! Counts what would be deleted if an operator confirmed the group recoveries. It deletes and fences nothing.
 
-use crate::inventory::{Inventory, slots, soon};
+use crate::inventory::{Inventory, WAIT, slots, soon};
 use futures::future::join_all;
 use placement::recoveries::RecoveryNumbers;
 use protocol::layout::{ShardAddress, SlotAddress};
@@ -9,9 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Most orphan blobs whose bucket and size are read. The others are only counted.
 const MEASURED_MAX: u64 = 10_000;
-/// Garbage entries per page, and blobs per query for references.
+/// Garbage entries per page.
 const ENTRIES: u32 = 256;
-const ASKED_AT_ONCE: usize = 10_000;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
@@ -40,10 +39,10 @@ impl Inventory {
     /// Searches for forgotten volumes, and compares the lists of all slots with all partitions. Fails if a group does not answer.
     #[runtime::boxed]
     pub async fn review(&self) -> Result<RecoveryReview, Failure> {
-        let mut lifecycles = Vec::new();
-        for &partition in &self.partitions {
-            let mut after = None;
-            while let (page, _) = self.walks.lifecycles(partition, after, soon()).await?
+        let (mut cover, mut lifecycles) = (self.partitions().cover_in_turn(), Vec::new());
+        while let Some(visit) = cover.next_visit()? {
+            let (partition, mut after) = (visit.partition, None);
+            while let (page, _) = visit.walks.lifecycles(partition, after, soon()).await?
                 && let Some((last, _)) = page.last()
             {
                 after = Some(*last);
@@ -52,7 +51,7 @@ impl Inventory {
         }
         // After an answer of each group, and before the counts: a later recovery is not covered by them.
         let confirmed = self.placement.confirmed_recoveries(soon()).await?;
-        let unconfirmed = confirmed.unconfirmed(self.walks.recoveries(&self.partitions));
+        let unconfirmed = confirmed.unconfirmed(self.partitions().recoveries());
         lifecycles.retain(|(partition, _)| unconfirmed.contains_key(partition) || unconfirmed.contains_key(&protocol::ROOT));
         let unsettled = self.find_forgotten_volumes().await?;
         let mut review = RecoveryReview {
@@ -62,9 +61,9 @@ impl Inventory {
             unadopted: unsettled.unadopted,
             ..RecoveryReview::default()
         };
-        for &partition in &self.partitions {
-            if review.unconfirmed.contains_key(&partition) {
-                self.count_garbage(partition, &mut review).await?;
+        for group in review.unconfirmed.clone().into_keys() {
+            if group != protocol::ROOT {
+                self.count_garbage(group, &mut review).await?;
             }
         }
         let (lost, mut silent) = (self.placement.lost_drives(soon()).await?, BTreeSet::from_iter(review.silent_drives.clone()));
@@ -126,12 +125,9 @@ impl Inventory {
             return Ok(None);
         }
         *after = through;
-        for &partition in &self.partitions {
-            let left: Vec<BlobId> = holders.keys().copied().collect();
-            for blobs in left.chunks(ASKED_AT_ONCE) {
-                self.walks.named(partition, blobs.to_vec(), soon()).await?.iter().for_each(|blob| _ = holders.remove(blob));
-            }
-        }
+        let blobs: Vec<BlobId> = holders.keys().copied().collect();
+        let named = self.partitions().references(&blobs, WAIT).await?;
+        holders.retain(|blob, _| !named.contains(blob));
         Ok(Some(holders))
     }
 }

@@ -18,7 +18,7 @@ mod vacuum;
 use crate::losses::Losses;
 use fill::FillError;
 use last_copies::NeededStrays;
-use metadata::Walks;
+use metadata::{Partitions, Walks};
 use placement::{DriveRoom, Error, RoomySlot, Work};
 use protocol::{DriveId, GroupId, NodeId, SlotIndex, VolumeId};
 use runtime::jobs::JobPace;
@@ -56,7 +56,7 @@ pub struct SlotRepairer {
     storage: storage::Client,
     server: Arc<storage::Server>,
     walks: Walks,
-    /// All partitions of the cluster. Any of them may reference a blob.
+    /// The founding partitions of the cluster.
     partitions: Vec<GroupId>,
     /// The root group has confirmed `partitions`. Its list never changes, and comes with the whole first map.
     knows_partitions: AtomicBool,
@@ -185,13 +185,15 @@ impl SlotRepairer {
         self.filled_bytes.load(Ordering::Relaxed)
     }
 
-    /// Fails unless `partitions` are all that the cluster has. Blobs that another one references would pass for garbage.
+    /// All partitions of the cluster. Any of them may reference a blob.
+    fn partitions(&self) -> Partitions {
+        Partitions::new(&self.walks, &self.partitions)
+    }
+
+    /// Fails unless the root group has confirmed `partitions`, now or before.
     async fn check_partitions(&self) -> Result<(), String> {
         if !self.knows_partitions.load(Ordering::Relaxed) {
-            let founding = self.placement.founding(now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
-            if founding.partitions != self.partitions {
-                return Err("this node's list of partitions differs from the cluster's: restart the node".to_owned());
-            }
+            crate::references::check_founding(&self.placement, &self.partitions, now() + ANSWER_WAIT).await?;
             self.knows_partitions.store(true, Ordering::Relaxed);
         }
         Ok(())

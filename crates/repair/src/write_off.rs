@@ -6,7 +6,7 @@
 use crate::inventory::{Inventory, WAIT, slots, soon};
 use crate::losses::Losses;
 use crate::references::check_trusted;
-use metadata::StoredPosition;
+use metadata::{Partitions, StoredPosition};
 use protocol::{Volume, VolumeId, VolumeState};
 use runtime::jobs::JobPace;
 use runtime::task::{Task, spawn};
@@ -55,22 +55,26 @@ impl Inventory {
 
     /// Drops from `volumes` those that a record or an upload references. Fails if references may have been lost.
     pub(crate) async fn retain_unreferenced<T>(&self, volumes: &mut BTreeMap<VolumeId, T>, losses: &Losses) -> Result<(), Failure> {
+        let partitions = Partitions::new(&self.walks, &self.placement.founding(soon()).await?.partitions);
         // Twice, because an upload that completes during a walk moves behind its cursor.
-        let partitions = self.placement.founding(soon()).await?.partitions;
-        for partition in partitions.repeat(2) {
-            let mut next = Some(StoredPosition::default());
-            while let Some(at) = next.filter(|_| !volumes.is_empty()) {
-                let begun = now();
-                let page = self.walks.stored(partition, at, runtime::shrinkable("record-page", BLOBS, 16), soon()).await?;
-                page.entries.iter().flat_map(|stored| &stored.blobs).for_each(|blob| _ = volumes.remove(&blob.volume));
-                next = page.next;
-                sleep(since(begun) * REST).await;
+        for mut cover in [partitions.cover_in_turn(), partitions.cover_in_turn()] {
+            while !volumes.is_empty()
+                && let Some(visit) = cover.next_visit()?
+            {
+                let mut next = Some(StoredPosition::default());
+                while let Some(at) = next.filter(|_| !volumes.is_empty()) {
+                    let begun = now();
+                    let page = visit.walks.stored(visit.partition, at, runtime::shrinkable("record-page", BLOBS, 16), soon()).await?;
+                    page.entries.iter().flat_map(|stored| &stored.blobs).for_each(|blob| _ = volumes.remove(&blob.volume));
+                    next = page.next;
+                    sleep(since(begun) * REST).await;
+                }
             }
         }
         if losses.held_orphans() > 0 {
             return Err("too many blobs are unreferenced: see `keepstone metadata-group confirm`".into());
         }
-        Ok(check_trusted(&self.placement, &self.walks, &partitions).await?)
+        Ok(check_trusted(&self.placement, &partitions).await?)
     }
 
     async fn beyond_repair(&self) -> Result<BTreeMap<VolumeId, Volume>, placement::Error> {

@@ -126,7 +126,7 @@ async fn list_forgotten(operator: &Operator, inventory: &repair::Inventory, buck
         Ok(both) => both,
         Err(error) => return vec![format!("whether a group was recovered: {error}")],
     };
-    let groups = confirmed.unconfirmed(inventory.walks.recoveries(&inventory.partitions));
+    let groups = confirmed.unconfirmed(inventory.partitions().recoveries());
     let marks = operator.restore_marks(&groups).await.unwrap_or_default();
     let of_group = |group| match marks.get(group).and_then(|mark| mark.backup_ms).map(remote::format_time) {
         Some(time) => format!("what was written to group {group} after {time}: see `keepstone lost-objects salvage`"),

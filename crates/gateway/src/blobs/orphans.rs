@@ -8,12 +8,12 @@
 //! records already hold, under other keys. So asking the blob's home is not enough.
 
 use crate::Cluster;
-use metadata::Error;
+use metadata::{Error, Partitions};
 use protocol::{BlobId, VolumeId};
 use runtime::sync::{Receiver, Sender, channel};
 use runtime::task::Task;
 use runtime::time::{Instant, now, sleep};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -124,10 +124,10 @@ fn is_for_good(error: &Error) -> bool {
 }
 
 /// Which of these blobs a record references.
-async fn named(cluster: &Cluster, walks: &metadata::Walks, blobs: Vec<BlobId>) -> Result<Vec<BlobId>, String> {
-    let mut named = Vec::new();
-    for &partition in &cluster.partitions {
-        named.extend(walks.named(partition, blobs.clone(), now() + WAIT).await.map_err(|error| error.to_string())?);
+async fn named(cluster: &Cluster, walks: &metadata::Walks, blobs: Vec<BlobId>) -> Result<BTreeSet<BlobId>, String> {
+    let partitions = Partitions::new(walks, &cluster.partitions);
+    let named = partitions.references(&blobs, WAIT).await.map_err(|error| error.to_string())?;
+    for partition in partitions.known() {
         let confirmed = cluster.placement.are_confirmed(walks.recoveries(&[partition]), now() + WAIT);
         if !walks.is_as_founded(partition) && (walks.has_gone_back(&[partition]) || confirmed.await != Ok(true)) {
             return Err(format!("partition {partition} may have forgotten what it named"));
@@ -150,7 +150,7 @@ async fn delete_orphans(mut cluster: Cluster, mut waiting: Receiver<(VolumeId, B
         if !knows_partitions {
             // The caller's list is not trusted with deletions. The root group's never changes, and comes with the whole first map.
             let Ok(founding) = cluster.placement.founding(now() + WAIT).await else { continue };
-            (cluster.partitions, knows_partitions) = (founding.partitions, true);
+            (cluster, knows_partitions) = (Cluster { partitions: founding.partitions, ..cluster }, true);
         }
         match named(&cluster, &walks, volumes.values().flatten().copied().collect()).await {
             Ok(named) if named.is_empty() => {}

@@ -11,8 +11,7 @@
 use super::{Steps, reference, soon};
 use crate::error;
 use futures::StreamExt;
-use futures::future::{join_all, try_join_all};
-use metadata::BucketRef;
+use metadata::{BucketRef, Partitions, Visit};
 use placement::{Bucket, BucketState};
 use runtime::probe::waypoint;
 use runtime::time::{self, Instant};
@@ -109,14 +108,14 @@ impl Steps {
     /// removes it under that attempt. Waits only briefly for silent partitions.
     async fn was_reopened_somewhere(&self, bucket: &Bucket, deadline: Instant) -> bool {
         let deadline = deadline.min(time::now() + ASK_WAIT);
-        let ask = |group| self.metadata.usage(group, bucket.id, deadline);
-        let known = join_all(bucket.partitions.iter().map(|group| ask(*group))).await;
-        known.into_iter().flatten().flatten().any(|usage| usage.open && usage.attempt == bucket.attempt)
+        let ask = |visit: Visit| async move { visit.walks.usage(visit.partition, bucket.id, deadline).await };
+        let known = Partitions::of_bucket(&self.metadata.walks(), &reference(bucket)).cover(ask).await;
+        known.into_iter().flat_map(|outcome| outcome.result).flatten().any(|usage| usage.open && usage.attempt == bucket.attempt)
     }
 
     pub(super) async fn is_removed_somewhere(&self, bucket: &BucketRef, deadline: Instant) -> S3Result<bool> {
-        let ask = |group| self.metadata.usage(group, bucket.id, deadline);
-        let known = try_join_all(bucket.partitions.iter().map(|group| ask(*group))).await.map_err(error::of_metadata)?;
+        let ask = |visit: Visit| async move { visit.walks.usage(visit.partition, bucket.id, deadline).await };
+        let known = Partitions::of_bucket(&self.metadata.walks(), bucket).try_cover(ask).await.map_err(error::of_metadata)?;
         Ok(known.into_iter().flatten().any(|usage| usage.removed))
     }
 }

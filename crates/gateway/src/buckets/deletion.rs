@@ -4,10 +4,8 @@
 
 use super::{Steps, half_done, is_unavailable, reference, soon, unknown};
 use crate::error;
-use futures::future::join_all;
-use metadata::{BucketRef, VersionQuery};
+use metadata::{BucketRef, Partitions, VersionQuery, Visit};
 use placement::Bucket;
-use protocol::GroupId;
 use runtime::probe::waypoint;
 use runtime::time::{self, Instant};
 use s3s::{S3Error, S3Result, s3_error};
@@ -60,12 +58,13 @@ impl Steps {
     async fn discard_uploads(&self, bucket: &Bucket, deadline: Instant) -> S3Result<bool> {
         let partitions = reference(bucket);
         // One that holds a version decides, whether or not the others answer.
-        let held = join_all(partitions.partitions.iter().map(|group| self.holds_versions(bucket, *group, deadline))).await;
-        if held.iter().flatten().any(|held| *held) {
+        let ask = |visit| self.holds_versions(bucket, visit, deadline);
+        let held = Partitions::of_bucket(&self.metadata.walks(), &partitions).cover(ask).await;
+        if held.iter().any(|held| held.result == Ok(true)) {
             return Ok(false);
         }
         for held in held {
-            held.map_err(error::of_metadata)?;
+            held.result.map_err(error::of_metadata)?;
         }
         match self.metadata.discard_uploads(&partitions, bucket.attempt, deadline).await {
             Ok(()) => {
@@ -87,13 +86,13 @@ impl Steps {
 
     /// Whether a partition holds a version or a delete marker. The answer stays true, as the partition is closed under the attempt of
     /// `bucket`.
-    async fn holds_versions(&self, bucket: &Bucket, partition: GroupId, deadline: Instant) -> Result<bool, metadata::Error> {
-        let usage = self.metadata.usage(partition, bucket.id, deadline).await?;
+    async fn holds_versions(&self, bucket: &Bucket, visit: Visit, deadline: Instant) -> Result<bool, metadata::Error> {
+        let usage = visit.walks.usage(visit.partition, bucket.id, deadline).await?;
         if usage.is_none_or(|usage| usage.open || usage.attempt != bucket.attempt) {
             // It did not answer when it was to be closed, or another attempt is at work.
             return Err(metadata::Error::Unavailable("a partition was not closed".into()));
         }
-        let alone = BucketRef { id: bucket.id, partitions: vec![partition] };
+        let alone = BucketRef { id: bucket.id, partitions: vec![visit.partition] };
         let first = VersionQuery { max: 1, ..VersionQuery::default() };
         Ok(!self.metadata.list_versions(&alone, first, deadline).await?.entries.is_empty())
     }

@@ -1,14 +1,13 @@
 //! What a restore needs of buckets: their names in the partitions, and their settings as commands.
 
-use super::Steps;
+use super::{Steps, reference};
 use crate::events::configuration;
 use crate::replication;
 use crate::values::lock;
-use futures::future::join_all;
 use metadata::commands::Command;
 use metadata::replication::ReplicationCommand;
 use metadata::rows::Share;
-use metadata::{BucketName, Protection};
+use metadata::{BucketName, Partitions, Protection, Visit};
 use placement::level::LEVEL_6;
 use placement::{Bucket, BucketLifecycle, BucketView};
 use protocol::{GroupId, Versioning};
@@ -46,7 +45,8 @@ impl Steps {
     pub(super) async fn send_name(&self, bucket: &Bucket, deadline: Instant) {
         if self.placement.level() >= LEVEL_6 {
             let (walks, deadline) = (self.metadata.walks(), deadline.min(now() + NAMING_WAIT));
-            join_all(bucket.partitions.iter().map(|partition| walks.name_bucket(*partition, bucket.id, name_of(bucket), deadline))).await;
+            let send = |visit: Visit| async move { visit.walks.name_bucket(visit.partition, bucket.id, name_of(bucket), deadline).await };
+            Partitions::of_bucket(&walks, &reference(bucket)).cover(send).await;
         }
     }
 }

@@ -3,14 +3,13 @@
 //! A gateway does not know whether a bucket is ranked when it passes on a client's version id. A partition that does not understand the id
 //! has no ranked bucket, so the request is repeated as [`for_older_release`] says.
 
-use futures::future::try_join_all;
 use protocol::{GroupId, RankedId, Revision, VersionId};
 use runtime::time::Instant;
 
 use super::{Client, CommandOutcome, capped, check_partitions, enough};
 use crate::commands::{Command, Page, Query};
 use crate::error::UNKNOWN_QUERY;
-use crate::{BucketRef, Error, ListedVersion, Lock, TaggedVersion, VersionPage, VersionQuery, merge};
+use crate::{BucketRef, Error, ListedVersion, Lock, Partitions, TaggedVersion, VersionPage, VersionQuery, Visit, merge};
 
 impl Client {
     /// Make the bucket ranked in each partition under `attempt`, for good, and say whether it takes replicas and imports from now on. The
@@ -24,8 +23,9 @@ impl Client {
     /// Whether the bucket may hold versions that were written here without a rank. Needs level 6.
     #[runtime::boxed]
     pub async fn has_old_rows(&self, bucket: &BucketRef, deadline: Instant) -> Result<bool, Error> {
-        let query = Query::HasOldRows { bucket: bucket.id };
-        let answers: Vec<bool> = try_join_all(bucket.partitions.iter().map(|group| self.ask(*group, &query, deadline))).await?;
+        let query = &Query::HasOldRows { bucket: bucket.id };
+        let ask = |visit: Visit| async move { visit.walks.ask::<bool>(visit.partition, query, deadline).await.map(|(answer, _)| answer) };
+        let answers = Partitions::of_bucket(&self.walks(), bucket).try_cover(ask).await?;
         Ok(answers.contains(&true))
     }
 

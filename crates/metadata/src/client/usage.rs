@@ -10,20 +10,21 @@ use crate::commands::{Command, Query};
 use crate::tiers::ColdAmounts;
 use crate::usage::weight::{ExcessWeight, WeighedUsage};
 use crate::usage::{Amount, BUCKETS_MAX, UsageCounts};
-use crate::{BucketRef, Error, Walks};
+use crate::{BucketRef, Error, Partitions, Range, Visit, Walks};
 
 impl Walks {
     /// What each of `buckets` holds, in their order, or one of its partitions that did not answer. Every write that was acknowledged
     /// before the call is included. Each partition gets one query for 1000 of its buckets.
     #[runtime::boxed]
     pub async fn usage_of_buckets(&self, buckets: &[BucketRef], deadline: Instant) -> Vec<Result<UsageCounts, GroupId>> {
-        sum_by_bucket(buckets, |partition, ids| self.usage_in(partition, ids, deadline)).await
+        sum_by_bucket(self, buckets, |visit, ids| async move { visit.walks.usage_in(visit.partition, ids, deadline).await }).await
     }
 
     /// The same with the [weight](crate::usage::weight) of their metadata, which takes a second query.
     #[runtime::boxed]
     pub async fn weighed_usage(&self, buckets: &[BucketRef], deadline: Instant) -> Vec<Result<WeighedUsage, GroupId>> {
-        let weights = sum_by_bucket(buckets, |partition, ids| self.weights_in(partition, ids, deadline));
+        let weights =
+            sum_by_bucket(self, buckets, |visit, ids| async move { visit.walks.weights_in(visit.partition, ids, deadline).await });
         let (counts, weights) = join(self.usage_of_buckets(buckets, deadline), weights).await;
         counts.into_iter().zip(weights).map(|(counts, excess)| Ok(WeighedUsage::new(counts?, excess?))).collect()
     }
@@ -31,7 +32,7 @@ impl Walks {
     /// What each of `buckets` has in the cold [tiers](crate::tiers), as [`usage_of_buckets`](Self::usage_of_buckets).
     #[runtime::boxed]
     pub async fn cold_amounts(&self, buckets: &[BucketRef], deadline: Instant) -> Vec<Result<ColdAmounts, GroupId>> {
-        sum_by_bucket(buckets, |partition, ids| self.cold_amounts_in(partition, ids, deadline)).await
+        sum_by_bucket(self, buckets, |visit, ids| async move { visit.walks.cold_amounts_in(visit.partition, ids, deadline).await }).await
     }
 
     async fn cold_amounts_in(&self, partition: GroupId, buckets: Vec<BucketId>, deadline: Instant) -> Result<Vec<ColdAmounts>, Error> {
@@ -108,27 +109,33 @@ fn page_buckets() -> usize {
     runtime::shrinkable("usage-page", BUCKETS_MAX, 2)
 }
 
-/// Adds up what the partitions of each of `buckets` answer. `ask` gets a partition and its buckets, and returns one item for each.
-async fn sum_by_bucket<T, Fut>(buckets: &[BucketRef], ask: impl Fn(GroupId, Vec<BucketId>) -> Fut) -> Vec<Result<T, GroupId>>
+/// Adds up what the partitions of each of `buckets` answer. `ask` gets a visit and the buckets of its lineage, and returns one item for each.
+async fn sum_by_bucket<T, Fut>(walks: &Walks, buckets: &[BucketRef], ask: impl Fn(Visit, Vec<BucketId>) -> Fut) -> Vec<Result<T, GroupId>>
 where
     T: Clone + Default + for<'a> AddAssign<&'a T>,
     Fut: Future<Output = Result<Vec<T>, Error>>,
 {
     let mut indexes: BTreeMap<GroupId, Vec<usize>> = BTreeMap::new();
     for (index, bucket) in buckets.iter().enumerate() {
-        bucket.partitions.iter().for_each(|partition| indexes.entry(*partition).or_default().push(index));
+        bucket.partitions.iter().for_each(|lineage| indexes.entry(*lineage).or_default().push(index));
     }
-    let ids = |indexes: &[usize]| indexes.iter().map(|index| buckets[*index].id).collect();
-    let asked: Vec<_> = indexes.iter().map(|(partition, indexes)| ask(*partition, ids(indexes))).collect();
-    let answers = join_all(asked).await;
+    let (ask, mut asked) = (&ask, Vec::new());
+    for (lineage, indexes) in &indexes {
+        let ids: Vec<BucketId> = indexes.iter().map(|index| buckets[*index].id).collect();
+        let (first, last) = ids.iter().min().zip(ids.iter().max()).expect("a bucket has put the lineage here");
+        let partitions = Partitions::new(walks, &[*lineage]).within(Range::new(Range::of_bucket(*first).low, Range::of_bucket(*last).high));
+        asked.push(async move { partitions.cover(|visit| ask(visit, ids.clone())).await });
+    }
+    let outcomes = join_all(asked).await;
     let mut sums = vec![Ok(T::default()); buckets.len()];
-    for ((partition, indexes), answer) in indexes.into_iter().zip(answers) {
-        let mut answer = answer.into_iter().flatten();
-        for index in indexes {
+    for outcome in outcomes.iter().flatten() {
+        let mut answer = outcome.result.iter().flatten();
+        for &index in &indexes[&outcome.lineage] {
             match (&mut sums[index], answer.next()) {
-                (Ok(sum), Some(counts)) => *sum += &counts,
+                _ if !outcome.concerns(&buckets[index]) => {}
+                (Ok(sum), Some(counts)) => *sum += counts,
                 (Err(_), _) => {}
-                (sum, None) => *sum = Err(partition),
+                (sum, None) => *sum = Err(outcome.partition),
             }
         }
     }

@@ -11,9 +11,10 @@ use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use crate::commands::{Command, Query, encode_named};
+use crate::commands::{Command, Query, Reply, encode_named};
+use crate::coverage::{Extent, Tally};
 use crate::extra::Naming;
-use crate::replies::{answer_of, reading_of};
+use crate::replies::{answer_of, reply_of, with_extent};
 use crate::{
     ClassedPage, Cursor, Cutoff, EnvelopePage, Error, ExpiredItem, ExpiryStep, Garbage, GarbageId, Lookahead, OverduePage, Rebind, Rewrap,
     StoredPage, StoredPosition, Terms,
@@ -27,6 +28,8 @@ pub struct Walks {
     /// See [`Walks::with_transitions`].
     weaker: Option<Vec<ClassName>>,
     naming: Naming,
+    /// Counts the replies of the partition that is being visited.
+    tally: Option<Arc<Tally>>,
 }
 
 /// What partitions said of themselves.
@@ -36,11 +39,13 @@ struct PartitionSurvey {
     revisions: BTreeMap<GroupId, Revision>,
     /// Those that went back: most of their drives hold what they held long ago, as after a backup was put back.
     gone_back: BTreeSet<GroupId>,
+    /// The children that were visited, each with its lineage.
+    children: BTreeMap<GroupId, GroupId>,
 }
 
 impl Walks {
     pub fn new(groups: consensus::Client) -> Walks {
-        Walks { groups, seen: Arc::default(), weaker: None, naming: Naming::default() }
+        Walks { groups, seen: Arc::default(), weaker: None, naming: Naming::default(), tally: None }
     }
 
     /// The same client, whose [`ahead`](Self::ahead) and [`expire`](Self::expire) include transitions. Locked versions take none to the
@@ -127,7 +132,8 @@ impl Walks {
         self.command(partition, &Command::EndOverdue { found, cutoff }, deadline).await
     }
 
-    /// Which of `asked` (at most 10,000) a partition references now.
+    /// Which of `asked` (at most 10,000) one partition references now. That proves no blob unreferenced: see
+    /// [`Partitions::references`](crate::Partitions::references).
     #[runtime::boxed]
     pub async fn named(&self, partition: GroupId, asked: Vec<BlobId>, deadline: Instant) -> Result<Vec<BlobId>, Error> {
         Ok(self.ask(partition, &Query::Named { asked }, deadline).await?.0)
@@ -243,9 +249,23 @@ impl Walks {
         self.command(partition, &Command::Rewrap { changes }, deadline).await
     }
 
+    /// The same client for one visit.
+    pub(crate) fn counting(&self, tally: Arc<Tally>) -> Walks {
+        if tally.stretch.partition != tally.stretch.lineage {
+            self.seen().children.insert(tally.stretch.partition, tally.stretch.lineage);
+        }
+        Walks { tally: Some(tally), ..self.clone() }
+    }
+
+    /// The children that this client and its clones have visited, each with its lineage.
+    pub(crate) fn visited_children(&self) -> BTreeMap<GroupId, GroupId> {
+        self.seen().children.clone()
+    }
+
     pub(crate) async fn command<T: DeserializeOwned>(&self, partition: GroupId, command: &Command, deadline: Instant) -> Result<T, Error> {
         let encoded = Bytes::from(encode_named(&Terms::default(), &self.naming, command));
-        answer_of(self.groups.propose(partition, None, encoded, deadline).await)?.result
+        let propose = || async { answer_of::<T>(self.groups.propose(partition, None, encoded.clone(), deadline).await).map(with_extent) };
+        self.call(partition, deadline, propose).await?.result
     }
 
     pub(crate) async fn ask<T: DeserializeOwned>(
@@ -256,7 +276,10 @@ impl Walks {
     ) -> Result<(T, Revision), Error> {
         // What is asked from now on is no older than what was answered before.
         let before = self.seen().revisions.get(&partition).copied();
-        let (answer, revision) = reading_of(self.groups.read(partition, Bytes::from(wire::encode(query)), deadline).await)?;
+        let encoded = Bytes::from(wire::encode(query));
+        let read = || async { reply_of::<T>(self.groups.read(partition, encoded.clone(), deadline).await, wire::decode).map(with_extent) };
+        let Reply { result, revision } = self.call(partition, deadline, read).await?;
+        let answer = result?;
         let mut seen = self.seen();
         if Some(revision) < before && seen.gone_back.insert(partition) {
             tracing::error!(%partition, ?revision, ?before, "partition lost committed writes; orphan cleanup is disabled");
@@ -264,6 +287,16 @@ impl Walks {
         let newest = seen.revisions.entry(partition).or_insert(revision);
         *newest = revision.max(*newest);
         Ok((answer, revision))
+    }
+
+    async fn call<T, Fut>(&self, partition: GroupId, deadline: Instant, call: impl Fn() -> Fut) -> Result<T, Error>
+    where
+        Fut: Future<Output = Result<(T, Extent), Error>>,
+    {
+        match &self.tally {
+            Some(tally) if tally.stretch.partition == partition => tally.count(deadline, call).await,
+            _ => Ok(call().await?.0),
+        }
     }
 
     fn seen(&self) -> MutexGuard<'_, PartitionSurvey> {

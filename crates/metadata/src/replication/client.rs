@@ -1,6 +1,5 @@
 //! Client calls for replication. All need level 6, and are safe to repeat.
 
-use futures::future::join_all;
 use protocol::{BucketId, GroupId, VersionId};
 use runtime::time::Instant;
 use serde::de::DeserializeOwned;
@@ -15,7 +14,7 @@ use super::rules::ReplicationRules;
 use crate::client::partition_of;
 use crate::commands::{Command, Query};
 use crate::error::{UNKNOWN_COMMAND, UNKNOWN_QUERY};
-use crate::{BucketRef, Client, Error, Walks};
+use crate::{BucketRef, Client, Error, Partitions, Visit, Walks};
 
 impl Client {
     /// Set the rules in each partition of a ranked bucket. Once this is acknowledged, every write that they select makes a task.
@@ -68,9 +67,9 @@ impl Walks {
     /// Pause or resume a link in all partitions. Resuming also ends a back-off and retries failed tasks. [`Error::Malformed`]: no such link.
     #[runtime::boxed]
     pub async fn set_link_paused(&self, bucket: &BucketRef, remote: &str, is_paused: bool, deadline: Instant) -> Result<(), Error> {
-        let command = ReplicationCommand::SetPaused { bucket: bucket.id, remote: remote.to_owned(), is_paused };
-        let sent = bucket.partitions.iter().map(|partition| self.change_links::<()>(*partition, command.clone(), deadline));
-        join_all(sent).await.into_iter().collect()
+        let command = &ReplicationCommand::SetPaused { bucket: bucket.id, remote: remote.to_owned(), is_paused };
+        let send = |visit: Visit| async move { visit.walks.change_links::<()>(visit.partition, command.clone(), deadline).await };
+        Partitions::of_bucket(self, bucket).cover(send).await.into_iter().try_for_each(|outcome| outcome.result)
     }
 
     /// Send these versions again, and return how many have a task now. It skips those that no rule selects, noncurrent ones on a plain

@@ -2,6 +2,7 @@
 
 mod claims;
 mod classes;
+mod cover;
 mod events;
 mod extra;
 mod golden;

@@ -387,7 +387,7 @@ impl SlotRepairer {
             return Err("too many blobs are unreferenced: see `keepstone metadata-group confirm`".into());
         }
         // Checked last, because the answers above reveal a group recovery.
-        crate::references::check_trusted(&self.placement, &self.walks, &self.partitions).await
+        crate::references::check_trusted(&self.placement, &self.partitions()).await
     }
 
     pub(crate) async fn digests(&self, volume: &Volume, slots: &[SlotIndex]) -> Vec<Result<Digest, storage::Error>> {

@@ -106,7 +106,7 @@ impl SlotRepairer {
         }
         let named = self.named(left_behind.iter().map(|found| found.blob)).await?;
         // After a group recovery, an unreferenced blob may be all that is left of an acknowledged write.
-        let keeps_all = crate::references::check_trusted(&self.placement, &self.walks, &self.partitions).await.is_err();
+        let keeps_all = crate::references::check_trusted(&self.placement, &self.partitions()).await.is_err();
         let (living, dead): (Vec<ListedBlob>, Vec<ListedBlob>) =
             left_behind.into_iter().partition(|found| keeps_all || named.contains(&found.blob));
         missing.dead.extend(dead.into_iter().map(|found| found.blob));
@@ -287,10 +287,7 @@ impl SlotRepairer {
         }
         self.check_partitions().await.map_err(stuck)?;
         for asked in all.chunks(runtime::shrinkable("gap-batch", NAMED_AT_ONCE, 2)) {
-            for partition in &self.partitions {
-                let found = self.walks.named(*partition, asked.to_vec(), now() + ANSWER_WAIT).await;
-                named.extend(found.map_err(stuck)?);
-            }
+            named.extend(self.partitions().references(asked, ANSWER_WAIT).await.map_err(stuck)?);
         }
         Ok(named)
     }

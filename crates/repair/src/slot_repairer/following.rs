@@ -76,7 +76,7 @@ impl SlotRepairer {
     async fn list_files(&self, list_replicas: ListReplicas) -> Inventory {
         let each = self.server.open_drives().into_iter().map(|(id, drive)| self.inventory_of(id, drive, list_replicas));
         let drives = join_all(each).await.into_iter().flatten().collect();
-        let is_trusted = crate::references::check_trusted(&self.placement, &self.walks, &self.partitions).await.is_ok();
+        let is_trusted = crate::references::check_trusted(&self.placement, &self.partitions()).await.is_ok();
         Inventory { drives, keeps_strays: !is_trusted || self.losses.held_orphans() > 0 }
     }
 

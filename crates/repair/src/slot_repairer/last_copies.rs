@@ -74,11 +74,12 @@ impl SlotRepairer {
     /// step of each entry, but later steps have no tombstones yet.
     async fn fetch_garbage(&self, volume: VolumeId) -> BTreeSet<BlobId> {
         let (deadline, mut garbage) = (now() + ANSWER_WAIT, BTreeSet::new());
-        for &partition in &self.partitions {
+        let mut cover = self.partitions().cover_in_turn();
+        while let Ok(Some(visit)) = cover.next_visit() {
             let mut after = None;
             while now() < deadline
                 && let Ok(entries) =
-                    self.walks.garbage(partition, after, runtime::shrinkable("garbage-page", GARBAGE_PAGE, 16), deadline).await
+                    visit.walks.garbage(visit.partition, after, runtime::shrinkable("garbage-page", GARBAGE_PAGE, 16), deadline).await
                 && let Some(last) = entries.last()
             {
                 after = Some(last.id);
@@ -86,7 +87,7 @@ impl SlotRepairer {
             }
         }
         // A command that a group recovery has lost may have locked their objects.
-        if !garbage.is_empty() && crate::references::check_trusted(&self.placement, &self.walks, &self.partitions).await.is_err() {
+        if !garbage.is_empty() && crate::references::check_trusted(&self.placement, &self.partitions()).await.is_err() {
             garbage.clear();
         }
         garbage

@@ -21,7 +21,7 @@ use erasure::Code;
 use futures::StreamExt;
 use futures::future::{join, join_all};
 use futures::stream::iter;
-use metadata::{StoredEntry, StoredPosition, Walks};
+use metadata::{Partitions, StoredEntry, StoredPosition, Walks};
 use protocol::layout::{ShardAddress, SlotAddress};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobId, BlobRef, BucketId, DriveId, GroupId, SlotPlace, Volume, VolumeId};
@@ -60,7 +60,7 @@ struct Prover {
     storage: storage::Client,
     walks: Walks,
     /// All partitions of the cluster.
-    partitions: Vec<GroupId>,
+    all: Partitions,
     /// Each partition is walked over once in this time.
     round: Duration,
     losses: Arc<Losses>,
@@ -69,9 +69,9 @@ struct Prover {
 impl SlotRepairer {
     /// Walk over each partition that `led` says this node leads once in `round`, until the task is dropped.
     pub fn prove_records(&self, round: Duration, led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static) -> Task<()> {
-        let SlotRepairer { placement, storage, walks, partitions, losses, .. } = self;
+        let SlotRepairer { placement, storage, walks, losses, .. } = self;
         let (placement, storage, walks) = (placement.clone(), storage.clone(), walks.clone());
-        let prover = Prover { placement, storage, walks, partitions: partitions.clone(), round, losses: losses.clone() };
+        let prover = Prover { placement, storage, walks, all: self.partitions(), round, losses: losses.clone() };
         spawn(async move {
             let job = prover.placement.job("check-records");
             join(job.clone().keep(|| prover.walk_on(&job, &led)), job.clone().keep(|| prover.look_again())).await;
@@ -147,7 +147,7 @@ impl Prover {
                 if now() < *due.entry(partition).or_insert(first) {
                     continue;
                 }
-                let walked = self.walk(partition, || led().contains(&partition) && self.losses.sought().is_none()).await;
+                let walked = self.walk(&self.walks, partition, || led().contains(&partition) && self.losses.sought().is_none()).await;
                 job.note(walked.as_ref().map(drop).map_err(|error| format!("partition {partition}: {error}")));
                 let pause = match walked {
                     Ok(true) => self.round,
@@ -164,11 +164,11 @@ impl Prover {
     async fn seek(&self) {
         for _ in 0..SEEKS {
             let Some(sought) = self.losses.sought() else { return };
-            let mut is_whole = true;
-            for partition in &self.partitions {
-                is_whole &= self.walk(*partition, || true).await.unwrap_or(false);
+            let (mut cover, mut is_whole) = (self.all.cover_in_turn(), true);
+            while let Ok(Some(visit)) = cover.next_visit() {
+                is_whole &= self.walk(&visit.walks, visit.partition, || true).await.unwrap_or(false);
             }
-            if is_whole {
+            if is_whole && cover.next_visit().is_ok() {
                 self.losses.end_seeking(sought);
             } else {
                 sleep(self.share().min(FIRST_MAX)).await;
@@ -179,13 +179,13 @@ impl Prover {
     }
 
     /// Walk over a partition while `goes_on` holds. True if everything could be checked.
-    async fn walk(&self, partition: GroupId, goes_on: impl Fn() -> bool) -> Result<bool, String> {
+    async fn walk(&self, walks: &Walks, partition: GroupId, goes_on: impl Fn() -> bool) -> Result<bool, String> {
         let (mut at, mut is_whole) = (StoredPosition::default(), true);
         self.losses.begin_walk(partition);
         while goes_on() {
             let begun = now();
             let blobs_max = runtime::shrinkable("record-page", BLOBS, 16);
-            let page = self.walks.stored(partition, at, blobs_max, soon()).await.map_err(|error| error.to_string())?;
+            let page = walks.stored(partition, at, blobs_max, soon()).await.map_err(|error| error.to_string())?;
             let seen = self.look(&page.entries, CheckDepth::Quick).await?;
             sleep(since(begun) * REST).await;
             is_whole &= !seen.is_partial;

@@ -49,7 +49,7 @@ impl SlotRepairer {
                 continue;
             }
             probe::waypoint("repair-before-removing-a-stray").await;
-            check_trusted(&self.placement, &self.walks, &self.partitions).await?;
+            check_trusted(&self.placement, &self.partitions()).await?;
             probe::tell("repair-removes-a-stray", &[at.volume.0]);
             drive.remove_slot(at, slot, horizon).await.map_err(|error| error.to_string())?;
             self.note_needed(id, at, None);

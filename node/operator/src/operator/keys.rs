@@ -2,7 +2,7 @@
 
 use super::Operator;
 use gateway::encryption::keys::{ObjectName, StoreKey};
-use metadata::{Rewrap, Walks};
+use metadata::{Partitions, Rewrap, Walks};
 use placement::{Error, RingKey};
 use protocol::BucketId;
 use protocol::encryption::{Fingerprint, MasterKey};
@@ -114,7 +114,8 @@ impl Operator {
 
     async fn rewrap_all(&self, current: &MasterKey, buckets: &BTreeMap<BucketId, String>) -> Result<RetirementWalk, metadata::Error> {
         let (walks, store_key, mut walk) = (Walks::new(self.groups.clone()), self.store_key(), RetirementWalk::default());
-        for &partition in &self.founded.partitions {
+        let mut cover = Partitions::new(&walks, &self.founded.partitions).cover_in_turn();
+        while let Some(metadata::Visit { partition, walks, .. }) = cover.next_visit()? {
             let mut at = Some(Vec::new());
             while let Some(from) = at {
                 let page = walks.former_envelopes(partition, current.clone(), from, now() + STEP_WAIT).await?;

@@ -1,10 +1,9 @@
 //! The operator's commands for replication links, and for the keys that a bucket accepts replicas from. All are safe to repeat.
 
 use super::{Error, Operator};
-use futures::future::try_join_all;
 use gateway::replication::SettingError;
-use metadata::Walks;
 use metadata::replication::LinkStatus;
+use metadata::{Partitions, Visit, Walks};
 use node_server::plural::count;
 use node_server::replication::link::LinkReview;
 use node_server::replication::verifier::PassPurpose;
@@ -83,13 +82,14 @@ impl Operator {
 
     /// Calls `found` for each version that could not be sent.
     pub async fn failed_versions(&self, link: &ReplicationLink, mut found: impl FnMut(FailedVersion) + Send) -> Result<(), Error> {
-        let walks = Walks::new(self.groups.clone());
-        for (partition, part) in link.bucket.partitions.iter().zip(self.link_parts(link).await?) {
+        let mut cover = self.link_partitions(link).cover_in_turn();
+        while let Some(Visit { partition, walks, .. }) = cover.next_visit().map_err(|error| unreported(link, error))? {
+            let links = walks.links(partition, Some(link.bucket.id), now() + STEP_WAIT).await;
+            let part = own_part(link, links.map_err(|error| unreported(link, error))?)?;
             let mut after = 0;
             // A task that fails again goes to the end of the queue, which must not make this endless.
             while after < part.sequence {
-                let page =
-                    walks.failed_tasks(*partition, &part, after, now() + STEP_WAIT).await.map_err(|error| unreported(link, error))?;
+                let page = walks.failed_tasks(partition, &part, after, now() + STEP_WAIT).await.map_err(|error| unreported(link, error))?;
                 after = page.last().map_or(u64::MAX, |last| last.sequence);
                 for task in page {
                     let version_id = match task.version {
@@ -258,12 +258,20 @@ impl Operator {
 
     /// The link in each of its partitions, in their order. [`Error::Incomplete`] if one is silent.
     async fn link_parts(&self, link: &ReplicationLink) -> Result<Vec<LinkStatus>, Error> {
-        let (walks, partitions) = (Walks::new(self.groups.clone()), link.bucket.partitions.clone());
-        let asked = partitions.into_iter().map(|partition| walks.links(partition, Some(link.bucket.id), now() + STEP_WAIT));
-        let answers = try_join_all(asked).await.map_err(|error| unreported(link, error))?;
-        let parts: Option<_> = answers.into_iter().map(|links| links.into_iter().find(|part| part.remote == link.remote)).collect();
-        parts.ok_or_else(|| Error::NotFound(format!("{link}: the bucket's rules are changing: repeat the command")))
+        let ask = |visit: Visit| async move { visit.walks.links(visit.partition, Some(link.bucket.id), now() + STEP_WAIT).await };
+        let answers = self.link_partitions(link).try_cover(ask).await.map_err(|error| unreported(link, error))?;
+        answers.into_iter().map(|links| own_part(link, links)).collect()
     }
+
+    fn link_partitions(&self, link: &ReplicationLink) -> Partitions {
+        Partitions::of_bucket(&Walks::new(self.groups.clone()), &link.partitions())
+    }
+}
+
+/// The part of `link` among the links of its bucket in one partition.
+fn own_part(link: &ReplicationLink, links: Vec<LinkStatus>) -> Result<LinkStatus, Error> {
+    let part = links.into_iter().find(|part| part.remote == link.remote);
+    part.ok_or_else(|| Error::NotFound(format!("{link}: the bucket's rules are changing: repeat the command")))
 }
 
 fn unreported(link: &ReplicationLink, error: metadata::Error) -> Error {

@@ -1,8 +1,8 @@
 //! The backups of a cluster as operators see them, from the catalog and the holds of partitions. Keys in JSON keep their meaning.
 
 use super::BackupId;
-use futures::future::join_all;
 use metadata::hold::Holds;
+use metadata::{Partitions, Visit};
 use placement::backups::{BackupCatalog, BackupState};
 use protocol::{GroupId, ROOT};
 use runtime::time::{Instant, wall_ms};
@@ -74,8 +74,9 @@ impl BackupList {
     ) -> Result<BackupList, placement::Error> {
         let (catalog, walks) = (BackupCatalog::of(&*placement.directory_now(deadline).await?), metadata::Walks::new(groups.clone()));
         let asks = placement.level() >= placement::level::LEVEL_6 && may_have_holds(&catalog, groups);
-        let asked: Vec<_> = partitions.iter().filter(|_| asks).map(|partition| walks.holds(*partition, deadline)).collect();
-        let holds: Vec<_> = join_all(asked).await.into_iter().map(Result::ok).collect();
+        let ask = |visit: Visit| async move { visit.walks.holds(visit.partition, deadline).await };
+        let answers = if asks { Partitions::new(&walks, partitions).cover(ask).await } else { Vec::new() };
+        let holds: Vec<_> = answers.into_iter().map(|outcome| outcome.result.ok()).collect();
         Ok(BackupList::new(&catalog, &holds, wall_ms()))
     }
 

@@ -12,6 +12,7 @@ use crate::health::report::{self, ReportAnswer};
 use consensus::export::Export;
 use gateway::encryption::keys::StoreKey;
 use metadata::hold::{self, HoldChange};
+use metadata::{Extent, Partitions, Walks};
 use placement::backups::{BackupCatalog, BackupState, KEEP_MAX};
 use protocol::{GroupId, ROOT, wire};
 use runtime::time::{now, since, sleep, wall_ms};
@@ -116,13 +117,17 @@ impl BackupClient {
     }
 
     async fn write_groups(&self, store: &Store, manifest: &mut Manifest, progress: &(dyn Fn(&GroupFile) + Sync)) -> Result<(), Error> {
-        let (id, begun, partitions) = (manifest.id, now(), manifest.bootstrap.partitions.clone());
+        let (id, begun) = (manifest.id, now());
+        let mut cover = Partitions::new(&Walks::new(self.groups.clone()), &manifest.bootstrap.partitions).cover_in_turn();
         let name = FileName { id, cluster: manifest.cluster, segment: None };
         let of_partitions = async {
-            for &partition in &partitions {
+            while let Some(visit) = cover.next_visit().map_err(|error| Error::Refused(error.to_string()))? {
+                let partition = visit.partition;
                 self.change_hold(partition, HoldChange::Place { backup: id.0, until_ms: manifest.hold_until_ms }).await?;
                 runtime::probe::waypoint("backup-hold-placed").await;
                 manifest.groups.push(self.write_group(store, name, partition).await.inspect(progress)?);
+                // The file counts, and not the reply to the hold: the partition may have split in between.
+                visit.note(Extent::WHOLE).map_err(|error| Error::of_group(partition, error))?;
             }
             Ok::<(), Error>(())
         };

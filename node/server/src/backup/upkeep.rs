@@ -4,9 +4,8 @@
 //! ends one.
 
 use super::{BackupClient, BackupId, Error, soon};
-use futures::future::join_all;
-use metadata::Walks;
 use metadata::hold::{HoldChange, Holds};
+use metadata::{Partitions, Visit, Walks};
 use placement::backups::{BackupCatalog, BackupState};
 use protocol::GroupId;
 use runtime::time::{Instant, now, since, sleep};
@@ -53,7 +52,7 @@ impl BackupClient {
         // Before the holds, so that a backup that is past running here has placed all of its own.
         let before = BackupCatalog::of(&*self.placement.directory_now(soon()).await?);
         let (answers, now_ms) = (self.fetch_holds().await?, self.placement.cluster_time_ms(soon()).await?);
-        self.check_confirmed().await?;
+        self.check_confirmed(answers.keys().copied().collect()).await?;
         heard.retain(|number, (state, _)| before.entries.get(number).is_some_and(|entry| entry.state == *state));
         let mut ended = BTreeMap::new();
         for (number, entry) in &before.entries {
@@ -84,24 +83,24 @@ impl BackupClient {
 
     /// The holds of all partitions. Fails if one is silent, or a recovery is unconfirmed.
     pub(super) async fn fetch_confirmed_holds(&self) -> Result<Vec<Holds>, Error> {
-        let holds = self.fetch_holds().await?.into_values().collect::<Result<_, _>>()?;
-        self.check_confirmed().await.map(|()| holds)
+        let answers = self.fetch_holds().await?;
+        let asked = answers.keys().copied().collect();
+        let holds = answers.into_values().collect::<Result<_, _>>()?;
+        self.check_confirmed(asked).await.map(|()| holds)
     }
 
-    /// Call it after the answers that it is to vouch for: only they reveal a recovery.
-    async fn check_confirmed(&self) -> Result<(), Error> {
-        let partitions = self.placement.founding(soon()).await?.partitions;
-        match self.placement.are_confirmed(Walks::new(self.groups.clone()).recoveries(&partitions), soon()).await? {
+    /// Call it after the answers that it is to vouch for, with the partitions that were `asked`: only they reveal a recovery.
+    async fn check_confirmed(&self, asked: Vec<GroupId>) -> Result<(), Error> {
+        match self.placement.are_confirmed(Walks::new(self.groups.clone()).recoveries(&asked), soon()).await? {
             true => Ok(()),
             false => Err(Error::Refused("a metadata group was recovered or restored: run `keepstone metadata-group confirm` first".into())),
         }
     }
 
     async fn fetch_holds(&self) -> Result<BTreeMap<GroupId, Result<Holds, Error>>, Error> {
-        let (walks, partitions) = (Walks::new(self.groups.clone()), self.placement.founding(soon()).await?.partitions);
-        let asked: Vec<_> = partitions.iter().map(|partition| walks.holds(*partition, soon())).collect();
-        let answers = join_all(asked).await.into_iter().zip(partitions);
-        Ok(answers.map(|(answer, partition)| (partition, answer.map_err(|error| Error::of_group(partition, error)))).collect())
+        let partitions = Partitions::new(&Walks::new(self.groups.clone()), &self.placement.founding(soon()).await?.partitions);
+        let answers = partitions.cover(|visit: Visit| async move { visit.walks.holds(visit.partition, soon()).await }).await;
+        Ok(answers.into_iter().map(|it| (it.partition, it.result.map_err(|error| Error::of_group(it.partition, error)))).collect())
     }
 
     pub(super) async fn change_hold(&self, partition: GroupId, change: HoldChange) -> Result<(), Error> {

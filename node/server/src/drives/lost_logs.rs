@@ -20,7 +20,7 @@ pub fn renew(
 ) -> Task<()> {
     let drives = mounted.iter().map(|drive| (drive.identity.drive, drive.disk.clone()));
     let mut left: Vec<_> = drives.filter(|(drive, _)| logless.iter().any(|logless| logless.drive == *drive)).collect();
-    let Inventory { placement, walks, partitions, .. } = inventory;
+    let (partitions, placement) = (inventory.partitions(), inventory.placement);
     spawn(async move {
         if !left.is_empty() && host.status().is_empty() {
             tracing::error!(
@@ -31,7 +31,7 @@ pub fn renew(
         while !left.is_empty() {
             sleep(PAUSE).await;
             for (drive, disk) in std::mem::take(&mut left) {
-                let is_confirmed = async { placement.are_confirmed(walks.recoveries(&partitions), now() + PAUSE).await == Ok(true) };
+                let is_confirmed = async { placement.are_confirmed(partitions.recoveries(), now() + PAUSE).await == Ok(true) };
                 match host.renew_log(drive, disk.clone(), is_confirmed).await {
                     Ok(()) => {
                         table.note_new_log(drive);

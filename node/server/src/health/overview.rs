@@ -323,11 +323,12 @@ impl ClusterView {
     /// The pending garbage of all partitions, and the partitions that do not answer.
     async fn deleted(&self, deadline: Instant) -> (Option<PendingGarbage>, Vec<GroupId>) {
         let walks = metadata::Walks::new(self.groups.clone());
-        let queued = self.partitions.iter().map(|partition| walks.garbage(*partition, None, DELETED_MAX, deadline));
+        let ask = |visit: metadata::Visit| async move { visit.walks.garbage(visit.partition, None, DELETED_MAX, deadline).await };
+        let outcomes = metadata::Partitions::new(&walks, &self.partitions).cover(ask).await;
         let (mut deleted, mut silent) = (PendingGarbage::default(), Vec::new());
-        for (partition, queued) in self.partitions.iter().zip(futures::future::join_all(queued).await) {
-            let Ok(queued) = queued else {
-                silent.push(*partition);
+        for outcome in outcomes {
+            let Ok(queued) = outcome.result else {
+                silent.push(outcome.partition);
                 continue;
             };
             deleted.more |= queued.len() >= DELETED_MAX as usize || queued.iter().any(|entry| entry.more);

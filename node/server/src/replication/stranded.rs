@@ -3,9 +3,8 @@
 //! the bucket's configuration ends the state.
 
 use super::link::ReplicationLink;
-use futures::future::join_all;
-use metadata::Walks;
 use metadata::replication::ReplicationRules;
+use metadata::{Partitions, Visit, Walks};
 use placement::Error;
 use protocol::{BucketId, ROOT};
 use runtime::time::Instant;
@@ -31,12 +30,12 @@ pub async fn fetch_forgotten(
         return Ok(Vec::new());
     }
     let known: BTreeSet<_> = known.iter().map(|link| (link.bucket.id, link.remote.clone())).collect();
-    let (partitions, mut remotes) = (placement.founding(deadline).await?.partitions, BTreeMap::<BucketId, BTreeSet<String>>::new());
+    let partitions = Partitions::new(walks, &placement.founding(deadline).await?.partitions);
+    let mut remotes = BTreeMap::<BucketId, BTreeSet<String>>::new();
     // A silent partition must leave time for the root group.
     let halfway = deadline - deadline.saturating_duration_since(runtime::time::now()) / 2;
-    for part in
-        join_all(partitions.into_iter().map(|partition| walks.links(partition, None, halfway))).await.into_iter().flatten().flatten()
-    {
+    let answers = partitions.cover(|visit: Visit| async move { visit.walks.links(visit.partition, None, halfway).await }).await;
+    for part in answers.into_iter().flat_map(|outcome| outcome.result).flatten() {
         if !known.contains(&(part.bucket, part.remote.clone())) {
             remotes.entry(part.bucket).or_default().insert(part.remote);
         }
@@ -69,8 +68,11 @@ pub async fn fetch_problem(
     let own = |rules: ReplicationRules| Vec::from_iter(rules.rules.into_iter().filter(|rule| rule.remote == link.remote));
     let view = placement.bucket_view_now(&link.bucket.name, deadline).await?;
     let shown = own(gateway::replication::rules_of(&view.access).map_err(|error| Error::Malformed(error.to_string()))?);
-    let answers = join_all(link.bucket.partitions.iter().map(|it| walks.replication_rules(*it, link.bucket.id, deadline))).await;
-    let Some(obeyed) = answers.into_iter().flatten().flatten().map(own).find(|obeyed| *obeyed != shown) else { return Ok(None) };
+    let ask = |visit: Visit| async move { visit.walks.replication_rules(visit.partition, link.bucket.id, deadline).await };
+    let answers = Partitions::of_bucket(walks, &link.partitions()).cover(ask).await;
+    let Some(obeyed) = answers.into_iter().flat_map(|outcome| outcome.result).flatten().map(own).find(|obeyed| *obeyed != shown) else {
+        return Ok(None);
+    };
     if view.access.spreading || placement.bucket_now(&link.bucket.name, deadline).await?.attempt != view.bucket.attempt {
         return Ok(None);
     }

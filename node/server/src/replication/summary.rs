@@ -5,10 +5,9 @@
 use super::gap::GapKind;
 use super::link::{ByteDifferences, LastVerification, LinkReview, ReplicationLink};
 use super::stranded::{STRANDED, fetch_problem};
-use futures::future::join_all;
 use futures::{StreamExt, stream};
-use metadata::Walks;
 use metadata::replication::{LinkStatus, PauseCause};
+use metadata::{Partitions, Visit, Walks};
 use placement::Directory;
 use protocol::GroupId;
 use runtime::time::{Instant, wall_ms};
@@ -66,17 +65,22 @@ impl LinkSummary {
             return Ok(Vec::new());
         }
         let directory = placement.directory_now(deadline).await?;
-        let partitions: BTreeSet<GroupId> = links.iter().flat_map(|link| link.bucket.partitions.clone()).collect();
-        let answers = join_all(partitions.into_iter().map(|partition| walks.links(partition, None, deadline)));
+        let lineages: BTreeSet<GroupId> = links.iter().flat_map(|link| link.bucket.partitions.clone()).collect();
+        let partitions = Partitions::new(walks, &Vec::from_iter(lineages));
+        let answers = partitions.cover(|visit: Visit| async move { visit.walks.links(visit.partition, None, deadline).await });
         let problems: Vec<_> = links.iter().map(|link| fetch_problem(placement, walks, link, deadline)).collect();
         let (answers, problems) = futures::join!(answers, stream::iter(problems).buffered(LINKS_AT_ONCE).collect::<Vec<_>>());
-        let mut reported: BTreeMap<_, Vec<LinkStatus>> = BTreeMap::new();
-        for status in answers.into_iter().flatten().flatten() {
-            reported.entry((status.bucket, status.remote.clone())).or_default().push(status);
+        let mut reported: BTreeMap<_, LinkStatus> = BTreeMap::new();
+        for outcome in &answers {
+            for status in outcome.result.iter().flatten() {
+                reported.insert((outcome.partition, status.bucket, status.remote.clone()), status.clone());
+            }
         }
         let summary = |(link, problem): (&ReplicationLink, Result<Option<String>, placement::Error>)| {
-            let parts = reported.remove(&(link.bucket.id, link.remote.clone())).unwrap_or_default();
-            let summary = LinkSummary::of(link, &parts, Some(&directory));
+            let bucket = link.partitions();
+            let owners: Vec<GroupId> = answers.iter().filter(|it| it.concerns(&bucket)).map(|it| it.partition).collect();
+            let parts: Vec<_> = owners.iter().filter_map(|owner| reported.remove(&(*owner, bucket.id, link.remote.clone()))).collect();
+            let summary = LinkSummary { all_counted: parts.len() == owners.len(), ..LinkSummary::of(link, &parts, Some(&directory)) };
             match problem {
                 Ok(None) => summary,
                 problem => LinkSummary { all_counted: false, backfilling: false, problem: problem.ok().flatten(), ..summary },
@@ -105,7 +109,7 @@ impl LinkSummary {
             bucket: link.bucket.name.clone(),
             account: link.remote.split('/').next().unwrap_or_default().to_owned(),
             remote: link.remote_name().to_owned(),
-            all_counted: parts.len() == link.bucket.partitions.len(),
+            all_counted: parts.len() >= link.bucket.partitions.len(),
             disabled,
             paused: parts.iter().any(|part| part.paused.is_some()),
             paused_by_recovery: parts.iter().any(|part| part.paused == Some(PauseCause::Recovery)),

@@ -14,7 +14,7 @@ use gateway::remotes::{Remote, RemoteKind, RemoteOptions};
 use gateway::replication::DigestReader;
 use gateway::secret_keys::SecretKeys;
 use metadata::replication::VersionState;
-use metadata::{ListedVersion, VersionQuery, VersionSource, Walks};
+use metadata::{ListedVersion, Partitions, VersionQuery, VersionSource, Visit, Walks};
 use placement::{Directory, Edit};
 use protocol::lifecycle::DAY_MS;
 use protocol::{ROOT, VersionId};
@@ -166,8 +166,9 @@ impl LinkVerifier {
         };
         let remote_rules = if matches!(purpose, PassPurpose::Unsent) { RemoteRules::default() } else { fetch_rules(&remote).await? };
         // A partition's recoveries are known once it has answered.
+        let (partitions, bucket) = (Partitions::of_bucket(&walks, &link.partitions()), link.bucket.id);
         let parts =
-            futures::future::try_join_all(link.bucket.partitions.iter().map(|it| walks.links(*it, Some(link.bucket.id), soon()))).await?;
+            partitions.try_cover(|visit: Visit| async move { visit.walks.links(visit.partition, Some(bucket), soon()).await }).await?;
         let sent: u64 = parts.iter().flatten().filter(|part| part.remote == link.remote).map(|part| part.sent.versions).sum();
         // Only a look at all versions may replace a count of gaps.
         let was_clean = directory.get::<LastVerification>(&link.row_name()).is_none_or(|last| last.differing_keys.unwrap_or(0) == 0);
@@ -179,7 +180,7 @@ impl LinkVerifier {
             PassPurpose::Unsent => Vec::new(),
         };
         let lifecycle = self.placement.bucket_lifecycle(&link.bucket.name, soon()).await?.set;
-        let recoveries = walks.recoveries(&link.bucket.partitions).into_iter().filter(|(group, _)| *group != ROOT);
+        let recoveries = partitions.recoveries().into_iter().filter(|(group, _)| *group != ROOT);
         let restored_ms = recoveries.map(|(_, number)| number.saturating_mul(1000)).max();
         let writer = self.placement.open_writer(soon()).await?;
         let metadata = metadata::Client::new(self.groups.clone(), writer);

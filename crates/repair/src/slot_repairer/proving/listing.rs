@@ -7,8 +7,8 @@ use crate::inventory::{Inventory, soon};
 use crate::references::is_unconfirmed;
 use futures::StreamExt;
 use futures::stream::iter;
-use metadata::{StoredEntry, StoredPosition};
-use protocol::{BlobRef, BucketId, DriveId, GroupId, UploadId, VersionId, VolumeId};
+use metadata::{StoredEntry, StoredPosition, Visit};
+use protocol::{BlobRef, BucketId, DriveId, UploadId, VersionId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,15 +61,20 @@ impl Inventory {
             }
             found(finding);
         };
-        let Inventory { placement, storage, walks, partitions } = self.clone();
-        let prover = Prover { placement, storage, walks, partitions, round: Duration::ZERO, losses: Arc::default() };
-        for partition in &self.partitions {
+        let Inventory { placement, storage, walks, .. } = self.clone();
+        let prover = Prover { placement, storage, walks, all: self.partitions(), round: Duration::ZERO, losses: Arc::default() };
+        let (mut cover, mut has_failed) = (prover.all.cover_in_turn(), false);
+        while let Ok(Some(visit)) = cover.next_visit() {
             let mut last = None;
-            let outcome = prover.list(*partition, &mut last, &mut found).await;
+            let outcome = prover.list(&visit, &mut last, &mut found).await;
             last.into_iter().for_each(|(_, object)| found(LossFinding::Object(object)));
             if let Err(error) = outcome {
-                found(LossFinding::Unchecked(format!("partition {partition}: {error}")));
+                has_failed = true;
+                found(LossFinding::Unchecked(format!("partition {}: {error}", visit.partition)));
             }
+        }
+        if let Some(error) = cover.next_visit().err().filter(|_| !has_failed) {
+            found(LossFinding::Unchecked(format!("the partitions: {error}")));
         }
     }
 
@@ -93,13 +98,13 @@ impl Prover {
     /// `last` is the latest object with its row. It is held back, because more of its parts may follow.
     async fn list(
         &self,
-        partition: GroupId,
+        visit: &Visit,
         last: &mut Option<(Vec<u8>, UnreadableObject)>,
         found: &mut impl FnMut(LossFinding),
     ) -> Result<(), Failure> {
-        let mut next = Some(StoredPosition::default());
+        let (partition, mut next) = (visit.partition, Some(StoredPosition::default()));
         while let Some(at) = next {
-            let page = self.walks.stored(partition, at, runtime::shrinkable("record-page", BLOBS, 16), soon()).await?;
+            let page = visit.walks.stored(partition, at, runtime::shrinkable("record-page", BLOBS, 16), soon()).await?;
             let mut seen = self.check_page(&page.entries, found).await?;
             if !seen.lost.is_empty() && is_unconfirmed(&self.placement, &self.walks, partition).await? {
                 // The partition may have forgotten that they moved.

@@ -4,13 +4,14 @@ use super::trouble::is_full;
 use super::{ClusterView, Overview};
 use crate::health::report::{DriveReport, Report};
 use futures::StreamExt;
+use metadata::{BucketRef, Partitions, Visit};
 use protocol::limits::room_for_shards;
 use protocol::{DriveId, Scheme};
 use runtime::time::Instant;
 
-/// Buckets that are fetched at a time, and counts that are asked for at a time.
+/// Buckets that are fetched at a time, and that are counted at a time.
 const BUCKET_PAGE: u32 = 500;
-const ASKED_AT_ONCE: usize = 64;
+const ASKED_AT_ONCE: usize = 16;
 
 /// All versions of all objects, inline ones included, without delete markers and unfinished uploads.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, serde::Serialize)]
@@ -39,11 +40,15 @@ impl ClusterView {
             let page = self.placement.list_buckets(&after, BUCKET_PAGE, deadline).await.ok()?;
             let Some(last) = page.last() else { return Some(()) };
             after.clone_from(&last.name);
-            let parts = page.iter().flat_map(|bucket| bucket.partitions.iter().map(|partition| (*partition, bucket.id)));
-            let asked: Vec<_> = parts.map(|(partition, bucket)| walks.usage(partition, bucket, deadline)).collect();
+            let mut asked = Vec::new();
+            for placement::Bucket { id, partitions, .. } in page {
+                let partitions = Partitions::of_bucket(&walks, &BucketRef { id, partitions });
+                let ask = move |visit: Visit| async move { visit.walks.usage(visit.partition, id, deadline).await };
+                asked.push(async move { partitions.try_cover(ask).await });
+            }
             let mut answers = futures::stream::iter(asked).buffer_unordered(ASKED_AT_ONCE);
             while let Some(answer) = answers.next().await {
-                if let Some(usage) = answer.ok()? {
+                for usage in answer.ok()?.into_iter().flatten() {
                     sum.count += usage.objects;
                     sum.bytes += usage.bytes;
                 }
