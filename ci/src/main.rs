@@ -8,6 +8,7 @@ mod clients;
 mod console;
 mod coverage;
 mod edges;
+mod frozen_lists;
 mod invariant_bugs;
 mod invariants;
 mod links;
