@@ -12,9 +12,8 @@ pub use rule::RestoreAction;
 
 use crate::operator::{Error, Operator};
 use futures::StreamExt;
-use placement::Holder;
 use protocol::NodeId;
-use remote::{Client, Credentials, Entry, Fault, Listing};
+use remote::{Client, Entry, Fault, Listing};
 use rule::KeyHistory;
 use runtime::time::{Instant, now, sleep, timeout, wall_ms};
 use serde::Serialize;
@@ -23,6 +22,8 @@ use std::time::Duration;
 use versions::{BucketVersions, retry};
 
 const WAIT: Duration = Duration::from_secs(30);
+/// A run that takes longer stops, and is repeated.
+const SESSION_S: u64 = 7 * 86_400;
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 /// Versioning is checked before each batch.
 const BATCH_KEYS: usize = 250;
@@ -98,7 +99,7 @@ impl BucketRestore {
         BucketRestore { bucket: bucket.to_owned(), prefix: String::new(), time_ms, keep_new: false, apply: false }
     }
 
-    /// Works through the S3 port of `node`, which must run on this machine, with a key of the bucket's account that exists only meanwhile.
+    /// Works through the S3 port of `node`, which must run on this machine, as the root of the bucket's account. It stores no key.
     /// [`Error::Invalid`] for a time in the future, or unless versioning is enabled. [`Error::Incomplete`] if a key has failed, if the store
     /// stops answering, or once `stop` completes.
     pub async fn run(
@@ -121,26 +122,12 @@ impl BucketRestore {
         }
         let no_port = |why: String| Error::Invalid(format!("{why}. Start node {node}, or run this command on another node"));
         let port = operator.s3_port(node, soon()).await.map_err(no_port)?;
-        let label = format!("keepstone bucket restore (temporary) {}", view.bucket.id.0);
-        if self.apply {
-            // They are left by runs that were killed. One that still runs stops, so two restores never work against each other.
-            for left in operator.placement().identities(soon()).await?.into_iter().filter(|identity| identity.name == label) {
-                remove_key(operator, &left.access_key).await?;
-            }
-        }
-        let owner = view.owner();
-        let issued = operator.issue_key(&label, |_| Holder::Root(owner), soon()).await?;
-        let access_key = issued.identity.access_key;
-        let credentials = Credentials { access_key: access_key.clone(), secret_key: issued.secret_key, session_token: None };
-        let outcome = match Client::pinned(&port.endpoint(credentials)) {
-            Ok(client) => {
-                let versions = BucketVersions::new(client.bucket(&self.bucket));
-                RestorePass { restore: self, versions, totals: Mutex::default(), observer }.run(stop).await
-            }
-            Err(error) => Err(no_port(error.to_string())),
-        };
-        let removed = remove_key(operator, &access_key).await;
-        outcome.and(removed)
+        operator.placement().require_level_of(placement::level::LEVEL_5, soon()).await?;
+        operator.check_store_secret(soon()).await?;
+        let credentials = gateway::admin::operator_credentials(operator.secret_keys(), view.owner(), SESSION_S);
+        let client = Client::pinned(&port.endpoint(credentials)).map_err(|error| no_port(error.to_string()))?;
+        let versions = BucketVersions::new(client.bucket(&self.bucket));
+        RestorePass { restore: self, versions, totals: Mutex::default(), observer }.run(stop).await
     }
 }
 
@@ -255,7 +242,8 @@ impl RestorePass<'_> {
 
 /// A policy, an archive class or damage concerns single keys.
 fn stops_all(error: &remote::Error) -> bool {
-    error.code() == Some("InvalidAccessKeyId") || (error.fault() == Fault::Link && !matches!(error.status(), Some(403 | 500)))
+    matches!(error.code(), Some("InvalidAccessKeyId" | "ExpiredToken"))
+        || (error.fault() == Fault::Link && !matches!(error.status(), Some(403 | 500)))
 }
 
 fn explain(error: &remote::Error) -> String {
@@ -265,15 +253,6 @@ fn explain(error: &remote::Error) -> String {
         // The answer to a HEAD has no message.
         (_, Some("BadRequest")) => "the version needs its customer's encryption key (SSE-C): copy it with a client".to_owned(),
         _ => error.to_string(),
-    }
-}
-
-async fn remove_key(operator: &Operator, access_key: &str) -> Result<(), Error> {
-    match operator.remove_identity(access_key, soon()).await {
-        Ok(()) | Err(placement::Error::NoSuchIdentity) => Ok(()),
-        Err(error) => {
-            Err(Error::Incomplete(format!("the restore's temporary access key {access_key} may still exist: {error}. Remove it")))
-        }
     }
 }
 

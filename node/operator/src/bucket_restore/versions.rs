@@ -46,12 +46,12 @@ struct DescribedVersion {
     tags: Vec<(String, String)>,
 }
 
-/// Repeats a request while the store may recover, or has not heard of a new key: for about half a minute.
+/// Repeats a request while the store may recover: for about half a minute.
 pub(super) async fn retry<T, F: Future<Output = Result<T, Error>>>(request: impl Fn() -> F) -> Result<T, Error> {
     let mut retries = 0;
     loop {
         match request().await {
-            Err(error) if (error.is_transient() || error.code() == Some("InvalidAccessKeyId")) && retries < RETRIES_MAX => {}
+            Err(error) if error.is_transient() && retries < RETRIES_MAX => {}
             result => return result,
         }
         sleep(BACKOFF.nth_pause(retries)).await;

@@ -87,6 +87,15 @@ impl SessionGrant {
     }
 }
 
+/// Credentials of the root of `account`, for a command that has the store secret. They are stored nowhere, so a killed command leaves
+/// nothing behind. Nothing ends them before `lasts_s` seconds have passed: they must not leave the process. Needs level 5.
+pub fn operator_credentials(keys: &SecretKeys, account: AccountId, lasts_s: u64) -> remote::Credentials {
+    let issued_s = runtime::time::wall_ms() / 1000;
+    let grant = SessionGrant { origin: Origin::Operator(account, None), issued_s, expires_s: issued_s + lasts_s, policy: None };
+    let issued = SessionKeys::new(keys).issue(&grant);
+    remote::Credentials { access_key: issued.access_key, secret_key: issued.secret_key, session_token: Some(issued.token) }
+}
+
 /// The token of a request. An empty one asks for nothing.
 pub(crate) fn token_of(headers: &http::HeaderMap) -> Option<&str> {
     headers.get(TOKEN_HEADER).filter(|value| !value.is_empty()).map(|value| value.to_str().unwrap_or("?"))
