@@ -1,12 +1,14 @@
 // Work on many objects: moving, copying, downloading, restoring and emptying; and unfinished uploads.
 
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { MARKUP, task } from "./browser.js";
-import { keepstone, up } from "./store.js";
+import { BINARY, folder, keepstone, up } from "./store.js";
 import { unzip } from "./unzip.js";
 
 /** @typedef {import("./browser.js").Tab} Tab */
@@ -88,8 +90,8 @@ task("a renamed folder keeps its odd keys, metadata, tags, classes, encryption a
   await s3("PUT", "work", { key: "old/rich" }, "1,2", RICH);
   await (await sendParts("work", "old/parts", [PART, "end"], RICH))();
   await (await sendParts("work", "old/composite", [`${PART}+`, "end"], { "x-amz-checksum-algorithm": "SHA256" }))();
-  const described = (/** @type {string} */ folder) =>
-    Promise.all(["rich", "parts", "composite"].map((name) => attributes("work", folder + name)));
+  const described = (/** @type {string} */ prefix) =>
+    Promise.all(["rich", "parts", "composite"].map((name) => attributes("work", prefix + name)));
   const [before, listed] = [await described("old/"), await keys("work", { prefix: "old/" })];
   await tab.follow("Buckets", "work");
   await tab.press("More actions", tab.row("old/"));
@@ -102,9 +104,16 @@ task("a renamed folder keeps its odd keys, metadata, tags, classes, encryption a
   // Listings order these two otherwise than JavaScript does.
   await s3("PUT", "work", { key: "new/\u{1f600}" }, "old/\u{1f600}");
   await choose(tab, "old/", "Rename", { "New name": "new" });
-  await tab.see("Already there, and copied again: 1 object");
+  await tab.see("Already there: 1 object");
   await tab.confirm("Rename");
-  await tab.see("Renamed 12 objects");
+  await tab.see("Renamed 11 of 12 objects");
+  await tab.see("it was kept here too");
+  await tab.press("Close");
+  await choose(tab, "old/", "Rename", { "New name": "new" });
+  await tab.field("No other move of them is running. Delete them here.").check();
+  await tab.screenshots("move-again");
+  await tab.confirm("Rename");
+  await tab.see("Renamed 1 object");
   assert.deepEqual(await keys("work"), [...listed.map((key) => key.replace("old", "new")), "old.txt", "older/kept"]);
   assert.deepEqual(await described("new/"), before);
   for (const key of names) assert.equal(await s3("GET", "work", { key: key.replace("old", "new") }), key);
@@ -296,10 +305,87 @@ test("the command restores by the same rule, names what fails, and can be repeat
   await assert.rejects(restore("--prefix", "typo/"), { stderr: /nothing to restore/ });
   await setVersioning("records", "Suspended");
   await assert.rejects(restore("--apply"), { stderr: /versioning is not enabled/ });
-  assert.doesNotMatch(
-    await (await fetch(`${origin}/admin/v1/identities`, { headers: { authorization: `Bearer ${token}` } })).text(),
-    /restore/,
-  );
+});
+
+test("the command restores other bytes with the same CRC, and a class or encryption alone", async () => {
+  await s3("PUT", "subtle");
+  await setVersioning("subtle", "Enabled");
+  await put("subtle", ["class"]);
+  await s3("PUT", "subtle", { key: "encryption" }, "encryption", { "x-amz-server-side-encryption": "AES256" });
+  await s3("PUT", "subtle", { key: "crc" }, Buffer.alloc(9));
+  const described = () => Promise.all(["class", "encryption", "crc"].map((key) => attributes("subtle", key)));
+  const [before, good] = [await described(), await endOfSecond()];
+  await s3("PUT", "subtle", { key: "class" }, "class", { "x-amz-storage-class": "STANDARD_IA" });
+  await put("subtle", ["encryption"]);
+  // The polynomial of CRC-64/NVME, which changes no such CRC.
+  await s3("PUT", "subtle", { key: "crc" }, Buffer.from("6b9397585326d93401", "hex"));
+  assert.deepEqual((await described())[2], before[2]);
+  assert.ok("x-amz-checksum-crc64nvme" in (before[2] ?? {}));
+  assert.match(await keepstone("bucket", "restore", "subtle", "--time", good.toISOString(), "--apply"), /3 reverted/);
+  assert.deepEqual([await described(), await s3("GET", "subtle", { key: "crc" })], [before, "\0".repeat(9)]);
+});
+
+test("the command leaves no access key when its terminal hangs up", async () => {
+  const before = await keepstone("access-key", "list");
+  await s3("PUT", "hangup");
+  await setVersioning("hangup", "Enabled");
+  await put("hangup", [..."abcdefghijklmnopqrstuvwxyz"]);
+  const flags = ["bucket", "restore", "hangup", "--time", "2020-01-01T00:00:00Z", "--apply"];
+  const command = spawn(BINARY, flags, { cwd: folder, env: {} });
+  command.stdout.once("data", () => command.kill("SIGHUP"));
+  await once(command, "exit");
+  assert.ok((await keys("hangup")).length < 26);
+  assert.equal(await keepstone("access-key", "list"), before);
+});
+
+task("work that promised to keep versions stops if versioning is suspended, and no edit replaces a null version", link, async (tab) => {
+  for (const bucket of ["wary", "aside"]) await s3("PUT", bucket);
+  await put("wary", ["f/first"]);
+  await tab.follow("Buckets", "wary");
+  /** @type {[string, string, () => Promise<unknown>][]} */
+  const works = [
+    ["wary", "Delete", () => choose(tab, "f/", "Delete")],
+    ["wary", "Move", () => choose(tab, "f/", "Move", { Bucket: "aside" })],
+    ["aside", "Copy", () => choose(tab, "f/", "Copy", { Bucket: "aside" })],
+  ];
+  for (const [bucket, verb, preview] of works) {
+    await setVersioning(bucket, "Enabled");
+    await preview();
+    await tab.see(`${verb} 1 object?`);
+    await setVersioning(bucket, "Suspended");
+    await tab.confirm(verb);
+    await tab.see(`Versioning of ${bucket} was suspended meanwhile`);
+    await tab.press("Close");
+    assert.deepEqual([await keys("wary"), await keys("aside")], [["f/first"], []]);
+  }
+  await setVersioning("wary", "Enabled");
+  await s3("PUT", "wary", { key: "f/first" }, "second");
+  await setVersioning("wary", "Suspended");
+  await tab.follow("f/");
+  await tab.press("first");
+  await tab.press("Edit metadata");
+  await tab.see("could permanently replace an older version");
+});
+
+task("undeleting spares an object that takes the place of a null marker meanwhile", link, async (tab) => {
+  await s3("PUT", "raced");
+  await setVersioning("raced", "Enabled");
+  await put("raced", ["calm", "busy"]);
+  await setVersioning("raced", "Suspended");
+  for (const key of ["calm", "busy"]) await s3("DELETE", "raced", { key });
+  await tab.follow("Buckets", "raced");
+  await tab.press("Show them");
+  await tab.press("Undelete", tab.row("calm"));
+  await tab.see("The object is back");
+  assert.equal(await s3("GET", "raced", { key: "calm" }), "calm");
+  await tab.page.route(/s3\/raced/, async (route) => {
+    if (!["GET", "HEAD"].includes(route.request().method())) await s3("PUT", "raced", { key: "busy" }, "newer");
+    await route.continue();
+  });
+  await tab.press("Undelete", tab.row("busy"));
+  await tab.see("changed after it was listed");
+  await tab.page.unrouteAll({ behavior: "wait" });
+  assert.equal(await s3("GET", "raced", { key: "busy" }), "newer");
 });
 
 task("deleting a null marker spares the object that has taken its place", link, async (tab) => {

@@ -37,6 +37,8 @@ export class Refusal extends Error {
         : "The node does not answer. Check that it runs, or open another node's console.",
     );
     this.status = status;
+    /** S3's name for the error. */
+    this.code = /<Code>(\w+)/.exec(body)?.[1];
     if (status === 403) this.message = "Access denied.";
     if (status === 413) this.message = "A proxy refuses requests of this size. Raise its limit.";
     if (body.startsWith("{")) this.message = JSON.parse(body).message ?? this.message;
@@ -70,14 +72,14 @@ export async function send(url, request) {
 /** Whether the node, and not the request, is at fault. @param {unknown} error */
 export const mayPass = (error) => error instanceof Refusal && [0, 429, 500, 502, 503, 504].includes(error.status);
 
-/** @template Result @param {() => Promise<Result>} attempt @param {AbortSignal} signal */
-export async function retried(attempt, signal) {
+/** @template Result @param {() => Promise<Result>} attempt @param {AbortSignal} signal @param {(error: Refusal) => boolean} isSafe */
+export async function retried(attempt, signal, isSafe = () => true) {
   for (let attempts = 1; ; attempts++) {
     signal.throwIfAborted();
     try {
       return await attempt();
     } catch (error) {
-      if (!mayPass(error) || signal.aborted || attempts === ATTEMPTS_MAX) throw error;
+      if (!mayPass(error) || !isSafe(/** @type {Refusal} */ (error)) || signal.aborted || attempts === ATTEMPTS_MAX) throw error;
     }
     await new Promise((resume) => {
       setTimeout(resume, 500 * 2 ** attempts);

@@ -8,6 +8,7 @@ import { named, propose } from "./bulk.js";
 import { toast, typedConfirmation } from "./dialogs.js";
 import { paragraph } from "./dom.js";
 import { count, size } from "./format.js";
+import { copyObject, describe } from "./object_copy.js";
 import * as s3 from "./s3.js";
 import { abort } from "./unfinished.js";
 import { facts, notice } from "./widgets.js";
@@ -150,11 +151,17 @@ async function isReplaced(bucket, { key, versionId, etag, modified }, signal) {
   return false;
 }
 
-/** Removes the delete markers above the newest version. @param {string} bucket @param {string} key */
+/** Makes the newest version current again, by removing the delete markers above it. @param {string} bucket @param {string} key */
 export async function undelete(bucket, key) {
   const { entries } = await s3.versions(bucket, key, "", 1000);
   const newest = entries.findIndex(({ kind }) => kind === "object");
   if (newest < 0) throw new Error("This key has only delete markers: there is no version to bring back.");
-  for (const error of (await s3.remove(bucket, entries.slice(0, newest))).values()) throw error;
+  const markers = entries.slice(0, newest);
+  if (markers.some(({ versionId }) => versionId === "null")) {
+    // A write may take the place of a null marker, and no deletion can ask for a marker. A copy can ask that the key has no object.
+    const { signal } = new AbortController();
+    toast("Copying the version", true);
+    await copyObject(await describe({ bucket, key, versionId: entries[newest]?.versionId }, signal), { bucket, key }, { signal });
+  } else for (const error of (await s3.remove(bucket, markers)).values()) throw error;
   toast("The object is back");
 }

@@ -2,17 +2,18 @@
 //
 // Always holds:
 // - A source is deleted only after it was found unchanged and equal to its copy, and only under the condition of its ETag.
+// - Without versioning, a source that the destination had already is deleted only if the user chose that: see object_copy.js.
 // - An object at the destination is replaced only if the preview named it, and the user chose that.
 
 /** @import { Preview, Run, Step } from "./bulk.js" */
 /** @import { Entry } from "./s3.js" */
-import { retried, tolerate } from "./api.js";
+import { tolerate } from "./api.js";
 import { NONE, named, propose } from "./bulk.js";
 import { ask } from "./dialogs.js";
 import { literal, paragraph, small } from "./dom.js";
 import { count, size } from "./format.js";
 import { lockWarning } from "./lock.js";
-import { areSame, copyObject, describe, holdTheSame } from "./object_copy.js";
+import { copyObject, describe, holdTheSame, KEPT, moveObject } from "./object_copy.js";
 import * as s3 from "./s3.js";
 import { checkbox, field, input, notice } from "./widgets.js";
 
@@ -54,7 +55,7 @@ export function askToMove(verb, from, reload) {
 async function proposeMove(verb, from, to, reload) {
   const moves = verb !== "Copy";
   const [here, there] = await Promise.all([from, to].map(({ bucket }) => s3.versioning(bucket).catch(tolerate(403))));
-  const [lock, replace] = [await lockWarning(to.bucket), input()];
+  const [lock, replace, finish] = [await lockWarning(to.bucket), input(), input()];
   const keyOf = (/** @type {Entry} */ entry) => to.key + entry.key.slice(from.key.length);
 
   /** Merges the two listings. @param {AbortSignal} signal @returns {AsyncIterable<Step>} */
@@ -76,21 +77,12 @@ async function proposeMove(verb, from, to, reload) {
   /** @param {Step} step @param {Run} run */
   async function act({ kind, entry, replaced }, run) {
     if (kind === "taken" && !replace.checked) throw new Error("Another object has its name at the destination, and was not replaced.");
-    const target = { bucket: to.bucket, key: keyOf(entry) };
+    const isUnpaid = here === "Enabled" || (kind === "there" && finish.checked);
+    if (kind === "there" && !isUnpaid) throw new Error(KEPT);
+    const target = { bucket: to.bucket, key: keyOf(entry), replaces: replaced?.etag };
     const source = await describe({ bucket: from.bucket, key: entry.key }, run.signal);
     if (source.etag !== entry.etag) throw new Error("It was replaced after it was listed.");
-    // A move copies even what is there already: that object's bytes may be unreadable.
-    const copy = await copyObject(source, { ...target, replaces: replaced?.etag }, run);
-    if (!moves) return;
-    const now = await describe(source.place, run.signal);
-    const changed = new Error("It or its copy changed during the move, so it was not deleted.");
-    if (now.version !== source.version || now.etag !== source.etag || !areSame(now, copy, true)) throw changed;
-    const remove = () => s3.request("DELETE", from.bucket, { key: entry.key }, { headers: { "if-match": source.etag } });
-    await retried(remove, run.signal).catch((error) => {
-      if (error.status === 412) throw changed;
-      if (error.status !== 404)
-        throw Object.assign(error, error.status ? { message: `It was copied, but not deleted: ${error.message}` } : {});
-    });
+    await (moves ? moveObject(source, target, isUnpaid, run) : copyObject(source, target, run));
   }
 
   /** @param {Preview} preview */
@@ -101,7 +93,14 @@ async function proposeMove(verb, from, to, reload) {
     const content = [
       paragraph(`${size(all.bytes)} to `, literal(`${to.bucket}/${to.key}`), ":"),
       named(all),
-      same > 0 && paragraph(`Already there, and ${moves ? "" : "not "}copied again: ${count(same, "object")}.`),
+      same > 0 && paragraph(`Already there${moves ? "" : ", and not copied again"}: ${count(same, "object")}.`),
+      of("there").count > 0 &&
+        here !== "Enabled" &&
+        notice(
+          "warn",
+          paragraph("These stay in both places, because a move in the other direction may be about to delete them there."),
+          checkbox("No other move of them is running. Delete them here.", finish),
+        ),
       taken.count > 0 &&
         notice(
           "warn",
@@ -124,7 +123,7 @@ async function proposeMove(verb, from, to, reload) {
     steps,
     idle: ({ of }) => (of(NONE).count ? "The destination has the same objects already." : "There is no current object here."),
     question,
-    begin: async () => Object.assign(replace, { disabled: true }),
+    begin: async () => [replace, finish].map((choice) => Object.assign(choice, { disabled: true })),
     async act(batch, run) {
       if (there === "Enabled") await s3.requireStillVersioned(to.bucket, run.signal);
       if (moves && here === "Enabled") await s3.requireStillVersioned(from.bucket, run.signal);

@@ -1,10 +1,15 @@
-// Copies one object within the store, with its metadata, tags, class and encryption. No byte passes through the browser.
+// Copies or moves one object within the store, with its metadata, tags, class and encryption. No byte passes through the browser.
 //
 // Always holds:
 // - A copy reads only the source that was described, and replaces only the object that the caller names by its ETag.
 // - It succeeds only after the result was compared with the source. Parts keep their sizes, so that checksums and ETags stay comparable.
+// - Moves that run at once, in any directions, never delete the last copy of an object.
+//
+// No check of the copy can ensure the last, as an opposite move may delete it right afterwards, and equal bytes have equal ETags. So each
+// deletion is paid for: a move sends one DELETE, and only after its own conditional write has put the bytes under a key that lacked them.
+// The number of keys with these bytes then never falls. A copy that was there before pays for nothing: another move may be spending it.
 
-import { retried, tolerate } from "./api.js";
+import { mayPass, Refusal, retried, tolerate } from "./api.js";
 import * as s3 from "./s3.js";
 import * as xml from "./xml.js";
 
@@ -14,6 +19,7 @@ export const CONTENT_HEADERS = ["cache-control", "content-disposition", "content
 export const REDIRECT = "x-amz-website-redirect-location";
 const STORAGE_HEADERS = /^x-amz-(storage-class|server-side-encryption(-aws-kms-key-id|-bucket-key-enabled)?)$/;
 const COPY_BYTES_MAX = 5 * 2 ** 30;
+export const KEPT = "The destination had its bytes already, so it was kept here too.";
 
 /**
  * @typedef {{bucket: string, key: string, versionId?: string}} Place
@@ -61,7 +67,7 @@ export async function describe(place, signal) {
  * Whether they are known to have the same bytes, metadata and tags. Other bytes can be given any CRC, so one counts only if `isCopy`.
  * @param {Described} a @param {Described} b @param {boolean} isCopy The store has just made `b` from `a`.
  */
-export function areSame(a, b, isCopy) {
+function areSame(a, b, isCopy) {
   const sorted = (/** @type {Described} */ { metadata }) => JSON.stringify(Object.entries(metadata).sort());
   if (a.bytes !== b.bytes || a.tags !== b.tags || sorted(a) !== sorted(b)) return false;
   if (a.bytes === 0 || a.etag === b.etag) return true;
@@ -82,8 +88,33 @@ export async function holdTheSame(a, b, signal) {
 }
 
 /**
- * Returns what the copy is. Without `replaces`, the target must not exist. `metadata` takes the place of the source's.
- * `progress.bytes` grows by what is copied.
+ * Copies, and deletes the source if it is still equal to its copy. With `isUnpaid`, it does so also if the copy has added no key.
+ * @param {Described} source @param {Place & {replaces?: string}} target @param {boolean} isUnpaid
+ * @param {{signal: AbortSignal, bytes?: number}} progress
+ */
+export async function moveObject(source, target, isUnpaid, progress) {
+  // It copies even what is there already: that object's bytes may be unreadable.
+  const copy = await copyObject(source, target, progress);
+  const isAdded = copy.isWritten && source.etag !== target.replaces && copy.etag !== target.replaces;
+  if (!isAdded && !isUnpaid) throw new Error(KEPT);
+  const now = await describe(source.place, progress.signal);
+  const changed = new Error("It or its copy changed during the move, so it was not deleted.");
+  if (now.version !== source.version || now.etag !== source.etag || !areSame(now, copy, true)) throw changed;
+  // By this id, the node knows a request that the browser or a proxy has sent again.
+  const headers = { "if-match": source.etag, "amz-sdk-invocation-id": crypto.getRandomValues(new Uint32Array(4)).join("-") };
+  const remove = () => s3.request("DELETE", source.place.bucket, { key: source.place.key }, { headers });
+  const isSafeToRepeat = (/** @type {Refusal} */ error) => isUnpaid || error.code === "SlowDown";
+  await retried(remove, progress.signal, isSafeToRepeat).catch((error) => {
+    if (error.status === 412) throw changed;
+    if (error.status === 404) return;
+    const outcome = mayPass(error) ? "perhaps not" : "not";
+    throw Object.assign(error, error instanceof Refusal ? { message: `It was copied, but ${outcome} deleted: ${error.message}` } : {});
+  });
+}
+
+/**
+ * Returns what the copy is, and whether this call is known to have written it. Without `replaces`, the target must not exist. `metadata`
+ * takes the place of the source's. `progress.bytes` grows by what is copied.
  * @param {Described} source @param {Place & {replaces?: string, metadata?: Record<string, string>}} target
  * @param {{signal: AbortSignal, bytes?: number}} progress
  */
@@ -103,7 +134,7 @@ export async function copyObject(source, target, progress) {
   // After a lost answer, the retry meets the copy that the first try made.
   const isRefused = (await copying.catch(tolerate(412))) === null;
   const copy = await describe({ bucket: target.bucket, key: target.key }, progress.signal).catch(tolerate(404));
-  if (copy && areSame(wanted, copy, !isRefused)) return copy;
+  if (copy && areSame(wanted, copy, !isRefused)) return { ...copy, isWritten: !isRefused };
   throw new Error(isRefused ? "It or its destination changed after it was listed." : "Its copy differs from it, or has changed since.");
 }
 
