@@ -21,6 +21,9 @@ pub use storage::{List, ListedShard};
 /// The admin port: the admin API, the console's pages, and its way into S3.
 pub mod admin {
     pub use node_admin::{AdminPort, Settings, openapi};
+    // For the binary alone.
+    #[doc(hidden)]
+    pub use node_admin::{AdmittedCommand, CommandCall, CommandEvent, CommandRequest, CommandSetting};
 }
 
 /// Backups of the metadata.

@@ -2,7 +2,7 @@
 
 mod cli;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -15,6 +15,8 @@ struct Cli {
     /// What is logged to stderr: error, warn, info, debug, or `crate=level` pairs
     #[arg(long, global = true, default_value = "warn", value_name = "FILTER")]
     log: String,
+    #[command(flatten)]
+    remote: cli::endpoint::EndpointFlags,
 }
 
 // In the order of `--help`, which `cli::help` divides by task. An alias is a command's former name: the audit log goes on using it.
@@ -171,9 +173,24 @@ enum NodeCommand {
 }
 
 fn main() -> ExitCode {
-    let (Cli { command, log }, matches) = cli::default_config::parse(cli::help::by_task(Cli::command()));
-    let audited = cli::audit::AuditedCommand::of(&Cli::command(), &matches);
-    cli::process::run(&log, cli::audit::run(audited, Box::pin(dispatch(command))))
+    let (Cli { command, log, remote }, matches) = cli::default_config::parse(cli::help::by_task(Cli::command()));
+    let definition = Cli::command();
+    cli::process::run(&log, async {
+        if let Some(call) = remote.call(&cli::endpoint_rules::Judgement::of(&definition, &matches))? {
+            return call.run().await;
+        }
+        let audited = cli::audit::AuditedCommand::of(&definition, &matches);
+        // It is idle unless the command starts a node.
+        let serving = cli::serving::CommandLine { definition: Cli::command, dispatch: dispatch_parsed }.serve();
+        runtime::select! {
+            result = cli::audit::run(audited, Box::pin(dispatch(command))) => result,
+            never = serving => match never {},
+        }
+    })
+}
+
+fn dispatch_parsed(matches: &ArgMatches) -> Result<cli::serving::CommandWork, clap::Error> {
+    Ok(Box::pin(dispatch(Cli::from_arg_matches(matches)?.command)))
 }
 
 async fn dispatch(command: Command) -> Result<(), cli::Failure> {
@@ -216,7 +233,7 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Manual { folder: Some(folder), .. } => cli::reference::manual(Cli::command(), &folder),
         Command::Manual { folder: None, .. } => cli::markdown::run(Cli::command()),
         Command::Secret => cli::secret::run(),
-        Command::Status { store, json } => cli::status::run(store.config.as_deref(), &store.data, json).await,
+        Command::Status { store, json } => cli::status::run(&store, json).await,
         Command::Settings(flags) => cli::settings::run(flags).await,
         Command::Node { command: Some(NodeCommand::OkToStop(flags)), .. } => cli::ok_to_stop::run(flags).await,
         Command::Node { command: Some(NodeCommand::Invite(invite)), .. } => invite.run().await,

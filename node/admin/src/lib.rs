@@ -5,6 +5,8 @@ mod assets;
 mod audit;
 mod bucket_requests;
 mod call;
+mod command_call;
+mod commands;
 mod fault;
 mod logins;
 mod objects;
@@ -16,6 +18,7 @@ mod session;
 mod settings;
 mod state;
 
+pub use command_call::{AdmittedCommand, CommandCall, CommandEvent, CommandRequest, CommandSetting};
 pub use openapi::document as openapi;
 pub use settings::Settings;
 
@@ -51,7 +54,7 @@ pub async fn serve(roles: &mut Roles, settings: Settings) -> Result<AdminPort, E
     let operator = Operator::of_node(view, founded, secret_keys);
     let opened = settings.listen().await.map_err(|(address, error)| Error::Listen { address, reason: error.to_string() })?;
     let (listener, url) = opened.unzip();
-    let state = Arc::new(State::new(settings, rpc.node(), url, operator, roles.ready.clone(), secrets));
+    let state = Arc::new(State::new(settings, rpc.node(), url, operator, roles.ready.clone(), secrets, roles.contacts()));
     let (port, asked) = (AdminPort(Arc::downgrade(&state)), Arc::downgrade(&state));
     rpc.register(
         SERVICE,

@@ -4,6 +4,8 @@
 
 use crate::audit::AuditedChange;
 use crate::call::{Call, Outcome};
+use crate::command_call::CommandRequest;
+use crate::commands::CommandClient;
 use crate::fault::Fault;
 use crate::routes::{PREFIX, ROUTES, Route};
 use crate::schema::{self, Fields, Schema};
@@ -20,7 +22,7 @@ use serde_json::{Map, Value};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-const BODY_BYTES_MAX: usize = 128 << 10;
+const BODY_BYTES_MAX: usize = CommandRequest::BYTES_MAX;
 /// Only the console's own files set a policy of their own.
 const HEADERS: [(&str, &str); 7] = [
     ("content-security-policy", "sandbox; default-src 'none'; frame-ancestors 'none'"),
@@ -46,6 +48,9 @@ async fn dispatch(state: Arc<State>, request: Request<Incoming>, client: AdminCl
     let missing = || Fault::not_found(&format!("no such path: see {PREFIX}/openapi.json. This is the admin port; S3 has another"));
     if let Some(bucket) = path.strip_prefix("/s3/") {
         return objects::forward(&state, bucket, request, client, source).await;
+    }
+    if path == CommandRequest::PATH && request.method() == Method::POST {
+        return command(state, request, client, source).await;
     }
     let path = match path.strip_prefix(PREFIX) {
         Some("/openapi.json") if is_read => return Ok(json_response(openapi::document())),
@@ -103,6 +108,15 @@ async fn call(
         audited.end(outcome.as_ref().map_or_else(|fault| fault.0, |_| StatusCode::OK));
     }
     outcome.inspect(|answer| debug_assert_eq!(route.output.check("the answer", answer, false), Ok(()), "{}", route.path))
+}
+
+async fn command(state: Arc<State>, request: Request<Incoming>, client: AdminClient, source: IpAddr) -> Result<HttpResponse, Fault> {
+    let attempt = Attempt::of(&request, source);
+    let (head, body) = request.into_parts();
+    let session = Session::admit(&state, &attempt, &head.headers, Audience::View).await?;
+    client.keep();
+    let body = read_body(&head, body).await?;
+    CommandClient { state, attempt, headers: head.headers, source }.run(session, body).await
 }
 
 async fn read_input(route: &Route, head: &request::Parts, body: Incoming) -> Result<Map<String, Value>, Fault> {

@@ -2,8 +2,10 @@
 //!
 //! Always holds: tokens cross a network unencrypted only if the operator has asked for that.
 
+use crate::command_call::CommandCall;
 use node_server::config::{ADMIN, AdminSection, MetricsAddress};
 use runtime::net::TcpListener;
+use runtime::sync::Sender;
 use runtime::tls::Acceptor;
 use std::io;
 use std::net::SocketAddr;
@@ -18,6 +20,8 @@ pub struct Settings {
     pub(crate) s3_has_tls: bool,
     /// The access key in the node's credentials file.
     pub(crate) node_key: String,
+    /// `None`: the port runs no commands.
+    pub(crate) commands: Option<Sender<CommandCall>>,
 }
 
 impl Settings {
@@ -31,7 +35,15 @@ impl Settings {
             s3_url,
             s3_has_tls: s3.tls.is_some(),
             node_key: s3.access_key.clone(),
+            commands: None,
         })
+    }
+
+    /// The port also takes the commands of `keepstone --endpoint`, and hands them to `commands`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_commands(self, commands: Sender<CommandCall>) -> Settings {
+        Settings { commands: Some(commands), ..self }
     }
 
     /// The listener and its URL; `None` if the port is off. The default address never fails a start.

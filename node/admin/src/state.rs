@@ -8,9 +8,10 @@ use gateway::admin::{ConsoleEntry, Traffic};
 use node_operator::operator::Operator;
 use node_server::health::overview::Overview;
 use node_server::secrets::Secrets;
+use node_server::start::ContactSource;
 use node_server::start::serving::{Readiness, S3Endpoint};
 use protocol::NodeId;
-use runtime::sync::watch;
+use runtime::sync::{Semaphore, watch};
 use runtime::time::{Instant, now, since, sleep, wall_ms};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -25,6 +26,9 @@ const OVERVIEW_AGE_MAX: Duration = Duration::from_secs(1);
 pub(crate) const BRIEF_WAIT: Duration = Duration::from_secs(2);
 pub(crate) const ANSWER_WAIT: Duration = Duration::from_secs(10);
 
+/// Commands that run at once for the tokens of one scope.
+const COMMANDS_MAX: usize = 16;
+
 pub(crate) struct State {
     pub settings: Settings,
     pub node: NodeId,
@@ -34,6 +38,9 @@ pub(crate) struct State {
     pub secrets: watch::Receiver<Secrets>,
     pub logins: Logins,
     pub refusals: Refusals,
+    pub contacts: ContactSource,
+    pub view_commands: Arc<Semaphore>,
+    pub admin_commands: Arc<Semaphore>,
     ready: Readiness,
     traffic: Mutex<BTreeMap<u64, Traffic>>,
     overview: runtime::sync::Mutex<Option<(Instant, Arc<Overview>)>>,
@@ -52,9 +59,25 @@ impl State {
         operator: Operator,
         ready: Readiness,
         secrets: watch::Receiver<Secrets>,
+        contacts: ContactSource,
     ) -> State {
         let (logins, refusals, traffic, overview) = Default::default();
-        State { settings, node, url, operator, secrets, logins, refusals, ready, traffic, overview }
+        let [view_commands, admin_commands] = [(); 2].map(|()| Arc::new(Semaphore::new(COMMANDS_MAX)));
+        State {
+            settings,
+            node,
+            url,
+            operator,
+            secrets,
+            logins,
+            refusals,
+            contacts,
+            view_commands,
+            admin_commands,
+            ready,
+            traffic,
+            overview,
+        }
     }
 
     /// `None` until S3 is served.

@@ -69,6 +69,9 @@ pub struct Roles {
     tasks: Vec<Task<()>>,
 }
 
+/// Returns the present addresses and secrets; `None` if the node has stopped, or listens to no operator.
+pub type ContactSource = Box<dyn Fn() -> Option<crate::discovery::Contacts> + Send + Sync>;
+
 /// A node cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -194,6 +197,22 @@ impl Roles {
     /// The secrets that are in force, as [`trust`](Self::trust) changes them.
     pub fn secrets(&self) -> watch::Receiver<Secrets> {
         self.admissions.secrets.subscribe()
+    }
+
+    /// How an operator's command in this process reaches the cluster.
+    pub fn contacts(&self) -> ContactSource {
+        let (follower, secrets) = (Arc::downgrade(&self.follower), self.secrets());
+        Box::new(move || {
+            let follower = follower.upgrade()?;
+            let mut own = follower.rpc.address()?;
+            if own.ip().is_unspecified() {
+                own.set_ip(if own.is_ipv4() { std::net::Ipv4Addr::LOCALHOST.into() } else { std::net::Ipv6Addr::LOCALHOST.into() });
+            }
+            let mut addresses = follower.local.addresses.clone().or_from(&follower.founding.map);
+            addresses.overrides.insert(follower.rpc.node(), own.to_string());
+            let (note, secrets) = (follower.note().as_deref().cloned(), secrets.borrow().clone());
+            Some(crate::discovery::Contacts { configured: follower.founding.clone(), secrets, addresses, note })
+        })
     }
 
     /// Ends `task` with the roles' own.

@@ -6,7 +6,7 @@ mod listing;
 use crate::cli::list::ListFlags;
 use crate::cli::ready_made::warn_of_missing_buckets;
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, IN_FORCE_S, files, soon, user};
+use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, IN_FORCE_S, files, served, soon, user};
 use clap::{Args, Subcommand};
 use node::answers::KeyPair;
 use node::operator::{self, IssuedKeys, Operator, RequestedOwner};
@@ -203,6 +203,7 @@ async fn import(store: &StoreFlags, file: &Path, default: &RequestedOwner) -> Re
             Ok(keys) if own_key.as_ref() == Some(&keys.access_key) => "the node's credentials file has this access key".to_owned(),
             Ok(keys) => match operator.import_identity(&keys, soon()).await {
                 Ok(is_new) => {
+                    served::note_key(&keys.access_key);
                     let outcome = if is_new { "is imported" } else { "was imported before, and is unchanged" };
                     println!("{} {outcome}{}", keys.access_key, if is_new && !keys.enabled { ", disabled" } else { "" });
                     warn_of_missing_buckets(&operator, keys.owner.policies.as_deref().unwrap_or_default()).await;
@@ -252,13 +253,14 @@ fn late(error: &Error) -> String {
 fn connect_to_change(store: &StoreFlags, access_key: &str) -> Result<Operator, Failure> {
     match store.own_key()? {
         Some((own, file)) if own == access_key => {
-            Err(format!("{own} comes from the node's credentials file, {}: change it there", file.display()).into())
+            Err(format!("{own} comes from the node's credentials file, {file}: change it there").into())
         }
         _ => store.connect(),
     }
 }
 
 fn show(issued: &IssuedKeys, remark: &str, json: bool) {
+    served::note_key(&issued.identity.access_key);
     match json {
         true => println!("{}", serde_json::json!(KeyPair::from(issued))),
         false => print!("{issued}"),

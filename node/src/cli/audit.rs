@@ -29,18 +29,14 @@ pub struct AuditedCommand {
 
 impl AuditedCommand {
     /// `None` if the command changes nothing.
-    pub fn of(mut command: &Command, mut matches: &ArgMatches) -> Option<AuditedCommand> {
-        let mut words = vec![command.get_name().to_owned()];
-        while let Some((name, inner)) = matches.subcommand() {
-            (command, matches) = (command.find_subcommand(name)?, inner);
-            // A command keeps its first name here, so that filters of the log outlast a renaming.
-            words.push(command.get_all_aliases().next().unwrap_or(name).to_owned());
-        }
+    pub fn of(keepstone: &Command, matches: &ArgMatches) -> Option<AuditedCommand> {
+        let (text, (commands, matches)) = (text(keepstone, matches), path(keepstone, matches));
+        let command = commands[commands.len() - 1];
         let (name, arguments) = (command.get_name(), arguments(command, matches));
         let flag = |id| matches.try_get_one::<bool>(id).ok().flatten().copied();
         let only_reads = EXEMPT.split(' ').any(|exempt| exempt == name) || (READING_WHEN_BARE.contains(&name) && arguments.is_empty());
         // The preview of `bucket restore` issues a key for itself.
-        let is_preview = flag("apply") == Some(false) && words[1..] != ["bucket", "restore"];
+        let is_preview = flag("apply") == Some(false) && !text.starts_with("keepstone bucket restore ");
         if only_reads || flag("dry_run") == Some(true) || is_preview {
             return None;
         }
@@ -48,8 +44,27 @@ impl AuditedCommand {
         // A command that names no store must not reach the default one.
         path("config").or(path("data"))?;
         let store = StoreFlags { config: path("config"), data: path("data").unwrap_or_else(|| up::DATA.into()) };
-        Some(AuditedCommand { text: [words, arguments].concat().join(" "), store })
+        Some(AuditedCommand { text, store })
     }
+}
+
+/// The commands from `keepstone` down to the one that `matches` call, and the matches of that one.
+pub fn path<'a>(keepstone: &'a Command, mut matches: &'a ArgMatches) -> (Vec<&'a Command>, &'a ArgMatches) {
+    let mut commands = vec![keepstone];
+    while let Some((name, inner)) = matches.subcommand() {
+        let above: &'a Command = commands[commands.len() - 1];
+        commands.push(above.find_subcommand(name).expect("this definition has parsed it"));
+        matches = inner;
+    }
+    (commands, matches)
+}
+
+/// The command line as the log shows it, without secrets.
+pub fn text(keepstone: &Command, matches: &ArgMatches) -> String {
+    let (commands, matches) = path(keepstone, matches);
+    // A command keeps its first name here, so that filters of the log outlast a renaming.
+    let names = commands.iter().map(|command| command.get_all_aliases().next().unwrap_or(command.get_name()).to_owned());
+    names.chain(arguments(commands[commands.len() - 1], matches)).collect::<Vec<_>>().join(" ")
 }
 
 fn arguments(command: &Command, matches: &ArgMatches) -> Vec<String> {

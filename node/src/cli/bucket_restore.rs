@@ -1,7 +1,7 @@
 //! `keepstone bucket restore`: a bucket or folder as it was at a point in time.
 
-use crate::cli::Failure;
 use crate::cli::store_flags::StoreFlags;
+use crate::cli::{Failure, served};
 use node::bucket_restore::{BucketRestore, RestoreAction, RestoreEvent, RestoreTotals, RestoredKey};
 use node::overview::size;
 use serde::Serialize;
@@ -47,7 +47,7 @@ struct RestoreEnding {
 pub async fn run(RestoreFlags { name, time, prefix, keep_new, apply, json, store }: RestoreFlags) -> Result<(), Failure> {
     let mut restore = BucketRestore::new(&name, time);
     (restore.prefix, restore.keep_new, restore.apply) = (prefix.unwrap_or_default(), keep_new, apply);
-    let (operator, node) = (store.connect()?, store.folders()?.node);
+    let (operator, node) = (store.connect()?, store.node()?);
     let ending = Mutex::new(RestoreEnding { applied: apply, ..RestoreEnding::default() });
     let observer = |event: RestoreEvent<'_>| match event {
         RestoreEvent::Key(key) if json => {
@@ -67,7 +67,7 @@ pub async fn run(RestoreFlags { name, time, prefix, keep_new, apply, json, store
     if json {
         print!("{{\"keys\":[");
     }
-    let outcome = restore.run(&operator, node, &observer, async { _ = runtime::process::stop_requested().await }).await;
+    let outcome = restore.run(&operator, node, &observer, served::interrupted()).await;
     let mut ending = locked(&ending);
     ending.error = outcome.as_ref().err().map(ToString::to_string);
     if json {

@@ -5,6 +5,7 @@
 
 mod syntax;
 
+use crate::cli::served;
 use node::config::{self, ClusterFile, Credentials, Encryption, NodeFile};
 use node::secrets::Secrets;
 use runtime::rpc::Secret;
@@ -371,7 +372,12 @@ fn read(path: &Path) -> Result<String, Error> {
     syntax::decode(&read_bytes(path)?).map_err(|reason| unusable(path, reason))
 }
 
-fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
+/// The content of a file, converted to UTF-8 if an editor has saved it otherwise. A served command gets only what its client has sent.
+pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
+    if let Some(served) = served::current() {
+        let unsent = || Error::Read { path: path.to_path_buf(), reason: "the client has not sent it".to_owned() };
+        return served.setting.request.file(&path.to_string_lossy()).ok_or_else(unsent);
+    }
     let mut bytes = Vec::new();
     let count = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
     if count.map_err(|error| Error::Read { path: path.to_path_buf(), reason: error.to_string() })? as u64 > FILE_BYTES_MAX {
@@ -382,7 +388,11 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
 
 /// Kubernetes and systemd mount secrets as root's, with mode 0440. So the group may read if root chose it, or if the file is read-only and
 /// the group is this process's. A user's own 0640 is more likely an accident of the umask.
-fn check_private(path: &Path) -> Result<(), Error> {
+pub fn check_private(path: &Path) -> Result<(), Error> {
+    // The file is on the client's machine, which has checked it.
+    if served::current().is_some() {
+        return Ok(());
+    }
     let metadata = fs::metadata(path).map_err(|error| Error::Read { path: path.to_path_buf(), reason: error.to_string() })?;
     let forbidden = if metadata.uid() == 0 || metadata.mode() & 0o200 == 0 && is_own_group(metadata.gid()) { 0o027 } else { 0o077 };
     if metadata.mode() & forbidden != 0 {

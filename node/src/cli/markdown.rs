@@ -1,6 +1,6 @@
 //! `keepstone manual --markdown`: the page `docs/reference/commands.md`, generated from the definition of the command line.
 
-use crate::cli::{Failure, help};
+use crate::cli::{Failure, endpoint_rules, help};
 use clap::{Arg, Command};
 use std::collections::BTreeMap;
 
@@ -19,6 +19,8 @@ Every command of `keepstone`, as its `--help` describes it. The [index](../READM
 ## Conventions
 - **The store.** A command finds a running store by `--config` or `--data`. Without either, it uses the file that `KEEPSTONE_CONFIG` names,
   else `./keepstone-data`, else `/etc/keepstone/node.toml`. The node of that file need not be running.
+- **From another machine**, `--endpoint` or `KEEPSTONE_ADMIN_ENDPOINT` has [a node run the command](../operating/admin.md#commands-from-another-machine).
+  Each command below says which scope its token needs.
 - **`DURATION`** is a whole number with `ms`, `s`, `m`, `h` or `d`, such as `90s` or `7d`. `--wait`, `--stop-delay`, `--stop-wait`,
   `--max-duration` and `--lifecycle-every` also take a bare number of seconds.
 - **`SIZE`** is a number of bytes, or a number with a unit. `10G` and `10GB` count in powers of 1000, `10Gi` and `10GiB` in powers of 1024.
@@ -43,7 +45,9 @@ pub fn run(mut keepstone: Command) -> Result<(), Failure> {
             page += &format!("\n### {}\n{}{}\n", command.get_name(), about(command), former_names(command));
             let mut explained = shared.clone();
             for (path, one) in runnable("keepstone", command) {
-                page += &format!("\n**`{}`**", synopsis(&path, one, &explained));
+                let reach = endpoint_rules::describe(path.trim_start_matches("keepstone "), one);
+                let reach = reach.as_deref().unwrap_or("UNDECIDED in node/src/cli/endpoint_rules.rs.");
+                page += &format!("\n**`{}`** {reach}", synopsis(&path, one, &explained));
                 page += &if std::ptr::eq(one, command) { "\n".to_owned() } else { format!("  \n{}{}\n", about(one), former_names(one)) };
                 let lines: Vec<String> = arguments(one).map(explain).filter(|line| !explained.contains(line)).collect();
                 page += &lines.concat();

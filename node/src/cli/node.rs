@@ -5,7 +5,7 @@ use crate::cli::certificate::{self, CertificateFiles};
 use crate::cli::files::{self, NodeConfig};
 use crate::cli::running::{StopFlags, run_until, shut_down};
 use crate::cli::secret_watch::SecretWatch;
-use crate::cli::{Failure, startup};
+use crate::cli::{Failure, served, startup};
 use node::discovery::Contacts;
 use node::settings::{self, Bootstrap, LocalSettings, Settings};
 use protocol::NodeId;
@@ -31,6 +31,7 @@ pub async fn run(config: &Path, status_file: Option<PathBuf>, stop_flags: StopFl
     let website = config.file.website.as_ref().map(|website| website.listen);
     let admin = node::admin::Settings::new(&config.file.admin, &settings.gateway, config.file.s3.public_url.clone(), website)
         .ok_or_else(|| format!("{NEEDS_TLS}. Set `tls_certificate` and `tls_key` under `[s3]`, or `plain = true` under `[admin]`"))?;
+    let admin = admin.with_commands(served::calls());
     let slots = startup::open_folders(node, &config.folders().drives());
     let local = LocalSettings { listen: config.file.rpc.listen, ..config.folders().local_settings(addresses) };
     // One listener for all phases: a signal between two listeners would be lost.

@@ -1,6 +1,8 @@
 //! Printing for the whole binary. The standard `println!` panics on a closed pipe, as after `head`. These macros ignore a closed pipe, so a
 //! server keeps running. Any other failure is reported at exit, because the lost output may be a secret key that is shown only once.
 
+use crate::cli::served;
+use node::admin::CommandEvent;
 use std::ffi::OsStr;
 use std::fmt::Arguments;
 use std::io::{ErrorKind, IsTerminal, Write, stderr, stdout};
@@ -22,6 +24,9 @@ macro_rules! eprintln {
 }
 
 pub fn to_stdout(text: Arguments<'_>) {
+    if let Some(served) = served::current() {
+        return served.print(CommandEvent::Stdout(text.to_string()));
+    }
     // One write, so that all lines are out before a reader can close the pipe.
     let written = stdout().lock().write_all(text.to_string().as_bytes()).and_then(|()| stdout().flush());
     if written.is_err() {
@@ -35,13 +40,16 @@ pub fn to_stdout(text: Arguments<'_>) {
 }
 
 pub fn to_stderr(text: Arguments<'_>) {
+    if let Some(served) = served::current() {
+        return served.print(CommandEvent::Stderr(text.to_string()));
+    }
     // There is nowhere left to complain.
     let _ = stderr().lock().write_all(text.to_string().as_bytes());
 }
 
 /// Whether a write to stdout has failed, so that a command that only prints can end.
 pub fn is_closed() -> bool {
-    CLOSED.get().is_some()
+    served::current().is_none() && CLOSED.get().is_some()
 }
 
 /// Fails if a write failed for another reason than a closed pipe.

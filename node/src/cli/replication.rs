@@ -1,8 +1,9 @@
 //! `keepstone replication`: accept replicas, and watch, pause, verify and resync the links of buckets.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, duration, soon};
+use crate::cli::{Failure, duration, served, soon};
 use clap::{Args, Subcommand};
+use gateway::admin::AdminScope;
 use node::operator::{FailedVersion, Operator};
 use node::overview::{lasting, size};
 use node::plural::count;
@@ -148,7 +149,12 @@ async fn fetch_summaries(operator: &Operator, bucket: Option<&str>) -> Result<(V
     }
     let (deadline, mut troubles) = (now() + SEARCH_WAIT, Vec::new());
     for (link, _) in links.iter().zip(&summaries).filter(|(_, summary)| summary.backfilling) {
-        if let Err(error) = operator.search_link(link, deadline).await {
+        // A search records its result.
+        let searched = match served::current().map(|served| served.setting.scope) {
+            Some(AdminScope::View) => Err("a token of the scope view cannot search for them".to_owned()),
+            _ => operator.search_link(link, deadline).await.map_err(|error| error.to_string()),
+        };
+        if let Err(error) = searched {
             let advice = format!("run `keepstone replication wait {}`", link.bucket.name);
             troubles.push(format!("replication of {link} may have unsent versions: {advice} ({error})"));
         }

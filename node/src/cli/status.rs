@@ -1,22 +1,22 @@
 //! `keepstone status`: the health of a cluster, or of a `keepstone up`.
 
+use crate::cli::store_flags::StoreFlags;
 use crate::cli::waiting::explain_silence;
-use crate::cli::{FIND_WAIT, Failure, files, soon, up};
+use crate::cli::{FIND_WAIT, Failure, files, soon};
 use node::file_edits;
 use node::operator::Operator;
 use node::overview::Overview;
 use protocol::NodeId;
 use runtime::time::now;
-use std::path::Path;
 use std::time::Duration;
 
 /// The longest wait for the number of objects.
 const COUNT_WAIT: Duration = Duration::from_secs(3);
 
 /// Prints the overview, and fails unless all is well.
-pub async fn run(config: Option<&Path>, data: &Path, json: bool) -> Result<(), Failure> {
-    let overview = match config {
-        None => look(&Operator::find_at(up::contacts(data).inspect(explain_silence)?, now() + FIND_WAIT).await).await,
+pub async fn run(store: &StoreFlags, json: bool) -> Result<(), Failure> {
+    let overview = match &store.config {
+        None => look(&store.find_to_watch().await?).await,
         Some(config) => {
             let config = files::read_node_config_to_watch(config)?;
             let (contacts, faults) = config.contacts()?;

@@ -1,8 +1,8 @@
-//! The flags by which a command finds a running store: a cluster, or a `keepstone up`.
+//! The flags by which a command finds a running store: a cluster, or a `keepstone up`. A [`served`] command has its node's.
 
 use crate::cli::node_folders::NodeFolders;
 use crate::cli::waiting::explain_silence;
-use crate::cli::{FIND_WAIT, Failure, files, soon, up};
+use crate::cli::{FIND_WAIT, Failure, files, served, soon, up};
 use access::AccountId;
 use clap::Args;
 use node::config::Credentials;
@@ -25,7 +25,9 @@ pub struct StoreFlags {
 impl StoreFlags {
     /// Reads the store's addresses and secret. It waits for no answer.
     pub fn connect(&self) -> Result<Operator, Failure> {
-        let Some(config) = &self.config else { return Ok(Operator::at(up::contacts(&self.data).inspect(explain_silence)?)) };
+        let Some(config) = &self.config else {
+            return Ok(Operator::at(self.contacts_to_watch().map(|(_, contacts)| contacts).inspect(explain_silence)?));
+        };
         let (contacts, _) = files::read_node_config(config)?.contacts()?;
         if contacts.note.is_none() && contacts.configured.map.nodes.is_empty() {
             return Err(
@@ -49,6 +51,11 @@ impl StoreFlags {
         Ok(files::read_node_config(config)?.folders())
     }
 
+    /// The node that the flags name.
+    pub fn node(&self) -> Result<NodeId, Failure> {
+        served::current().map_or_else(|| Ok(self.folders()?.node), |served| Ok(served.setting.node))
+    }
+
     /// Connects with the bootstrap record that the nodes have. The operator may lack the store secret, so it must derive no key.
     pub async fn find_to_watch(&self) -> Result<Operator, Failure> {
         let (_, contacts) = self.contacts_to_watch()?;
@@ -58,6 +65,9 @@ impl StoreFlags {
 
     /// The node that the flags name, and how to reach the cluster. The store secret may be missing.
     pub fn contacts_to_watch(&self) -> Result<(NodeId, Contacts), Failure> {
+        if let Some(served) = served::current() {
+            return Ok((served.setting.node, served.setting.contacts.clone()));
+        }
         let Some(config) = &self.config else { return Ok((up::node_folders(&self.data).node, up::contacts(&self.data)?)) };
         let config = files::read_node_config_to_watch(config)?;
         Ok((NodeId(config.file.node), config.contacts()?.0))
@@ -75,14 +85,17 @@ impl StoreFlags {
         Ok(self.own_key()?.is_some_and(|(own, _)| own == access_key))
     }
 
-    /// The access key in the node's credentials file, and that file. An `up` that was given its keys has none.
-    pub fn own_key(&self) -> Result<Option<(String, PathBuf)>, Failure> {
+    /// The access key in the node's credentials file, and where that file is. An `up` that was given its keys has none.
+    pub fn own_key(&self) -> Result<Option<(String, String)>, Failure> {
+        if let Some(served) = served::current() {
+            return Ok(Some((served.setting.node_key.clone(), format!("on node {}", served.setting.node))));
+        }
         let Some(config) = &self.config else {
             let file = self.data.join("credentials.toml");
             let own: Option<Credentials> = files::exists(&file).then(|| files::read_secret_toml(&file)).transpose()?;
-            return Ok(own.map(|own| (own.access_key, file)));
+            return Ok(own.map(|own| (own.access_key, file.display().to_string())));
         };
         let config = files::read_node_config(config)?;
-        Ok(Some((config.credentials.access_key, config.file.s3.credentials_file)))
+        Ok(Some((config.credentials.access_key, config.file.s3.credentials_file.display().to_string())))
     }
 }

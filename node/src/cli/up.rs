@@ -10,7 +10,7 @@ use crate::cli::certificate::CertificateFiles;
 use crate::cli::node_folders::NodeFolders;
 use crate::cli::running::{StopFlags, run_until};
 use crate::cli::startup::{gateway_settings, open_folders};
-use crate::cli::{Failure, author, duration, files};
+use crate::cli::{Failure, author, duration, files, served};
 use banner::{Endpoint, banner};
 use clap::Args;
 use gateway::admin::AdminScope;
@@ -294,7 +294,7 @@ impl Up {
         gateway.tls = certificate.as_ref().map(CertificateFiles::acceptor);
         let website = self.websites.section();
         let admin = node::admin::Settings::new(&self.admin.section(), &gateway, self.public_url, website.as_ref().map(|one| one.listen));
-        let admin = admin.ok_or(Error::AdminExposed)?;
+        let admin = admin.ok_or(Error::AdminExposed)?.with_commands(served::calls());
         let settings = Settings {
             node: THIS,
             secrets,

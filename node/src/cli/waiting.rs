@@ -3,11 +3,13 @@
 //! Always holds: a command that the cluster or a node keeps waiting says so within 5 s, with the cause if that is known.
 
 use crate::cli::node_folders::{NodeFolders, resolved};
+use crate::cli::served;
 use node::discovery::Contacts;
 use node::operator::Operator;
 use node::report::{self, ReportAnswer};
 use node::waiting_note;
 use runtime::time::{Instant, now, since, sleep, wall_ms};
+use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Once;
 use std::time::Duration;
@@ -24,10 +26,14 @@ const REQUEST_WAIT: Duration = Duration::from_secs(4);
 /// Tells stderr whenever the root group stops answering, until the command ends.
 pub fn explain_silence(contacts: &Contacts) {
     static STARTED: Once = Once::new();
-    STARTED.call_once(|| runtime::task::spawn(watch_root_group(contacts.clone())).detach());
+    // The node runs the watch beside a served command.
+    if served::current().is_none() {
+        STARTED.call_once(|| runtime::task::spawn(watch_root_group(contacts.clone())).detach());
+    }
 }
 
-async fn watch_root_group(contacts: Contacts) {
+/// The work of [`explain_silence`].
+pub async fn watch_root_group(contacts: Contacts) -> Infallible {
     sleep(PAUSE).await;
     let (operator, mut answered) = (Operator::at(contacts.clone()), true);
     loop {

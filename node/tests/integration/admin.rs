@@ -1,6 +1,6 @@
 //! The admin port, `keepstone trace` and the audit log. A debug build also checks each answer against its route's schema.
 
-mod port;
+pub mod port;
 
 use crate::machines::{Machines, eventually};
 use crate::server::{ACCESS_KEY, SECRET_KEY, Up};

@@ -15,6 +15,7 @@ mod copies;
 mod deploy;
 mod drive_health;
 mod edited;
+mod endpoint;
 mod events;
 mod failover;
 mod fences;
