@@ -5,6 +5,7 @@ import { login } from "./api.js";
 import { policyBadges } from "./directory.js";
 import { element, small } from "./dom.js";
 import { keys } from "./keys.js";
+import { operators } from "./operators.js";
 import { policies, roles } from "./policies.js";
 import { policyTest } from "./policy_test.js";
 import { address, parameter } from "./route.js";
@@ -17,6 +18,7 @@ const TABS = /** @type {const} */ ([
   { name: "accounts", title: "Accounts", draw: accounts },
   { name: "roles", title: "Roles", draw: roles },
   { name: "policies", title: "Policies", draw: policies },
+  { name: "operators", title: "Operators", draw: operators },
   { name: "tokens", title: "Tokens", draw: tokens },
   { name: "test", title: "Test", draw: policyTest },
 ]);

@@ -5,6 +5,7 @@
 
 /**
  * @typedef {{scope: "view" | "admin" | "user", name: string, expires_ms: Maybe<number>, s3_url: Maybe<string>, region: string,
+ *   method: string, now_ms: number, role: Maybe<string>, account: Maybe<string>,
  *   account_name: Maybe<string>, user: Maybe<string>, policies: Maybe<string[]>, keys: Maybe<string[]>}} Session
  *
  * @typedef {{node: number, zone: string, address: Maybe<string>, answers: boolean, version: Maybe<string>, running_s: Maybe<number>,
@@ -47,6 +48,7 @@
  * @typedef {{arn: string, account: string, name: string, trust: string, policies: string[], duration_s_max: number,
  *   warning: Maybe<string>}} Role
  * @typedef {{name: string, scope: string, created_ms: number, expires_ms: Maybe<number>}} Token
+ * @typedef {{name: string, scope: string, password_set_ms: number}} Operator
  *
  * @typedef {{id: string, state: string, destination: Maybe<string>, bytes: Maybe<number>, held_until_ms: Maybe<number>,
  *   held_bytes: number, failure: Maybe<string>}} Backup
@@ -56,7 +58,7 @@
  *
  * @typedef {{session: Session, status: Status, hardware: Hardware, traffic: Traffic, backups: Backups}} Answers
  * @typedef {{buckets: Bucket, accounts: Account, users: User, identities: Identity, roles: Role, policies: {name: string},
- *   tokens: Token, replication: Link, remotes: Remote, keys: {name: string}}} Lists
+ *   tokens: Token, operators: Operator, replication: Link, remotes: Remote, keys: {name: string}}} Lists
  */
 
 export {};

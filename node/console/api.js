@@ -1,7 +1,7 @@
-// The admin API and the session. Always holds: the token lies in this tab's storage, and leaves only as a header to this origin.
+// The admin API and the session's token. Always holds: the token leaves only as a header to this origin. Each tab keeps its own, so no tab
+// changes its caller unasked. A new tab begins with the one that the browser has kept last.
 
 /** @import { Answers, Lists, Page, Session } from "./answers.js" */
-import { redraw } from "./route.js";
 import * as xml from "./xml.js";
 
 /** Several clusters may be behind one proxy. */
@@ -13,18 +13,40 @@ export const PAGE_ITEMS = 100;
 
 /**
  * The caller, once the server has named it. Or why the last token was dropped, and how many uploads that cut off.
- * @type {{session?: Session, ended?: string, filesLeft?: number}}
+ * `lapse` resolves when the user has signed in again, or has given up.
+ * @type {{session?: Session, ended?: string, filesLeft?: number, lapse?: () => Promise<void>}}
  */
 export const login = {};
 export const isAdmin = () => login.session?.scope === "admin";
 export const isUser = () => login.session?.scope === "user";
 export const token = () => sessionStorage.getItem(TOKEN);
+export const rememberedToken = () => localStorage.getItem(TOKEN);
+/** Whether `key` names that token in the browser's storage. @param {string | null} key */
+export const isRemembered = (key) => key === TOKEN;
 
-/** @param {string | null} value @param {string} [ended] */
+/** Changes this tab's caller. Without `value`, new tabs do not get the old token either. @param {string | null} value @param {string} [ended] */
 export function setToken(value, ended) {
+  if (!value && rememberedToken() === token()) localStorage.removeItem(TOKEN);
   if (value) sessionStorage.setItem(TOKEN, value);
   else sessionStorage.removeItem(TOKEN);
   Object.assign(login, { session: undefined, ended, filesLeft: 0 });
+}
+
+/** Stores a token for this tab and for new ones. @param {string | null} value */
+export function keepToken(value) {
+  for (const storage of [sessionStorage, localStorage]) {
+    if (value) storage.setItem(TOKEN, value);
+    else storage.removeItem(TOKEN);
+  }
+}
+
+/** For a request that is sent now. After a 401, the result waits for a new session, and says whether the request may be repeated. */
+export function resumption() {
+  const [sent, caller] = [token(), login.session];
+  return async () => {
+    if (caller && caller === login.session && sent === token()) await login.lapse?.();
+    return Boolean(caller) && caller === login.session;
+  };
 }
 
 /** A request that failed. Its status is 0 if no answer came. */
@@ -54,19 +76,24 @@ export const tolerate =
     throw error;
   };
 
-/** Throws a `Refusal` unless the answer is a success. @param {string} url Relative. @param {RequestInit} request */
+/** Throws a `Refusal` unless the answer is a success. @param {string} url Relative. @param {RequestInit} request @returns {Promise<Response>} */
 export async function send(url, request) {
-  const sent = token();
+  const isResumed = resumption();
+  try {
+    return await sendAs(token(), url, request);
+  } catch (error) {
+    if (error instanceof Refusal && error.status === 401 && (await isResumed())) return send(url, request);
+    throw error;
+  }
+}
+
+/** @param {string | null} bearer @param {string} url @param {RequestInit} request */
+async function sendAs(bearer, url, request) {
   const headers = new Headers(request.headers);
-  if (sent) headers.set("authorization", `Bearer ${sent}`);
+  if (bearer) headers.set("authorization", `Bearer ${bearer}`);
   const response = await fetch(url, { signal: AbortSignal.timeout(TIMEOUT_MS), ...request, headers }).catch(() => null);
   if (response?.ok) return response;
-  const refusal = new Refusal(response?.status ?? 0, await response?.text());
-  if (refusal.status === 401 && sent && sent === token()) {
-    setToken(null, refusal.message);
-    redraw();
-  }
-  throw refusal;
+  throw new Refusal(response?.status ?? 0, await response?.text());
 }
 
 /** Whether the node, and not the request, is at fault. @param {unknown} error */
@@ -95,11 +122,21 @@ export function path(parts, ...names) {
   return String.raw(parts, ...names.map(encodeURIComponent));
 }
 
-/** @param {"GET" | "POST" | "PUT" | "PATCH" | "DELETE"} method @param {string} route @param {object} [body] */
-export async function call(method, route, body) {
-  const content = body && { headers: { "content-type": "application/json" }, body: JSON.stringify(body) };
-  return (await send(`admin/v1/${route}`, { method, ...content })).json();
+/** @typedef {"GET" | "POST" | "PUT" | "PATCH" | "DELETE"} Method */
+
+/** @param {Method} method @param {string} route @param {object} [body] */
+export const call = async (method, route, body) => (await send(`admin/v1/${route}`, { method, ...json(body) })).json();
+
+/**
+ * A call that begins or ends a session. It goes on if the tab closes, and a 401 is only thrown.
+ * @param {string | null} bearer @param {Method} method @param {string} route @param {object} [body]
+ */
+export async function callAs(bearer, method, route, body) {
+  return (await sendAs(bearer, `admin/v1/${route}`, { method, keepalive: true, ...json(body) })).json();
 }
+
+/** @param {object} [body] */
+const json = (body) => body && { headers: { "content-type": "application/json" }, body: JSON.stringify(body) };
 
 /** @template {keyof Answers} Route @param {Route} route @returns {Promise<Answers[Route]>} */
 export const get = (route) => call("GET", route);

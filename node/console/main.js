@@ -2,7 +2,7 @@
 
 /** @import { Session } from "./answers.js" */
 import { access } from "./access.js";
-import { get, isUser, login, setToken, token } from "./api.js";
+import { callAs, isUser, login, Refusal, rememberedToken, setToken, token } from "./api.js";
 import { buckets } from "./buckets.js";
 import { copies } from "./copies.js";
 import { ask, openDialog } from "./dialogs.js";
@@ -12,7 +12,9 @@ import { hardware } from "./hardware.js";
 import { icon } from "./icons.js";
 import { overview } from "./overview.js";
 import { address, parameter, redraw } from "./route.js";
-import { signIn } from "./sign_in.js";
+import { begin, changePassword, endSession, enter } from "./session.js";
+import { sessionOf, signIn } from "./sign_in.js";
+import { beginSignOn, signOnPage } from "./sign_on.js";
 import { cancelUploads, unfinishedUploads, uploadPanel } from "./uploads.js";
 import { brand, button, iconButton, notice, prose, tab } from "./widgets.js";
 
@@ -28,22 +30,37 @@ const THEME = "keepstone-theme";
 const OPERATOR_PREFIXES = ["kst_", btoa('{"credential":{"Link"')];
 
 async function draw() {
-  if (parameter("token")) {
-    if (OPERATOR_PREFIXES.some((prefix) => parameter("token").startsWith(prefix))) setToken(parameter("token"));
-    history.replaceState(null, "", location.pathname);
+  const [linked = "", signOn, answer = ""] = ["token", "sign_on", "answer"].map(parameter);
+  if (linked || signOn) history.replaceState(null, "", location.pathname);
+  if (OPERATOR_PREFIXES.some((prefix) => linked.startsWith(prefix))) setToken(linked);
+  else if (signOn && (answer || !login.session)) {
+    const page = await signOnPage(signOn, answer, enter);
+    return page && fill(document.body, page);
   }
   // No upload goes on under another caller's token.
   if (!login.session) {
     login.filesLeft ||= unfinishedUploads();
     void cancelUploads();
   }
-  if (!token()) return fill(document.body, signIn());
+  if (!token() && rememberedToken()) setToken(rememberedToken());
+  const shown = token();
+  if (!shown) return fill(document.body, signIn(enter, beginSignOn));
   try {
-    login.session ??= await get("session");
-    drawFrame(login.session);
+    if (!login.session) {
+      const value = await sessionOf(shown);
+      const session = await callAs(value, "GET", "session");
+      if (shown !== token()) return;
+      begin(value, session);
+    }
+    if (login.session) drawFrame(login.session);
   } catch (error) {
+    if (shown !== token()) return;
+    if (error instanceof Refusal && error.status === 401) {
+      setToken(null, error.message);
+      return redraw();
+    }
     const choices = div("row", button("Try again", redraw), button("Sign out", signOut));
-    if (token()) fill(document.body, element("main", "login stack", brand(), notice("bad", paragraph(prose(reason(error))), choices)));
+    fill(document.body, element("main", "login stack", brand(), notice("bad", paragraph(prose(reason(error))), choices)));
   }
 }
 
@@ -53,9 +70,11 @@ function drawFrame(session) {
   const shown = screens.find((screen) => screen.name === parameter("screen")) ?? screens[0];
   const links = screens.map((screen) => tab([icon(screen.icon), screen.title], address(screen.name), screen === shown));
   const standing = { admin: "Administrator", view: "View only", user: session.account_name }[session.scope];
-  const name = isUser() ? (session.user ?? "root") : session.name;
+  const name = isUser() && !session.role ? (session.user ?? "root") : session.name;
   const caller = div("", element("strong", { title: name }, name), small(standing));
-  const footer = element("footer", {}, caller, iconButton("theme", "Switch theme", switchTheme), iconButton("leave", "Sign out", signOut));
+  const password = session.method === "password" && iconButton("key", "Change password", changePassword);
+  const buttons = [password, iconButton("theme", "Switch theme", switchTheme), iconButton("leave", "Sign out", signOut)];
+  const footer = element("footer", {}, caller, buttons);
   const main = element("main", { className: "stack", tabIndex: -1 }, shown?.draw());
   fill(document.body, div("frame", element("header", "sidebar", brand(), element("nav", {}, links), footer), main), uploadPanel);
   document.title = `${parameter("bucket") || shown?.title} · Keepstone`;
@@ -63,15 +82,9 @@ function drawFrame(session) {
 }
 
 function signOut() {
-  if (unfinishedUploads() === 0) return forgetSession();
+  if (unfinishedUploads() === 0) return endSession();
   const content = paragraph(`${count(unfinishedUploads(), "file")} will not be uploaded.`);
-  ask({ title: "Sign out?", content, verb: "Sign out", danger: true, submit: cancelUploads, done: forgetSession });
-}
-
-function forgetSession() {
-  setToken(null);
-  history.replaceState(null, "", location.pathname);
-  redraw();
+  ask({ title: "Sign out?", content, verb: "Sign out", danger: true, submit: cancelUploads, done: endSession });
 }
 
 function switchTheme() {
@@ -87,7 +100,8 @@ addEventListener("hashchange", async ({ newURL }) => {
   if (newURL) scrollTo(0, 0);
 });
 addEventListener("unhandledrejection", (event) => {
-  if (token()) openDialog("The action failed", notice("bad", paragraph(prose(reason(event.reason)))));
+  // Requests that a sign-out has cut off are no news.
+  if (token() || event.reason?.status !== 401) openDialog("The action failed", notice("bad", paragraph(prose(reason(event.reason)))));
 });
 // The browser would leave the page for a file that is dropped beside the target.
 for (const name of ["dragover", "drop"]) addEventListener(name, (event) => event.preventDefault());

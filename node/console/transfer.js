@@ -1,6 +1,6 @@
 // Sends one file. Always holds: the file is never read into memory, and it replaces an object only if `replace` is set.
 
-import { Refusal, retried, token, tolerate } from "./api.js";
+import { Refusal, resumption, retried, token, tolerate } from "./api.js";
 import * as s3 from "./s3.js";
 import * as xml from "./xml.js";
 
@@ -60,8 +60,10 @@ async function sendParts(transfer, upload, signal) {
 /**
  * Returns the ETag. It uses XMLHttpRequest because `fetch` reports no progress of a request body.
  * @param {Transfer} transfer @param {s3.Query} query @param {Blob} body @param {Record<string, string>} headers @param {AbortSignal} signal
+ * @returns {Promise<string>}
  */
 async function put(transfer, query, body, headers, signal) {
+  const isResumed = resumption();
   const request = new XMLHttpRequest();
   const abort = () => request.abort();
   let [counted, stall] = [0, window.setTimeout(abort, STALL_MS_MAX)];
@@ -83,6 +85,7 @@ async function put(transfer, query, body, headers, signal) {
   signal.removeEventListener("abort", abort);
   if (request.status === 200) return request.getResponseHeader("etag") ?? "";
   transfer.sentBytes -= counted;
+  if (request.status === 401 && (await isResumed()) && !signal.aborted) return put(transfer, query, body, headers, signal);
   // A file that was changed or removed fails like a lost connection. Reading it throws the real reason.
   await body.slice(0, 1).arrayBuffer();
   throw new Refusal(request.status, request.responseText);

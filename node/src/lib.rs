@@ -57,6 +57,7 @@ pub mod operator {
         Removal, RequestedOwner, RetirementWalk, SigningIdentity, UnconfirmedPermissions, Usage, UsageReport, UsageScope, connect_rpc,
         line,
     };
+    pub use node_operator::operator::{ListedLogin, ListedSignOn, SignOnSettings};
 }
 
 /// The Raft groups of a cluster.

@@ -96,6 +96,12 @@ enum Command {
     /// Create, list and remove the tokens of the admin API
     #[command(subcommand)]
     Token(cli::token::TokenCommand),
+    /// Create, list, reset and remove the logins of operators, for the console
+    #[command(subcommand)]
+    Operator(cli::operator::OperatorCommand),
+    /// Let people sign in to the console through an OpenID Connect provider
+    #[command(subcommand)]
+    SignOn(cli::sign_on::SignOnCommand),
 
     /// Show how much each account, bucket and storage class holds
     Usage(cli::usage::Flags),
@@ -228,6 +234,8 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Health(flags) => cli::health::run(flags).await,
         Command::Console(flags) => cli::console::run(flags).await,
         Command::Token(command) => cli::token::run(command).await,
+        Command::Operator(command) => cli::operator::run(command).await,
+        Command::SignOn(command) => cli::sign_on::run(command).await,
         Command::Trace(flags) => cli::trace::run(flags).await,
         Command::Completions { shell } => cli::reference::completions(Cli::command(), shell),
         Command::Manual { folder: Some(folder), .. } => cli::reference::manual(Cli::command(), &folder),

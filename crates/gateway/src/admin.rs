@@ -1,10 +1,12 @@
 //! What a node's admin port needs of the gateway.
 
 pub use crate::auth::admin_token::{AdminScope, AdminToken};
+pub use crate::auth::operators::{OperatorLogin, PasswordHash, is_vouched};
 pub use crate::auth::sessions::operator_credentials;
 pub use crate::http::admin_port::{AdminClient, Responder, serve};
 pub use crate::http::body_notes::{BodyNotes, NotedDeletion};
 pub use crate::http::console::{ConsoleCaller, ConsoleEntry, KeyProof, ObjectAddress};
+pub use crate::http::console_sign_on::SignedOnUser;
 pub use crate::metrics::trace::{Trace, TraceFilter, TracePage, TracedRequest};
 pub use crate::metrics::traffic::Traffic;
 pub use s3s::{Body, HttpResponse, S3Error};

@@ -9,6 +9,7 @@ pub(crate) mod admin_port;
 mod answer;
 pub(crate) mod body_notes;
 pub(crate) mod console;
+pub(crate) mod console_sign_on;
 pub(crate) mod control;
 pub(crate) mod dispatch;
 pub(crate) mod facts;

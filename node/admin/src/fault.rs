@@ -12,7 +12,7 @@ pub(crate) const KINDS: [(u16, &str, &str); 9] = [
     (404, "NotFound", "What the request names does not exist"),
     (405, "MethodNotAllowed", "The path has other methods"),
     (409, "Refused", "The request contradicts a rule or the state of the cluster. Nothing was changed"),
-    (429, "TooManyLogins", "Too many logins from this address have failed"),
+    (429, "TooManyLogins", "Too many logins have failed, or the caller has ended too many sessions. Wait a minute"),
     (503, "Unavailable", "The cluster cannot do it now. Try again"),
     (504, "OutcomeUnknown", "The cluster did not answer in time. A change may still take effect"),
 ];
@@ -32,6 +32,10 @@ impl Fault {
 
     pub fn not_found(message: &str) -> Fault {
         Fault(StatusCode::NOT_FOUND, message.to_owned())
+    }
+
+    pub fn too_many(what: &str) -> Fault {
+        Fault(StatusCode::TOO_MANY_REQUESTS, format!("too many {what}: wait a minute"))
     }
 
     pub fn unavailable(message: &str) -> Fault {

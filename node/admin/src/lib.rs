@@ -16,6 +16,7 @@ mod schema;
 mod server;
 mod session;
 mod settings;
+mod sign_outs;
 mod state;
 
 pub use command_call::{AdmittedCommand, CommandCall, CommandEvent, CommandRequest, CommandSetting};
@@ -76,7 +77,7 @@ pub async fn serve(roles: &mut Roles, settings: Settings) -> Result<AdminPort, E
     });
     let task = rpc.jobs().job("serve-admin").spawn_vital(async move {
         let _serving = serving;
-        state.record_traffic().await;
+        futures::join!(state.create_first_login(), state.record_traffic());
     });
     roles.adopt(task);
     Ok(port)

@@ -6,7 +6,7 @@
 use crate::audit::AuditedChange;
 use crate::call::{Call, Outcome};
 use crate::fault::Fault;
-use crate::session::{Attempt, Audience, Claim, Credential, Session};
+use crate::session::{Attempt, Audience, Claim, Credential, Login, Session};
 use crate::state::{State, soon};
 use access::AccountId;
 use gateway::admin::{AdminClient, ConsoleCaller, HttpResponse, ObjectAddress};
@@ -107,7 +107,9 @@ pub(crate) struct ObjectLink {
 pub(crate) async fn create_ticket(call: &Call) -> Outcome<ObjectLink> {
     let (_, query) = readable(call).await?;
     let download = Some([call.text("bucket").to_owned(), call.text("key").to_owned(), query]);
-    let claim = Claim { credential: call.session().credential.clone(), expires_ms: wall_ms() + TICKET_MS, download };
+    // An older node would refuse a ticket that names its session.
+    let session = call.session().id.filter(|_| call.operator().placement().level() >= placement::level::LEVEL_8);
+    let claim = Claim { credential: call.session().credential.clone(), expires_ms: wall_ms() + TICKET_MS, download, session };
     Ok(ObjectLink { url: format!("download?ticket={}", claim.sign(&call.state)), expires_ms: claim.expires_ms })
 }
 
@@ -116,8 +118,7 @@ pub(crate) async fn create_share(call: &Call) -> Outcome<ObjectLink> {
     let url = s3_url(call).ok_or_else(|| Fault::invalid("the address of S3 is not known: set `public_url` under `[s3]`"))?;
     let at = ObjectAddress { bucket: call.text("bucket"), key: Some(call.text("key")), query: &query };
     let path = call.state.gateway()?.presign(&caller, &at, url.split_once("://").expect("it has a scheme").1, expires_s).await?;
-    let token_ends_ms = call.session().expires_ms.filter(|_| matches!(call.session().credential, Credential::Stored(_)));
-    Ok(ObjectLink { url: url + &path, expires_ms: token_ends_ms.unwrap_or(u64::MAX).min(wall_ms() + expires_s * 1000) })
+    Ok(ObjectLink { url: url + &path, expires_ms: call.session().credential_ends_ms.unwrap_or(u64::MAX).min(wall_ms() + expires_s * 1000) })
 }
 
 /// Where the caller reaches S3. On all interfaces, that is under the name by which it reached this port.
@@ -159,7 +160,7 @@ async fn caller(state: &State, session: &Session, bucket: Option<&str>, account:
     let token = match &session.credential {
         Credential::Key(_) if account.is_some() => return Err(Fault::forbidden(&format!("only an operator can send {ACCOUNT}"))),
         Credential::Key(proof) => return Ok(ConsoleCaller::User(proof.clone())),
-        Credential::Stored(row) => Some(row.clone()),
+        Credential::Stored(voucher) | Credential::Login(Login { voucher, .. }) => Some(voucher.clone()),
         Credential::Link { .. } => None,
     };
     let account = match bucket.filter(|_| account.is_none()) {

@@ -7,7 +7,8 @@ use crate::call::{Call, Outcome};
 use crate::command_call::CommandRequest;
 use crate::commands::CommandClient;
 use crate::fault::Fault;
-use crate::routes::{PREFIX, ROUTES, Route};
+use crate::routes::sign_ons::REDIRECTS;
+use crate::routes::{self, PREFIX, ROUTES, Route};
 use crate::schema::{self, Fields, Schema};
 use crate::session::{Attempt, Audience, Session};
 use crate::state::{ANSWER_WAIT, State};
@@ -57,6 +58,7 @@ async fn dispatch(state: Arc<State>, request: Request<Incoming>, client: AdminCl
         Some(path) => path,
         None if !is_read => return Err(missing()),
         None if path == "/download" => return objects::download(&state, request, client).await,
+        None if path.starts_with(REDIRECTS) => return routes::sign_ons::pass_answer(request.uri()).ok_or_else(missing),
         None => return assets::find(&path).ok_or_else(missing),
     };
     let found: Vec<(&Route, Map<String, Value>)> = ROUTES.iter().filter_map(|route| Some((route, route.parameters(path)?))).collect();

@@ -20,6 +20,8 @@ pub struct Settings {
     pub(crate) s3_has_tls: bool,
     /// The access key in the node's credentials file.
     pub(crate) node_key: String,
+    /// The name and password of the cluster's first operator.
+    pub(crate) first_login: Option<(String, String)>,
     /// `None`: the port runs no commands.
     pub(crate) commands: Option<Sender<CommandCall>>,
 }
@@ -35,8 +37,15 @@ impl Settings {
             s3_url,
             s3_has_tls: s3.tls.is_some(),
             node_key: s3.access_key.clone(),
+            first_login: None,
             commands: None,
         })
+    }
+
+    /// Has the node create this operator, with the scope admin, unless the cluster has had its first one.
+    #[must_use]
+    pub fn with_first_login(self, name: String, password: String) -> Settings {
+        Settings { first_login: Some((name, password)), ..self }
     }
 
     /// The port also takes the commands of `keepstone --endpoint`, and hands them to `commands`.

@@ -5,7 +5,7 @@ use crate::fault::Fault;
 use crate::logins::Logins;
 use crate::settings::Settings;
 use gateway::admin::{ConsoleEntry, Traffic};
-use node_operator::operator::Operator;
+use node_operator::operator::{Error, Operator};
 use node_server::health::overview::Overview;
 use node_server::secrets::Secrets;
 use node_server::start::ContactSource;
@@ -28,6 +28,7 @@ pub(crate) const ANSWER_WAIT: Duration = Duration::from_secs(10);
 
 /// Commands that run at once for the tokens of one scope.
 const COMMANDS_MAX: usize = 16;
+const FIRST_LOGIN_PAUSE: Duration = Duration::from_millis(500);
 
 pub(crate) struct State {
     pub settings: Settings,
@@ -41,6 +42,8 @@ pub(crate) struct State {
     pub contacts: ContactSource,
     pub view_commands: Arc<Semaphore>,
     pub admin_commands: Arc<Semaphore>,
+    /// Until it is known to be stored.
+    first_login: runtime::sync::Mutex<Option<(String, String)>>,
     ready: Readiness,
     traffic: Mutex<BTreeMap<u64, Traffic>>,
     overview: runtime::sync::Mutex<Option<(Instant, Arc<Overview>)>>,
@@ -53,7 +56,7 @@ pub(crate) fn soon() -> Instant {
 
 impl State {
     pub fn new(
-        settings: Settings,
+        mut settings: Settings,
         node: NodeId,
         url: Option<String>,
         operator: Operator,
@@ -63,6 +66,7 @@ impl State {
     ) -> State {
         let (logins, refusals, traffic, overview) = Default::default();
         let [view_commands, admin_commands] = [(); 2].map(|()| Arc::new(Semaphore::new(COMMANDS_MAX)));
+        let first_login = runtime::sync::Mutex::new(settings.first_login.take());
         State {
             settings,
             node,
@@ -74,10 +78,34 @@ impl State {
             contacts,
             view_commands,
             admin_commands,
+            first_login,
             ready,
             traffic,
             overview,
         }
+    }
+
+    /// Stores the first operator as soon as the cluster can, if this node was given one.
+    pub async fn create_first_login(&self) {
+        let is_given = self.first_login.lock().await.is_some();
+        while is_given && (self.endpoint().is_none() || !self.has_first_login().await) {
+            sleep(FIRST_LOGIN_PAUSE).await;
+        }
+    }
+
+    /// Tries to store the first operator. False if that is still to be done.
+    pub async fn has_first_login(&self) -> bool {
+        let Ok(mut pending) = runtime::time::timeout(ANSWER_WAIT, self.first_login.lock()).await else { return false };
+        let Some((name, password)) = pending.as_ref() else { return true };
+        match self.operator.create_first_login(name, password, soon()).await {
+            Ok(()) => {}
+            Err(error @ (Error::Invalid(_) | Error::Store(placement::Error::Refused(_)))) => {
+                tracing::warn!(%error, "cannot create the first operator; `keepstone operator create` makes one");
+            }
+            Err(_) => return false,
+        }
+        *pending = None;
+        true
     }
 
     /// `None` until S3 is served.

@@ -322,9 +322,13 @@ fn some_origin<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Stri
 }
 
 fn some_url<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-    let text = String::deserialize(deserializer)?;
+    base_url(&String::deserialize(deserializer)?).map(Some).map_err(serde::de::Error::custom)
+}
+
+/// Parses an [`origin`] with an optional path, and drops a final slash.
+pub fn base_url(text: &str) -> Result<String, String> {
     let (start, path) = text.split_at(text.match_indices('/').nth(2).map_or(text.len(), |(at, _)| at));
-    Ok(Some(origin(start).map_err(serde::de::Error::custom)? + path.trim_end_matches('/')))
+    Ok(origin(start)? + path.trim_end_matches('/'))
 }
 
 /// Parses an IP address, or a network in CIDR notation.

@@ -88,7 +88,8 @@ impl EndpointFlags {
     fn url(&self, text: &str) -> Result<Url, &'static str> {
         // The text is not repeated: a console link has a token.
         let url = Url::parse(text).ok().filter(|url| url.to_string().eq_ignore_ascii_case(text.trim_end_matches('/')));
-        let url = url.ok_or("the endpoint must be https://HOST:PORT or http://HOST:PORT, without a path. The default admin port is 9280")?;
+        let url =
+            url.ok_or("the endpoint must be https://HOST:PORT or http://HOST:PORT, without a path. The default admin port is 9280")?;
         if !url.is_tls() && !url.is_loopback() && !self.allow_http {
             return Err("without TLS, the token could be read on the network, so it was not sent. Use https, or add --allow-http");
         }
@@ -142,7 +143,9 @@ fn body(judgement: &Judgement) -> Result<Vec<u8>, Failure> {
     let body = serde_json::to_vec(&request)?;
     if body.len() > CommandRequest::BYTES_MAX {
         let kib = (CommandRequest::BYTES_MAX / 4 * 3) >> 10;
-        return Err(format!("the command and its files exceed about {kib} KiB, so nothing was sent. Divide them, or run it on a node").into());
+        return Err(
+            format!("the command and its files exceed about {kib} KiB, so nothing was sent. Divide them, or run it on a node").into()
+        );
     }
     Ok(body)
 }
@@ -167,7 +170,9 @@ impl RemoteCall {
             return Err(refusal(url, answer).await.into());
         }
         let outcome = self.relay(answer.into_body()).await.map_err(|why| {
-            format!("the answer of {url} broke off: {why}. The command may have taken effect. Check that, on another node if this one is gone")
+            format!(
+                "the answer of {url} broke off: {why}. The command may have taken effect. Check that, on another node if this one is gone"
+            )
         })?;
         Ok(outcome?)
     }
@@ -224,14 +229,22 @@ async fn refusal(url: &Url, answer: Response<ResponseBody>) -> String {
     }
     let is_s3 = String::from_utf8_lossy(&bytes).contains("<Error><Code>");
     match (status, serde_json::from_slice::<PortError>(&bytes)) {
-        _ if status.is_redirection() => format!("{url} redirects, and a token never follows. Give the admin port's own URL as the endpoint"),
-        _ if is_s3 => format!("{url} is an S3 port. Give the admin port as the endpoint: by default it is 9280, and the node prints it at its start"),
+        _ if status.is_redirection() => {
+            format!("{url} redirects, and a token never follows. Give the admin port's own URL as the endpoint")
+        }
+        _ if is_s3 => {
+            format!("{url} is an S3 port. Give the admin port as the endpoint: by default it is 9280, and the node prints it at its start")
+        }
         (StatusCode::UNAUTHORIZED, Ok(_)) => {
             format!("{url} does not know the token, or it has ended. On a node, `keepstone token create` makes a new one")
         }
-        (StatusCode::NOT_FOUND, Ok(_)) => format!("the node at {url} has an older release, which runs no commands. Upgrade it, or run the command there"),
+        (StatusCode::NOT_FOUND, Ok(_)) => {
+            format!("the node at {url} has an older release, which runs no commands. Upgrade it, or run the command there")
+        }
         (_, Ok(PortError { message })) => message.replace(char::is_control, "?"),
-        _ if status.is_server_error() => format!("a proxy at {url} answers {status}. The command may have taken effect. Check the node behind it"),
+        _ if status.is_server_error() => {
+            format!("a proxy at {url} answers {status}. The command may have taken effect. Check the node behind it")
+        }
         _ => format!("{url} answers {status}, and not as an admin port does. Check the address, and whether the port serves http or https"),
     }
 }

@@ -3,7 +3,7 @@
 //! Always holds:
 //! - A command that is not listed is refused, and so is a path that is not listed. No command opens a path on the node.
 //! - A token of the scope `view` may give only the listed arguments.
-//! - No token gets a secret of the cluster, admits a node, recovers, or gives up objects.
+//! - No token gets a secret of the cluster, admits a node, makes an operator's login, recovers, or gives up objects.
 
 use crate::cli::audit;
 use clap::parser::ValueSource;
@@ -35,6 +35,7 @@ pub enum SentFile {
 
 const DRIVE: Reach = Reach::Refused("it works on a drive of a node");
 const FOLDER: Reach = Reach::Refused("it writes files");
+const LOGIN: Reach = Reach::Refused("a token could turn itself into an operator's login");
 const RECOVERY: Reach = Reach::Refused("no token may recover or give up data");
 const SECRET: Reach = Reach::Refused("it reveals or needs a secret of the cluster");
 const UNLISTED: Reach = Reach::Refused("it is not offered to tokens");
@@ -45,7 +46,7 @@ const COMMANDS: &[(Reach, &str)] = &[
     (Reach::Served(AdminScope::View), "bucket list, bucket show, access-key list, account list, user list, token list"),
     (Reach::Served(AdminScope::View), "policy get, policy list, policy test, role get, role list, oidc list, quota list, rate-limit list"),
     (Reach::Served(AdminScope::View), "encryption-key list, webhook list, backup list, remote list, replication status"),
-    (Reach::Served(AdminScope::View), "metadata-group status"),
+    (Reach::Served(AdminScope::View), "metadata-group status, operator list, sign-on list"),
     (Reach::Served(AdminScope::Admin), "bucket create, bucket set, bucket restore, bucket remove, trace, scrub, lost-objects list"),
     (Reach::Served(AdminScope::Admin), "access-key create, access-key import, access-key restrict, access-key rotate"),
     (Reach::Served(AdminScope::Admin), "access-key disable, access-key enable, access-key end-sessions, access-key remove"),
@@ -58,14 +59,16 @@ const COMMANDS: &[(Reach, &str)] = &[
     (Reach::Served(AdminScope::Admin), "backup create, backup schedule, backup release, remote add, remote set, remote remove"),
     (Reach::Served(AdminScope::Admin), "replication accept, replication revoke, replication failed, replication pause"),
     (Reach::Served(AdminScope::Admin), "replication resume, replication verify, replication resync, replication wait"),
+    (Reach::Served(AdminScope::Admin), "operator remove, sign-on put, sign-on remove"),
     (Reach::ThisMachine, "up, init, bootstrap, node, node join, plan, secret, health, completions, manual, backup verify"),
     (Reach::ThisMachine, "drive replace, metadata-group inspect, metadata-group recover"),
     (DRIVE, "drive add"),
     (FOLDER, "lost-objects salvage"),
+    (LOGIN, "operator create, operator reset"),
     (SECRET, "encryption-key export, node invite"),
     (RECOVERY, "drive failover, metadata-group replace, metadata-group restore, metadata-group confirm"),
     (RECOVERY, "policy confirm, encryption-key adopt, backup take-over"),
-    (Reach::Refused("its link would outlast the token, and could not be revoked"), "console"),
+    (Reach::Refused("its link would outlast the token"), "console"),
     (Reach::Refused("it copies the objects through the machine that runs it"), "import"),
 ];
 
@@ -75,6 +78,8 @@ const VIEW_ARGUMENTS: &str = "json, account, bucket, name, nodes, signer, action
 /// Commands, and the id of an argument that changes their reach.
 const EXCEPTIONS: &[(&str, &str, Reach)] = &[
     ("oidc put", "token_file", Reach::Refused("the nodes would read one of their files, and send it away")),
+    ("sign-on put", "admin_claim", LOGIN),
+    ("sign-on put", "view_claim", LOGIN),
     ("backup create", "folder", FOLDER),
     ("backup schedule", "store_secret_file", SECRET),
     ("backup list", "source", Reach::ThisMachine),
@@ -89,6 +94,7 @@ const FILES: &[(&str, &str, SentFile)] = &[
     ("oidc put, webhook add, remote add, remote set", "ca_file", SentFile::Unlogged),
     ("webhook add", "token_file", SentFile::Unlogged),
     ("remote add, remote set", "credentials_file", SentFile::Private),
+    ("sign-on put", "client_secret_file", SentFile::Private),
     ("access-key import", "file", SentFile::Private),
 ];
 
@@ -118,7 +124,9 @@ impl Judgement {
         // An exception comes first: the paths beside it are not listed.
         let excepted = given.iter().find_map(|argument| Some((argument, lookup(EXCEPTIONS, &name, argument)?)));
         let unlisted = given.iter().find(|argument| is_path(argument) && lookup(FILES, &name, argument).is_none());
-        if let Some((argument, reach)) = excepted.or(unlisted.map(|argument| (argument, Reach::Refused("it would name a path on the node")))) {
+        if let Some((argument, reach)) =
+            excepted.or(unlisted.map(|argument| (argument, Reach::Refused("it would name a path on the node"))))
+        {
             return Judgement { subject: format!("{name} {}", spelling(argument)), reach, ..judgement };
         }
         for argument in given {

@@ -58,6 +58,13 @@ pub fn read_secret_text(path: &Path) -> Result<String, Error> {
     read(path)
 }
 
+/// A secret that is all of its file but a final line end. Blanks are part of it.
+pub fn read_secret_line(path: &Path) -> Result<String, Error> {
+    check_private(path)?;
+    let text = String::from_utf8(read_bytes(path)?).map_err(|_| unusable(path, "it is not UTF-8 text".to_owned()))?;
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+}
+
 /// The keys in a credentials file, and the reason if S3 cannot be served with them.
 pub fn read_credentials(path: &Path) -> Result<(Credentials, Option<Error>), Error> {
     check_private(path)?;

@@ -1,7 +1,7 @@
 //! `keepstone init`: makes the secrets, files and drives of a new cluster's first machine.
 
 use crate::cli::setup::{self, CLUSTER_FILE, CLUSTER_SECRET, CREDENTIALS, STORE_SECRET, SetupFlags, quoted};
-use crate::cli::{Failure, files, startup};
+use crate::cli::{Failure, files, first_login, startup};
 use node::config::{self, ClusterFile, Repair};
 use node::plural::count;
 use node::survival::Survival;
@@ -64,6 +64,7 @@ pub fn run(init: &Init) -> Result<(), Failure> {
             files::write_secret(&setup.beside(name), &format!("{}\n", files::new_cluster_secret()))?;
         }
         files::write_secret(&setup.beside(CREDENTIALS), &files::new_credentials())?;
+        first_login::make(&setup.beside(first_login::FILE))?;
         setup.finish(COMMAND, &folders, &Repair::default(), &BTreeMap::new())?;
     }
     if let Some(warning) = folders.shared_disks() {
@@ -106,8 +107,10 @@ impl Init {
         } else {
             format!(
                 "this machine is node 1 of the new cluster {cluster}\n{protection}\nthe S3 keys are in {}\n\
+                 the console's operator is {}\n\
                  keep a copy of {} on another machine: encrypted objects and access keys need it\nstart the node with: {}",
                 setup.beside(CREDENTIALS).display(),
+                first_login::describe(&setup.beside(first_login::FILE)),
                 setup.beside(STORE_SECRET).display(),
                 setup.start_command()
             )
@@ -116,9 +119,9 @@ impl Init {
         let (changed, scheme) = (!setup.dry_run, scheme.to_string());
         let cluster = changed.then_some(cluster);
         let survives = json!({ "reads": reads, "writes": writes });
-        setup.report(
-            &text,
-            &json!({ "changed": changed, "cluster": cluster, "node": 1, "scheme": scheme, "survives": survives, "survival": survival }),
-        );
+        let mut answer =
+            json!({ "changed": changed, "cluster": cluster, "node": 1, "scheme": scheme, "survives": survives, "survival": survival });
+        answer["first_login_file"] = json!(changed.then(|| setup.beside(first_login::FILE).display().to_string()));
+        setup.report(&text, &answer);
     }
 }

@@ -5,7 +5,7 @@ use crate::cli::certificate::{self, CertificateFiles};
 use crate::cli::files::{self, NodeConfig};
 use crate::cli::running::{StopFlags, run_until, shut_down};
 use crate::cli::secret_watch::SecretWatch;
-use crate::cli::{Failure, served, startup};
+use crate::cli::{Failure, first_login, served, startup};
 use node::discovery::Contacts;
 use node::settings::{self, Bootstrap, LocalSettings, Settings};
 use protocol::NodeId;
@@ -15,6 +15,7 @@ use std::time::Duration;
 
 /// Serves until a signal asks the process to stop.
 pub async fn run(config: &Path, status_file: Option<PathBuf>, stop_flags: StopFlags) -> Result<(), Failure> {
+    let first_login = config.with_file_name(first_login::FILE);
     let config = files::read_node_config(config)?;
     if let Some(fault) = config.credentials_fault {
         return Err(fault.into());
@@ -32,6 +33,7 @@ pub async fn run(config: &Path, status_file: Option<PathBuf>, stop_flags: StopFl
     let admin = node::admin::Settings::new(&config.file.admin, &settings.gateway, config.file.s3.public_url.clone(), website)
         .ok_or_else(|| format!("{NEEDS_TLS}. Set `tls_certificate` and `tls_key` under `[s3]`, or `plain = true` under `[admin]`"))?;
     let admin = admin.with_commands(served::calls());
+    let admin = first_login::add_to(admin, &first_login);
     let slots = startup::open_folders(node, &config.folders().drives());
     let local = LocalSettings { listen: config.file.rpc.listen, ..config.folders().local_settings(addresses) };
     // One listener for all phases: a signal between two listeners would be lost.

@@ -56,7 +56,8 @@ impl CommandLine {
             Err(error) => {
                 let (node, version, error) = (call.setting.node, env!("CARGO_PKG_VERSION"), error.to_string());
                 let why = error.lines().next().unwrap_or_default().trim_start_matches("error: ");
-                return call.reject(&format!("node {node} does not know this command line: {why}. Use a `keepstone` of its release, {version}"));
+                return call
+                    .reject(&format!("node {node} does not know this command line: {why}. Use a `keepstone` of its release, {version}"));
             }
         };
         let definition = (self.definition)();

@@ -5,7 +5,7 @@
 
 use crate::cli::admin_flags::{AdminFlags, NEEDS_TLS};
 use crate::cli::node_folders::{NodeFolders, name_apart, resolved};
-use crate::cli::{Failure, drive, files};
+use crate::cli::{Failure, drive, files, first_login};
 use node::config::{self, MetricsAddress, Repair};
 use placement::Bootstrap;
 use placement::stand_in::StandIns;
@@ -102,7 +102,8 @@ impl SetupFlags {
 
     /// Checks, without changing anything, that no file is in the way and that the folders are distinct. Their node id is a founder's.
     pub fn check(&self, command: &str, folders: &[PathBuf]) -> Result<NodeFolders, Failure> {
-        let mut written = [CLUSTER_FILE, CLUSTER_SECRET, STORE_SECRET, CREDENTIALS].into_iter().map(|name| self.beside(name));
+        let mut written =
+            [CLUSTER_FILE, CLUSTER_SECRET, STORE_SECRET, CREDENTIALS, first_login::FILE].into_iter().map(|name| self.beside(name));
         if let Some(file) = written.find(|file| *file == self.node_file() || (files::exists(file) && !self.is_resumed(command))) {
             let advice = "It may belong to another store: move it away, or choose another folder with --data";
             return Err(format!("{} is in the way, so nothing was changed. {advice}", file.display()).into());

@@ -10,7 +10,7 @@ use crate::cli::certificate::CertificateFiles;
 use crate::cli::node_folders::NodeFolders;
 use crate::cli::running::{StopFlags, run_until};
 use crate::cli::startup::{gateway_settings, open_folders};
-use crate::cli::{Failure, author, duration, files, served};
+use crate::cli::{Failure, author, duration, files, first_login, served};
 use banner::{Endpoint, banner};
 use clap::Args;
 use gateway::admin::AdminScope;
@@ -278,6 +278,7 @@ impl Up {
         if first_start {
             folders.permit_founding(cluster).map_err(Error::Grown)?;
             folders.clear_state()?;
+            first_login::make(&self.data.join(first_login::FILE))?;
             for path in &paths {
                 files::create_folder(path)?;
             }
@@ -295,6 +296,7 @@ impl Up {
         let website = self.websites.section();
         let admin = node::admin::Settings::new(&self.admin.section(), &gateway, self.public_url, website.as_ref().map(|one| one.listen));
         let admin = admin.ok_or(Error::AdminExposed)?.with_commands(served::calls());
+        let admin = first_login::add_to(admin, &self.data.join(first_login::FILE));
         let settings = Settings {
             node: THIS,
             secrets,

@@ -48,11 +48,12 @@ fn answers_have_the_described_fields_and_no_others() {
     ] {
         admin.ok(line, body);
     }
+    eventually(|| if names(&admin.get("operators")) == ["admin"] { Ok(()) } else { Err("no first operator".to_owned()) });
     let document = admin.get("openapi.json");
     for (path, methods) in document["paths"].as_object().unwrap().iter().filter(|(path, _)| !path.contains('{')) {
         let path = path.trim_start_matches("/admin/v1/");
         // Only commands add providers and remotes.
-        if methods["get"].is_null() || ["providers", "remotes", "replication"].contains(&path) {
+        if methods["get"].is_null() || ["sign-ons", "providers", "remotes", "replication"].contains(&path) {
             continue;
         }
         let (mut schema, mut answer) = (&methods["get"]["responses"]["200"]["content"]["application/json"]["schema"], admin.get(path));
@@ -82,7 +83,14 @@ fn each_route_refuses_a_missing_or_lesser_token() {
     for line in &lines {
         // Stated apart from the table, so that a wrong row fails.
         let (for_user, for_view) = match line.replace("/admin/v1/", "").as_str() {
-            "POST session" => continue,
+            "POST session" | "POST session/password" | "GET session/sign-ons" => continue,
+            "POST session/sign-ons/sign_on" | "POST session/sign-ons/sign_on/code" => continue,
+            // It would end the callers.
+            "DELETE session" => {
+                assert_eq!(admin.with("").status(line), 401);
+                continue;
+            }
+            "POST session/token" | "PUT session/password" => (false, true),
             "GET session" | "GET buckets" | "GET buckets/bucket" => (true, true),
             "POST tickets" | "POST shares" | "GET /s3/none" => (true, false),
             other => (false, other.starts_with("GET") || other == "POST policy-tests"),

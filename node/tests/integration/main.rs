@@ -52,6 +52,7 @@ mod secret_change;
 mod secrets;
 mod server;
 mod shrinking;
+mod sign_in;
 mod slow_slots;
 mod small_clusters;
 mod space;

@@ -276,6 +276,7 @@ mod slow {
         let mut store = Store::up();
         store.create("kept");
         (0..2).for_each(|key| store.put("kept", &key.to_string(), key));
+        let password = store.run("keepstone operator create ann --scope view").lines().next().unwrap().to_owned();
         store.run("keepstone backup create /mnt/backups");
         store.machines.stop("a1", "KILL");
         store.machines.run("a1", "rm -r /data/drive-*/raft /data/drive-*/slots/*");
@@ -286,7 +287,10 @@ mod slow {
         store.machines.refuses("a1", &store.line("keepstone group restore --backup /mnt/damaged"), "--empty=1");
 
         store.run(RESTORE);
+        assert!(store.run("keepstone policy confirm").contains("ann  view operator"));
         store.run("keepstone policy confirm --apply");
+        let console = crate::admin::port::Port::of(&store.run("keepstone console")).with("");
+        console.ok("POST session/password", serde_json::json!({ "name": "ann", "password": password }));
         let listed = store.machines.attempt("a1", &store.line("keepstone objects lost")).unwrap_err();
         assert!(listed.contains("0 on drives that are away, 2 whose data") && listed.contains("Do not delete"), "{listed}");
         assert!(!listed.contains("or delete them"), "{listed}");

@@ -7,6 +7,7 @@ pub(crate) mod admin_token;
 pub mod identity;
 pub mod imported_keys;
 pub mod oidc;
+pub(crate) mod operators;
 pub mod secret_keys;
 pub(crate) mod sessions;
 pub(crate) mod sts;

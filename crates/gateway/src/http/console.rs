@@ -36,14 +36,31 @@ const REQUEST_S: u64 = 3600;
 /// A gateway, as the admin port uses it.
 pub struct ConsoleEntry(pub(crate) Arc<Edge>);
 
-/// Stands for a key pair that was shown. It holds no secret, so whatever carries it must be authenticated.
+/// Stands for a key pair that was shown, or for a role that a sign-on gave. It holds no secret, so whatever carries it must be
+/// authenticated.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct KeyProof(Parent);
+pub struct KeyProof(pub(super) Proof);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(super) enum Proof {
+    Key(Parent),
+    Role(Box<RoleProof>),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct RoleProof {
+    /// `ROLE/SESSION`.
+    pub name: String,
+    pub grant: SessionGrant,
+    /// That of the sign-on.
+    pub voucher: String,
+}
 
 /// For whom a request is made. The admin port has authenticated it.
 pub enum ConsoleCaller {
     User(KeyProof),
-    /// An operator, as the root of `account`. `token` is the row of its stored token, if it has one.
+    /// An operator, as the root of `account`. `token` is its [voucher](crate::admin::is_vouched), if it has one.
     Operator {
         account: AccountId,
         token: Option<String>,
@@ -67,8 +84,24 @@ struct Signer {
 }
 
 impl KeyProof {
+    /// For a role it is `ROLE/SESSION`, which no access key can be.
     pub fn access_key(&self) -> &str {
-        &self.0.access_key
+        match &self.0 {
+            Proof::Key(parent) => &parent.access_key,
+            Proof::Role(role) => &role.name,
+        }
+    }
+
+    /// For a role: its name, and the end of its session in milliseconds since 1970.
+    pub fn role(&self) -> Option<(&str, u64)> {
+        let Proof::Role(role) = &self.0 else { return None };
+        Some((role.name.split_once('/')?.0, role.grant.expires_s * 1000))
+    }
+
+    /// For a role: the [voucher](crate::admin::is_vouched) of its sign-on.
+    pub fn voucher(&self) -> Option<&str> {
+        let Proof::Role(role) = &self.0 else { return None };
+        Some(&role.voucher)
     }
 }
 
@@ -80,12 +113,16 @@ impl ConsoleEntry {
             .present(access_key)
             .await?
             .filter(|(_, parent)| parent.fingerprint.ct_eq(&given).into())
-            .map(|(_, parent)| KeyProof(parent)))
+            .map(|(_, parent)| KeyProof(Proof::Key(parent))))
     }
 
     /// The holder of the key; `None` once that is rotated, disabled or removed, or its sessions are ended.
     pub async fn holder(&self, proof: &KeyProof) -> S3Result<Option<Arc<Caller>>> {
-        let Some(identity) = self.proved(proof).await? else { return Ok(None) };
+        let parent = match &proof.0 {
+            Proof::Key(parent) => parent,
+            Proof::Role(role) => return self.role_holder(role).await,
+        };
+        let Some(identity) = self.proved(parent).await? else { return Ok(None) };
         self.0.gate.identities.caller(identity.access_key(), None).await.map(Some)
     }
 
@@ -191,7 +228,12 @@ impl ConsoleEntry {
     async fn signer(&self, caller: &ConsoleCaller, lasts_s: u64) -> S3Result<Signer> {
         let now_s = wall_ms() / 1000;
         let (identity, token) = match caller {
-            ConsoleCaller::User(proof) => (self.proved(proof).await?.ok_or_else(error::access_denied)?, None),
+            ConsoleCaller::User(KeyProof(Proof::Key(parent))) => (self.proved(parent).await?.ok_or_else(error::access_denied)?, None),
+            ConsoleCaller::User(KeyProof(Proof::Role(role))) => {
+                let issued =
+                    self.keys().issue(&SessionGrant { expires_s: role.grant.expires_s.min(now_s + lasts_s), ..role.grant.clone() });
+                (Identity::new(&issued.access_key, &issued.secret_key), Some(issued.token))
+            }
             ConsoleCaller::Operator { account, token } => {
                 let origin = Origin::Operator(*account, token.clone());
                 let issued = self.keys().issue(&SessionGrant { origin, issued_s: now_s, expires_s: now_s + lasts_s, policy: None });
@@ -202,8 +244,8 @@ impl ConsoleEntry {
         Ok(Signer { identity, token, scope: format!("{date:.8}/{}/s3/aws4_request", self.0.gate.region), date })
     }
 
-    async fn proved(&self, proof: &KeyProof) -> S3Result<Option<Identity>> {
-        Ok(self.present(proof.access_key()).await?.filter(|(_, parent)| *parent == proof.0).map(|(identity, _)| identity))
+    async fn proved(&self, shown: &Parent) -> S3Result<Option<Identity>> {
+        Ok(self.present(&shown.access_key).await?.filter(|(_, parent)| parent == shown).map(|(identity, _)| identity))
     }
 
     /// The enabled, permanent identity with this access key.
@@ -224,7 +266,7 @@ impl ConsoleEntry {
         &self.0.gate.identities.sessions().expect("a started gateway has a root group").keys
     }
 
-    fn placement(&self) -> &placement::Client {
+    pub(super) fn placement(&self) -> &placement::Client {
         self.0.gate.identities.placement().expect("a started gateway has a root group")
     }
 }

@@ -5,9 +5,11 @@ mod classes;
 mod cluster;
 mod identities;
 mod integrations;
+mod operators;
 mod permissions;
 mod replication;
 mod sessions;
+pub(super) mod sign_ons;
 mod tenants;
 
 use super::call::{Call, Outcome, encoded};
@@ -61,8 +63,24 @@ const ARN: Schema = Object(&[("arn", Text)]);
 
 pub(super) const ROUTES: &[Route] = routes! {
     POST "/session" Public "Exchange a key pair for a session of 12 hours"
-        sessions::log_in(KEY_PAIR) -> Object(&[("token", Secret), ("expires_ms", COUNT)]);
+        sessions::log_in(KEY_PAIR) -> sessions::OPENED;
     GET "/session" Any "Describe the caller" sessions::get_session(NONE) -> sessions::SESSION;
+    DELETE "/session" Any "End the caller's session or console link" sessions::log_out(NONE) -> DONE;
+    POST "/session/token" View "Exchange the caller's stored token for a session of 12 hours"
+        sessions::log_in_with_token(NONE) -> sessions::OPENED;
+    POST "/session/password" Public "Exchange an operator's name and password for a session of 12 hours"
+        operators::log_in_with_password(&[("name", Text), ("password", Secret)]) -> sessions::OPENED;
+    PUT "/session/password" View "Change the caller's password. That ends its sessions, and returns a new one"
+        operators::change_password(&[("password", Secret), ("new_password", Secret)]) -> sessions::OPENED;
+    GET "/session/sign-ons" Public "The names of the sign-ons" sign_ons::name_sign_ons(NONE) -> Object(&[("names", TEXTS)]);
+    POST "/session/sign-ons/{sign_on}" Public "Begin a login at the provider, for the console at this URL"
+        sign_ons::begin_sign_on(&[("console", Text)]) -> Object(&[("url", Secret), ("attempt", Secret)]);
+    POST "/session/sign-ons/{sign_on}/code" Public "Exchange the provider's answer for the sessions that its user may choose from"
+        sign_ons::finish_sign_on(sign_ons::ANSWER) -> sign_ons::CHOICES;
+    GET "/operators" View "List the operators that have a password" operators::list_operators(PAGED) -> Page(operators::OPERATOR);
+    DELETE "/operators/{operator}" Admin "Remove an operator, and end its sessions" operators::remove_operator(NONE) -> DONE;
+    GET "/sign-ons" View "List the sign-ons" sign_ons::list_sign_ons(PAGED) -> Page(sign_ons::SIGN_ON);
+    DELETE "/sign-ons/{sign_on}" Admin "Remove a sign-on, and end its sessions" sign_ons::remove_sign_on(NONE) -> DONE;
     GET "/tokens" View "List the stored tokens" sessions::list_tokens(PAGED) -> Page(sessions::TOKEN);
     POST "/tokens" Admin "Create a token, which is shown only once"
         sessions::create_token(sessions::NEW_TOKEN) -> Object(&[("token", Secret)]);

@@ -2,26 +2,30 @@
 
 use crate::call::{Call, Done, Outcome, Page, done};
 use crate::fault::Fault;
-use crate::schema::Schema::{Object, OneOf, Text, Whole};
+use crate::schema::Schema::{Object, OneOf, Secret, Text, Whole};
 use crate::schema::{COUNT, Fields, Schema, TEXTS};
 use crate::session::{Claim, Credential, Rights};
 use crate::state::soon;
-use crate::{audit, objects};
+use crate::{audit, objects, sign_outs};
 use gateway::admin::AdminToken;
 use placement::accounts::{KeyOwner, User};
+use placement::roles::Role;
 use protocol::NodeId;
 use runtime::time::wall_ms;
 use serde::Serialize;
 use std::time::Duration;
 
-const SESSION_MS: u64 = 12 * 3_600_000;
-const SCOPE: (&str, Schema) = ("scope", OneOf(&["view", "admin"]));
+pub const OPENED: Schema = Object(&[("token", Secret), ("expires_ms", COUNT)]);
+pub const SCOPE: (&str, Schema) = ("scope", OneOf(&["view", "admin"]));
 pub const TOKEN: Fields = &[("name", Text), SCOPE, ("created_ms", COUNT), ("expires_ms?", COUNT)];
 pub const NEW_TOKEN: Fields = &[("name", Text), SCOPE, ("expires_s?", Whole(1, 36_500 * 86_400))];
 pub const SESSION: Schema = Object(&[
     ("scope", OneOf(&["user", "view", "admin"])),
     ("name", Text),
+    ("method", OneOf(&["link", "token", "key", "password", "sign-on"])),
+    ("sign_on?", Text),
     ("expires_ms?", COUNT),
+    ("now_ms", COUNT),
     ("node", COUNT),
     ("version", Text),
     ("region", Text),
@@ -29,6 +33,7 @@ pub const SESSION: Schema = Object(&[
     ("account?", Text),
     ("account_name?", Text),
     ("user?", Text),
+    ("role?", Text),
     ("policies?", TEXTS),
     ("keys?", TEXTS),
 ]);
@@ -43,7 +48,11 @@ pub struct OpenedSession {
 pub struct SessionAnswer {
     scope: &'static str,
     name: String,
+    method: &'static str,
+    sign_on: Option<String>,
     expires_ms: Option<u64>,
+    /// A browser's own clock may be wrong.
+    now_ms: u64,
     node: NodeId,
     version: &'static str,
     region: String,
@@ -53,7 +62,7 @@ pub struct SessionAnswer {
     holder: Option<KeyHolder>,
 }
 
-/// The owner of the access key that logged in.
+/// The owner of the access key that logged in, or the role that a sign-on gave.
 #[derive(Serialize)]
 struct KeyHolder {
     /// That key first, then the owner's other keys.
@@ -61,6 +70,7 @@ struct KeyHolder {
     account: String,
     account_name: Option<String>,
     user: Option<String>,
+    role: Option<String>,
     policies: Vec<String>,
 }
 
@@ -69,11 +79,17 @@ pub struct CreatedToken {
     token: String,
 }
 
+impl OpenedSession {
+    /// A session of 12 hours, or until `ends_ms` if its credential ends sooner.
+    pub fn new(call: &Call, credential: Credential, ends_ms: Option<u64>) -> OpenedSession {
+        let claim = Claim::begin(credential);
+        OpenedSession { token: claim.sign(&call.state), expires_ms: claim.expires_ms.min(ends_ms.unwrap_or(u64::MAX)) }
+    }
+}
+
 pub async fn log_in(call: &Call) -> Outcome<OpenedSession> {
     let (gateway, logins) = (call.state.gateway()?, &call.state.logins);
-    if !logins.admit(call.source, wall_ms()) {
-        return Err(Fault(http::StatusCode::TOO_MANY_REQUESTS, "too many logins from this address have failed: wait a minute".to_owned()));
-    }
+    logins.admit(call.source, wall_ms())?;
     let Some(proof) = gateway.log_in(call.text("access_key").trim(), call.text("secret_key").trim()).await? else {
         // Not the claimed key: it may be a secret in the wrong field.
         audit::log(audit::UNKNOWN, &call.source.to_string(), "login", "failed with 403");
@@ -81,8 +97,27 @@ pub async fn log_in(call: &Call) -> Outcome<OpenedSession> {
     };
     logins.forgive(call.source);
     audit::log(&format!("access key {}", proof.access_key()), &call.source.to_string(), "login", "done");
-    let claim = Claim { credential: Credential::Key(proof), expires_ms: wall_ms() + SESSION_MS, download: None };
-    Ok(OpenedSession { token: claim.sign(&call.state), expires_ms: claim.expires_ms })
+    Ok(OpenedSession::new(call, Credential::Key(proof), None))
+}
+
+/// A browser then keeps something that ends, in place of the token.
+pub async fn log_in_with_token(call: &Call) -> Outcome<OpenedSession> {
+    let session = call.session();
+    if session.id.is_some() {
+        return Err(Fault::invalid("a session cannot begin another: send a stored token"));
+    }
+    audit::log(&session.author(), &call.source.to_string(), "login", "done");
+    Ok(OpenedSession::new(call, session.credential.clone(), session.credential_ends_ms))
+}
+
+pub async fn log_out(call: &Call) -> Outcome<Done> {
+    let session = call.session();
+    let id = session.id.ok_or_else(|| Fault::invalid("a stored token is no session: `keepstone token remove` ends it"))?;
+    call.state.logins.admit_change(&session.author(), wall_ms())?;
+    let audited = audit::AuditedChange::begin(session.author(), call.source, "logout".to_owned());
+    let outcome = done(sign_outs::end(call.operator().placement(), &session.realm(), id).await);
+    audited.end(outcome.as_ref().map_or_else(|fault| fault.0, |_| http::StatusCode::OK));
+    outcome
 }
 
 pub async fn get_session(call: &Call) -> Outcome<SessionAnswer> {
@@ -90,7 +125,10 @@ pub async fn get_session(call: &Call) -> Outcome<SessionAnswer> {
     let mut answer = SessionAnswer {
         scope: session.scope(),
         name: session.name.clone(),
+        method: session.credential.method(),
+        sign_on: session.credential.sign_on().map(str::to_owned),
         expires_ms: session.expires_ms,
+        now_ms: wall_ms(),
         node: call.state.node,
         version: env!("CARGO_PKG_VERSION"),
         region: call.operator().founded().region.clone(),
@@ -102,12 +140,16 @@ pub async fn get_session(call: &Call) -> Outcome<SessionAnswer> {
         let owner = directory.get::<KeyOwner>(&session.name);
         let user = owner.as_ref().and_then(|owner| directory.get::<User>(&owner.user_row()?));
         let others = directory.all::<KeyOwner>().into_iter().filter(|(key, other)| Some(other) == owner.as_ref() && *key != session.name);
+        let role = session.credential.role().map(str::to_owned);
+        let of_role =
+            role.as_ref().and_then(|role| directory.get::<Role>(&Role::row_name(account, role))).map(|role| role.policies.clone());
         answer.holder = Some(KeyHolder {
-            keys: std::iter::once(session.name.clone()).chain(others.map(|(key, _)| key)).collect(),
+            keys: role.is_none().then(|| session.name.clone()).into_iter().chain(others.map(|(key, _)| key)).collect(),
             account: account.to_string(),
             account_name: directory.account(account).map(|account| account.name.clone()),
             user: owner.and_then(|owner| owner.user.clone()),
-            policies: user.map(|user| user.policies.clone()).unwrap_or_default(),
+            role,
+            policies: user.map(|user| user.policies.clone()).or(of_role).unwrap_or_default(),
         });
     }
     Ok(answer)

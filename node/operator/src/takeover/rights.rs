@@ -16,7 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The tables that are taken over, and those that mean something only in their own cluster, as do all that begin with `link-`.
 const KNOWN_TABLES: &str = "account admin-token backup import-source imported-secret incarnation key-mark key-owner lost-secret \
     missed-restore oidc oidc-token policy quota rate-limit remote remote-options ring role store-secret taken-bucket takeover target \
-    trust-binding upload-expiry user";
+    trust-binding upload-expiry user \
+    first-login operator sign-out";
 
 impl Planner<'_> {
     /// Decides which account here each of the backup's becomes. Fails if a name in `same_accounts` is not in both clusters.
@@ -262,6 +263,10 @@ impl Planner<'_> {
         let tokens = saved.directory.all::<gateway::admin::AdminToken>().len() as u64;
         if tokens > 0 {
             self.note(format!("not taken over: {}. `keepstone token create` makes new ones", count(tokens, "admin token")));
+        }
+        let logins = saved.directory.all::<gateway::admin::OperatorLogin>().len() as u64;
+        if logins > 0 {
+            self.note(format!("not taken over: {}. `keepstone operator create` makes new ones", count(logins, "operator login")));
         }
         let is_known = |table: &str| table.starts_with("link-") || KNOWN_TABLES.split(' ').any(|known| known == table);
         for table in saved.directory.tables().into_iter().filter(|table| !is_known(table)) {

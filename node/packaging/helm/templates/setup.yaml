@@ -30,7 +30,7 @@ data:
     [ -e /data/start ] || echo "The volume is empty. Waiting for the operator to found or join the cluster, or to replace the drive."
     until [ -e /data/start ]; do sleep 1; done
     # `fsGroup` can open secrets to the group.
-    chmod go= /data/*.secret /data/credentials.toml
+    chmod go= /data/*.secret /data/*.toml
     # The chart owns the marked lines of the node file. It writes only after a change, so that a full volume still starts.
     settings=$(printf %s "$S3_SETTINGS" | sed -e '/# from the chart$/d' -e '/^\[s3\]/r /dev/stdin' /data/node.toml)
     if [ "$settings" != "$(cat /data/node.toml)" ]; then

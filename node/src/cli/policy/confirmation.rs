@@ -1,7 +1,7 @@
 //! `keepstone policy confirm`: prints the permissions of a recovered root group, or puts them in force.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{ANSWER_WAIT, Failure, account, oidc, role, soon, token, user};
+use crate::cli::{ANSWER_WAIT, Failure, account, oidc, role, sign_on, soon, token, user};
 use clap::Args;
 use node::operator::{BucketPermissions, Operator};
 use node::overview::lasting;
@@ -40,6 +40,8 @@ impl Confirmation {
             role::print_all(&unconfirmed.roles);
             oidc::print_all(&unconfirmed.providers);
             token::print_all(&operator.tokens(soon()).await?);
+            crate::cli::operator::print_all(&operator.logins(soon()).await?);
+            sign_on::print_all(&operator.sign_ons(soon()).await?);
             for bucket in operator.buckets(ANSWER_WAIT).await? {
                 print_bucket(&bucket.name, operator.bucket_permissions(&bucket.name, soon()).await?);
             }

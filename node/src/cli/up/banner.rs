@@ -1,5 +1,6 @@
 //! What `keepstone up` prints once it serves S3: endpoint, keys, protection, and lines to paste.
 
+use crate::cli::first_login;
 use node::Node;
 use node::config::{Credentials, Website};
 use std::fmt::Write;
@@ -25,6 +26,7 @@ pub fn banner(
     node: &Node,
     console: Option<String>,
 ) -> String {
+    let operator = first_login::describe(&data.join(first_login::FILE));
     let (access, secret, region, data) = (&credentials.access_key, &credentials.secret_key, &bootstrap.region, data.display());
     let protection = match node.map_note().filter(|note| note.has_grown() || note.map.head.class.scheme != bootstrap.scheme) {
         Some(_) => "see `keepstone status`".to_owned(),
@@ -53,6 +55,7 @@ pub fn banner(
     if let Some(link) = console {
         let _ = writeln!(text, "  console               {link}");
         let _ = writeln!(text, "                        `keepstone console` prints a new link that logs in for an hour");
+        let _ = writeln!(text, "  operator              {operator}");
     }
     for drive in node.refused() {
         let _ = writeln!(text, "  REFUSED               {}: {}", drive.label, drive.reason);

@@ -92,7 +92,7 @@ impl<'a> Jwt<'a> {
 
     /// What the token proves at `now_s`: one identity for each of its audiences that the provider lists, at least one. `azp` counts as one.
     pub fn verify(&self, provider: &Provider, now_s: u64) -> Result<Vec<WebIdentity>, Rejection> {
-        let Claims { iss, sub, aud, exp, nbf } = &self.claims;
+        let Claims { iss, exp, nbf, .. } = &self.claims;
         if *iss != provider.issuer {
             return Err(Rejection::Issuer);
         }
@@ -106,6 +106,17 @@ impl<'a> Jwt<'a> {
         if nbf.is_some_and(|nbf| now_s as f64 + SKEW_S < nbf) {
             return Err(Rejection::Early);
         }
+        Some(self.identities(provider)).filter(|identities| !identities.is_empty()).ok_or(Rejection::Audience)
+    }
+
+    /// All claims. They count only once the token is verified.
+    pub(crate) fn claims(&self) -> &Value {
+        &self.payload
+    }
+
+    /// What [`Self::verify`] returns, for a token that has passed it.
+    pub(crate) fn identities(&self, provider: &Provider) -> Vec<WebIdentity> {
+        let Claims { iss, sub, aud, .. } = &self.claims;
         let named = match aud {
             Some(Audiences::One(audience)) => std::slice::from_ref(audience),
             Some(Audiences::Several(audiences)) => audiences,
@@ -114,8 +125,7 @@ impl<'a> Jwt<'a> {
         let is_named = |audience: &&String| named.contains(audience) || self.payload["azp"] == **audience;
         let identity =
             |audience: &String| WebIdentity { provider: Provider::name(iss).to_owned(), subject: sub.clone(), audience: audience.clone() };
-        let identities: Vec<WebIdentity> = provider.audiences.iter().filter(is_named).map(identity).collect();
-        if identities.is_empty() { Err(Rejection::Audience) } else { Ok(identities) }
+        provider.audiences.iter().filter(is_named).map(identity).collect()
     }
 
     /// The values of a claim as conditions see them, once the token is verified. `oaud` is AWS's name for `aud` as the token has it.

@@ -3,16 +3,20 @@
 //! Always holds: keys come only from the operator's file or URL, or from where its discovery document points. Nothing that a token names is
 //! fetched or trusted.
 
+mod code_flow;
 pub(crate) mod jwt;
 mod key_set;
 mod provider;
 mod refresh;
+mod sign_on;
 mod source;
 
+pub use code_flow::{CodeRequest, SignOnError};
 pub(crate) use jwt::{Jwt, Rejection};
 pub use key_set::{KEY_SET_BYTES_MAX, KeySet};
 pub use provider::Provider;
 pub(crate) use refresh::{Refresher, refresh_all};
+pub use sign_on::{OperatorRule, ProviderEndpoints, SignOn};
 pub use source::{KeySource, TokenFile};
 
 /// The longest issuer, subject, audience and key id.

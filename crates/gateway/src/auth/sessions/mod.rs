@@ -11,8 +11,8 @@ use access::{AccountId, Caller, Kind, Policy, Principal, Session};
 use placement::Directory;
 use s3s::{S3Result, s3_error};
 
-use crate::auth::admin_token::AdminToken;
 use crate::auth::oidc::Provider;
+use crate::auth::operators::is_vouched;
 use crate::auth::secret_keys::SecretKeys;
 pub(crate) use token::{AssumedRole, Origin, Parent, SessionGrant, SessionKeys, is_temporary};
 
@@ -45,7 +45,7 @@ impl Sessions {
                 (Caller::new(Principal::Root { account: AccountId::FIRST }, directory.cluster(), Vec::new()), None)
             }
             Origin::Key(parent) => (Caller::clone(&*directory.caller(&parent.access_key)?), None),
-            Origin::Operator(_, Some(token)) if AdminToken::valid(directory, token).is_none() => return None,
+            Origin::Operator(_, Some(voucher)) if !is_vouched(directory, voucher) => return None,
             Origin::Operator(account, _) => (Caller::new(Principal::Root { account: *account }, directory.cluster(), Vec::new()), None),
             Origin::Role(_, role) => (of_role(role)?, None),
             Origin::Web(web, mark, role) => {

@@ -48,7 +48,7 @@ pub(crate) enum Origin {
     Role(Parent, AssumedRole),
     /// By AssumeRoleWithWebIdentity. The mark is the provider's.
     Web(WebIdentity, SessionMark, AssumedRole),
-    /// By an operator in the console, as the account's root. It ends with the stored token of this row, if there is one.
+    /// By an operator in the console, as the account's root. It ends with the token or login of this voucher, if there is one.
     Operator(AccountId, Option<String>),
 }
 

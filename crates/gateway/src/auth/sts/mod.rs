@@ -5,6 +5,7 @@
 //! - A role that does not exist gets the same answer as one that does not trust the caller.
 
 mod answer;
+mod browser;
 mod call;
 mod signature;
 mod trust;
@@ -29,6 +30,7 @@ use crate::gate::query::Query;
 use crate::gate::signing::format_iso;
 use crate::gate::target::{Hosts, read_target};
 use answer::{Fault, elements, group};
+pub(crate) use browser::user_name;
 use call::{Call, ROLE_DURATION_S, RoleWish, Terms};
 use signature::CallSignature;
 use trust::Application;

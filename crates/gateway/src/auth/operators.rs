@@ -1,0 +1,107 @@
+//! The names and passwords of operators. The gateway knows them because links that an operator shared end with its login.
+//!
+//! ```text
+//! hash = PBKDF2-HMAC-SHA256(HMAC(key, password), salt, iterations), with key = HMAC(store secret, "keepstone passwords 1" | cluster id)
+//! ```
+//!
+//! Always holds: without the store secret, a row allows no guess at its password. No login is derived from an access key.
+
+use std::num::NonZeroU32;
+use std::ops::RangeInclusive;
+
+use placement::roles::SessionMark;
+use placement::{Directory, Row};
+use protocol::wire;
+use ring::pbkdf2::{self, PBKDF2_HMAC_SHA256};
+use serde::{Deserialize, Serialize};
+
+use super::admin_token::{AdminScope, AdminToken};
+use super::oidc::SignOn;
+use super::secret_keys::{SecretKeys, letters, mac};
+
+/// OWASP's advice for this function. A debug build does fewer, because its tests make hundreds of stores.
+const ITERATIONS: NonZeroU32 = NonZeroU32::new(if cfg!(debug_assertions) { 10_000 } else { 600_000 }).expect("it is not zero");
+const PASSWORD_CHARACTERS: RangeInclusive<usize> = 12..=256;
+
+/// An operator that signs in with a password. The row has its name. Needs level 8.
+#[derive(Clone, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct OperatorLogin {
+    pub scope: AdminScope,
+    /// Milliseconds since 1970.
+    pub password_set_ms: u64,
+    pub password: PasswordHash,
+    /// Drawn anew with each password.
+    mark: SessionMark,
+}
+
+/// What is stored of a password. Making or checking one takes a processor for a good part of a second.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct PasswordHash {
+    iterations: NonZeroU32,
+    salt: [u8; 16],
+    hash: [u8; 32],
+}
+
+impl Row for OperatorLogin {
+    const TABLE: &'static str = "operator";
+    const ROWS_MAX: usize = 1000;
+}
+
+impl OperatorLogin {
+    /// A login whose password is set now. No earlier session is valid for it.
+    pub fn new(scope: AdminScope, password: PasswordHash) -> OperatorLogin {
+        OperatorLogin { scope, password_set_ms: runtime::time::wall_ms(), password, mark: SessionMark::draw() }
+    }
+
+    /// What a session of the operator `name` carries: see [`is_vouched`].
+    pub fn voucher(&self, name: &str) -> String {
+        format!("{}/{name}/{}", OperatorLogin::TABLE, hex::encode(wire::encode(&self.mark)))
+    }
+}
+
+/// Whether the login that a session stems from is unchanged. `voucher` is that of an [`OperatorLogin`] or a [`SignOn`], or the name of
+/// an [`AdminToken`]'s row. It is no secret, so whatever carries it must be authenticated.
+pub fn is_vouched(directory: &Directory, voucher: &str) -> bool {
+    let mut parts = voucher.split('/');
+    let present = match (parts.next(), parts.next()) {
+        (Some(OperatorLogin::TABLE), Some(name)) => directory.get::<OperatorLogin>(name).map(|login| login.voucher(name)),
+        (Some(SignOn::TABLE), Some(name)) => directory.get::<SignOn>(name).and_then(|sign_on| sign_on.voucher(name, directory)),
+        _ => return AdminToken::valid(directory, voucher).is_some(),
+    };
+    present.is_some_and(|present| present == voucher)
+}
+
+impl PasswordHash {
+    /// A password of 120 random bits.
+    pub fn draw_password() -> String {
+        let mut random = [0; 15];
+        runtime::entropy::fill(&mut random);
+        letters(&random).to_ascii_lowercase()
+    }
+
+    /// Fails with the rule that `password` breaks. The text does not quote it.
+    pub fn new(keys: &SecretKeys, password: &str) -> Result<PasswordHash, &'static str> {
+        if !PASSWORD_CHARACTERS.contains(&password.chars().count()) || password.contains(char::is_control) {
+            return Err("a password has 12 to 256 characters, on one line");
+        }
+        let (mut salt, mut hash) = ([0; 16], [0; 32]);
+        runtime::entropy::fill(&mut salt);
+        pbkdf2::derive(PBKDF2_HMAC_SHA256, ITERATIONS, &salt, &keyed(keys, password), &mut hash);
+        Ok(PasswordHash { iterations: ITERATIONS, salt, hash })
+    }
+
+    /// Stands in for the hash of a name that does not exist. It takes as long to check, and no password fits.
+    pub fn of_nobody() -> PasswordHash {
+        PasswordHash { iterations: ITERATIONS, salt: [0; 16], hash: [0; 32] }
+    }
+
+    /// Whether it was made from `password`.
+    pub fn fits(&self, keys: &SecretKeys, password: &str) -> bool {
+        pbkdf2::verify(PBKDF2_HMAC_SHA256, self.iterations, &self.salt, &keyed(keys, password), &self.hash).is_ok()
+    }
+}
+
+fn keyed(keys: &SecretKeys, password: &str) -> [u8; 32] {
+    mac(&keys.derive(b"keepstone passwords 1"), &[password.as_bytes()])
+}

@@ -1,0 +1,85 @@
+//! The console's users that a provider has identified.
+//!
+//! Always holds: the proof of a role holds no rights. The role, the provider and the sign-on are looked up at each use.
+
+use std::sync::Arc;
+
+use access::Caller;
+use http::HeaderMap;
+use placement::Directory;
+use runtime::time::wall_ms;
+use s3s::S3Result;
+
+use super::admin_port::AdminClient;
+use super::console::{ConsoleEntry, KeyProof, Proof, RoleProof};
+use super::proxies;
+use crate::auth::admin_token::AdminScope;
+use crate::auth::identity::rights_unknown;
+use crate::auth::oidc::{CodeRequest, Jwt, SignOn, SignOnError};
+use crate::auth::operators::is_vouched;
+use crate::auth::sessions::{Origin, SessionGrant};
+use crate::auth::sts::{self, Circumstances, Sts};
+use crate::buckets::soon;
+
+/// A user whose ID token was verified.
+#[non_exhaustive]
+pub struct SignedOnUser {
+    /// For people. It proves nothing.
+    pub name: String,
+    /// The provider's lasting id of the user.
+    pub subject: String,
+    /// See [`is_vouched`].
+    pub voucher: String,
+    /// Set if a rule of the sign-on makes the user an operator.
+    pub scope: Option<AdminScope>,
+    /// One for each role that trusts the user, by name; at most 100.
+    pub roles: Vec<KeyProof>,
+}
+
+impl ConsoleEntry {
+    /// Verifies the ID token that the sign-on `name` of `directory` has fetched for `request`.
+    #[runtime::boxed]
+    pub async fn sign_on(
+        &self,
+        directory: &Directory,
+        name: &str,
+        request: &CodeRequest,
+        id_token: &str,
+        client: &AdminClient,
+        headers: &HeaderMap,
+    ) -> Result<SignedOnUser, SignOnError> {
+        let refused = |why: &str| SignOnError::Refused(why.to_owned());
+        let found = directory.get::<SignOn>(name).and_then(|row| Some((row.provider(directory)?, row.voucher(name, directory)?, row)));
+        let (provider, voucher, sign_on) = found.ok_or_else(|| refused("The sign-on or its provider was removed."))?;
+        let token = Jwt::parse(id_token).map_err(|rejection| refused(&rejection.to_string()))?;
+        self.0.sts.verify_id_token(self.placement(), directory, (&sign_on, &provider), &token).await?;
+        sign_on.check_claims(token.claims(), &request.nonce).map_err(refused)?;
+        let source = proxies::source(&self.0.trusted_proxies, client.peer.ip(), client.tls_version.is_some(), headers);
+        let circumstances = Circumstances { source, tls_version: client.tls_version, region: &self.0.gate.region };
+        let prove = |grant: SessionGrant| {
+            let Origin::Web(_, _, role) = &grant.origin else { unreachable!("a provider's token began it") };
+            let name = format!("{}/{}", role.name, role.session_name);
+            KeyProof(Proof::Role(Box::new(RoleProof { name, grant, voucher: voucher.clone() })))
+        };
+        let roles = Sts::trusting_roles(directory, (&sign_on, &provider), &token, headers, circumstances).into_iter().map(prove).collect();
+        let subject = token.claims()["sub"].as_str().unwrap_or_default().to_owned();
+        Ok(SignedOnUser { name: sts::user_name(token.claims()), subject, voucher, scope: sign_on.operator_scope(token.claims()), roles })
+    }
+
+    /// `None` once the session has expired, or its role, provider or sign-on has ended it.
+    pub(super) async fn role_holder(&self, proof: &RoleProof) -> S3Result<Option<Arc<Caller>>> {
+        let sessions = self.0.gate.identities.sessions().expect("a started gateway has a root group");
+        if proof.grant.check_expiry(wall_ms()).is_err() {
+            return Ok(None);
+        }
+        let find = |directory: Result<Arc<Directory>, placement::Error>| -> S3Result<Option<Arc<Caller>>> {
+            let directory = directory.and_then(|directory| directory.trusted().map(|()| directory)).map_err(rights_unknown)?;
+            Ok(sessions.caller(&proof.grant, &directory, "").filter(|_| is_vouched(&directory, &proof.voucher)).map(Arc::new))
+        };
+        match find(self.placement().directory(soon()).await)? {
+            // The node that began the session may have had a newer copy.
+            None => find(self.placement().directory_now(soon()).await),
+            found => Ok(found),
+        }
+    }
+}

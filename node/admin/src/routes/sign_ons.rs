@@ -1,0 +1,163 @@
+//! Routes for logins through an OpenID Connect provider. The browser keeps the signed attempt, so a node remembers nothing, and any node
+//! can finish what another has begun.
+//!
+//! Always holds: an ID token is taken only from the provider's token endpoint, never from a client. A code counts only at the redirect
+//! address of the sign-on that began its attempt.
+
+use super::sessions::{OpenedSession, SCOPE};
+use crate::audit;
+use crate::call::{Call, Done, Outcome, Page, done};
+use crate::fault::Fault;
+use crate::schema::Schema::{Flag, List, Object, OneOf, Secret, Text};
+use crate::schema::{COUNT, Fields, Schema, TEXTS};
+use crate::session::{self, Credential, Login, unchecked};
+use crate::state::{BRIEF_WAIT, soon};
+use gateway::admin::{Body, HttpResponse, SignedOnUser};
+use gateway::oidc::{CodeRequest, SignOn, SignOnError};
+use http::{HeaderValue, StatusCode, Uri, header};
+use node_operator::operator::ListedSignOn;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use placement::Directory;
+use runtime::time::{now, wall_ms};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// What the paths of [`SignOn::redirect_url`] begin with.
+pub const REDIRECTS: &str = "/sign-on/";
+const ATTEMPTS: &str = "keepstone sign-on attempts 1";
+const ATTEMPT_MS: u64 = 900_000;
+
+pub const ANSWER: Fields = &[("attempt", Secret), ("code", Secret), ("state", Secret), ("issuer?", Text)];
+const CHOICE: Fields = &[("scope", OneOf(&["user", "view", "admin"])), ("role?", Text), ("token", Secret), ("expires_ms", COUNT)];
+pub const CHOICES: Schema = Object(&[("sessions", List(&Object(CHOICE)))]);
+pub const SIGN_ON: Fields = &[
+    ("name", Text),
+    ("account", Text),
+    ("issuer", Text),
+    ("client_id", Text),
+    ("redirect_urls", TEXTS),
+    ("scopes", TEXTS),
+    ("operators", List(&Object(&[SCOPE, ("claim", Text), ("value", Text)]))),
+    ("usable", Flag),
+];
+
+#[derive(Serialize, Deserialize)]
+struct SignOnAttempt {
+    /// That of the sign-on, which it names.
+    voucher: String,
+    request: CodeRequest,
+    expires_ms: u64,
+}
+
+#[derive(Serialize)]
+pub struct SignOnNames {
+    names: Vec<String>,
+}
+
+#[derive(Serialize)]
+pub struct BegunSignOn {
+    url: String,
+    attempt: String,
+}
+
+#[derive(Serialize)]
+pub struct OfferedSessions {
+    sessions: Vec<OfferedSession>,
+}
+
+#[derive(Serialize)]
+struct OfferedSession {
+    scope: &'static str,
+    role: Option<String>,
+    #[serde(flatten)]
+    opened: OpenedSession,
+}
+
+pub async fn name_sign_ons(call: &Call) -> Outcome<SignOnNames> {
+    let directory = call.operator().placement().directory(now() + BRIEF_WAIT).await.map_err(unchecked)?;
+    let usable = directory.all::<SignOn>().into_iter().filter(|(_, sign_on)| sign_on.provider(&directory).is_some());
+    Ok(SignOnNames { names: usable.map(|(name, _)| name).collect() })
+}
+
+pub async fn begin_sign_on(call: &Call) -> Outcome<BegunSignOn> {
+    let ((_, sign_on, voucher), console) = (find(call).await?, call.text("console").trim_end_matches('/'));
+    if !sign_on.consoles.iter().any(|known| known == console) {
+        let advice = "open the console at its usual address, or add this one with `keepstone sign-on put --console-url`";
+        return Err(Fault::invalid(&format!("this sign-on is not set up for {console:.200}: {advice}")));
+    }
+    let (request, url) = sign_on.begin(SignOn::redirect_url(call.text("sign_on"), console));
+    let attempt = SignOnAttempt { voucher, request, expires_ms: wall_ms() + ATTEMPT_MS };
+    Ok(BegunSignOn { url, attempt: session::sign(&call.state, ATTEMPTS, &attempt) })
+}
+
+/// Answers the provider's redirect. It hands the query to the console's page in the fragment, which no server or log gets again.
+pub fn pass_answer(uri: &Uri) -> Option<HttpResponse> {
+    let name = uri.path().strip_prefix(REDIRECTS).filter(|name| !name.contains('/'))?;
+    let [name, answer] = [name, uri.query()?].map(|text| utf8_percent_encode(text, NON_ALPHANUMERIC));
+    let mut response = HttpResponse::new(Body::empty());
+    *response.status_mut() = StatusCode::SEE_OTHER;
+    response.headers_mut().insert(header::LOCATION, HeaderValue::try_from(format!("../#sign_on={name}&answer={answer}")).ok()?);
+    Some(response)
+}
+
+pub async fn finish_sign_on(call: &Call) -> Outcome<OfferedSessions> {
+    let source = call.source.to_string();
+    call.state.logins.admit(call.source, wall_ms())?;
+    let log_failure = |fault: &Fault| audit::log(audit::UNKNOWN, &source, "login", &format!("failed with {}", fault.0.as_u16()));
+    let SignedOnUser { name, subject, voucher, scope, roles, .. } = identify(call).await.inspect_err(log_failure)?;
+    let (author, mut sessions) = (session::signed_on_author(call.text("sign_on"), &name, &subject), Vec::new());
+    if let Some(scope) = scope {
+        let login = Credential::Login(Login { name: name.clone(), scope, voucher, subject: Some(subject) });
+        sessions.push(OfferedSession { scope: scope.name(), role: None, opened: OpenedSession::new(call, login, None) });
+    }
+    for proof in roles {
+        let (role, ends_ms) = proof.role().map(|(role, ends_ms)| (role.to_owned(), ends_ms)).unzip();
+        sessions.push(OfferedSession { scope: "user", role, opened: OpenedSession::new(call, Credential::Key(proof), ends_ms) });
+    }
+    if sessions.is_empty() {
+        audit::log(&author, &source, "login", "failed with 403");
+        return Err(Fault::forbidden(&format!("the provider knows you as {name}, but no role here trusts you. Ask the store's operator")));
+    }
+    call.state.logins.forgive(call.source);
+    let given = sessions.iter().map(|one| one.role.as_ref().map_or_else(|| format!("scope {}", one.scope), |role| format!("role {role}")));
+    audit::log(&author, &source, &format!("login gave {}", Vec::from_iter(given).join(", ")), "done");
+    Ok(OfferedSessions { sessions })
+}
+
+pub async fn list_sign_ons(call: &Call) -> Outcome<Page<ListedSignOn>> {
+    Ok(call.page(call.operator().sign_ons(soon()).await?, |row| row.name.clone()))
+}
+
+pub async fn remove_sign_on(call: &Call) -> Outcome<Done> {
+    done(call.operator().remove_sign_on(call.text("sign_on"), soon()).await)
+}
+
+async fn identify(call: &Call) -> Result<SignedOnUser, Fault> {
+    let (gateway, (directory, sign_on, voucher)) = (call.state.gateway()?, find(call).await?);
+    let attempt = session::open::<SignOnAttempt>(&call.state, ATTEMPTS, call.text("attempt"));
+    let attempt = attempt.filter(|attempt| attempt.voucher == voucher && wall_ms() < attempt.expires_ms);
+    let request = attempt.ok_or_else(|| Fault::forbidden("this attempt has expired, or began with another sign-on: sign in again"))?.request;
+    sign_on.check_redirect(&request, call.text("state"), call.optional("issuer"))?;
+    let provider = sign_on.provider(&directory).expect("it has a voucher");
+    let id_token = sign_on.fetch_id_token(&provider, call.operator().secret_keys(), &request, call.text("code")).await?;
+    Ok(gateway.sign_on(&directory, call.text("sign_on"), &request, &id_token, &call.client, &call.headers).await?)
+}
+
+/// The sign-on that the path names, and its voucher.
+async fn find(call: &Call) -> Result<(Arc<Directory>, Arc<SignOn>, String), Fault> {
+    // Concurrent callers share one query.
+    let (directory, name) = (call.operator().placement().directory_now(soon()).await.map_err(unchecked)?, call.text("sign_on"));
+    directory.trusted().map_err(unchecked)?;
+    let found = directory.get::<SignOn>(name).and_then(|sign_on| Some((sign_on.voucher(name, &directory)?, sign_on)));
+    let (voucher, sign_on) = found.ok_or_else(|| Fault::not_found("there is no such sign-on, or its provider was removed"))?;
+    Ok((directory, sign_on, voucher))
+}
+
+impl From<SignOnError> for Fault {
+    fn from(error: SignOnError) -> Fault {
+        match &error {
+            SignOnError::Refused(why) => Fault::forbidden(why),
+            _ => Fault::unavailable(&error.to_string()),
+        }
+    }
+}
