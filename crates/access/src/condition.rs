@@ -72,7 +72,12 @@ enum Operand {
 
 impl Condition {
     /// Reads the `Condition` of a statement whose principals include `providers`. All that it returns must hold.
-    pub(crate) fn parse_all(element: Element, variables: bool, providers: &[&str]) -> Result<Vec<Condition>, DocumentError> {
+    pub(crate) fn parse_all(
+        element: Element,
+        variables: bool,
+        providers: &[&str],
+        with_iam: bool,
+    ) -> Result<Vec<Condition>, DocumentError> {
         let mut conditions = Vec::new();
         for (name, keys) in element.into_fields("Condition")? {
             let operator = Operator::parse(&name).ok_or_else(|| DocumentError::quoting("Invalid Condition type", &name))?;
@@ -82,7 +87,9 @@ impl Condition {
                         .ok_or_else(|| DocumentError::quoting(&format!("Invalid value for {name}"), text))
                 };
                 let operands = values.into_texts(&key)?.iter().map(operand).collect::<Result<_, _>>()?;
-                conditions.push(Condition { operator, key: Key::parse_with_claims(&key, providers)?, operands });
+                let is_policy_arn = with_iam && key.eq_ignore_ascii_case("iam:PolicyARN");
+                let key = if is_policy_arn { Key::PolicyArn } else { Key::parse_with_claims(&key, providers)? };
+                conditions.push(Condition { operator, key, operands });
             }
         }
         Ok(conditions)

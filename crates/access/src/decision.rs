@@ -131,7 +131,7 @@ pub fn decide_trust<'a>(caller: &'a Caller, ask: &Ask<'_>, trust: &'a Policy) ->
 /// `Ok` allows.
 type Verdict<'a> = Result<Reason<'a>, Reason<'a>>;
 
-fn conclude<'a>(
+pub(crate) fn conclude<'a>(
     caller: &'a Caller,
     inquiry: &Inquiry<'_>,
     of_resource: Option<&'a Policy>,
@@ -150,7 +150,7 @@ fn conclude<'a>(
 }
 
 /// Whether the caller's own account lets the caller do it.
-fn consent_of_account<'a>(caller: &'a Caller, inquiry: &Inquiry<'_>) -> Option<Reason<'a>> {
+pub(crate) fn consent_of_account<'a>(caller: &'a Caller, inquiry: &Inquiry<'_>) -> Option<Reason<'a>> {
     match caller.principal {
         Principal::Anonymous => None,
         Principal::Root { .. } => Some(Reason::Owner),

@@ -8,6 +8,7 @@ use time::format_description::well_known::Rfc3339;
 
 use crate::account::AccountId;
 use crate::action::Action;
+use crate::iam_action::IamAction;
 use crate::key::{Key, RequestKey, Values};
 use crate::principal::{Principal, Requester};
 use crate::resource::Resource;
@@ -78,6 +79,16 @@ impl Budget {
     }
 }
 
+/// What a call of the IAM API asks for.
+#[derive(Clone, Copy)]
+pub(crate) struct IamTarget<'a> {
+    pub action: IamAction,
+    /// The last two parts of the resource's ARN.
+    pub owner: &'a str,
+    pub path: &'a str,
+    pub policy_arn: Option<&'a str>,
+}
+
 pub(crate) struct Inquiry<'a> {
     pub requester: Requester<'a>,
     pub ask: Ask<'a>,
@@ -86,6 +97,8 @@ pub(crate) struct Inquiry<'a> {
     pub looked_at_object: Cell<bool>,
     /// The resource stands for all objects whose path begins with its own.
     pub is_of_prefix: bool,
+    /// If set, it takes the place of the action and the resource in `ask`.
+    pub iam: Option<IamTarget<'a>>,
     resource_account: Option<AccountId>,
     tags: &'a [(String, String)],
     path: OnceCell<String>,
@@ -99,6 +112,7 @@ impl<'a> Inquiry<'a> {
             budget: Budget::full(),
             looked_at_object: Cell::new(false),
             is_of_prefix: false,
+            iam: None,
             resource_account,
             tags,
             path: OnceCell::new(),
@@ -106,7 +120,7 @@ impl<'a> Inquiry<'a> {
     }
 
     pub(crate) fn resource_path(&self) -> &str {
-        self.path.get_or_init(|| self.ask.resource.path())
+        self.path.get_or_init(|| self.iam.map_or_else(|| self.ask.resource.path(), |iam| iam.path.to_owned()))
     }
 
     /// `None` if the work is used up, or the objects of a prefix may differ in it.
@@ -148,7 +162,8 @@ impl<'a> Inquiry<'a> {
                 self.looked_at_object.set(true);
                 self.tags.iter().find(|(name, _)| name == tag).map(|(_, value)| value.into())
             }
-            (Key::UserName | Key::Claim { .. } | Key::ExistingTag(_) | Key::Origin | Key::Absent, _) => None,
+            (Key::PolicyArn, _) => self.iam.and_then(|iam| iam.policy_arn).map(Cow::from),
+            (Key::UserName | Key::PrincipalTag | Key::Claim { .. } | Key::ExistingTag(_) | Key::Origin | Key::Absent, _) => None,
         };
         value.into_iter().collect()
     }

@@ -86,6 +86,10 @@ pub(crate) enum Key {
         name: String,
     },
     ExistingTag(String),
+    /// `iam:PolicyARN`. Only a policy that may allow IAM actions can name it.
+    PolicyArn,
+    /// It never has a value, whatever tags the caller has.
+    PrincipalTag,
     /// Says where in AWS a request comes from. It never has a value, and a fixed one makes a policy not public.
     Origin,
     /// Belongs to another feature of AWS that no request here uses.
@@ -161,7 +165,7 @@ impl Key {
             match family.to_ascii_lowercase().as_str() {
                 "s3:existingobjecttag" => return Some(Key::ExistingTag(tag.to_owned())),
                 "s3:requestobjecttag" => return Some(Key::Request(RequestKey::RequestTag(tag.to_owned()))),
-                "aws:principaltag" => return Some(Key::Absent),
+                "aws:principaltag" => return Some(Key::PrincipalTag),
                 _ => {}
             }
         }

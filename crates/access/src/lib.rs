@@ -11,6 +11,8 @@ mod condition;
 mod decision;
 mod document;
 mod equivalents;
+mod iam;
+mod iam_action;
 mod incarnation;
 mod inquiry;
 mod issuer;
@@ -34,6 +36,8 @@ pub use document::{
     TRUST_POLICY_BYTES_MAX,
 };
 pub use equivalents::decide_with_versioning;
+pub use iam::{IamAsk, decide_iam};
+pub use iam_action::IamAction;
 pub use incarnation::{Incarnation, mark_removed};
 pub use inquiry::Ask;
 pub use issuer::OpenTrust;
@@ -41,6 +45,6 @@ pub use key::{GivenValues, RequestKey, Values};
 pub use network::Network;
 pub use policy::{Citation, Policy};
 pub use principal::{NamedPrincipal, Principal, WebIdentity};
-pub use ready_made::{bucket_of_ready_made, ready_made};
+pub use ready_made::{IAM_READY_MADE, bucket_of_ready_made, ready_made};
 pub use resource::Resource;
 pub use suggestion::suggest_action;

@@ -140,6 +140,10 @@ impl Pattern {
         Truth::of(inquiry.budget.spend(filled.text_bytes()).and_then(|()| test(&filled)))
     }
 
+    pub(crate) fn slashes(&self) -> usize {
+        self.0.iter().map(|piece| if let Piece::Text(text) = piece { text.matches('/').count() } else { 0 }).sum()
+    }
+
     fn text_bytes(&self) -> usize {
         self.0.iter().map(|piece| if let Piece::Text(text) = piece { text.len() } else { 0 }).sum()
     }

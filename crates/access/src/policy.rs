@@ -22,7 +22,18 @@ pub struct Policy {
 
 impl Policy {
     /// Compiles `text`. Fails if it is too long for its kind, or has an element, action, operator, key or value that cannot be judged.
+    /// It allows no IAM action.
     pub fn parse(kind: Kind<'_>, text: &str) -> Result<Policy, DocumentError> {
+        Policy::compile(kind, text, false)
+    }
+
+    /// As [`Policy::parse`] for [`Kind::Identity`], but `*`, `NotAction` and `iam:` cover the IAM actions too. Only for a document whose
+    /// author knew that: one that came through the IAM API.
+    pub fn parse_with_iam(text: &str) -> Result<Policy, DocumentError> {
+        Policy::compile(Kind::Identity, text, true)
+    }
+
+    fn compile(kind: Kind<'_>, text: &str, with_iam: bool) -> Result<Policy, DocumentError> {
         let mut fields = Element::parse(kind, text)?.into_fields("Policy")?;
         let variables = match take_text(&mut fields, "Version")?.as_deref() {
             Some("2012-10-17") => true,
@@ -36,7 +47,7 @@ impl Policy {
         let statements = listed
             .into_iter()
             .zip(1..)
-            .map(|(element, number)| Statement::parse(kind, element, number, variables))
+            .map(|(element, number)| Statement::parse(kind, element, number, variables, with_iam))
             .collect::<Result<Vec<_>, _>>()?;
         if let Some(sid) = repeated_sid(&statements).filter(|_| !matches!(kind, Kind::Bucket(_))) {
             return Err(DocumentError::quoting("Statement IDs in a single policy must be unique", sid));

@@ -2,8 +2,12 @@
 
 use serde_json::{Value, json};
 
-/// The document of `full`, `read-write`, `read-only`, or `bucket:NAME`, which may end in `:read-write`, `:read-only` or `:replica`; else
-/// `None`.
+/// The ready-made policies that came with the IAM API, at cluster level 8. They are compiled
+/// [with its actions](crate::Policy::parse_with_iam). A stored policy may have one of these names, and then takes precedence.
+pub const IAM_READY_MADE: [&str; 4] = ["AmazonS3FullAccess", "AmazonS3ReadOnlyAccess", "IAMFullAccess", "iam-admin"];
+
+/// The document of `full`, `read-write`, `read-only`, one of [`IAM_READY_MADE`], or `bucket:NAME`, which may end in `:read-write`,
+/// `:read-only` or `:replica`; else `None`.
 pub fn ready_made(name: &str) -> Option<String> {
     let allow = |actions: &[&str], resources: Value| json!({ "Effect": "Allow", "Action": actions, "Resource": resources });
     let read = ["s3:Get*", "s3:List*"];
@@ -16,7 +20,9 @@ pub fn ready_made(name: &str) -> Option<String> {
     };
     let statements = match name.split(':').collect::<Vec<_>>()[..] {
         ["full"] => vec![allow(&["*"], json!("*"))],
-        ["read-only"] => vec![allow(&read, json!("*"))],
+        ["iam-admin" | "IAMFullAccess"] => vec![allow(&["iam:*"], json!("*"))],
+        ["AmazonS3FullAccess"] => vec![allow(&["s3:*"], json!("*"))],
+        ["read-only" | "AmazonS3ReadOnlyAccess"] => vec![allow(&read, json!("*"))],
         ["read-write"] => {
             vec![allow(&read, json!("*")), allow(&[&["s3:CreateBucket"][..], &write].concat(), json!("*")), harmless_acls(json!("*"))]
         }

@@ -8,6 +8,7 @@ use crate::account::{AccountId, CanonicalId};
 use crate::action::{Action, ActionSet, NEVER_ASKED, Target};
 use crate::condition::Condition;
 use crate::document::{DocumentError, Element, Fields, Kind, refuse_rest, take_text};
+use crate::iam_action::IamActionSet;
 use crate::inquiry::{Inquiry, Truth};
 use crate::issuer;
 use crate::key::Key;
@@ -31,6 +32,7 @@ pub(crate) struct Statement {
     /// See [`Policy::bound_at`](crate::Policy::bound_at).
     pub bound: u64,
     actions: ActionSet,
+    iam_actions: IamActionSet,
     /// `None`: whoever holds the policy.
     principals: Option<Negatable<Vec<PrincipalPattern>>>,
     /// `None`: whatever holds the policy.
@@ -54,21 +56,34 @@ impl Statement {
             guards_versions: false,
             bound: 0,
             actions,
+            iam_actions: IamActionSet::ALL,
             principals: None,
             resources: None,
             conditions: Vec::new(),
         }
     }
 
-    /// Errors name the statement by its `number` and its `Sid`.
-    pub(crate) fn parse(kind: Kind<'_>, element: Element, number: usize, variables: bool) -> Result<Statement, DocumentError> {
+    /// Errors name the statement by its `number` and its `Sid`. `with_iam`: it may allow IAM actions.
+    pub(crate) fn parse(
+        kind: Kind<'_>,
+        element: Element,
+        number: usize,
+        variables: bool,
+        with_iam: bool,
+    ) -> Result<Statement, DocumentError> {
         let unnamed = |error: DocumentError| error.in_statement(number, None);
         let mut fields = element.into_fields("Statement").map_err(unnamed)?;
         let sid = take_text(&mut fields, "Sid").map_err(unnamed)?.filter(|sid| !sid.is_empty());
-        Statement::of_fields(kind, sid.clone(), fields, variables).map_err(|error| error.in_statement(number, sid.as_deref()))
+        Statement::of_fields(kind, sid.clone(), fields, variables, with_iam).map_err(|error| error.in_statement(number, sid.as_deref()))
     }
 
-    fn of_fields(kind: Kind<'_>, sid: Option<String>, mut fields: Fields, variables: bool) -> Result<Statement, DocumentError> {
+    fn of_fields(
+        kind: Kind<'_>,
+        sid: Option<String>,
+        mut fields: Fields,
+        variables: bool,
+        with_iam: bool,
+    ) -> Result<Statement, DocumentError> {
         let denies = match take_text(&mut fields, "Effect")?.as_deref() {
             Some("Allow") => false,
             Some("Deny") => true,
@@ -79,10 +94,13 @@ impl Statement {
         let is_personal = matches!(kind, Kind::Identity | Kind::Session);
         let may_be_foreign = |negated: bool| is_personal && denies == negated;
 
-        let actions = take(&mut fields, "Action", |element, negated| parse_actions(kind, element, is_personal && (negated || !denies)))?;
-        let lists = |action| !actions.negated && actions.listed.contains(action);
+        let parse_actions = |element: Element, negated: bool| parse_actions(kind, element, is_personal && (negated || !denies), with_iam);
+        let Negatable { listed: (actions, iam_actions), negated } = take(&mut fields, "Action", parse_actions)?;
+        let lists = |action| !negated && actions.contains(action);
         let guards_versions = denies && lists(Action::DeleteObjectVersion) && !lists(Action::DeleteObject);
-        let actions = if actions.negated { actions.listed.complement() } else { actions.listed };
+        let (actions, iam_actions) = if negated { (actions.complement(), iam_actions.complement()) } else { (actions, iam_actions) };
+        // The Allow of a session policy grants nothing by itself.
+        let iam_actions = if denies || with_iam || kind == Kind::Session { iam_actions } else { IamActionSet::default() };
         let principals =
             (!is_personal).then(|| take(&mut fields, "Principal", |element, _| PrincipalPattern::parse_all(kind, element))).transpose()?;
         let parse_resources = |element: Element, negated| {
@@ -93,16 +111,34 @@ impl Statement {
                 .collect()
         };
         let resources = (kind != Kind::Trust).then(|| take(&mut fields, "Resource", parse_resources)).transpose()?;
-        let (actions, conditions) =
-            match fields.remove("Condition").map(|element| Condition::parse_all(element, variables, &providers(&principals))).transpose() {
-                Ok(conditions) => (actions, conditions.unwrap_or_default()),
-                Err(error) if actions.validated().next().is_some() => return Err(error),
-                // A statement about other services alone has their keys. As it cannot be judged, a Deny applies and an Allow does not.
-                Err(_) => (if denies { actions } else { ActionSet::default() }, Vec::new()),
-            };
+        let conditions =
+            fields.remove("Condition").map(|element| Condition::parse_all(element, variables, &providers(&principals), with_iam));
+        let (actions, iam_actions, conditions) = match conditions.transpose() {
+            Ok(conditions) => (actions, iam_actions, conditions.unwrap_or_default()),
+            Err(error) if actions.validated().next().is_some() || (with_iam && !iam_actions.is_empty()) => return Err(error),
+            // A statement about other services alone has their keys. As it cannot be judged, a Deny applies and an Allow does not.
+            Err(_) if denies => (actions, iam_actions, Vec::new()),
+            Err(_) => (ActionSet::default(), IamActionSet::default(), Vec::new()),
+        };
         refuse_rest(&fields)?;
-        let statement = Statement { sid, denies, guards_versions, bound: 0, actions, principals, resources, conditions };
+        let statement = Statement { sid, denies, guards_versions, bound: 0, actions, iam_actions, principals, resources, conditions };
+        if with_iam {
+            statement.check_for_iam()?;
+        }
         statement.check(kind).map(|()| statement)
+    }
+
+    /// Refuses what seems to depend on the tags or the path that the IAM API gives a user or role. Neither takes part in a decision.
+    fn check_for_iam(&self) -> Result<(), DocumentError> {
+        if self.keys().any(|key| *key == Key::PrincipalTag) {
+            return Err(DocumentError::new("aws:PrincipalTag is not supported: use a group, or aws:username"));
+        }
+        let restricting = self.resources.iter().filter(|resources| resources.negated != self.denies);
+        let has_path = |arn: &ResourcePattern| !arn.names_s3 && arn.role_accounts.is_some() && arn.path.slashes() > 1;
+        if restricting.flat_map(|resources| &resources.listed).any(has_path) {
+            return Err(DocumentError::new("The ARNs of users, groups, roles and policies have no path here: leave it out"));
+        }
+        Ok(())
     }
 
     /// Refuses elements that are valid alone and make no sense together.
@@ -129,7 +165,8 @@ impl Statement {
 
     /// Whether the statement applies, and names the caller at least as closely as `naming`.
     pub(crate) fn applies(&self, inquiry: &Inquiry<'_>, naming: Naming) -> bool {
-        if !self.actions.contains(inquiry.ask.action) || self.naming(inquiry) < naming {
+        let has_action = inquiry.iam.map_or(self.actions.contains(inquiry.ask.action), |iam| self.iam_actions.contains(iam.action));
+        if !has_action || self.naming(inquiry) < naming {
             return false;
         }
         let resource = self.resources.iter().map(|Negatable { listed, negated }| {
@@ -198,8 +235,13 @@ impl Statement {
     }
 
     pub(crate) fn reads_object_tags(&self) -> bool {
+        self.keys().any(|key| matches!(key, Key::ExistingTag(_)))
+    }
+
+    /// Those of its conditions and its variables.
+    fn keys(&self) -> impl Iterator<Item = &Key> {
         let in_resources = self.resources.iter().flat_map(|resources| &resources.listed).flat_map(|pattern| pattern.path.keys());
-        self.conditions.iter().flat_map(Condition::keys).chain(in_resources).any(|key| matches!(key, Key::ExistingTag(_)))
+        self.conditions.iter().flat_map(Condition::keys).chain(in_resources)
     }
 }
 
@@ -224,10 +266,20 @@ fn take<T>(
     Ok(Negatable { listed: parse(element, negated)?, negated })
 }
 
-fn parse_actions(kind: Kind<'_>, element: Element, may_be_foreign: bool) -> Result<ActionSet, DocumentError> {
-    let mut actions = ActionSet::default();
+fn parse_actions(
+    kind: Kind<'_>,
+    element: Element,
+    may_be_foreign: bool,
+    with_iam: bool,
+) -> Result<(ActionSet, IamActionSet), DocumentError> {
+    let (mut actions, mut iam_actions) = (ActionSet::default(), IamActionSet::default());
     for written in element.into_texts("Action")? {
         let name = written.to_ascii_lowercase();
+        if name == "*" {
+            iam_actions = IamActionSet::ALL;
+        } else if name.strip_prefix("iam:").is_some_and(|glob| iam_actions.insert_matching(glob)) && with_iam {
+            continue;
+        }
         let belongs = match (name.split_once(':'), kind) {
             (None, _) => name == "*",
             (Some(("s3", _)), _) => kind != Kind::Trust,
@@ -246,14 +298,14 @@ fn parse_actions(kind: Kind<'_>, element: Element, may_be_foreign: bool) -> Resu
         }
         named.filter_map(|(_, action)| *action).for_each(|action| actions.insert(action));
     }
-    Ok(actions)
+    Ok((actions, iam_actions))
 }
 
 /// One entry of `Resource` or `NotResource`. The parts of its ARN that are the same for every request are matched once.
 #[derive(Clone, Debug)]
 struct ResourcePattern {
     names_s3: bool,
-    /// The accounts whose roles it names, if it names roles.
+    /// The accounts whose roles, users, groups and policies it names, if it is of the service `iam`.
     role_accounts: Option<Pattern>,
     path: Pattern,
 }
@@ -283,9 +335,11 @@ impl ResourcePattern {
     }
 
     fn names(&self, inquiry: &Inquiry<'_>, negated: bool) -> Truth {
-        let is_of_kind = match inquiry.ask.resource {
-            Resource::Role(account, _) => self.role_accounts.as_ref().is_some_and(|accounts| accounts.matches_name(&account.to_string())),
-            Resource::All | Resource::Bucket(_) | Resource::Object(..) => self.names_s3,
+        let is_of = |owner: &str| self.role_accounts.as_ref().is_some_and(|accounts| accounts.matches_name(owner));
+        let is_of_kind = match (inquiry.iam, inquiry.ask.resource) {
+            (Some(iam), _) => is_of(iam.owner),
+            (None, Resource::Role(account, _)) => is_of(&account.to_string()),
+            (None, Resource::All | Resource::Bucket(_) | Resource::Object(..)) => self.names_s3,
         };
         if is_of_kind && inquiry.is_of_prefix {
             self.path.judge(inquiry, negated, |path| path.matches_all_with(inquiry.resource_path(), &inquiry.budget))

@@ -4,6 +4,7 @@
 //! are bounded, and [`Client::watch`] keeps them fresh. While the root is unreachable, stale entries are served. That is safe, because
 //! every action based on them is fenced. Identities and permissions are the exception: they expire.
 
+pub(crate) mod account_edits;
 mod bucket_settings;
 mod bucket_views;
 pub(crate) mod cache;

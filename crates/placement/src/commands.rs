@@ -186,6 +186,10 @@ pub enum Command {
     ResizeMap { version: u64, resizing: Resizing, edit: Option<MapEdit> },
     /// The voter `leaves` of a group that has too many is to leave, under a new attempt. It ends as a replacement does.
     BeginDismiss { group: GroupId, leaves: ReplicaId },
+    /// `SetIdentityEnabled` and `Edit` at once.
+    SwitchKey { access_key: String, enabled: bool, writes: Writes },
+    /// `RemoveIdentity`, but its user stays. `StaleAttempt` unless the directory was last edited at `seen`.
+    WithdrawKey { access_key: String, seen: u64 },
 }
 
 impl Command {
@@ -221,6 +225,7 @@ impl Command {
             Command::Announce { .. } => VERSION_9,
             Command::SuspendPermissions => VERSION_10,
             Command::ResizeMap { .. } | Command::BeginDismiss { .. } => VERSION_10,
+            Command::SwitchKey { .. } | Command::WithdrawKey { .. } => VERSION_10,
             _ => 1,
         }
     }

@@ -3,9 +3,12 @@
 //! Always holds: a [`Directory`] is the state of all tables at one moment. An [`Edit`] is applied only if no table changed since the
 //! directory that it was made from. So whoever edits can check any rule across tables, and a new table needs no new command.
 
+mod account_limits;
 pub mod accounts;
 pub mod backups;
 pub(crate) mod binding;
+mod entities;
+pub mod iam;
 pub mod imported_keys;
 pub(crate) mod key_ring;
 pub mod roles;
@@ -81,8 +84,10 @@ pub struct Directory {
 pub(crate) struct LoadedRow {
     pub stored: StoredRow,
     decoded: OnceLock<Option<Arc<dyn Any + Send + Sync>>>,
-    /// Used by the table of policies alone.
+    /// Used by the tables of policies alone.
     pub compiled: OnceLock<Arc<Policy>>,
+    /// The inline policies of a profile, by name.
+    pub inline: OnceLock<BTreeMap<String, Arc<Policy>>>,
 }
 
 /// Changes to several rows, which take effect together or not at all.
@@ -121,7 +126,8 @@ impl Directory {
         self.table(R::TABLE).filter_map(|(name, row)| Some((name.to_owned(), row.decode()?))).collect()
     }
 
-    fn table(&self, table: &str) -> impl Iterator<Item = (&str, &LoadedRow)> {
+    /// `table` may go on with `/ACCOUNT`, for the rows of that account.
+    fn table<'a>(&'a self, table: &str) -> impl Iterator<Item = (&'a str, &'a LoadedRow)> + use<'a> {
         let start = table.len() + 1;
         self.rows.range(format!("{table}/")..format!("{table}0")).map(move |(key, row)| (&key[start..], &**row))
     }
@@ -129,7 +135,7 @@ impl Directory {
 
 impl LoadedRow {
     pub fn new(stored: StoredRow) -> Arc<LoadedRow> {
-        Arc::new(LoadedRow { stored, decoded: OnceLock::new(), compiled: OnceLock::new() })
+        Arc::new(LoadedRow { stored, decoded: OnceLock::new(), compiled: OnceLock::new(), inline: OnceLock::new() })
     }
 
     pub fn decode<R: Row>(&self) -> Option<Arc<R>> {

@@ -15,6 +15,7 @@ mod soft_state;
 
 pub use client::Client;
 pub use client::IDENTITY_AGE_MAX;
+pub use client::account_edits::KeyChange;
 pub use directory::accounts::{Account, Holder};
 pub use directory::key_ring::RingKey;
 pub use directory::upload_expiry::UploadExpiry;
@@ -38,7 +39,7 @@ pub use soft_state::reach::Reachability;
 pub use soft_state::rebuild_delays::RebuildDelays;
 
 // These modules are public at the root of the crate, whichever folder holds them.
-pub use directory::{accounts, backups, imported_keys, roles, tenants};
+pub use directory::{accounts, backups, iam, imported_keys, roles, tenants};
 pub use messages::{movement, relocation, tally};
 pub use policy::{allocator, durability, replicas, scheme_choice, stand_in};
 pub use rows::{recoveries, replication};

@@ -213,6 +213,8 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::SuspendPermissions => owners::set_unconfirmed(rows, true),
         Command::Edit(writes) => owners::edit(rows, counters, writes),
         Command::IssueKey { access_key, name, salt, writes } => owners::issue_key(rows, counters, access_key, name, salt, writes),
+        Command::SwitchKey { access_key, enabled, writes } => owners::switch_key(rows, counters, &access_key, enabled, writes),
+        Command::WithdrawKey { access_key, seen } => owners::withdraw_key(rows, counters, &access_key, seen),
         Command::ImportKey { access_key, name, salt, enabled, writes } => {
             owners::import_key(rows, counters, identities::imported(rows, access_key, name, salt, enabled)?, writes)
         }

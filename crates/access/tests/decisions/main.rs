@@ -3,6 +3,7 @@
 //! The tables are model-labelled. Each group names the page of AWS's documentation that has its rule; none was recorded from AWS.
 
 mod callers;
+mod iam;
 mod issuers;
 
 use access::*;

@@ -5,8 +5,9 @@ use super::Client;
 use crate::Error;
 use crate::commands::{Command, Reply, applied_somehow};
 use crate::directory::accounts::{Account, FULL, Holder, KeyOwner, StoredPolicy, User};
+use crate::directory::iam::{AccountPolicy, Attachment, Entity, EntityKind, Profile, UserGroup};
 use crate::directory::imported_keys::ImportedKey;
-use crate::directory::roles::{KeyMark, Role, SessionMark};
+use crate::directory::roles::{KeyMark, SessionMark};
 use crate::directory::tenants::{Quota, RateLimit};
 use crate::directory::{Directory, Edit, Row};
 use crate::level::{LEVEL_6, LEVEL_8};
@@ -47,7 +48,7 @@ impl Client {
         .await
     }
 
-    /// Remove an account that has no bucket, no key and no other row, together with its users.
+    /// Remove an account that has no bucket, no key and no other row, together with its users, groups and policies.
     #[runtime::boxed]
     pub async fn remove_account(&self, id: AccountId, deadline: Instant) -> Result<(), Error> {
         self.edit(deadline, |directory, edit| {
@@ -58,12 +59,13 @@ impl Client {
                 return refuse(format!("the account has the access key {access_key}: remove its buckets, and then its access keys"));
             }
             let own = format!("{id}/");
-            let mut rows = directory.rows.keys().filter_map(|key| key.split_once('/')).filter(|(table, _)| *table != User::TABLE);
+            let goes_along = [User::TABLE, UserGroup::TABLE, AccountPolicy::TABLE, Profile::TABLE];
+            let mut rows = directory.rows.keys().filter_map(|key| key.split_once('/')).filter(|(table, _)| !goes_along.contains(table));
             if let Some((table, name)) = rows.find_map(|(table, name)| Some((table, name.strip_prefix(&own)?))) {
                 return refuse(format!("the account has the {table} {name}: remove that first"));
             }
-            for (row, _) in directory.all::<User>().iter().filter(|(row, _)| row.starts_with(&own)) {
-                edit.remove_principal::<User>(row);
+            for kind in [EntityKind::User, EntityKind::Group, EntityKind::Policy] {
+                directory.entities(id, kind).iter().for_each(|entity| edit.remove_entity(entity));
             }
             edit.remove::<Account>(&id.to_string());
             edit.put_unless_default(directory, &id.to_string(), &Quota::default());
@@ -116,9 +118,9 @@ impl Client {
             let owner = directory.get::<KeyOwner>(access_key).ok_or(Error::NoSuchIdentity)?;
             let name = user.or(owner.user.as_deref()).unwrap_or(access_key).to_owned();
             let is_shared = directory.all::<KeyOwner>().iter().any(|(key, other)| key != access_key && *other == owner);
-            if let Some(row) = owner.user_row().filter(|_| !is_shared) {
+            if owner.user.is_some() && !is_shared {
                 if owner.user.as_ref() == Some(&name) {
-                    return put_user(directory, edit, &row, policies.to_vec());
+                    return put_user(directory, edit, owner.account, &name, policies.to_vec());
                 }
                 if let Some(row) = owner.row_ending_with(access_key, directory.standing.level) {
                     edit.remove_principal::<User>(&row);
@@ -139,7 +141,7 @@ impl Client {
             existing(directory, account)?;
             let row = User::row_name(account, name);
             match directory.get::<User>(&row) {
-                None => put_user(directory, edit, &row, policies.to_vec()).map(|()| true),
+                None => put_user(directory, edit, account, name, policies.to_vec()).map(|()| true),
                 Some(user) if user.policies == sorted(policies.to_vec()) => Ok(false),
                 Some(_) => refuse(format!("the user {name} exists with other policies: use `keepstone policy attach` and `detach`")),
             }
@@ -162,42 +164,51 @@ impl Client {
         .await
     }
 
-    /// Attach a policy to a user, or detach one that the user has.
+    /// Attach a policy to a user, or detach one that the user has. `group:NAME` in place of a user is that group.
     #[runtime::boxed]
     pub async fn set_attached(&self, account: AccountId, user: &str, policy: &str, attached: bool, deadline: Instant) -> Result<(), Error> {
         if attached {
             self.require_level_for(&[policy.to_owned()], deadline).await?;
         }
         self.edit(deadline, |directory, edit| {
-            let row = User::row_name(account, user);
-            let known = existing_user(directory, account, user)?;
-            let mut policies: Vec<String> = known.policies.iter().filter(|name| *name != policy).cloned().collect();
+            let holder = match Attachment::parse(user) {
+                Attachment::Group(name) => Entity::new(account, EntityKind::Group, name),
+                _ => existing_user(directory, account, user).map(|_| Entity::new(account, EntityKind::User, user))?,
+            };
+            let known = directory.attachments(&holder).ok_or_else(|| Error::Refused(format!("account {account} has no {holder}")))?;
+            let mut policies: Vec<String> = known.iter().filter(|name| *name != policy).cloned().collect();
             if attached {
                 policies.push(policy.to_owned());
-            } else if policies == known.policies {
-                return refuse(format!("the user {user} has no policy {policy:?}"));
+            } else if policies == known {
+                return refuse(format!("the {holder} has no policy {policy:?}"));
             }
-            put_user(directory, edit, &row, policies)
+            let policies = sorted(policies);
+            directory.check_attachments(&holder, &policies)?;
+            edit.set_attachments(directory, &holder, policies)
         })
         .await
     }
 
-    /// Create or replace a policy for users and roles.
+    /// Create or replace a policy for users and roles. It can take the name of one of [`access::IAM_READY_MADE`] that is not in use.
     #[runtime::boxed]
     pub async fn put_policy(&self, name: &str, text: &str, deadline: Instant) -> Result<(), Error> {
-        if access::ready_made(name).is_some() {
+        let may_be_replaced = access::IAM_READY_MADE.contains(&name);
+        if access::ready_made(name).is_some() && !may_be_replaced {
             return refuse(format!("{name} is a ready-made policy: choose another name"));
         }
         check_name(name)?;
         Policy::parse(Kind::Identity, text).map_err(|error| Error::Refused(error.to_string()))?;
-        self.edit(deadline, |_, edit| {
+        self.edit(deadline, |directory, edit| {
+            if may_be_replaced && directory.get::<StoredPolicy>(name).is_none() && !directory.holders_of_policy(name).is_empty() {
+                return refuse(format!("{name} is a ready-made policy that is in use: choose another name"));
+            }
             edit.put(name, &StoredPolicy { text: Kind::Identity.stored_form(text).into_owned() });
             Ok(())
         })
         .await
     }
 
-    /// Remove a policy that no role has, and no user with a key. Users without a key lose it. If it has a Deny they lose all their
+    /// Remove a policy that no role or group has, and no user with a key. Users without a key lose it. If it has a Deny they lose all their
     /// policies, which would otherwise allow their next key more than before.
     #[runtime::boxed]
     pub async fn remove_policy(&self, name: &str, deadline: Instant) -> Result<(), Error> {
@@ -207,14 +218,19 @@ impl Client {
             }
             let (keys, denies) =
                 (directory.keys_of_users(), directory.policies(&[name.to_owned()]).iter().any(|policy| policy.has_denial()));
-            for (row, user) in directory.all::<User>().iter().filter(|(_, user)| user.policies.iter().any(|own| own == name)) {
-                if keys.contains_key(row) {
-                    return refuse(format!("the user {row} has this policy: detach it first"));
-                }
-                edit.put(row, &User { policies: user.policies.iter().filter(|own| !denies && *own != name).cloned().collect() });
-            }
-            if let Some((role, _)) = directory.all::<Role>().iter().find(|(_, role)| role.policies.iter().any(|own| own == name)) {
-                return refuse(format!("the role {role} has this policy: put the role without it first"));
+            for holder in directory.holders_of_policy(name) {
+                let (row, Entity { account, name: own, .. }) = (holder.row(), &holder);
+                let advice = match holder.kind {
+                    EntityKind::Role => "put the role without it first".to_owned(),
+                    EntityKind::Group => format!("run `keepstone policy detach {name} --user group:{own} --account {account}` first"),
+                    _ if keys.contains_key(&row) => "detach it first".to_owned(),
+                    _ => {
+                        let left = directory.attachments(&holder).into_iter().flatten().filter(|entry| !denies && entry != name);
+                        edit.set_attachments(directory, &holder, left.collect())?;
+                        continue;
+                    }
+                };
+                return refuse(format!("the {} {row} has this policy: {advice}", holder.kind.name()));
             }
             edit.remove::<StoredPolicy>(name);
             Ok(())
@@ -222,9 +238,15 @@ impl Client {
         .await
     }
 
-    /// `bucket:NAME:read-write` requires level 8: an older gateway would deny its holder everything.
+    /// `bucket:NAME:read-write` and [`access::IAM_READY_MADE`] require level 8: an older gateway would deny their holders everything.
     pub(super) async fn require_level_for(&self, policies: &[String], deadline: Instant) -> Result<(), Error> {
         let is_new = |name: &String| matches!(name.split(':').collect::<Vec<_>>()[..], ["bucket", _, "read-write"]);
+        for name in policies {
+            let may_be_new = self.level() < LEVEL_8 && access::IAM_READY_MADE.contains(&name.as_str());
+            if may_be_new && self.directory_now(deadline).await?.get::<StoredPolicy>(name).is_none() {
+                self.require_level_of(LEVEL_8, deadline).await?;
+            }
+        }
         if policies.iter().any(is_new) { self.require_level_of(LEVEL_8, deadline).await } else { Ok(()) }
     }
 }
@@ -243,8 +265,10 @@ fn give_key(directory: &Directory, edit: &mut Edit, access_key: &str, holder: &H
             check_name(name)?;
             let row = User::row_name(*account, name);
             match (directory.get::<User>(&row), policies.clone()) {
-                (None, policies) => put_user(directory, edit, &row, policies.unwrap_or_else(|| vec![FULL.to_owned()]))?,
-                (Some(_), Some(policies)) if !directory.keys_of_users().contains_key(&row) => put_user(directory, edit, &row, policies)?,
+                (None, policies) => put_user(directory, edit, *account, name, policies.unwrap_or_else(|| vec![FULL.to_owned()]))?,
+                (Some(_), Some(policies)) if !directory.keys_of_users().contains_key(&row) => {
+                    put_user(directory, edit, *account, name, policies)?
+                }
                 (Some(user), Some(policies)) if user.policies != sorted(policies.clone()) => {
                     return refuse(format!(
                         "the user {name} has another key and other policies: name another user, or use `keepstone policy attach` and `detach`"
@@ -260,11 +284,10 @@ fn give_key(directory: &Directory, edit: &mut Edit, access_key: &str, holder: &H
     Ok(())
 }
 
-fn put_user(directory: &Directory, edit: &mut Edit, row: &str, policies: Vec<String>) -> Result<(), Error> {
-    let policies = sorted(policies);
-    directory.check_policies(&policies)?;
-    edit.put_principal(directory, row, &User { policies });
-    Ok(())
+fn put_user(directory: &Directory, edit: &mut Edit, account: AccountId, name: &str, policies: Vec<String>) -> Result<(), Error> {
+    let (user, policies) = (Entity::new(account, EntityKind::User, name), sorted(policies));
+    directory.check_attachments(&user, &policies)?;
+    edit.set_attachments(directory, &user, policies)
 }
 
 fn put_account(directory: &Directory, edit: &mut Edit, account: Account) -> Result<Account, Error> {

@@ -6,7 +6,7 @@ use super::owners::{check_name, existing, refuse, sorted};
 use crate::Error;
 use crate::directory::Directory;
 use crate::directory::accounts::KeyOwner;
-use crate::directory::binding::TrustBinding;
+use crate::directory::iam::{Entity, EntityKind};
 use crate::directory::roles::{KeyMark, ROLE_DURATIONS_S, Role, SessionMark};
 use access::{AccountId, Kind, Policy};
 use runtime::time::Instant;
@@ -31,9 +31,10 @@ impl Client {
         }
         self.require_level_for(&role.policies, deadline).await?;
         let (row, policies) = (Role::row_name(account, name), sorted(role.policies.clone()));
+        let holder = Entity::new(account, EntityKind::Role, name);
         self.edit(deadline, |directory, edit| {
             existing(directory, account)?;
-            directory.check_policies(&policies)?;
+            directory.check_attachments(&holder, &policies)?;
             let compact = |role: &Role| role.trust.replace(char::is_whitespace, "");
             if let Some(open) = trust.open_trust()
                 && directory.get::<Role>(&row).is_none_or(|present| compact(&present) != compact(role))
@@ -45,13 +46,12 @@ impl Client {
             let changes_only_rights = directory.get::<Role>(&row).is_some_and(|present| {
                 present.trust == role.trust && (present.policies != policies || present.duration_s_max != role.duration_s_max)
             });
+            edit.keep_inline(directory, &holder, &policies);
+            let role = Role { policies: policies.clone(), mark, ..role.clone() };
             if !changes_only_rights {
-                match directory.bind(&trust)? {
-                    Some(bound) => edit.put(&row, &TrustBinding(bound)),
-                    None => edit.remove::<TrustBinding>(&row),
-                }
+                return edit.put_trusting_role(directory, &row, &role, &trust);
             }
-            edit.put_principal(directory, &row, &Role { policies: policies.clone(), mark, ..role.clone() });
+            edit.put(&row, &role);
             Ok(())
         })
         .await
@@ -62,8 +62,7 @@ impl Client {
     pub async fn remove_role(&self, account: AccountId, name: &str, deadline: Instant) -> Result<(), Error> {
         self.edit(deadline, |directory, edit| {
             existing_role(directory, account, name)?;
-            edit.remove_principal::<Role>(&Role::row_name(account, name));
-            edit.remove::<TrustBinding>(&Role::row_name(account, name));
+            edit.remove_entity(&Entity::new(account, EntityKind::Role, name));
             Ok(())
         })
         .await

@@ -5,6 +5,7 @@
 
 use crate::Error;
 use crate::commands::LEVEL_3;
+use crate::directory::iam::{Entity, EntityKind};
 use crate::directory::{Directory, Row, key};
 use access::{AccountId, Caller, CanonicalId, Kind, Ownership, Policy, Principal, PublicAccessBlock};
 use serde::{Deserialize, Serialize};
@@ -33,7 +34,7 @@ pub struct Account {
 /// A user. See [`User::row_name`]. From level 3 on it outlives its last key, unless it is named after that key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct User {
-    /// Names of stored or ready-made policies.
+    /// Names of stored or ready-made policies, and from level 8 on other [attachments](crate::iam::Attachment).
     pub policies: Vec<String>,
 }
 
@@ -165,7 +166,7 @@ impl Directory {
     /// A user with all its policies; `None` if there is no such user.
     pub fn user_caller(&self, account: AccountId, name: &str) -> Option<Caller> {
         let (row, principal) = (User::row_name(account, name), Principal::User { account, name: name.to_owned() });
-        let policies = self.policies(&self.get::<User>(&row)?.policies);
+        let policies = self.policies_of(&Entity::new(account, EntityKind::User, name), &self.get::<User>(&row)?.policies);
         Some(Caller { incarnation: self.incarnation::<User>(&row), ..Caller::new(principal, self.cluster(), policies) })
     }
 
@@ -180,15 +181,16 @@ impl Directory {
         keys
     }
 
-    /// The stored or ready-made policies of these names, compiled.
+    /// The stored or ready-made policies of these names, compiled. No stored one allows an IAM action, whatever its name.
     pub fn policies(&self, names: &[String]) -> Vec<Arc<Policy>> {
-        let compile = |name: &str| {
-            let policy = self.policy_text(name).and_then(|text| Policy::parse(Kind::Identity, &text).ok());
+        let compile = |name: &str, with_iam: bool| {
+            let parse = |text: String| if with_iam { Policy::parse_with_iam(&text) } else { Policy::parse(Kind::Identity, &text) };
+            let policy = self.policy_text(name).and_then(|text| parse(text).ok());
             Arc::new(policy.unwrap_or_else(Policy::deny_all).named(name))
         };
         let policy = |name: &String| match self.rows.get(&key::<StoredPolicy>(name)) {
-            Some(row) => row.compiled.get_or_init(|| compile(name)).clone(),
-            None => compile(name),
+            Some(row) => row.compiled.get_or_init(|| compile(name, false)).clone(),
+            None => compile(name, access::IAM_READY_MADE.contains(&name.as_str())),
         };
         names.iter().map(policy).collect()
     }

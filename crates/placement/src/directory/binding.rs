@@ -6,6 +6,7 @@
 
 use crate::Error;
 use crate::directory::accounts::User;
+use crate::directory::iam::Profile;
 use crate::directory::roles::Role;
 use crate::directory::{Directory, Edit, Row, key};
 use crate::level::LEVEL_3;
@@ -79,10 +80,11 @@ impl Edit {
         self.put(row, value);
     }
 
-    /// Remove a user or role with its incarnation.
+    /// Remove a user or role with its incarnation and its profile.
     pub(crate) fn remove_principal<R: Row>(&mut self, row: &str) {
         self.remove::<R>(row);
         self.remove::<Incarnation>(&key::<R>(row));
+        self.remove::<Profile>(&Profile::row_name(R::TABLE, row));
     }
 }
 

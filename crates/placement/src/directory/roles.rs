@@ -3,6 +3,7 @@
 //! Always holds: a session is valid only while the rows that it stems from have the [`SessionMark`] that its token names. Marks are random.
 //! So no clock decides whether a session has ended, and a role that is created again revives none.
 
+use crate::directory::iam::{Entity, EntityKind};
 use crate::directory::{Directory, Row, key};
 use access::{AccountId, Caller, Principal};
 use serde::{Deserialize, Serialize};
@@ -21,7 +22,7 @@ pub struct SessionMark([u8; 8]);
 pub struct Role {
     /// The JSON document that says which callers may assume it.
     pub trust: String,
-    /// Names of stored or ready-made policies.
+    /// Names of stored or ready-made policies, and from level 8 on other [attachments](crate::iam::Attachment).
     pub policies: Vec<String>,
     pub duration_s_max: u32,
     pub mark: SessionMark,
@@ -72,7 +73,8 @@ impl Directory {
         let row = self.get::<Role>(&name).filter(|row| row.mark == mark)?;
         let principal = Principal::Role { account, role: role.to_owned(), session: session.to_owned() };
         let mut callers = self.callers.lock().expect("nothing panics under this lock");
-        let compile = || Arc::new(Caller::new(principal.clone(), self.cluster(), self.policies(&row.policies)));
+        let policies = || self.policies_of(&Entity::new(account, EntityKind::Role, role), &row.policies);
+        let compile = || Arc::new(Caller::new(principal.clone(), self.cluster(), policies()));
         let known = callers.entry(key::<Role>(&name)).or_insert_with(compile);
         Some(Caller { principal, incarnation: self.incarnation::<Role>(&name), ..Caller::clone(known) })
     }

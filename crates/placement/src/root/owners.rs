@@ -6,9 +6,10 @@ use super::{Counters, Verdict, buckets, identities, tables};
 use crate::Error;
 use crate::commands::{LEVEL_2, LEVEL_3, Reply};
 use crate::directory::accounts::{Account, KeyOwner, User};
+use crate::directory::iam::{KeyExpiry, Profile};
 use crate::directory::imported_keys::ImportedSecret;
 use crate::directory::roles::KeyMark;
-use crate::directory::{EncodedRow, KEY_BYTES_MAX, ROW_BYTES_MAX, Writes, key};
+use crate::directory::{EncodedRow, KEY_BYTES_MAX, ROW_BYTES_MAX, Row, Writes, key};
 use crate::rows::{Identity, SALT_BYTES};
 use access::Incarnation;
 use consensus::RowsMut;
@@ -103,23 +104,57 @@ fn remove_imported_secret(rows: &mut RowsMut<'_>, counters: &Counters, access_ke
     }
 }
 
-/// Remove an identity with its mark, and its user if that has no other key and does not outlive it.
-pub(super) fn remove_key(rows: &mut RowsMut<'_>, counters: &Counters, access_key: &str) -> Result<Verdict, Error> {
+/// Enable or disable an identity, together with an edit.
+pub(super) fn switch_key(
+    rows: &mut RowsMut<'_>,
+    counters: &Counters,
+    access_key: &str,
+    enabled: bool,
+    writes: Writes,
+) -> Result<Verdict, Error> {
+    check(rows, &writes)?;
+    match identities::set_enabled(rows, access_key, enabled)? {
+        unchanged @ Verdict::Unchanged(_) if writes.rows.is_empty() => Ok(unchanged),
+        Verdict::Changed(reply) | Verdict::Unchanged(reply) => Ok(write(rows, counters, writes, reply)),
+    }
+}
+
+/// Remove an identity but not its user, unless the directory has changed since `seen`.
+pub(super) fn withdraw_key(rows: &mut RowsMut<'_>, counters: &Counters, access_key: &str, seen: u64) -> Result<Verdict, Error> {
+    check(rows, &Writes { seen, rows: Default::default() })?;
+    remove_with_rows(rows, counters, access_key)
+}
+
+fn remove_with_rows(rows: &mut RowsMut<'_>, counters: &Counters, access_key: &str) -> Result<Verdict, Error> {
     let verdict = identities::remove(rows, access_key)?;
     remove_imported_secret(rows, counters, access_key);
-    let Some(owner) = tables::find::<KeyOwner>(rows, access_key) else { return Ok(verdict) };
-    tables::write(rows, counters, &key::<KeyOwner>(access_key), None);
-    if tables::find::<KeyMark>(rows, access_key).is_some() {
-        tables::write(rows, counters, &key::<KeyMark>(access_key), None);
+    if remove_if_present::<KeyOwner>(rows, counters, access_key) {
+        remove_if_present::<KeyMark>(rows, counters, access_key);
+        remove_if_present::<KeyExpiry>(rows, counters, access_key);
     }
+    Ok(verdict)
+}
+
+/// Below the level of its table there is no such row, and nothing may be written that an older replica does not write.
+fn remove_if_present<R: Row>(rows: &mut RowsMut<'_>, counters: &Counters, name: &str) -> bool {
+    let is_present = tables::find::<R>(rows, name).is_some();
+    if is_present {
+        tables::write(rows, counters, &key::<R>(name), None);
+    }
+    is_present
+}
+
+/// Remove an identity with its rows, and its user if that has no other key and does not outlive it.
+pub(super) fn remove_key(rows: &mut RowsMut<'_>, counters: &Counters, access_key: &str) -> Result<Verdict, Error> {
+    let owner = tables::find::<KeyOwner>(rows, access_key);
+    let verdict = remove_with_rows(rows, counters, access_key)?;
+    let Some(owner) = owner else { return Ok(verdict) };
     if let Some(user) = owner.row_ending_with(access_key, tables::standing(rows).level)
         && !identities::access_keys(rows).iter().any(|other| tables::find::<KeyOwner>(rows, other).as_ref() == Some(&owner))
     {
         tables::write(rows, counters, &key::<User>(&user), None);
-        // Below level 3 there is none, and nothing may be written that an older replica does not write.
-        if tables::find::<Incarnation>(rows, &key::<User>(&user)).is_some() {
-            tables::write(rows, counters, &key::<Incarnation>(&key::<User>(&user)), None);
-        }
+        remove_if_present::<Incarnation>(rows, counters, &key::<User>(&user));
+        remove_if_present::<Profile>(rows, counters, &Profile::row_name(User::TABLE, &user));
     }
     Ok(verdict)
 }
@@ -223,6 +258,34 @@ mod tests {
         assert_eq!(model.apply(issue(edited, KEYS[1])).result, Err(Error::StaleAttempt));
         model.apply(Command::RemoveIdentity { access_key: KEYS[0].into() }).result.unwrap();
         assert_eq!(index(&model).1, ["user/000000000001/ann"]);
+    }
+
+    #[test]
+    fn a_key_takes_its_expiry_along_and_a_user_that_ends_with_it_its_profile() {
+        let (access_key, user) = (KEYS[0].to_owned(), User::row_name(AccountId::FIRST, KEYS[0]));
+        let owner = KeyOwner { account: AccountId::FIRST, user: Some(access_key.clone()) };
+        for (is_withdrawn, left) in [(false, 0), (true, 2)] {
+            let mut model = Model::at_second_level();
+            model.0.set_version(crate::commands::VERSION_10);
+            model.apply(Command::EnterEighthLevel).result.unwrap();
+            let rows = [
+                (key::<KeyOwner>(&access_key), Some(EncodedRow::of(&owner))),
+                (key::<KeyExpiry>(&access_key), Some(EncodedRow::of(&KeyExpiry::new(Some(5))))),
+                (key::<User>(&user), Some(EncodedRow::of(&User { policies: Vec::new() }))),
+                (key::<Profile>(&Profile::row_name("user", &user)), Some(EncodedRow::of(&Profile::default()))),
+            ];
+            let (stale, access_key) = (index(&model).0.edited, || access_key.clone());
+            let writes = Writes { seen: stale, rows: rows.into() };
+            let seen = model.apply(Command::IssueKey { access_key: access_key(), name: String::new(), salt: [1; 16], writes }).revision;
+            let switch = Command::SwitchKey { access_key: access_key(), enabled: false, writes: Writes { seen: stale, rows: [].into() } };
+            for overtaken in [switch, Command::WithdrawKey { access_key: access_key(), seen: stale }] {
+                assert_eq!(model.apply(overtaken).result, Err(Error::StaleAttempt));
+            }
+            let access_key = access_key();
+            let removal = if is_withdrawn { Command::WithdrawKey { access_key, seen } } else { Command::RemoveIdentity { access_key } };
+            model.apply(removal).result.unwrap();
+            assert_eq!(index(&model).1.len(), left);
+        }
     }
 
     #[test]

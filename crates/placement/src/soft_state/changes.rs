@@ -368,6 +368,8 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
         | Command::SetIdentityEnabled { access_key, .. }
         | Command::IssueKey { access_key, .. }
         | Command::ImportKey { access_key, .. }
+        | Command::SwitchKey { access_key, .. }
+        | Command::WithdrawKey { access_key, .. }
         | Command::RemoveIdentity { access_key } => {
             let identity = identities::find(rows, &access_key);
             Some(Change::Identity { access_key, identity })

@@ -1,0 +1,84 @@
+//! The actions of the IAM API, and sets of them.
+
+use crate::pattern::Pattern;
+
+macro_rules! iam_actions {
+    ($($name:ident)*) => {
+        /// A call of the IAM API, and the permission of the same name. Never stored.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        #[non_exhaustive]
+        pub enum IamAction { $($name,)* }
+
+        impl IamAction {
+            /// Every call that is served.
+            pub const ALL: &'static [IamAction] = &[$(IamAction::$name,)*];
+
+            /// As calls spell it: `CreateUser`. Policies put `iam:` before it.
+            pub fn name(self) -> &'static str {
+                match self { $(IamAction::$name => stringify!($name),)* }
+            }
+        }
+    };
+}
+
+iam_actions! {
+    CreateUser GetUser ListUsers UpdateUser DeleteUser TagUser UntagUser ListUserTags
+    AttachUserPolicy DetachUserPolicy ListAttachedUserPolicies PutUserPolicy GetUserPolicy DeleteUserPolicy ListUserPolicies
+    CreateGroup GetGroup ListGroups UpdateGroup DeleteGroup AddUserToGroup RemoveUserFromGroup ListGroupsForUser
+    AttachGroupPolicy DetachGroupPolicy ListAttachedGroupPolicies PutGroupPolicy GetGroupPolicy DeleteGroupPolicy ListGroupPolicies
+    CreateRole GetRole ListRoles UpdateRole DeleteRole UpdateAssumeRolePolicy UpdateRoleDescription TagRole UntagRole ListRoleTags
+    AttachRolePolicy DetachRolePolicy ListAttachedRolePolicies PutRolePolicy GetRolePolicy DeleteRolePolicy ListRolePolicies
+    CreateAccessKey ListAccessKeys UpdateAccessKey DeleteAccessKey
+    CreatePolicy GetPolicy ListPolicies DeletePolicy ListEntitiesForPolicy TagPolicy UntagPolicy ListPolicyTags
+    CreatePolicyVersion GetPolicyVersion ListPolicyVersions DeletePolicyVersion SetDefaultPolicyVersion
+    GetOpenIDConnectProvider ListOpenIDConnectProviders
+    ListInstanceProfilesForRole ListSSHPublicKeys ListMFADevices ListVirtualMFADevices ListSigningCertificates
+    ListServiceSpecificCredentials GetLoginProfile DeleteLoginProfile
+}
+
+/// Actions of AWS that are not served, and that policies written for AWS often deny.
+const NEVER_ASKED: &str = "
+    PassRole ChangePassword CreateLoginProfile UpdateLoginProfile GetAccessKeyLastUsed GetAccountSummary GetAccountAuthorizationDetails
+    PutUserPermissionsBoundary DeleteUserPermissionsBoundary PutRolePermissionsBoundary DeleteRolePermissionsBoundary
+    CreateServiceLinkedRole DeleteServiceLinkedRole CreateInstanceProfile DeleteInstanceProfile AddRoleToInstanceProfile
+    CreateOpenIDConnectProvider DeleteOpenIDConnectProvider CreateSAMLProvider UpdateSAMLProvider DeleteSAMLProvider
+    CreateVirtualMFADevice DeleteVirtualMFADevice EnableMFADevice DeactivateMFADevice ResyncMFADevice CreateAccountAlias DeleteAccountAlias
+    GetAccountPasswordPolicy UpdateAccountPasswordPolicy DeleteAccountPasswordPolicy";
+
+impl IamAction {
+    /// The inverse of [`IamAction::name`].
+    pub fn parse(name: &str) -> Option<IamAction> {
+        IamAction::ALL.iter().copied().find(|action| action.name() == name)
+    }
+}
+
+/// One bit for each action.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct IamActionSet(u128);
+
+const _: () = assert!(IamAction::ALL.len() < u128::BITS as usize);
+
+impl IamActionSet {
+    pub(crate) const ALL: IamActionSet = IamActionSet((1 << IamAction::ALL.len()) - 1);
+
+    /// Adds the actions that match `glob`, which is in lower case and lacks `iam:`. False if it names no action that is known.
+    pub(crate) fn insert_matching(&mut self, glob: &str) -> bool {
+        let pattern = Pattern::glob(glob);
+        let matches = |name: &str| pattern.matches_name(&name.to_ascii_lowercase());
+        let found = IamAction::ALL.iter().filter(|action| matches(action.name())).fold(0, |bits, action| bits | (1u128 << *action as u32));
+        self.0 |= found;
+        found != 0 || NEVER_ASKED.split_ascii_whitespace().any(matches)
+    }
+
+    pub(crate) fn contains(self, action: IamAction) -> bool {
+        self.0 & (1 << action as u32) != 0
+    }
+
+    pub(crate) fn complement(self) -> IamActionSet {
+        IamActionSet(!self.0 & IamActionSet::ALL.0)
+    }
+
+    pub(crate) fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+}
