@@ -1,7 +1,5 @@
 //! The actions of the IAM API, and sets of them.
 
-use crate::pattern::Pattern;
-
 macro_rules! iam_actions {
     ($($name:ident)*) => {
         /// A call of the IAM API, and the permission of the same name. Never stored.
@@ -61,10 +59,9 @@ const _: () = assert!(IamAction::ALL.len() < u128::BITS as usize);
 impl IamActionSet {
     pub(crate) const ALL: IamActionSet = IamActionSet((1 << IamAction::ALL.len()) - 1);
 
-    /// Adds the actions that match `glob`, which is in lower case and lacks `iam:`. False if it names no action that is known.
-    pub(crate) fn insert_matching(&mut self, glob: &str) -> bool {
-        let pattern = Pattern::glob(glob);
-        let matches = |name: &str| pattern.matches_name(&name.to_ascii_lowercase());
+    /// Adds the actions whose names, in lower case and without `iam:`, are `wanted`. False if no known name is.
+    pub(crate) fn insert_matching(&mut self, wanted: impl Fn(&str) -> bool) -> bool {
+        let matches = |name: &str| wanted(&name.to_ascii_lowercase());
         let found = IamAction::ALL.iter().filter(|action| matches(action.name())).fold(0, |bits, action| bits | (1u128 << *action as u32));
         self.0 |= found;
         found != 0 || NEVER_ASKED.split_ascii_whitespace().any(matches)

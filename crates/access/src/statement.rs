@@ -275,9 +275,10 @@ fn parse_actions(
     let (mut actions, mut iam_actions) = (ActionSet::default(), IamActionSet::default());
     for written in element.into_texts("Action")? {
         let name = written.to_ascii_lowercase();
+        let iam_pattern = name.strip_prefix("iam:").map(Pattern::glob);
         if name == "*" {
             iam_actions = IamActionSet::ALL;
-        } else if name.strip_prefix("iam:").is_some_and(|glob| iam_actions.insert_matching(glob)) && with_iam {
+        } else if iam_pattern.is_some_and(|pattern| iam_actions.insert_matching(|known| pattern.matches_name(known))) && with_iam {
             continue;
         }
         let belongs = match (name.split_once(':'), kind) {

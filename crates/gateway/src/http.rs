@@ -44,6 +44,7 @@ use runtime::tls::Acceptor;
 use s3s::{Body, HttpResponse, S3, S3ErrorCode};
 
 use crate::access_log::visit::{Recorder, Visit};
+use crate::auth::iam::{self, Iam};
 use crate::auth::sts::{self, ActionName, Circumstances, Sts};
 use crate::body::{BodyWatch, ChunkRoom, GuardedBody};
 use crate::connection::half_close::HalfClose;
@@ -125,6 +126,7 @@ pub struct Edge {
     gate: Gate,
     dispatch: Dispatch,
     sts: Sts,
+    iam: Iam,
     room: ChunkRoom,
     limits: Limits,
     reports: Reports,
@@ -148,6 +150,7 @@ impl Edge {
         let dispatch = Dispatch::new(operations, &gate, Tenants::new(limits.connections, figures.accounts.clone()));
         Edge {
             sts: Sts::new(gate.identities.clone()),
+            iam: Iam::new(gate.identities.clone()),
             gate,
             dispatch,
             room: ChunkRoom::default(),
@@ -347,7 +350,11 @@ impl Edge {
                 // Its reader bounds the length.
                 let body = self.guarded(incoming, &Framing::Plain { length: 0 }, &watch);
                 let circumstances = Circumstances { source, tls_version, region: &self.gate.region };
-                Err(Box::pin(self.sts.answer(&head, body, circumstances, &seat, &request_id)).await)
+                if iam::is_signed_for(&head) {
+                    Err(Box::pin(self.iam.answer(&head, body, circumstances, (&self.dispatch.screen, &seat), &request_id)).await)
+                } else {
+                    Err(Box::pin(self.sts.answer(&head, body, circumstances, &seat, &request_id)).await)
+                }
             }
             Some(cross_origin) if cross_origin.is_preflight() => Err(cross_origin.preflight().await),
             _ => self.admit(&mut head, incoming, &watch).await.map_err(Refusal::into_response),

@@ -10,6 +10,7 @@
 
 mod automation;
 mod buckets;
+mod entities;
 mod plan;
 mod rights;
 mod translation;

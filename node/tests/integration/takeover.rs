@@ -202,6 +202,27 @@ mod slow {
             all.0.run("a1", &format!("keepstone {line}"));
         }
         let bob = all.key("a1", "--user bob --no-policy");
+        // A tenant's users keep the rights of their groups, and an expired key stays so.
+        let [member, expired] = ["member", "expired"].map(|user| all.key("a1", &format!("--user {user} --no-policy")));
+        let read = json!({ "Statement": { "Effect": "Allow", "Action": "s3:GetObject", "Resource": "*" } });
+        for line in [
+            "CreateGroup GroupName=team".to_owned(),
+            format!("CreatePolicy PolicyName=own PolicyDocument={read}"),
+            format!("AttachGroupPolicy GroupName=team PolicyArn={FIRST}:policy/own"),
+            format!("PutGroupPolicy GroupName=team PolicyName=own PolicyDocument={read}"),
+            format!("PutUserPolicy UserName=member PolicyName=own PolicyDocument={read}"),
+            "AddUserToGroup GroupName=team UserName=member".to_owned(),
+            "AddUserToGroup GroupName=team UserName=expired".to_owned(),
+            format!("UpdateAccessKey UserName=expired AccessKeyId={} Expiration=2001-01-01T00:00:00Z", expired.access_key),
+        ] {
+            let call = Request::new("POST", "/").tamper(Tamper { service: Some("iam".into()), ..Tamper::default() });
+            let line = format!("Action={line}");
+            let pairs = line.split(' ').map(|pair| pair.split_once('=').unwrap());
+            block_on(ok(&a, pairs.fold(call, |call, (name, value)| call.query(name, value))));
+        }
+        let users = all.0.run("a1", "keepstone user list") + &all.0.run("a1", "keepstone policy get keepstone/group/team/own");
+        assert!(users.contains("group:team, inline:own") && users.contains("s3:GetObject"), "{users}");
+        assert!(all.0.run("a1", "keepstone access-key list").contains("expired at 2001-01-01T00:00:00Z"));
         block_on(a.put("photos", "cat", Content::new(1, 20_000))).unwrap();
         all.0.run("a1", "keepstone replication wait photos");
         SETTINGS.iter().for_each(|(setting, document)| set(&a, "photos", setting, document));
@@ -262,6 +283,8 @@ mod slow {
             (&eve_on_b, 403),
             (&cyd, 403),
             (&off, 403),
+            (&member, 200),
+            (&expired, 403),
         ];
         callers.into_iter().for_each(|(keys, status)| becomes(&all.client("b1", keys), &cat, status));
         becomes(&all.client("b1", &dan), &Request::object("PUT", "photos", "cat").source("x"), 403);

@@ -4,7 +4,7 @@
 //! Always holds:
 //! - The node's own identity takes precedence. It needs no other node once the gateway serves, and cannot be changed remotely.
 //! - Any other identity is accepted only on information at most [`placement::IDENTITY_AGE_MAX`] old. Without that, the answer is 503.
-//! - A disabled identity gets the same answer as an unknown one.
+//! - A disabled identity gets the same answer as an unknown one. An expired one is refused by [`Identities::caller`].
 //! - Every temporary access key has a secret key, issued or not. It is [`Identities::caller`] that demands its token.
 
 use super::imported_keys;
@@ -117,6 +117,16 @@ impl Identities {
         self.of_the_root.as_ref().map(|root| &*root.sessions)
     }
 
+    /// `None` if only the node's own identity is accepted.
+    pub(crate) fn secret_keys(&self) -> Option<&SecretKeys> {
+        self.of_the_root.as_ref().map(|root| &root.secret_keys)
+    }
+
+    /// The access key of the node's own identity.
+    pub(crate) fn own_key(&self) -> &str {
+        self.own.access_key()
+    }
+
     /// Whether `access_key` counts only with a session token.
     pub(crate) fn is_temporary(&self, access_key: &str) -> bool {
         sessions::is_temporary(access_key) && access_key != self.own.access_key()
@@ -139,7 +149,12 @@ impl Identities {
         }
         let denied = || s3_error!(AccessDenied, "Access Denied");
         let placement = self.placement().ok_or_else(denied)?;
-        placement.caller(access_key, now() + WAIT).await.map_err(rights_unknown)?.ok_or_else(denied)
+        let caller = placement.caller(access_key, now() + WAIT).await.map_err(rights_unknown)?.ok_or_else(denied)?;
+        // This copy is no older than the one that had the caller.
+        if placement.last_directory().is_some_and(|directory| directory.key_expiry(access_key).has_passed(wall_ms())) {
+            return Err(s3_error!(InvalidAccessKeyId, "The access key has expired."));
+        }
+        Ok(caller)
     }
 
     async fn session_caller(&self, root: &RootIdentities, grant: &SessionGrant) -> S3Result<Caller> {
@@ -150,7 +165,8 @@ impl Identities {
         }
         let find = |directory: Result<Arc<Directory>, placement::Error>| -> S3Result<Option<Caller>> {
             let directory = directory.and_then(|directory| directory.trusted().map(|()| directory)).map_err(rights_unknown)?;
-            Ok(root.sessions.caller(grant, &directory, self.own.access_key()))
+            let has_expired = grant.parent().is_some_and(|parent| directory.key_expiry(&parent.access_key).has_passed(wall_ms()));
+            Ok(root.sessions.caller(grant, &directory, self.own.access_key()).filter(|_| !has_expired))
         };
         let deadline = now() + WAIT;
         match find(root.placement.directory(deadline).await)? {

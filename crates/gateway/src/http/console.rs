@@ -258,6 +258,9 @@ impl ConsoleEntry {
         };
         let directory = self.placement().directory(soon()).await.map_err(rights_unknown)?;
         directory.trusted().map_err(rights_unknown)?;
+        if directory.key_expiry(access_key).has_passed(wall_ms()) {
+            return Ok(None);
+        }
         let fingerprint = self.keys().fingerprint(identity.secret_key());
         Ok(Some((identity, Parent { access_key: access_key.to_owned(), fingerprint, mark: directory.key_mark(access_key) })))
     }

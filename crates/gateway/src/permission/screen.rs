@@ -131,7 +131,7 @@ impl Screen {
     }
 
     /// Count the request against its payer's rate limit and share. One that passes the screen several times counts once.
-    async fn charge(&self, seat: &Seat, payer: Payer) -> S3Result<()> {
+    pub(crate) async fn charge(&self, seat: &Seat, payer: Payer) -> S3Result<()> {
         let Some(placement) = self.identities.placement().filter(|_| seat.tenant().is_none()) else { return Ok(()) };
         let (Payer::Signer(account) | Payer::VisitorOf(account)) = payer;
         let directory = placement.directory_for_limits().await;

@@ -16,10 +16,19 @@ use runtime::time::Instant;
 #[non_exhaustive]
 pub enum KeyChange {
     /// The edit writes the key's owner. The caller draws `access_key` and `salt` at random.
-    Issue { access_key: String, label: String, salt: [u8; SALT_BYTES] },
-    SetEnabled { access_key: String, enabled: bool },
+    Issue {
+        access_key: String,
+        label: String,
+        salt: [u8; SALT_BYTES],
+    },
+    SetEnabled {
+        access_key: String,
+        enabled: bool,
+    },
     /// Its rows go with it. Its user stays.
-    Remove { access_key: String },
+    Remove {
+        access_key: String,
+    },
 }
 
 impl Client {

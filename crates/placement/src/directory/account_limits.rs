@@ -87,7 +87,10 @@ mod tests {
         for (table, _, own_max, all_max) in COUNTED.into_iter().filter(|(table, ..)| *table != KeyOwner::TABLE) {
             assert!(may(table, rows(1, own_max - 1, 1).chain(rows(2, own_max, 1)), "new", 1), "{table}");
             assert!(!may(table, rows(1, own_max, 1), "new", 1) && may(table, rows(1, own_max + 1, 1), "0", 2), "{table}");
-            assert!(may(table, rows(2, all_max * 9 / 10 - 1, 1), "new", 1) && !may(table, rows(2, all_max * 9 / 10, 1), "new", 1), "{table}");
+            assert!(
+                may(table, rows(2, all_max * 9 / 10 - 1, 1), "new", 1) && !may(table, rows(2, all_max * 9 / 10, 1), "new", 1),
+                "{table}"
+            );
         }
         assert!(may("profile", rows(1, 15, 1 << 16), "new", 1 << 16) && !may("profile", rows(1, 16, 1 << 16), "new", 1));
         assert!(may("profile", rows(1, 17, 1 << 16), "0", 5) && !may("profile", rows(2, 32, 1 << 20), "new", 1));

@@ -89,7 +89,7 @@ impl Operator {
         self.placement.change_account(id, apply, deadline).await
     }
 
-    /// Removes an account and its users. Refused for the first account, and for one that still owns anything else.
+    /// Removes an account with its users, groups and policies. Refused for the first account, and for one that still owns anything else.
     #[runtime::boxed]
     pub async fn remove_account(&self, id: AccountId, deadline: Instant) -> Result<(), placement::Error> {
         self.placement.remove_account(id, deadline).await

@@ -3,6 +3,7 @@
 use super::{Error, Operator};
 use access::AccountId;
 use placement::accounts::StoredPolicy;
+use placement::iam::{AccountPolicy, Entity, EntityKind};
 use runtime::time::Instant;
 
 impl Operator {
@@ -12,10 +13,21 @@ impl Operator {
         self.placement.put_policy(name, text, deadline).await
     }
 
-    /// The JSON text of a stored or ready-made policy, or [`Error::NotFound`].
+    /// The JSON text of a stored or ready-made policy, or [`Error::NotFound`]. A tenant's own is named `ACCOUNT/NAME`, and an inline one
+    /// `ACCOUNT/KIND/HOLDER/NAME`, where `KIND` is `user`, `group` or `role`.
     #[runtime::boxed]
     pub async fn policy(&self, name: &str, deadline: Instant) -> Result<String, Error> {
-        let text = self.placement.directory_now(deadline).await?.policy_text(name);
+        let directory = self.placement.directory_now(deadline).await?;
+        let entity = |account: &str, kind, name: &str| Some(Entity::new(directory.account_named(account)?.id, kind, name));
+        let text = match name.split('/').collect::<Vec<_>>()[..] {
+            [account, own] => entity(account, EntityKind::Policy, own)
+                .and_then(|policy| Some(directory.get::<AccountPolicy>(&policy.row())?.text()?.to_owned())),
+            [account, kind, holder, own] => [EntityKind::User, EntityKind::Group, EntityKind::Role]
+                .into_iter()
+                .find(|known| known.name() == kind)
+                .and_then(|kind| directory.profile(&entity(account, kind, holder)?).inline.get(own).cloned()),
+            _ => directory.policy_text(name),
+        };
         text.ok_or_else(|| Error::NotFound(format!("there is no policy {name:?}: see `keepstone policy list`")))
     }
 
@@ -25,7 +37,7 @@ impl Operator {
         Ok(self.placement.directory_now(deadline).await?.all::<StoredPolicy>().into_iter().map(|(name, _)| name).collect())
     }
 
-    /// Removes a stored policy. Refused while a role has it, or a user with a key. See [`placement::Client::remove_policy`].
+    /// Removes a stored policy. Refused while a role or group has it, or a user with a key. See [`placement::Client::remove_policy`].
     #[runtime::boxed]
     pub async fn remove_policy(&self, name: &str, deadline: Instant) -> Result<(), placement::Error> {
         self.placement.remove_policy(name, deadline).await

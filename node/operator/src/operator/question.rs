@@ -67,7 +67,7 @@ impl<'a> AccessQuestion<'a> {
 }
 
 impl Operator {
-    /// Decides as a gateway would. A denial is an answer. An unknown identity is [`NoSuchIdentity`], a disabled one [`Error::Invalid`].
+    /// Decides as a gateway would. A denial is an answer. An unknown identity is [`NoSuchIdentity`], a disabled or expired one [`Error::Invalid`].
     pub async fn test_access(
         &self,
         signer: SigningIdentity<'_>,
@@ -105,6 +105,9 @@ impl Operator {
             SigningIdentity::Stored(access_key) => {
                 if !self.placement.identity(access_key, deadline).await?.ok_or(NoSuchIdentity)?.enabled {
                     return Err(Error::Invalid("the access key is disabled, so all of its requests are refused".to_owned()));
+                }
+                if directory.key_expiry(access_key).has_passed(wall_ms()) {
+                    return Err(Error::Invalid("the access key has expired, so all of its requests are refused".to_owned()));
                 }
                 Ok(Caller::clone(&*directory.caller(access_key).ok_or(NoSuchIdentity)?))
             }

@@ -1,7 +1,6 @@
 //! Plans buckets and their settings, except lifecycles, notifications and replication rules. A setting that has its default counts as not set.
 
-use super::plan::{DIFFERS, NO_ACCOUNT, Planner, RowWrite, Step};
-use super::rights::is_same_json;
+use super::plan::{DIFFERS, NO_ACCOUNT, Planner, RowWrite, Step, is_same_json};
 use access::{AccountId, Acl, Grantee, PublicAccessBlock};
 use gateway::remotes::Remote;
 use gateway::takeover::{BucketChange, LogSetting};

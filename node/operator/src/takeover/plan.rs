@@ -176,3 +176,9 @@ impl<'a> Planner<'a> {
             || self.is_left_out::<R>(row)
     }
 }
+
+/// Whether two documents differ in layout at most.
+pub(super) fn is_same_json(one: &str, other: &str) -> bool {
+    let parse = |text: &str| serde_json::from_str::<serde_json::Value>(text).ok();
+    one == other || parse(one).is_some_and(|one| Some(one) == parse(other))
+}

@@ -1,12 +1,13 @@
 //! Plans what the directory holds: accounts, policies, users, roles, providers, keys, quotas and encryption keys.
 
-use super::plan::{DIFFERS, NO_ACCOUNT, Planner, RowWrite, Step, UNREADABLE};
+use super::plan::{DIFFERS, NO_ACCOUNT, Planner, RowWrite, Step, UNREADABLE, is_same_json};
 use access::AccountId;
 use gateway::imported_keys;
 use gateway::oidc::{Provider, TokenFile};
 use gateway::secret_keys::SecretKeys;
 use node_server::plural::count;
 use placement::accounts::{KeyOwner, StoredPolicy, User};
+use placement::iam::EntityKind;
 use placement::imported_keys::{GENERATION, ImportedKey, ImportedSecret};
 use placement::roles::{Role, SessionMark};
 use placement::tenants::{Quota, RateLimit};
@@ -16,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The tables that are taken over, and those that mean something only in their own cluster, as do all that begin with `link-`.
 const KNOWN_TABLES: &str = "account admin-token backup import-source imported-secret incarnation key-mark key-owner lost-secret \
     missed-restore oidc oidc-token policy quota rate-limit remote remote-options ring role store-secret taken-bucket takeover target \
-    trust-binding upload-expiry user \
+    trust-binding upload-expiry user account-policy group key-expiry profile \
     first-login operator sign-out";
 
 impl Planner<'_> {
@@ -76,10 +77,25 @@ impl Planner<'_> {
 
     /// All of the directory but accounts and access keys.
     pub fn plan_rights(&mut self) {
+        // A name that is stored in one cluster and ready-made in the other must not change its meaning for a holder.
+        for name in access::IAM_READY_MADE {
+            let (saved, here) = (&*self.saved.directory, &*self.here.directory);
+            let is_stored = |directory: &Directory| directory.get::<StoredPolicy>(name).is_some();
+            if [(saved, here), (here, saved)]
+                .iter()
+                .any(|(one, other)| is_stored(one) && !is_stored(other) && !other.holders_of_policy(name).is_empty())
+            {
+                self.refuse_row::<StoredPolicy>(format!("policy {name}"), name, "it is stored in one cluster, and ready-made in the other");
+            }
+        }
         for (name, policy) in self.saved.directory.all::<StoredPolicy>() {
+            if self.is_left_out::<StoredPolicy>(&name) {
+                continue;
+            }
             let row = StoredPolicy { text: self.translation.policy(&policy.text) };
             self.offer_row(format!("policy {name}"), (&name, name.clone()), row, |one, other| is_same_json(&one.text, &other.text));
         }
+        self.plan_policies_and_groups();
         self.plan_users();
         self.plan_providers();
         self.plan_roles();
@@ -92,20 +108,12 @@ impl Planner<'_> {
         }
     }
 
-    /// The name here of a user's or role's row, or why it is left out.
-    fn principal_row(&self, saved: &str, policies: &[String]) -> Result<String, String> {
-        match policies.iter().find(|name| self.is_left_out::<StoredPolicy>(name)) {
-            Some(name) => Err(format!("its policy {name} is left out")),
-            None => self.translation.row(saved).ok_or_else(|| NO_ACCOUNT.to_owned()),
-        }
-    }
-
     fn plan_users(&mut self) {
         let (saved, here) = (self.saved.directory.clone(), self.here.directory.clone());
         let (saved_keys, own_keys) = (saved.keys_of_users(), here.keys_of_users());
         for (row, user) in saved.all::<User>() {
             let (what, id) = (self.label("user", &row), saved.incarnation::<User>(&row).map(|own| own.id));
-            let name = match self.principal_row(&row, &user.policies) {
+            let name = match self.holder_row(&row, &user.policies) {
                 Ok(name) => name,
                 Err(why) => {
                     self.refuse_row::<User>(what, &row, &why);
@@ -115,8 +123,10 @@ impl Planner<'_> {
             // The keys of a mere namesake must not get what policies grant to this user.
             let is_ours = (id.is_some() && here.incarnation::<User>(&name).map(|own| own.id) == id)
                 || own_keys.get(&name).into_iter().flatten().all(|key| saved_keys.get(&row).is_some_and(|keys| keys.contains(key)));
-            let (is_same, takeover) = (here.get::<User>(&name).map(|present| present == user && is_ours), self.takeover.clone());
+            let is_same = here.get::<User>(&name).map(|present| present == user && is_ours && self.has_same_inline(EntityKind::User, &row));
+            let takeover = self.takeover.clone();
             let write = RowWrite::new(name.clone(), User::clone(&user), None).and(move |edit| takeover.incarnate::<User>(edit, &name, id));
+            let write = self.with_profile(write, EntityKind::User, &row);
             if !self.offer(what, is_same, Step::Row(write)) {
                 self.leave_out::<User>(&row);
             }
@@ -176,6 +186,7 @@ impl Planner<'_> {
                         takeover.incarnate::<Role>(edit, &name, id);
                         takeover.bind_trust(edit, &name);
                     });
+                    let write = self.with_profile(write, EntityKind::Role, row);
                     self.add(what, Step::Row(write));
                 }
             }
@@ -184,7 +195,7 @@ impl Planner<'_> {
 
     /// The role's row in this cluster's terms, or why it is left out. `barred` are the ARNs of the providers that are.
     fn role_here(&self, row: &str, role: &Role, barred: &[String]) -> Result<(String, Role), String> {
-        let name = self.principal_row(row, &role.policies)?;
+        let name = self.holder_row(row, &role.policies)?;
         // JSON may escape the slashes of an ARN.
         let plain = role.trust.replace("\\/", "/");
         if barred.iter().any(|arn| plain.contains(arn)) {
@@ -194,6 +205,7 @@ impl Planner<'_> {
         let here = &self.here.directory;
         let is_same = |present: &Role| {
             (&present.policies, present.duration_s_max) == (&role.policies, role.duration_s_max)
+                && self.has_same_inline(EntityKind::Role, row)
                 && is_same_json(&here.shown_policy(&present.trust, trust_bound(here, &name)), &trust)
         };
         if here.get::<Role>(&name).is_some_and(|present| !is_same(&present)) {
@@ -239,11 +251,16 @@ impl Planner<'_> {
                 continue;
             };
             let Identity { access_key, name: label, enabled, .. } = identity.clone();
+            let expiry = saved.directory.key_expiry(&access_key);
             let is_same = own.get(&access_key).map(|present| {
                 here.directory.get::<KeyOwner>(&access_key).as_deref() == Some(&KeyOwner { account, user: owner.user.clone() })
                     && present.enabled == enabled
+                    && here.directory.key_expiry(&access_key) == expiry
                     && secret_of(&here.directory, self.keys, present).as_ref() == Some(&secret_key)
             });
+            if is_same.is_none() && expiry.at_ms.is_some() {
+                self.steps.push(Step::Row(RowWrite::new(access_key.clone(), expiry, None)));
+            }
             let secret = imported_keys::encrypt(self.keys, &access_key, &secret_key);
             self.offer(what, is_same, Step::Key(ImportedKey { access_key, label, enabled, secret, holder }));
         }
@@ -301,10 +318,4 @@ fn secret_of(directory: &Directory, keys: &SecretKeys, identity: &Identity) -> O
         return Some(keys.of(identity));
     }
     imported_keys::decrypt(keys, &identity.access_key, &*directory.get::<ImportedSecret>(&identity.access_key)?)
-}
-
-/// Whether two documents differ in layout at most.
-pub(super) fn is_same_json(one: &str, other: &str) -> bool {
-    let parse = |text: &str| serde_json::from_str::<serde_json::Value>(text).ok();
-    one == other || parse(one).is_some_and(|one| Some(one) == parse(other))
 }

@@ -1,4 +1,4 @@
-//! Answers and errors in the XML of STS, which differs from S3's.
+//! Answers and errors in the XML of STS and IAM, which differs from S3's.
 
 use http::{HeaderValue, StatusCode, header};
 use s3s::{Body, HttpResponse, S3Error, S3ErrorCode};
@@ -12,13 +12,17 @@ const MESSAGE_BYTES_MAX: usize = 1 << 10;
 
 /// Why a call is refused.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Fault {
+pub(crate) struct Fault {
     status: StatusCode,
     pub code: &'static str,
     message: String,
 }
 
 impl Fault {
+    pub fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Fault {
+        Fault { status, code, message: message.into() }
+    }
+
     /// With status 400.
     pub fn bad(code: &'static str, message: impl Into<String>) -> Fault {
         Fault { status: StatusCode::BAD_REQUEST, code, message: message.into() }
@@ -38,10 +42,14 @@ impl Fault {
     }
 
     pub fn into_response(self, request_id: &str) -> HttpResponse {
+        self.into_response_in(NAMESPACE, request_id)
+    }
+
+    pub fn into_response_in(self, namespace: &str, request_id: &str) -> HttpResponse {
         let kind = if self.status.is_server_error() { "Receiver" } else { "Sender" };
         let message = &self.message[..self.message.floor_char_boundary(MESSAGE_BYTES_MAX)];
         let error = group("Error", &[("Type", kind), ("Code", self.code), ("Message", message)]);
-        response(self.status, "ErrorResponse", &(error + &elements(&[("RequestId", request_id)])))
+        response(namespace, self.status, "ErrorResponse", &(error + &elements(&[("RequestId", request_id)])))
     }
 }
 
@@ -76,23 +84,23 @@ impl From<Rejection> for Fault {
 /// The answer to `action`, whose result is the XML `result`.
 pub(super) fn success(action: &str, result: &str, request_id: &str) -> HttpResponse {
     let metadata = group("ResponseMetadata", &[("RequestId", request_id)]);
-    response(StatusCode::OK, &format!("{action}Response"), &format!("<{action}Result>{result}</{action}Result>{metadata}"))
+    response(NAMESPACE, StatusCode::OK, &format!("{action}Response"), &format!("<{action}Result>{result}</{action}Result>{metadata}"))
 }
 
 /// One element for each name and text.
-pub(super) fn elements(pairs: &[(&str, &str)]) -> String {
+pub(crate) fn elements(pairs: &[(&str, &str)]) -> String {
     let mut xml = String::new();
     pairs.iter().for_each(|(name, text)| push_element(&mut xml, name, text));
     xml
 }
 
 /// The same, within the element `name`.
-pub(super) fn group(name: &str, pairs: &[(&str, &str)]) -> String {
+pub(crate) fn group(name: &str, pairs: &[(&str, &str)]) -> String {
     format!("<{name}>{}</{name}>", elements(pairs))
 }
 
-fn response(status: StatusCode, root: &str, content: &str) -> HttpResponse {
-    let mut response = HttpResponse::new(Body::from(format!("<{root} xmlns=\"{NAMESPACE}\">{content}</{root}>")));
+pub(crate) fn response(namespace: &str, status: StatusCode, root: &str, content: &str) -> HttpResponse {
+    let mut response = HttpResponse::new(Body::from(format!("<{root} xmlns=\"{namespace}\">{content}</{root}>")));
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/xml"));
     // A GET can be answered with credentials.

@@ -68,7 +68,10 @@ impl Call {
         }
         let action = given.0.remove("Action").ok_or_else(|| Fault::bad("MissingAction", "The request names no Action."))?;
         if given.0.remove("Version").is_some_and(|version| version != VERSION) {
-            return Err(Fault::bad("InvalidAction", format!("Only STS of version {VERSION} is implemented. There is no IAM API.")));
+            return Err(Fault::bad(
+                "InvalidAction",
+                format!("Only STS of version {VERSION} is implemented. A call of IAM must be signed for the service iam."),
+            ));
         }
         let call = match action.as_str() {
             "GetCallerIdentity" => Call::GetCallerIdentity,

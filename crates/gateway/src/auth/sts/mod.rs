@@ -4,10 +4,10 @@
 //! - Only a session with all the rights of its key may begin another, by AssumeRole. The second ends no later than the first.
 //! - A role that does not exist gets the same answer as one that does not trust the caller.
 
-mod answer;
+pub(super) mod answer;
 mod browser;
 mod call;
-mod signature;
+pub(super) mod signature;
 mod trust;
 
 use std::sync::Arc;
@@ -68,7 +68,7 @@ struct Applicant {
     session: Option<SessionGrant>,
 }
 
-/// Whether a request is meant for STS. SDKs post a form, or put the parameters into the query of a POST or GET.
+/// Whether a request is meant for STS or IAM. SDKs post a form, or put the parameters into the query of a POST or GET.
 pub(crate) fn is_call(head: &request::Parts, hosts: &Hosts) -> bool {
     if head.uri.path() != "/" || !matches!(head.method, Method::GET | Method::POST) {
         return false;
@@ -179,7 +179,7 @@ impl Sts {
 
     /// The identity whose signature the call has, and its holder.
     async fn authenticate(&self, received: &Received<'_>) -> Result<(Identity, Arc<Caller>), Fault> {
-        let signature = CallSignature::of(received.head, &received.query, &received.form, received.now_ms)?;
+        let signature = CallSignature::of("sts", received.head, &received.query, &received.form, received.now_ms)?;
         let signer = self.identities.signer(signature.access_key).await?;
         signature.verify(signer.secret_key())?;
         Ok((signer, self.identities.caller(signature.access_key, sessions::token_of(&received.head.headers)).await?))
@@ -225,18 +225,24 @@ impl Sts {
     }
 }
 
-impl<'a> Received<'a> {
-    async fn read(head: &'a request::Parts, mut body: Body, circumstances: Circumstances<'a>) -> Result<(Received<'a>, Call), Fault> {
-        let too_long = || Fault::invalid(format!("The parameters have more than {PARAMETER_BYTES_MAX} bytes."));
-        let room = PARAMETER_BYTES_MAX.checked_sub(head.uri.query().map_or(0, str::len)).ok_or_else(too_long)?;
-        let mut form = Vec::new();
-        while let Some(piece) = body.next().await {
-            let piece = piece.map_err(|error| Fault::invalid(error.to_string()))?;
-            if form.len() + piece.len() > room {
-                return Err(too_long());
-            }
-            form.extend_from_slice(&piece);
+/// The body of a call. With the query it has at most `bytes_max`.
+pub(super) async fn read_form(head: &request::Parts, mut body: Body, bytes_max: usize) -> Result<Vec<u8>, Fault> {
+    let too_long = || Fault::invalid(format!("The parameters have more than {bytes_max} bytes."));
+    let room = bytes_max.checked_sub(head.uri.query().map_or(0, str::len)).ok_or_else(too_long)?;
+    let mut form = Vec::new();
+    while let Some(piece) = body.next().await {
+        let piece = piece.map_err(|error| Fault::invalid(error.to_string()))?;
+        if form.len() + piece.len() > room {
+            return Err(too_long());
         }
+        form.extend_from_slice(&piece);
+    }
+    Ok(form)
+}
+
+impl<'a> Received<'a> {
+    async fn read(head: &'a request::Parts, body: Body, circumstances: Circumstances<'a>) -> Result<(Received<'a>, Call), Fault> {
+        let form = read_form(head, body, PARAMETER_BYTES_MAX).await?;
         let query = Query::parse(head.uri.query())?;
         let call = Call::parse(&query, &Query::parse(Some(&String::from_utf8_lossy(&form)))?)?;
         Ok((Received { head, query, form, circumstances, now_ms: runtime::time::wall_ms() }, call))

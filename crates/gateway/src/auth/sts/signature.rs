@@ -1,4 +1,4 @@
-//! Signature version 4 of a call: in the `Authorization` header, for the service `sts`, in any region. s3s would verify only 8 KiB of a
+//! Signature version 4 of a call: in the `Authorization` header, for the service `sts` or `iam`, in any region. s3s would verify only 8 KiB of a
 //! form, and refuse in S3's XML.
 //!
 //! Always holds: the signature covers the query and the whole form, whatever `x-amz-content-sha256` says.
@@ -13,7 +13,7 @@ use crate::gate::query::Query;
 use crate::gate::signing::{Fields, Scope, check_signed_headers, check_window, parse_amz_date, signature_v4, signing_date};
 
 /// A signature that is still to be verified.
-pub(super) struct CallSignature<'a> {
+pub(crate) struct CallSignature<'a> {
     /// The access key that the call claims.
     pub access_key: &'a str,
     scope: &'a str,
@@ -24,7 +24,7 @@ pub(super) struct CallSignature<'a> {
 
 impl<'a> CallSignature<'a> {
     /// Judge all but the signature itself, at `now_ms` by our clock.
-    pub fn of(head: &'a request::Parts, query: &Query, form: &[u8], now_ms: u64) -> Result<CallSignature<'a>, Fault> {
+    pub fn of(service: &str, head: &'a request::Parts, query: &Query, form: &[u8], now_ms: u64) -> Result<CallSignature<'a>, Fault> {
         let incomplete = |why: &str| Fault::bad("IncompleteSignature", format!("The Authorization header is malformed: {why}."));
         let authorization = head.headers.get(header::AUTHORIZATION);
         let authorization = authorization.ok_or_else(|| Fault::forbidden("MissingAuthenticationToken", "The request is not signed."))?;
@@ -32,8 +32,8 @@ impl<'a> CallSignature<'a> {
         let (Some(parsed), Some((access_key, scope))) = (Scope::parse(fields.credential), fields.credential.split_once('/')) else {
             return Err(incomplete("its Credential cannot be read"));
         };
-        if parsed.service != "sts" {
-            return Err(Fault::forbidden("SignatureDoesNotMatch", "The Credential must be scoped to the service 'sts'."));
+        if parsed.service != service {
+            return Err(Fault::forbidden("SignatureDoesNotMatch", format!("The Credential must be scoped to the service '{service}'.")));
         }
         let date = signing_date(&head.headers).filter(|date| date.starts_with(parsed.date)).unwrap_or_default();
         check_window(

@@ -18,6 +18,23 @@ pub(crate) struct Circumstances<'a> {
     pub region: &'a str,
 }
 
+impl<'a> Circumstances<'a> {
+    /// The value of a condition key that every call has.
+    pub fn value(self, key: &RequestKey, headers: &'a HeaderMap, now_ms: u64) -> Option<Cow<'a, str>> {
+        match key {
+            RequestKey::SourceIp => Some(self.source.address.to_string().into()),
+            RequestKey::SecureTransport => Some(self.source.is_secure.to_string().into()),
+            RequestKey::TlsVersion => self.tls_version.map(Cow::from),
+            RequestKey::EpochTime => Some((now_ms / 1000).to_string().into()),
+            RequestKey::Region => Some(self.region.into()),
+            RequestKey::Header(name @ ("referer" | "user-agent")) => {
+                headers.get(*name).and_then(|value| value.to_str().ok()).map(Cow::from)
+            }
+            _ => None,
+        }
+    }
+}
+
 /// A wish for a session, as conditions see it.
 pub(super) struct Application<'a> {
     pub action: Action,
@@ -58,20 +75,11 @@ impl Application<'_> {
 
 impl Values for Application<'_> {
     fn get(&self, key: &RequestKey) -> Vec<Cow<'_, str>> {
-        let Circumstances { source, tls_version, region } = self.circumstances;
         let value: Option<Cow<'_, str>> = match key {
-            RequestKey::SourceIp => Some(source.address.to_string().into()),
-            RequestKey::SecureTransport => Some(source.is_secure.to_string().into()),
-            RequestKey::TlsVersion => tls_version.map(Cow::from),
-            RequestKey::EpochTime => Some((self.now_ms / 1000).to_string().into()),
-            RequestKey::Region => Some(region.into()),
-            RequestKey::Header(name @ ("referer" | "user-agent")) => {
-                self.headers.get(*name).and_then(|value| value.to_str().ok()).map(Cow::from)
-            }
             RequestKey::Sts(name) if name == "ExternalId" => self.terms.external_id.as_deref().map(Cow::from),
             RequestKey::Sts(name) if name == "RoleSessionName" => Some(self.terms.session_name.as_str().into()),
             RequestKey::Sts(name) if name == "DurationSeconds" => Some(self.duration_s.to_string().into()),
-            _ => None,
+            _ => self.circumstances.value(key, self.headers, self.now_ms),
         };
         value.into_iter().collect()
     }

@@ -2,6 +2,7 @@
 
 mod acls;
 mod bucket_tags;
+mod iam;
 mod namesakes;
 mod owners;
 mod policies;

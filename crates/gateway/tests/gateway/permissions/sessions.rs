@@ -51,7 +51,7 @@ impl Site {
         self.placement.put_role(self.ann.account, name, &role, later()).await.unwrap();
     }
 
-    async fn provider(&self, audience: &str, keys: &str, source: Option<KeySource>) {
+    pub(super) async fn provider(&self, audience: &str, keys: &str, source: Option<KeySource>) {
         let (issuer, keys) = ("https://cluster.test".into(), KeySet::parse(keys.as_bytes()).unwrap());
         let provider = Provider { issuer, audiences: vec![audience.into()], keys, source, mark: SessionMark::default() };
         provider.put(&self.placement, self.ann.account, later()).await.unwrap();

@@ -1,0 +1,156 @@
+//! The table of actions: what each is about, and which function does it. Permission is judged here, once, before that function runs.
+
+use access::{IamAction, IamAsk, Principal, Values, decide_iam};
+use placement::KeyChange;
+use placement::iam::{Entity, EntityKind};
+
+use super::call::{Answer, Call, OPERATOR, arn, is_change, missing, policy_at};
+use super::{attachments, entities, keys, policies, providers, tags};
+use crate::auth::sts::answer::Fault;
+
+/// What an action is asked for.
+#[derive(Clone, Copy)]
+enum Subject {
+    /// The entity that the parameter for this kind names. It must exist.
+    Named(EntityKind),
+    /// The same, but it is to be created.
+    New(EntityKind),
+    /// The user in `UserName`, or else the caller. A root is a user with an empty name.
+    UserOrCaller,
+    /// All of a kind, as an entity with an empty name.
+    Every(EntityKind),
+    /// The policy in `PolicyArn`. It must exist.
+    PolicyArn,
+    /// The provider in `OpenIDConnectProviderArn`.
+    ProviderArn,
+    /// All of this type of resource.
+    Others(&'static str),
+}
+
+type Verb = fn(&mut Call<'_>, &Entity) -> Answer;
+
+/// The XML of the result, and what is to happen to an identity.
+pub(super) fn run(mut call: Call<'_>, values: &dyn Values) -> Result<(String, Option<KeyChange>), Fault> {
+    let (subject, verb) = plan(call.action).ok_or_else(|| Fault::bad("InvalidAction", "The action is not implemented."))?;
+    let (entity, resource) = resolve(&mut call, subject)?;
+    authorize(&call, &resource, values)?;
+    if entity.account == OPERATOR && is_change(call.action) {
+        return Err(Fault::forbidden("AccessDenied", "The operator's policies can be read and attached, but not changed."));
+    }
+    if !entity.name.is_empty() && !matches!(subject, Subject::New(_)) {
+        call.check_exists(&entity)?;
+    }
+    let result = verb(&mut call, &entity)?;
+    call.given.finish(call.action)?;
+    Ok((result, call.key))
+}
+
+/// The entity that the call is about, and the ARN that policies must name.
+fn resolve(call: &mut Call<'_>, subject: Subject) -> Result<(Entity, String), Fault> {
+    let (account, caller) = (call.account, call.caller);
+    let unnamed = |resource: String| (Entity::new(account, EntityKind::User, ""), resource);
+    let entity = match subject {
+        Subject::Named(kind) | Subject::New(kind) => call.named(kind)?,
+        Subject::UserOrCaller if call.given.peek("UserName").is_some() => call.named(EntityKind::User)?,
+        Subject::UserOrCaller => match &caller.principal {
+            Principal::User { name, .. } => Entity::new(account, EntityKind::User, name),
+            Principal::Root { .. } => return Ok(unnamed(caller.principal.arn())),
+            _ => return Err(Fault::invalid("The parameter UserName is required, because the caller is not a user.")),
+        },
+        Subject::Every(kind) => Entity::new(account, kind, ""),
+        Subject::PolicyArn => policy_at(&call.given.required("PolicyArn")?)?,
+        Subject::ProviderArn => return Ok(unnamed(providers::given_arn(call)?)),
+        Subject::Others(kind) => return Ok(unnamed(format!("arn:aws:iam::{account}:{kind}/"))),
+    };
+    let resource = arn(&entity);
+    Ok((entity, resource))
+}
+
+fn authorize(call: &Call<'_>, resource: &str, values: &dyn Values) -> Result<(), Fault> {
+    // An ARN has one spelling, so a condition sees what takes effect.
+    let mut ask = IamAsk::new(call.action, resource, values);
+    ask.policy_arn = call.given.peek("PolicyArn").filter(|_| ["Attach", "Detach"].iter().any(|verb| call.action.name().starts_with(verb)));
+    let (decision, who, action) = (decide_iam(call.caller, &ask), call.caller.principal.arn(), call.action.name());
+    tracing::debug!(who, action, resource, allowed = decision.allowed, reason = ?decision.reason.to_string(), "IAM");
+    if decision.allowed {
+        return Ok(());
+    }
+    let is_of_key = call.caller.session.is_some() && !matches!(call.caller.principal, Principal::Role { .. });
+    let hint = if is_of_key { ". Of temporary credentials, only those of a role can call IAM" } else { "" };
+    Err(Fault::forbidden("AccessDenied", format!("User: {who} is not authorized to perform: iam:{action} on resource: {resource}{hint}")))
+}
+
+fn plan(action: IamAction) -> Option<(Subject, Verb)> {
+    use EntityKind::{Group, Policy, Role, User};
+    use IamAction::*;
+    use Subject::{Every, Named, New, Others, PolicyArn, ProviderArn, UserOrCaller};
+    // For the actions that users, groups and roles share.
+    let kind = [("User", User), ("Group", Group), ("Role", Role)].into_iter().find(|(word, _)| action.name().contains(word));
+    let kind = kind.map_or(Policy, |(_, kind)| kind);
+    let row = |subject: Subject, verb: Verb| Some((subject, verb));
+    match action {
+        CreateUser | CreateGroup | CreateRole => row(New(kind), entities::create),
+        GetUser => row(UserOrCaller, entities::get),
+        GetRole => row(Named(Role), entities::get),
+        GetGroup => row(Named(Group), entities::get_group),
+        ListUsers | ListGroups | ListRoles => row(Every(kind), entities::list),
+        UpdateUser | UpdateGroup => row(Named(kind), entities::update),
+        UpdateRole => row(Named(Role), entities::update_role),
+        UpdateRoleDescription => row(Named(Role), entities::update_role_description),
+        UpdateAssumeRolePolicy => row(Named(Role), entities::update_trust),
+        DeleteUser | DeleteGroup | DeleteRole => row(Named(kind), entities::delete),
+        ListGroupsForUser => row(Named(User), entities::list_groups_of),
+
+        AddUserToGroup => row(Named(Group), attachments::join),
+        RemoveUserFromGroup => row(Named(Group), attachments::leave),
+        AttachUserPolicy | AttachGroupPolicy | AttachRolePolicy => row(Named(kind), attachments::attach),
+        DetachUserPolicy | DetachGroupPolicy | DetachRolePolicy => row(Named(kind), attachments::detach),
+        ListAttachedUserPolicies | ListAttachedGroupPolicies | ListAttachedRolePolicies => row(Named(kind), attachments::list_attached),
+        PutUserPolicy | PutGroupPolicy | PutRolePolicy => row(Named(kind), attachments::put_inline),
+        GetUserPolicy | GetGroupPolicy | GetRolePolicy => row(Named(kind), attachments::get_inline),
+        DeleteUserPolicy | DeleteGroupPolicy | DeleteRolePolicy => row(Named(kind), attachments::delete_inline),
+        ListUserPolicies | ListGroupPolicies | ListRolePolicies => row(Named(kind), attachments::list_inline),
+
+        CreateAccessKey => row(UserOrCaller, keys::create),
+        ListAccessKeys => row(UserOrCaller, keys::list),
+        UpdateAccessKey => row(UserOrCaller, keys::update),
+        DeleteAccessKey => row(UserOrCaller, keys::delete),
+
+        CreatePolicy => row(New(Policy), policies::create),
+        GetPolicy => row(PolicyArn, policies::get),
+        ListPolicies => row(Every(Policy), policies::list),
+        DeletePolicy => row(PolicyArn, policies::delete),
+        ListEntitiesForPolicy => row(PolicyArn, policies::list_holders),
+        CreatePolicyVersion => row(PolicyArn, policies::create_version),
+        GetPolicyVersion => row(PolicyArn, policies::get_version),
+        ListPolicyVersions => row(PolicyArn, policies::list_versions),
+        DeletePolicyVersion => row(PolicyArn, policies::delete_version),
+        SetDefaultPolicyVersion => row(PolicyArn, policies::set_default_version),
+
+        TagUser | TagRole => row(Named(kind), tags::add),
+        UntagUser | UntagRole => row(Named(kind), tags::remove),
+        ListUserTags | ListRoleTags => row(Named(kind), tags::list),
+        TagPolicy => row(PolicyArn, tags::add),
+        UntagPolicy => row(PolicyArn, tags::remove),
+        ListPolicyTags => row(PolicyArn, tags::list),
+
+        GetOpenIDConnectProvider => row(ProviderArn, providers::get),
+        ListOpenIDConnectProviders => row(Others("oidc-provider"), providers::list),
+
+        // Nothing here has these. Tools ask for them before they delete a user or role.
+        ListInstanceProfilesForRole => row(Named(Role), |call, _| call.listing("InstanceProfiles", Vec::new())),
+        ListSSHPublicKeys => row(UserOrCaller, |call, _| call.listing("SSHPublicKeys", Vec::new())),
+        ListMFADevices => row(UserOrCaller, |call, _| call.listing("MFADevices", Vec::new())),
+        ListSigningCertificates => row(UserOrCaller, |call, _| call.listing("Certificates", Vec::new())),
+        ListVirtualMFADevices => row(Others("mfa"), |call, _| {
+            call.given.choice("AssignmentStatus", &["Assigned", "Unassigned", "Any"])?;
+            call.listing("VirtualMFADevices", Vec::new())
+        }),
+        ListServiceSpecificCredentials => row(UserOrCaller, |call, _| {
+            call.given.take("ServiceName");
+            call.listing("ServiceSpecificCredentials", Vec::new())
+        }),
+        GetLoginProfile | DeleteLoginProfile => row(UserOrCaller, |_, _| Err(missing("No user has a login profile."))),
+        _ => None,
+    }
+}

@@ -1,0 +1,217 @@
+//! The calls of AWS's IAM API, on the S3 port. They have the form and the signature of [STS](super::sts), for the service `iam`.
+//!
+//! Always holds:
+//! - A call reads and changes only the caller's own account. Permission is judged before anything is said about what exists.
+//! - A call is judged in the directory as the root group has it now, and a change is applied only to the directory that allowed it.
+//! - Nothing makes or changes a root's key.
+
+mod actions;
+mod attachments;
+mod call;
+mod entities;
+mod keys;
+mod parameters;
+mod policies;
+mod providers;
+mod tags;
+
+use std::borrow::Cow;
+
+use access::{AccountId, Caller, IamAction, Principal, RequestKey, Values};
+use http::{HeaderMap, StatusCode, header, request};
+use placement::level::LEVEL_8;
+use placement::{Directory, Edit, KeyChange};
+use runtime::sync::Mutex;
+use runtime::time::{timeout_at, wall_ms};
+use s3s::{Body, HttpResponse};
+
+use crate::auth::identity::{Identities, rights_unknown};
+use crate::auth::sessions::{self, Origin, SessionGrant};
+use crate::auth::sts::answer::{Fault, group, response};
+use crate::auth::sts::signature::CallSignature;
+use crate::auth::sts::{ActionName, Circumstances, read_form};
+use crate::buckets::soon;
+use crate::connection::seats::Seat;
+use crate::gate::query::Query;
+use crate::gate::signing::{Fields, Scope};
+use crate::permission::Screen;
+use crate::tenants::Payer;
+use call::Call;
+use parameters::Parameters;
+
+const SERVICE: &str = "iam";
+const NAMESPACE: &str = "https://iam.amazonaws.com/doc/2010-05-08/";
+/// Most bytes of a call's query and form together. Encoding triples most characters of a policy.
+const PARAMETER_BYTES_MAX: usize = 64 << 10;
+
+/// Answers the calls of one gateway.
+pub(crate) struct Iam {
+    identities: Identities,
+    /// Held during a change. Changes at the same time would only overtake each other, and the operator's.
+    turn: Mutex<()>,
+}
+
+/// A call that was read.
+struct Received<'a> {
+    action: IamAction,
+    parameters: Parameters,
+    headers: &'a HeaderMap,
+    circumstances: Circumstances<'a>,
+    /// When its last byte came, by this node's clock.
+    now_ms: u64,
+}
+
+/// The credentials whose signature was verified.
+enum Signer<'a> {
+    Key(&'a str),
+    Session(Box<SessionGrant>),
+}
+
+/// Whether a request that has the form of a [call](super::sts::is_call) is signed for IAM.
+pub(crate) fn is_signed_for(head: &request::Parts) -> bool {
+    let fields = head.headers.get(header::AUTHORIZATION).and_then(|value| Fields::parse(value.to_str().ok()?).ok());
+    fields.and_then(|fields| Scope::parse(fields.credential)).is_some_and(|scope| scope.service == SERVICE)
+}
+
+impl Iam {
+    pub fn new(identities: Identities) -> Iam {
+        Iam { identities, turn: Mutex::new(()) }
+    }
+
+    /// The response to a call that [`is_signed_for`] IAM. `screen` counts it against its account's rate limit.
+    pub async fn answer(
+        &self,
+        head: &request::Parts,
+        body: Body,
+        circumstances: Circumstances<'_>,
+        (screen, seat): (&Screen, &Seat),
+        id: &str,
+    ) -> HttpResponse {
+        let (received, signature) = match Received::read(head, body, circumstances).await {
+            Ok(read) => read,
+            Err(fault) => return fault.into_response_in(NAMESPACE, id),
+        };
+        let action = received.action.name();
+        let mut answer = match self.serve(&received, &signature, screen, seat).await {
+            Ok(result) => {
+                // SDKs expect the element exactly where AWS's model has a result.
+                let has_result = !result.is_empty() || received.action == IamAction::UpdateRole;
+                let result = if has_result { format!("<{action}Result>{result}</{action}Result>") } else { result };
+                let content = result + &group("ResponseMetadata", &[("RequestId", id)]);
+                response(NAMESPACE, StatusCode::OK, &format!("{action}Response"), &content)
+            }
+            Err(fault) => fault.into_response_in(NAMESPACE, id),
+        };
+        answer.extensions_mut().insert(ActionName(action));
+        answer
+    }
+
+    /// The XML of the result.
+    async fn serve(&self, received: &Received<'_>, signature: &CallSignature<'_>, screen: &Screen, seat: &Seat) -> Result<String, Fault> {
+        let (signer, account) = self.authenticate(signature, received.headers).await?;
+        seat.keep();
+        screen.charge(seat, Payer::Signer(account)).await?;
+        let (placement, secret_keys) = self.identities.placement().zip(self.identities.secret_keys()).ok_or_else(no_root_group)?;
+        let deadline = soon();
+        placement.require_level_of(LEVEL_8, deadline).await.map_err(of_level)?;
+        let identities = match received.action {
+            IamAction::ListAccessKeys => placement.identities(deadline).await.map_err(rights_unknown)?,
+            _ => Vec::new(),
+        };
+        let run = |directory: &Directory, edit: &mut Edit| -> Result<(String, Option<KeyChange>), Fault> {
+            let caller = self.caller(&signer, directory)?;
+            let (action, given, now_ms) = (received.action, received.parameters.clone(), received.now_ms);
+            actions::run(
+                Call { action, given, caller: &caller, account, directory, edit, identities: &identities, now_ms, key: None },
+                received,
+            )
+        };
+        let directory = placement.directory_now(deadline).await.map_err(rights_unknown)?;
+        directory.trusted().map_err(rights_unknown)?;
+        // A change is tried first, so that one that is refused waits for no turn.
+        let (result, _) = run(&directory, &mut Edit::default())?;
+        if !call::is_change(received.action) {
+            return Ok(result);
+        }
+        let _turn = timeout_at(deadline, self.turn.lock()).await.map_err(|_| of_change(placement::Error::Busy))?;
+        let (result, identity) = placement.edit_account(account, deadline, run).await.map_err(of_change)??;
+        tracing::info!(%account, key = signature.access_key, action = received.action.name(), about = ?received.parameters.names(), "IAM change");
+        Ok(match identity {
+            Some(identity) if received.action == IamAction::CreateAccessKey => keys::issued(&result, &identity, &secret_keys.of(&identity)),
+            _ => result,
+        })
+    }
+
+    async fn authenticate<'a>(&self, signature: &CallSignature<'a>, headers: &HeaderMap) -> Result<(Signer<'a>, AccountId), Fault> {
+        let (access_key, token) = (signature.access_key, sessions::token_of(headers));
+        signature.verify(self.identities.signer(access_key).await?.secret_key())?;
+        let account = self.identities.caller(access_key, token).await?.account().expect("a signer has an account");
+        let grant = self.identities.sessions().zip(token).and_then(|(sessions, token)| sessions.keys.open(access_key, token));
+        Ok((grant.map_or(Signer::Key(access_key), |grant| Signer::Session(Box::new(grant))), account))
+    }
+
+    /// The signer with the rights that it has in `directory`, which may be newer than this gateway's copy.
+    fn caller(&self, signer: &Signer<'_>, directory: &Directory) -> Result<Caller, Fault> {
+        let own_key = self.identities.own_key();
+        let caller = match signer {
+            Signer::Key(access_key) if *access_key == own_key => {
+                Some(Caller::new(Principal::Root { account: AccountId::FIRST }, directory.cluster(), Vec::new()))
+            }
+            Signer::Key(access_key) => directory.caller(access_key).as_deref().cloned(),
+            Signer::Session(grant) => {
+                let caller = self.identities.sessions().and_then(|sessions| sessions.caller(grant, directory, own_key));
+                // An operator acts as the root itself. The secret key of such a session never leaves the node.
+                let is_operator = matches!(grant.origin, Origin::Operator(..));
+                caller.map(|caller| if is_operator { Caller { session: None, ..caller } } else { caller })
+            }
+        };
+        caller.ok_or_else(|| Fault::forbidden("InvalidClientTokenId", "The access key has been removed, or its session has been ended."))
+    }
+}
+
+impl<'a> Received<'a> {
+    async fn read(
+        head: &'a request::Parts,
+        body: Body,
+        circumstances: Circumstances<'a>,
+    ) -> Result<(Received<'a>, CallSignature<'a>), Fault> {
+        let form = read_form(head, body, PARAMETER_BYTES_MAX).await?;
+        let (query, now_ms) = (Query::parse(head.uri.query())?, wall_ms());
+        let signature = CallSignature::of(SERVICE, head, &query, &form, now_ms)?;
+        let (action, parameters) = Parameters::parse(head.uri.query().unwrap_or_default(), &form)?;
+        Ok((Received { action, parameters, headers: &head.headers, circumstances, now_ms }, signature))
+    }
+}
+
+impl Values for Received<'_> {
+    fn get(&self, key: &RequestKey) -> Vec<Cow<'_, str>> {
+        self.circumstances.value(key, self.headers, self.now_ms).into_iter().collect()
+    }
+}
+
+fn no_root_group() -> Fault {
+    Fault::not_implemented("This gateway has no accounts.")
+}
+
+fn of_level(error: placement::Error) -> Fault {
+    match error {
+        placement::Error::Refused(why) => {
+            Fault::not_implemented(format!("The IAM API needs cluster level 8, but {why}. Ask the operator to upgrade every node."))
+        }
+        other => unavailable(format!("The IAM API needs cluster level 8, which is not confirmed ({other}). Please try again.")),
+    }
+}
+
+fn of_change(error: placement::Error) -> Fault {
+    tracing::debug!(%error, "an IAM change failed");
+    match error {
+        placement::Error::Refused(why) => call::over_limit(&why),
+        placement::Error::TooManyIdentities { .. } => call::over_limit(&error.to_string()),
+        placement::Error::Unavailable(_) | placement::Error::Busy => unavailable("Nothing was changed. Please try again.".into()),
+        _ => unavailable("The change may or may not have been made. Look at the result before you repeat it.".into()),
+    }
+}
+
+fn unavailable(message: String) -> Fault {
+    Fault::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message)
+}
