@@ -73,9 +73,17 @@ pub struct AccessKeyRow {
     /// `None` for a root key.
     pub user: Option<String>,
     pub policies: Vec<String>,
+    /// When it stops working, if its account has set that. Filled in by [`AccessKeyRow::with_expiry`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires_ms: Option<u64>,
 }
 
 impl AccessKeyRow {
+    /// The same, with the expiry that `directory` has for it.
+    pub fn with_expiry(self, directory: &Directory) -> AccessKeyRow {
+        AccessKeyRow { expires_ms: directory.key_expiry(&self.access_key).at_ms, ..self }
+    }
+
     /// `rights` are those that its account lists for it.
     pub fn new(identity: Identity, rights: Option<&KeyRights>) -> AccessKeyRow {
         AccessKeyRow {
@@ -87,6 +95,7 @@ impl AccessKeyRow {
             account: rights.map(|rights| rights.owner.account.to_string()),
             user: rights.and_then(|rights| rights.owner.user.clone()),
             policies: rights.map(|rights| rights.policies.clone()).unwrap_or_default(),
+            expires_ms: None,
         }
     }
 }

@@ -78,7 +78,7 @@ pub async fn run(command: PolicyCommand) -> Result<(), Failure> {
             let names = flags.store.connect()?.policy_names(soon()).await?;
             flags.print(&Vec::from_iter(names.into_iter().map(PolicyRow::from)));
             eprintln!(
-                "ready-made: full, read-write, read-only, bucket:NAME, bucket:NAME:read-write, bucket:NAME:read-only, bucket:NAME:replica"
+                "ready-made: full, read-write, read-only, iam-admin, bucket:NAME, bucket:NAME:read-write, bucket:NAME:read-only, bucket:NAME:replica"
             );
         }
         PolicyCommand::Remove { store, name } => {

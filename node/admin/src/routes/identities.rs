@@ -34,9 +34,10 @@ pub async fn remove_user(call: &Call) -> Outcome<Done> {
 pub async fn list_identities(call: &Call) -> Outcome<Page<AccessKeyRow>> {
     let identities = call.operator().identities(soon()).await?.0;
     let rights: BTreeMap<String, KeyRights> = call.operator().accounts(soon()).await?.into_iter().flat_map(|listed| listed.keys).collect();
+    let directory = call.operator().placement().directory_now(soon()).await?;
     let rows = identities.into_iter().map(|identity| {
         let rights = rights.get(&identity.access_key);
-        AccessKeyRow::new(identity, rights)
+        AccessKeyRow::new(identity, rights).with_expiry(&directory)
     });
     Ok(call.page(rows, |row| row.access_key.clone()))
 }

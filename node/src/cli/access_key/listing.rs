@@ -17,11 +17,15 @@ struct KeyInAccount {
 pub async fn run(flags: ListFlags) -> Result<(), Failure> {
     let operator = flags.store.connect()?;
     let (identities, accounts) = (operator.identities(soon()).await?.0, operator.accounts(soon()).await?);
+    let directory = operator.placement().directory_now(soon()).await?;
     let owners: BTreeMap<_, _> =
         accounts.iter().flat_map(|listed| listed.keys.iter().map(move |(key, rights)| (key, (&listed.account, rights)))).collect();
     let rows = identities.into_iter().map(|identity| {
         let (account, rights) = owners.get(&identity.access_key).copied().unzip();
-        KeyInAccount { row: AccessKeyRow::new(identity, rights), account_name: account.map(|account| account.name.clone()) }
+        KeyInAccount {
+            row: AccessKeyRow::new(identity, rights).with_expiry(&directory),
+            account_name: account.map(|account| account.name.clone()),
+        }
     });
     flags.print(&Vec::from_iter(rows));
     if let Some((own, _)) = flags.store.own_key()? {
@@ -48,7 +52,12 @@ impl Listed for KeyInAccount {
             Some(user) => (user.clone(), key.policies.join(", ")),
             None => ("(root)".to_owned(), "(all rights)".to_owned()),
         };
-        let (state, account) = (if key.enabled { "enabled" } else { "disabled" }, optional(self.account_name.as_ref()));
-        vec![key.access_key.clone(), state.to_owned(), account, user, policies, created + &history, key.name.clone()]
+        let state = match key.expires_ms {
+            _ if !key.enabled => "disabled".to_owned(),
+            None => "enabled".to_owned(),
+            Some(at_ms) if at_ms <= runtime::time::wall_ms() => format!("expired at {}", format_iso(at_ms)),
+            Some(at_ms) => format!("enabled until {}", format_iso(at_ms)),
+        };
+        vec![key.access_key.clone(), state, optional(self.account_name.as_ref()), user, policies, created + &history, key.name.clone()]
     }
 }
