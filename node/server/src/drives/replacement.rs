@@ -44,6 +44,8 @@ pub const REFUSED: &str = "refused: ";
 pub const NO_REQUEST: &str = "it holds no request";
 /// How the cause begins while a request waits for a quorum.
 const NO_ROOT_GROUP: &str = "the root group does not answer";
+/// A further line of a request, which the node adds before it gives up the named drive.
+const BEGUN: &str = "begun";
 /// A request expires after this time.
 const REQUEST_LASTS: Duration = Duration::from_secs(86_400);
 
@@ -53,6 +55,17 @@ pub(crate) struct Request {
     /// The folder's position in the node file.
     pub place: usize,
     replaces: Option<DriveId>,
+    /// An earlier attempt may have put a successor of the named drive into the map.
+    is_begun: bool,
+}
+
+impl Request {
+    /// The drive to replace, if one is named. An interrupted attempt leaves a successor without a disk, and that is missing now. No
+    /// other request follows a succession: its number may be an old one, and the successor may hold data.
+    fn named(&self, known: &[NewDrive]) -> Option<DriveId> {
+        let named = self.replaces?;
+        Some(NewDrive::successor(known, named).filter(|_| self.is_begun).map_or(named, |successor| successor.drive))
+    }
 }
 
 /// Why a folder did not become a new drive.
@@ -238,7 +251,8 @@ pub(crate) async fn replace(
         map.drives_of(node).filter(|drive| !taken.contains(&drive.id)).map(|drive| (drive.id, drive.label.clone())).collect();
     // Where all that are missing are replaced, any folder can take any. But an added drive's role belongs to its folder.
     let is_clear = asked.len() >= missing.len();
-    for (disk, Request { place, replaces }) in asked {
+    for (disk, request) in asked {
+        let (place, replaces) = (request.place, request.named(&known));
         let found = match replaces {
             Some(drive) => missing.iter().position(|(missing, _)| *missing == drive),
             None if is_clear || missing.len() == 1 => {
@@ -249,7 +263,10 @@ pub(crate) async fn replace(
         let outcome = match found {
             Some(at) => {
                 let (former, _) = missing.remove(at);
-                make(&disk, founding, placement, former, &known).await
+                match mark_begun(&disk, request).await {
+                    Ok(()) => make(&disk, founding, placement, former, &known).await,
+                    Err(error) => Err(ReplacementFailure::Passing(unusable(&error.to_string()))),
+                }
             }
             None => Err(ReplacementFailure::Refused(unclear(replaces, &missing))),
         };
@@ -265,6 +282,23 @@ pub(crate) async fn replace(
         }
     }
     ready
+}
+
+/// Adds [`BEGUN`] to a request that names its drive. Appends, so that a crash cannot destroy the request, and none that was withdrawn
+/// comes back.
+async fn mark_begun(disk: &Arc<dyn Disk>, request: Request) -> disk::Result<()> {
+    if request.replaces.is_none() {
+        return Ok(());
+    }
+    let marked = disk.clone();
+    disk::run(disk, move || {
+        let file = marked.open(REQUEST, Open::Existing)?;
+        if !request.is_begun {
+            file.write_at(file.len()?, format!("\n{BEGUN}\n").as_bytes())?;
+        }
+        file.sync()
+    })
+    .await
 }
 
 /// A new drive in this folder, in the place of `former`.
@@ -324,7 +358,7 @@ async fn request(place: usize, disk: &Arc<dyn Disk>) -> Option<Request> {
         let (asked_ms, replaces) = parse(&text)?;
         // A forgotten request may lie hidden under a mounted disk. It must not take effect when that mount fails one day.
         let is_old = runtime::time::wall_ms().abs_diff(asked_ms) > u64::try_from(REQUEST_LASTS.as_millis()).expect("less than a year");
-        (is_empty && !is_old).then_some(Request { place, replaces })
+        (is_empty && !is_old).then_some(Request { place, replaces, is_begun: text.lines().any(|line| line == BEGUN) })
     })
     .await
 }
@@ -392,5 +426,6 @@ mod tests {
         assert_eq!(parse(&print(5, Some(DriveId(9)))), Some((5, Some(DriveId(9)))));
         assert_eq!(parse(&format!("{REFUSED}why")), None);
         assert_eq!(parse(""), None);
+        assert_eq!(parse(&format!("{}\n{BEGUN}\n", print(5, Some(DriveId(9))))), Some((5, Some(DriveId(9)))));
     }
 }
