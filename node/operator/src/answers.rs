@@ -6,8 +6,8 @@
 use crate::operator::{GroupStatus, IssuedKeys, KeyRights, ListedAccount, ListedProvider, ListedRole, ListedTarget, ListedUser, MapChange};
 use access::{PublicAccessBlock, Resource};
 use consensus::ReplicaPlace;
-use placement::{Directory, Identity, RingKey};
-use protocol::{GroupId, ReplicaId};
+use placement::{Directory, Identity, MapNode, RingKey};
+use protocol::{GroupId, NodeId, ReplicaId};
 use serde::Serialize;
 
 /// An account and its settings.
@@ -201,6 +201,25 @@ impl EncryptionKeyRow {
     /// From an entry of the [key ring](crate::operator::KeyRing).
     pub fn new(name: String, key: &RingKey) -> EncryptionKeyRow {
         EncryptionKeyRow { name, rotations: key.rotations, since_ms: key.since_ms }
+    }
+}
+
+/// A node and its drives. The route has their numbers, and the command describes each.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct NodeRow<Drive> {
+    pub node: NodeId,
+    pub zone: String,
+    pub rack: String,
+    /// `None`: as the nodes' files say.
+    pub address: Option<String>,
+    pub drives: Vec<Drive>,
+}
+
+impl<Drive> NodeRow<Drive> {
+    /// From a row of the map.
+    pub fn new(node: &MapNode, drives: Vec<Drive>) -> NodeRow<Drive> {
+        NodeRow { node: node.id, zone: node.zone.clone(), rack: node.rack.clone(), address: node.address.clone(), drives }
     }
 }
 

@@ -4,6 +4,7 @@ mod key_file;
 mod listing;
 
 use crate::cli::list::ListFlags;
+use crate::cli::output::json;
 use crate::cli::ready_made::warn_of_missing_buckets;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, IN_FORCE_S, files, served, soon, user};
@@ -259,10 +260,10 @@ fn connect_to_change(store: &StoreFlags, access_key: &str) -> Result<Operator, F
     }
 }
 
-fn show(issued: &IssuedKeys, remark: &str, json: bool) {
+fn show(issued: &IssuedKeys, remark: &str, is_json: bool) {
     served::note_key(&issued.identity.access_key);
-    match json {
-        true => println!("{}", serde_json::json!(KeyPair::from(issued))),
+    match is_json {
+        true => println!("{}", json(&KeyPair::from(issued))),
         false => print!("{issued}"),
     }
     eprintln!(

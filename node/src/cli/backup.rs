@@ -6,6 +6,7 @@ mod takeover;
 pub use source::SourceFlags;
 
 use crate::cli::list::{ListFlags, Listed, optional, print_table};
+use crate::cli::output::json;
 use crate::cli::remote_flags::RemoteFlags;
 use crate::cli::{Failure, duration, files, soon};
 use gateway::gate::signing::format_iso;
@@ -13,7 +14,6 @@ use node::backup::{BackupId, BackupRequest, GroupFile, ListedBackup, Manifest, S
 use node::overview::{lasting, size};
 use node::plural::count;
 use serde::Serialize;
-use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -111,7 +111,7 @@ pub async fn run(command: BackupCommand) -> Result<(), Failure> {
         BackupCommand::List { source: None, flags, .. } => {
             let list = flags.store.connect()?.backups(soon()).await?;
             if flags.json {
-                println!("{}", json!(list));
+                println!("{}", json(&list));
             } else {
                 print_table(&["ID", "STATE", "DESTINATION", "SIZE", "HOLD OR FAILURE"], list.backups.iter().map(cells).collect(), NONE);
                 list.summary.lines().into_iter().chain(list.summary.troubles(false)).for_each(|line| println!("{line}"));
@@ -128,7 +128,7 @@ pub async fn run(command: BackupCommand) -> Result<(), Failure> {
             backup.verify().await.map_err(|error| format!("backup {} fails the check: {error}. --id chooses another", manifest.id))?;
             print(
                 json,
-                &value(manifest),
+                &answer(manifest, None),
                 &format!("backup {} of cluster {} is intact: {}", manifest.id, manifest.cluster, extent(manifest)),
             );
         }
@@ -138,7 +138,7 @@ pub async fn run(command: BackupCommand) -> Result<(), Failure> {
             let held = operator.backups(soon()).await?.summary.held_bytes;
             let others = held.filter(|bytes| *bytes > 0).map(|bytes| format!("; other backups still hold {}", size(bytes)));
             let text = format!("released {}{}", count(released.len() as u64, "hold"), others.unwrap_or_default());
-            print(flags.json, &json!({ "released": released, "held_bytes": held }), &text);
+            print(flags.json, &ReleaseAnswer { released, held_bytes: held }, &text);
         }
     }
     Ok(())
@@ -157,9 +157,7 @@ impl CreateFlags {
         let (manifest, pruned) = (&taken.manifest, Vec::from_iter(taken.pruned.iter().flatten().map(BackupId::to_string)));
         let mut text = format!("backup {} is in {}, and was read back: {}", manifest.id, store.label(), extent(manifest));
         text.extend(pruned.iter().map(|id| format!("\nbackup {id} is released and deleted")));
-        let mut value = value(manifest);
-        value["deleted"] = pruned.into();
-        print(self.flags.json, &value, &text);
+        print(self.flags.json, &answer(manifest, Some(pruned)), &text);
         eprintln!(
             "Data that is deleted from now on keeps its space until {}, or `keepstone backup release`.",
             format_iso(manifest.hold_until_ms)
@@ -195,7 +193,7 @@ impl ScheduleFlags {
             let delay = lasting((every * keep).min(hold));
             format!("a backup goes to {remote} now and every {}; deleted data keeps its space for up to {delay}", lasting(every))
         };
-        print(flags.json, &json!(operator.backups(soon()).await?.summary), &text);
+        print(flags.json, &operator.backups(soon()).await?.summary, &text);
         Ok(())
     }
 }
@@ -212,8 +210,8 @@ fn open_folder(folder: &Path) -> Result<Store, Failure> {
     Ok(Store::folder(runtime::disk::open_folder(&folder).map_err(|error| format!("cannot use the folder {error}"))?))
 }
 
-fn print(is_json: bool, value: &Value, text: &str) {
-    if is_json { println!("{value}") } else { println!("{text}") }
+fn print(is_json: bool, answer: &impl Serialize, text: &str) {
+    if is_json { println!("{}", json(answer)) } else { println!("{text}") }
 }
 
 /// A backup in a folder or a bucket.
@@ -244,16 +242,44 @@ fn extent(manifest: &Manifest) -> String {
     format!("{}, {rows}, {}", count(manifest.groups.len() as u64, "group"), size(manifest.bytes()))
 }
 
-fn value(manifest: &Manifest) -> Value {
-    let groups = manifest.groups.iter().map(|file| json!({ "group": file.group.0, "rows": file.rows, "bytes": file.bytes }));
-    json!({
-        "id": manifest.id.to_string(),
-        "cluster": manifest.cluster.to_string(),
-        "level": manifest.level,
-        "started_ms": manifest.started_ms,
-        "completed_ms": manifest.completed_ms,
-        "held_until_ms": manifest.hold_until_ms,
-        "bytes": manifest.bytes(),
-        "groups": groups.collect::<Vec<_>>(),
-    })
+#[derive(Serialize)]
+struct BackupAnswer {
+    id: String,
+    cluster: String,
+    level: u32,
+    started_ms: u64,
+    completed_ms: u64,
+    held_until_ms: u64,
+    bytes: u64,
+    groups: Vec<GroupExtent>,
+    /// The older backups that `create` has deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deleted: Option<Vec<String>>,
+}
+
+#[derive(Serialize)]
+struct GroupExtent {
+    group: u64,
+    rows: u64,
+    bytes: u64,
+}
+
+#[derive(Serialize)]
+struct ReleaseAnswer {
+    released: Vec<String>,
+    held_bytes: Option<u64>,
+}
+
+fn answer(manifest: &Manifest, deleted: Option<Vec<String>>) -> BackupAnswer {
+    BackupAnswer {
+        id: manifest.id.to_string(),
+        cluster: manifest.cluster.to_string(),
+        level: manifest.level,
+        started_ms: manifest.started_ms,
+        completed_ms: manifest.completed_ms,
+        held_until_ms: manifest.hold_until_ms,
+        bytes: manifest.bytes(),
+        groups: manifest.groups.iter().map(|file| GroupExtent { group: file.group.0, rows: file.rows, bytes: file.bytes }).collect(),
+        deleted,
+    }
 }

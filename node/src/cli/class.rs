@@ -2,6 +2,7 @@
 
 use crate::cli::drain::{ChangeFlags, step_end, tell};
 use crate::cli::list::{ListFlags, print_table};
+use crate::cli::output::json;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, duration, soon};
 use clap::{ArgGroup, Args, Subcommand};
@@ -12,7 +13,7 @@ use placement::LiveMap;
 use placement::durability::Domain;
 use protocol::{ClassName, Scheme};
 use runtime::time::{now, since, sleep};
-use serde_json::json;
+use serde::Serialize;
 use std::time::Duration;
 
 /// The pause between two looks grows from the first to the second.
@@ -67,16 +68,31 @@ pub struct SetFlags {
     change: ChangeFlags,
 }
 
+#[derive(Serialize)]
+struct ClassList<'a> {
+    classes: Vec<ListedClass>,
+    cold_tiers: Vec<&'a str>,
+    survival: Survival,
+}
+
+#[derive(Serialize)]
+struct ClassAnswer {
+    #[serde(flatten)]
+    change: ClassChange,
+    survival: Survival,
+    reencoded: bool,
+}
+
 impl ClassCommand {
     pub async fn run(self) -> Result<(), Failure> {
         match self {
             ClassCommand::Set(flags) => flags.run().await,
-            ClassCommand::List(ListFlags { store, json }) => {
+            ClassCommand::List(ListFlags { store, json: is_json }) => {
                 let operator = connect(&store).await?;
                 let (classes, map) = (operator.classes(step_end()).await?, operator.placement().seeded_map(soon()).await?);
                 let cold: Vec<&str> = map.cold_tiers().into_iter().map(ClassName::as_str).collect();
-                if json {
-                    println!("{}", json!({ "classes": classes, "cold_tiers": cold, "survival": Survival::of_store(&map) }));
+                if is_json {
+                    println!("{}", json(&ClassList { classes, cold_tiers: cold, survival: Survival::of_store(&map) }));
                 } else {
                     let own = classes.iter().filter(|class| class.like.is_none());
                     print_table(&HEADER, own.map(|class| cells(class, &map)).collect(), "There are no classes.");
@@ -104,8 +120,7 @@ impl SetFlags {
             ClassRequest { class, scheme: scheme.or(scheme_flag), survives, media, like_standard: like.is_some(), weaken, best_effort };
         let operator = connect(&flags.store).await?;
         let (change, in_map) = operator.set_class_in_map(&request, flags.dry_run, step_end()).await?;
-        let (mut lines, mut value, waits) = (vec![describe(&change.class, &in_map.after)], json!(change), !no_wait && !flags.dry_run);
-        value["survival"] = json!(Survival::of_store(&in_map.after));
+        let (mut lines, waits) = (vec![describe(&change.class, &in_map.after)], !no_wait && !flags.dry_run);
         lines.push(once_well(&in_map.after));
         lines.extend(operator.shared_disks(now() + DISKS_WAIT).await);
         tell(&in_map.side_effects());
@@ -124,8 +139,7 @@ impl SetFlags {
                 "data and metadata spread over the drives in the background: see `keepstone status` and `keepstone node list`".into(),
             );
         }
-        value["reencoded"] = waits.into();
-        flags.print(&lines.join("\n"), value);
+        flags.print(&lines.join("\n"), ClassAnswer { change, survival: Survival::of_store(&in_map.after), reencoded: waits });
         Ok(())
     }
 }

@@ -1,5 +1,6 @@
 //! `drain` and `remove`, for a drive, a node or a zone. The cluster does the work, so they can be interrupted and repeated.
 
+use crate::cli::output::json;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, duration};
 use clap::Args;
@@ -7,8 +8,9 @@ use node::answers::DrainEffect;
 use node::operator::{Error, Hardware, MapChange, Remainder, Removal};
 use node::overview::{lasting, size};
 use placement::MapDrive;
+use protocol::DriveId;
 use runtime::time::{Instant, now, since, sleep};
-use serde_json::{Value, json};
+use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -63,6 +65,33 @@ pub struct RemoveFlags {
     change: ChangeFlags,
 }
 
+#[derive(Serialize)]
+struct ChangeAnswer<T> {
+    #[serde(flatten)]
+    answer: T,
+    dry_run: bool,
+}
+
+#[derive(Serialize)]
+struct DrainAnswer {
+    #[serde(flatten)]
+    effect: DrainEffect,
+    state: &'static str,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum RemovalAnswer {
+    Removed { removed: bool, safe_to_wipe: bool, drives: Vec<RemovedDrive> },
+    Planned { removed: bool, safe_to_wipe: bool, left: Option<Remainder> },
+}
+
+#[derive(Serialize)]
+struct RemovedDrive {
+    drive: DriveId,
+    safe_to_wipe: bool,
+}
+
 /// The deadline of one step.
 pub fn step_end() -> Instant {
     now() + STEP_WAIT
@@ -74,11 +103,10 @@ pub fn tell(side_effects: &[String]) {
 }
 
 impl ChangeFlags {
-    /// Prints a result, as `text` or as the object `value`.
-    pub fn print(&self, text: &str, mut value: Value) {
-        value["dry_run"] = self.dry_run.into();
+    /// Prints a result, as `text` or as the object `answer`.
+    pub fn print(&self, text: &str, answer: impl Serialize) {
         match (self.json, self.dry_run) {
-            (true, _) => println!("{value}"),
+            (true, _) => println!("{}", json(&ChangeAnswer { answer, dry_run: self.dry_run })),
             (false, true) => println!("dry run, nothing was changed. Otherwise: {text}"),
             (false, false) => println!("{text}"),
         }
@@ -105,9 +133,7 @@ impl DrainFlags {
             }
             ("drained", format!("{hardware} is drained. Keep it running, and run `{}`", hardware.command("remove")))
         };
-        let mut value = json!(DrainEffect::from(&change));
-        value["state"] = state.into();
-        flags.print(&text, value);
+        flags.print(&text, DrainAnswer { effect: DrainEffect::from(&change), state });
         Ok(())
     }
 }
@@ -117,7 +143,7 @@ impl RemoveFlags {
         let (flags, operator) = (&self.change, self.change.store.connect()?);
         // A cluster that does not answer at all is not waited for.
         let before = operator.placement().seeded_map(crate::cli::soon()).await?;
-        let not_removed = |left: Option<&Remainder>| json!({ "removed": false, "safe_to_wipe": false, "left": left });
+        let not_removed = |left: Option<Remainder>| RemovalAnswer::Planned { removed: false, safe_to_wipe: false, left };
         if self.lost {
             operator.give_up(&hardware, self.accept_data_loss, flags.dry_run, step_end()).await?;
             // Giving up includes this drain.
@@ -135,7 +161,7 @@ impl RemoveFlags {
                     let map = operator.placement().known_map().expect("the removal has read it");
                     break removed(&hardware, &drives, hardware.reused_as(&map));
                 }
-                Ok(Removal::Pending(left)) if flags.dry_run => break (format!("the command waits: {left}"), not_removed(Some(&left))),
+                Ok(Removal::Pending(left)) if flags.dry_run => break (format!("the command waits: {left}"), not_removed(Some(left))),
                 Ok(Removal::Pending(left)) => progress.show(Ok(left)).await?,
                 Err(error) => progress.show(Err(error)).await?,
             }
@@ -145,15 +171,15 @@ impl RemoveFlags {
     }
 }
 
-fn removed(hardware: &Hardware, drives: &[MapDrive], reused_as: Option<&MapDrive>) -> (String, Value) {
+fn removed(hardware: &Hardware, drives: &[MapDrive], reused_as: Option<&MapDrive>) -> (String, RemovalAnswer) {
     let line = |drive: &MapDrive| match drive.lost {
         true => format!("\n{drive} was declared lost, and may hold last copies: keep its disk until `keepstone status` finds no problem"),
         false if reused_as.is_some() => String::new(),
         false => format!("\n{drive} is safe to wipe"),
     };
     let is_safe = |drive: &MapDrive| !drive.lost && reused_as.is_none();
-    let listed: Vec<Value> = drives.iter().map(|drive| json!({ "drive": drive.id, "safe_to_wipe": is_safe(drive) })).collect();
-    let value = json!({ "removed": true, "safe_to_wipe": reused_as.is_none() && drives.iter().all(is_safe), "drives": listed });
+    let listed = drives.iter().map(|drive| RemovedDrive { drive: drive.id, safe_to_wipe: is_safe(drive) }).collect();
+    let value = RemovalAnswer::Removed { removed: true, safe_to_wipe: reused_as.is_none() && drives.iter().all(is_safe), drives: listed };
     let warning = reused_as.map(|new| format!("\nDO NOT WIPE: {new} is now in its place"));
     (format!("{hardware} is removed{}", drives.iter().map(line).chain(warning).collect::<String>()), value)
 }

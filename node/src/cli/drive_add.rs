@@ -1,6 +1,7 @@
 //! `keepstone drive add`: writes a request into an empty folder, lists the folder for the node, and waits until the node has added it.
 
 use crate::cli::node_folders::{NodeFolders, check_owner, name_apart, resolved};
+use crate::cli::output::json;
 use crate::cli::reshape::state_word;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::waiting::RequestWatch;
@@ -8,8 +9,9 @@ use crate::cli::{Failure, duration, files, soon};
 use node::addition::AdditionRequest;
 use node::replacement::REFUSED;
 use placement::{Holds, LiveMap, MapDrive};
+use protocol::{DriveId, NodeId};
 use runtime::time::{now, since, sleep, wall_ms};
-use serde_json::json;
+use serde::Serialize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -50,6 +52,22 @@ pub struct DriveFlags {
     /// Use the drive at once, even if the loss of any one of several machines or zones would then lose data
     #[arg(long)]
     best_effort: bool,
+}
+
+#[derive(Serialize)]
+struct AdditionAnswer {
+    changed: bool,
+    drive: AddedDrive,
+    waiting: Option<String>,
+}
+
+#[derive(Serialize)]
+struct AddedDrive {
+    id: DriveId,
+    node: NodeId,
+    state: String,
+    holds: String,
+    media: String,
 }
 
 impl DriveFlags {
@@ -134,9 +152,8 @@ impl Add {
     fn report(&self, map: &LiveMap, drive: &MapDrive, what: &str, changed: bool) {
         let (state, holds, waiting) = (drive.state.to_string(), drive.holds.to_string(), map.waiting_advice());
         if self.json {
-            let MapDrive { id, node, media, .. } = drive;
-            let drive = json!({ "id": id, "node": node, "state": state, "holds": holds, "media": media });
-            println!("{}", json!({ "changed": changed, "drive": drive, "waiting": waiting }));
+            let drive = AddedDrive { id: drive.id, node: drive.node, state, holds, media: drive.media.clone() };
+            println!("{}", json(&AdditionAnswer { changed, drive, waiting }));
         } else {
             println!("{drive} {what} (state: {}, holds: {holds})", state_word(drive));
             waiting.into_iter().for_each(|advice| println!("{advice}"));

@@ -24,7 +24,7 @@ pub async fn run(flags: Flags) -> Result<(), Failure> {
         return Err("no node reports on its drives: see `keepstone status`".into());
     }
     if flags.json {
-        println!("{}", serde_json::json!({ "drives": drives }));
+        println!("{}", list::json_list("drives", &drives));
         return Ok(());
     }
     println!("{}", list::aligned(&HEADINGS, drives.iter().map(row).collect()).join("\n"));

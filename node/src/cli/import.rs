@@ -1,13 +1,12 @@
 //! `keepstone import`: one pass of an import from another S3 store.
 
-use crate::cli::Failure;
 use crate::cli::remote_flags::RemoteFlags;
 use crate::cli::store_flags::StoreFlags;
+use crate::cli::{Failure, output};
 use node::import::{AcceptedGaps, BucketReport, Import, ImportEvent, ImportGap, ImportOptions};
 use node::overview::size;
 use node::plural::count;
 use remote::Location;
-use serde_json::json;
 use std::sync::{Arc, Mutex};
 
 /// Copy buckets from MinIO or another S3 store. It keeps their versions, times, ETags, tags, locks and settings
@@ -69,7 +68,11 @@ pub async fn run(Flags { url, source, bucket, account, options, accept, json, st
     let outcome = import.run_accepting(&operator, &accepted, async { _ = runtime::process::stop_requested().await }).await;
     let reports = std::mem::take(&mut printer.lock().expect("printing does not panic").reports);
     if json {
-        println!("\n],\"buckets\":{},\"error\":{}}}", json!(reports), json!(outcome.as_ref().err().map(ToString::to_string)));
+        println!(
+            "\n],\"buckets\":{},\"error\":{}}}",
+            output::json(&reports),
+            output::json(&outcome.as_ref().err().map(ToString::to_string))
+        );
     }
     outcome?;
     if !options.delete && reports.iter().any(|report| report.gone_from_source > 0 && !report.finished) {
@@ -91,7 +94,7 @@ impl ImportPrinter {
     fn print(&mut self, event: ImportEvent<'_>) {
         match event {
             ImportEvent::Finding(finding) if self.json => {
-                print!("{}\n{}", if std::mem::replace(&mut self.has_findings, true) { "," } else { "" }, json!(finding));
+                print!("{}\n{}", if std::mem::replace(&mut self.has_findings, true) { "," } else { "" }, output::json(&finding));
             }
             ImportEvent::Finding(finding) => println!("{finding}"),
             ImportEvent::Progress(report) => eprintln!("{} ...", self.line(report)),

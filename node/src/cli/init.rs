@@ -10,7 +10,7 @@ use node::{drives, settings};
 use placement::Bootstrap;
 use placement::stand_in::StandIns;
 use protocol::{ClusterId, ClusterMap, GroupId, Scheme};
-use serde_json::json;
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -74,6 +74,24 @@ pub fn run(init: &Init) -> Result<(), Failure> {
     Ok(())
 }
 
+#[derive(Serialize)]
+struct InitAnswer {
+    changed: bool,
+    /// `None` in a dry run.
+    cluster: Option<String>,
+    node: u64,
+    scheme: String,
+    survives: SurvivedDomains,
+    survival: Survival,
+    first_login_file: Option<String>,
+}
+
+#[derive(Serialize)]
+struct SurvivedDomains {
+    reads: Option<String>,
+    writes: Option<String>,
+}
+
 impl Init {
     /// The cluster file, and what a node will read from it.
     fn cluster(&self, cluster: ClusterId, best_effort: bool) -> Result<(String, Bootstrap), Failure> {
@@ -118,10 +136,8 @@ impl Init {
         let [reads, writes] = [tolerance.reads, tolerance.writes].map(|domain| domain.map(|domain| domain.to_string()));
         let (changed, scheme) = (!setup.dry_run, scheme.to_string());
         let cluster = changed.then_some(cluster);
-        let survives = json!({ "reads": reads, "writes": writes });
-        let mut answer =
-            json!({ "changed": changed, "cluster": cluster, "node": 1, "scheme": scheme, "survives": survives, "survival": survival });
-        answer["first_login_file"] = json!(changed.then(|| setup.beside(first_login::FILE).display().to_string()));
-        setup.report(&text, &answer);
+        let survives = SurvivedDomains { reads, writes };
+        let first_login_file = changed.then(|| setup.beside(first_login::FILE).display().to_string());
+        setup.report(&text, &InitAnswer { changed, cluster, node: 1, scheme, survives, survival, first_login_file });
     }
 }

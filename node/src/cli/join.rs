@@ -2,6 +2,7 @@
 
 use crate::cli::drive_add::DriveFlags;
 use crate::cli::node_folders::NodeFolders;
+use crate::cli::output::json;
 use crate::cli::setup::{self, CLUSTER_FILE, CLUSTER_SECRET, CREDENTIALS, STORE_SECRET, SetupFlags};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, duration, files};
@@ -10,9 +11,10 @@ use node::joining::{self, Applicant, Token, Welcome};
 use node::overview::lasting;
 use node::plural::count;
 use placement::LiveMap;
+use protocol::NodeId;
 use runtime::rpc::Secret;
 use runtime::time::now;
-use serde_json::json;
+use serde::Serialize;
 use std::io::Read;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -73,9 +75,26 @@ pub struct Join {
     setup: SetupFlags,
 }
 
+#[derive(Serialize)]
+struct InvitationAnswer {
+    /// `None` in a dry run.
+    token: Option<String>,
+    zone: Option<String>,
+    uses: u32,
+    minutes: u64,
+    addresses: Vec<String>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum JoinAnswer<'a> {
+    Planned { changed: bool, cluster: &'a str, zone: &'a str },
+    Joined { changed: bool, cluster: &'a str, node: NodeId, zone: &'a str, waiting: Option<String> },
+}
+
 impl Invite {
     pub async fn run(self) -> Result<(), Failure> {
-        let Invite { zone, uses, expires, minutes, dry_run, json, store } = self;
+        let Invite { zone, uses, expires, minutes, dry_run, json: is_json, store } = self;
         let lifetime = minutes.map_or(expires, |minutes| Duration::from_secs(60 * minutes));
         let minutes = lifetime.as_secs() / 60;
         let (operator, deadline) = (store.connect()?, now() + INVITE_WAIT);
@@ -86,7 +105,7 @@ impl Invite {
             (Some(token.encode()), token.addresses)
         };
         match token {
-            _ if json => println!("{}", json!({ "token": token, "zone": zone, "uses": uses, "minutes": minutes, "addresses": addresses })),
+            token if is_json => println!("{}", json(&InvitationAnswer { token, zone, uses, minutes, addresses })),
             None => println!("no invitation was made; one would lead to {}", addresses.join(", ")),
             Some(token) => {
                 println!("{token}");
@@ -125,7 +144,7 @@ impl Join {
         if setup.dry_run {
             let zone = joining::check(&token, &applicant, deadline).await?;
             let text = format!("nothing was changed; this machine would join cluster {cluster} in zone {zone}, with {drives}");
-            setup.report(&text, &json!({ "changed": false, "cluster": cluster, "zone": zone }));
+            setup.report(&text, &JoinAnswer::Planned { changed: false, cluster: &cluster, zone: &zone });
             return Ok(());
         }
         let state = setup.begin(COMMAND, &folders)?;
@@ -143,7 +162,7 @@ impl Join {
         let joined = format!("this machine is node {node} of cluster {cluster}, in zone {zone}, with {drives}");
         let lines = [Some(joined), waiting.clone(), self.no_serve.then(|| format!("start the node with: {}", setup.start_command()))];
         let text = lines.into_iter().flatten().collect::<Vec<_>>().join("\n");
-        setup.report(&text, &json!({ "changed": true, "cluster": cluster, "node": node, "zone": zone, "waiting": waiting }));
+        setup.report(&text, &JoinAnswer::Joined { changed: true, cluster: &cluster, node, zone, waiting });
         Ok(())
     }
 

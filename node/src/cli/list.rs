@@ -2,8 +2,10 @@
 //!
 //! Always holds: a row is one line, whatever its cells hold. The header goes to stderr, because scripts read every line of stdout as a row.
 
+use crate::cli::output::json;
 use crate::cli::store_flags::StoreFlags;
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 // No doc comment: clap would show it as the description of the command.
 #[derive(clap::Args)]
@@ -31,10 +33,15 @@ impl ListFlags {
     /// Prints `items` as a table, or as one JSON object.
     pub fn print<T: Listed>(&self, items: &[T]) {
         match self.json {
-            true => println!("{}", serde_json::json!({ T::KEY: items })),
+            true => println!("{}", json_list(T::KEY, items)),
             false => print_table(T::HEADER, items.iter().map(T::cells).collect(), T::NONE),
         }
     }
+}
+
+/// One JSON object with the list `items` under `key`.
+pub fn json_list<T: Serialize>(key: &str, items: &[T]) -> String {
+    json(&BTreeMap::from([(key, items)]))
 }
 
 /// Prints the table, or the remark `none` if it has no rows.

@@ -3,12 +3,12 @@
 mod salvage;
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{ANSWER_WAIT, Failure, soon};
+use crate::cli::{ANSWER_WAIT, Failure, output, soon};
 use node::operator::Operator;
 use node::plural::count;
-use protocol::BucketId;
+use protocol::{BucketId, DriveId};
 use repair::{LossFinding, UnreadableObject};
-use serde_json::json;
+use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(clap::Subcommand)]
@@ -30,6 +30,37 @@ pub enum LostObjectsCommand {
     /// Each file is one blob: up to 8 MiB of an object, stored with only a hash of its key. It may belong to a failed PUT. Encrypted objects
     /// stay encrypted, and objects of up to 8 KiB have no blobs. Run this before `keepstone metadata-group confirm --apply`
     Salvage(salvage::Flags),
+}
+
+/// A line of `list --json`.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum LossLine<'a> {
+    Object {
+        state: &'a str,
+        bucket: &'a str,
+        key: &'a str,
+        version_id: Option<String>,
+        upload_id: Option<String>,
+        lost_bytes: u64,
+        away_bytes: u64,
+        drives: &'a BTreeSet<DriveId>,
+    },
+    Outdated {
+        state: &'a str,
+        bucket: &'a str,
+        key: &'a str,
+    },
+    Last {
+        summary: LossSummary<'a>,
+    },
+}
+
+#[derive(Serialize)]
+struct LossSummary<'a> {
+    lost: u64,
+    away: u64,
+    not_checked: &'a BTreeSet<String>,
 }
 
 /// The names of all buckets.
@@ -80,7 +111,8 @@ async fn list_lost(store: &StoreFlags, json: bool) -> Result<(), Failure> {
     }
     let Tally { lost, on_absent_drives, moved, .. } = tally;
     if json {
-        println!("{}", json!({ "summary": { "lost": lost, "away": on_absent_drives + moved, "not_checked": unchecked } }));
+        let summary = LossSummary { lost, away: on_absent_drives + moved, not_checked: &unchecked };
+        println!("{}", output::json(&LossLine::Last { summary }));
     } else {
         unchecked.iter().for_each(|what| println!("NOT CHECKED: {what}"));
         let moved = if moved > 0 { format!(", {moved} whose data may have moved") } else { String::new() };
@@ -149,7 +181,7 @@ async fn list_outdated(operator: &Operator, inventory: &repair::Inventory, bucke
     for (home, key) in operator.keys_of(&inventory.list_orphans().await.map_err(|error| error.to_string())?).await? {
         let bucket = buckets.of(home.bucket);
         match json {
-            true => println!("{}", json!({ "state": "outdated", "bucket": bucket, "key": key })),
+            true => println!("{}", output::json(&LossLine::Outdated { state: "outdated", bucket: &bucket, key: &key })),
             false => println!("outdated {bucket} {key:?}: a later write of this key may be lost"),
         }
     }
@@ -161,11 +193,17 @@ fn line(state: &str, bucket: &str, object: &UnreadableObject, json: bool) -> Str
     let version = object.version.map(|version| gateway::version_id(object.bucket, version));
     let upload = object.upload.map(|upload| format!("{:032x}", upload.0));
     if json {
-        let line = json!({
-            "state": state, "bucket": bucket, "key": key, "version_id": version, "upload_id": upload,
-            "lost_bytes": lost_bytes, "away_bytes": away_bytes, "drives": drives,
+        let (lost_bytes, away_bytes) = (*lost_bytes, *away_bytes);
+        return output::json(&LossLine::Object {
+            state,
+            bucket,
+            key,
+            version_id: version,
+            upload_id: upload,
+            lost_bytes,
+            away_bytes,
+            drives,
         });
-        return line.to_string();
     }
     let id = version.map_or_else(|| format!("upload {}", upload.unwrap_or_default()), |version| format!("version {version}"));
     let drives: String = drives.iter().map(|drive| format!(", drive {drive}")).collect();

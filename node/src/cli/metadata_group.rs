@@ -3,7 +3,7 @@
 mod confirm;
 mod restore;
 
-use crate::cli::list::ListFlags;
+use crate::cli::list::{ListFlags, json_list};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, duration, files, soon};
 use clap::Subcommand;
@@ -94,7 +94,7 @@ pub async fn run(command: GroupCommand) -> Result<(), Failure> {
 async fn group_status(ListFlags { store, json }: ListFlags) -> Result<(), Failure> {
     let status = store.find().await?.status(soon()).await?;
     if json {
-        println!("{}", serde_json::json!({ "groups": Vec::from_iter(status.groups.into_iter().map(GroupRow::from)) }));
+        println!("{}", json_list("groups", &Vec::from_iter(status.groups.into_iter().map(GroupRow::from))));
     } else {
         print!("{status}");
     }

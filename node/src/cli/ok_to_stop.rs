@@ -1,9 +1,10 @@
 //! `keepstone node ok-to-stop`: whether reads and writes go on without some nodes.
 
+use crate::cli::output::json;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, soon};
 use protocol::NodeId;
-use serde_json::json;
+use serde::Serialize;
 
 #[derive(clap::Args)]
 pub struct Flags {
@@ -17,6 +18,13 @@ pub struct Flags {
     json: bool,
 }
 
+#[derive(Serialize)]
+#[serde(untagged)]
+enum StopAnswer<'a> {
+    Yes { ok: bool, spare_drives: Option<u64>, spare_voters: u64, scheme: String },
+    No { ok: bool, reasons: &'a [String] },
+}
+
 /// Prints the answer, and fails unless it is yes.
 pub async fn run(flags: Flags) -> Result<(), Failure> {
     let nodes: Vec<NodeId> = flags.nodes.iter().copied().map(NodeId).collect();
@@ -24,11 +32,13 @@ pub async fn run(flags: Flags) -> Result<(), Failure> {
     let text = match (&answer, flags.json) {
         (Ok(left), false) => format!("ok to stop: {left}"),
         (Err(reasons), false) => format!("NOT OK TO STOP\n- {}", reasons.join("\n- ")),
-        (Ok(left), true) => {
-            json!({ "ok": true, "spare_drives": left.spare_drives, "spare_voters": left.spare_voters, "scheme": left.scheme.to_string() })
-                .to_string()
-        }
-        (Err(reasons), true) => json!({ "ok": false, "reasons": reasons }).to_string(),
+        (Ok(left), true) => json(&StopAnswer::Yes {
+            ok: true,
+            spare_drives: left.spare_drives,
+            spare_voters: left.spare_voters,
+            scheme: left.scheme.to_string(),
+        }),
+        (Err(reasons), true) => json(&StopAnswer::No { ok: false, reasons }),
     };
     println!("{text}");
     answer.map(drop).map_err(|_| "not ok to stop".into())

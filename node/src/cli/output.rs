@@ -3,6 +3,7 @@
 
 use crate::cli::served;
 use node::admin::CommandEvent;
+use serde::Serialize;
 use std::ffi::OsStr;
 use std::fmt::Arguments;
 use std::io::{ErrorKind, IsTerminal, Write, stderr, stdout};
@@ -45,6 +46,11 @@ pub fn to_stderr(text: Arguments<'_>) {
     }
     // There is nowhere left to complain.
     let _ = stderr().lock().write_all(text.to_string().as_bytes());
+}
+
+/// An answer as one line of JSON, with its keys in alphabetical order.
+pub fn json(answer: &impl Serialize) -> String {
+    serde_json::to_value(answer).expect("an answer has only text and numbers as keys").to_string()
 }
 
 /// Whether a write to stdout has failed, so that a command that only prints can end.

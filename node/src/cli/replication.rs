@@ -1,7 +1,7 @@
 //! `keepstone replication`: accept replicas, and watch, pause, verify and resync the links of buckets.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, duration, served, soon};
+use crate::cli::{Failure, duration, output, served, soon};
 use clap::{Args, Subcommand};
 use gateway::admin::AdminScope;
 use node::operator::{FailedVersion, Operator};
@@ -10,7 +10,6 @@ use node::plural::count;
 use node::replication::{Gap, GapKind, LinkSummary, ReplicationLink, VerifyOptions, VerifyTotals};
 use runtime::time::{Instant, now, since, sleep};
 use serde::Serialize;
-use serde_json::json;
 use std::time::Duration;
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
@@ -100,6 +99,37 @@ pub struct CompareFlags {
     accept: Vec<GapKind>,
 }
 
+#[derive(Serialize)]
+struct ReplicationAnswer<'a> {
+    links: &'a [LinkSummary],
+    accepted: Vec<SenderRow<'a>>,
+    troubles: &'a [String],
+}
+
+#[derive(Serialize)]
+struct SenderRow<'a> {
+    bucket: &'a str,
+    access_key: &'a str,
+    /// Only after a change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    accepted: Option<bool>,
+}
+
+#[derive(Serialize)]
+struct LinkLine<'a, T> {
+    #[serde(flatten)]
+    fields: T,
+    bucket: &'a str,
+    remote: &'a str,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "lowercase")]
+enum LinkOutcome {
+    Paused(bool),
+    Completed(bool),
+}
+
 pub async fn run(command: ReplicationCommand) -> Result<(), Failure> {
     match command {
         ReplicationCommand::Accept(flags) => flags.set_accepted(true).await,
@@ -127,8 +157,8 @@ async fn status(operator: &Operator, bucket: Option<&str>, json: bool) -> Result
         troubles.push(format!("replication of {bucket} to {remote} queues no write: enable a rule, or delete its rules"));
     }
     if json {
-        let accepted: Vec<_> = accepted.iter().map(|(bucket, key)| json!({ "bucket": bucket, "access_key": key })).collect();
-        println!("{}", json!({ "links": links, "accepted": accepted, "troubles": troubles }));
+        let accepted = accepted.iter().map(|(bucket, key)| SenderRow { bucket, access_key: key, accepted: None }).collect();
+        println!("{}", output::json(&ReplicationAnswer { links: &links, accepted, troubles: &troubles }));
     } else {
         links.iter().for_each(|link| println!("{}", describe(link)));
         if links.is_empty() {
@@ -189,7 +219,7 @@ impl SenderFlags {
             return Err(format!("{bucket} did not accept this key: see `keepstone replication status {bucket}`").into());
         }
         match self.json {
-            true => println!("{}", json!({ "bucket": bucket, "access_key": key, "accepted": is_accepted })),
+            true => println!("{}", output::json(&SenderRow { bucket, access_key: key, accepted: Some(is_accepted) })),
             false => println!("{bucket} {} replicas from {key}", if is_accepted { "accepts" } else { "no longer accepts" }),
         }
         Ok(())
@@ -213,9 +243,8 @@ impl LinkFlags {
     }
 
     fn print(&self, link: &ReplicationLink, fields: impl Serialize, text: &str) {
-        let mut object = json!(fields);
-        (object["bucket"], object["remote"]) = (json!(link.bucket.name), json!(link.remote_name()));
-        println!("{}", if self.json { object.to_string() } else { format!("{link}: {text}") });
+        let line = LinkLine { fields, bucket: &link.bucket.name, remote: link.remote_name() };
+        println!("{}", if self.json { output::json(&line) } else { format!("{link}: {text}") });
     }
 
     async fn list_failed(&self, operator: &Operator, link: &ReplicationLink) -> Result<(), Failure> {
@@ -225,7 +254,7 @@ impl LinkFlags {
 
     async fn set_paused(&self, operator: &Operator, link: &ReplicationLink, is_paused: bool) -> Result<(), Failure> {
         operator.set_link_paused(link, is_paused, soon()).await?;
-        self.print(link, json!({ "paused": is_paused }), if is_paused { "paused" } else { "resumed" });
+        self.print(link, LinkOutcome::Paused(is_paused), if is_paused { "paused" } else { "resumed" });
         Ok(())
     }
 
@@ -247,7 +276,7 @@ impl LinkFlags {
             true => operator.wait_for_queue(link, deadline, show).await?,
             false => operator.wait_for_link(link, deadline, show).await?,
         }
-        self.print(link, json!({ "completed": true }), "all that was queued is replicated");
+        self.print(link, LinkOutcome::Completed(true), "all that was queued is replicated");
         Ok(())
     }
 }

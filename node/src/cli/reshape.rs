@@ -3,15 +3,17 @@
 use crate::cli::class::ClassCommand;
 use crate::cli::drain::{ChangeFlags, DrainFlags, RemoveFlags, step_end, tell};
 use crate::cli::list::{ListFlags, optional, print_table};
+use crate::cli::output::json;
 use crate::cli::{Failure, soon};
 use clap::{ArgGroup, Subcommand};
+use node::answers::NodeRow;
 use node::operator::Hardware;
 use node::overview::size;
 use placement::live_map::survives_word;
 use placement::movement::DriveLoad;
 use placement::{Holds, LiveMap, MapDrive, MapEdit, MapNode, Membership, StorageClass};
 use protocol::{DriveId, NodeId};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 #[derive(Subcommand)]
 pub enum DriveChange {
@@ -122,6 +124,51 @@ pub enum BalanceChange {
     Resume(ChangeFlags),
 }
 
+#[derive(Serialize)]
+struct EditAnswer<T> {
+    #[serde(flatten)]
+    shown: T,
+    changed: bool,
+}
+
+#[derive(Serialize)]
+struct NodeList {
+    version: u64,
+    nodes: Vec<NodeRow<DriveRow>>,
+    class: StandardClass,
+    balance: String,
+    balance_paused: bool,
+    moved_bytes: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct DriveRows {
+    drives: Vec<DriveRow>,
+}
+
+#[derive(Serialize)]
+struct DriveRow {
+    drive: DriveId,
+    state: String,
+    bytes: u64,
+    shard_bytes: Option<u64>,
+    media: String,
+    holds: String,
+    folder: String,
+}
+
+#[derive(Serialize)]
+struct StandardClass {
+    scheme: String,
+    survives: String,
+    voters: u8,
+}
+
+#[derive(Serialize)]
+struct BalanceAnswer {
+    balance_paused: bool,
+}
+
 impl DriveChange {
     pub async fn run(self) -> Result<(), Failure> {
         match self {
@@ -130,8 +177,8 @@ impl DriveChange {
             DriveChange::Set { drives, holds, media, flags } => {
                 let ids: Vec<DriveId> = drives.into_iter().map(DriveId).collect();
                 let show = |map: &LiveMap| {
-                    let (lines, values): (Vec<_>, Vec<_>) = ids.iter().map(|id| show_drive(&map.drives[id], &[])).unzip();
-                    (lines.join("\n"), json!({ "drives": values }))
+                    let (lines, drives): (Vec<_>, Vec<_>) = ids.iter().map(|id| show_drive(&map.drives[id], &[])).unzip();
+                    (lines.join("\n"), DriveRows { drives })
                 };
                 change(&flags, MapEdit::SetDrives { drives: ids.clone(), holds, media }, show).await
             }
@@ -168,16 +215,15 @@ impl ClusterChange {
     }
 }
 
-async fn change(flags: &ChangeFlags, edit: MapEdit, show: impl FnOnce(&LiveMap) -> (String, Value)) -> Result<(), Failure> {
+async fn change<T: Serialize>(flags: &ChangeFlags, edit: MapEdit, show: impl FnOnce(&LiveMap) -> (String, T)) -> Result<(), Failure> {
     let change = flags.store.connect()?.change_map(&edit, flags.dry_run, step_end()).await?;
     tell(&change.side_effects());
-    let (text, mut value) = show(&change.after);
-    value["changed"] = (change.before != change.after).into();
-    flags.print(&text, value);
+    let (text, shown) = show(&change.after);
+    flags.print(&text, EditAnswer { shown, changed: change.before != change.after });
     Ok(())
 }
 
-async fn list(ListFlags { store, json }: ListFlags) -> Result<(), Failure> {
+async fn list(ListFlags { store, json: is_json }: ListFlags) -> Result<(), Failure> {
     let operator = store.connect()?;
     let map = operator.placement().live_map_now(soon()).await?;
     // A leader that is new, or of an older release, has no count.
@@ -185,17 +231,15 @@ async fn list(ListFlags { store, json }: ListFlags) -> Result<(), Failure> {
     let moved_bytes = movement.as_ref().map(|movement| movement.moved_bytes);
     let (balance, loads) = movement.map_or(("not counted yet".to_owned(), Vec::new()), |count| (count.balance.to_string(), count.drives));
     let (class_line, class) = show_class(&map);
-    if !json {
+    if !is_json {
         let header = ["NODE", "ZONE", "RACK", "ADDRESS", "DRIVE", "STATE", "SIZE", "MEDIA", "HOLDS", "SHARDS", "FOLDER"];
         print_table(&header, map.members().flat_map(|node| rows(&map, node, &loads)).collect(), "There are no nodes.");
         [class_line, format!("balance: {balance}")].into_iter().chain(map.waiting_advice()).for_each(|line| println!("{line}"));
         return Ok(());
     }
-    let nodes: Vec<Value> = map.members().map(|node| show_node(&map, node, &loads).1).collect();
-    let paused = map.head.balance_paused;
-    let mut value = json!({ "version": map.head.version, "nodes": nodes, "class": class, "balance": balance, "balance_paused": paused });
-    value["moved_bytes"] = moved_bytes.into();
-    println!("{value}");
+    let nodes = map.members().map(|node| show_node(&map, node, &loads).1).collect();
+    let (version, balance_paused) = (map.head.version, map.head.balance_paused);
+    println!("{}", json(&NodeList { version, nodes, class, balance, balance_paused, moved_bytes }));
     Ok(())
 }
 
@@ -223,31 +267,32 @@ pub fn state_word(drive: &MapDrive) -> String {
     }
 }
 
-fn show_node(map: &LiveMap, MapNode { id, zone, rack, address, .. }: &MapNode, loads: &[DriveLoad]) -> (String, Value) {
+fn show_node(map: &LiveMap, node: &MapNode, loads: &[DriveLoad]) -> (String, NodeRow<DriveRow>) {
+    let MapNode { id, zone, rack, address, .. } = node;
     let (lines, drives): (Vec<_>, Vec<_>) = map.drives_of(*id).map(|drive| show_drive(drive, loads)).unzip();
     let lines = if lines.is_empty() { "no drives".to_owned() } else { lines.join("\n  ") };
     let text = format!("node {id}: zone {zone}, rack {rack}, {}\n  {lines}", address.as_deref().unwrap_or("address as configured"));
-    (text, json!({ "node": id, "zone": zone, "rack": rack, "address": address, "drives": drives }))
+    (text, NodeRow::new(node, drives))
 }
 
-fn show_drive(drive: &MapDrive, loads: &[DriveLoad]) -> (String, Value) {
+fn show_drive(drive: &MapDrive, loads: &[DriveLoad]) -> (String, DriveRow) {
     let MapDrive { id, label, bytes, media, holds, state, lost, .. } = drive;
     let (state, holds) = (if *lost { "lost".to_owned() } else { state.to_string() }, holds.to_string());
     let kind = format!("{} {media}", if *bytes > 0 { size(*bytes) } else { "size unknown".to_owned() });
     let used = loads.iter().find(|load| load.drive == *id).map(|load| load.shard_bytes);
     let shards = used.map_or(String::new(), |bytes| format!("{} of shards, ", size(bytes)));
     let text = format!("drive {id}: {}, {}, holds {holds}, {shards}{label}", state_word(drive), kind.trim_end());
-    (text, json!({ "drive": id, "state": state, "bytes": bytes, "shard_bytes": used, "media": media, "holds": holds, "folder": label }))
+    (text, DriveRow { drive: *id, state, bytes: *bytes, shard_bytes: used, media: media.clone(), holds, folder: label.clone() })
 }
 
-fn show_class(map: &LiveMap) -> (String, Value) {
+fn show_class(map: &LiveMap) -> (String, StandardClass) {
     let (StorageClass { scheme, survives }, voters) = (map.head.class, map.head.voters);
     let promise = survives.map_or("need not survive any loss".to_owned(), |domain| format!("must survive the loss of any one {domain}"));
     let text = format!("STANDARD {promise}; scheme of new objects: {scheme}; voters in each metadata group: {voters}");
-    (text, json!({ "scheme": scheme.to_string(), "survives": survives_word(survives), "voters": voters }))
+    (text, StandardClass { scheme: scheme.to_string(), survives: survives_word(survives), voters })
 }
 
-fn show_balance(map: &LiveMap) -> (String, Value) {
+fn show_balance(map: &LiveMap) -> (String, BalanceAnswer) {
     let paused = map.head.balance_paused;
-    (format!("balancing is {}", if paused { "paused" } else { "on" }), json!({ "balance_paused": paused }))
+    (format!("balancing is {}", if paused { "paused" } else { "on" }), BalanceAnswer { balance_paused: paused })
 }

@@ -1,5 +1,6 @@
 //! `keepstone scrub`: has the nodes verify their shards now, and reports progress. The nodes go on if the command ends.
 
+use crate::cli::output::json;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, soon};
 use node::operator::{DriveScrub, Operator};
@@ -7,6 +8,7 @@ use node::overview::size;
 use node::plural::count;
 use protocol::DriveId;
 use runtime::time::{now, since, sleep};
+use serde::Serialize;
 use std::time::Duration;
 
 /// Between two questions to the nodes.
@@ -26,6 +28,13 @@ pub struct Flags {
     store: StoreFlags,
 }
 
+#[derive(Serialize)]
+struct ScrubAnswer {
+    complete: bool,
+    damaged_slots: u64,
+    drives: Vec<DriveScrub>,
+}
+
 /// Fails unless every drive was read to its end without damage.
 pub async fn run(flags: Flags) -> Result<(), Failure> {
     let operator = flags.store.find_to_watch().await?;
@@ -34,7 +43,7 @@ pub async fn run(flags: Flags) -> Result<(), Failure> {
     let is_complete = scrubs.iter().all(|scrub| scrub.error.is_none());
     let damaged: u64 = scrubs.iter().map(|scrub| scrub.status.damaged_slots).sum();
     if flags.json {
-        println!("{}", serde_json::json!({ "complete": is_complete, "damaged_slots": damaged, "drives": scrubs }));
+        println!("{}", json(&ScrubAnswer { complete: is_complete, damaged_slots: damaged, drives: scrubs }));
     } else {
         scrubs.iter().for_each(|scrub| println!("drive {} (node {}): {}", scrub.drive, scrub.node, outcome(scrub)));
     }

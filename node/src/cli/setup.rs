@@ -5,12 +5,14 @@
 
 use crate::cli::admin_flags::{AdminFlags, NEEDS_TLS};
 use crate::cli::node_folders::{NodeFolders, name_apart, resolved};
+use crate::cli::output::json;
 use crate::cli::{Failure, drive, files, first_login};
 use node::config::{self, MetricsAddress, Repair};
 use placement::Bootstrap;
 use placement::stand_in::StandIns;
 use protocol::NodeId;
 use runtime::disk::Disk;
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -59,6 +61,13 @@ pub struct SetupFlags {
     pub json: bool,
 }
 
+#[derive(Serialize)]
+struct ExistingNode<'a> {
+    changed: bool,
+    cluster: &'a str,
+    node: u64,
+}
+
 impl SetupFlags {
     pub fn node_file(&self) -> PathBuf {
         let given = self.data.as_ref().map(|data| data.join(files::NODE_FILE)).or(self.config.clone());
@@ -92,12 +101,12 @@ impl SetupFlags {
         if let Some(new) = folders.iter().find(|folder| config.folders().find(folder).is_none()) {
             return Err(format!("{done}. To add a drive, run `keepstone drive add {}`", new.display()).into());
         }
-        self.report(&done, &serde_json::json!({ "changed": false, "cluster": cluster, "node": node }));
+        self.report(&done, &ExistingNode { changed: false, cluster, node });
         Ok(true)
     }
 
-    pub fn report(&self, text: &str, json: &serde_json::Value) {
-        println!("{}", if self.json { json as &dyn Display } else { &text });
+    pub fn report(&self, text: &str, answer: &impl Serialize) {
+        println!("{}", if self.json { json(answer) } else { text.to_owned() });
     }
 
     /// Checks, without changing anything, that no file is in the way and that the folders are distinct. Their node id is a founder's.

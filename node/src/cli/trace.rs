@@ -8,6 +8,7 @@ use gateway::admin::{TraceFilter, TracedRequest};
 use gateway::gate::signing::format_iso;
 use protocol::NodeId;
 use runtime::time::{now, sleep};
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -35,6 +36,13 @@ pub struct Flags {
     json: bool,
     #[command(flatten)]
     store: StoreFlags,
+}
+
+#[derive(Serialize)]
+struct TraceLine<'a> {
+    #[serde(flatten)]
+    request: &'a TracedRequest,
+    node: NodeId,
 }
 
 /// Runs until it is interrupted. Fails if no node answers at first.
@@ -86,9 +94,7 @@ pub async fn run(flags: Flags) -> Result<(), Failure> {
 
 fn line(node: NodeId, request: &TracedRequest, json: bool) -> String {
     if json {
-        let mut value = serde_json::json!(request);
-        value["node"] = node.0.into();
-        return value.to_string();
+        return output::json(&TraceLine { request, node });
     }
     let TracedRequest { time_ms, request_id, source, requester, operation, bucket, key, request_bytes, sent_bytes, .. } = request;
     let status = request.status.map_or("abandoned".to_owned(), |status| format!("{status} {}", request.error).trim_end().to_owned());

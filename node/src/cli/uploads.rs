@@ -1,10 +1,11 @@
 //! `keepstone uploads`: when the cluster aborts multipart uploads that are never finished.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, duration, soon};
+use crate::cli::{Failure, duration, output, soon};
 use clap::Args;
 use placement::UploadExpiry;
 use protocol::lifecycle::DAY_MS;
+use serde::Serialize;
 
 #[derive(Args)]
 pub struct Flags {
@@ -25,13 +26,19 @@ pub struct Flags {
     json: bool,
 }
 
+#[derive(Serialize)]
+struct ExpiryAnswer {
+    /// `None`: uploads are kept.
+    abort_after_days: Option<u64>,
+}
+
 pub async fn run(Flags { store, abort_after, abort_after_days, keep, json }: Flags) -> Result<(), Failure> {
     let (operator, abort_after_days) = (store.connect()?, abort_after.or(abort_after_days));
     if keep || abort_after_days.is_some() {
         operator.placement().set_upload_expiry(UploadExpiry { after_ms: abort_after_days.map(|days| days * DAY_MS) }, soon()).await?;
     }
     match operator.placement().upload_expiry(soon()).await?.after_ms.map(|ms| ms.div_ceil(DAY_MS)) {
-        days if json => println!("{}", serde_json::json!({ "abort_after_days": days })),
+        days if json => println!("{}", output::json(&ExpiryAnswer { abort_after_days: days })),
         Some(days) => {
             let unit = if days == 1 { "day" } else { "days" };
             println!("unfinished uploads are aborted {days} {unit} after they began, unless a lifecycle rule covers them");

@@ -5,7 +5,7 @@ use crate::fault::Fault;
 use crate::schema::Schema::{Described, Flag, List, Number, Object, Text};
 use crate::schema::{COUNT, Fields, Schema, TEXTS};
 use crate::state::{ANSWER_WAIT, BRIEF_WAIT, STEP_MS, soon};
-use node_operator::answers::{DrainEffect, EncryptionKeyRow, GroupRow};
+use node_operator::answers::{DrainEffect, EncryptionKeyRow, GroupRow, NodeRow};
 use node_operator::operator::{DriveScrub, Hardware};
 use node_server::backup::BackupList;
 use node_server::health::overview::ListedDrive;
@@ -88,15 +88,6 @@ struct TrafficSample {
 }
 
 #[derive(Serialize)]
-pub struct NodeRow {
-    node: NodeId,
-    zone: String,
-    rack: String,
-    address: Option<String>,
-    drives: Vec<DriveId>,
-}
-
-#[derive(Serialize)]
 pub struct StartedScrubs {
     drives: Vec<DriveScrub>,
 }
@@ -149,15 +140,9 @@ pub async fn get_traffic(call: &Call) -> Outcome<TrafficAnswer> {
     Ok(TrafficAnswer { step_ms: STEP_MS, silent_nodes, samples: samples.collect() })
 }
 
-pub async fn list_nodes(call: &Call) -> Outcome<Page<NodeRow>> {
+pub async fn list_nodes(call: &Call) -> Outcome<Page<NodeRow<DriveId>>> {
     let map = call.operator().placement().live_map_now(soon()).await?;
-    let rows = map.members().map(|node| NodeRow {
-        node: node.id,
-        zone: node.zone.clone(),
-        rack: node.rack.clone(),
-        address: node.address.clone(),
-        drives: map.drives_of(node.id).map(|drive| drive.id).collect(),
-    });
+    let rows = map.members().map(|node| NodeRow::new(node, map.drives_of(node.id).map(|drive| drive.id).collect()));
     Ok(call.page(rows, |row| sortable(row.node.0)))
 }
 

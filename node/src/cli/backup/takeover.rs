@@ -1,7 +1,7 @@
 //! `keepstone backup take-over`: reads its flags, prints the plan, and says what comes next.
 
 use super::SourceFlags;
-use crate::cli::list::ListFlags;
+use crate::cli::list::{ListFlags, json_list};
 use crate::cli::{Failure, files, soon};
 use node::takeover::{Automation, ItemState, TakeoverItem, TakeoverProgress, TakeoverRequest};
 use runtime::time::{now, since};
@@ -89,7 +89,7 @@ impl TakeoverFlags {
 
 fn print_plan(items: &[TakeoverItem], is_json: bool) {
     if is_json {
-        return println!("{}", serde_json::json!({ "items": items }));
+        return println!("{}", json_list("items", items));
     }
     for (state, word) in [(ItemState::Add, "add"), (ItemState::Off, "off"), (ItemState::Note, "note"), (ItemState::Conflict, "CONFLICT")] {
         for item in items.iter().filter(|item| item.state == state) {

@@ -3,11 +3,12 @@
 //! Always holds: no key or bucket name becomes a path as it is, and a file exists only with all its bytes.
 
 use super::BucketNames;
+use crate::cli::output::json;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, files, soon};
 use node::plural::count;
 use protocol::{BlobRef, Home};
-use serde_json::json;
+use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
@@ -26,6 +27,15 @@ pub struct Flags {
     /// Object keys, one per line and at most 16 MiB in all, such as from an access log. Files are named after the key that matches
     #[arg(long, value_name = "FILE")]
     keys: Option<PathBuf>,
+}
+
+/// A line of the index.
+#[derive(Serialize)]
+struct SalvagedFile<'a> {
+    file: &'a str,
+    bucket: &'a str,
+    key: Option<&'a String>,
+    bytes: u32,
 }
 
 pub async fn run(Flags { store, folder, keys }: Flags) -> Result<(), Failure> {
@@ -53,7 +63,7 @@ pub async fn run(Flags { store, folder, keys }: Flags) -> Result<(), Failure> {
                 };
                 files::write_durably(&folder.join(&file), &pieces.concat(), 0o600)?;
             }
-            index += &format!("{}\n", json!({ "file": file, "bucket": bucket, "key": key, "bytes": blob.bytes }));
+            index += &format!("{}\n", json(&SalvagedFile { file: &file, bucket: &bucket, key, bytes: blob.bytes }));
             saved += 1;
         }
     }

@@ -6,7 +6,7 @@ use clap::Args;
 use node::operator::{BucketPermissions, Operator};
 use node::overview::lasting;
 use placement::backups::BackupCatalog;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::time::Duration;
 
 #[derive(Args)]
@@ -94,7 +94,7 @@ fn print_bucket(name: &str, BucketPermissions { owner, is_public, grants_to_othe
     }
     if let Some(text) = &settings.policy {
         // A client wrote it, and a terminal shows it.
-        let policy = serde_json::from_str::<Value>(text).unwrap_or_else(|_| json!(text));
+        let policy = serde_json::from_str::<Value>(text).unwrap_or_else(|_| Value::from(text.to_string()));
         println!("  {}", policy.to_string().replace(char::is_control, "?"));
     }
 }
