@@ -2,11 +2,11 @@
 
 use crate::cli::list::{ListFlags, Listed};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, IN_FORCE_S, files, soon};
+use crate::cli::{Failure, IN_FORCE_S, files, served, soon};
 use clap::{Args, Subcommand};
-use gateway::oidc::{KEY_SET_BYTES_MAX, KeySet, KeySource, TokenFile};
+use gateway::oidc::{KEY_SET_BYTES_MAX, KeySet, KeySource, Provider, TokenFile};
 use node::answers::ProviderRow;
-use node::operator::{ListedProvider, ProviderKeys};
+use node::operator::{ListedProvider, Operator, ProviderKeys};
 use serde::Serialize;
 use std::path::PathBuf;
 
@@ -63,6 +63,9 @@ pub async fn run(command: ProviderCommand) -> Result<(), Failure> {
         ProviderCommand::Put { provider: ProviderFlags { store, issuer, account }, audience, keys } => {
             let (operator, keys) = (store.connect()?, keys.load(&issuer).await?);
             let account = operator.account_id(account.as_deref(), soon()).await?;
+            if served::current().is_some() {
+                refuse_if_operators_come_from(&operator, &account.to_string(), &issuer).await?;
+            }
             let arn = operator.put_provider(account, &issuer, audience, keys, soon()).await?;
             println!("{arn}");
         }
@@ -76,6 +79,16 @@ pub async fn run(command: ProviderCommand) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// A token that set the keys of such a provider could give itself an operator's login.
+async fn refuse_if_operators_come_from(operator: &Operator, account: &str, issuer: &str) -> Result<(), Failure> {
+    let sign_ons = operator.sign_ons(soon()).await?;
+    let is_same = |other: &str| Provider::name(other) == Provider::name(issuer);
+    let Some(one) = sign_ons.iter().find(|one| one.account == account && is_same(&one.issuer) && !one.operators.is_empty()) else {
+        return Ok(());
+    };
+    Err(format!("the sign-on {} takes operators from this provider, so no token may change it. Run the command on a node", one.name).into())
 }
 
 #[derive(Serialize)]

@@ -192,6 +192,9 @@ fn the_node_itself_refuses_what_would_give_a_token_more_and_all_lesser_callers()
         ("node invite", "a secret of the cluster"),
         ("backup schedule --to far --store-secret-file hook", "a secret of the cluster"),
         ("oidc put https://localhost:1 --audience a --token-file hook", "read one of their files"),
+        ("operator create ann --scope admin", "operator's login"),
+        ("operator reset admin", "operator's login"),
+        ("sign-on put s --issuer i --client-id c --console-url http://localhost:1 --view-claim a=b", "operator's login"),
         ("console", "outlast the token"),
         ("operator create ann --scope admin", "an operator's login"),
         ("operator reset admin", "an operator's login"),
@@ -235,6 +238,16 @@ fn the_node_itself_refuses_what_would_give_a_token_more_and_all_lesser_callers()
         assert!(store.post(&admin, &line).1.contains("the client has not sent it"), "{line}");
     }
     assert!(store.post(&admin, "status --unheard-of").1.contains("does not know this command line"));
+
+    let issuer =
+        crate::roles::publish(|own, _, _| Some(json!({ "issuer": own, "authorization_endpoint": own, "token_endpoint": own }).to_string()));
+    store.write("keys.json", crate::roles::KEYS);
+    let provider = format!("oidc put {issuer} --audience console --keys-file keys.json");
+    store.ok(&admin, &provider);
+    let sign_on =
+        format!("keepstone sign-on put staff --issuer {issuer} --client-id console --console-url {} --admin-claim a=b", store.url);
+    store.machines.until("a1", &sign_on, "");
+    fails(&mut store.remote(&admin, &provider), "takes operators from this provider");
 
     let keys: Value = serde_json::from_str(&store.ok(&admin, "access-key create --root --json")).unwrap();
     let user = Port { address: store.url.replace("http://", ""), token: String::new() }.obtain("POST session", keys.clone()).token;

@@ -9,7 +9,7 @@ use serde_json::json;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
-const KEYS: &str = include_str!("../../../crates/gateway/tests/oidc/keys.json");
+pub const KEYS: &str = include_str!("../../../crates/gateway/tests/oidc/keys.json");
 const TOKEN: &str = include_str!("../../../crates/gateway/tests/oidc/rs256.jwt");
 const TRUST: &str = r#"{"Statement": {"Effect": "Allow", "Action": "sts:AssumeRoleWithWebIdentity",
   "Principal": {"Federated": "PROVIDER"}, "Condition": {"StringLike": {"cluster.test:sub": "system:serviceaccount:shop:*"}}}}"#;
@@ -78,7 +78,7 @@ fn sessions_outlast_a_kill_and_end_when_the_operator_says() {
 }
 
 /// The URL of a server on loopback. `answer` gets that URL, a request's path and its bearer token, and returns a document or refuses.
-fn publish(answer: impl Fn(&str, &str, Option<&str>) -> Option<String> + Send + 'static) -> String {
+pub fn publish(answer: impl Fn(&str, &str, Option<&str>) -> Option<String> + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let own = url.clone();
