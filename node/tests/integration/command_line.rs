@@ -64,6 +64,7 @@ fn buckets_and_users_are_made_by_the_rules_of_s3_and_every_list_has_json() {
         ("bucket create name-s3alias", "not valid"),
         ("bucket set vault --versioning suspended", "Object Lock"),
         ("bucket remove missing", "no bucket"),
+        ("class set STANDARD rs(8,4) --dry-run", "or choose another scheme"),
         ("bucket show missing", "no such bucket"),
         ("user create bob --policy readonly", "no policy"),
     ] {

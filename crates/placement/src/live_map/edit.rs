@@ -125,7 +125,9 @@ impl LiveMap {
                     format!("{why}. Add drives, label them with `keepstone drive set --media`, or choose another scheme or `--survives`")
                 }
                 (MapEdit::SetClass { .. } | MapEdit::DefineClass { .. }, Some(command), _) => {
-                    format!("{why}. Add machines or drives, or run `{command}`")
+                    let keeps_scheme = map.head.class.scheme != self.head.class.scheme && !command.contains("--scheme");
+                    let other = if keeps_scheme { "choose another scheme".to_owned() } else { format!("run `{command}`") };
+                    format!("{why}. Add machines or drives, or {other}")
                 }
                 (_, _, Some(command)) => format!("{why}. First add machines or drives, or change the promise with `{command}`"),
                 _ => format!("{why}. First add drives with `keepstone drive add`, or a machine with `keepstone node invite`"),
