@@ -51,6 +51,14 @@ def must(condition, reason):
         raise Failed(reason)
 
 
+def eventually(holds: Callable[[], bool], reason: str) -> None:
+    """For a change of rights, which a gateway may learn a moment later."""
+    deadline = time.monotonic() + 30
+    while not holds():
+        must(time.monotonic() < deadline, reason)
+        time.sleep(0.2)
+
+
 def size_name(file):
     size = os.path.getsize(file)
     for unit, shift in (("GiB", 30), ("MiB", 20), ("KiB", 10)):

@@ -14,9 +14,10 @@ use crate::workspace;
 /// What a server may have resident, whatever is asked of it.
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;
 /// The first is no client, but the lines that `keepstone up` prints for two of them. The last is the Helm chart.
-const CLIENTS: [&str; 24] = [
+const CLIENTS: [&str; 26] = [
     "snippets",
     "awscli",
+    "awscli-iam",
     "boto3",
     "boto3-access",
     "boto3-select",
@@ -36,6 +37,7 @@ const CLIENTS: [&str; 24] = [
     "copies",
     "s3fs-fuse",
     "opentofu",
+    "opentofu-iam",
     "nginx",
     "website",
     "helm",
@@ -195,7 +197,7 @@ fn install(client: &str, folder: &Path) -> Result<PathBuf, String> {
             ["radosgw", "ceph-mon", "ceph-osd", "faketime"].into_iter().try_for_each(|program| debian(program).map(drop))?;
             conda_environment(&conda_folder(folder, client), &["minio-server"])?;
         }
-        "opentofu" => conda_environment(&conda_folder(folder, client), &["opentofu", "terraform-provider-aws>=6.23"])?,
+        "opentofu" | "opentofu-iam" => conda_environment(&conda_folder(folder, client), &["opentofu", "terraform-provider-aws>=6.23"])?,
         "chromium" | "nginx" => debian("openssl").and_then(|_| debian(client)).map(drop)?,
         "website" => ["openssl", "chromium", "nginx"].into_iter().try_for_each(|program| debian(program).map(drop))?,
         "helm" => {
@@ -230,7 +232,8 @@ fn python_environment(venv: PathBuf, packages: &[&str]) -> Result<PathBuf, Strin
 }
 
 fn conda_folder(folder: &Path, client: &str) -> PathBuf {
-    folder.join(format!("conda-{client}"))
+    // The AWS provider is large, and is installed once.
+    folder.join(format!("conda-{}", client.trim_end_matches("-iam")))
 }
 
 /// An environment with `packages` of conda-forge; made once, and again when the list changes.
