@@ -1,13 +1,15 @@
-// The Access screen: its tabs for operators, and what a user sees of its own key.
+// The Access screen: its tabs for operators, and what a user sees of its own key and account.
 
+import { accountKeys } from "./account_keys.js";
 import { accounts, users } from "./accounts.js";
 import { login } from "./api.js";
 import { policyBadges } from "./directory.js";
-import { element, small } from "./dom.js";
+import { div, element, small } from "./dom.js";
 import { keys } from "./keys.js";
 import { operators } from "./operators.js";
 import { policies, roles } from "./policies.js";
 import { policyTest } from "./policy_test.js";
+import { accountUsage } from "./quota.js";
 import { address, parameter } from "./route.js";
 import { tokens } from "./tokens.js";
 import { card, facts, heading, prose, tab } from "./widgets.js";
@@ -24,7 +26,8 @@ const TABS = /** @type {const} */ ([
 ]);
 
 export function access() {
-  if (login.session?.scope === "user") return [heading("Access"), ownKey(login.session)];
+  if (login.session?.scope === "user")
+    return [heading("Access"), div("columns", ownKey(login.session), accountUsage(login.session.account ?? "")), ...accountKeys()];
   const shown = TABS.find(({ name }) => name === parameter("tab")) ?? TABS[0];
   const links = TABS.map(({ name, title }) => tab(title, address("access", { tab: name }), name === shown.name));
   return [heading("Access"), element("nav", "tabs", links), shown.draw()];
@@ -44,6 +47,6 @@ function ownKey(session) {
   return card(
     "Your key",
     known,
-    small(prose("Health, hardware and all keys need an operator's sign-in: run `keepstone console` on a node.")),
+    small(prose("Health, hardware and the keys of an account's root need an operator's sign-in: run `keepstone console` on a node.")),
   );
 }

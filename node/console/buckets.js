@@ -2,6 +2,7 @@
 
 /** @import { Bucket } from "./answers.js" */
 import { isAdmin, isUser, list, tolerate } from "./api.js";
+import { askForBucketKey } from "./bucket_key.js";
 import { accessBadge } from "./bucket_policy.js";
 import { bucketSettings, bucketUsage } from "./bucket_settings.js";
 import { accountChoice } from "./choices.js";
@@ -49,7 +50,8 @@ function oneBucket(bucket) {
     tab("Settings", address("buckets", { bucket, tab: "settings" }), chosen === "settings"),
   ];
   const draw = chosen === "settings" ? bucketSettings : chosen === "uploads" ? unfinished : objects;
-  return [heading(bucket), element("nav", "tabs", tabs), draw(bucket, parameter("prefix"))];
+  const key = button("A key for this bucket", () => askForBucketKey(bucket));
+  return [heading(bucket, key), element("nav", "tabs", tabs), draw(bucket, parameter("prefix"))];
 }
 
 async function createBucket() {

@@ -70,10 +70,11 @@ export async function createKey() {
 /** It names the policies: a user that was removed meanwhile would otherwise come back with `full`. @param {User} user */
 export const addKey = ({ account, name, policies }) => call("POST", "identities", { account, user: name, policies }).then(showSecret);
 
-/** @param {{access_key: string, secret_key: string}} pair */
-function showSecret({ access_key, secret_key }) {
+/** @param {{access_key: string, secret_key: string}} pair @param {import("./dom.js").Content} [warning] */
+export function showSecret({ access_key, secret_key }, warning) {
   const dialog = openDialog("Save the secret key", [
     notice("warn", "It is shown only this once."),
+    warning && div("", warning),
     copyable("Access key", access_key),
     copyable("Secret key", secret_key),
     facts({ "S3 endpoint": login.session?.s3_url, Region: login.session?.region }),

@@ -1,12 +1,13 @@
 // Usage against a quota, for buckets and accounts.
 
 /** @import { Account, Bucket } from "./answers.js" */
-import { call } from "./api.js";
+import { call, path, Refusal } from "./api.js";
 import { ask } from "./dialogs.js";
-import { div, paragraph } from "./dom.js";
-import { count, exactSize, number, parseSize, size } from "./format.js";
+import { div, paragraph, small } from "./dom.js";
+import { count, exactSize, number, parseSize, reason, size } from "./format.js";
+import { loaded } from "./loading.js";
 import { redraw } from "./route.js";
-import { bar, field, figure, input } from "./widgets.js";
+import { bar, card, facts, field, figure, input, prose } from "./widgets.js";
 
 /** @param {Bucket | Account} owner */
 export function bytesUsed({ usage, quota }) {
@@ -22,6 +23,22 @@ export function objectsUsed({ usage, quota }) {
   return figure(
     typeof quota?.objects === "number" ? `${number(usage.objects)} of ${count(quota.objects, "object")}` : count(usage.objects, "object"),
   );
+}
+
+/** What a tenant sees of its own account. @param {string} id */
+export function accountUsage(id) {
+  const region = loaded(async () => {
+    /** @type {Account & {buckets: number | null} | Refusal} */
+    const account = await call("GET", path`accounts/${id}`).catch((error) => (error.status === 403 ? error : Promise.reject(error)));
+    if (account instanceof Refusal) return small(prose(`${reason(account)}.`));
+    const [held, most] = [account.buckets === null ? "Unknown" : number(account.buckets), account.quota?.buckets];
+    const hasQuota = Object.values(account.quota ?? {}).some((limit) => typeof limit === "number");
+    return [
+      facts({ Size: bytesUsed(account), Objects: objectsUsed(account), Buckets: typeof most === "number" ? `${held} of ${most}` : held }),
+      small(hasQuota ? "Writes beyond the quota are refused. An operator can raise it." : "The account has no quota."),
+    ];
+  });
+  return card("Usage and quota", region);
 }
 
 /** @param {Bucket | Account} owner @param {string} route */

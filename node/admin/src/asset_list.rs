@@ -7,6 +7,7 @@ macro_rules! embedded {
 /// The name and bytes of each file.
 pub(crate) const FILES: &[(&str, &[u8])] = embedded![
     "access.js",
+    "account_keys.js",
     "accounts.js",
     "actions_menu.js",
     "activity.js",
@@ -15,6 +16,7 @@ pub(crate) const FILES: &[(&str, &[u8])] = embedded![
     "archive.js",
     "base.css",
     "browsers.js",
+    "bucket_key.js",
     "bucket_policy.js",
     "bucket_settings.js",
     "buckets.js",
@@ -27,9 +29,11 @@ pub(crate) const FILES: &[(&str, &[u8])] = embedded![
     "directory.js",
     "dom.js",
     "encryption.js",
+    "expiry.js",
     "fingerprints.js",
     "format.js",
     "hardware.js",
+    "iam.js",
     "icons.js",
     "index.html",
     "keys.js",

@@ -8,6 +8,7 @@ mod call;
 mod command_call;
 mod commands;
 mod fault;
+mod iam_calls;
 mod logins;
 mod objects;
 mod openapi;

@@ -156,7 +156,7 @@ fn needs_restore(headers: &HeaderMap) -> bool {
 }
 
 /// An operator acts as the root of `account`, or else of the bucket's owner, or else of the first account.
-async fn caller(state: &State, session: &Session, bucket: Option<&str>, account: Option<&str>) -> Result<ConsoleCaller, Fault> {
+pub(crate) async fn caller(state: &State, session: &Session, bucket: Option<&str>, account: Option<&str>) -> Result<ConsoleCaller, Fault> {
     let token = match &session.credential {
         Credential::Key(_) if account.is_some() => return Err(Fault::forbidden(&format!("only an operator can send {ACCOUNT}"))),
         Credential::Key(proof) => return Ok(ConsoleCaller::User(proof.clone())),
@@ -184,7 +184,7 @@ fn read_query(uri: &http::Uri) -> Result<Query, Fault> {
     Ok(query)
 }
 
-fn as_attachment(mut response: HttpResponse, key: &str) -> HttpResponse {
+pub(crate) fn as_attachment(mut response: HttpResponse, key: &str) -> HttpResponse {
     let mut headers = HeaderMap::new();
     for (name, value) in response.headers() {
         if PASSED.contains(&name.as_str()) || name.as_str().starts_with("x-amz-") {

@@ -12,7 +12,7 @@ use crate::routes::{self, PREFIX, ROUTES, Route};
 use crate::schema::{self, Fields, Schema};
 use crate::session::{Attempt, Audience, Session};
 use crate::state::{ANSWER_WAIT, State};
-use crate::{assets, objects, openapi};
+use crate::{assets, iam_calls, objects, openapi};
 use gateway::admin::{AdminClient, Body, HttpResponse};
 use gateway::gate::query::Query;
 use http::{HeaderValue, Method, Request, StatusCode, header, request};
@@ -52,6 +52,9 @@ async fn dispatch(state: Arc<State>, request: Request<Incoming>, client: AdminCl
     }
     if path == CommandRequest::PATH && request.method() == Method::POST {
         return command(state, request, client, source).await;
+    }
+    if path == "/iam" {
+        return iam_calls::forward(&state, request, client, source).await;
     }
     let path = match path.strip_prefix(PREFIX) {
         Some("/openapi.json") if is_read => return Ok(json_response(openapi::document())),

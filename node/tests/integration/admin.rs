@@ -1,6 +1,7 @@
 //! The admin port, `keepstone trace` and the audit log. A debug build also checks each answer against its route's schema.
 
 pub mod port;
+mod tenants;
 
 use crate::machines::{Machines, eventually};
 use crate::server::{ACCESS_KEY, SECRET_KEY, Up};

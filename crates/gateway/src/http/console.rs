@@ -1,7 +1,7 @@
 //! The console's way into S3, within the process.
 //!
 //! Always holds: there is no second path to an object. Each request is signed here for its caller, and then passes the gate, the signature
-//! check and the permit like any other, with the client's real address. It always names a bucket, so it cannot reach STS.
+//! check and the permit like any other, with the client's real address. It names a bucket or is signed for IAM, so STS gives it nothing.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -30,6 +30,8 @@ use crate::gate::signing::{ALGORITHM, format_iso, signature_v4};
 use crate::http::proxies;
 
 const PAYLOAD: &str = "UNSIGNED-PAYLOAD";
+/// The SHA-256 of no bytes.
+const NO_PAYLOAD: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 /// The life of credentials that sign one request. They never leave the process.
 const REQUEST_S: u64 = 3600;
 
@@ -81,6 +83,7 @@ struct Signer {
     token: Option<String>,
     date: String,
     scope: String,
+    payload: &'static str,
 }
 
 impl KeyProof {
@@ -170,6 +173,24 @@ impl ConsoleEntry {
         Ok(response.map(|body| Body::http_body_unsync(body.map_frame(count))))
     }
 
+    /// What the IAM API would answer `caller` for the call whose parameters are in `query`, percent-encoded. `request` has no body.
+    #[runtime::boxed]
+    pub async fn respond_to_iam(
+        &self,
+        caller: &ConsoleCaller,
+        query: &str,
+        request: Request<Incoming>,
+        client: AdminClient,
+    ) -> S3Result<HttpResponse> {
+        let (mut head, body) = request.into_parts();
+        head.uri = format!("/?{query}").parse().map_err(|_| s3_error!(InvalidURI, "The query is too long."))?;
+        let signer = self.signer(caller, REQUEST_S).await?;
+        let scope = format!("{:.8}/{}/iam/aws4_request", signer.date, self.0.gate.region);
+        Signer { scope, payload: NO_PAYLOAD, ..signer }.sign_head(&mut head)?;
+        let answer = self.0.respond(Request::from_parts(head, body), client.peer, client.tls_version, client.seat, client.body);
+        Ok(Box::pin(answer).await.0)
+    }
+
     /// The answer to a HeadObject by `caller`. `headers` are those of its request to the admin port.
     pub async fn head(
         &self,
@@ -241,7 +262,7 @@ impl ConsoleEntry {
             }
         };
         let date = format_iso(now_s * 1000).replace(['-', ':'], "");
-        Ok(Signer { identity, token, scope: format!("{date:.8}/{}/s3/aws4_request", self.0.gate.region), date })
+        Ok(Signer { identity, token, scope: format!("{date:.8}/{}/s3/aws4_request", self.0.gate.region), date, payload: PAYLOAD })
     }
 
     async fn proved(&self, shown: &Parent) -> S3Result<Option<Identity>> {
@@ -277,11 +298,15 @@ impl ConsoleEntry {
 impl Signer {
     fn sign(&self, head: &mut request::Parts, at: &ObjectAddress<'_>) -> S3Result<()> {
         head.uri = at.uri()?;
+        self.sign_head(head)
+    }
+
+    fn sign_head(&self, head: &mut request::Parts) -> S3Result<()> {
         // CORS rules are for the S3 port.
         head.headers.remove(header::ORIGIN);
         head.headers.remove(TOKEN_HEADER);
         // An IP address is never a virtual host.
-        let own = [("host", "0.0.0.0"), ("x-amz-date", self.date.as_str()), ("x-amz-content-sha256", PAYLOAD)];
+        let own = [("host", "0.0.0.0"), ("x-amz-date", self.date.as_str()), ("x-amz-content-sha256", self.payload)];
         for (name, value) in own.into_iter().chain(self.token.as_deref().map(|token| (TOKEN_HEADER, token))) {
             head.headers.insert(name, header_value(value)?);
         }
@@ -299,7 +324,7 @@ impl Signer {
 
     fn signature(&self, head: &request::Parts, signed_headers: &str) -> S3Result<String> {
         let query = Query::parse(head.uri.query()).map_err(|refusal| s3_error!(InvalidArgument, "{}", refusal.message))?;
-        let request = SignedHead::of(head).canonical_request(&query, signed_headers, PAYLOAD).expect("no header is named twice");
+        let request = SignedHead::of(head).canonical_request(&query, signed_headers, self.payload).expect("no header is named twice");
         Ok(signature_v4(self.identity.secret_key(), &self.scope, &string_to_sign(&self.date, &self.scope, &request)))
     }
 }

@@ -112,6 +112,8 @@ pub(super) const ROUTES: &[Route] = routes! {
 
     GET "/accounts" View "List the accounts with their usage" tenants::list_accounts(PAGED) -> Page(tenants::ACCOUNT);
     POST "/accounts" Admin "Create an account" tenants::create_account(tenants::NEW_ACCOUNT) -> Object(&[("account", Text)]);
+    GET "/accounts/{account}" Any "An account's usage and quota. A user gets only its own, and needs `iam:ListUsers`"
+        tenants::get_account(NONE) -> Object(tenants::ALLOWANCE);
     PATCH "/accounts/{account}" Admin "Rename an account, or change its settings" tenants::change_account(tenants::CHANGE) -> DONE;
     DELETE "/accounts/{account}" Admin "Remove an account that owns nothing but users" tenants::remove_account(NONE) -> DONE;
     PUT "/accounts/{account}/quota" Admin "Replace an account's quota" tenants::set_account_quota(tenants::QUOTA) -> DONE;

@@ -1,10 +1,12 @@
 //! Routes for accounts, quotas and rate limits.
 
 use crate::call::{Call, Done, Outcome, Page, done};
+use crate::fault::Fault;
 use crate::schema::Schema::{Described, Flag, Object, OneOf, Text, Whole};
 use crate::schema::{COUNT, Fields, Schema};
+use crate::session::Rights;
 use crate::state::{BRIEF_WAIT, soon};
-use access::Ownership;
+use access::{AccountId, Caller, IamAction, IamAsk, Ownership};
 use node_operator::answers::AccountRow;
 use node_operator::operator::{AccountChange, DetailedUsage, QuotaTarget, UsageScope};
 use placement::tenants::{Quota, RateLimit};
@@ -34,6 +36,8 @@ pub const ACCOUNT: Fields = &[
     ("limit", Object(RATES)),
 ];
 
+pub const ALLOWANCE: Fields = &[("account", Text), ("name", Text), ("buckets?", COUNT), USAGE, ("quota", Object(QUOTA))];
+
 #[derive(Serialize)]
 pub struct AccountWithUsage {
     #[serde(flatten)]
@@ -43,6 +47,17 @@ pub struct AccountWithUsage {
     usage: Option<DetailedUsage>,
     quota: Quota,
     limit: RateLimit,
+}
+
+/// What an account holds and may hold.
+#[derive(Serialize)]
+pub struct Allowance {
+    account: String,
+    name: String,
+    /// This and the next are `None` if they could not be counted in time.
+    buckets: Option<u64>,
+    usage: Option<DetailedUsage>,
+    quota: Quota,
 }
 
 #[derive(Serialize)]
@@ -67,6 +82,30 @@ pub async fn list_accounts(call: &Call) -> Outcome<Page<AccountWithUsage>> {
         }
     });
     Ok(call.page(rows, |account| account.row.name.clone()))
+}
+
+pub async fn get_account(call: &Call) -> Outcome<Allowance> {
+    let id = match &call.session().rights {
+        Rights::Operator(_) => call.account().await?,
+        Rights::User(caller) => own_account(call, caller).await?,
+    };
+    let directory = call.operator().placement().directory_now(soon()).await?;
+    let name = directory.account(id).ok_or_else(|| Fault::not_found("the account has been removed"))?.name.clone();
+    let report = call.operator().detailed_usage(&UsageScope::Account(id), now() + 2 * BRIEF_WAIT).await;
+    let used = report.ok().and_then(|report| report.accounts.into_iter().next());
+    let buckets = used.as_ref().map(|used| used.buckets);
+    Ok(Allowance { account: id.to_string(), name, buckets, usage: used.and_then(|used| used.usage), quota: directory.account_quota(id) })
+}
+
+/// The account that the input names, if `caller` manages it. Any other gets the same refusal, whether it exists or not.
+async fn own_account(call: &Call, caller: &Caller) -> Result<AccountId, Fault> {
+    let named = call.operator().placement().directory(soon()).await?.account_named(call.text("account")).map(|account| account.id);
+    let id = named.filter(|id| caller.account() == Some(*id)).ok_or_else(|| Fault::forbidden("a user can see only its own account"))?;
+    let (arn, values) = (format!("arn:aws:iam::{id}:user/"), call.state.gateway()?.circumstances(&call.client, &call.headers).1);
+    if !access::decide_iam(caller, &IamAsk::new(IamAction::ListUsers, &arn, &values)).allowed {
+        return Err(Fault::forbidden("the usage and quota of an account are shown to its root, and to users with `iam:ListUsers`"));
+    }
+    Ok(id)
 }
 
 pub async fn create_account(call: &Call) -> Outcome<CreatedAccount> {

@@ -1,0 +1,182 @@
+// A tenant's view of its account's users and their keys. Every action is offered; a refusal shows the IAM API's reason.
+
+/** @import { Content } from "./dom.js" */
+import { login, Refusal, tolerate } from "./api.js";
+import { ask } from "./dialogs.js";
+import { policyBadges } from "./directory.js";
+import { div, element, paragraph, small } from "./dom.js";
+import { AT_ONCE, expiryChoice } from "./expiry.js";
+import { date, reason } from "./format.js";
+import * as iam from "./iam.js";
+import { showSecret } from "./keys.js";
+import { paged } from "./loading.js";
+import { redraw } from "./route.js";
+import { addButton, badge, button, empty, field, iconButton, input, notice, prose, select } from "./widgets.js";
+import * as xml from "./xml.js";
+
+/** @typedef {{user: string, id: string, isActive: boolean, expiration: string}} Key */
+
+/** Each user takes four more calls. */
+const PAGE_USERS = 10;
+const ADVICE = "The account's root or an operator can grant this, for example with the policy `iam-admin`.";
+
+export function accountKeys() {
+  const listing = paged(async (marker) => {
+    const page = await iam.page("ListUsers", { MaxItems: `${PAGE_USERS}`, Marker: marker || undefined }).catch(denial);
+    if (page instanceof Refusal) {
+      const own = login.session?.user;
+      return { content: [notice("warn", paragraph(page.message), paragraph(prose(ADVICE))), own && (await userCard(own))] };
+    }
+    const cards = await Promise.all(page.members.map((member) => userCard(xml.text(member, "UserName"))));
+    return {
+      content: cards.length ? cards : empty("key", "No users", "Give each application a user and key of its own."),
+      next: page.next,
+    };
+  });
+  return [div("spread", element("h2", {}, "Users and keys"), addButton("Create user", createUser)), listing];
+}
+
+/** For `catch`: gives a denial as a value. @param {unknown} error */
+function denial(error) {
+  if (error instanceof Refusal && error.status === 403) return error;
+  throw error;
+}
+
+/** Null if the user was removed meanwhile. @param {string} user */
+async function userCard(user) {
+  const found = await Promise.all([iam.ofUser("ListAccessKeys", user).catch(denial), iam.rightsOf(user).catch(denial)]).catch(
+    tolerate(404),
+  );
+  if (!found) return null;
+  const [keys, rights] = found;
+  const policies =
+    !(rights instanceof Refusal) &&
+    policyBadges([...rights.attached.map(({ name }) => name), ...rights.inline, ...rights.groups.map((name) => `group ${name}`)]);
+  const rows = keys instanceof Refusal ? [small(keys.message)] : keys.map((member) => keyRow(readKey(user, member)));
+  const remove = rows.length === 0 && iconButton("remove", "Remove user", () => removeUser(user));
+  const add = button("Add key", () => addKey(user));
+  const head = div("spread", div("row", element("h3", {}, user), policies), div("row", add, remove));
+  return element("section", { className: "card stack", ariaLabel: user }, head, rows.length ? rows : small("No key"));
+}
+
+/** @param {string} user @param {Element} member @returns {Key} */
+function readKey(user, member) {
+  const isActive = xml.text(member, "Status") === "Active";
+  return { user, id: xml.text(member, "AccessKeyId"), isActive, expiration: xml.text(member, "Expiration") };
+}
+
+/** @param {Key} key */
+const isOwn = (key) => key.id === login.session?.name;
+
+/** @param {Key} key @param {iam.Parameters} change */
+const update = (key, change) => iam.call("UpdateAccessKey", { UserName: key.user, AccessKeyId: key.id, ...change });
+
+/** @param {Key} key */
+const remove = (key) => iam.call("DeleteAccessKey", { UserName: key.user, AccessKeyId: key.id });
+
+/** @param {Key} key */
+function keyRow(key) {
+  const hasExpired = Date.parse(key.expiration) <= Date.now();
+  const state = [
+    isOwn(key) && badge("accent", "Signed in"),
+    !key.isActive && badge("bad", "Disabled"),
+    hasExpired ? badge("bad", "Expired") : key.expiration && small(`Expires ${date(key.expiration)}`),
+  ];
+  /** @param {string} verb @param {string} effect @param {() => Promise<unknown>} submit */
+  function confirm(verb, effect, submit) {
+    const content = [paragraph(effect), isOwn(key) && notice("warn", "You are signed in with this key, and will be signed out.")];
+    ask({ title: `${verb} key ${key.id}?`, content, verb, danger: true, submit, done: redraw });
+  }
+  const disable = () =>
+    confirm("Disable", "Its requests are refused until you enable it again.", () => update(key, { Status: "Inactive" }));
+  const end = () => confirm("Remove", "It stops working permanently, with its sessions and shared links. Objects stay.", () => remove(key));
+  const actions = [
+    key.isActive && button("Rotate", () => rotate(key), "quiet"),
+    button("Expiry", () => setExpiry(key), "quiet"),
+    key.isActive ? button("Disable", disable, "quiet") : button("Enable", () => update(key, { Status: "Active" }).then(redraw), "quiet"),
+    iconButton("remove", "Remove", end),
+  ];
+  const named = div("row", element("code", {}, key.id), state);
+  return element("div", { className: "spread", role: "group", ariaLabel: key.id }, named, div("actions", actions));
+}
+
+function createUser() {
+  const [name, expiry] = [input({ required: true }), expiryChoice()];
+  const rights = select(
+    [
+      ["read-only", "Read all buckets"],
+      ["read-write", "Read and write all buckets"],
+      ["", "None yet"],
+    ],
+    "read-only",
+  );
+  ask({
+    title: "Create user",
+    content: [
+      field("Name", name, "Up to 64 letters, digits and characters of `+=,.@_-`."),
+      field("Rights", rights, "For a single bucket, open it and choose “A key for this bucket”."),
+      field("Key expires", expiry),
+    ],
+    verb: "Create",
+    submit: () => iam.createUserWithKey(name.value, rights.value, expiry.moment()),
+    done: showSecret,
+  });
+}
+
+/** @param {string} user */
+function removeUser(user) {
+  const content = paragraph("It loses its policies and groups. A later user of this name starts with none.");
+  ask({ title: `Remove user ${user}?`, content, verb: "Remove", danger: true, submit: () => iam.removeUser(user), done: redraw });
+}
+
+/** @param {string} user */
+function addKey(user) {
+  const expiry = expiryChoice();
+  const content = [paragraph("The key has all the rights of its user."), field("Expires", expiry)];
+  ask({ title: `Add a key for ${user}`, content, verb: "Create", submit: () => iam.createKey(user, expiry.moment()), done: showSecret });
+}
+
+/** @param {Key} key */
+function setExpiry(key) {
+  const expiry = expiryChoice(undefined, "720");
+  const now = paragraph(key.expiration ? `Its expiry is ${date(key.expiration)}.` : "It has no expiry.");
+  const content = [now, field("Expires", expiry, "Its sessions and shared links end with it. A later expiry makes it work again.")];
+  ask({
+    title: `Expiry of key ${key.id}`,
+    content,
+    verb: "Save",
+    submit: () => update(key, { Expiration: expiry.moment() }),
+    done: redraw,
+  });
+}
+
+/** The new key is shown even if the old one cannot be ended: its secret would be lost otherwise. @param {Key} key */
+function rotate(key) {
+  // The end of this session would take the new secret key off the screen.
+  const [grace, expiry] = [expiryChoice(isOwn(key) ? [] : [AT_ONCE], "24"), expiryChoice()];
+  async function endOld() {
+    if (grace.value === AT_ONCE[0]) return remove(key);
+    const endsSooner = Date.parse(key.expiration) <= Date.parse(grace.moment());
+    return endsSooner || update(key, { Expiration: grace.moment() });
+  }
+  async function submit() {
+    const pair = await iam.createKey(key.user, expiry.moment());
+    /** @type {Content} */
+    const warning = await endOld().then(
+      () => null,
+      (error) => notice("bad", paragraph(`The old key ${key.id} may still work. ${reason(error)}`)),
+    );
+    return { pair, warning };
+  }
+  ask({
+    title: `Rotate key ${key.id}?`,
+    content: [
+      paragraph(`${key.user} gets a new key with the same rights.`),
+      field("Old key stops", grace, "Leave time to give its applications the new key. End a leaked key at once."),
+      field("New key expires", expiry),
+    ],
+    verb: "Rotate",
+    submit,
+    done: ({ pair, warning }) => showSecret(pair, warning),
+  });
+}

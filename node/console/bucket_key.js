@@ -1,0 +1,41 @@
+// A key for one bucket. Always holds: it belongs to a new user, whose only policy names that bucket.
+
+/** @import { Bucket } from "./answers.js" */
+import { call, isUser, path } from "./api.js";
+import { ask } from "./dialogs.js";
+import { paragraph } from "./dom.js";
+import { expiryChoice } from "./expiry.js";
+import * as iam from "./iam.js";
+import { showSecret } from "./keys.js";
+import { field, select } from "./widgets.js";
+
+/** A user's name has at most 64 characters. */
+const STEM_MAX = 46;
+
+/** @param {string} bucket */
+export function askForBucketKey(bucket) {
+  const rights = select([
+    ["read-only", "Read"],
+    ["read-write", "Read and write"],
+  ]);
+  const expiry = expiryChoice();
+  async function submit() {
+    const suffix = crypto.getRandomValues(new Uint32Array(1)).join("");
+    const [user, policy] = [`${bucket.slice(0, STEM_MAX)}-key-${suffix}`, `bucket:${bucket}:${rights.value}`];
+    if (isUser()) return iam.createUserWithKey(user, policy, expiry.moment());
+    /** @type {Bucket} */
+    const { account } = await call("GET", path`buckets/${bucket}`);
+    return call("POST", "identities", { account, user, policies: [policy] });
+  }
+  ask({
+    title: `A key for ${bucket}`,
+    content: [
+      paragraph("The key belongs to a new user that is named after the bucket. It gets no right to any other bucket."),
+      field("Rights", rights, "Writing includes deleting objects. Neither changes the bucket's settings."),
+      isUser() && field("Expires", expiry),
+    ],
+    verb: "Create",
+    submit,
+    done: showSecret,
+  });
+}
