@@ -10,6 +10,7 @@ pub mod report;
 pub mod s3;
 pub mod scenario;
 pub mod swarm;
+pub mod tenants;
 pub mod timeline;
 pub mod violation;
 pub mod workload;
