@@ -316,9 +316,15 @@ mod slow {
         becomes(&all.client("b1", &revoked), &cat, 503);
         let review = all.0.run("b1", "keepstone policy confirm");
         assert!(
-            ["remote far of account", "remote vault for backups", "webhook arn:aws:sqs", "scheduled every"]
-                .iter()
-                .all(|line| review.contains(line)),
+            [
+                "remote far of account",
+                "remote vault for backups",
+                "webhook arn:aws:sqs",
+                "scheduled every",
+                "/team with account:own, inline:own"
+            ]
+            .iter()
+            .all(|line| review.contains(line)),
             "{review}"
         );
     }

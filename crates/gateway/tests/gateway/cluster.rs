@@ -60,8 +60,9 @@ impl Cluster {
         Cluster::start_with(Arc::new(metadata::Partition)).await
     }
 
-    /// The same with this state machine in all partitions.
+    /// The same with this state machine in all partitions. With one of version 5 the cluster stays at level 7.
     pub async fn start_with(partition: Arc<dyn consensus::StateMachine>) -> Cluster {
+        let level = if partition.version() == 5 { placement::level::LEVEL_7 } else { placement::level::LEVEL };
         let folders: Vec<TempDir> = (0..DRIVES).map(|_| TempDir::new().unwrap()).collect();
         let rpc = Rpc::new(runtime::rpc::Settings {
             node: NODE,
@@ -128,7 +129,7 @@ impl Cluster {
             refounded: Vec::new(),
         });
         let writer = placement.open_writer(now() + Duration::from_secs(20)).await.unwrap();
-        placement.require_level_of(placement::level::LEVEL, now() + Duration::from_secs(60)).await.unwrap();
+        placement.require_level_of(level, now() + Duration::from_secs(60)).await.unwrap();
         let asked = placement.clone();
         let clients = gateway::Cluster {
             metadata: metadata::Client::new(groups, writer),

@@ -3,9 +3,12 @@
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, account, oidc, role, sign_on, soon, token, user};
 use clap::Args;
+use gateway::gate::signing::format_iso;
 use node::operator::{BucketPermissions, Operator};
 use node::overview::lasting;
+use placement::Directory;
 use placement::backups::BackupCatalog;
+use placement::iam::{AccountPolicy, KeyExpiry, UserGroup};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -38,6 +41,7 @@ impl Confirmation {
             account::print_all(&unconfirmed.accounts);
             user::print_all(&user::without_keys(&operator).await?);
             role::print_all(&unconfirmed.roles);
+            print_of_tenants(&*operator.placement().directory_now(soon()).await?);
             oidc::print_all(&unconfirmed.providers);
             token::print_all(&operator.tokens(soon()).await?);
             crate::cli::operator::print_all(&operator.logins(soon()).await?);
@@ -60,6 +64,19 @@ impl Confirmation {
         operator.confirm_permissions(soon()).await?;
         println!("the permissions are in force again");
         Ok(())
+    }
+}
+
+/// What stands behind the entries `group:NAME` and `account:NAME`, and when keys expire.
+fn print_of_tenants(directory: &Directory) {
+    for (row, group) in directory.all::<UserGroup>() {
+        println!("group {row} with {}", if group.policies.is_empty() { "no policy".to_owned() } else { group.policies.join(", ") });
+    }
+    for (row, policy) in directory.all::<AccountPolicy>() {
+        println!("policy {row} at version {}", policy.default);
+    }
+    for (access_key, expiry) in directory.all::<KeyExpiry>() {
+        expiry.at_ms.iter().for_each(|at_ms| println!("access key {access_key} works until {}", format_iso(*at_ms)));
     }
 }
 

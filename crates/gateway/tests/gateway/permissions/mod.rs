@@ -48,7 +48,10 @@ fn later() -> Instant {
 
 impl Site {
     async fn start() -> Site {
-        let cluster = Cluster::start().await;
+        Site::on(Cluster::start().await).await
+    }
+
+    async fn on(cluster: Cluster) -> Site {
         let (placement, metadata, clock_lag_ms) = (cluster.placement.clone(), cluster.metadata.clone(), cluster.clock_lag_ms.clone());
         let identities = Identities::new(Identity::new("key", "secret"), placement.clone(), secret_keys());
         let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::default(), presigned_v2: true };
