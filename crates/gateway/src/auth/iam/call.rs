@@ -1,8 +1,12 @@
 //! One call against one directory, and what the answers of all actions share. Pure, but for drawing ids.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use access::{AccountId, Caller, DocumentError, IamAction, Kind, Policy};
 use http::StatusCode;
 use percent_encoding::utf8_percent_encode;
+use placement::accounts::StoredPolicy;
 use placement::iam::{Attachment, Entity, EntityKind, Profile};
 use placement::{Directory, Edit, Identity, KeyChange};
 
@@ -17,6 +21,9 @@ const ITEMS_MAX: u32 = 1000;
 
 /// The XML of a result.
 pub(super) type Answer = Result<String, Fault>;
+
+/// The users, groups and roles of the caller's account, by attachment.
+pub(super) type Holders = BTreeMap<String, Vec<Entity>>;
 
 /// What an action works with. Its writes count only if it succeeds.
 pub(super) struct Call<'a> {
@@ -40,9 +47,20 @@ impl Call<'_> {
     }
 
     pub fn check_exists(&self, entity: &Entity) -> Result<(), Fault> {
-        let exists =
-            if entity.account == OPERATOR { self.directory.policy_text(&entity.name).is_some() } else { self.directory.has(entity) };
+        let exists = match entity.account {
+            OPERATOR => self.is_offered(&entity.name, &self.directory.holders(self.account)),
+            _ => self.directory.has(entity),
+        };
         if exists { Ok(()) } else { Err(missing(format!("The {} with name {} cannot be found.", entity.kind.name(), entity.name))) }
+    }
+
+    /// Whether the caller's account, which has `holders`, sees the operator's policy `name`. A stored one may have been written for another
+    /// tenant, and name its buckets. So besides the first account, only one that has it sees it.
+    pub fn is_offered(&self, name: &str, holders: &Holders) -> bool {
+        match self.directory.get::<StoredPolicy>(name) {
+            Some(_) => self.account == AccountId::FIRST || holders.contains_key(name),
+            None => access::ready_made(name).is_some(),
+        }
     }
 
     /// The entries of a user, group or role that exists.
@@ -61,7 +79,7 @@ impl Call<'_> {
     }
 
     /// As it is after this call.
-    pub fn profile(&self, entity: &Entity) -> std::sync::Arc<Profile> {
+    pub fn profile(&self, entity: &Entity) -> Arc<Profile> {
         self.edit.after(self.directory, &entity.profile_row()).unwrap_or_default()
     }
 

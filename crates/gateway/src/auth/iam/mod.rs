@@ -20,7 +20,7 @@ use std::borrow::Cow;
 use access::{AccountId, Caller, IamAction, Principal, RequestKey, Values};
 use http::{HeaderMap, StatusCode, header, request};
 use placement::level::LEVEL_8;
-use placement::{Directory, Edit, KeyChange};
+use placement::{Directory, Edit, Identity, KeyChange};
 use runtime::sync::Mutex;
 use runtime::time::{timeout_at, wall_ms};
 use s3s::{Body, HttpResponse};
@@ -114,27 +114,25 @@ impl Iam {
         let (placement, secret_keys) = self.identities.placement().zip(self.identities.secret_keys()).ok_or_else(no_root_group)?;
         let deadline = soon();
         placement.require_level_of(LEVEL_8, deadline).await.map_err(of_level)?;
-        let identities = match received.action {
-            IamAction::ListAccessKeys => placement.identities(deadline).await.map_err(rights_unknown)?,
-            _ => Vec::new(),
-        };
-        let run = |directory: &Directory, edit: &mut Edit| -> Result<(String, Option<KeyChange>), Fault> {
-            let caller = self.caller(&signer, directory)?;
+        let run = |directory: &Directory, edit: &mut Edit, identities: &[Identity]| -> Result<(String, Option<KeyChange>), Fault> {
+            let caller = self.caller(&signer, directory, received.now_ms)?;
             let (action, given, now_ms) = (received.action, received.parameters.clone(), received.now_ms);
-            actions::run(
-                Call { action, given, caller: &caller, account, directory, edit, identities: &identities, now_ms, key: None },
-                received,
-            )
+            actions::run(Call { action, given, caller: &caller, account, directory, edit, identities, now_ms, key: None }, received)
         };
         let directory = placement.directory_now(deadline).await.map_err(rights_unknown)?;
         directory.trusted().map_err(rights_unknown)?;
-        // A change is tried first, so that one that is refused waits for no turn.
-        let (result, _) = run(&directory, &mut Edit::default())?;
+        // Every call is tried first, so that one that is refused waits for no turn and fetches nothing more.
+        let (result, _) = run(&directory, &mut Edit::default(), &[])?;
+        if received.action == IamAction::ListAccessKeys {
+            let identities = placement.identities(deadline).await.map_err(rights_unknown)?;
+            return Ok(run(&directory, &mut Edit::default(), &identities)?.0);
+        }
         if !call::is_change(received.action) {
             return Ok(result);
         }
         let _turn = timeout_at(deadline, self.turn.lock()).await.map_err(|_| of_change(placement::Error::Busy))?;
-        let (result, identity) = placement.edit_account(account, deadline, run).await.map_err(of_change)??;
+        let change = |directory: &Directory, edit: &mut Edit| run(directory, edit, &[]);
+        let (result, identity) = placement.edit_account(account, deadline, change).await.map_err(of_change)??;
         tracing::info!(%account, key = signature.access_key, action = received.action.name(), about = ?received.parameters.names(), "IAM change");
         Ok(match identity {
             Some(identity) if received.action == IamAction::CreateAccessKey => keys::issued(&result, &identity, &secret_keys.of(&identity)),
@@ -151,7 +149,14 @@ impl Iam {
     }
 
     /// The signer with the rights that it has in `directory`, which may be newer than this gateway's copy.
-    fn caller(&self, signer: &Signer<'_>, directory: &Directory) -> Result<Caller, Fault> {
+    fn caller(&self, signer: &Signer<'_>, directory: &Directory, now_ms: u64) -> Result<Caller, Fault> {
+        let lasting_key = match signer {
+            Signer::Key(access_key) => Some(*access_key),
+            Signer::Session(grant) => grant.parent().map(|parent| parent.access_key.as_str()),
+        };
+        if lasting_key.is_some_and(|access_key| directory.key_expiry(access_key).has_passed(now_ms)) {
+            return Err(Fault::forbidden("InvalidClientTokenId", "The access key has expired."));
+        }
         let own_key = self.identities.own_key();
         let caller = match signer {
             Signer::Key(access_key) if *access_key == own_key => {

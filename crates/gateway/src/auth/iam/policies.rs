@@ -1,11 +1,13 @@
 //! Managed policies and their versions: the account's own, and the operator's, which have one version and cannot be changed here.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use placement::accounts::StoredPolicy;
 use placement::iam::{AccountPolicy, Entity, EntityKind};
 
-use super::call::{Answer, Call, OPERATOR, arn, encoded, entry_of, in_use, members, missing, over_limit, path, unreadable, within};
+use super::call::{
+    Answer, Call, Holders, OPERATOR, arn, encoded, entry_of, in_use, members, missing, over_limit, path, unreadable, within,
+};
 use super::parameters::title;
 use super::{entities, tags};
 use crate::auth::sts::answer::{Fault, elements};
@@ -15,9 +17,6 @@ const VERSIONS_MAX: usize = 5;
 /// With [`access::IAM_READY_MADE`], the ready-made policies that are listed even if nothing has them.
 const READY_MADE: [&str; 3] = ["full", "read-only", "read-write"];
 const USAGES: [&str; 2] = ["PermissionsPolicy", "PermissionsBoundary"];
-
-/// The users, groups and roles of the caller's account, by attachment.
-type Holders = BTreeMap<String, Vec<Entity>>;
 
 pub(super) fn create(call: &mut Call<'_>, policy: &Entity) -> Answer {
     entities::begin(call, policy)?;
@@ -39,6 +38,7 @@ pub(super) fn list(call: &mut Call<'_>, _: &Entity) -> Answer {
         let mut names: BTreeSet<String> = call.directory.all::<StoredPolicy>().into_iter().map(|(name, _)| name).collect();
         names.extend(READY_MADE.iter().chain(&access::IAM_READY_MADE).map(|name| (*name).to_owned()));
         names.extend(holders.keys().filter(|entry| access::ready_made(entry).is_some()).cloned());
+        names.retain(|name| call.is_offered(name, &holders));
         all.extend(names.iter().map(|name| Entity::new(OPERATOR, EntityKind::Policy, name)));
     }
     let (only_attached, usage) = (call.given.flag("OnlyAttached")?, call.given.choice("PolicyUsageFilter", &USAGES)?);

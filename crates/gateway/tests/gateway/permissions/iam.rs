@@ -226,9 +226,16 @@ async fn the_operator_sees_and_overrides_what_a_tenant_made(site: &Site) {
     }
 
     placement.put_policy("offered", READ, later()).await.unwrap();
-    ann.does(&format!("AttachGroupPolicy GroupName=team PolicyArn={OPERATOR}/offered")).await;
-    assert!(!site.bob.does(&format!("ListEntitiesForPolicy PolicyArn={OPERATOR}/offered")).await.contains("team"));
-    site.bob.gets(iam(&format!("GetPolicy PolicyArn={OPERATOR}/offered")), 200, "<AttachmentCount>0<").await;
+    let attach = format!("AttachGroupPolicy GroupName=team PolicyArn={OPERATOR}/offered");
+    ann.fails(&attach, 404, "NoSuchEntity").await;
+    placement.set_attached(account, "seen", "offered", true, later()).await.unwrap();
+    ann.does(&attach).await;
+    ann.does(&format!("DetachUserPolicy UserName=seen PolicyArn={OPERATOR}/offered")).await;
+    assert!(ann.does("ListPolicies").await.contains("offered") && !site.bob.does("ListPolicies").await.contains("offered"));
+    site.bob.fails(&format!("GetPolicyVersion PolicyArn={OPERATOR}/offered VersionId=v1"), 404, "NoSuchEntity").await;
+    let shared = format!("PolicyArn={OPERATOR}/AmazonS3ReadOnlyAccess");
+    assert!(!site.bob.does(&format!("ListEntitiesForPolicy {shared}")).await.contains("team"));
+    site.bob.gets(iam(&format!("GetPolicy {shared}")), 200, "<AttachmentCount>0<").await;
     ann.fails(&format!("CreatePolicyVersion PolicyArn={OPERATOR}/offered PolicyDocument={DENY}"), 403, "AccessDenied").await;
     assert!(placement.remove_policy("offered", later()).await.unwrap_err().to_string().contains("--user group:team"));
     placement.set_attached(account, "group:team", "offered", false, later()).await.unwrap();
