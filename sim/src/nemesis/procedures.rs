@@ -223,7 +223,11 @@ impl Procedures {
 fn wipe(drive: &SimDrive, prefixes: &[String]) -> disk::Result<()> {
     let Ok(files) = drive.inspect().list("raft") else { return Ok(()) };
     let folder = drive.mount_again();
-    folder.sync_dir("raft")?;
+    match folder.sync_dir("raft") {
+        // The drive is not in use.
+        Err(disk::Error::NotFound { .. }) => return Ok(()),
+        synced => synced?,
+    }
     for file in files.iter().filter(|file| prefixes.iter().any(|prefix| file.name.starts_with(prefix))) {
         folder.remove(&format!("raft/{}", file.name))?;
     }

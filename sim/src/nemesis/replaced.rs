@@ -36,14 +36,14 @@ pub(super) async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) 
         }
         world.done.lock().expect("nothing panics under this lock").exchanged.insert(*place);
         // Not the founding's: it may have replaced another one itself, also while it was left so.
-        let former = id_of(drive);
-        let say = || say(world.machine(place.node), drive, former);
+        let mut former = id_of(drive);
+        let say = |former| say(world.machine(place.node), drive, former);
         drive.bring_back(&SimDrive::new(drive.label(), DRIVE_BYTES));
         drive.set_gone(None);
         if is_off {
             time::sleep(HANDS).await;
         }
-        let mut said = say();
+        let mut said = say(former);
         if is_off {
             world.bring_up(place.node);
         }
@@ -59,8 +59,11 @@ pub(super) async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) 
                 break Err(answer.unwrap_or_default());
             }
             // The node looked at the folder in the same moment, or does not miss the former drive yet.
-            if said.is_err() || answer.is_some_and(|answer| answer.starts_with(REFUSED)) {
-                said = say();
+            let refusal = answer.filter(|answer| answer.starts_with(REFUSED));
+            if said.is_err() || refusal.is_some() {
+                // After a swap, the disk that failed here was not the drive that the node misses.
+                former = refusal.and_then(|refusal| missing_in(&refusal, drive.label())).or(former);
+                said = say(former);
             }
         };
         match outcome {
@@ -72,6 +75,12 @@ pub(super) async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) 
             }
         }
     }
+}
+
+/// The drive that a refusal lists as missing from the folder `label`.
+fn missing_in(refusal: &str, label: &str) -> Option<DriveId> {
+    let (before, _) = refusal.split_once(&format!(" ({label})"))?;
+    before.rsplit(' ').next()?.parse().ok().map(DriveId)
 }
 
 /// The drive that it is by its superblock; `None` while it is empty.
