@@ -121,6 +121,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let guarding = clients_machine.spawn(guard.under_faults());
     let ranking = scenario.knobs.ranked.then(|| clients_machine.spawn(rank_buckets(cluster.clone())));
     let mut callers = if plan.knobs.runs(Phase::Callers) { Callers::start(&cluster, &judge, &plan) } else { Callers::default() };
+    let _steadying = task::spawn(steady_leaders(plan.knobs.small_limits.clone(), scenario.until()));
     let deeds = nemesis::carry_out_with(stage, &plan, chores.shelf.clone(), time::now()).await;
     report.tally.extend(deeds.procedures.clone());
     report.exposure = Exposure::of(&scenario, &plan.faults, &deeds.deeds);
@@ -222,4 +223,12 @@ fn refused_without_reason(cluster: &Cluster, deeds: &FaultLog) -> Vec<Violation>
     let refused = cluster.refused().into_iter().filter(|(place, _)| !deeds.damaged.contains(place));
     let text = |(place, reason): (DriveAddress, String)| format!("{place} is good, and its node refused it: {reason}");
     refused.map(|refused| Violation::new("good-drive-refused", text(refused))).collect()
+}
+
+/// Lifts the limit `large-state` when the faults end. Under it leaders hand over for a compaction every few seconds, and each begins anew
+/// the minute for which it waits for a closed drive.
+async fn steady_leaders(mut small_limits: BTreeSet<String>, after: Duration) {
+    time::sleep(after).await;
+    small_limits.remove("large-state");
+    runtime::side::shrink_limits(small_limits);
 }

@@ -130,12 +130,13 @@ pub(super) async fn compare(
     touched: &BTreeSet<DriveId>,
     placed: impl Fn() -> GroupPlacement,
 ) -> Vec<Violation> {
-    let begun = time::now();
+    let (begun, mut is_replacing) = (time::now(), false);
     loop {
         let placed = placed();
         let (groups, mut unsettled, mut found) = gather(cluster, drives, touched, &placed);
-        // The last replacement may have begun just now.
-        let deadline = begun + if placed.full { FULL_MAX } else { SETTLE_MAX };
+        // The last replacement may have begun just now, and its learner's drive may be closed too.
+        is_replacing |= placed.groups.iter().any(|(_, members)| !members.learners.is_empty());
+        let deadline = begun + if placed.full || is_replacing { FULL_MAX } else { SETTLE_MAX };
         found.extend(differing(&groups));
         found.extend(placed.replaced_without_need());
         let lacking = placed.unreplaced().into_iter().chain(placed.lacking(&groups));

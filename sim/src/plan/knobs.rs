@@ -3,7 +3,7 @@
 
 use super::{Phase, Shape};
 use crate::inventory;
-use jepsen_like::scenario::{Chores, Fault, Scenario, When};
+use jepsen_like::scenario::{Chores, Scenario, When};
 use node::settings::{AUDIT_AFTER, COLLECT_AFTER, CONNECTIONS_MAX, ConsensusSettings, REBUILD_AFTER, SCRUB_WITHIN};
 use protocol::limits::{BLOB_BYTES, GATEWAY_BYTES_MAX, INLINE_BYTES_MAX};
 use rand::Rng;
@@ -234,11 +234,6 @@ impl Knobs {
         let is_at_compaction = |when: &When| matches!(when, When::On { waypoint, .. } if waypoint.starts_with("consensus-compaction-"));
         if scenario.nemeses.iter().any(|nemesis| is_at_compaction(&nemesis.when)) {
             knobs.small_limits.insert("compaction-gain".to_owned());
-        }
-        // With both, leaders hand over for a compaction every few seconds, and none leads long enough to replace a lost voter.
-        let loses_a_drive = scenario.nemeses.iter().any(|nemesis| nemesis.fault == Fault::DriveGone);
-        if loses_a_drive && knobs.small_limits.contains("compaction-gain") {
-            knobs.small_limits.remove("large-state");
         }
         let size = |bytes: Option<u64>, drawn: usize| bytes.map_or(drawn, |bytes| usize::try_from(bytes).expect("64 bits"));
         knobs.blob_bytes = size(fixed.blob_bytes, knobs.blob_bytes);
