@@ -1,5 +1,5 @@
-//! The work that goes on beside a plan's clients, if knobs or the seed ask for it: lifecycles, protected buckets, and an operator of
-//! identities. Each has a model of its own, and its requests are not in the history.
+//! The work that goes on beside a plan's clients, if knobs or the seed ask for it: lifecycles, protected buckets, an operator of
+//! identities, and tenants that call IAM. Each has a model of its own, and its requests are not in the history.
 
 use crate::cluster::{Cluster, Outsider};
 use crate::identities::{self, Book};
@@ -7,10 +7,12 @@ use crate::judge::Judge;
 use crate::lifecycle::Lifecycles;
 use crate::plan::{Phase, Plan};
 use crate::protection;
+use crate::tenants;
 use crate::violation::Violation;
 use jepsen_like::protection::{Findings, Workload};
 use jepsen_like::s3::Client;
 use jepsen_like::scenario::{Protection, Scenario};
+use jepsen_like::tenants::Tenants;
 use runtime::side::Machine;
 use runtime::task::Task;
 use runtime::time::{self, Instant};
@@ -19,6 +21,8 @@ use std::time::Duration;
 
 /// Simulated time in which a cluster without faults must set up the buckets of a companion.
 const SETUP_MAX: Duration = Duration::from_secs(60);
+/// Whether the knob `identities` draws IAM calls too.
+const DRAWS_IAM: bool = false;
 
 /// A cluster, and what asks and judges it.
 #[derive(Clone, Copy)]
@@ -36,6 +40,7 @@ pub struct Companions<'a> {
     lifecycles: Option<Lifecycles>,
     protected: Option<Workload>,
     has_identities: bool,
+    tenants: Option<Tenants>,
 }
 
 /// Companions at work.
@@ -44,6 +49,7 @@ pub struct RunningCompanions<'a> {
     lifecycles: Option<Task<Lifecycles>>,
     protected: Option<Task<Workload>>,
     identities: Option<IdentityWork>,
+    tenants: Option<Task<Tenants>>,
 }
 
 struct IdentityWork {
@@ -56,7 +62,7 @@ impl<'a> Companions<'a> {
     /// Set up buckets and identities, before any fault. What the cluster refuses is a violation.
     pub async fn begin(stage: Stage<'a>, plan: &Plan, scenario: &Scenario, violations: &mut Vec<Violation>) -> Companions<'a> {
         if !plan.knobs.runs(Phase::Companions) {
-            return Companions { stage, lifecycles: None, protected: None, has_identities: false };
+            return Companions { stage, lifecycles: None, protected: None, has_identities: false, tenants: None };
         }
         let day = plan.knobs.day_ms.map(Duration::from_millis);
         // The days of tiers are shorter than a step of cluster time, which the models of lifecycles cannot follow.
@@ -78,7 +84,16 @@ impl<'a> Companions<'a> {
                 Err(error) => violations.push(Violation::new("serves-at-start", format!("{kind:?} cannot be set up: {error}"))),
             }
         }
-        Companions { stage, lifecycles, protected, has_identities: plan.knobs.identities }
+        let mut tenants = None;
+        // A cluster that is yet to be upgraded has no IAM API.
+        if DRAWS_IAM && plan.knobs.identities && scenario.chores.upgrade.is_none() {
+            let (cluster, clients, seed, deadline) = (stage.cluster.clone(), stage.clients.to_vec(), plan.seed, time::now() + SETUP_MAX);
+            match stage.machine.spawn(async move { tenants::begin(cluster.operator(), &clients, seed, deadline).await }).await {
+                Ok(workload) => tenants = Some(workload),
+                Err(error) => violations.push(Violation::new("serves-at-start", format!("tenants cannot be set up: {error}"))),
+            }
+        }
+        Companions { stage, lifecycles, protected, has_identities: plan.knobs.identities, tenants }
     }
 
     /// Let them work while faults strike.
@@ -105,7 +120,13 @@ impl<'a> Companions<'a> {
             let operating = office.spawn(async move { identities::work(cluster.operator(), kept, until).await });
             IdentityWork { book, operating, watching }
         });
-        RunningCompanions { stage, lifecycles, protected, identities }
+        let tenants = self.tenants.map(|mut workload| {
+            stage.machine.spawn(async move {
+                workload.work(until).await;
+                workload
+            })
+        });
+        RunningCompanions { stage, lifecycles, protected, identities, tenants }
     }
 }
 
@@ -130,6 +151,11 @@ impl RunningCompanions<'_> {
             all.tally.extend(book.tally());
             let clients = clients.to_vec();
             all.violations.extend(machine.spawn(async move { identities::ends(&clients, &book).await }).await);
+        }
+        if let Some(working) = self.tenants {
+            let findings = machine.spawn(working.await.end()).await;
+            all.violations.extend(findings.violations);
+            all.tally.extend(findings.tally);
         }
         all
     }

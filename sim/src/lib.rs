@@ -51,6 +51,7 @@ mod status_checks;
 mod study;
 mod sweep;
 mod tap;
+mod tenants;
 pub mod timeline;
 mod which;
 
