@@ -180,7 +180,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let history = recorder.history();
     watch.finish(&plan, &scenario.claim, &deeds.deeds, &history);
     let ids = |places: &BTreeSet<DriveAddress>| judge.drives_at(places);
-    judge.explain(&ids(&deeds.damaged), &ids(&deeds.rotten_states), &ids(&deeds.exchanged));
+    judge.explain(&ids(&deeds.damaged), &ids(&deeds.rotten_states), &(&ids(&deeds.exchanged) | &deeds.taken_out));
     report.violations.extend(judge.end(&history, &read_back, &deeds.sealed).await);
     if plan.knobs.runs(Phase::Tidiness) {
         report.violations.extend(judge.members_are_recorded(&plan).await);

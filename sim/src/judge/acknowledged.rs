@@ -10,7 +10,7 @@ use consensus::rows::MemoryRows;
 use jepsen_like::history::{Action, Operation, Outcome, Value};
 use node::inspect;
 use protocol::layout::SlotAddress;
-use protocol::{BlobRef, DriveId, Home, SlotIndex, Volume};
+use protocol::{BlobRef, DriveId, Home, Scheme, SlotIndex, Volume};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What an acknowledgement promised.
@@ -208,15 +208,15 @@ fn spread(
     }
     let zones: BTreeSet<&str> = all.iter().map(|(_, zone)| *zone).collect();
     let machines: BTreeSet<usize> = all.iter().map(|(machine, _)| *machine).collect();
-    let (parity, total) = (volume.scheme.parity(), volume.scheme.total());
+    let parity = volume.scheme.parity();
     // What the class cannot survive on any layout it does not promise.
-    if zones.len() > 1 && total.div_ceil(zones.len()) <= parity {
+    if can_spread(volume.scheme, all.iter().map(|(_, zone)| *zone)) {
         let most = most(places.iter().map(|(_, _, zone)| *zone));
         if most > parity && class_survives(zones.len()) {
             found.push(format!("volume {} of {} has {most} slots in one zone and is not marked at risk", volume.id, volume.scheme));
         }
     }
-    if machines.len() > 1 && total.div_ceil(machines.len()) <= parity {
+    if can_spread(volume.scheme, all.iter().map(|(machine, _)| *machine)) {
         let most = most(places.iter().map(|(_, machine, _)| *machine));
         if most > parity && class_survives(machines.len()) {
             found.push(format!("volume {} of {} has {most} slots on one node and is not marked at risk", volume.id, volume.scheme));
@@ -225,10 +225,19 @@ fn spread(
     found
 }
 
+/// Whether some layout of `scheme` survives the loss of any domain. `domains` has that of each drive.
+pub(super) fn can_spread<T: Ord>(scheme: Scheme, domains: impl Iterator<Item = T>) -> bool {
+    counts(domains).map(|drives| drives.min(scheme.parity())).sum::<usize>() >= scheme.total()
+}
+
 fn most<T: Ord>(domains: impl Iterator<Item = T>) -> usize {
+    counts(domains).max().unwrap_or(0)
+}
+
+fn counts<T: Ord>(domains: impl Iterator<Item = T>) -> impl Iterator<Item = usize> {
     let mut counts: BTreeMap<T, usize> = BTreeMap::new();
     domains.for_each(|domain| *counts.entry(domain).or_default() += 1);
-    counts.into_values().max().unwrap_or(0)
+    counts.into_values()
 }
 
 /// What was asked, for people.
@@ -268,5 +277,7 @@ mod tests {
         assert_eq!(judge_layout([0, 0, 4, 6, 8, 10], false), 1);
         assert_eq!(judge_layout([0, 1, 2, 6, 8, 10], false), 1);
         assert_eq!(judge_layout([0, 1, 2, 6, 8, 10], true), 0);
+        let can = |zones: &str| can_spread("rs(4,2)".parse().unwrap(), zones.chars());
+        assert!(can("aabbcc") && !can("aabccc") && !can("aaaabbbb"));
     }
 }

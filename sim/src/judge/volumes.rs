@@ -1,7 +1,7 @@
 //! A volume takes blobs only after every slot of it is durable: whatever the root group calls open has all its slot files, and these are open under its epoch. No slot
 //! is ever at a later epoch than its volume: it would refuse every fence.
 
-use super::acknowledged::{MissingItem, class_survives};
+use super::acknowledged::{MissingItem, can_spread, class_survives};
 use super::drives::Drives;
 use super::logs::Logs;
 use super::removals;
@@ -143,7 +143,7 @@ fn unmarked_risk(volume: &Volume, drives: &Drives, root: &MemoryRows) -> Option<
         *zones.entry(&drives.get(slot.drive)?.zone).or_default() += 1;
     }
     let parity = volume.scheme.parity();
-    let is_promised = !volume.at_risk && volume.slots.len().div_ceil(usable_zones) <= parity;
+    let is_promised = !volume.at_risk && can_spread(volume.scheme, drives.promising().map(|(_, place)| &place.zone));
     let (zone, slots) = zones.into_iter().find(|(_, slots)| is_promised && *slots > parity && class_survives(root, usable_zones))?;
     let text = format!("volume {} of {} has {slots} slots in zone {zone}, and is not marked as at risk", volume.id, volume.scheme);
     Some(Violation::new("risk-is-marked", text))

@@ -100,6 +100,8 @@ async fn exchange(world: &World, places: &[DriveAddress], change: impl FnOnce())
     nodes.dedup();
     nodes.iter().for_each(|node| world.kill(*node));
     world.done.lock().expect("nothing panics under this lock").exchanged.extend(places);
+    let taken_out = places.iter().filter_map(|place| super::replaced::id_of(world.drive(*place)));
+    world.done.lock().expect("nothing panics under this lock").taken_out.extend(taken_out);
     change();
     time::sleep(HANDS).await;
     nodes.iter().for_each(|node| world.bring_up(*node));

@@ -54,6 +54,8 @@ pub struct FaultLog {
     pub rotten_states: BTreeSet<DriveAddress>,
     /// Places where another drive or an old copy was put.
     pub exchanged: BTreeSet<DriveAddress>,
+    /// The drives that were taken out of these places for an old copy or for each other. They may be new drives.
+    pub taken_out: BTreeSet<DriveId>,
     /// New drives that their nodes did not take, and why.
     pub refused_new: Vec<String>,
     /// How often each procedure of an operator was carried out.

@@ -1,9 +1,10 @@
 //! Settings that vary by seed without a scenario naming them: network speed, node limits and clock offsets.
 //! Small limits reach in seconds what production reaches in days.
 
+use super::budget::{Cost, cost};
 use super::{Phase, Shape};
 use crate::inventory;
-use jepsen_like::scenario::{Chores, Scenario, When};
+use jepsen_like::scenario::{Chores, Fault, Scenario, When};
 use node::settings::{AUDIT_AFTER, COLLECT_AFTER, CONNECTIONS_MAX, ConsensusSettings, REBUILD_AFTER, SCRUB_WITHIN};
 use protocol::limits::{BLOB_BYTES, GATEWAY_BYTES_MAX, INLINE_BYTES_MAX};
 use rand::Rng;
@@ -229,6 +230,11 @@ impl Knobs {
         if expect.none_sealed || expect.slots_max.is_some() || expect.nothing_grows || expect.outages_max.is_some() {
             knobs.starved_ms = 0;
             knobs.small_limits.retain(|name| !CACHES.contains(&name.as_str()) && !SCALE_LIMITS.contains(&name.as_str()));
+        }
+        // A damaged replica asks for a state, and for the offer at its next attempt, up to 10 s later.
+        let damages = |fault| matches!(cost(fault), Cost::Damage | Cost::State) || matches!(fault, Fault::LogRot | Fault::LastBatchRot);
+        if scenario.nemeses.iter().any(|nemesis| damages(nemesis.fault)) {
+            knobs.snapshot_idle_ms = knobs.snapshot_idle_ms.max(15_000);
         }
         // A state of a few keys is otherwise never compacted.
         let is_at_compaction = |when: &When| matches!(when, When::On { waypoint, .. } if waypoint.starts_with("consensus-compaction-"));
