@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// The longest wait for one answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(4);
+/// The same for a request that is repeated until it is decided. Below the newest level, versioning waits 8 s for that level.
+const INSIST_WAIT: Duration = Duration::from_secs(12);
 /// How long a cluster without faults may withhold an answer.
 const INSIST_FOR: Duration = Duration::from_secs(60);
 
@@ -104,7 +106,7 @@ impl Trial {
 pub(super) async fn insist(clients: &[Client], request: &Request) -> Answer {
     let (deadline, mut turn) = (time::now() + INSIST_FOR, 0);
     loop {
-        match clients[turn % clients.len()].call_whole(request).await {
+        match clients[turn % clients.len()].with_timeout(INSIST_WAIT).call_whole(request).await {
             Err(error) if error.status().is_none_or(|status| status > 500) && time::now() < deadline => turn += 1,
             answer => return answer,
         }
