@@ -2,7 +2,7 @@
 //! while running or at its next start.
 
 use super::{FaultStrike, Stage};
-use crate::plan::DRIVE_BYTES;
+use crate::plan::{DRIVE_BYTES, DriveAddress};
 use ::drive::{Inspection, REQUEST};
 use ::node::replacement::{REFUSED, print};
 use protocol::DriveId;
@@ -30,51 +30,59 @@ pub(super) async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) 
         let drive = world.drive(*place);
         drive.set_gone(Some("it failed"));
         time::sleep(Duration::from_millis(random.random_range(LEFT_MS))).await;
-        let is_off: bool = random.random();
-        if is_off {
-            world.kill(place.node);
-        }
-        world.done.lock().expect("nothing panics under this lock").exchanged.insert(*place);
-        // Not the founding's: it may have replaced another one itself, also while it was left so.
-        let mut former = id_of(drive);
-        let say = |former| say(world.machine(place.node), drive, former);
-        drive.bring_back(&SimDrive::new(drive.label(), DRIVE_BYTES));
-        drive.set_gone(None);
-        if is_off {
-            time::sleep(HANDS).await;
-        }
-        let mut said = say(former);
-        if is_off {
-            world.bring_up(place.node);
-        }
-        let deadline = time::now() + PATIENCE;
-        let outcome = loop {
-            time::sleep(LOOK).await;
-            world.revive(place.node);
-            let answer = answer(drive);
-            if said.is_ok() && answer.is_none() {
-                break Ok(());
-            }
-            if time::now() >= deadline {
-                break Err(answer.unwrap_or_default());
-            }
-            // The node looked at the folder in the same moment, or does not miss the former drive yet.
-            let refusal = answer.filter(|answer| answer.starts_with(REFUSED));
-            if said.is_err() || refusal.is_some() {
-                // After a swap, the disk that failed here was not the drive that the node misses.
-                former = refusal.and_then(|refusal| missing_in(&refusal, drive.label())).or(former);
-                said = say(former);
-            }
-        };
-        match outcome {
-            Ok(()) => world.note(blow.planned, Stage::Told, format!("a new drive is in the place of {place}")),
-            Err(why) => {
-                let text =
-                    format!("{place} was replaced by an empty disk, which its node does not take within {} s: {why}", PATIENCE.as_secs());
-                world.done.lock().expect("nothing panics under this lock").refused_new.push(text);
-            }
+        if let Err(why) = replace(blow, *place, random.random()).await {
+            let text = format!("{place} was replaced by an empty disk, which its node does not take within {PATIENCE:?}: {why}");
+            world.done.lock().expect("nothing panics under this lock").refused_new.push(text);
         }
     }
+}
+
+/// Fails with the node's last refusal. A place that has failed for good takes no disk, and is left as it is.
+async fn replace(blow: &FaultStrike<'_>, place: DriveAddress, is_off: bool) -> Result<(), String> {
+    let (world, drive) = (blow.world, blow.world.drive(place));
+    if drive.has_failed() {
+        return Ok(());
+    }
+    if is_off {
+        world.kill(place.node);
+    }
+    // After a swap, or a request that has failed, the node may miss another drive here. Otherwise it must take the first number.
+    let mut may_differ = !world.done.lock().expect("nothing panics under this lock").exchanged.insert(place);
+    // Not the founding's: it may have replaced another one itself, also while it was left so.
+    let mut former = id_of(drive);
+    let say = |former| say(world.machine(place.node), drive, former);
+    drive.bring_back(&SimDrive::new(drive.label(), DRIVE_BYTES));
+    drive.set_gone(None);
+    if is_off {
+        time::sleep(HANDS).await;
+    }
+    let mut said = say(former);
+    if is_off {
+        world.bring_up(place.node);
+    }
+    let (deadline, mut why) = (time::now() + PATIENCE, "it does not answer".to_owned());
+    while time::now() < deadline {
+        time::sleep(LOOK).await;
+        world.revive(place.node);
+        let answer = answer(drive);
+        if drive.has_failed() {
+            return Ok(());
+        }
+        if said.is_ok() && answer.is_none() {
+            world.note(blow.planned, Stage::Told, format!("a new drive is in the place of {place}"));
+            return Ok(());
+        }
+        // The node looked at the folder in the same moment, or does not miss the former drive yet.
+        if let Some(refusal) = answer.filter(|answer| answer.starts_with(REFUSED)) {
+            let missing = missing_in(&refusal, drive.label());
+            may_differ |= missing.is_none();
+            former = missing.filter(|_| may_differ).or(former);
+            (said, why) = (say(former), refusal);
+        } else if said.is_err() {
+            said = say(former);
+        }
+    }
+    Err(why)
 }
 
 /// The drive that a refusal lists as missing from the folder `label`.
