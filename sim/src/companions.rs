@@ -21,8 +21,6 @@ use std::time::Duration;
 
 /// Simulated time in which a cluster without faults must set up the buckets of a companion.
 const SETUP_MAX: Duration = Duration::from_secs(60);
-/// Whether the knob `identities` draws IAM calls too.
-const DRAWS_IAM: bool = false;
 
 /// A cluster, and what asks and judges it.
 #[derive(Clone, Copy)]
@@ -86,7 +84,7 @@ impl<'a> Companions<'a> {
         }
         let mut tenants = None;
         // A cluster that is yet to be upgraded has no IAM API.
-        if DRAWS_IAM && plan.knobs.identities && scenario.chores.upgrade.is_none() {
+        if plan.knobs.identities && scenario.chores.upgrade.is_none() {
             let (cluster, clients, seed, deadline) = (stage.cluster.clone(), stage.clients.to_vec(), plan.seed, time::now() + SETUP_MAX);
             match stage.machine.spawn(async move { tenants::begin(cluster.operator(), &clients, seed, deadline).await }).await {
                 Ok(workload) => tenants = Some(workload),

@@ -23,7 +23,8 @@ pub fn make(path: &Path) -> Result<(), files::Error> {
     if files::exists(path) {
         return Ok(());
     }
-    let remark = "# The console's first operator. The first start stores it. After that, edits have no effect, and you may delete this file.";
+    let remark =
+        "# The console's first operator. The first start stores it. After that, edits have no effect, and you may delete this file.";
     files::write_secret(path, &format!("{remark}\nname = \"admin\"\npassword = \"{}\"\n", PasswordHash::draw_password()))
 }
 

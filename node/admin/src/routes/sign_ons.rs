@@ -136,7 +136,8 @@ async fn identify(call: &Call) -> Result<SignedOnUser, Fault> {
     let (gateway, (directory, sign_on, voucher)) = (call.state.gateway()?, find(call).await?);
     let attempt = session::open::<SignOnAttempt>(&call.state, ATTEMPTS, call.text("attempt"));
     let attempt = attempt.filter(|attempt| attempt.voucher == voucher && wall_ms() < attempt.expires_ms);
-    let request = attempt.ok_or_else(|| Fault::forbidden("this attempt has expired, or began with another sign-on: sign in again"))?.request;
+    let request =
+        attempt.ok_or_else(|| Fault::forbidden("this attempt has expired, or began with another sign-on: sign in again"))?.request;
     sign_on.check_redirect(&request, call.text("state"), call.optional("issuer"))?;
     let provider = sign_on.provider(&directory).expect("it has a voucher");
     let id_token = sign_on.fetch_id_token(&provider, call.operator().secret_keys(), &request, call.text("code")).await?;

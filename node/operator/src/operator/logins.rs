@@ -39,7 +39,9 @@ impl Operator {
                 return Err(placement::Error::Refused(format!("{name} is an access key: choose another name")));
             }
             if directory.get::<OperatorLogin>(name).is_some_and(|present| present.voucher(name) != login.voucher(name)) {
-                return Err(placement::Error::Refused(format!("the operator {name} exists: `keepstone operator reset` sets a new password")));
+                return Err(placement::Error::Refused(format!(
+                    "the operator {name} exists: `keepstone operator reset` sets a new password"
+                )));
             }
             edit.put(name, &login);
             Ok(())

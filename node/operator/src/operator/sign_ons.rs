@@ -102,7 +102,8 @@ impl Operator {
 
 impl SignOnSettings {
     fn check(&self, name: &str) -> Result<(), String> {
-        let is_word = |text: &str, bytes_max: usize| (1..=bytes_max).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
+        let is_word =
+            |text: &str, bytes_max: usize| (1..=bytes_max).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
         let is_safe = |console: &String| !console.contains('?') && Url::parse(console).is_ok_and(|url| url.is_tls() || url.is_loopback());
         if !is_word(name, 64) || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
             return Err("a sign-on's name has 1 to 64 letters, digits, `-` and `_`".to_owned());

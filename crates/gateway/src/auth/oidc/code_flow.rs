@@ -131,7 +131,9 @@ impl SignOn {
         })?;
         match (answer["id_token"].as_str(), answer["error"].as_str()) {
             (Some(token), _) if status.is_success() => Ok(token.to_owned()),
-            (_, Some(error)) if status.is_client_error() => Err(SignOnError::Refused(format!("The provider refused the code: {error:.64}."))),
+            (_, Some(error)) if status.is_client_error() => {
+                Err(SignOnError::Refused(format!("The provider refused the code: {error:.64}.")))
+            }
             _ => Err(SignOnError::Unavailable(format!("The provider answered with status {}, and no ID token.", status.as_u16()))),
         }
     }

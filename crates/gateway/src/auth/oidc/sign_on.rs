@@ -65,7 +65,17 @@ impl SignOn {
     /// One that no console may use yet, and that makes no operator.
     pub fn new(account: access::AccountId, issuer: &str, client_id: &str, endpoints: ProviderEndpoints) -> SignOn {
         let (issuer, client_id, mark) = (issuer.to_owned(), client_id.to_owned(), SessionMark::draw());
-        SignOn { account, issuer, client_id, consoles: Vec::new(), scopes: Vec::new(), operators: Vec::new(), endpoints, secret: None, mark }
+        SignOn {
+            account,
+            issuer,
+            client_id,
+            consoles: Vec::new(),
+            scopes: Vec::new(),
+            operators: Vec::new(),
+            endpoints,
+            secret: None,
+            mark,
+        }
     }
 
     /// Where the provider sends the browser back to. Each sign-on has its own address, so no provider can obtain another one's code.
