@@ -13,8 +13,11 @@ const browser = await chromium.launch({
 });
 after(() => browser.close());
 
-/** A test in a new tab. @param {string} claim @param {string} link @param {(tab: Tab) => Promise<void>} steps */
-export function task(claim, link, steps) {
+/**
+ * A test in a new browser.
+ * @param {string} claim @param {string} link @param {(tab: Tab) => Promise<void>} steps @param {string[]} origins Others that it may visit.
+ */
+export function task(claim, link, steps, origins = []) {
   test(claim, async () => {
     const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, locale: "en-GB", reducedMotion: "reduce" });
     page.setDefaultTimeout(WAIT_MS);
@@ -22,7 +25,7 @@ export function task(claim, link, steps) {
     const faults = [];
     const base = new URL(".", link).href;
     page.context().on("request", (request) => {
-      if (!request.url().startsWith(base) && !request.url().startsWith("blob:")) faults.push(`request to ${request.url()}`);
+      if (![base, "blob:", ...origins].some((start) => request.url().startsWith(start))) faults.push(`request to ${request.url()}`);
     });
     page.on("dialog", (dialog) => faults.push(`a script opened: ${dialog.type()}`) && dialog.dismiss());
     page.on("pageerror", (error) => faults.push(`${error.stack}`));

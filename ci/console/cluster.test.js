@@ -58,6 +58,7 @@ task("Hardware follows re-encoding and a drain", link, async (tab) => {
 task("Overview works without a quorum, and shows no old verdict without its node", link, async (tab) => {
   await tab.see("1 folder", tab.region("Can lose now"));
   await tab.press("Sign out");
+  await tab.see("You are signed out");
   for (const other of others) other.kill("SIGKILL");
   await tab.page.goto(await keepstone("console", ...ON_FIRST));
   await tab.see("1 of 3", tab.region("Nodes up"));

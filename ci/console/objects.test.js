@@ -178,10 +178,10 @@ task("a part that fails is sent again, and a cancelled upload leaves nothing", l
   assert.equal(await s3("GET", "parts", { key: "cancelled" }), null);
 });
 
-task("a session that ends says how many uploads it cuts off", link, async (tab) => {
-  await tab.press("Sign out");
+task("a session that ends says how many uploads it cuts off", new URL("/", link).href, async (tab) => {
+  await tab.press("Token");
   await tab.fill({ "Operator token": await keepstone("token", "create", "brief", "--scope", "admin") });
-  await tab.press("Use token");
+  await tab.press("Sign in");
   await open(tab, "cut");
   await tab.page.route(/key=slow/, (route) => route.abort());
   await tab.upload(file("slow", "1"));
@@ -189,6 +189,8 @@ task("a session that ends says how many uploads it cuts off", link, async (tab) 
   await keepstone("token", "remove", "brief");
   // Searches until the node has heard of it.
   await tab.page.evaluate(() => setInterval(() => document.querySelector("[type=search]")?.dispatchEvent(new Event("input")), 500));
+  await tab.see("Your session has ended");
+  await tab.press("Close");
   await tab.see("1 file did not finish uploading");
 });
 

@@ -6,6 +6,8 @@ import { MARKUP, task } from "./browser.js";
 import { eventually, file, findProgram, folder, freeAddress, keepstone, start, up } from "./store.js";
 
 const { link, origin, endpoint, s3 } = await up();
+/** A sign-out ends a link, so each test that signs out has its own. */
+const [firstLink, keyLink] = [await keepstone("console"), await keepstone("console")];
 const viewLink = await keepstone("console", "--scope", "view");
 const proxyLink = await startProxy();
 
@@ -30,7 +32,7 @@ async function keyPair(tab) {
   return pair;
 }
 
-task("the link signs in, leaves the address bar, and sets no cookie", link, async (tab) => {
+task("the link signs in, leaves the address bar, and sets no cookie", firstLink, async (tab) => {
   await tab.see("All is well");
   assert.equal(tab.page.url(), `${origin}/`);
   assert.deepEqual(await tab.page.context().cookies(), []);
@@ -38,9 +40,10 @@ task("the link signs in, leaves the address bar, and sets no cookie", link, asyn
   await tab.page.reload();
   await tab.press("Sign out");
   assert.equal(await tab.page.locator("html").getAttribute("data-theme"), "dark");
+  await tab.press("Token");
   await tab.fill({ "Operator token": "wrong" });
-  await tab.press("Use token");
-  await tab.page.getByRole("status").waitFor();
+  await tab.press("Sign in");
+  await tab.page.getByRole("alert").waitFor();
   assert.equal(await tab.page.evaluate(() => sessionStorage.length), 0);
 });
 
@@ -248,7 +251,7 @@ task("accounts, policies, keys, users and roles are made, explained and removed"
   }
 });
 
-task("a user sees only what its key may, until the key is disabled", link, async (tab) => {
+task("a user sees only what its key may, until the key is disabled", keyLink, async (tab) => {
   await keepstone("account", "create", "shop");
   await s3("PUT", "payroll");
   await tab.follow("Buckets");
@@ -260,6 +263,7 @@ task("a user sees only what its key may, until the key is disabled", link, async
   await tab.confirm("Create", { Account: "shop", User: "clerk" });
   const pair = await keyPair(tab);
   await tab.press("Sign out");
+  await tab.press("Key pair");
   await tab.screenshots("sign-in");
   await tab.fill({ ...pair, "Secret key": "wrong-secret" });
   await tab.press("Sign in");

@@ -67,9 +67,11 @@ function lapse() {
 }
 
 function openRenewal() {
-  const signOn = (/** @type {string} */ name) => open(`${location.pathname}#${new URLSearchParams({ sign_on: name })}`, "_blank", "noopener");
+  const signOn = (/** @type {string} */ name) =>
+    open(`${location.pathname}#${new URLSearchParams({ sign_on: name })}`, "_blank", "noopener");
   const remark = `${waiting ? ENDED : "Your session ends soon."} Sign in with the same rights, and your forms and uploads go on.`;
-  const dialog = renewal?.isConnected && renewal.open ? renewal : openDialog("Sign in again", [div("remarks"), ...signInForms(enter, signOn)]);
+  const dialog =
+    renewal?.isConnected && renewal.open ? renewal : openDialog("Sign in again", [div("remarks"), ...signInForms(enter, signOn)]);
   fill(dialog.querySelector(".remarks") ?? dialog, paragraph(remark));
   dialog.classList.toggle("lapsed", Boolean(waiting));
   if (dialog === renewal) return;
