@@ -114,10 +114,12 @@ task("a waiting request is not sent for a caller with other rights", PAGE, async
   await signIn(tab, "viewer", password);
   await tab.see("View only");
 
+  await tab.follow("Access");
   await tab.press("Change password");
   await tab.screenshots("change-password");
   await tab.confirm("Change", { "Present password": password, "New password": "my own words", "New password again": "my own words" });
-  await tab.follow("Access");
+  await tab.follow("Operators");
+  await tab.see("viewer", tab.row("viewer"));
   assert.equal((await call("POST session/password", "", { name: "viewer", password: "my own words" })).status, 200);
   assert.ok(!methods.has("PUT"));
 });

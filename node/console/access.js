@@ -11,8 +11,9 @@ import { policies, roles } from "./policies.js";
 import { policyTest } from "./policy_test.js";
 import { accountUsage } from "./quota.js";
 import { address, parameter } from "./route.js";
+import { changePassword } from "./session.js";
 import { tokens } from "./tokens.js";
-import { card, facts, heading, prose, tab } from "./widgets.js";
+import { button, card, facts, heading, prose, tab } from "./widgets.js";
 
 const TABS = /** @type {const} */ ([
   { name: "keys", title: "Keys", draw: keys },
@@ -30,23 +31,24 @@ export function access() {
     return [heading("Access"), div("columns", ownKey(login.session), accountUsage(login.session.account ?? "")), ...accountKeys()];
   const shown = TABS.find(({ name }) => name === parameter("tab")) ?? TABS[0];
   const links = TABS.map(({ name, title }) => tab(title, address("access", { tab: name }), name === shown.name));
-  return [heading("Access"), element("nav", "tabs", links), shown.draw()];
+  const password = login.session?.method === "password" && button("Change password", changePassword);
+  return [heading("Access", password), element("nav", "tabs", links), shown.draw()];
 }
 
 /** @param {import("./answers.js").Session} session */
 function ownKey(session) {
   const known = facts({
-    "Access key": session.name,
+    [session.role ? "Role and session" : "Access key"]: session.name,
     "Other keys": session.keys?.filter((key) => key !== session.name).join(", "),
     Account: session.account_name,
-    User: session.user ?? "The account's root",
-    Policies: session.user && policyBadges(session.policies ?? []),
+    User: !session.role && (session.user ?? "The account's root"),
+    Policies: (session.user ?? session.role) && policyBadges(session.policies ?? []),
     "S3 endpoint": session.s3_url,
     Region: session.region,
   });
   return card(
-    "Your key",
+    session.role ? "Your role" : "Your key",
     known,
-    small(prose("Health, hardware and the keys of an account's root need an operator's sign-in: run `keepstone console` on a node.")),
+    small(prose("Health, hardware and the keys of an account's root need an operator's sign-in.")),
   );
 }
