@@ -344,7 +344,7 @@ task("work that promised to keep versions stops if versioning is suspended, and 
   await tab.follow("Buckets", "wary");
   /** @type {[string, string, () => Promise<unknown>][]} */
   const works = [
-    ["wary", "Delete", () => choose(tab, "f/", "Delete")],
+    ["wary", "Delete", () => tab.press("Delete", tab.row("f/"))],
     ["wary", "Move", () => choose(tab, "f/", "Move", { Bucket: "aside" })],
     ["aside", "Copy", () => choose(tab, "f/", "Copy", { Bucket: "aside" })],
   ];
@@ -376,6 +376,7 @@ task("undeleting spares an object that takes the place of a null marker meanwhil
   await tab.follow("Buckets", "raced");
   await tab.press("Show them");
   await tab.press("Undelete", tab.row("calm"));
+  await tab.confirm("Copy");
   await tab.see("The object is back");
   assert.equal(await s3("GET", "raced", { key: "calm" }), "calm");
   await tab.page.route(/s3\/raced/, async (route) => {
@@ -383,6 +384,7 @@ task("undeleting spares an object that takes the place of a null marker meanwhil
     await route.continue();
   });
   await tab.press("Undelete", tab.row("busy"));
+  await tab.press("Copy");
   await tab.see("changed after it was listed");
   await tab.page.unrouteAll({ behavior: "wait" });
   assert.equal(await s3("GET", "raced", { key: "busy" }), "newer");

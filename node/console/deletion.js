@@ -5,7 +5,7 @@
 /** @import { Entry } from "./s3.js" */
 import { Refusal, retried, tolerate } from "./api.js";
 import { named, propose } from "./bulk.js";
-import { toast, typedConfirmation } from "./dialogs.js";
+import { ask, toast, typedConfirmation } from "./dialogs.js";
 import { paragraph } from "./dom.js";
 import { count, size } from "./format.js";
 import { copyObject, describe } from "./object_copy.js";
@@ -151,17 +151,23 @@ async function isReplaced(bucket, { key, versionId, etag, modified }, signal) {
   return false;
 }
 
-/** Makes the newest version current again, by removing the delete markers above it. @param {string} bucket @param {string} key */
-export async function undelete(bucket, key) {
+/** Removes the delete markers above the newest version. @param {string} bucket @param {string} key @param {() => unknown} reload */
+export async function undelete(bucket, key, reload) {
   const { entries } = await s3.versions(bucket, key, "", 1000);
   const newest = entries.findIndex(({ kind }) => kind === "object");
   if (newest < 0) throw new Error("This key has only delete markers: there is no version to bring back.");
   const markers = entries.slice(0, newest);
+  function done() {
+    toast("The object is back");
+    return reload();
+  }
   if (markers.some(({ versionId }) => versionId === "null")) {
     // A write may take the place of a null marker, and no deletion can ask for a marker. A copy can ask that the key has no object.
-    const { signal } = new AbortController();
-    toast("Copying the version", true);
-    await copyObject(await describe({ bucket, key, versionId: entries[newest]?.versionId }, signal), { bucket, key }, { signal });
-  } else for (const error of (await s3.remove(bucket, markers)).values()) throw error;
-  toast("The object is back");
+    const submit = async (/** @type {AbortSignal} */ signal) =>
+      copyObject(await describe({ bucket, key, versionId: entries[newest]?.versionId }, signal), { bucket, key }, { signal });
+    const content = paragraph("It was deleted while versioning was suspended. A copy of its newest version becomes the current one.");
+    return ask({ title: "Undelete by a copy?", content, verb: "Copy", submit, done });
+  }
+  for (const error of (await s3.remove(bucket, markers)).values()) throw error;
+  return done();
 }

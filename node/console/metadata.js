@@ -1,7 +1,7 @@
 // The headers that are stored with an object: shown, and changed by a copy onto itself.
 
 import { tolerate } from "./api.js";
-import { ask } from "./dialogs.js";
+import { ask, openDialog } from "./dialogs.js";
 import { literal, paragraph } from "./dom.js";
 import { lockWarning } from "./lock.js";
 import { CONTENT_HEADERS, copyObject, describe, metadataOf, REDIRECT } from "./object_copy.js";
@@ -56,8 +56,8 @@ export async function editMetadata(bucket, key, done) {
     await copyObject(source, { bucket, key, replaces: source.etag, metadata }, { signal });
   }
   const isKept = (await s3.versioning(bucket).catch(tolerate(403))) === "Enabled";
-  if (!isKept && (source.version ?? "null") !== "null")
-    throw new Error("Unless versioning is enabled, the copy could permanently replace an older version. Enable it first.");
+  const danger = "Unless versioning is enabled, the copy could permanently replace an older version. Enable it first.";
+  if (!isKept && (source.version ?? "null") !== "null") return void openDialog("Cannot edit metadata", paragraph(danger));
   const content = [
     field("Headers", text, "One on each line, such as `x-amz-meta-owner: ann`."),
     paragraph(`A copy with today's date and no ACL or lock replaces the object.${isKept ? " The present version stays." : ""}`),

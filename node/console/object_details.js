@@ -136,7 +136,7 @@ function versionRow(bucket, entry, reload) {
   const isMarker = entry.kind === "marker";
   const actions = div(
     "actions",
-    isMarker && entry.latest && button("Undelete", () => undelete(bucket, entry.key).then(reload), "quiet"),
+    isMarker && entry.latest && button("Undelete", () => undelete(bucket, entry.key, reload), "quiet"),
     !isMarker && !entry.latest && button("Make current", () => makeCurrent(bucket, entry, reload), "quiet"),
     !isMarker && iconButton("download", "Download version", () => download(bucket, entry)),
     iconButton("remove", "Delete version", () => askToDelete({ bucket, versions: true, reload }, [entry])),

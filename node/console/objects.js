@@ -148,7 +148,7 @@ function row(folder, entry, box) {
   const isMarker = entry.kind === "marker";
   const state = isMarker ? badge("bad", entry.latest ? "Deleted" : "Old marker") : !entry.latest && badge("plain", "Old version");
   const actions = isMarker
-    ? entry.latest && button("Undelete", () => undelete(bucket, entry.key).then(reload), "quiet")
+    ? entry.latest && button("Undelete", () => undelete(bucket, entry.key, reload), "quiet")
     : [iconButton("download", "Download", () => download(bucket, entry)), iconButton("share", "Share", () => share(bucket, entry))];
   const open = button([icon("file"), name], () => openObject(bucket, entry, reload), "name");
   return [
