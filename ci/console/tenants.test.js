@@ -86,6 +86,7 @@ task("a root sees its quota, and creates, rotates, expires and removes a user's 
   await tab.confirm("Rotate", { "Old key stops": "In 1 hour" });
   const second = await keyPair(tab);
   await row(tab, second).waitFor();
+  await row(tab, second).evaluate(() => scrollTo(0, document.body.scrollHeight));
   await tab.screenshots("tenant-keys");
   assert.deepEqual([await status(first), await status(second)], [200, 200]);
 

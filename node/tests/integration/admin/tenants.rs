@@ -59,25 +59,30 @@ fn a_tenant_reaches_the_users_and_the_quota_of_its_own_account_only() {
     assert_eq!(iam(&keeper, &removal).0, 403);
 }
 
-#[test]
-fn drawn_iam_calls_get_the_answers_and_rights_of_their_model() {
-    let (admin, (up, _folder)) = start();
-    let keys = |holder: Value| {
-        let pair = admin.ok("POST identities", holder);
-        Credentials::new(pair["access_key"].as_str().unwrap(), pair["secret_key"].as_str().unwrap())
-    };
-    let tenants = ["one", "two"].map(|name| Tenant {
-        account: admin.ok("POST accounts", json!({ "name": name }))["account"].as_str().unwrap().to_owned(),
-        root: keys(json!({ "account": name, "root": true })),
-        full: keys(json!({ "account": name, "user": FULL_USER, "policies": ["full"] })),
-    });
-    let number = |name: &str, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let findings = runtime::process::block_on(async {
-        let mut workload = Tenants::begin(&[up.client()], tenants.into(), number("TENANTS_SEED", 7)).await;
-        workload.work(runtime::time::now() + Duration::from_secs(number("TENANTS_SECONDS", 2))).await;
-        workload.end().await
-    });
-    assert_eq!(findings.violations, []);
-    println!("{:?}", findings.tally);
-    assert!(findings.tally["IAM calls done"] > 50 && findings.tally["IAM calls refused"] > 0, "{:?}", findings.tally);
+mod slow {
+    use super::*;
+
+    #[test]
+    fn drawn_iam_calls_get_the_answers_and_rights_of_their_model() {
+        let (admin, (up, _folder)) = start();
+        let keys = |holder: Value| {
+            let pair = admin.ok("POST identities", holder);
+            Credentials::new(pair["access_key"].as_str().unwrap(), pair["secret_key"].as_str().unwrap())
+        };
+        let tenants = ["one", "two"].map(|name| Tenant {
+            account: admin.ok("POST accounts", json!({ "name": name }))["account"].as_str().unwrap().to_owned(),
+            root: keys(json!({ "account": name, "root": true })),
+            full: keys(json!({ "account": name, "user": FULL_USER, "policies": ["full"] })),
+        });
+        // Other seeds, and runs that are long enough for former rights to end, are for a search by hand.
+        let number = |name: &str, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+        let findings = runtime::process::block_on(async {
+            let mut workload = Tenants::begin(&[up.client()], tenants.into(), number("TENANTS_SEED", 7)).await;
+            workload.work(runtime::time::now() + Duration::from_secs(number("TENANTS_SECONDS", 2))).await;
+            workload.end().await
+        });
+        assert_eq!(findings.violations, []);
+        println!("{:?}", findings.tally);
+        assert!(findings.tally["IAM calls done"] > 50 && findings.tally["IAM calls refused"] > 0, "{:?}", findings.tally);
+    }
 }
