@@ -26,7 +26,7 @@ pub enum Reach {
 /// A file that the client reads and sends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SentFile {
-    /// The audit log shows it.
+    /// The audit log shows it, if it has the form of a policy.
     Document,
     Unlogged,
     /// Unlogged, and others must not be able to read it.
@@ -90,7 +90,7 @@ const EXCEPTIONS: &[(&str, &str, Reach)] = &[
 const FILES: &[(&str, &str, SentFile)] = &[
     ("policy put", "file", SentFile::Document),
     ("role put", "trust", SentFile::Document),
-    ("oidc put", "keys_file", SentFile::Document),
+    ("oidc put", "keys_file", SentFile::Unlogged),
     ("oidc put, webhook add, remote add, remote set", "ca_file", SentFile::Unlogged),
     ("webhook add", "token_file", SentFile::Unlogged),
     ("remote add, remote set", "credentials_file", SentFile::Private),

@@ -176,10 +176,9 @@ fn a_token_gets_the_output_and_the_exit_code_that_the_secret_gets() {
     store.audits("token laptop", "s3:GetObject", "begun");
     store.audits("token watcher", "keepstone uploads --abort-after 3d", "failed with 403");
     let (log, secret_key) = (store.log(), keys["secret_key"].as_str().unwrap());
-    for hidden in [admin.as_str(), view.as_str(), secret_key, "from-another-store", "Referer"] {
+    for hidden in [admin.as_str(), view.as_str(), secret_key, "from-another-store", "Referer", HOOK_SECRET] {
         assert!(!log.contains(hidden), "{hidden}");
     }
-    assert!(!log.lines().any(|line| line.contains("keepstone target add") && line.contains(HOOK_SECRET)));
 }
 
 #[test]
