@@ -79,6 +79,18 @@ task("a password opens a session for all tabs, and a sign-out ends it in each an
   assert.doesNotMatch(await tab.page.evaluate(() => JSON.stringify([{ ...localStorage }, { ...sessionStorage }])), /token/);
 });
 
+task("a sign-out leaves another tab's session alone", PAGE, async (tab) => {
+  await signIn(tab);
+  await tab.see("Administrator");
+  const link = await keepstone("console", "--scope", "view");
+  const other = await newTab(tab, () => tab.page.evaluate((link) => void open(link, "_blank", "noopener"), link));
+  await other.see("View only");
+  await tab.press("Sign out");
+  await tab.see("You are signed out");
+  await other.follow("Buckets");
+  await other.see("payroll");
+});
+
 task("a session warns before its end, and an open form outlasts both the warning and the end", PAGE, async (tab) => {
   await signIn(tab);
   await tab.follow("Buckets");

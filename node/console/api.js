@@ -32,12 +32,9 @@ export function setToken(value, ended) {
   Object.assign(login, { session: undefined, ended, filesLeft: 0 });
 }
 
-/** Stores a token for this tab and for new ones. @param {string | null} value */
+/** Stores a token for this tab and for new ones. @param {string} value */
 export function keepToken(value) {
-  for (const storage of [sessionStorage, localStorage]) {
-    if (value) storage.setItem(TOKEN, value);
-    else storage.removeItem(TOKEN);
-  }
+  for (const storage of [sessionStorage, localStorage]) storage.setItem(TOKEN, value);
 }
 
 /** For a request that is sent now. After a 401, the result waits for a new session, and says whether the request may be repeated. */

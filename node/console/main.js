@@ -42,7 +42,6 @@ async function draw() {
     login.filesLeft ||= unfinishedUploads();
     void cancelUploads();
   }
-  if (!token() && rememberedToken()) setToken(rememberedToken());
   const shown = token();
   if (!shown) return fill(document.body, signIn(enter, beginSignOn));
   try {
@@ -57,11 +56,17 @@ async function draw() {
     if (shown !== token()) return;
     if (error instanceof Refusal && error.status === 401) {
       setToken(null, error.message);
+      takeRemembered();
       return redraw();
     }
     const choices = div("row", button("Try again", redraw), button("Sign out", signOut));
     fill(document.body, element("main", "login stack", brand(), notice("bad", paragraph(prose(reason(error))), choices)));
   }
+}
+
+/** Another tab may have signed in. */
+function takeRemembered() {
+  if (!token() && rememberedToken()) setToken(rememberedToken());
 }
 
 /** @param {Session} session */
@@ -103,4 +108,5 @@ addEventListener("unhandledrejection", (event) => {
 });
 // The browser would leave the page for a file that is dropped beside the target.
 for (const name of ["dragover", "drop"]) addEventListener(name, (event) => event.preventDefault());
+takeRemembered();
 await draw();

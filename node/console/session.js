@@ -101,7 +101,6 @@ function watch() {
 export async function endSession() {
   const ending = token();
   setToken(null);
-  keepToken(null);
   resume();
   history.replaceState(null, "", location.pathname);
   redraw();

@@ -18,11 +18,8 @@ struct FirstLoginFile {
     password: String,
 }
 
-/// Writes the file with a random password, unless it exists.
+/// Writes the file with a random password. One that is left from an earlier cluster may have been retired, so it is replaced.
 pub fn make(path: &Path) -> Result<(), files::Error> {
-    if files::exists(path) {
-        return Ok(());
-    }
     let remark =
         "# The console's first operator. The first start stores it. After that, edits have no effect, and you may delete this file.";
     files::write_secret(path, &format!("{remark}\nname = \"admin\"\npassword = \"{}\"\n", PasswordHash::draw_password()))

@@ -4,7 +4,7 @@ use crate::accounts::Commands;
 use crate::admin::port::{Port, becomes};
 use crate::identities::holding;
 use crate::machines::{Machines, eventually};
-use crate::server::{ACCESS_KEY, SECRET_KEY, Up};
+use crate::server::{ACCESS_KEY, SECRET_KEY, Up, folders};
 use gateway::admin::{AdminScope, OperatorLogin};
 use gateway::oidc::SignOn;
 use gateway::secret_keys::SecretKeys;
@@ -69,8 +69,13 @@ fn a_session_outlasts_a_restart_and_a_sign_out_ends_it_for_good() {
     becomes(401, || link.with(&kept.token).status(WHO));
 
     up.kill();
-    let (link, _up) = start(folder.path());
+    let (link, up) = start(folder.path());
     assert_eq!(link.with("").call("POST session/password", pair("admin", &password)).status, 403, "the file makes no second one");
+
+    up.kill();
+    folders(folder.path()).iter().for_each(|drive| fs::remove_dir_all(drive).unwrap());
+    let _founded_anew = start(folder.path());
+    assert_ne!(first_password(&file), password);
 }
 
 #[test]

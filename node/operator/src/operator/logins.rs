@@ -50,6 +50,7 @@ impl Operator {
     }
 
     /// Stores a login of the scope admin, unless this has succeeded before in the cluster, or the name is taken. Safe to repeat.
+    /// Refused for good after a recovery of the root group, which may have lost the change of this password.
     #[runtime::boxed]
     pub async fn create_first_login(&self, name: &str, password: &str, deadline: Instant) -> Result<(), Error> {
         if self.placement.directory_now(deadline).await?.get::<FirstLogin>(MADE).is_some() {
@@ -57,15 +58,17 @@ impl Operator {
         }
         let login = self.new_login(name, AdminScope::Admin, password, deadline).await?;
         let put = |directory: &Directory, edit: &mut Edit| {
+            let is_trusted = directory.trusted().is_ok();
             if directory.get::<FirstLogin>(MADE).is_none() {
                 edit.put(MADE, &FirstLogin);
-                if directory.get::<OperatorLogin>(name).is_none() {
+                if is_trusted && directory.get::<OperatorLogin>(name).is_none() {
                     edit.put(name, &login);
                 }
             }
-            Ok(())
+            Ok(is_trusted)
         };
-        Ok(self.placement.edit(deadline, put).await?)
+        let recovered = || placement::Error::Refused("after a recovery or a takeover, the first password may be a retired one".to_owned());
+        Ok(self.placement.edit(deadline, put).await?.then_some(()).ok_or_else(recovered)?)
     }
 
     /// Replaces a password, which ends the login's sessions and the links that they shared. Returns the new [voucher](is_vouched).
