@@ -152,6 +152,7 @@ pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
             let still = if issued.identity.enabled { "" } else { " It is still disabled." };
             show(&issued, still, json);
             eprintln!("Within {IN_FORCE_S} s every node will refuse the old secret key.");
+            warn_if_expired(&operator, &access_key).await;
         }
         AccessKeyCommand::Disable { store, access_key } => {
             let operator = connect_to_change(&store, &access_key)?;
@@ -162,6 +163,7 @@ pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
             let operator = connect_to_change(&store, &access_key)?;
             operator.set_identity_enabled(&access_key, true, soon()).await.map_err(|error| late(&error))?;
             println!("{access_key} is enabled");
+            warn_if_expired(&operator, &access_key).await;
         }
         AccessKeyCommand::EndSessions { store, access_key } => {
             let is_node_key = store.is_own_key(&access_key)?;
@@ -171,6 +173,14 @@ pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
         AccessKeyCommand::Remove { store, access_key } => remove(&connect_to_change(&store, &access_key)?, &access_key).await?,
     }
     Ok(())
+}
+
+/// The change is made, whether or not this remark can be.
+async fn warn_if_expired(operator: &Operator, access_key: &str) {
+    let directory = operator.placement().directory_now(soon()).await;
+    if directory.is_ok_and(|directory| directory.key_expiry(access_key).has_passed(runtime::time::wall_ms())) {
+        eprintln!("The key has expired, so it is still refused. Its account can remove the expiry with UpdateAccessKey of the IAM API.");
+    }
 }
 
 async fn create(operator: &Operator, label: &str, owner: OwnerFlags, json: bool) -> Result<(), Failure> {

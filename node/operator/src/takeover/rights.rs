@@ -7,7 +7,7 @@ use gateway::oidc::{Provider, TokenFile};
 use gateway::secret_keys::SecretKeys;
 use node_server::plural::count;
 use placement::accounts::{KeyOwner, StoredPolicy, User};
-use placement::iam::EntityKind;
+use placement::iam::{EntityKind, KeyExpiry};
 use placement::imported_keys::{GENERATION, ImportedKey, ImportedSecret};
 use placement::roles::{Role, SessionMark};
 use placement::tenants::{Quota, RateLimit};
@@ -258,8 +258,10 @@ impl Planner<'_> {
                     && here.directory.key_expiry(&access_key) == expiry
                     && secret_of(&here.directory, self.keys, present).as_ref() == Some(&secret_key)
             });
-            if is_same.is_none() && expiry.at_ms.is_some() {
-                self.steps.push(Step::Row(RowWrite::new(access_key.clone(), expiry, None)));
+            // An interrupted run may have written the expiry, and not yet the key.
+            if is_same.is_none() && here.directory.key_expiry(&access_key) != expiry {
+                let before = here.directory.get::<KeyExpiry>(&access_key);
+                self.steps.push(Step::Row(RowWrite::new(access_key.clone(), expiry, before.as_deref())));
             }
             let secret = imported_keys::encrypt(self.keys, &access_key, &secret_key);
             self.offer(what, is_same, Step::Key(ImportedKey { access_key, label, enabled, secret, holder }));
