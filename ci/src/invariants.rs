@@ -84,6 +84,7 @@ fn is_check(tree: &Tree, name: &str) -> bool {
             "jepsen-like/src/calm/",
             "jepsen-like/src/margin.rs",
             "jepsen-like/src/protection/",
+            "jepsen-like/src/tenants/",
         ],
         &format!("\"{name}\""),
     )
