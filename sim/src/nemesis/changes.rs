@@ -158,6 +158,7 @@ impl Administrator {
                 world.judge.called_safe_to_wipe(row.id, world.drive(place));
             }
             world.cluster.wipe_drive(place, row.id);
+            world.standing().wiped.push(row.id);
         }
         for node in hardware.nodes(&self.scenario.cluster).filter(|_| !matches!(hardware, Hardware::Drive { .. })) {
             world.kill(node);

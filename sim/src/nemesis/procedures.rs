@@ -13,6 +13,7 @@ use ::node::backup::Backup;
 use ::node::operator::Operator;
 use ::node::restore::RestoreRequest;
 use jepsen_like::scenario::{Chores, Fault, LostGroups, Restore, Upgrade};
+use placement::Membership;
 use placement::level::LEVEL;
 use protocol::ROOT;
 use rand::Rng;
@@ -113,6 +114,7 @@ impl Procedures {
         }
         // A change may keep a node stopped until the root group answers.
         let no_change = world.changing.acquire().await;
+        self.await_noted_removals().await?;
         let fragile = SparedFaults::once_healed(&world, HARMS_A_REPLICA).await;
         let no_backup = shelf.turn.acquire().await;
         let (backup, voters) = (shelf.kept().choose(&mut self.random).cloned().expect("the newest stays"), world.judge.voters_min());
@@ -151,6 +153,26 @@ impl Procedures {
         world.await_voters(voters).await;
         drop(fragile);
         world.count("restores");
+        Ok(())
+    }
+
+    /// Without the root group, only the nodes' maps tell a wiped drive from an absent one, for which a restore is refused.
+    async fn await_noted_removals(&self) -> Result<(), String> {
+        let (wiped, deadline) = (self.world.standing().wiped.clone(), self.deadline());
+        if wiped.is_empty() {
+            return Ok(());
+        }
+        let has_noted = |index: usize| {
+            let Some(note) = self.world.cluster.node(index).and_then(|node| node.map_note()) else { return false };
+            wiped.iter().filter_map(|id| note.map.drives.get(id)).all(|drive| drive.state == Membership::Removed)
+        };
+        for node in 0..self.world.shape.nodes() {
+            while self.world.cluster.id(node).is_some() && !has_noted(node) {
+                self.pause(deadline, format!("node {} does not learn that a drive was removed", node + 1)).await?;
+            }
+        }
+        // They write their notes in the background.
+        sleep(PAUSE).await;
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 use super::aim::FaultTarget;
 use crate::plan::{DriveAddress, Plan, PlannedFault};
 use jepsen_like::scenario::Fault;
+use protocol::DriveId;
 use runtime::side::{Clock, Link};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -53,6 +54,8 @@ pub struct ActiveFaults {
     pub striking: BTreeMap<u64, Fault>,
     /// For how many reasons each kind is [spared](super::spared).
     pub spared: BTreeMap<Fault, u32>,
+    /// The drives that changes have removed and wiped.
+    pub wiped: Vec<DriveId>,
 }
 
 impl ActiveFaults {
@@ -75,6 +78,7 @@ impl ActiveFaults {
             over,
             striking: BTreeMap::new(),
             spared: BTreeMap::new(),
+            wiped: Vec::new(),
         }
     }
 }
