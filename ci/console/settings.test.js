@@ -274,9 +274,14 @@ task("a user sees only what its key may, until the key is disabled", keyLink, as
   assert.deepEqual(await tab.page.getByRole("link").allTextContents(), ["Buckets", "Access", "orders"]);
   await tab.follow("orders");
   await tab.press("Delete");
+  await tab.settled();
+  const relisted = tab.page.waitForResponse(/list-type=2/);
   await tab.press("Delete", tab.dialog);
   await tab.see("Deleted 0 of 1 object");
   await tab.press("Close");
+  // A click on a row that is being replaced is lost.
+  await (await relisted).finished();
+  await tab.settled();
   assert.equal(readFileSync(await (await tab.download("orders.csv")).path(), "utf8"), "1");
   await tab.follow("Buckets");
   await tab.press("Open by name");
