@@ -122,7 +122,7 @@ impl Partitions {
         Ok(named)
     }
 
-    /// The partitions that are known so far, with all that this client has visited. It tells whose answers to vouch for, never whom to ask.
+    /// The partitions that are known so far, with all that this client has visited. Use it to vouch for answers, never to ask them all.
     pub fn known(&self) -> Vec<GroupId> {
         let mut children = self.walks.visited_children();
         children.extend(self.table.iter().map(|child| (child.partition, child.lineage)));
