@@ -271,13 +271,17 @@ fn three_zones_find_the_leader_and_new_volumes_avoid_a_zone_that_is_gone() {
 }
 
 /// Wait until `what` holds, and say how long that took.
-async fn until(what: impl Fn() -> bool) -> Duration {
-    let from = now();
-    while !what() {
-        assert!(now() < from + Duration::from_secs(20), "it never came to be");
-        sleep(Duration::from_millis(5)).await;
+#[track_caller]
+fn until(what: impl Fn() -> bool) -> impl Future<Output = Duration> {
+    let caller = std::panic::Location::caller();
+    async move {
+        let from = now();
+        while !what() {
+            assert!(now() < from + Duration::from_secs(20), "the condition at {caller} did not hold within 20 s");
+            sleep(Duration::from_millis(5)).await;
+        }
+        now().saturating_duration_since(from)
     }
-    now().saturating_duration_since(from)
 }
 
 #[test]
@@ -302,27 +306,30 @@ fn what_one_node_changes_the_others_know_at_once_and_without_a_watch_after_a_whi
         let volume = here.volume_for_writing(&[], soon()).await.unwrap();
         let volume = here.volume_built(volume.id, soon()).await.unwrap();
         let kept = |name: &str| there.covered().0.into_iter().find(|bucket| bucket.name == name);
-
-        // Asked for once, it is covered, and all that becomes of it is known without asking again.
-        loop {
+        let cover = async || loop {
             there.bucket("photos", soon()).await.unwrap();
             if kept("photos").is_some() {
                 break;
             }
             there.forget_bucket("photos");
             sleep(Duration::from_millis(20)).await;
-        }
+        };
+
+        // Asked for once under a live watch, all that becomes of a volume or a bucket is known without asking again.
+        cover().await;
         there.volume(volume.id, soon()).await.unwrap();
-        let begun = here.begin_set_versioning("photos", Some(Versioning::Enabled), soon()).await.unwrap();
-        here.finish_set_versioning("photos", begun.attempt, soon()).await.unwrap();
-        let took = until(|| kept("photos").is_some_and(|bucket| bucket.versioning == Versioning::Enabled)).await;
-        assert!(took < AT_ONCE, "{took:?}");
-        assert_eq!(there.bucket("photos", soon()).await.unwrap().versioning, Versioning::Enabled);
         assert!(!there.is_outdated(&volume));
         here.seal_volume(volume.id, volume.epoch, soon()).await.unwrap();
         let took = until(|| there.is_outdated(&volume)).await;
         assert!(took < AT_ONCE, "{took:?}");
         assert_eq!(there.volume(volume.id, soon()).await.unwrap().state, VolumeState::Sealed);
+        // Only now has the watch certainly told of the bucket's creation, which drops the bucket from the cache.
+        cover().await;
+        let begun = here.begin_set_versioning("photos", Some(Versioning::Enabled), soon()).await.unwrap();
+        here.finish_set_versioning("photos", begun.attempt, soon()).await.unwrap();
+        let took = until(|| kept("photos").is_some_and(|bucket| bucket.versioning == Versioning::Enabled)).await;
+        assert!(took < AT_ONCE, "{took:?}");
+        assert_eq!(there.bucket("photos", soon()).await.unwrap().versioning, Versioning::Enabled);
         let deleting = here.begin_delete_bucket("photos", soon()).await.unwrap();
         let took = until(|| kept("photos").is_none()).await;
         assert!(took < AT_ONCE, "{took:?}");
