@@ -116,6 +116,11 @@ impl Client {
         Client { inner: Arc::new(Inner { rpc, directory, leaders: Mutex::default(), searched: Mutex::default() }) }
     }
 
+    /// Make a group reachable that was founded after this client was made. It changes nothing for a group that is known.
+    pub fn introduce(&self, spec: &GroupSpec) {
+        self.inner.directory.introduce(spec);
+    }
+
     /// Propose `command` and return the state machine's reply. With a session it is retried over leader changes
     /// until `deadline`; without one it is sent once more only if it certainly was not taken.
     #[runtime::boxed]

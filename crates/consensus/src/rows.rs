@@ -207,6 +207,11 @@ impl<'a> RowsMut<'a> {
         self.version
     }
 
+    /// The rolling hash over every write so far. Replicas that agree on it have applied the same writes (I9).
+    pub fn state_hash(&self) -> u64 {
+        self.hash.0
+    }
+
     /// Commands after this one are applied at `version`.
     pub(crate) fn set_version(&mut self, version: u32) {
         self.version = version;

@@ -19,6 +19,11 @@ impl Directory {
         Directory { groups: Mutex::new(groups) }
     }
 
+    /// Add a group that was founded later. One that is known stays as it is.
+    pub(crate) fn introduce(&self, spec: &GroupSpec) {
+        self.groups.lock().expect("no holder panics").entry(spec.group).or_insert_with(|| Members::founding(spec));
+    }
+
     pub(crate) fn members(&self, group: GroupId) -> Option<Members> {
         self.groups.lock().expect("no holder panics").get(&group).cloned()
     }
