@@ -15,6 +15,7 @@ use protocol::{BucketId, Versioning, key_hash};
 use runtime::probe;
 
 use crate::error::{malformed, stale};
+use crate::owned::OwnedRows;
 use crate::rows::{BucketRow, BucketState, Read, Share, write};
 use crate::{BucketUsage, Error, keys};
 
@@ -161,8 +162,9 @@ impl BucketRow {
     }
 }
 
-/// By the rows themselves, not by the counts.
+/// By the owned rows themselves, not by the counts.
 pub(crate) fn is_empty(rows: &impl Read, bucket: BucketId) -> bool {
+    let rows = OwnedRows::of(rows).expect("the range decodes, as every request reads it first");
     [keys::OBJECTS, keys::UPLOADS].into_iter().all(|family| {
         let range = keys::prefixed(family, bucket, "");
         rows.first_in(&range.start, &range.end).is_none()

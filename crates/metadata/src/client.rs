@@ -8,46 +8,45 @@ mod events;
 mod holds;
 mod naming;
 mod ranks;
+mod requests;
 mod restoring;
 mod tiers;
 mod uploads;
 mod usage;
 
-use bytes::Bytes;
 use protocol::{
-    BlobId, BucketId, GroupId, Home, Lifecycle, Record, Revision, UploadId, Version, VersionId, Versioning, WriterId, key_hash, wire,
+    BlobId, BucketId, GroupId, Home, Lifecycle, Record, Revision, UploadId, Version, VersionId, Versioning, WriterId, key_hash,
 };
-use runtime::probe;
 use runtime::probe::waypoint;
 use runtime::time::Instant;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use crate::answers::{self, WithExtra};
-use crate::commands::{self, Command, Page, Query, Reply, VERSION_3};
-use crate::error::{UNKNOWN_COMMAND, UNKNOWN_QUERY};
+use crate::batches::KeyBatches;
+use crate::borders::ListedKeys;
+use crate::commands::{Command, Page, Query};
+use crate::error::UNKNOWN_QUERY;
 use crate::extra::Naming;
-use crate::replies::{answer_of, reading_by, reading_of, with_extent};
+use crate::replies::reply_of;
+use crate::router::{Router, Served, Target};
 use crate::rows::Share;
 use crate::session::Sessions;
 use crate::{
     AppliedWrite, BucketRef, BucketUsage, Deletion, Error, FoundVersion, Garbage, GarbageId, ListPage, ListQuery, Part, Partitions,
-    Preconditions, Protection, Terms, VersionPage, VersionQuery, Visit, merge,
+    Position, Preconditions, Protection, Range, Terms, VersionPage, VersionQuery, Visit, merge,
 };
 
-/// Pause before a group is asked again for the outcome of a command.
-const ASK_PAUSE: Duration = Duration::from_millis(250);
 /// The longest that it takes to learn what became of an upload.
 const ASK_WAIT: Duration = Duration::from_secs(2);
-/// How long a command waits for its partition to raise the command version. A new or just upgraded group needs a few seconds.
-const RAISE_WAIT: Duration = Duration::from_secs(6);
 
 /// Reads and writes records; cheap to clone. One writer id, one session per partition.
 #[derive(Clone)]
 pub struct Client {
-    groups: consensus::Client,
+    router: Router,
     numbers: Arc<Numbers>,
     /// What its commands bring. `None`: the default.
     terms: Option<Arc<Terms>>,
@@ -95,14 +94,14 @@ struct Numbers {
 impl Client {
     /// A client of the same replicas for calls that need no session.
     pub fn walks(&self) -> crate::Walks {
-        crate::Walks::new(self.groups.clone())
+        crate::Walks::with_router(self.router.clone())
     }
 
     /// `writer` was given by the root group to this start of this gateway. Call it once for each writer id, and clone
     /// the client: a second one would count its commands from 1 again, and be refused.
     pub fn new(groups: consensus::Client, writer: WriterId) -> Client {
         let numbers = Arc::new(Numbers { writer, sessions: Sessions::new(writer), uploads: AtomicU64::new(0) });
-        Client { groups, numbers, terms: None, naming: Naming::default() }
+        Client { router: Router::new(groups), numbers, terms: None, naming: Naming::default() }
     }
 
     /// The same client, whose commands bring `terms`. Unless those are the default, a partition with a replica of an older release refuses
@@ -185,23 +184,23 @@ impl Client {
         wait: impl Into<Wait>,
     ) -> CommandOutcome<AppliedWrite> {
         let wait = wait.into();
-        let group = match partition_of(bucket, key) {
-            Ok(group) => group,
+        let owner = match owner_of(bucket, key) {
+            Ok(owner) => owner,
             Err(error) => return CommandOutcome::without_answer(error),
         };
-        self.command_seen(group, &Command::Put { bucket: bucket.id, key: key.to_string(), record, conditions }, wait).await
+        self.command_seen(owner, &Command::Put { bucket: bucket.id, key: key.to_string(), record, conditions }, wait).await
     }
 
     /// Delete the key, or one version of it. Deleting what is not there succeeds with `replaced: false`, as in S3, unless
     /// `If-Match` asks for a version: then it is [`Error::NoSuchKey`].
     pub async fn delete(&self, bucket: &BucketRef, key: &str, deletion: Deletion, wait: impl Into<Wait>) -> CommandOutcome<AppliedWrite> {
-        let group = match partition_of(bucket, key) {
-            Ok(group) => group,
+        let owner = match owner_of(bucket, key) {
+            Ok(owner) => owner,
             Err(error) => return CommandOutcome::without_answer(error),
         };
         let Deletion { version, conditions, modified_ms } = deletion;
         let command = Command::Delete { bucket: bucket.id, key: key.to_string(), version, conditions, modified_ms };
-        self.command_seen(group, &command, wait.into()).await
+        self.command_seen(owner, &command, wait.into()).await
     }
 
     /// The current object, linearizable.
@@ -220,20 +219,20 @@ impl Client {
         version: Option<VersionId>,
         deadline: Instant,
     ) -> Result<(FoundVersion, Revision), Error> {
-        let group = partition_of(bucket, key)?;
+        let owner = owner_of(bucket, key)?;
         let get = |version| Query::Get { bucket: bucket.id, key: key.to_string(), version };
-        let older = match (self.ask_seen(group, &get(version), deadline).await, version) {
+        let older = match (self.ask_seen(owner, &get(version), deadline).await, version) {
             (Err(Error::Malformed(why)), Some(id)) if why == UNKNOWN_QUERY => ranks::for_older_release(id)?,
             (found, _) => return found,
         };
-        self.ask_seen(group, &get(Some(older)), deadline).await
+        self.ask_seen(owner, &get(Some(older)), deadline).await
     }
 
     /// Where the version of that name stands among those of its key; `None`: there is no such null version.
     #[runtime::boxed]
     pub async fn place(&self, bucket: &BucketRef, key: &str, version: VersionId, deadline: Instant) -> Result<Option<Revision>, Error> {
-        let group = partition_of(bucket, key)?;
-        self.ask(group, &Query::Place { bucket: bucket.id, key: key.to_string(), version }, deadline).await
+        let owner = owner_of(bucket, key)?;
+        self.ask(owner, &Query::Place { bucket: bucket.id, key: key.to_string(), version }, deadline).await
     }
 
     /// Rows of a completed upload's parts, `first_number..` in order, at most `max`; parts that Complete did not
@@ -248,11 +247,11 @@ impl Client {
         max: u32,
         deadline: Instant,
     ) -> Result<Vec<Part>, Error> {
-        let group = partition_of(bucket, key)?;
+        let owner = owner_of(bucket, key)?;
         let mut parts: Vec<Part> = Vec::new();
         loop {
             let (first, left) = rest(&parts, first_number, max);
-            let page: Page<Part> = self.asked(group, Query::CompletedParts { upload, first_number: first, max: left }, deadline).await?;
+            let page: Page<Part> = self.asked(owner, Query::CompletedParts { upload, first_number: first, max: left }, deadline).await?;
             parts.extend(page.entries);
             if !page.truncated || parts.len() >= max as usize {
                 return Ok(parts);
@@ -266,13 +265,21 @@ impl Client {
     pub async fn list(&self, bucket: &BucketRef, query: ListQuery, deadline: Instant) -> Result<ListPage, Error> {
         let max = capped(query.max);
         check_partitions(bucket)?;
-        let page = merge::page(bucket.partitions.len(), max, enough(deadline), |index, position, count| {
+        let listed = ListedKeys {
+            bucket: bucket.id,
+            prefix: &query.prefix,
+            delimiter: query.delimiter.as_deref(),
+            after: query.after.as_deref(),
+            passed: query.passed.as_deref(),
+            may_end_empty: true,
+        };
+        let fetch = |index: usize, first: String, position: merge::Position, count| {
             let mut query = ListQuery { max: count, ..query.clone() };
             query.after = position.after.map_or(query.after, |(name, _)| Some(name));
             query.passed = position.passed.or(query.passed);
-            self.asked(bucket.partitions[index], Query::List { bucket: bucket.id, query }, deadline)
-        })
-        .await?;
+            self.fetch_lines(bucket, index, first, Query::List { bucket: bucket.id, query }, deadline)
+        };
+        let page = listed.page(bucket.partitions.len(), max, enough(deadline), fetch).await?;
         Ok(ListPage { entries: page.entries, truncated: page.truncated, passed: page.passed, read: page.read })
     }
 
@@ -296,32 +303,32 @@ impl Client {
         asked: Vec<(Home, BlobId)>,
         deadline: Instant,
     ) -> Result<Vec<BlobId>, Error> {
-        self.command(partition, &Command::Settle { writer, up_to, asked }, deadline).await
+        self.command(partition.into(), &Command::Settle { writer, up_to, asked }, deadline).await
     }
 
     /// Which of `asked` (at most 10,000) a partition references now. For a lasting answer see [`Client::settle`].
     #[runtime::boxed]
     pub async fn named(&self, partition: GroupId, asked: Vec<BlobId>, deadline: Instant) -> Result<Vec<BlobId>, Error> {
-        self.ask(partition, &Query::Named { asked }, deadline).await
+        self.ask(partition.into(), &Query::Named { asked }, deadline).await
     }
 
     /// Next steps of a partition's garbage queue, oldest entries first, behind `after`; at most `max`. None: the end.
     #[runtime::boxed]
     pub async fn garbage(&self, partition: GroupId, after: Option<GarbageId>, max: u32, deadline: Instant) -> Result<Vec<Garbage>, Error> {
-        self.ask(partition, &Query::Garbage { after, max }, deadline).await
+        self.ask(partition.into(), &Query::Garbage { after, max }, deadline).await
     }
 
     /// All blobs of this step are gone from all slots of their volumes: forget them. Returns whether the entry is
     /// finished; if not, [`Client::garbage`] gives its next step.
     #[runtime::boxed]
     pub async fn collect(&self, partition: GroupId, entry: GarbageId, through: u16, deadline: Instant) -> Result<bool, Error> {
-        self.command(partition, &Command::Collect { entry, through }, deadline).await
+        self.command(partition.into(), &Command::Collect { entry, through }, deadline).await
     }
 
     /// State and counts of a bucket in one partition. `None`: it was never opened or closed there.
     #[runtime::boxed]
     pub async fn usage(&self, partition: GroupId, bucket: BucketId, deadline: Instant) -> Result<Option<BucketUsage>, Error> {
-        self.ask(partition, &Query::Usage { bucket }, deadline).await
+        self.ask(partition.into(), &Query::Usage { bucket }, deadline).await
     }
 
     /// One command to each partition at once. Waits for all of them, also when one fails: none is abandoned.
@@ -354,7 +361,7 @@ impl Client {
 
     /// Send a bucket's command to the partition of `visit`.
     async fn command_in<T: DeserializeOwned>(&self, visit: Visit, command: &Command, deadline: Instant) -> Result<T, Error> {
-        let send = || async { self.answer::<T>(visit.partition, command, deadline.into()).await.map(with_extent) };
+        let send = || self.answer::<T>(visit.partition.into(), command, deadline.into());
         let reply = visit.count(deadline, send).await;
         waypoint("bucket-step-in-one-partition").await;
         reply?.result
@@ -363,94 +370,39 @@ impl Client {
     /// Exchange blobs for their copies. Retries have the same number, so a refusal proves that it was never applied. Needs level 5.
     #[runtime::boxed]
     pub async fn rebind(&self, partition: GroupId, rebind: crate::Rebind, deadline: Instant) -> Result<(), Error> {
-        self.command(partition, &Command::Rebind(rebind), deadline).await
+        self.command(partition.into(), &Command::Rebind(rebind), deadline).await
     }
 
-    /// Send a command under the next number of its partition's session.
-    async fn command<T: DeserializeOwned>(&self, group: GroupId, command: &Command, deadline: Instant) -> Result<T, Error> {
-        self.answer(group, command, deadline.into()).await?.result
-    }
-
-    /// [`Client::command`] that tells the revision of the answer.
-    async fn command_seen<T: DeserializeOwned>(&self, group: GroupId, command: &Command, wait: Wait) -> CommandOutcome<T> {
-        match self.answer(group, command, wait).await {
-            Ok(reply) => CommandOutcome { result: reply.result, revision: Some(reply.revision) },
-            Err(error) => CommandOutcome::without_answer(error),
-        }
-    }
-
-    /// What the partition answered.
-    async fn answer<T: DeserializeOwned>(&self, group: GroupId, command: &Command, wait: Wait) -> Result<Reply<T>, Error> {
-        let encode = |command: &Command| {
-            Bytes::from(commands::encode_named(self.terms.as_deref().unwrap_or(&Terms::default()), &self.naming, command))
-        };
-        let mut encoded = encode(command);
-        if encoded.len() > protocol::limits::COMMAND_BYTES_MAX {
-            return Err(Error::Malformed("the command is larger than 2 MiB".into()));
-        }
-        if command.version(&encoded) < VERSION_3 {
-            return self.send(group, &encoded, wait).await;
-        }
-        let until = wait.deadline.min(runtime::time::now() + RAISE_WAIT);
-        loop {
-            match self.send(group, &encoded, wait).await? {
-                Reply { result: Err(Error::Malformed(why)), .. } if why == UNKNOWN_COMMAND => {}
-                reply => return Ok(reply),
-            }
-            let mut older = command.clone();
-            if let Some(id) = older.version_id_mut() {
-                *id = ranks::for_older_release(*id)?;
-            }
-            if std::mem::replace(&mut encoded, encode(&older)) != encoded {
-                continue;
-            }
-            if runtime::time::now() + 2 * ASK_PAUSE >= until {
-                return Err(Error::OlderRelease);
-            }
-            runtime::time::sleep(ASK_PAUSE).await;
-        }
-    }
-
-    /// Propose an encoded command under one number.
-    async fn send<T: DeserializeOwned>(&self, group: GroupId, encoded: &Bytes, wait: Wait) -> Result<Reply<T>, Error> {
-        // Held until this future ends, in whatever way: from then on the number counts as finished.
-        let under_way = self.numbers.sessions.begin(group)?;
-        let mut proposed = self.groups.propose(group, Some(under_way.session), encoded.clone(), wait.deadline).await;
-        // Under the same number the group repeats its reply, or applies the command now. It never applies it twice.
-        while matches!(proposed, Err(consensus::client::Error::Unknown { .. })) && runtime::time::now() < wait.settled {
-            probe!("metadata-outcome-asked-for");
-            match self.groups.propose(group, Some(under_way.session), encoded.clone(), wait.settled).await {
-                // This says only that this try was not applied.
-                Err(consensus::client::Error::Unavailable { .. } | consensus::client::Error::Busy { .. }) => {
-                    runtime::time::sleep(ASK_PAUSE).await;
-                }
-                outcome => proposed = outcome,
-            }
-        }
-        answer_of(proposed)
-    }
-
-    async fn ask<T: DeserializeOwned>(&self, group: GroupId, query: &Query, deadline: Instant) -> Result<T, Error> {
-        Ok(reading_of(self.groups.read(group, Bytes::from(wire::encode(query)), deadline).await)?.0)
-    }
-
-    /// [`Client::ask`] for an answer with extra facts.
-    async fn asked<T: DeserializeOwned + WithExtra>(&self, group: GroupId, query: Query, deadline: Instant) -> Result<T, Error> {
-        Ok(self.ask_seen(group, &query, deadline).await?.0)
-    }
-
-    async fn ask_seen<T: DeserializeOwned + WithExtra>(
+    /// A page of a listing from the owner of the key `first` in the bucket's lineage `index`, and the range that it was read under.
+    async fn fetch_lines<L: DeserializeOwned + WithExtra>(
         &self,
-        group: GroupId,
-        query: &Query,
+        bucket: &BucketRef,
+        index: usize,
+        first: String,
+        query: Query,
         deadline: Instant,
-    ) -> Result<(T, Revision), Error> {
-        // A read changes nothing: whatever went wrong, it was not applied.
-        reading_by(self.groups.read(group, Bytes::from(wire::encode(query)), deadline).await, answers::decode)
+    ) -> Result<(Page<L>, Range), Error> {
+        let owner = Target::Owner { lineage: bucket.partitions[index], bucket: bucket.id, key: &first };
+        let Served { reply, extent } = self.read(owner, &query, deadline).await?;
+        Ok((reply_of(&reply, answers::decode)?.result?, extent.range))
     }
 }
 
 /// The partition that holds `key`.
+pub(crate) fn owner_of<'a>(bucket: &BucketRef, key: &'a str) -> Result<Target<'a>, Error> {
+    Ok(Target::Owner { lineage: partition_of(bucket, key)?, bucket: bucket.id, key })
+}
+
+/// The keys of `versions`, for each lineage of `bucket`.
+pub(crate) fn batches_of<T>(bucket: &BucketRef, versions: &[(String, T)], batch_max: usize) -> Result<Vec<KeyBatches>, Error> {
+    let mut by_lineage: BTreeMap<GroupId, Vec<(Position, usize)>> = BTreeMap::new();
+    for (index, (key, _)) in versions.iter().enumerate() {
+        by_lineage.entry(partition_of(bucket, key)?).or_default().push((Position::new(bucket.id, key), index));
+    }
+    Ok(by_lineage.into_iter().map(|(lineage, keys)| KeyBatches::new(lineage, keys, batch_max)).collect())
+}
+
+/// The founding partition of the lineage that holds `key`.
 pub(crate) fn partition_of(bucket: &BucketRef, key: &str) -> Result<GroupId, Error> {
     check_partitions(bucket)?;
     let index = key_hash(bucket.id, key) % bucket.partitions.len() as u64;

@@ -7,6 +7,7 @@ use protocol::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::envelope::{self, RequestHead};
 use crate::extra::{EncodedTerms, Naming};
 use crate::rows::Share;
 use crate::tier_rules::{TierClock, TierRules};
@@ -15,17 +16,7 @@ use crate::{
     Terms, Upload, UploadQuery, VersionQuery, prefixed,
 };
 
-/// Command version 2 ([`consensus::StateMachine::version`]). It adds [`Command::DiscardUploads`] and objects above 5 TiB. The conditions of
-/// a deletion by version id apply to the current version, and a key's modification times do not go backwards.
-pub(crate) const VERSION_2: u32 = 2;
-/// Command version 3. It adds [`Terms`], rows with extra facts, and the commands after [`Command::DiscardUploads`].
-pub(crate) const VERSION_3: u32 = 3;
-/// Command version 4. It adds storage classes, transitions, and the commands after [`Command::Rewrap`].
-pub(crate) const VERSION_4: u32 = 4;
-/// Command version 5. It adds ranks, replicas, replication tasks, holds, and the commands after [`Command::SeedUsage`].
-pub(crate) const VERSION_5: u32 = 5;
-/// The commands and rows of level 8.
-pub(crate) const VERSION_6: u32 = 6;
+pub(crate) use crate::command_versions::{VERSION_2, VERSION_3, VERSION_4, VERSION_5, VERSION_6};
 
 /// Everything that changes a partition. The comments name the reply.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -120,6 +111,8 @@ pub enum Command {
     NoteReads { read: Vec<Vec<u8>>, clock: TierClock },
     /// Give the versions in these rows the access tiers that are due. `()`
     Retier { found: Vec<Vec<u8>>, rules: TierRules },
+    /// Take a step of a split, or set the range.
+    Split(crate::split::SplitCommand),
 }
 
 /// Replaces blobs of one version or part, all or none. Refused with [`Error::Changed`] if the row is gone, has another class, or lacks
@@ -142,7 +135,7 @@ impl Command {
         }
         let terms = Terms::from(prefix);
         match self {
-            Command::SeedWeights { .. } => VERSION_6,
+            Command::SeedWeights { .. } | Command::Split(_) => VERSION_6,
             Command::NoteReads { .. } | Command::Retier { .. } => VERSION_6,
             _ if terms.replica.is_some() || terms.extra.has_rank() => VERSION_5,
             Command::SetRanked { .. } | Command::MergeReplica { .. } => VERSION_5,
@@ -207,9 +200,9 @@ pub(crate) fn decode_named(encoded: &[u8]) -> Option<((Terms, Naming), Command)>
     prefixed::decode::<EncodedTerms, Command>(encoded).ok().map(|(prefix, command)| (prefix.into_parts(), command))
 }
 
-/// The inverse of [`encode`]. `None` if this release does not know the command.
+/// The inverse of [`encode`], also inside an envelope. `None` if this release does not know the command.
 pub fn decode(encoded: &[u8]) -> Option<(Terms, Command)> {
-    prefixed::decode(encoded).ok()
+    prefixed::decode(envelope::open::<RequestHead>(encoded)?.1).ok()
 }
 
 /// Everything that can be asked. The comments name the reply.
@@ -295,6 +288,8 @@ pub enum Query {
     Tiered { from: StoredPosition, blobs_max: u32, weaker: Vec<protocol::ClassName> },
     /// What each of at most 1000 buckets has in the cold tiers. `Vec<ColdAmounts>`
     ColdAmounts { buckets: Vec<BucketId> },
+    /// Read the state of a split, or look for its position.
+    Split(crate::split::SplitQuery),
 }
 
 /// What a partition answers to commands and queries alike.

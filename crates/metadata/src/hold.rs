@@ -74,6 +74,16 @@ pub(crate) fn count(rows: &mut RowsMut<'_>, bytes: u64) {
     }
 }
 
+/// The rows become a child's. What was held so far counts for the parent.
+pub(crate) fn forget_bytes(rows: &mut RowsMut<'_>) -> Result<(), Error> {
+    let mut holds = list(rows)?;
+    if !holds.is_empty() {
+        holds.values_mut().for_each(|hold| hold.bytes = 0);
+        write(rows, KEY, &holds);
+    }
+    Ok(())
+}
+
 /// These parts become garbage.
 pub(crate) fn count_parts(rows: &mut RowsMut<'_>, upload: UploadId, numbers: &[u16]) -> Result<(), Error> {
     if first_held(rows)?.is_some() {

@@ -63,6 +63,8 @@ pub const WEIGHTS: u8 = b'W';
 pub const UPLOAD_WEIGHTS: u8 = b'X';
 /// One row: the last group recovery, and the last writer that the partition knew then.
 pub const RECOVERY: u8 = b'R';
+/// The partition's range and the state of its split; and a second row with counts of the divided bucket.
+pub const RANGE: u8 = b'B';
 /// Names and owners of buckets.
 pub const NAMES: u8 = b'N';
 /// One row, while a restore of the partition is not confirmed.
@@ -286,6 +288,12 @@ pub fn event_rules(bucket: BucketId) -> Vec<u8> {
 /// The event of a revision. No target's name has a byte 0.
 pub fn event(target: &str, revision: Revision) -> Vec<u8> {
     [&[EVENTS], target.as_bytes(), &[0], &revision.0.to_be_bytes()].concat()
+}
+
+/// The target in the row of an event.
+pub(crate) fn target_of(row: &[u8]) -> Option<&str> {
+    let (target, _) = row.strip_prefix(&[EVENTS])?.split_last_chunk::<9>()?;
+    str::from_utf8(target).ok()
 }
 
 /// The events for `target` up to a revision, oldest first.

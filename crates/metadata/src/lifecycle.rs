@@ -21,6 +21,7 @@ use protocol::{BucketId, ClassName, Lifecycle, RankedId, Revision, VersionId};
 use runtime::probe;
 
 use crate::error::{malformed, stale};
+use crate::owned::OwnedRows;
 use crate::rows::{BucketState, LifecycleRow, Read, decode, next_revision, unreadable, write};
 use crate::{
     Cursor, Deletion, Error, ExpiredItem, ExpiryStep, ExpiryTarget, Lookahead, Terms, Time, VersionSource, ages, bucket, events, keys,
@@ -83,7 +84,8 @@ pub(crate) fn expire(
         probe!("lifecycle-step-came-late");
         return stale();
     }
-    let found = walk(rows, bucket, &Judge::new(&row.lifecycle, &ages, now_ms, weaker, ranks::accepts(rows, bucket)?), at, &STEP)?;
+    let judge = Judge::new(&row.lifecycle, &ages, now_ms, weaker, ranks::accepts(rows, bucket)?);
+    let found = walk(&OwnedRows::of(rows)?, bucket, &judge, at, &STEP)?;
 
     let terms = Terms { time: Some(Time::of_cluster(now_ms)), ..Terms::default() };
     let event_rules = events::rules_of(rows, bucket)?;

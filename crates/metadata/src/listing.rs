@@ -157,6 +157,13 @@ fn kind(checksum: Option<ChecksumHead<'_>>) -> Option<(protocol::ChecksumKind, b
     checksum.map(|checksum| (checksum.kind, checksum.composite))
 }
 
+/// The length of the common prefix into which `key` is rolled up. An empty delimiter is none.
+pub(crate) fn common_prefix(prefix: &str, delimiter: Option<&str>, key: &str) -> Option<usize> {
+    let delimiter = delimiter.filter(|delimiter| !delimiter.is_empty())?;
+    let at = key.strip_prefix(prefix)?.find(delimiter)?;
+    Some(prefix.len() + at + delimiter.len())
+}
+
 /// A walk over the rows of one family whose keys start with a prefix.
 struct Walk<'a> {
     family: u8,
@@ -194,7 +201,7 @@ impl<'a> Walk<'a> {
             family,
             bucket,
             prefix,
-            delimiter: delimiter.filter(|delimiter| !delimiter.is_empty()),
+            delimiter,
             max: (max as usize).min(protocol::limits::LIST_KEYS_MAX),
             range: keys::prefixed(family, bucket, prefix),
         }
@@ -217,11 +224,8 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// The length of the common prefix into which `key` is rolled up.
     fn common_prefix(&self, key: &str) -> Option<usize> {
-        let delimiter = self.delimiter?;
-        let at = key.strip_prefix(self.prefix)?.find(delimiter)?;
-        Some(self.prefix.len() + at + delimiter.len())
+        common_prefix(self.prefix, self.delimiter, key)
     }
 
     /// Collect a page for work of about `work_max` bytes; `judge` says what a row is (its row key, its key, its value). A

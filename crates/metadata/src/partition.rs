@@ -15,13 +15,19 @@ use consensus::{Rows, RowsMut, StateMachine};
 use protocol::wire;
 use serde::Serialize;
 
+use crate::admission::{self, Admission};
 use crate::answers::{self, WithExtra};
 use crate::commands::{self, Command, Query, Reply, VERSION_6};
+use crate::envelope::{self, RequestHead};
 use crate::error::{UNKNOWN_COMMAND, UNKNOWN_QUERY, malformed};
 use crate::events::{self, EventKind};
+use crate::extra::Naming;
+use crate::owned::OwnedRows;
+use crate::ownership::SplitState;
 use crate::replica::ReplicaWrite;
-use crate::replication::{self, ReplicationCommand, ReplicationQuery};
+use crate::replication::{self, Assignment, LinkRef, ReplicationCommand, ReplicationQuery, VersionPlace};
 use crate::rows::{Read, skip_revisions};
+use crate::split::{SplitCommand, SplitQuery, counts, median, prune, steps};
 use crate::usage::UsageRow;
 use crate::usage::weight::WeightRow;
 use crate::{
@@ -38,13 +44,57 @@ impl StateMachine for Partition {
         VERSION_6
     }
 
-    fn apply(&self, rows: &mut RowsMut<'_>, encoded: &[u8]) -> Vec<u8> {
+    fn apply(&self, rows: &mut RowsMut<'_>, request: &[u8]) -> Vec<u8> {
         // The text is fixed: replies are part of what replicas must agree on.
-        let Some(((mut terms, naming), command)) = commands::decode_named(encoded) else { return unknown(rows) };
-        if command.version(encoded) > rows.version().max(1) {
-            // The same reply as from replicas whose release lacks this command.
-            return unknown(rows);
-        }
+        let Some((head, encoded)) = envelope::open::<RequestHead>(request) else { return unknown(rows) };
+        // A command of a later version gets the same reply as from replicas whose release lacks it.
+        let known = commands::decode_named(encoded).filter(|(_, command)| command.version(encoded) <= rows.version().max(1));
+        let (state, known) = match (SplitState::find(rows), known) {
+            (Err(error), _) => return applied::<()>(rows, Err(error)),
+            (Ok(None), Some((prefix, command))) | (_, Some((prefix, command @ Command::Split(_)))) if head.is_none() => {
+                return Partition::carry_out(rows, prefix, command);
+            }
+            (Ok(None), _) => return unknown(rows),
+            (Ok(Some(state)), known) => (state, known),
+        };
+        enveloped(admission::of_command(&state, head.as_ref(), known.as_ref().map(|(_, command)| command)), || {
+            let Some((prefix, mut command)) = known else { return unknown(rows) };
+            match admission::confine(&state.ownership.range, &mut command) {
+                Ok(()) => Partition::carry_out(rows, prefix, command),
+                Err(error) => applied::<()>(rows, Err(error)),
+            }
+        })
+    }
+
+    fn after_recovery(&self, rows: &mut RowsMut<'_>) {
+        skip_revisions(rows).expect("the counters decode, as every command reads them");
+    }
+
+    fn note_recovery(&self, rows: &mut RowsMut<'_>, recovery_number: u64) {
+        replication::pause_after_recovery(rows).expect("the links decode, as every write reads them");
+        recovery::note(rows, recovery_number).expect("the counters decode, as every command reads them");
+    }
+
+    fn query(&self, rows: &Rows<'_>, request: &[u8]) -> Vec<u8> {
+        let unknown = || answered::<()>(rows, Err(malformed(UNKNOWN_QUERY)));
+        let Some((head, encoded)) = envelope::open::<RequestHead>(request) else { return unknown() };
+        let (state, known) = match (SplitState::find(rows), wire::decode::<Query>(encoded).ok()) {
+            (Err(error), _) => return answered::<()>(rows, Err(error)),
+            (Ok(state @ None), Some(query)) | (Ok(state), Some(query @ Query::Split(_))) if head.is_none() => {
+                return Partition::answer(&OwnedRows::new(rows, state.as_ref()), query);
+            }
+            (Ok(None), _) => return unknown(),
+            (Ok(Some(state)), known) => (state, known),
+        };
+        enveloped(admission::of_query(&state, head.as_ref(), known.as_ref()), || {
+            known.map_or_else(unknown, |query| Partition::answer(&OwnedRows::new(rows, Some(&state)), query))
+        })
+    }
+}
+
+impl Partition {
+    /// Apply a command that the partition's range and phase admit.
+    pub(crate) fn carry_out(rows: &mut RowsMut<'_>, (mut terms, naming): (Terms, Naming), command: Command) -> Vec<u8> {
         if let Err(error) = guard::check(rows, &terms, &command) {
             return applied::<()>(rows, Err(error));
         }
@@ -228,6 +278,7 @@ impl StateMachine for Partition {
                 applied(rows, result)
             }
             Command::Replication(command) => apply_replication(rows, command),
+            Command::Split(command) => apply_split(rows, command),
             Command::RemoveEvents { target, through } => {
                 let result = events::queue::remove(rows, &target, through);
                 applied(rows, result)
@@ -235,19 +286,7 @@ impl StateMachine for Partition {
         }
     }
 
-    fn after_recovery(&self, rows: &mut RowsMut<'_>) {
-        skip_revisions(rows).expect("the counters decode, as every command reads them");
-    }
-
-    fn note_recovery(&self, rows: &mut RowsMut<'_>, recovery_number: u64) {
-        replication::pause_after_recovery(rows).expect("the links decode, as every write reads them");
-        recovery::note(rows, recovery_number).expect("the counters decode, as every command reads them");
-    }
-
-    fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
-        let Ok(query) = wire::decode(query) else {
-            return answered::<()>(rows, Err(malformed(UNKNOWN_QUERY)));
-        };
+    fn answer(rows: &OwnedRows<'_, Rows<'_>>, query: Query) -> Vec<u8> {
         match query {
             Query::Get { bucket, key, version } => answered_with_extra(rows, object::get(rows, bucket, &key, version)),
             Query::CompletedParts { upload, first_number, max } => {
@@ -264,7 +303,7 @@ impl StateMachine for Partition {
             Query::FormerEnvelopes { current, from } => answered(rows, rewrap::list(rows, &current, &from)),
             Query::Named { asked } => answered(rows, blob::named(rows, &asked)),
             Query::Garbage { after, max } => answered(rows, garbage::list(rows, after, max)),
-            Query::Usage { bucket } => answered(rows, bucket::usage(rows, bucket)),
+            Query::Usage { bucket } => answered(rows, counts::totals(rows, bucket)),
             Query::ListVersions { bucket, query } => {
                 answered_with_extra(rows, listing::versions(rows, bucket, &query, None, listing::work_bytes()))
             }
@@ -288,8 +327,8 @@ impl StateMachine for Partition {
             Query::Tiered { from, blobs_max, weaker } => answered(rows, stored::list_tiered(rows, &from, blobs_max, &weaker)),
             Query::UnnotedReads { read, clock } => answered(rows, tiers::unnoted(rows, read, clock)),
             Query::TiersDue { from, rules } => answered(rows, tiers::list_due(rows, &from, &rules)),
-            Query::ColdAmounts { buckets } => answered(rows, tiers::of_buckets(rows, &buckets)),
-            Query::Catalog { from } => answered(rows, crate::catalog::page(rows, from)),
+            Query::ColdAmounts { buckets } => answered(rows, counts::cold_amounts(rows, &buckets)),
+            Query::Catalog { from } | Query::Split(SplitQuery::Catalog { from }) => answered(rows, crate::catalog::page(rows, from)),
             Query::RestoreMark => answered(rows, crate::restoring::mark(rows)),
             Query::GetWithForeignId { bucket, key, version } => {
                 let found = object::get(rows, bucket, &key, version);
@@ -299,15 +338,43 @@ impl StateMachine for Partition {
             Query::EventsWithForeignIds { target } => answered(rows, events::queue::page_with_foreign_ids(rows, &target)),
             Query::Holds => answered(rows, crate::hold::list(rows)),
             Query::Transitions => answered(rows, crate::transitions::count(rows)),
-            Query::UsageCounts { buckets } => answered(rows, usage::of_buckets(rows, &buckets)),
+            Query::UsageCounts { buckets } => answered(rows, counts::usage(rows, &buckets)),
             Query::UnseededUsage { from } => answered(rows, usage::seed::find::<UsageRow>(rows, from)),
-            Query::Weights { buckets } => answered(rows, usage::weight::of_buckets(rows, &buckets)),
+            Query::Weights { buckets } => answered(rows, counts::weights(rows, &buckets)),
             Query::UnseededWeights { from } => answered(rows, usage::seed::find::<WeightRow>(rows, from)),
             Query::RecoveryMark => answered(rows, recovery::mark(rows)),
             Query::Replication(query) => answer_replication(rows, query),
+            Query::Split(SplitQuery::State) => answered(rows, steps::state(rows)),
+            Query::Split(SplitQuery::Measure(cursor)) => answered(rows, median::measure(rows, *cursor)),
             Query::Backlog => answered(rows, events::queue::backlog(rows)),
             Query::Events { target } => answered(rows, events::queue::page(rows, &target)),
         }
+    }
+}
+
+/// The refusal, or what `serve` replies.
+fn enveloped(admission: Admission, serve: impl FnOnce() -> Vec<u8>) -> Vec<u8> {
+    match admission {
+        Ok(None) => serve(),
+        Ok(Some(head)) => envelope::wrap(&head, &serve()),
+        Err(refusal) => envelope::wrap(&refusal, &[]),
+    }
+}
+
+fn apply_split(rows: &mut RowsMut<'_>, command: SplitCommand) -> Vec<u8> {
+    fn run<T: Serialize>(rows: &mut RowsMut<'_>, step: impl FnOnce(&mut RowsMut<'_>) -> Result<T, Error>) -> Vec<u8> {
+        let result = step(rows);
+        applied(rows, result)
+    }
+    match command {
+        SplitCommand::Freeze { child, median, recovery_number } => run(rows, |rows| steps::freeze(rows, child, *median, recovery_number)),
+        SplitCommand::HandOver { child, hash } => run(rows, |rows| steps::hand_over(rows, child, hash)),
+        SplitCommand::Abandon { child } => run(rows, |rows| steps::abandon(rows, child)),
+        SplitCommand::Activate { hash } => run(rows, |rows| steps::activate(rows, Some(hash))),
+        SplitCommand::ActivateByTable => run(rows, |rows| steps::activate(rows, None)),
+        SplitCommand::Bar => run(rows, steps::bar),
+        SplitCommand::SetRange { recovery_number, ownership } => run(rows, |rows| steps::set_range(rows, recovery_number, ownership)),
+        SplitCommand::Prune { range } => run(rows, |rows| prune::step(rows, &range)),
     }
 }
 
@@ -331,8 +398,12 @@ fn apply_replication(rows: &mut RowsMut<'_>, command: ReplicationCommand) -> Vec
     applied(rows, result)
 }
 
-fn answer_replication(rows: &Rows<'_>, query: ReplicationQuery) -> Vec<u8> {
+fn answer_replication(rows: &OwnedRows<'_, Rows<'_>>, query: ReplicationQuery) -> Vec<u8> {
+    let hides = |link: &LinkRef, place: &VersionPlace| place.key().is_ok_and(|key| rows.hides(link.bucket, &key));
     match query {
+        // The worker of the key's owner sends it. Two workers could send its versions out of order.
+        ReplicationQuery::IsDue { link, place } if hides(&link, &place) => answered(rows, Ok(false)),
+        ReplicationQuery::Assignment { link, key, .. } if rows.hides(link.bucket, &key) => answered(rows, Ok(None::<Assignment>)),
         ReplicationQuery::Links { first, last } => answered(rows, replication::link_page(rows, first, last)),
         ReplicationQuery::Queued { link, queue, after } => answered(rows, replication::queued_tasks(rows, link, queue, after)),
         ReplicationQuery::Failed { link, after } => answered(rows, replication::failed_tasks(rows, link, after)),
@@ -388,15 +459,15 @@ fn applied<T: Serialize>(rows: &RowsMut<'_>, result: Result<T, Error>) -> Vec<u8
     wire::encode(&Reply { revision, result })
 }
 
-fn answered<T: Serialize>(rows: &Rows<'_>, result: Result<T, Error>) -> Vec<u8> {
+fn answered<T: Serialize>(rows: &impl Read, result: Result<T, Error>) -> Vec<u8> {
     wire::encode(&reply(rows, result))
 }
 
-fn answered_with_extra<T: Serialize + WithExtra>(rows: &Rows<'_>, result: Result<T, Error>) -> Vec<u8> {
+fn answered_with_extra<T: Serialize + WithExtra>(rows: &impl Read, result: Result<T, Error>) -> Vec<u8> {
     answers::encode(reply(rows, result))
 }
 
-fn reply<T>(rows: &Rows<'_>, result: Result<T, Error>) -> Reply<T> {
+fn reply<T>(rows: &impl Read, result: Result<T, Error>) -> Reply<T> {
     match rows.counters() {
         Ok(counters) => Reply { revision: counters.revision, result },
         Err(error) => Reply { revision: protocol::Revision(0), result: Err(error) },

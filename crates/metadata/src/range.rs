@@ -63,6 +63,16 @@ impl Range {
         !self.intersection(other).is_empty()
     }
 
+    /// Whether every position of `other`, which is not empty, lies in it.
+    pub fn includes(&self, other: &Range) -> bool {
+        self.intersection(other) == *other
+    }
+
+    /// Whether it holds some keys of `bucket`, but not all.
+    pub fn divides(&self, bucket: BucketId) -> bool {
+        [&self.low, &self.high].into_iter().flatten().any(|border| border.bucket == bucket && !border.key.is_empty())
+    }
+
     /// The lower part, which keeps `at`, and the upper part. `None` if one of them would be empty.
     pub fn split_at(&self, at: &Position) -> Option<(Range, Range)> {
         let (lower, upper) = (Range::new(self.low.clone(), Some(at.clone())), Range::new(Some(at.clone()), self.high.clone()));

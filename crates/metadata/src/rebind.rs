@@ -6,7 +6,7 @@
 //! - The old blobs enter the garbage queue under a new revision. So they outlast the reads that began before the exchange.
 
 use consensus::RowsMut;
-use protocol::{BlobRef, Body, Home, UploadId, Version};
+use protocol::{BlobRef, Body, BucketId, Home, UploadId, Version};
 
 use crate::error::malformed;
 use crate::rows::{GarbageContent, PartRow, Read, UploadRow, decode, extra_of, next_revision, write_with};
@@ -27,37 +27,37 @@ pub(crate) fn apply(rows: &mut RowsMut<'_>, rebind: &Rebind) -> Result<(), Error
         return Err(malformed("only versions and uploads have blobs"));
     };
     bucket::writable(rows, bucket, &key)?;
-    let home = Home::of(bucket, &key);
+    let owner = (bucket, key.as_str());
     let value = rows.get(&at.row).ok_or(Error::Changed)?;
     let extra = extra_of(&at.row, &value)?;
     if extra.class != *class && tiers::cold_class(rows, &at.row)? != Some(*class) {
         return Err(Error::Changed);
     }
     if family == keys::UPLOADS {
-        return swap_in_part(rows, home, decode::<UploadRow>(&at.row, &value)?.upload.id, rebind);
+        return swap_in_part(rows, owner, decode::<UploadRow>(&at.row, &value)?.upload.id, rebind);
     }
     let mut record = decode::<Version>(&at.row, &value)?.record().ok_or(Error::Changed)?;
     // A part that Complete left out still has a row, but it belongs to the garbage queue.
     if let Body::Parts { upload, parts } = &record.body
         && parts.iter().any(|part| part.number == at.part)
     {
-        return swap_in_part(rows, home, *upload, rebind);
+        return swap_in_part(rows, owner, *upload, rebind);
     }
-    swap(rows, home, &mut record.body, swaps)?;
+    swap(rows, owner, &mut record.body, swaps)?;
     write_with(rows, &at.row, &extra, &Version::Object(record));
     Ok(())
 }
 
-fn swap_in_part(rows: &mut RowsMut<'_>, home: Home, upload: UploadId, rebind: &Rebind) -> Result<(), Error> {
+fn swap_in_part(rows: &mut RowsMut<'_>, owner: (BucketId, &str), upload: UploadId, rebind: &Rebind) -> Result<(), Error> {
     let key = keys::part(upload, rebind.at.part);
     let (extra, mut row) = rows.row_with::<PartRow>(&key)?.ok_or(Error::Changed)?;
-    swap(rows, home, &mut row.part.body, &rebind.swaps)?;
+    swap(rows, owner, &mut row.part.body, &rebind.swaps)?;
     write_with(rows, &key, &extra, &row);
     Ok(())
 }
 
 /// On success the caller must store `body`.
-fn swap(rows: &mut RowsMut<'_>, home: Home, body: &mut Body, swaps: &[(BlobRef, BlobRef)]) -> Result<(), Error> {
+fn swap(rows: &mut RowsMut<'_>, owner: (BucketId, &str), body: &mut Body, swaps: &[(BlobRef, BlobRef)]) -> Result<(), Error> {
     let Body::Blobs(blobs) = body else { return Err(Error::Changed) };
     let places = swaps.iter().map(|(old, _)| blobs.iter().position(|held| held == old).ok_or(Error::Changed));
     let places: Vec<usize> = places.collect::<Result<_, _>>()?;
@@ -69,7 +69,7 @@ fn swap(rows: &mut RowsMut<'_>, home: Home, body: &mut Body, swaps: &[(BlobRef, 
 
     let revision = next_revision(rows)?;
     places.into_iter().zip(&new).for_each(|(place, copy)| blobs[place] = *copy);
-    blob::name(rows, home, &new);
-    garbage::queue(rows, revision, garbage::REPLACED, home, GarbageContent::Blobs(old));
+    blob::name(rows, Home::of(owner.0, owner.1), &new);
+    garbage::queue(rows, revision, garbage::REPLACED, owner, GarbageContent::Blobs(old));
     Ok(())
 }

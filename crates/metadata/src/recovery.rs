@@ -1,8 +1,9 @@
 //! What a group recovery leaves in a partition: revisions of its own, and a mark that tells later blobs from earlier ones.
 //!
-//! Always holds: no blob of a writer above the mark was referenced when the partition was recovered. No command reads the mark, so
-//! replicas of older releases just carry its row.
+//! Always holds: no blob of a writer above the mark was referenced when the partition was recovered. Only the commands of a split read the
+//! mark, so replicas of older releases just carry its row.
 
+use crate::ownership::SplitState;
 use crate::rows::{Read, SKIPPED, write};
 use crate::{Error, keys};
 use consensus::RowsMut;
@@ -20,6 +21,9 @@ pub(crate) fn note(rows: &mut RowsMut<'_>, recovery_number: u64) -> Result<(), E
     let writer_in = |row: &[u8]| u64::from_be_bytes(*row[1..].first_chunk().expect("keys of the blob index begin with the writer"));
     let last = rows.last(&index.start, &index.end).map_or(0, |(row, _)| writer_in(&row));
     write(rows, &[keys::RECOVERY], &(recovery_number, WriterId(last)));
+    if let Some(state) = SplitState::find(rows)? {
+        state.await_range(rows);
+    }
     Ok(())
 }
 

@@ -61,7 +61,7 @@ impl ReplicaWrite<'_> {
         let applied = self.commit(rows, row, &mut planned, EventKind::Put)?;
         blob::name(rows, home, &blobs);
         if planned.effect != ReplicaEffect::Added && !blobs.is_empty() {
-            garbage::queue(rows, applied.revision, garbage::REPLACED, home, GarbageContent::Blobs(blobs));
+            garbage::queue(rows, applied.revision, garbage::REPLACED, (self.bucket, self.key), GarbageContent::Blobs(blobs));
         }
         Ok(applied)
     }

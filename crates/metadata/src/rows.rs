@@ -297,6 +297,14 @@ pub fn decode<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<T, Error>
 
 /// The extra facts and the value under `key`. Fails as [`decode`] does.
 pub fn decode_with<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<(Extra, T), Error> {
+    if key.first() == Some(&keys::GARBAGE) {
+        return Ok((Extra::default(), decode_garbage(key, value)?.1));
+    }
+    prefixed::decode(value).map_err(|error| unreadable(key, &error.to_string()))
+}
+
+/// An entry of the garbage queue, and its object key unless it is older than command version 6.
+pub(crate) fn decode_garbage<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<(Option<String>, T), Error> {
     prefixed::decode(value).map_err(|error| unreadable(key, &error.to_string()))
 }
 

@@ -6,19 +6,22 @@ use protocol::{BucketId, wire};
 use serde::{Deserialize, Serialize};
 
 use crate::commands::{Command, Reply};
-use crate::error::malformed;
+use crate::error::{UNKNOWN_COMMAND, malformed};
+use crate::ownership::{Ownership, SplitState};
 use crate::recovery::REVISIONS_PER_MS;
 use crate::restoring::{self, RestoreMark};
 use crate::rows::{Read, write};
-use crate::{Error, Partition, keys};
+use crate::{Error, Partition, admission, keys, split};
 
 /// One such change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum PartitionAmendment {
-    /// Commands whose reply is `()`. Those of an older attempt than the rows have obeyed are skipped.
+    /// Commands whose reply is `()`. Those of an older attempt than the rows have obeyed are skipped, and so are those for foreign buckets.
     Settings(Vec<Command>),
     /// Comes last, and once. The fields are those of [`RestoreMark`].
     Finish { deleted: Vec<BucketId>, backup_ms: Option<u64> },
+    /// Comes first. The rows are the partition's own or an ancestor's, and are refused unless they are complete for this range.
+    Range(Ownership),
 }
 
 impl PartitionAmendment {
@@ -26,8 +29,15 @@ impl PartitionAmendment {
     pub fn apply(self, rows: &mut RowsMut<'_>, recovery_number: u64) -> Result<(), Error> {
         match self {
             PartitionAmendment::Settings(commands) => commands.iter().try_for_each(|command| {
+                let (mut command, encoded) = (command.clone(), wire::encode(command));
+                if command.version(&encoded) > rows.version().max(1) {
+                    return Err(malformed(UNKNOWN_COMMAND));
+                }
+                if admission::confine(&SplitState::of(rows)?.ownership.range, &mut command).is_err() {
+                    return Ok(());
+                }
                 let reply: Reply<()> =
-                    wire::decode(&Partition.apply(rows, &wire::encode(command))).map_err(|_| malformed("not a setting"))?;
+                    wire::decode(&Partition::carry_out(rows, Default::default(), command)).map_err(|_| malformed("not a setting"))?;
                 reply.result.or_else(|error| if error == Error::StaleAttempt { Ok(()) } else { Err(error) })
             }),
             PartitionAmendment::Finish { deleted, backup_ms } => {
@@ -35,6 +45,7 @@ impl PartitionAmendment {
                 restart_revisions(rows, recovery_number)?;
                 restoring::begin(rows, RestoreMark { recovery_number, backup_ms, deleted })
             }
+            PartitionAmendment::Range(ownership) => split::steps::adopt(rows, ownership),
         }
     }
 }

@@ -231,7 +231,7 @@ fn check_named(named: &[Vec<u8>]) -> Result<(), Error> {
 }
 
 impl ColdAmounts {
-    fn of(&mut self, class: ClassName) -> &mut Amount {
+    pub(crate) fn of(&mut self, class: ClassName) -> &mut Amount {
         if class == ClassName::GlacierIr { &mut self.archive_instant } else { &mut self.infrequent }
     }
 }

@@ -19,6 +19,7 @@ use runtime::probe;
 
 use crate::commands::{Page, VERSION_2};
 use crate::error::malformed;
+use crate::owned::OwnedRows;
 use crate::rows::{
     BucketRow, CompletedRow, GarbageContent, PartHead, PartRow, REPLY_BYTES, Read, UploadRow, decode, decode_head, decode_with,
     next_revision, unreadable, write, write_with,
@@ -84,7 +85,7 @@ pub(crate) fn put_part(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, uplo
         if let Body::Blobs(blobs) = old.part.body
             && !blobs.is_empty()
         {
-            garbage::queue(rows, revision, garbage::REPLACED, home, GarbageContent::Blobs(blobs));
+            garbage::queue(rows, revision, garbage::REPLACED, (bucket, key), GarbageContent::Blobs(blobs));
         }
     }
     blob::name(rows, home, blobs_of(&part.body));
@@ -178,7 +179,7 @@ pub(crate) fn finish(
         probe!("completed-without-some-parts");
         write(rows, &keys::unnamed(upload), &unnamed);
         crate::hold::count_parts(rows, upload, unnamed)?;
-        garbage::queue(rows, revision, garbage::UNNAMED, Home::of(bucket, key), GarbageContent::Unnamed(upload));
+        garbage::queue(rows, revision, garbage::UNNAMED, (bucket, key), GarbageContent::Unnamed(upload));
     }
     usage::end_upload(rows, bucket, key, upload)
 }
@@ -209,7 +210,7 @@ pub(crate) fn discard(rows: &mut RowsMut<'_>, bucket: BucketId, attempt: u64, ma
     let mut left = false;
     let mut failed = None;
     let all = keys::prefixed(keys::UPLOADS, bucket, "");
-    rows.scan(&all.start, &all.end, &mut |key, _| {
+    OwnedRows::of(rows)?.visit(&all.start, &all.end, &mut |key, _| {
         left = doomed.len() >= max;
         match keys::upload_of(key) {
             Some(_) if left => {}
@@ -241,7 +242,7 @@ fn give_up(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, upload: UploadId
     usage::end_upload(rows, bucket, key, upload)?;
     let parts = keys::parts(upload, 0);
     if rows.first(&parts.start, &parts.end).is_some() {
-        garbage::queue(rows, revision, garbage::REPLACED, Home::of(bucket, key), GarbageContent::Upload(upload));
+        garbage::queue(rows, revision, garbage::REPLACED, (bucket, key), GarbageContent::Upload(upload));
     }
     Ok(())
 }

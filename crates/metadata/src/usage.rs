@@ -50,7 +50,8 @@ pub struct UsageCounts {
     /// Unfinished uploads.
     pub uploads: u64,
     pub breakdown: Breakdown,
-    /// The breakdown still lacks rows from before an upgrade. The other fields are exact.
+    /// The breakdown still lacks rows from before an upgrade; the other fields are exact then. Or a split has divided the bucket, and all
+    /// are estimates until its foreign rows are pruned.
     pub is_partial: bool,
 }
 
@@ -187,7 +188,7 @@ fn decode_bytes(row: &[u8], value: &[u8]) -> Result<Option<u64>, Error> {
 
 impl Sign {
     /// A wrong count must never stop a replica, so it saturates.
-    fn apply(self, count: &mut u64, by: u64) {
+    pub(crate) fn apply(self, count: &mut u64, by: u64) {
         *count = match self {
             Sign::Plus => count.saturating_add(by),
             Sign::Minus => count.saturating_sub(by),
@@ -215,7 +216,7 @@ impl AddAssign for Amount {
 }
 
 impl Breakdown {
-    fn count_version(&mut self, bytes: Option<u64>, class: ClassName, is_current: bool, sign: Sign) {
+    pub(crate) fn count_version(&mut self, bytes: Option<u64>, class: ClassName, is_current: bool, sign: Sign) {
         let Some(bytes) = bytes else { return sign.apply(&mut self.delete_markers, 1) };
         self.count_class(bytes, class, sign);
         if !is_current {

@@ -9,7 +9,7 @@
 //! - An alias row and a foreign id come and go with their version.
 
 use consensus::RowsMut;
-use protocol::{Body, BucketId, ClassName, Home, RankedId, Revision, Version, VersionId, Versioning};
+use protocol::{Body, BucketId, ClassName, RankedId, Revision, Version, VersionId, Versioning};
 use runtime::probe;
 
 use crate::commands::VERSION_2;
@@ -203,7 +203,7 @@ pub(crate) fn remove(
             GarbageContent::Upload(upload)
         }
     };
-    garbage::queue(rows, revision, garbage::REPLACED, Home::of(bucket, key), condemned);
+    garbage::queue(rows, revision, garbage::REPLACED, (bucket, key), condemned);
     Ok(())
 }
 

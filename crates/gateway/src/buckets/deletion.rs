@@ -92,7 +92,7 @@ impl Steps {
             // It did not answer when it was to be closed, or another attempt is at work.
             return Err(metadata::Error::Unavailable("a partition was not closed".into()));
         }
-        let alone = BucketRef { id: bucket.id, partitions: vec![visit.partition] };
+        let alone = BucketRef { id: bucket.id, partitions: vec![visit.lineage] };
         let first = VersionQuery { max: 1, ..VersionQuery::default() };
         Ok(!self.metadata.list_versions(&alone, first, deadline).await?.entries.is_empty())
     }

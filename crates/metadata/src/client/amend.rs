@@ -7,7 +7,7 @@ use protocol::VersionId;
 use runtime::time::Instant;
 use serde::de::DeserializeOwned;
 
-use super::{Client, CommandOutcome, partition_of};
+use super::{Client, CommandOutcome, owner_of};
 use crate::commands::Command;
 use crate::{BucketRef, LockChange, TaggedVersion};
 
@@ -72,8 +72,8 @@ impl Client {
         command: &Command,
         deadline: Instant,
     ) -> CommandOutcome<T> {
-        match partition_of(bucket, key) {
-            Ok(group) => self.command_seen(group, command, deadline.into()).await,
+        match owner_of(bucket, key) {
+            Ok(owner) => self.command_seen(owner, command, deadline.into()).await,
             Err(error) => CommandOutcome::without_answer(error),
         }
     }

@@ -20,18 +20,18 @@ impl Client {
     /// How many events wait in a partition. [`Error::Malformed`]: a replica of an older release answered.
     #[runtime::boxed]
     pub async fn backlog(&self, partition: GroupId, deadline: Instant) -> Result<Backlog, Error> {
-        self.ask(partition, &Query::Backlog, deadline).await
+        self.ask(partition.into(), &Query::Backlog, deadline).await
     }
 
     /// The oldest events that wait for `target` in a partition, at most 256.
     #[runtime::boxed]
     pub async fn events(&self, partition: GroupId, target: &str, deadline: Instant) -> Result<Vec<Event>, Error> {
-        self.ask(partition, &Query::Events { target: target.to_owned() }, deadline).await
+        self.ask(partition.into(), &Query::Events { target: target.to_owned() }, deadline).await
     }
 
     /// Remove the events for `target` up to revision `through`, at most 256. Safe to repeat.
     #[runtime::boxed]
     pub async fn remove_events(&self, partition: GroupId, target: &str, through: Revision, deadline: Instant) -> Result<(), Error> {
-        self.command(partition, &Command::RemoveEvents { target: target.to_owned(), through }, deadline).await
+        self.command(partition.into(), &Command::RemoveEvents { target: target.to_owned(), through }, deadline).await
     }
 }

@@ -3,16 +3,17 @@
 //! A *foreign id* is the id that an imported version has in the store that it came from. Clients see it in place of the version's own.
 
 use futures::future::try_join_all;
-use protocol::{GroupId, RankedId, Revision, VersionId};
+use protocol::{BucketId, GroupId, RankedId, Revision, VersionId};
 use runtime::time::Instant;
 use std::collections::BTreeMap;
 
-use super::{Client, partition_of};
+use super::{Client, batches_of, owner_of};
+use crate::batches::KeyBatches;
 use crate::commands::Query;
 use crate::events::Event;
 use crate::extra::Naming;
 use crate::naming::ASKED_MAX;
-use crate::{BucketRef, Error, FoundVersion};
+use crate::{BucketRef, Error, FoundVersion, Walks};
 
 impl Client {
     /// The same client, whose new versions get ids that are unique in their bucket. A replica keeps `foreign_id`, if it is new. It is
@@ -31,7 +32,7 @@ impl Client {
         deadline: Instant,
     ) -> Result<((FoundVersion, Option<String>), Revision), Error> {
         let query = Query::GetWithForeignId { bucket: bucket.id, key: key.to_owned(), version };
-        self.ask_seen(partition_of(bucket, key)?, &query, deadline).await
+        self.ask_seen(owner_of(bucket, key)?, &query, deadline).await
     }
 
     /// The foreign ids of those of `versions` that exist and have one, by key and own id.
@@ -42,20 +43,11 @@ impl Client {
         versions: Vec<(String, RankedId)>,
         deadline: Instant,
     ) -> Result<BTreeMap<(String, RankedId), String>, Error> {
-        let mut by_group: BTreeMap<GroupId, Vec<(String, RankedId)>> = BTreeMap::new();
-        for version in versions {
-            by_group.entry(partition_of(bucket, &version.0)?).or_default().push(version);
+        let (walks, mut asking) = (self.walks(), Vec::new());
+        for batches in batches_of(bucket, &versions, runtime::shrinkable("foreign-id-batch", ASKED_MAX, 2))? {
+            asking.push(foreign_ids_in(&walks, bucket.id, &versions, batches, deadline));
         }
-        let mut asking = Vec::new();
-        for (group, versions) in &by_group {
-            for chunk in versions.chunks(runtime::shrinkable("foreign-id-batch", ASKED_MAX, 2)) {
-                let query = Query::ForeignIds { bucket: bucket.id, versions: chunk.to_vec() };
-                asking.push(async move { self.ask::<Vec<Option<String>>>(*group, &query, deadline).await });
-            }
-        }
-        let answers = try_join_all(asking).await?;
-        let found = by_group.into_values().flatten().zip(answers.into_iter().flatten());
-        Ok(found.filter_map(|(version, foreign_id)| Some((version, foreign_id?))).collect())
+        Ok(try_join_all(asking).await?.into_iter().flatten().collect())
     }
 
     /// [`Client::events`], each with the foreign id of its version.
@@ -66,6 +58,24 @@ impl Client {
         target: &str,
         deadline: Instant,
     ) -> Result<Vec<(Option<String>, Event)>, Error> {
-        self.ask(partition, &Query::EventsWithForeignIds { target: target.to_owned() }, deadline).await
+        self.ask(partition.into(), &Query::EventsWithForeignIds { target: target.to_owned() }, deadline).await
     }
+}
+
+/// Those of one lineage.
+async fn foreign_ids_in(
+    walks: &Walks,
+    bucket: BucketId,
+    versions: &[(String, RankedId)],
+    mut batches: KeyBatches,
+    deadline: Instant,
+) -> Result<Vec<((String, RankedId), String)>, Error> {
+    let mut found = Vec::new();
+    while let Some((owner, indexes)) = batches.next_batch() {
+        let query = Query::ForeignIds { bucket, versions: indexes.iter().map(|index| versions[*index].clone()).collect() };
+        let (ids, range): (Vec<Option<String>>, _) = walks.ask_owner(owner, &query, deadline).await?;
+        found.extend(indexes.into_iter().zip(ids).filter_map(|(index, id)| Some((versions[index].clone(), id?))));
+        batches.advance(&range);
+    }
+    Ok(found)
 }

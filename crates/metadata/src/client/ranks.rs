@@ -3,13 +3,14 @@
 //! A gateway does not know whether a bucket is ranked when it passes on a client's version id. A partition that does not understand the id
 //! has no ranked bucket, so the request is repeated as [`for_older_release`] says.
 
-use protocol::{GroupId, RankedId, Revision, VersionId};
+use protocol::{RankedId, Revision, VersionId};
 use runtime::time::Instant;
 
 use super::{Client, CommandOutcome, capped, check_partitions, enough};
+use crate::borders::ListedKeys;
 use crate::commands::{Command, Page, Query};
 use crate::error::UNKNOWN_QUERY;
-use crate::{BucketRef, Error, ListedVersion, Lock, Partitions, TaggedVersion, VersionPage, VersionQuery, Visit, merge};
+use crate::{BucketRef, Error, ListedVersion, Lock, Partitions, Range, TaggedVersion, VersionPage, VersionQuery, Visit, merge};
 
 impl Client {
     /// Make the bucket ranked in each partition under `attempt`, for good, and say whether it takes replicas and imports from now on. The
@@ -62,28 +63,32 @@ impl Client {
             }
             _ => after,
         };
-        let page = merge::page(bucket.partitions.len(), capped(query.max), enough(deadline), |index, position, max| {
+        let (prefix, delimiter) = (&query.prefix, query.delimiter.as_deref());
+        let listed =
+            ListedKeys { bucket: bucket.id, prefix, delimiter, after: query.after_key.as_deref(), passed: None, may_end_empty: false };
+        let fetch = |index: usize, first: String, position: merge::Position, max| {
             let (after_key, after) = match position.after {
                 Some((key, place)) => (Some(key), place.map(version_at)),
                 None => (query.after_key.clone(), after),
             };
-            self.fetch_versions(bucket, bucket.partitions[index], VersionQuery { max, after_key, ..query.clone() }, after, deadline)
-        })
-        .await?;
+            self.fetch_versions(bucket, (index, first), VersionQuery { max, after_key, ..query.clone() }, after, deadline)
+        };
+        let page = listed.page(bucket.partitions.len(), capped(query.max), enough(deadline), fetch).await?;
         Ok(VersionPage { entries: page.entries, truncated: page.truncated })
     }
 
     async fn fetch_versions(
         &self,
         bucket: &BucketRef,
-        group: GroupId,
+        (index, first): (usize, String),
         query: VersionQuery,
         after: Option<VersionId>,
         deadline: Instant,
-    ) -> Result<Page<ListedVersion>, Error> {
+    ) -> Result<(Page<ListedVersion>, Range), Error> {
         let after_version = match after {
             Some(VersionId::Ranked(after)) => {
-                match self.asked(group, Query::ListVersionsAfter { bucket: bucket.id, query: query.clone(), after }, deadline).await {
+                let ranked = Query::ListVersionsAfter { bucket: bucket.id, query: query.clone(), after };
+                match self.fetch_lines(bucket, index, first.clone(), ranked, deadline).await {
                     Err(Error::Malformed(why)) if why == UNKNOWN_QUERY => Some(Revision(0)),
                     page => return page,
                 }
@@ -91,7 +96,8 @@ impl Client {
             Some(VersionId::Numbered(revision)) => Some(revision),
             Some(VersionId::Null | VersionId::Alias(_)) | None => None,
         };
-        self.asked(group, Query::ListVersions { bucket: bucket.id, query: VersionQuery { after_version, ..query } }, deadline).await
+        let query = Query::ListVersions { bucket: bucket.id, query: VersionQuery { after_version, ..query } };
+        self.fetch_lines(bucket, index, first, query, deadline).await
     }
 }
 

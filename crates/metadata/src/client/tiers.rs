@@ -4,12 +4,14 @@ use protocol::{ClassName, GroupId, Record};
 use runtime::time::Instant;
 
 use super::partition_of;
+use crate::batches::KeyBatches;
 use crate::commands::{Command, Query};
-use crate::tiers::{DueTiers, TierClock, TierRules, is_tiered};
-use crate::{BucketRef, ClassedPage, Error, Extra, StoredPosition, Walks, keys};
+use crate::error::malformed;
+use crate::tiers::{DueTiers, TierClock, TierRules, VERSIONS_MAX, is_tiered};
+use crate::{BucketRef, ClassedPage, Error, Extra, Position, StoredPosition, Walks, keys};
 
 impl Walks {
-    /// The partition and the row by which a note names a version that was read. `None` unless it [is tiered](is_tiered).
+    /// The lineage and the row by which a note names a version that was read. `None` unless it [is tiered](is_tiered).
     pub fn locate_read(bucket: &BucketRef, key: &str, record: &Record, extra: &Extra) -> Option<(GroupId, Vec<u8>)> {
         let partition = is_tiered(extra.class, record.bytes).then(|| partition_of(bucket, key).ok())??;
         Some((partition, keys::version(bucket.id, key, extra.ranked_id(bucket.id, record.revision))))
@@ -19,8 +21,18 @@ impl Walks {
     /// any gateway, is in no command.
     #[runtime::boxed]
     pub async fn note_reads(&self, partition: GroupId, read: Vec<Vec<u8>>, clock: TierClock, deadline: Instant) -> Result<(), Error> {
-        let (read, _): (Vec<Vec<u8>>, _) = self.ask(partition, &Query::UnnotedReads { read, clock }, deadline).await?;
-        if read.is_empty() { Ok(()) } else { self.command(partition, &Command::NoteReads { read, clock }, deadline).await }
+        let position = |row: &Vec<u8>| Some(Position::new(keys::bucket_in(row)?, keys::split(row)?.0));
+        let positions: Option<_> = read.iter().enumerate().map(|(index, row)| Some((position(row)?, index))).collect();
+        let mut batches = KeyBatches::new(partition, positions.ok_or_else(|| malformed("only rows of versions are read"))?, VERSIONS_MAX);
+        while let Some((owner, indexes)) = batches.next_batch() {
+            let query = Query::UnnotedReads { read: indexes.into_iter().map(|index| read[index].clone()).collect(), clock };
+            let (read, range): (Vec<Vec<u8>>, _) = self.ask_owner(owner, &query, deadline).await?;
+            if !read.is_empty() {
+                self.tell_owner::<()>(owner, &Command::NoteReads { read, clock }, deadline).await?;
+            }
+            batches.advance(&range);
+        }
+        Ok(())
     }
 
     /// A page of the versions whose tier is to change, or whose days are to begin. An empty `from` begins the search.

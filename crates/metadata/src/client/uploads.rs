@@ -5,7 +5,8 @@ use protocol::{ChecksumKind, UploadId, WriterId};
 use runtime::time::Instant;
 use std::sync::atomic::Ordering;
 
-use super::{ASK_WAIT, Client, CommandOutcome, Wait, capped, check_partitions, enough, partition_of};
+use super::{ASK_WAIT, Client, CommandOutcome, Wait, capped, check_partitions, enough, owner_of};
+use crate::borders::ListedKeys;
 use crate::commands::{Command, Page, Query, UploadLine};
 use crate::{BucketRef, CompletedUpload, Completion, Error, Part, Terms, Upload, UploadPage, UploadQuery, merge};
 
@@ -23,28 +24,28 @@ impl Client {
         created_ms: u64,
         deadline: Instant,
     ) -> Result<UploadId, Error> {
-        let group = partition_of(bucket, key)?;
+        let owner = owner_of(bucket, key)?;
         let number = self.numbers.uploads.fetch_add(1, Ordering::Relaxed) + 1;
         let upload = new_upload(created_ms, self.numbers.writer, number);
         runtime::probe::never_twice("upload", &[self.numbers.writer.0, number]);
         let command = Command::CreateUpload { bucket: bucket.id, key: key.to_string(), upload, headers, tags, checksum, created_ms };
-        let () = self.command(group, &command, deadline).await?;
+        let () = self.command(owner, &command, deadline).await?;
         Ok(upload)
     }
 
     /// The upload, if it is under way.
     #[runtime::boxed]
     pub async fn upload(&self, bucket: &BucketRef, key: &str, upload: UploadId, deadline: Instant) -> Result<Upload, Error> {
-        let group = partition_of(bucket, key)?;
-        self.asked(group, Query::Upload { bucket: bucket.id, key: key.to_string(), upload }, deadline).await
+        let owner = owner_of(bucket, key)?;
+        self.asked(owner, Query::Upload { bucket: bucket.id, key: key.to_string(), upload }, deadline).await
     }
 
     /// Commit a part with its own extra facts; one with the same number is replaced and its blobs queued as garbage.
     #[runtime::boxed]
     pub async fn put_part(&self, bucket: &BucketRef, key: &str, upload: UploadId, part: Part, deadline: Instant) -> Result<(), Error> {
-        let group = partition_of(bucket, key)?;
+        let owner = owner_of(bucket, key)?;
         let client = self.with(Terms { extra: part.extra.clone(), ..Terms::default() });
-        client.command(group, &Command::PutPart { bucket: bucket.id, key: key.to_string(), upload, part }, deadline).await
+        client.command(owner, &Command::PutPart { bucket: bucket.id, key: key.to_string(), upload, part }, deadline).await
     }
 
     /// Parts of an upload under way with `number > after`, in order, at most `max`, and whether there are more.
@@ -58,13 +59,13 @@ impl Client {
         max: u32,
         deadline: Instant,
     ) -> Result<(Upload, Vec<Part>, bool), Error> {
-        let group = partition_of(bucket, key)?;
+        let owner = owner_of(bucket, key)?;
         let mut parts: Vec<Part> = Vec::new();
         loop {
             let left = max.saturating_sub(u32::try_from(parts.len()).unwrap_or(u32::MAX));
             let after = parts.last().map_or(after, |last| last.number);
             let query = Query::ListParts { bucket: bucket.id, key: key.to_string(), upload, after, max: left };
-            let (begun, page): (Upload, Page<Part>) = self.asked(group, query, deadline).await?;
+            let (begun, page): (Upload, Page<Part>) = self.asked(owner, query, deadline).await?;
             parts.extend(page.entries);
             if !page.truncated || parts.len() >= max as usize {
                 return Ok((begun, parts, page.truncated));
@@ -88,20 +89,20 @@ impl Client {
         wait: impl Into<Wait>,
     ) -> CommandOutcome<CompletedUpload> {
         let wait = wait.into();
-        let group = match partition_of(bucket, key) {
-            Ok(group) => group,
+        let owner = match owner_of(bucket, key) {
+            Ok(owner) => owner,
             Err(error) => return CommandOutcome::without_answer(error),
         };
         let Completion { parts, conditions, checksum, modified_ms } = completion;
         let name = key.to_string();
         let command = Command::CompleteUpload { bucket: bucket.id, key: name, upload, parts, conditions, checksum, modified_ms };
-        let seen = self.command_seen(group, &command, wait).await;
+        let seen = self.command_seen(owner, &command, wait).await;
         // The reply to one of thousands of parts is too large to be kept for a second try.
         if wait.settled > wait.deadline
             && matches!(seen.result, Err(Error::Unknown(_)))
             && self.upload(bucket, key, upload, runtime::time::now() + ASK_WAIT).await == Err(Error::NoSuchUpload)
         {
-            let again = self.command_seen(group, &command, (runtime::time::now() + ASK_WAIT).into()).await;
+            let again = self.command_seen(owner, &command, (runtime::time::now() + ASK_WAIT).into()).await;
             // Any other failure says nothing about the first try.
             if matches!(again.result, Ok(_) | Err(Error::NoSuchUpload)) {
                 return again;
@@ -113,8 +114,8 @@ impl Client {
     /// Abort: the parts are queued as garbage. [`Error::NoSuchUpload`] if there is none.
     #[runtime::boxed]
     pub async fn abort_upload(&self, bucket: &BucketRef, key: &str, upload: UploadId, deadline: Instant) -> Result<(), Error> {
-        let group = partition_of(bucket, key)?;
-        self.command(group, &Command::AbortUpload { bucket: bucket.id, key: key.to_string(), upload }, deadline).await
+        let owner = owner_of(bucket, key)?;
+        self.command(owner, &Command::AbortUpload { bucket: bucket.id, key: key.to_string(), upload }, deadline).await
     }
 
     /// Uploads under way, merged from the bucket's partitions.
@@ -122,15 +123,17 @@ impl Client {
     pub async fn list_uploads(&self, bucket: &BucketRef, query: UploadQuery, deadline: Instant) -> Result<UploadPage, Error> {
         let max = capped(query.max);
         check_partitions(bucket)?;
-        let page = merge::page(bucket.partitions.len(), max, enough(deadline), |index, position, count| {
+        let (prefix, delimiter, after) = (&query.prefix, query.delimiter.as_deref(), query.after_key.as_deref());
+        let listed = ListedKeys { bucket: bucket.id, prefix, delimiter, after, passed: None, may_end_empty: false };
+        let fetch = |index: usize, first: String, position: merge::Position, count| {
             let mut query = UploadQuery { max: count, ..query.clone() };
             if let Some((name, place)) = position.after {
                 query.after_key = Some(name);
                 query.after_upload = place.map(UploadId);
             }
-            self.asked(bucket.partitions[index], Query::ListUploads { bucket: bucket.id, query }, deadline)
-        })
-        .await?;
+            self.fetch_lines(bucket, index, first, Query::ListUploads { bucket: bucket.id, query }, deadline)
+        };
+        let page = listed.page(bucket.partitions.len(), max, enough(deadline), fetch).await?;
         let mut merged = UploadPage { truncated: page.truncated, ..UploadPage::default() };
         for line in page.entries {
             match line {

@@ -10,6 +10,7 @@ use protocol::Revision;
 use serde::{Deserialize, Serialize};
 
 use super::event::Event;
+use crate::range::Range;
 use crate::rows::{Read, unreadable, write};
 use crate::{Error, keys, prefixed};
 
@@ -93,5 +94,35 @@ pub(crate) fn remove(rows: &mut RowsMut<'_>, target: &str, through: Revision) ->
     }
     backlog.queues.retain(|_, queue| queue.events > 0);
     write(rows, &keys::backlog(), &backlog);
+    Ok(())
+}
+
+/// Look at the first event from the row `at` on, and remove it if it is foreign. Events after revision `through` are not. Returns where to
+/// go on, or `None` at the end.
+pub(crate) fn prune_one(rows: &mut RowsMut<'_>, owned: &Range, through: Revision, at: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    let Some((key, value)) = rows.first(at, &keys::family(keys::EVENTS).end) else { return Ok(None) };
+    let (_, event): (Option<String>, Event) = prefixed::decode(&value).map_err(|error| unreadable(&key, &error.to_string()))?;
+    let target = keys::target_of(&key).ok_or_else(|| unreadable(&key, "its key names no target"))?;
+    if event.revision > through {
+        return Ok(Some(keys::events(target, Revision(u64::MAX)).end));
+    }
+    if !owned.contains(event.bucket, &event.key) {
+        let mut backlog = backlog(rows)?;
+        if let Some(queue) = backlog.queues.get_mut(target) {
+            *queue = QueueSize { events: queue.events.saturating_sub(1), bytes: queue.bytes.saturating_sub(value.len() as u64) };
+        }
+        backlog.queues.retain(|_, queue| queue.events > 0);
+        write(rows, &keys::backlog(), &backlog);
+        rows.remove(&key);
+    }
+    Ok(Some(keys::next(&key)))
+}
+
+/// The rows become a child's. What was dropped so far counts for the parent.
+pub(crate) fn forget_dropped(rows: &mut RowsMut<'_>) -> Result<(), Error> {
+    let backlog = backlog(rows)?;
+    if backlog.dropped > 0 {
+        write(rows, &keys::backlog(), &Backlog { dropped: 0, ..backlog });
+    }
     Ok(())
 }

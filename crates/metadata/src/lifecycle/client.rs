@@ -12,9 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::commands::{Command, Query, Reply, encode_named};
-use crate::coverage::{Extent, Tally};
+use crate::coverage::Tally;
 use crate::extra::Naming;
-use crate::replies::{answer_of, reply_of, with_extent};
+use crate::range::Range;
+use crate::replies::{answer_of, reply_of};
+use crate::router::{Delivery, Router, Served, Target};
 use crate::{
     ClassedPage, Cursor, Cutoff, EnvelopePage, Error, ExpiredItem, ExpiryStep, Garbage, GarbageId, Lookahead, OverduePage, Rebind, Rewrap,
     StoredPage, StoredPosition, Terms,
@@ -23,7 +25,7 @@ use crate::{
 /// Walks over partitions for the lifecycles of their buckets; cheap to clone.
 #[derive(Clone)]
 pub struct Walks {
-    groups: consensus::Client,
+    router: Router,
     seen: Arc<Mutex<PartitionSurvey>>,
     /// See [`Walks::with_transitions`].
     weaker: Option<Vec<ClassName>>,
@@ -45,7 +47,11 @@ struct PartitionSurvey {
 
 impl Walks {
     pub fn new(groups: consensus::Client) -> Walks {
-        Walks { groups, seen: Arc::default(), weaker: None, naming: Naming::default(), tally: None }
+        Walks::with_router(Router::new(groups))
+    }
+
+    pub(crate) fn with_router(router: Router) -> Walks {
+        Walks { router, seen: Arc::default(), weaker: None, naming: Naming::default(), tally: None }
     }
 
     /// The same client, whose [`ahead`](Self::ahead) and [`expire`](Self::expire) include transitions. Locked versions take none to the
@@ -150,7 +156,7 @@ impl Walks {
     /// restore from backup, it may have lost commands. A recovered group has new replicas, which a client can reach only if it knows of the
     /// recovery. So no such answer goes unnoticed.
     pub fn is_as_founded(&self, partition: GroupId) -> bool {
-        self.groups.known(partition).is_ok_and(|members| members.recovery_number() == 0) && !self.seen().gone_back.contains(&partition)
+        self.groups().known(partition).is_ok_and(|members| members.recovery_number() == 0) && !self.seen().gone_back.contains(&partition)
     }
 
     /// Whether one of `partitions` has answered with an older revision than before.
@@ -161,7 +167,7 @@ impl Walks {
     /// The recovery number of each recovered group among `partitions` and the root group. It covers all answers so far, as
     /// [`Walks::is_as_founded`] does.
     pub fn recoveries(&self, partitions: &[GroupId]) -> BTreeMap<GroupId, u64> {
-        let number = |group: &GroupId| Some((*group, self.groups.known(*group).ok()?.recovery_number()));
+        let number = |group: &GroupId| Some((*group, self.groups().known(*group).ok()?.recovery_number()));
         partitions.iter().chain([&ROOT]).filter_map(number).filter(|(_, number)| *number > 0).collect()
     }
 
@@ -264,8 +270,29 @@ impl Walks {
 
     pub(crate) async fn command<T: DeserializeOwned>(&self, partition: GroupId, command: &Command, deadline: Instant) -> Result<T, Error> {
         let encoded = Bytes::from(encode_named(&Terms::default(), &self.naming, command));
-        let propose = || async { answer_of::<T>(self.groups.propose(partition, None, encoded.clone(), deadline).await).map(with_extent) };
-        self.call(partition, deadline, propose).await?.result
+        answer_of(&self.call(partition, Delivery::Command, &encoded, deadline).await?)?.result
+    }
+
+    /// A command to the owner of a key, and the range for which it was applied.
+    pub(crate) async fn tell_owner<T: DeserializeOwned>(
+        &self,
+        owner: Target<'_>,
+        command: &Command,
+        deadline: Instant,
+    ) -> Result<(T, Range), Error> {
+        let Served { reply, extent } = self.router.call(owner, Delivery::Command, &Bytes::from(wire::encode(command)), deadline).await?;
+        Ok((answer_of(&reply)?.result?, extent.range))
+    }
+
+    /// The same for a query.
+    pub(crate) async fn ask_owner<T: DeserializeOwned>(
+        &self,
+        owner: Target<'_>,
+        query: &Query,
+        deadline: Instant,
+    ) -> Result<(T, Range), Error> {
+        let Served { reply, extent } = self.router.call(owner, Delivery::Query, &Bytes::from(wire::encode(query)), deadline).await?;
+        Ok((reply_of(&reply, wire::decode)?.result?, extent.range))
     }
 
     pub(crate) async fn ask<T: DeserializeOwned>(
@@ -276,9 +303,8 @@ impl Walks {
     ) -> Result<(T, Revision), Error> {
         // What is asked from now on is no older than what was answered before.
         let before = self.seen().revisions.get(&partition).copied();
-        let encoded = Bytes::from(wire::encode(query));
-        let read = || async { reply_of::<T>(self.groups.read(partition, encoded.clone(), deadline).await, wire::decode).map(with_extent) };
-        let Reply { result, revision } = self.call(partition, deadline, read).await?;
+        let reply = self.call(partition, Delivery::Query, &Bytes::from(wire::encode(query)), deadline).await?;
+        let Reply { result, revision } = reply_of::<T>(&reply, wire::decode)?;
         let answer = result?;
         let mut seen = self.seen();
         if Some(revision) < before && seen.gone_back.insert(partition) {
@@ -289,10 +315,15 @@ impl Walks {
         Ok((answer, revision))
     }
 
-    async fn call<T, Fut>(&self, partition: GroupId, deadline: Instant, call: impl Fn() -> Fut) -> Result<T, Error>
-    where
-        Fut: Future<Output = Result<(T, Extent), Error>>,
-    {
+    pub(crate) fn groups(&self) -> &consensus::Client {
+        &self.router.groups
+    }
+
+    async fn call(&self, partition: GroupId, delivery: Delivery<'_>, request: &Bytes, deadline: Instant) -> Result<Bytes, Error> {
+        let call = || async {
+            let Served { reply, extent } = self.router.call(partition.into(), delivery, request, deadline).await?;
+            Ok((reply, extent))
+        };
         match &self.tally {
             Some(tally) if tally.stretch.partition == partition => tally.count(deadline, call).await,
             _ => Ok(call().await?.0),

@@ -11,10 +11,10 @@ use super::messages::{
 use super::notes::RemovedVersion;
 use super::rows::{LinkRef, Queue, VersionPlace};
 use super::rules::ReplicationRules;
-use crate::client::partition_of;
+use crate::client::{batches_of, owner_of};
 use crate::commands::{Command, Query};
 use crate::error::{UNKNOWN_COMMAND, UNKNOWN_QUERY};
-use crate::{BucketRef, Client, Error, Partitions, Visit, Walks};
+use crate::{BucketRef, Client, Error, Partitions, Range, Visit, Walks};
 
 impl Client {
     /// Set the rules in each partition of a ranked bucket. Once this is acknowledged, every write that they select makes a task.
@@ -84,10 +84,14 @@ impl Walks {
         deadline: Instant,
     ) -> Result<u64, Error> {
         let mut queued = 0;
-        for (partition, indexes) in batches(bucket, versions) {
-            let versions = indexes.iter().map(|index| versions[*index].clone()).collect();
-            let command = ReplicationCommand::Enqueue { bucket: bucket.id, remote: remote.to_owned(), versions, with_replicas };
-            queued += self.change_links::<u64>(partition, command, deadline).await?;
+        for mut batches in batches_of(bucket, versions, BATCH_MAX)? {
+            while let Some((owner, indexes)) = batches.next_batch() {
+                let versions = indexes.iter().map(|index| versions[*index].clone()).collect();
+                let command = ReplicationCommand::Enqueue { bucket: bucket.id, remote: remote.to_owned(), versions, with_replicas };
+                let (count, range): (u64, _) = self.tell_owner(owner, &Command::Replication(command), deadline).await?;
+                queued += count;
+                batches.advance(&range);
+            }
         }
         Ok(queued)
     }
@@ -102,15 +106,19 @@ impl Walks {
         deadline: Instant,
     ) -> Result<u64, Error> {
         let mut queued = 0;
-        for (partition, indexes) in batches(bucket, versions) {
-            let batch: Vec<_> = indexes.iter().map(|index| versions[*index].clone()).collect();
-            let command = ReplicationCommand::EnqueueChanges { bucket: bucket.id, remote: remote.to_owned(), versions: batch.clone() };
-            queued += match self.change_links::<u64>(partition, command, deadline).await {
-                Err(Error::Malformed(why)) if why == UNKNOWN_COMMAND => {
-                    self.enqueue_versions(bucket, remote, &batch, true, deadline).await?
-                }
-                count => count?,
-            };
+        for mut batches in batches_of(bucket, versions, BATCH_MAX)? {
+            while let Some((owner, indexes)) = batches.next_batch() {
+                let batch: Vec<_> = indexes.iter().map(|index| versions[*index].clone()).collect();
+                let command = ReplicationCommand::EnqueueChanges { bucket: bucket.id, remote: remote.to_owned(), versions: batch.clone() };
+                let (count, range) = match self.tell_owner(owner, &Command::Replication(command), deadline).await {
+                    Err(Error::Malformed(why)) if why == UNKNOWN_COMMAND => {
+                        (self.enqueue_versions(bucket, remote, &batch, true, deadline).await?, Range::WHOLE)
+                    }
+                    answer => answer?,
+                };
+                queued += count;
+                batches.advance(&range);
+            }
         }
         Ok(queued)
     }
@@ -135,7 +143,8 @@ impl Walks {
         deadline: Instant,
     ) -> Result<Vec<RemovedVersion>, Error> {
         let query = ReplicationQuery::Removed { bucket: bucket.id, remote: remote.to_owned(), key: key.to_owned(), version };
-        Ok(if_known(self.ask_links(partition_of(bucket, key)?, query, deadline).await)?.unwrap_or_default())
+        let answer = self.ask_owner(owner_of(bucket, key)?, &Query::Replication(query), deadline).await;
+        Ok(if_known(answer)?.map(|(removed, _)| removed).unwrap_or_default())
     }
 
     /// Whether the version that a plain remote has as `id` was removed here, with all older ones of its key. A link knows the last million
@@ -150,7 +159,8 @@ impl Walks {
     ) -> Result<bool, Error> {
         let (remote, remote_version) = (remote.to_owned(), id.map(str::to_owned));
         let query = ReplicationQuery::WasRemoved { bucket: bucket.id, remote, key: key.to_owned(), remote_version };
-        Ok(if_known(self.ask_links(partition_of(bucket, key)?, query, deadline).await)?.unwrap_or(false))
+        let answer = self.ask_owner(owner_of(bucket, key)?, &Query::Replication(query), deadline).await;
+        Ok(if_known(answer)?.is_some_and(|(was_removed, _)| was_removed))
     }
 
     /// The state of each of these versions on the link to `remote`, in their order.
@@ -163,11 +173,14 @@ impl Walks {
         deadline: Instant,
     ) -> Result<Vec<VersionState>, Error> {
         let mut states = vec![VersionState::Excluded; versions.len()];
-        for (partition, indexes) in batches(bucket, versions) {
-            let versions = indexes.iter().map(|index| versions[*index].clone()).collect();
-            let query = ReplicationQuery::States { bucket: bucket.id, remote: remote.to_owned(), versions };
-            let found: Vec<VersionState> = self.ask_links(partition, query, deadline).await?;
-            indexes.into_iter().zip(found).for_each(|(index, state)| states[index] = state);
+        for mut batches in batches_of(bucket, versions, BATCH_MAX)? {
+            while let Some((owner, indexes)) = batches.next_batch() {
+                let versions = indexes.iter().map(|index| versions[*index].clone()).collect();
+                let query = ReplicationQuery::States { bucket: bucket.id, remote: remote.to_owned(), versions };
+                let (found, range): (Vec<VersionState>, _) = self.ask_owner(owner, &Query::Replication(query), deadline).await?;
+                indexes.into_iter().zip(found).for_each(|(index, state)| states[index] = state);
+                batches.advance(&range);
+            }
         }
         Ok(states)
     }
@@ -248,14 +261,4 @@ fn if_known<T>(answer: Result<T, Error>) -> Result<Option<T>, Error> {
         Err(Error::Malformed(why)) if why == UNKNOWN_QUERY => Ok(None),
         answer => answer.map(Some),
     }
-}
-
-/// The indexes of `versions`, in batches that each lie in one partition.
-fn batches(bucket: &BucketRef, versions: &[(String, VersionId)]) -> Vec<(GroupId, Vec<usize>)> {
-    let mut batches = Vec::new();
-    for &partition in &bucket.partitions {
-        let here: Vec<usize> = (0..versions.len()).filter(|index| partition_of(bucket, &versions[*index].0) == Ok(partition)).collect();
-        batches.extend(here.chunks(BATCH_MAX).map(|batch| (partition, batch.to_vec())));
-    }
-    batches
 }

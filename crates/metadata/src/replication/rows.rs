@@ -176,7 +176,7 @@ impl VersionPlace {
     }
 
     /// The object key. Only for a place that some row has.
-    pub(super) fn key(&self) -> Result<String, Error> {
+    pub(crate) fn key(&self) -> Result<String, Error> {
         let row = self.object_row(BucketId(0));
         keys::split(&row).map(|(key, _)| key).ok_or_else(|| unreadable(&row, "its key is no key"))
     }

@@ -17,6 +17,7 @@ mod rebind;
 mod replicas;
 mod replication;
 mod second;
+mod split;
 mod tiers;
 mod transcripts;
 mod usage;

@@ -1,0 +1,228 @@
+//! The client over real groups that split: one host over a real folder. A child's group gets its rows by a command.
+#![cfg(not(madsim))]
+
+use super::*;
+use crate::replication::{ReplicationRule, ReplicationRules, VersionState};
+use crate::split::Ownership;
+use crate::{BucketRef, Client, Deletion, ListQuery, Partitions, UploadQuery, VersionQuery, Walks};
+use consensus::{Bootstrap, GroupSpec, Host, HostDrive, Rows, RowsMut, Settings};
+use futures::future::{join, join_all};
+use protocol::{ClusterId, Versioning};
+use runtime::rpc::{Rpc, Secret};
+use runtime::time::{Instant, now, sleep};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+const PARENT: GroupId = GroupId(1);
+/// The first byte of a query for all rows, and of a command that brings them.
+const COPY: u8 = 0xFF;
+/// A write of this key is applied, but its reply is damaged.
+const UNANSWERED: &str = "unanswered";
+
+#[derive(Default)]
+struct CopiedPartition {
+    envelopes: AtomicUsize,
+    frozen_refusals: AtomicUsize,
+}
+
+impl CopiedPartition {
+    fn note(&self, request: &[u8], reply: Vec<u8>) -> Vec<u8> {
+        self.envelopes.fetch_add(usize::from(request[0] == 3 || reply[0] == 3), Ordering::SeqCst);
+        self.frozen_refusals.fetch_add(usize::from(opened(&reply) == Err(ReplyHead::Frozen)), Ordering::SeqCst);
+        reply
+    }
+}
+
+impl StateMachine for CopiedPartition {
+    fn version(&self) -> u32 {
+        Partition.version()
+    }
+
+    fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
+        let Some((&COPY, copied)) = command.split_first() else {
+            let reply = self.note(command, Partition.apply(rows, command));
+            let is_lost = matches!(crate::commands::decode(command), Some((_, Command::Put { key, .. })) if key == UNANSWERED);
+            return if is_lost && opened(&reply).is_ok() { vec![3, 99] } else { reply };
+        };
+        wire::decode::<Vec<(Vec<u8>, Vec<u8>)>>(copied).unwrap().iter().for_each(|(key, value)| rows.put(key, value));
+        Vec::new()
+    }
+
+    fn after_recovery(&self, rows: &mut RowsMut<'_>) {
+        Partition.after_recovery(rows);
+    }
+
+    fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
+        if query != [COPY] {
+            return self.note(query, Partition.query(rows, query));
+        }
+        let mut all = Vec::new();
+        rows.scan(&[], &[u8::MAX], &mut |key, value| {
+            all.push((key.to_vec(), value.to_vec()));
+            true
+        });
+        wire::encode(&all)
+    }
+}
+
+struct Cluster {
+    host: Host,
+    rpc: Rpc,
+    machine: Arc<CopiedPartition>,
+    bucket: BucketRef,
+    walks: Walks,
+    _listening: runtime::task::Task<()>,
+    _folder: tempfile::TempDir,
+}
+
+fn soon() -> Instant {
+    now() + Duration::from_secs(60)
+}
+
+impl Cluster {
+    /// With an open, versioned bucket in the lineage of [`PARENT`], and the empty groups 2 and 3.
+    async fn start() -> Cluster {
+        let (secret, listen) = (Secret(b"secret".as_slice().into()), "127.0.0.1:0".parse().unwrap());
+        let rpc = Rpc::new(runtime::rpc::Settings { node: NodeId(1), cluster: ClusterId(1), secret, listen, peers: BTreeMap::new() });
+        let (_listening, _folder) = (rpc.listen().await.unwrap(), tempfile::tempdir().unwrap());
+        let disk = runtime::disk::open_folder(_folder.path()).unwrap();
+        let drives = vec![HostDrive { drive: DriveId(1), disk, bootstrap: Bootstrap::First }];
+        let (settings, machine) =
+            (Settings { tick: Duration::from_millis(20), ..Settings::default() }, Arc::new(CopiedPartition::default()));
+        let (groups, shared): (Vec<GroupSpec>, Arc<dyn StateMachine>) =
+            ((1..=3).map(|group| child(group).spec()).collect(), machine.clone());
+        let (host, failed) = Host::open_with(settings, rpc.clone(), drives, groups, move |_| shared.clone()).await;
+        assert!(failed.is_empty(), "{failed:?}");
+        let (walks, deadline) = (Walks::new(host.client()), soon());
+        // A command of version 6 that changes nothing.
+        for group in (1..=3).map(GroupId) {
+            while walks.prune(group, Range::WHOLE, deadline).await.is_err() {
+                assert!(now() < deadline, "the command version was not raised");
+                sleep(Duration::from_millis(20)).await;
+            }
+        }
+        let cluster =
+            Cluster { host, rpc, machine, bucket: BucketRef { id: BUCKET, partitions: vec![PARENT] }, walks, _listening, _folder };
+        let client = cluster.client(99);
+        client.open_bucket(&cluster.bucket, 1, soon()).await.unwrap();
+        client.set_versioning(&cluster.bucket, 1, Versioning::Enabled, soon()).await.unwrap();
+        cluster
+    }
+
+    /// It knows only the founding partition.
+    fn client(&self, writer: u64) -> Client {
+        Client::new(consensus::Client::new(self.rpc.clone(), vec![child(1).spec()]), WriterId(writer))
+    }
+
+    async fn put(&self, client: &Client, key: &str, body: Body) -> Result<crate::AppliedWrite, Error> {
+        client.put(&self.bucket, key, record("e", body), Preconditions::default(), soon()).await.result
+    }
+
+    /// Freeze `parent`, and make the group an inactive child. Returns the hash.
+    async fn fork(&self, parent: GroupId, group: u64, median: Median) -> u64 {
+        let (hash, groups) = (self.walks.freeze(parent, child(group), median, 0, soon()).await.unwrap().hash, self.host.client());
+        let (mut copy, rows) = (Machine::default(), groups.read(parent, vec![COPY].into(), soon()).await.unwrap());
+        wire::decode::<Vec<(Vec<u8>, Vec<u8>)>>(&rows).unwrap().iter().for_each(|(key, value)| copy.rows.rows_mut().put(key, value));
+        convert(&mut copy.rows.rows_mut(), GroupId(group), hash).unwrap();
+        groups.propose(GroupId(group), None, [vec![COPY], wire::encode(&copy.all_rows())].concat().into(), soon()).await.unwrap();
+        hash
+    }
+
+    async fn finish(&self, parent: GroupId, child: GroupId, hash: u64) {
+        assert_eq!(self.walks.hand_over(parent, child, hash, soon()).await, Ok(SplitOutcome::HandedOver));
+        self.walks.activate(child, hash, soon()).await.unwrap();
+    }
+
+    async fn prune(&self, partition: GroupId) {
+        let range = self.walks.split_state(partition, soon()).await.unwrap().0.ownership.range;
+        while !self.walks.prune(partition, range.clone(), soon()).await.unwrap() {}
+    }
+
+    /// How many versions the key has.
+    async fn count(&self, client: &Client, key: &str) -> usize {
+        let query = VersionQuery { prefix: key.into(), max: 1000, ..VersionQuery::default() };
+        client.list_versions(&self.bucket, query, soon()).await.unwrap().entries.len()
+    }
+}
+
+#[test]
+fn clients_that_know_only_the_founder_reach_every_key_and_every_partition() {
+    runtime::process::block_on(async {
+        let cluster = Cluster::start().await;
+        let (bucket, client) = (&cluster.bucket, cluster.client(1));
+        let rules = ReplicationRules { rules: vec![ReplicationRule { remote: "r".into(), is_enabled: true, ..Default::default() }] };
+        client.set_ranked(bucket, 1, 1, false, soon()).await.unwrap();
+        client.set_replication_rules(bucket, 1, &rules, soon()).await.unwrap();
+        let keys: Vec<String> = (10..22).map(|number| number.to_string()).collect();
+        let puts = (1..).zip(&keys).map(|(number, key)| cluster.put(&client, key, Body::Blobs(vec![blob(number, 9)])));
+        let versions: Vec<_> =
+            keys.iter().cloned().zip(join_all(puts).await.into_iter().map(|put| put.unwrap().version.unwrap())).collect();
+        for key in ["10", "21"] {
+            client.create_upload(bucket, key, Headers::default(), Vec::new(), None, 1, soon()).await.unwrap();
+        }
+        assert_eq!(cluster.machine.envelopes.load(Ordering::SeqCst), 0);
+
+        for (parent, group) in [(PARENT, 2), (GroupId(2), 3)] {
+            let median = cluster.walks.median(parent, Duration::from_secs(60)).await.unwrap().unwrap();
+            cluster.finish(parent, GroupId(group), cluster.fork(parent, group, median).await).await;
+            join(cluster.prune(parent), cluster.prune(GroupId(group))).await;
+        }
+        let mut writers = (2..).map(|writer| cluster.client(writer));
+        let mut cold = || writers.next().unwrap();
+        for client in [client, cold()] {
+            assert!(client.get(bucket, "21", soon()).await.unwrap().is_some() && client.get(bucket, "10", soon()).await.unwrap().is_some());
+        }
+        let page = cold().list(bucket, ListQuery { max: 12, ..ListQuery::default() }, soon()).await.unwrap();
+        assert_eq!((page.entries.len(), page.truncated, cluster.count(&cold(), "").await), (12, false, 12));
+        assert_eq!(cold().list_uploads(bucket, UploadQuery { max: 9, ..UploadQuery::default() }, soon()).await.unwrap().uploads.len(), 2);
+        assert_eq!(cold().walks().version_states(bucket, "r", &versions, soon()).await, Ok(vec![VersionState::Pending; 12]));
+        assert_eq!(cold().walks().enqueue_versions(bucket, "r", &versions, false, soon()).await, Ok(12));
+
+        let (blobs, all): (Vec<_>, _) = ((1..=12).map(blob_id).collect(), Partitions::new(&cold().walks(), &[PARENT]));
+        assert_eq!(all.references(&blobs, Duration::from_secs(60)).await.map(|named| named.len()), Ok(12));
+        let usage = cold().walks().usage_of_buckets(std::slice::from_ref(bucket), soon()).await.remove(0).unwrap();
+        assert_eq!((usage.versions.objects, usage.uploads, usage.is_partial), (12, 2, false));
+        cold().set_versioning(bucket, 2, Versioning::Suspended, soon()).await.unwrap();
+        assert_eq!(cold().delete(bucket, "21", Deletion::default(), soon()).await.result.unwrap().version, Some(VersionId::Null));
+
+        // Only the last partition owns a later bucket.
+        let later = BucketRef { id: BucketId(8), ..bucket.clone() };
+        cold().open_bucket(&later, 1, soon()).await.unwrap();
+        assert_eq!((cold().get(&later, "k", soon()).await, cold().close_bucket(&later, 2, soon()).await), (Ok(None), Ok(true)));
+    });
+}
+
+#[test]
+fn a_write_waits_out_the_freeze_and_applies_once_and_one_without_a_reply_is_not_sent_again() {
+    runtime::process::block_on(async {
+        let cluster = Cluster::start().await;
+        let client = cluster.client(1);
+        assert!(matches!(cluster.put(&client, UNANSWERED, inline("x")).await, Err(Error::Unknown(_))));
+        let hash = cluster.fork(PARENT, 2, Median::uncounted(at("m"))).await;
+        let decide = async {
+            while cluster.machine.frozen_refusals.load(Ordering::SeqCst) < 2 {
+                sleep(Duration::from_millis(5)).await;
+            }
+            cluster.finish(PARENT, GroupId(2), hash).await;
+        };
+        let (written, ()) = join(join_all(["a", "z"].map(|key| cluster.put(&client, key, inline("x")))), decide).await;
+        assert!(written.iter().all(Result::is_ok), "{written:?}");
+        assert_eq!(join_all(["a", "z", UNANSWERED].map(|key| cluster.count(&client, key))).await, [1, 1, 1]);
+    });
+}
+
+#[test]
+fn an_empty_replica_does_not_pass_for_a_child() {
+    runtime::process::block_on(async {
+        let cluster = Cluster::start().await;
+        let client = cluster.client(1);
+        cluster.put(&client, "z", Body::Blobs(vec![blob(1, 9)])).await.unwrap();
+        cluster.walks.set_range(PARENT, 0, Ownership::new(Range::new(None, Some(at("m"))), Some(child(2))), soon()).await.unwrap();
+        cluster.prune(PARENT).await;
+        assert!(matches!(client.get(&cluster.bucket, "z", soon()).await, Err(Error::Unavailable(_))));
+        let named = Partitions::new(&client.walks(), &[PARENT]).references(&[blob_id(1)], Duration::from_secs(60)).await;
+        assert!(matches!(named, Err(Error::Unavailable(_))), "{named:?}");
+    });
+}
