@@ -1,4 +1,5 @@
-//! Restoring a group on a running node: from exported rows, from a surviving replica, or empty.
+//! Restoring a group on a running node: from exported rows, from a surviving replica, or empty. Rows and replica may be those of a group
+//! that it descends from.
 //!
 //! The new replica is first *staged*: its state is filled and amended under a prepared manifest, and nothing names it. As in a
 //! [group recovery](crate::group_recovery), one batch of the log then makes it the group's only voter. A start deletes a replica that was
@@ -6,7 +7,7 @@
 //!
 //! The caller must know that the former group has no quorum, and that no other caller restores it.
 
-use crate::log::{Key, Start};
+use crate::log::{Key, Start, kind_of};
 use crate::manifest::{self, Manifest, state_name};
 use crate::members::Members;
 use crate::place::ReplicaPlace;
@@ -89,6 +90,14 @@ impl ReplicaRemains {
         outcome.map_err(|error| error.to_string())
     }
 
+    /// The row `row`, and the commands that a copy would apply after it. Blocks.
+    pub(crate) fn read_row(self, on: (DriveId, &dyn Disk), key: Key, row: &[u8]) -> Result<(Option<Bytes>, Vec<Bytes>), String> {
+        self.read(on, key, |frozen, entries| {
+            let command = |entry: &Entry| crate::wire::decode_command(&entry.data).map(|(_, command)| entry.data.slice_ref(command));
+            Ok((frozen.row(row)?, entries.iter().filter(|entry| kind_of(entry) == 0).filter_map(command).collect()))
+        })
+    }
+
     /// The replica at `place`, if it has [all that its group has committed](crate::failover). Blocks.
     pub(crate) fn if_complete(self, disk: &dyn Disk, group: GroupId, place: ReplicaPlace) -> Result<Option<Survivor>, String> {
         if !self.is_intact {
@@ -144,7 +153,13 @@ impl StagedReplica {
         self.run(move |staged| staged.state.seal(Meta { term: at.0, applied: at.1, ..staged.state.meta() }, rows, rows_hash)).await
     }
 
-    /// Fills it from the replica `from` of the same drive, with all entries, committed or not.
+    /// Call it after [`check`](Self::check) if the export was another group's. Clients count their commands from 1 in each group, so an
+    /// inherited session would acknowledge a new command with an old reply.
+    pub async fn forget_sessions(&self) -> Result<(), String> {
+        self.run(|staged| staged.state.forget_sessions()).await
+    }
+
+    /// Fills it from the replica `from` of the same drive, with all entries, committed or not. Another group's sessions are left out.
     pub(crate) async fn copy(&self, from: Key, remains: ReplicaRemains) -> Result<(), String> {
         let StagedReplica { key, drive, disk, machine, state, .. } = self.clone();
         let copy = move |frozen: &FrozenRows, entries: &[Entry]| {
@@ -153,7 +168,8 @@ impl StagedReplica {
             state.seal(Meta { key, ..frozen.meta.clone() }, rows, rows_hash)?;
             entries
                 .chunks(runtime::shrinkable("restore-entries", ENTRIES_AT_ONCE, 3))
-                .try_for_each(|entries| state.apply(machine.as_ref(), entries).map(drop))
+                .try_for_each(|entries| state.apply(machine.as_ref(), entries).map(drop))?;
+            if from.group == key.group { Ok(()) } else { state.forget_sessions() }
         };
         disk::run(&self.disk, move || remains.read((drive, disk.as_ref()), from, copy)).await
     }
@@ -195,5 +211,61 @@ impl StagedReplica {
     async fn run<T: Send + 'static>(&self, work: impl FnOnce(&Self) -> Result<T, state::Error> + Send + 'static) -> Result<T, String> {
         let staged = self.clone();
         disk::run(&self.disk, move || catching(|| work(&staged))).await.map_err(|error| format!("{}: {error}", self.disk.label()))
+    }
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+    use crate::wire::{SessionStamp, encode_command};
+    use crate::{GroupSpec, Rows};
+    use protocol::{NodeId, ReplicaId};
+
+    /// Stores each command in the row `last`, and replies with it.
+    struct Echo;
+
+    impl StateMachine for Echo {
+        fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
+            rows.put(b"last", command);
+            command.to_vec()
+        }
+
+        fn after_recovery(&self, _: &mut RowsMut<'_>) {}
+
+        fn query(&self, _: &Rows<'_>, _: &[u8]) -> Vec<u8> {
+            Vec::new()
+        }
+    }
+
+    /// The first command of `writer`.
+    fn entry(index: u64, writer: u64, command: &[u8]) -> Entry {
+        let session = SessionStamp { writer, counter: 1, lowest_unfinished: 1 };
+        Entry { index, term: 1, data: encode_command(Some(session), command).into(), ..Entry::default() }
+    }
+
+    #[test]
+    fn a_copy_keeps_the_sessions_of_its_own_group_and_none_of_another() {
+        let folder = tempfile::tempdir().unwrap();
+        let disk = disk::open_folder(folder.path()).unwrap();
+        disk.create_folder(crate::log::FOLDER).unwrap();
+        let stage = |group, replica| {
+            let voters = vec![ReplicaPlace { replica: ReplicaId(replica), node: NodeId(1), drive: DriveId(1) }];
+            let members = Members::founding(&GroupSpec { group: GroupId(group), voters });
+            StagedReplica::create(disk.clone(), members, Arc::new(Echo), &Settings::default()).unwrap()
+        };
+        let source = stage(1, 1);
+        source.state.apply(&Echo, &[entry(1, 7, b"applied")]).unwrap();
+        let log = DamagedLog { entries: [(2, entry(2, 8, b"logged"))].into(), ..DamagedLog::default() };
+        let remains = ReplicaRemains { state: Some(source.state.clone()), log, is_intact: true };
+        let read = remains.clone().read_row((source.drive, disk.as_ref()), source.key, b"last");
+        assert_eq!(read, Ok((Some("applied".into()), vec!["logged".into()])));
+
+        for (copy, expected) in [(stage(1, 2), ["applied", "logged"]), (stage(2, 1), ["new", "new"])] {
+            runtime::process::block_on(copy.copy(source.key, remains.clone())).unwrap();
+            assert_eq!(copy.state.freeze().unwrap().row(b"last").unwrap().unwrap(), "logged");
+            let answers = copy.state.apply(&Echo, &[entry(3, 7, b"new"), entry(4, 8, b"new")]).unwrap().answers;
+            assert_eq!(answers.into_iter().map(|(.., reply)| reply).collect::<Vec<_>>(), expected);
+        }
     }
 }

@@ -57,6 +57,11 @@ pub(crate) fn confirm(rows: &mut RowsMut<'_>, recovery_number: u64) -> Result<bo
         rows.remove(&[keys::RESTORE_MARK]);
         return Ok(true);
     };
+    // The mark may be older than the range. Then the bucket was pruned here, and its owners purge it.
+    if bucket::find(rows, id)?.is_none() {
+        write(rows, &[keys::RESTORE_MARK], &mark);
+        return Ok(false);
+    }
     purge(rows, id)?;
     if bucket::is_empty(rows, id) {
         protection::forget(rows, id);

@@ -1,16 +1,19 @@
-//! Changes of the staged rows of a partition that is being restored. No replica runs on them yet.
+//! Changes of the staged rows of a partition that is being restored or recovered. No replica runs on them yet.
 
+use bytes::Bytes;
 use consensus::restore::restarted_counter;
-use consensus::{RowsMut, StateMachine};
+use consensus::{Rows, RowsMut, StateMachine};
 use protocol::{BucketId, wire};
 use serde::{Deserialize, Serialize};
 
-use crate::commands::{Command, Reply};
+use crate::commands::{self, Command, Reply, VERSION_6};
 use crate::error::{UNKNOWN_COMMAND, malformed};
-use crate::ownership::{Ownership, SplitState};
+use crate::ownership::{Ownership, SplitPhase, SplitState};
+use crate::range::Range;
 use crate::recovery::REVISIONS_PER_MS;
 use crate::restoring::{self, RestoreMark};
-use crate::rows::{Read, write};
+use crate::rows::{Read, decode, write};
+use crate::split::SplitCommand;
 use crate::{Error, Partition, admission, keys, split};
 
 /// One such change.
@@ -45,8 +48,80 @@ impl PartitionAmendment {
                 restart_revisions(rows, recovery_number)?;
                 restoring::begin(rows, RestoreMark { recovery_number, backup_ms, deleted })
             }
-            PartitionAmendment::Range(ownership) => split::steps::adopt(rows, ownership),
+            PartitionAmendment::Range(ownership) => {
+                let (is_empty, range) = (rows.first(&[], &[u8::MAX]).is_none(), ownership.range.clone());
+                split::steps::adopt(rows, ownership)?;
+                // Rows that begin empty must not pass for a copy of their descendants' rows.
+                if is_empty { split::prune::step(rows, &range).map(drop) } else { Ok(()) }
+            }
         }
+    }
+}
+
+/// What a copy of a partition's rows can be used for. The order of fields is a format.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SurvivingRange {
+    /// The positions of which no row was pruned.
+    pub complete: Range,
+    /// They are a child's that was never activated.
+    pub is_inactive: bool,
+}
+
+impl SurvivingRange {
+    /// Of rows that never split.
+    pub const WHOLE: SurvivingRange = SurvivingRange { complete: Range::WHOLE, is_inactive: false };
+
+    pub fn new(complete: Range, is_inactive: bool) -> SurvivingRange {
+        SurvivingRange { complete, is_inactive }
+    }
+
+    /// Of rows that have `row` under the key [`keys::RANGE`], once `commands` are applied. If one of them would be refused, `complete` may
+    /// come out too narrow, but never too wide.
+    pub fn after(row: Option<&[u8]>, commands: &[Bytes]) -> Result<SurvivingRange, Error> {
+        let SplitState { mut complete, mut phase, .. } = row.map(|row| decode(&[keys::RANGE], row)).transpose()?.unwrap_or_default();
+        for command in commands {
+            let Some((_, Command::Split(command))) = commands::decode(command) else { continue };
+            match (command, &mut phase) {
+                (SplitCommand::Prune { range }, _) => complete = complete.intersection(&range),
+                (SplitCommand::Bar, SplitPhase::Inactive { is_barred, .. }) => *is_barred = true,
+                (SplitCommand::Activate { hash }, SplitPhase::Inactive { copy, is_barred: false }) if hash == copy.hash => {
+                    phase = SplitPhase::Serving;
+                }
+                (SplitCommand::ActivateByTable, _) => phase = SplitPhase::Serving,
+                _ => {}
+            }
+        }
+        Ok(SurvivingRange { complete, is_inactive: matches!(phase, SplitPhase::Inactive { .. }) })
+    }
+}
+
+/// The state machine for a [group recovery](consensus::group_recovery) in a store that may have split. The survivor may have missed the
+/// whole split, so its rows [await their range](split::await_range) even if they show none. Nothing splits below command version 6.
+pub struct MaybeSplitPartition;
+
+impl StateMachine for MaybeSplitPartition {
+    fn version(&self) -> u32 {
+        Partition.version()
+    }
+
+    fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
+        Partition.apply(rows, command)
+    }
+
+    fn after_recovery(&self, rows: &mut RowsMut<'_>) {
+        Partition.after_recovery(rows);
+    }
+
+    fn note_recovery(&self, rows: &mut RowsMut<'_>, recovery_number: u64) {
+        Partition.note_recovery(rows, recovery_number);
+        if rows.version() >= VERSION_6 {
+            split::await_range(rows).expect("the range decodes, as every command reads it");
+        }
+    }
+
+    fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
+        Partition.query(rows, query)
     }
 }
 

@@ -7,6 +7,7 @@ use crate::restore::{ReplicaRemains, StagedReplica, Survivor, TERMS_PER_S};
 use crate::state::FrozenRows;
 use crate::wire::Answer;
 use crate::{Members, ReplicaPlace, ReplicaStatus, lost_log, manifest};
+use bytes::Bytes;
 use protocol::{DriveId, GroupId, ReplicaId};
 use raft::eraftpb::Entry;
 use runtime::disk::{self, Disk};
@@ -87,6 +88,37 @@ impl Host {
     /// `from`. The group will apply commands at this program's version.
     #[runtime::boxed]
     pub async fn stage(&self, disk: &Arc<dyn Disk>, members: Members, from: Option<ReplicaId>) -> Result<StagedReplica, String> {
+        let from = from.map(|replica| Key { group: members.group, replica });
+        self.stage_copy(disk, members, from).await
+    }
+
+    /// As [`stage`](Self::stage), from a replica of the group `ancestor`, and without its sessions. That replica may run.
+    #[runtime::boxed]
+    pub async fn stage_inherited(
+        &self,
+        disk: &Arc<dyn Disk>,
+        members: Members,
+        ancestor: GroupId,
+        from: ReplicaId,
+    ) -> Result<StagedReplica, String> {
+        self.stage_copy(disk, members, Some(Key { group: ancestor, replica: from })).await
+    }
+
+    /// One row of a [survivor](Self::survivors) on `disk`, and the commands that a copy of it would apply after that, committed or not.
+    #[runtime::boxed]
+    pub async fn read_survivor(
+        &self,
+        disk: &Arc<dyn Disk>,
+        group: GroupId,
+        place: ReplicaPlace,
+        row: Vec<u8>,
+    ) -> Result<(Option<Bytes>, Vec<Bytes>), String> {
+        let (key, own) = (Key { group, replica: place.replica }, disk.clone());
+        let remains = self.remains(place.drive, key).await?.ok_or("it was found damaged")?;
+        disk::run(disk, move || remains.read_row((place.drive, own.as_ref()), key, &row)).await
+    }
+
+    async fn stage_copy(&self, disk: &Arc<dyn Disk>, members: Members, from: Option<Key>) -> Result<StagedReplica, String> {
         let (group, machine) = (members.group, (self.shared.machine)(members.group));
         let is_here = matches!(members.voters[..], [only] if only.node == self.shared.node && self.has_log(only.drive));
         let is_newer = self.shared.directory.members(group).is_some_and(|known| known.recovery_number() < members.recovery_number());
@@ -99,11 +131,11 @@ impl Host {
         let (own, settings, members) = (disk.clone(), self.shared.settings.clone(), Members { machine: machine.version(), ..members });
         let staged = disk::run(disk, move || StagedReplica::create(own, members, machine, &settings)).await;
         let staged = staged.map_err(|error| error.to_string())?;
-        let Some(from) = from.map(|replica| Key { group, replica }) else { return Ok(staged) };
+        let Some(from) = from else { return Ok(staged) };
         let copied = async { staged.copy(from, self.remains(staged.drive, from).await?.ok_or("it was found damaged")?).await }.await;
         if let Err(reason) = copied {
             staged.discard().await;
-            return Err(format!("cannot copy replica {} of group {group} on {}: {reason}", from.replica, disk.label()));
+            return Err(format!("cannot copy replica {} of group {} on {}: {reason}", from.replica, from.group, disk.label()));
         }
         Ok(staged)
     }

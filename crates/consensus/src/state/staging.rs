@@ -1,7 +1,8 @@
 //! What a [restore](crate::restore) does to states that no replica runs on.
 
-use super::{Database, Error, Meta, State, catching, read_meta};
-use crate::rows::{ROWS, RowsMut, StateHash};
+use super::{Database, Error, FrozenRows, Meta, State, catching, read_meta};
+use crate::rows::{ROWS, RowsMut, SESSIONS, StateHash, decode_value};
+use bytes::Bytes;
 use runtime::disk::{Disk, Open};
 use std::sync::Mutex;
 
@@ -23,9 +24,26 @@ impl State {
         Ok(outcome)
     }
 
+    /// Remove all sessions, without syncing. The rolling hash may stay, as in [`State::amend`].
+    pub(crate) fn forget_sessions(&self) -> Result<(), Error> {
+        let mut transaction = self.database.begin_write()?;
+        transaction.set_durability(redb::Durability::None)?;
+        transaction.delete_table(SESSIONS)?;
+        transaction.open_table(SESSIONS)?;
+        Ok(transaction.commit()?)
+    }
+
     /// Make the rows durable as the state that `meta` describes.
     pub(crate) fn checkpoint_as(&self, meta: Meta) -> Result<(), Error> {
         *self.meta.lock().expect("no holder panics") = meta;
         self.checkpoint().map(drop)
+    }
+}
+
+impl FrozenRows {
+    /// One row of the state machine.
+    pub(crate) fn row(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        let Some(stored) = self.tables[0].get(key)? else { return Ok(None) };
+        Ok(Some(Bytes::copy_from_slice(decode_value(key, stored.value())?)))
     }
 }

@@ -4,6 +4,7 @@ mod golden;
 mod listings;
 mod model;
 mod races;
+mod restores;
 mod routing;
 
 use super::*;
