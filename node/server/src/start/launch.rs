@@ -10,6 +10,7 @@ use super::membership::Membership;
 use super::serving::{Local, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
 use super::stores::Stores;
 use crate::backup::BackupClient;
+use crate::drives::old_copies::{self, MissingVoters};
 use crate::drives::replacement::DriveReplacer;
 use crate::drives::spare_watch::SpareWatch;
 use crate::drives::{DriveTable, MountedDrive, drive_watch, lost_logs};
@@ -62,7 +63,9 @@ impl<'a> Launch<'a> {
         // The first heartbeat must know the free space.
         drive_table.health(&BTreeSet::new());
         tasks.push(task::spawn(drive_watch::run(job("watch-drives"), drive_table.clone(), host.clone(), storage.clone())));
-        tasks.push(placement.heartbeat(pulse(settings.node, drive_table.clone(), host.clone())));
+        let (found, missing) = watch::channel(MissingVoters::new());
+        tasks.push(job("start").spawn_vital(old_copies::compare(settings.node, host.clone(), placement.clone(), found)));
+        tasks.push(placement.heartbeat(pulse(settings.node, drive_table.clone(), host.clone(), missing)));
         tasks.push(placement.watch());
         let follower = Arc::new(MapFollower {
             founding: member.founded.clone(),
@@ -272,11 +275,17 @@ async fn confirm(placement: placement::Client, founded: Bootstrap, mut drives: V
 }
 
 /// What heartbeats say of this node's drives and replicas.
-fn pulse(node: NodeId, drive_table: Arc<DriveTable>, host: Arc<consensus::Host>) -> impl Fn() -> Heartbeat + Send + Sync + 'static {
+fn pulse(
+    node: NodeId,
+    drive_table: Arc<DriveTable>,
+    host: Arc<consensus::Host>,
+    missing: watch::Receiver<MissingVoters>,
+) -> impl Fn() -> Heartbeat + Send + Sync + 'static {
     let incarnation = runtime::entropy::u64();
     move || {
         let drives = drive_table.last_health(&host.failed_drives());
-        let to_be_replaced = host.to_be_replaced(placement::TO_BE_REPLACED_MAX);
+        let mut to_be_replaced = host.to_be_replaced(placement::TO_BE_REPLACED_MAX);
+        to_be_replaced.extend(missing.borrow().iter().take(placement::TO_BE_REPLACED_MAX - to_be_replaced.len()));
         let refounded = host.recovered_groups(placement::REFOUNDED_MAX);
         Heartbeat { node, incarnation, drives, clock_ms: time::wall_ms(), to_be_replaced, refounded }
     }
