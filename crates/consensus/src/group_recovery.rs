@@ -12,7 +12,7 @@
 //! - The new term is beyond any that the old group can reach, so index and term still identify one entry.
 //! - The machine's counters continue beyond any value that the lost replicas handed out ([`StateMachine::after_recovery`]).
 //!
-//! Writes that only the lost replicas held are lost. `keepstone group recover` warns the operator first.
+//! Writes that only the lost replicas held are lost. `keepstone metadata-group recover` warns the operator first.
 
 use crate::StateMachine;
 use crate::log::{FOLDER, Hard, Key, Log, Record, ReplayedReplica, Start, kind_of};

@@ -71,6 +71,19 @@ pub trait StateMachine: Send + Sync + 'static {
     /// from copies of a drive. So advance the counters further, by [`group_recovery::time_ms`].
     fn note_recovery(&self, _rows: &mut RowsMut<'_>, _recovery_number: u64) {}
 
+    /// Turn a copy of a parent's rows into those of its inactive `child`, and return the version at which the child applies commands. `None`
+    /// unless the rows are frozen for that child with this state `hash`; all writes are then dropped.
+    ///
+    /// Each copy has applied the freeze, and perhaps more. The result must depend on the frozen rows alone, not on [`RowsMut::version`].
+    fn convert(&self, _rows: &mut RowsMut<'_>, _child: protocol::GroupId, _hash: u64) -> Option<u32> {
+        None
+    }
+
+    /// Whether these are the rows of a child that was never activated. Only such replicas of an abandoned child are deleted.
+    fn is_inactive(&self, _rows: &RowsMut<'_>) -> bool {
+        false
+    }
+
     /// Answer a query on a snapshot of the rows that is at least as new as the query's arrival.
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8>;
 }

@@ -243,7 +243,7 @@ impl Driver {
     /// Stop the replicas that are behind the [fence](crate::Host::raise_fences) of their group.
     pub(super) fn stop_superseded(&mut self) {
         const REASON: &str = "it is from before a restore of its group, and lacks all writes since. Its files are kept. If the group \
-                              has no quorum, bring back the newer folders raft/, or run `keepstone group restore`";
+                              has no quorum, bring back the newer folders raft/, or run `keepstone metadata-group restore`";
         let fences = self.shared.fences.lock().expect("no holder panics");
         if fences.is_empty() {
             return;
