@@ -2,9 +2,11 @@
 
 mod directory;
 mod exchange;
+mod splitting;
 
 pub(crate) use directory::Directory;
 pub use exchange::GroupView;
+pub use splitting::{LearnerCondition, LearnerReport};
 
 use crate::members::Members;
 use crate::place::{GroupSpec, ReplicaPlace};

@@ -2,7 +2,7 @@
 //! so it cannot show a row that was lost later.
 
 use crate::log::Key;
-use crate::state::{State, catching};
+use crate::state::{Error, State, catching};
 use protocol::{DriveId, GroupId, ReplicaId};
 use runtime::disk::{self, Disk};
 use std::collections::BTreeMap;
@@ -43,6 +43,12 @@ impl States {
     /// Let go of the disk of `drive`.
     pub fn forget(&self, drive: DriveId) {
         self.0.lock().expect("no holder panics").retain(|_, registered| registered.drive != drive);
+    }
+
+    /// What `measure` says of the state of `key`, on a thread of its drive. `None` if it is closed or cannot be read.
+    pub async fn measure(&self, key: Key, measure: fn(&State) -> Result<u64, Error>) -> Option<u64> {
+        let RegisteredState { disk, state, .. } = self.0.lock().expect("no holder panics").get(&key).cloned()?;
+        disk::run(&disk, move || state.upgrade().and_then(|state| catching(|| measure(&state)).ok())).await
     }
 
     /// Read all rows of every replica that runs here: work for idle times.

@@ -1,8 +1,10 @@
 //! The replicas of one node: for each drive a shared log and the replicas that live on it.
 
 mod restoring;
+mod splitting;
 
 use crate::budget::EntryMemory;
+use crate::children::ChildGroup;
 use crate::digest::RowsDigest;
 use crate::driver::Driver;
 use crate::error::Error;
@@ -84,6 +86,19 @@ impl Host {
         fences: BTreeMap<GroupId, u64>,
         machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync + 'static,
     ) -> (Host, Vec<(DriveId, Error)>) {
+        Host::open_with_children(settings, rpc, drives, groups, Vec::new(), fences, machine).await
+    }
+
+    /// [`Host::open_fenced`], with all [children](Host::learn_children) that the drives have noted. Their replicas run, but none is created.
+    pub async fn open_with_children(
+        settings: Settings,
+        rpc: Rpc,
+        drives: Vec<HostDrive>,
+        groups: Vec<GroupSpec>,
+        children: Vec<ChildGroup>,
+        fences: BTreeMap<GroupId, u64>,
+        machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync + 'static,
+    ) -> (Host, Vec<(DriveId, Error)>) {
         let node = rpc.node();
         let founding: BTreeMap<GroupId, GroupSpec> = groups.into_iter().map(|spec| (spec.group, spec)).collect();
         let founded_here = founding.values().flat_map(|spec| &spec.voters).filter(|voter| voter.node == node).count();
@@ -95,6 +110,7 @@ impl Host {
         let host =
             Host { shared, drivers: Mutex::default(), renewing: Default::default(), drive_cache_bytes: cache_bytes / drive_count.max(1) };
         host.raise_fences(fences);
+        host.learn_children(children);
         let (mut opened, mut failed, mut twice) = (Vec::new(), Vec::new(), BTreeSet::new());
         for given in drives {
             let drive = given.drive;
@@ -140,7 +156,8 @@ impl Host {
     /// Give a new log to a drive that [`Host::open`] reported as [`Error::Damaged`]. Its former replicas are then
     /// [to be replaced](Host::to_be_replaced), and it takes new ones. Their state files are deleted, but only if `may_delete_states` agrees.
     ///
-    /// The error says what to wait for: above all, every group needs a quorum without this drive. The call is safe to repeat.
+    /// The error says what to wait for: above all, every group needs a quorum without this drive. The call is safe to repeat. The host
+    /// must know all [children](Host::learn_children) that may have a replica on the drive.
     pub async fn renew_log(
         &self,
         drive: DriveId,
@@ -150,7 +167,7 @@ impl Host {
         if self.has_log(drive) {
             return Ok(());
         }
-        let members = lost_log::fetch_members(&self.client(), self.shared.founding.keys().copied().collect(), drive).await?;
+        let members = lost_log::fetch_members(&self.client(), self.live_groups(), drive).await?;
         let (own, founders, segment_bytes) = (disk.clone(), self.founders_on(drive), self.shared.settings.segment_bytes);
         let may_delete_states = may_delete_states.await;
         let _renewing = self.renewing.lock().await;
@@ -198,9 +215,10 @@ impl Host {
     async fn open_drive(&self, given: HostDrive, founders: BTreeSet<Key>) -> Result<OpenedDrive, Error> {
         let HostDrive { drive, disk, bootstrap } = given;
         let (settings, founding) = (self.shared.settings.clone(), self.shared.founding.clone());
-        let known = founding.keys().map(|group| (*group, (self.shared.machine)(*group).version())).collect();
-        let opening =
-            DriveOpener { disk: disk.clone(), drive, bootstrap, settings, founding, founders, known, cache_bytes: self.drive_cache_bytes };
+        let (children, cache_bytes) = (self.children(), self.drive_cache_bytes);
+        let groups = founding.keys().copied().chain(children.iter().map(|child| child.spec.group));
+        let known = groups.map(|group| (group, (self.shared.machine)(group).version())).collect();
+        let opening = DriveOpener { disk: disk.clone(), drive, bootstrap, settings, founding, founders, children, known, cache_bytes };
         disk::run(&disk, move || opening.open()).await
     }
 
@@ -246,7 +264,8 @@ impl Host {
     pub fn to_be_replaced(&self, max: usize) -> Vec<(GroupId, ReplicaId)> {
         let spent: Vec<_> = {
             let status = self.shared.statuses();
-            let spent = status.iter().filter(|(_, (status, _))| status.to_be_replaced);
+            let spent =
+                status.iter().filter(|(key, (status, _))| status.to_be_replaced && !self.is_of_unfinished_split(**key, status.drive));
             spent.map(|(key, _)| (key.group, key.replica)).collect()
         };
         let gone = |group, replica| self.shared.directory.members(group).is_some_and(|members| members.is_gone(replica));

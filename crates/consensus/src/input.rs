@@ -1,10 +1,11 @@
 //! The messages and requests in the inbox of a drive's driver.
 
 use crate::budget::InboxPermit;
+use crate::children::ChildGroup;
 use crate::log::Key;
 use crate::members::{Change, Members};
 use crate::replica::{Query, Waiter};
-use crate::wire::{FetchRequest, Note, TailRequest};
+use crate::wire::{FetchRequest, LearnerRequest, Note, TailRequest};
 use protocol::{NodeId, ReplicaId};
 use raft::eraftpb::Message;
 use runtime::rpc::Reply;
@@ -48,6 +49,23 @@ pub(crate) enum Input {
     StartStaged {
         key: Key,
         start: crate::log::Start,
+        waiter: Waiter,
+    },
+    /// A parent's leader asks how one of its learners is.
+    Learner {
+        asked: LearnerRequest,
+        waiter: Waiter,
+    },
+    /// Make the parent's learner `replica` a first voter of `child`.
+    Convert {
+        child: ChildGroup,
+        replica: ReplicaId,
+        hash: u64,
+        waiter: Waiter,
+    },
+    /// Begin the first election of a child.
+    Campaign {
+        key: Key,
         waiter: Waiter,
     },
     /// A restore asks what is left of a replica.

@@ -10,6 +10,7 @@ pub mod rows;
 
 mod backend;
 mod budget;
+mod children;
 mod digest;
 mod driver;
 mod error;
@@ -36,7 +37,8 @@ mod switchboard;
 mod wire;
 
 pub use budget::{Budget, EntryMemory};
-pub use client::Client;
+pub use children::{ChildGroup, ChildPhase};
+pub use client::{Client, LearnerCondition, LearnerReport};
 pub use digest::RowsDigest;
 pub use error::Error;
 pub use host::Host;

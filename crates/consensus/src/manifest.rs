@@ -81,8 +81,13 @@ pub(crate) fn settle_prepared(disk: &dyn Disk, stands: impl Fn(Key) -> bool) -> 
 
 /// Durably give a prepared replica its manifest. The log must know it already.
 pub(crate) fn promote(disk: &dyn Disk, key: Key) -> Result<(), disk::Error> {
-    disk.rename(&prepared_name(key), &manifest_name(key))?;
+    promote_unsynced(disk, key)?;
     disk.sync_dir(FOLDER)
+}
+
+/// As [`promote`]. If a power cut undoes it, the next start does it again.
+pub(crate) fn promote_unsynced(disk: &dyn Disk, key: Key) -> Result<(), disk::Error> {
+    disk.rename(&prepared_name(key), &manifest_name(key))
 }
 
 /// Remove all files of a replica that left its group, the manifest first: without it, the rest counts for nothing. The
@@ -148,7 +153,7 @@ impl Manifest {
         disk.sync_dir(FOLDER)
     }
 
-    /// Durably write the future manifest of a recovered group's replica. It counts once the replica is in the log, see [`settle_prepared`].
+    /// Durably write the future manifest of a recovered or converted replica. It counts once the log has that, see [`settle_prepared`].
     pub(crate) fn prepare(&self, disk: &dyn Disk) -> Result<(), disk::Error> {
         self.write_as(disk, &prepared_name(self.key))?;
         disk.sync_dir(FOLDER)

@@ -6,8 +6,8 @@ use crate::log::Key;
 use crate::replica::{Query, Waiter};
 use crate::switchboard::{InputRefusal, Switchboard};
 use crate::wire::{
-    self, Answer, ChangeRequest, CreateRequest, FetchRequest, Frame, MembersRequest, PageRequest, ProofRequest, ProposeRequest,
-    ReadRequest, RemoveRequest, Tail, TailRequest,
+    self, Answer, ChangeRequest, ConvertRequest, CreateRequest, FetchRequest, Frame, LearnerRequest, MembersRequest, PageRequest,
+    ProofRequest, ProposeRequest, ReadRequest, RemoveRequest, Tail, TailRequest,
 };
 use bytes::Bytes;
 use protocol::limits::COMMAND_BYTES_MAX;
@@ -17,8 +17,12 @@ use runtime::rpc::{Reply, Request};
 use runtime::sync::oneshot;
 use runtime::time;
 use std::sync::Arc;
+use std::time::Duration;
 
 const SERVICE: u8 = 2;
+/// How the answer to a first campaign waits for a leader. A client that came earlier would back off for longer than the election takes.
+const ELECTION_LOOKS_MAX: usize = 250;
+const ELECTION_PAUSE: Duration = Duration::from_millis(2);
 
 /// Serve `shared` until its host is gone.
 pub(crate) fn register(shared: &Arc<Switchboard>) {
@@ -111,6 +115,18 @@ async fn serve(shared: Arc<Switchboard>, request: Request) -> Reply {
                 None => answer(Answer::NoReplica, Bytes::new()),
             }
         }
+        wire::LEARNER => {
+            let Ok(asked) = decode::<LearnerRequest>(&request.meta) else { return malformed() };
+            ask_drive(&shared, asked.drive, request.deadline, |waiter| Input::Learner { asked, waiter }).await
+        }
+        wire::CONVERT => match decode(&request.meta) {
+            Ok(asked) => convert(&shared, asked, request.deadline).await,
+            Err(_) => malformed(),
+        },
+        wire::CAMPAIGN => match decode(&request.meta) {
+            Ok(ReadRequest { group, replica }) => campaign(&shared, Key { group, replica }, request.deadline).await,
+            Err(_) => malformed(),
+        },
         export::OPEN => match decode(&request.meta) {
             Ok(ReadRequest { group, replica }) => {
                 match time::timeout_at(request.deadline, reserve_view(&shared, Key { group, replica })).await {
@@ -161,6 +177,37 @@ async fn reserve_view(shared: &Switchboard, key: Key) -> Option<u64> {
     let (waiter, token) = oneshot::channel();
     shared.offer(key, Input::Export { key, waiter }).ok()?;
     token.await.ok()?
+}
+
+/// An empty query first makes the learner apply all that its group has committed: the freeze, and whatever has ended it.
+async fn convert(shared: &Switchboard, asked: ConvertRequest, deadline: time::Instant) -> Reply {
+    let ConvertRequest { group, replica, drive, hash } = asked;
+    let Some(parent) = shared.children.get(group).map(|child| child.parent) else { return answer(Answer::Behind, Bytes::new()) };
+    let (key, (waiter, read)) = (Key { group: parent, replica }, oneshot::channel());
+    match shared.offer(key, Input::Read { key, query: Query { query: Bytes::new(), since: time::now(), waiter } }) {
+        Ok(()) => match time::timeout_at(deadline, read).await {
+            Ok(Ok((Answer::Reply | Answer::NoReplica, _))) => {}
+            Ok(Ok((Answer::Failed, reason))) => return answer(Answer::Failed, reason),
+            _ => return answer(Answer::Behind, Bytes::new()),
+        },
+        // The driver knows whether it was converted before.
+        Err(InputRefusal::NoReplica) => {}
+        Err(InputRefusal::Busy) => return answer(Answer::Busy, Bytes::new()),
+    }
+    let child = shared.children.get(group).expect("a child is never forgotten");
+    ask_drive(shared, drive, deadline, |waiter| Input::Convert { child, replica, hash, waiter }).await
+}
+
+async fn campaign(shared: &Switchboard, key: Key, deadline: time::Instant) -> Reply {
+    let reply = ask(shared, key, deadline, |waiter| Input::Campaign { key, waiter }).await;
+    for _ in 0..ELECTION_LOOKS_MAX {
+        let is_waiting = shared.statuses().get(&key).is_some_and(|(status, _)| status.leader.is_none() && status.trouble.is_none());
+        if !is_waiting || time::now() + ELECTION_PAUSE >= deadline {
+            break;
+        }
+        time::sleep(ELECTION_PAUSE).await;
+    }
+    reply
 }
 
 fn malformed() -> Reply {

@@ -1,8 +1,9 @@
 //! Opening a drive: which of its replicas run, which are left out, and why.
 //!
 //! Always holds: a replica never runs if it lost its vote, has less than it acknowledged, or is on two drives. A replica that left its
-//! group is removed. A missing replica is created only at the first start of its drive.
+//! group is removed. A missing replica is created only at the first start of its drive, and only for a founding group.
 
+use crate::children::ChildGroup;
 use crate::driver::{Driver, Remedy, StoppedReplica};
 use crate::error::Error;
 use crate::input::Input;
@@ -34,7 +35,8 @@ pub(crate) struct DriveOpener {
     pub founding: BTreeMap<GroupId, GroupSpec>,
     /// The replicas that the bootstrap put on this drive.
     pub founders: BTreeSet<Key>,
-    /// Up to which version this program knows the commands of each group.
+    pub children: Vec<ChildGroup>,
+    /// Up to which version this program knows the commands of each group, founding or child.
     pub known: BTreeMap<GroupId, u32>,
 }
 
@@ -81,6 +83,7 @@ impl DriveOpener {
         let (mut log, mut recovered) = Log::open(self.disk.clone(), self.drive, self.settings.segment_bytes, create, &keys)?;
         let reserve = Reserve::open(self.disk, self.settings.segment_bytes)?;
         self.disk = ReservedDisk::for_states(reserve.clone());
+        self.undo_conversions(&mut log, &mut recovered)?;
         keys.extend(manifest::settle_prepared(self.disk.as_ref(), |key| stands(&recovered, key))?);
         let mut replicas = Vec::new();
         let mut stopped = Vec::new();
@@ -103,7 +106,7 @@ impl DriveOpener {
             let one = recovered.remove(&key).unwrap_or_default();
             match self.open_replica(key, one, &mut resets) {
                 ReplicaOutcome::Runs(replica) => replicas.push(*replica),
-                ReplicaOutcome::LeftOut(left) => stopped.push((key, self.founding.contains_key(&key.group), *left)),
+                ReplicaOutcome::LeftOut(left) => stopped.push((key, self.known.contains_key(&key.group), *left)),
                 ReplicaOutcome::DriveFails(error) => return Err(error),
             }
         }
@@ -114,26 +117,53 @@ impl DriveOpener {
             let voted = one.hard.is_some();
             let left =
                 LeftOutReplica::new(damaged_log_of(one), voted, "it is missing from a drive that had it: it has to be replaced".to_owned());
-            stopped.push((key, self.founding.contains_key(&key.group), LeftOutReplica { to_be_replaced: true, ..left }));
+            stopped.push((key, self.known.contains_key(&key.group), LeftOutReplica { to_be_replaced: true, ..left }));
         }
         let held = log.write_what_fits(resets)?;
         blocking_waypoint("consensus-drive-opened");
         Ok(OpenedDrive { log, reserve, held, replicas, stopped, gone })
     }
 
+    /// Record that both replicas of an interrupted conversion have left. Its mark is a state of a child's first voter that the log does
+    /// not know: that was the learner's file.
+    fn undo_conversions(&self, log: &mut Log, recovered: &mut BTreeMap<Key, ReplayedReplica>) -> Result<(), Error> {
+        let mut unknown = Vec::new();
+        for child in &self.children {
+            let here = child.spec.voters.iter().filter(|voter| voter.drive == self.drive).map(|voter| child.keys(voter));
+            unknown.extend(here.filter(|[_, voter]| !recovered.contains_key(voter)));
+        }
+        if unknown.is_empty() {
+            return Ok(());
+        }
+        let files: BTreeSet<String> = self.disk.list(FOLDER)?.iter().map(|entry| format!("{FOLDER}/{}", entry.name)).collect();
+        for keys in unknown.into_iter().filter(|[_, voter]| files.contains(&state_name(*voter, 1))) {
+            runtime::probe!("consensus-conversion-undone");
+            let start_of = |key: Key| recovered.get(&key).map_or_else(Start::default, |one| one.start);
+            let records = keys.map(|key| Record { key, start: Some(start_of(key)), reset: true, removed: true, ..Record::default() });
+            match log.write(&records) {
+                // The learner then counts as damaged until its group removes it.
+                Err(error) if error.is_full() => continue,
+                written => written?,
+            }
+            keys.into_iter().for_each(|key| recovered.entry(key).or_default().removed = true);
+        }
+        Ok(())
+    }
+
     /// Open one replica. Records that must be written before it runs are added to `resets`.
     fn open_replica(&self, key: Key, recovered: ReplayedReplica, resets: &mut Vec<Record>) -> ReplicaOutcome {
         let (voted, damaged) = (recovered.hard.is_some(), recovered.damaged);
         // A first start may have ended between the manifest and the first vote.
-        let fresh = self.bootstrap == Bootstrap::First && recovered.start.index == 0 && recovered.last() == 0;
+        let spec = self.founding.get(&key.group);
+        let fresh = self.bootstrap == Bootstrap::First && spec.is_some() && recovered.start.index == 0 && recovered.last() == 0;
         let mut log = damaged_log_of(recovered);
         let out = |log: DamagedLog, to_be_replaced: bool, members: Option<Members>, reason: String| {
             let left = LeftOutReplica { to_be_replaced, damaged, members, ..LeftOutReplica::new(log, voted || fresh, reason) };
             ReplicaOutcome::LeftOut(Box::new(left))
         };
-        let Some(spec) = self.founding.get(&key.group) else {
+        if !self.known.contains_key(&key.group) {
             return out(log, true, None, "no group names this replica".to_owned());
-        };
+        }
         let manifest = match Manifest::read(self.disk.as_ref(), self.drive, key) {
             Ok(manifest) => manifest,
             Err(Error::Disk(error)) => return ReplicaOutcome::DriveFails(error.into()),
@@ -155,7 +185,7 @@ impl DriveOpener {
                 }
                 self.open_state(manifest)
             }
-            None if fresh => match self.create_founder(key, spec) {
+            None if fresh => match self.create_founder(key, spec.expect("only a founding group's replica is fresh")) {
                 Ok(state) => Ok(state),
                 Err(error) => return ReplicaOutcome::DriveFails(error),
             },

@@ -78,6 +78,21 @@ pub(crate) struct NextCheckpoint {
     pub wanted: bool,
 }
 
+/// What a split does to a replica as soon as no job works on its state.
+pub(crate) enum Ending {
+    Conversion(Conversion),
+    /// Its group is an abandoned child.
+    Abandonment,
+}
+
+/// A request to make a learner a first voter among `members`.
+pub(crate) struct Conversion {
+    pub members: Members,
+    /// The parent's state hash at its freeze.
+    pub hash: u64,
+    pub waiter: Waiter,
+}
+
 pub(crate) struct Replica {
     pub key: Key,
     /// As applied here, or as the snapshot has it that Raft took last.
@@ -115,6 +130,7 @@ pub(crate) struct Replica {
     /// When it was healed, and the backoff of that healing.
     pub healed_at: Option<(Instant, Backoff)>,
     pub offers: SnapshotOffers,
+    pub ending: Option<Ending>,
 }
 
 /// The parts that a replica is opened from.
@@ -179,6 +195,7 @@ impl Replica {
             healed: None,
             healed_at: None,
             offers: SnapshotOffers::default(),
+            ending: None,
         })
     }
 

@@ -8,10 +8,12 @@
 
 mod barrier;
 mod compaction;
+mod conversion;
 mod database;
 mod error;
 mod staging;
 
+pub(crate) use conversion::CHILD_START;
 pub(crate) use error::{Error, catching};
 
 use crate::StateMachine;

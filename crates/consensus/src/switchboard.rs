@@ -4,6 +4,7 @@
 
 use crate::StateMachine;
 use crate::budget::{Budget, Inbox, InboxPermit};
+use crate::children::Children;
 use crate::client::Directory;
 use crate::digest::States;
 use crate::export::views::Views;
@@ -40,6 +41,7 @@ pub(crate) struct Switchboard {
     pub node: NodeId,
     /// The groups as they were bootstrapped.
     pub founding: BTreeMap<GroupId, GroupSpec>,
+    pub children: Children,
     pub settings: Settings,
     /// The page cache of all replicas.
     cache_bytes: usize,
@@ -78,6 +80,7 @@ impl Switchboard {
             rpc,
             directory: Arc::new(Directory::of(founding.values())),
             founding,
+            children: Children::default(),
             budget: Budget::new(settings.entries_bytes),
             settings,
             cache_bytes,
@@ -91,6 +94,11 @@ impl Switchboard {
             failed: Mutex::default(),
             states: States::default(),
         }
+    }
+
+    /// The first voters of a founding group, or of a known child.
+    pub(crate) fn spec(&self, group: GroupId) -> Option<GroupSpec> {
+        self.founding.get(&group).cloned().or_else(|| self.children.get(group).map(|child| child.spec))
     }
 
     /// The settings for a state that is opened now. The node may have got more replicas since its start; open states keep their caches.

@@ -3,6 +3,7 @@
 //! Raft's messages are converted to our own types: no protobuf is parsed from the network. Impossible messages (local kinds, unknown kinds
 //! of entries, gaps) are refused here, before Raft sees them.
 
+use crate::children::ChildPhase;
 use crate::log::{Key, Run, kind_of, type_of};
 use crate::members::{Change, Members};
 use bytes::Bytes;
@@ -31,6 +32,12 @@ pub(crate) const REMOVE: Method = Method(0x0208);
 pub(crate) const SNAPSHOT_TAIL: Method = Method(0x0209);
 /// The count and hash of a snapshot's rows.
 pub(crate) const SNAPSHOT_PROOF: Method = Method(0x020a);
+/// How a learner of a split is.
+pub(crate) const LEARNER: Method = Method(0x020b);
+/// Make a parent's learner a first voter of its child.
+pub(crate) const CONVERT: Method = Method(0x020c);
+/// Let a child's first voter, named by a [`ReadRequest`], stand for the first election.
+pub(crate) const CAMPAIGN: Method = Method(0x020d);
 
 /// What a replica has of entries that another one of its group lost.
 pub(crate) const FETCH: Method = Method(0x0220);
@@ -239,6 +246,41 @@ pub(crate) struct RemoveRequest {
     /// Where its group has it.
     pub drive: DriveId,
     pub members: Members,
+}
+
+/// Answered with a [`LearnerReply`] in the body.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LearnerRequest {
+    pub parent: GroupId,
+    pub child: GroupId,
+    pub replica: ReplicaId,
+    pub drive: DriveId,
+    /// It is to begin a checkpoint.
+    pub checkpoint: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LearnerReply {
+    pub progress: LearnerProgress,
+    /// The child's phase on the learner's drive.
+    pub admitted: Option<ChildPhase>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum LearnerProgress {
+    Running { applied: u64, durable: u64, silence_ms: u64 },
+    Missing,
+    Stopped(String),
+    Converted,
+}
+
+/// Convert the learner `replica` into that voter of the child `group`, if its rows show a freeze with `hash`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ConvertRequest {
+    pub group: GroupId,
+    pub replica: ReplicaId,
+    pub drive: DriveId,
+    pub hash: u64,
 }
 
 /// The answer to a proposal or a query; what the state machine said is in the body.
@@ -570,6 +612,15 @@ mod tests {
         let mut local = eraftpb::Message::default();
         local.set_msg_type(MessageType::MsgHup);
         assert!(Message::from_raft(GroupId(3), local, &mut Vec::new()).is_none());
+    }
+
+    #[test]
+    fn golden_bytes_of_a_split() {
+        let (parent, child, replica, drive) = (GroupId(1), GroupId(5), ReplicaId(6), DriveId(7));
+        assert_eq!(wire::encode(&LearnerRequest { parent, child, replica, drive, checkpoint: true }), [1, 1, 5, 6, 7, 1]);
+        let progress = LearnerProgress::Running { applied: 9, durable: 8, silence_ms: 100 };
+        assert_eq!(wire::encode(&LearnerReply { progress, admitted: Some(ChildPhase::Forking) }), [1, 0, 9, 8, 100, 1, 1]);
+        assert_eq!(wire::encode(&ConvertRequest { group: child, replica, drive, hash: 300 }), [1, 5, 6, 7, 0xac, 2]);
     }
 
     #[test]

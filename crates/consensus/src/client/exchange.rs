@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Pause before a step that cannot be taken yet is asked for again.
-const STEP_PAUSE: Duration = Duration::from_millis(200);
+pub(super) const STEP_PAUSE: Duration = Duration::from_millis(200);
 /// The longest that one replica is waited for to commit and apply a change, or to be created.
 const STEP: Duration = Duration::from_secs(3);
 
@@ -139,7 +139,7 @@ impl Client {
         self.tell_node(group, place, wire::REMOVE, meta, deadline).await
     }
 
-    async fn tell_node(
+    pub(super) async fn tell_node(
         &self,
         group: GroupId,
         place: ReplicaPlace,

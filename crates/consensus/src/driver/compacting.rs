@@ -68,7 +68,11 @@ impl Driver {
             return;
         }
         self.dirty.extend(self.replicas.values().filter(|replica| replica.compaction.due.is_some()).map(|replica| replica.key));
-        let Some(replica) = self.replicas.values_mut().min_by_key(|replica| replica.compaction.look_at) else { return };
+        // A conversion would have to wait for it, while the parent takes no writes.
+        let (children, drive) = (&self.shared.children, self.drive);
+        let is_awaited = |replica: &Replica| replica.members.is_learner(replica.key.replica) && children.awaits(replica.key, drive);
+        let others = self.replicas.values_mut().filter(|replica| !is_awaited(replica));
+        let Some(replica) = others.min_by_key(|replica| replica.compaction.look_at) else { return };
         if *replica.compaction.look_at.get_or_insert(now + LOOK_EVERY) > now {
             return;
         }

@@ -61,6 +61,18 @@ impl Driver {
                 self.begin(key, start, waiter);
                 0
             }
+            Input::Learner { asked, waiter } => {
+                self.report_learner(&asked, waiter);
+                0
+            }
+            Input::Convert { child, replica, hash, waiter } => {
+                self.convert(&child, replica, hash, waiter);
+                0
+            }
+            Input::Campaign { key, waiter } => {
+                self.campaign(key, waiter);
+                0
+            }
             Input::Remains { key, waiter } => {
                 let _ = waiter.send(self.remains(key));
                 0
@@ -277,7 +289,9 @@ impl Driver {
         }
         if self.ticks.is_multiple_of(OUTSIDE_TICKS) {
             self.ask_whether_gone();
+            self.remove_former_learners();
         }
+        self.end_abandoned();
         self.heal();
         if self.ticks.is_multiple_of(10) {
             self.shared.offers.expire(self.shared.settings.snapshot_idle);

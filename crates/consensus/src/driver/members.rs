@@ -9,6 +9,7 @@
 use super::stopped::Remedy;
 use super::upkeep::StopCause;
 use super::{Driver, FinishedJob, StoppedReplica};
+use crate::children::ChildPhase;
 use crate::log::{FOLDER, Hard, Key, Record, Start};
 use crate::manifest::{self, Manifest, state_name};
 use crate::members::{Change, Members};
@@ -23,21 +24,24 @@ use bytes::Bytes;
 use protocol::{NodeId, ReplicaId};
 use runtime::disk;
 use runtime::probe::waypoint;
+use runtime::sync::oneshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The replicas that are coming to the drive, are leaving it, or have left.
 pub(super) struct Turnover {
     /// Replicas that lived on this drive and left their groups.
-    gone: BTreeSet<Key>,
-    coming: BTreeMap<Key, ComingReplica>,
+    pub(super) gone: BTreeSet<Key>,
+    /// First voters of children whose states are being converted.
+    pub(super) converting: BTreeSet<Key>,
+    pub(super) coming: BTreeMap<Key, ComingReplica>,
     leaving: Vec<LeavingReplica>,
     aside: Vec<SetAsideReplica>,
 }
 
 impl Turnover {
     pub(super) fn new(gone: BTreeSet<Key>) -> Turnover {
-        Turnover { gone, coming: BTreeMap::new(), leaving: Vec::new(), aside: Vec::new() }
+        Turnover { gone, converting: BTreeSet::new(), coming: BTreeMap::new(), leaving: Vec::new(), aside: Vec::new() }
     }
 }
 
@@ -58,13 +62,15 @@ struct SetAsideReplica {
 }
 
 /// A replica that is being made.
-struct ComingReplica {
+pub(super) struct ComingReplica {
     /// The batch with its first record.
     batch: u64,
     waiter: Waiter,
     begun: bool,
-    /// Where its log begins: after entry 0, unless a restore has staged its state.
+    /// Where its log begins: after entry 0, unless a restore or a conversion has staged its state.
     start: Start,
+    /// The state that a conversion has left open.
+    pub(super) converted: Option<State>,
 }
 
 /// What a configuration proves to a replica that is not in it.
@@ -81,11 +87,11 @@ fn first_hard(start: Start) -> Hard {
     Hard { term: start.term, vote: 0, commit: start.index }
 }
 
-fn done(waiter: Waiter) {
+pub(super) fn done(waiter: Waiter) {
     let _ = waiter.send((Answer::Reply, Bytes::new()));
 }
 
-fn failed(waiter: Waiter, why: &str) {
+pub(super) fn failed(waiter: Waiter, why: &str) {
     let _ = waiter.send((Answer::Failed, Bytes::copy_from_slice(why.as_bytes())));
 }
 
@@ -117,10 +123,18 @@ impl Driver {
         if self.stopped.contains_key(&key) {
             return failed(waiter, "it is there, and does not run");
         }
-        let Some(spec) = self.shared.founding.get(&key.group) else { return failed(waiter, "there is no such group") };
-        if key.replica <= Members::founding(spec).last {
-            // It may have voted, here or elsewhere, and what was lost of that must not be forgotten.
+        let Some(spec) = self.shared.spec(key.group) else { return failed(waiter, "there is no such group") };
+        if key.replica <= Members::founding(&spec).last {
+            // It may have voted, here or elsewhere, and what was lost of that must not be forgotten. A child's would also lack its rows.
             return failed(waiter, "it is one of its group's first voters, and is never created again");
+        }
+        match self.shared.children.phase(key.group) {
+            Some(ChildPhase::Abandoned) => return failed(waiter, "its group was abandoned"),
+            Some(_) if self.shared.children.admitted(key.group, self.drive).is_none() => {
+                let _ = waiter.send((Answer::Behind, Bytes::new()));
+                return;
+            }
+            _ => {}
         }
         if let Some(members) = self.shared.directory.members(key.group) {
             let here = |place: &ReplicaPlace| place.node == self.shared.node && place.drive == self.drive;
@@ -140,13 +154,16 @@ impl Driver {
             let _ = waiter.send((Answer::Busy, Bytes::new()));
             return;
         }
+        if self.shared.spec(key.group).is_none() {
+            return failed(waiter, "there is no such group");
+        }
         if let Err(other) = self.shared.claim(key, self.drive) {
             return failed(waiter, &format!("it is, or was, on drive {other} of this node"));
         }
         let record = self.batch.record_of(key);
         (record.hard, record.start) = (Some(first_hard(start)), Some(start));
         self.batch.urgent = true;
-        self.turnover.coming.insert(key, ComingReplica { batch: self.batch.number, waiter, begun: false, start });
+        self.turnover.coming.insert(key, ComingReplica { batch: self.batch.number, waiter, begun: false, start, converted: None });
     }
 
     /// What a restore can copy of the replica; `None` if it must never run again.
@@ -164,7 +181,10 @@ impl Driver {
     /// The replica's first record is durable: create its state and manifest.
     fn make(&mut self, key: Key) {
         let (disk, drive) = (self.disk.clone(), self.drive);
-        let members = Members::founding(&self.shared.founding[&key.group]);
+        if let Some(state) = self.turnover.coming.get_mut(&key).and_then(|coming| coming.converted.take()) {
+            return self.make_converted(key, state);
+        }
+        let members = Members::founding(&self.shared.spec(key.group).expect("it was known when the replica was begun"));
         let Settings { cache_bytes, mark_interval, .. } = self.shared.state_settings();
         let is_staged = self.turnover.coming[&key].start.index > 0;
         self.jobs.push(Box::pin(async move {
@@ -184,6 +204,25 @@ impl Driver {
             let result = disk::run(&run, move || catching(make)).await;
             waypoint("consensus-replica-made").await;
             FinishedJob::Created { key, result }
+        }));
+    }
+
+    /// Give a converted replica its manifest. Its parent takes no writes meanwhile, so it does not wait for the sync.
+    fn make_converted(&mut self, key: Key, state: State) {
+        let (disk, (renamed, is_renamed)) = (self.disk.clone(), oneshot::channel::<()>());
+        self.jobs.push(Box::pin(async move {
+            waypoint("consensus-replica-standing").await;
+            let promoted = disk::run(&disk.clone(), move || manifest::promote_unsynced(disk.as_ref(), key)).await;
+            let _ = renamed.send(());
+            waypoint("consensus-replica-made").await;
+            FinishedJob::Created { key, result: promoted.map(|()| state).map_err(Error::from) }
+        }));
+        let disk = self.disk.clone();
+        self.jobs.push(Box::pin(async move {
+            let _ = is_renamed.await;
+            // A failed sync closes the drive.
+            let _ = disk::run(&disk.clone(), move || disk.sync_dir(FOLDER)).await;
+            FinishedJob::Removed
         }));
     }
 
@@ -229,7 +268,7 @@ impl Driver {
     fn believes_gone(&self, key: Key, members: &Members) -> Departure {
         let running = self.replicas.get(&key).map(|replica| replica.members.clone());
         let stopped = || self.stopped.get(&key).and_then(StoppedReplica::members);
-        let founded = || self.shared.founding.get(&key.group).map(Members::founding);
+        let founded = || self.shared.spec(key.group).as_ref().map(Members::founding);
         // If its configuration is unreadable, assume the bootstrap one: the replica may hold the last copy of data from before a recovery.
         match running.or_else(stopped).or_else(founded) {
             Some(own) if !members.proves_gone(key.replica, &own) => Departure::Unproved,
@@ -261,7 +300,7 @@ impl Driver {
     }
 
     /// Whether the replica runs and has nothing yet.
-    fn is_blank(&self, key: Key) -> bool {
+    pub(super) fn is_blank(&self, key: Key) -> bool {
         let blank = |replica: &Replica| replica.applied == 0 && replica.raw.raft.raft_log.last_index() == 0;
         self.replicas.get(&key).is_some_and(blank)
     }
@@ -311,6 +350,11 @@ impl Driver {
         };
         runtime::probe!("consensus-replica-removed");
         tracing::info!(replica = %key, drive = self.disk.label(), "a replica left its group and is removed");
+        self.record_departure(key, start, state, waiter);
+    }
+
+    /// Let the next batch say that a replica has left. It does not run any more, and its log began at `start`.
+    pub(super) fn record_departure(&mut self, key: Key, start: Start, state: Option<Arc<State>>, waiter: Option<Waiter>) {
         self.batch.forward.retain(|record| record.key != key);
         self.held.forget(key);
         self.shared.offers.forget(key);

@@ -15,10 +15,12 @@
 
 mod batch;
 mod compacting;
+mod conversion;
 mod healing;
 mod install;
 mod intake;
 mod invariants;
+mod leftovers;
 mod members;
 mod offering;
 mod order;
@@ -68,6 +70,8 @@ enum FinishedJob {
     Queried { key: Key, result: Result<(), Error> },
     Healing { key: Key, step: HealingStep },
     Created { key: Key, result: Result<State, Error> },
+    Converted(Box<conversion::ConvertedState>),
+    Examined(leftovers::ExaminedReplica),
     Removed,
 }
 
@@ -259,6 +263,8 @@ impl Driver {
             }
             FinishedJob::Healing { key, step } => self.healing(key, step),
             FinishedJob::Created { key, result } => self.created(key, result),
+            FinishedJob::Converted(converted) => self.converted(*converted),
+            FinishedJob::Examined(examined) => self.examined(examined),
             FinishedJob::Removed => {}
         }
     }

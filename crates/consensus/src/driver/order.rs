@@ -4,7 +4,7 @@ use super::{Driver, FinishedJob, offering};
 use crate::log::{Hard, Key, Start};
 use crate::manifest::{Manifest, state_name};
 use crate::members::Change;
-use crate::replica::{Backlog, PendingReady, Query, SnapshotSwitch};
+use crate::replica::{Backlog, Ending, PendingReady, Query, SnapshotSwitch};
 use crate::state::{AppliedEntries, Error, State, catching};
 use crate::wire::{Answer, SnapshotOffer};
 use bytes::Bytes;
@@ -153,6 +153,12 @@ impl Driver {
     pub(super) fn start_jobs(&mut self, key: Key) {
         if self.replicas.get(&key).is_some_and(|replica| replica.compaction.is_running) {
             return;
+        }
+        let free = self.replicas.get_mut(&key).filter(|replica| !replica.job && replica.incoming.switching.is_none());
+        match free.and_then(|replica| replica.ending.take()) {
+            Some(Ending::Conversion(conversion)) => return self.start_conversion(key, conversion),
+            Some(Ending::Abandonment) => return self.start_examination(key),
+            None => {}
         }
         // These two only read the state, so they run beside any other job.
         self.start_queries(key);
