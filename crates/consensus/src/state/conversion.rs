@@ -57,3 +57,106 @@ impl State {
         Ok(is_inactive)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::tests::MemoryDisk;
+    use crate::members::Change;
+    use crate::wire::SessionStamp;
+    use crate::{GroupSpec, ReplicaPlace, Rows};
+    use protocol::{DriveId, GroupId, NodeId, ReplicaId};
+    use raft::eraftpb::EntryType;
+    use runtime::disk::Disk;
+    use std::sync::Arc;
+
+    const VOTER: Key = Key { group: GroupId(2), replica: ReplicaId(1) };
+    const NAME: &str = "raft/state";
+
+    /// Its first command freezes it at version 1. The command `activate` activates a child. Each reply is its command.
+    struct Machine;
+
+    impl StateMachine for Machine {
+        fn version(&self) -> u32 {
+            2
+        }
+
+        fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
+            if rows.get(b"phase").is_none() || command == b"activate" {
+                rows.put(b"phase", command);
+            }
+            command.to_vec()
+        }
+
+        fn after_recovery(&self, _: &mut RowsMut<'_>) {}
+
+        fn convert(&self, rows: &mut RowsMut<'_>, _: GroupId, hash: u64) -> Option<u32> {
+            rows.put(b"phase", b"inactive");
+            (hash == 7).then_some(1)
+        }
+
+        fn is_inactive(&self, rows: &RowsMut<'_>) -> bool {
+            rows.get(b"phase").is_some_and(|phase| phase == "inactive")
+        }
+
+        fn query(&self, _: &Rows<'_>, _: &[u8]) -> Vec<u8> {
+            Vec::new()
+        }
+    }
+
+    fn members(group: u64) -> Members {
+        let place = ReplicaPlace { replica: VOTER.replica, node: NodeId(1), drive: DriveId(1) };
+        Members::founding(&GroupSpec { group: GroupId(group), voters: vec![place] })
+    }
+
+    fn command(index: u64, counter: u64, command: &[u8]) -> Entry {
+        let session = SessionStamp { writer: 1, counter, lowest_unfinished: 1 };
+        Entry { index, term: 3, data: wire::encode_command(Some(session), command).into(), ..Entry::default() }
+    }
+
+    fn frozen() -> (Arc<dyn Disk>, State) {
+        let (disk, key): (Arc<dyn Disk>, _) = (Arc::new(MemoryDisk::default()), Key { group: GroupId(1), ..VOTER });
+        let meta = Meta { key, applied: 0, term: 0, members: members(1), state_hash: 0, marks: Vec::new() };
+        let state = State::create(&disk, NAME, 1 << 20, 1, meta).unwrap();
+        state.apply(&Machine, &[command(1, 1, b"freeze")]).unwrap();
+        (disk, state)
+    }
+
+    fn contents(state: &State) -> (Meta, (u64, u64)) {
+        (state.meta(), state.freeze().unwrap().digest().unwrap())
+    }
+
+    #[test]
+    fn learners_become_equal_voters_whatever_they_have_applied_since_the_freeze() {
+        let ((_, early), (disk, late)) = (frozen(), frozen());
+        let raise =
+            Entry { index: 2, entry_type: EntryType::EntryConfChangeV2, data: Change::Raise(2).encode().into(), ..Entry::default() };
+        late.apply(&Machine, &[raise, command(3, 2, b"refused")]).unwrap();
+        assert!([&early, &late].iter().all(|state| state.convert(&Machine, VOTER, members(2), 7).unwrap()));
+        drop(late);
+        let late = State::open(&disk, NAME, 1 << 20, 1, VOTER, 2).unwrap();
+        assert_eq!(contents(&early), contents(&late));
+        let Meta { applied, term, members, .. } = late.meta();
+        assert_eq!((applied, term, members.machine), (1, 1, 1));
+    }
+
+    #[test]
+    fn a_child_does_not_answer_with_its_parents_reply() {
+        let (_, state) = frozen();
+        assert!(state.convert(&Machine, VOTER, members(2), 7).unwrap());
+        assert_eq!(state.apply(&Machine, &[command(2, 1, b"new")]).unwrap().answers[0].3, "new");
+    }
+
+    #[test]
+    fn a_refused_conversion_and_a_look_at_entries_change_nothing() {
+        let (_, state) = frozen();
+        let before = contents(&state);
+        assert!(!state.convert(&Machine, VOTER, members(2), 8).unwrap());
+        assert_eq!(contents(&state), before);
+        assert!(state.convert(&Machine, VOTER, members(2), 7).unwrap());
+        let before = contents(&state);
+        assert!(state.stays_inactive(&Machine, &[command(2, 1, b"refused")]).unwrap());
+        assert!(!state.stays_inactive(&Machine, &[command(2, 1, b"activate")]).unwrap());
+        assert_eq!(contents(&state), before);
+    }
+}

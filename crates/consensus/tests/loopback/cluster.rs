@@ -3,7 +3,7 @@
 use crate::machine::{Lists, numbers};
 use bytes::Bytes;
 use consensus::client::Session;
-use consensus::{Bootstrap, Client, GroupSpec, Host, HostDrive, ReplicaPlace, Settings, StateMachine};
+use consensus::{Bootstrap, ChildGroup, Client, GroupSpec, Host, HostDrive, ReplicaPlace, Settings, StateMachine};
 use protocol::{ClusterId, CommandId, DriveId, GroupId, NodeId, ReplicaId, WriterId};
 use runtime::disk::Disk;
 use runtime::rpc::{Rpc, Secret};
@@ -25,6 +25,8 @@ pub struct Cluster {
     pub folders: Vec<tempfile::TempDir>,
     pub nodes: BTreeMap<u64, Node>,
     pub groups: Vec<GroupSpec>,
+    /// What the drives have noted.
+    pub children: Vec<ChildGroup>,
     pub settings: Settings,
     /// The machine of each node's replicas.
     machine: fn(u64) -> Arc<dyn StateMachine>,
@@ -42,7 +44,7 @@ impl Cluster {
     /// With so many folders, and no node that runs.
     pub fn closed(nodes: u64, groups: Vec<GroupSpec>, settings: Settings) -> Cluster {
         let folders = (0..nodes).map(|_| tempfile::tempdir().unwrap()).collect();
-        Cluster { folders, nodes: BTreeMap::new(), groups, settings, machine: |_| Arc::new(Lists) }
+        Cluster { folders, nodes: BTreeMap::new(), groups, children: Vec::new(), settings, machine: |_| Arc::new(Lists) }
     }
 
     pub async fn start(nodes: u64, groups: u64, settings: Settings) -> Cluster {
@@ -82,7 +84,8 @@ impl Cluster {
         let drives = vec![HostDrive { drive: DriveId(node), disk: fitted(disk), bootstrap }];
         let machine = self.machine;
         let machine = move |_| machine(node);
-        let (host, failed) = Host::open_with(self.settings.clone(), rpc.clone(), drives, self.groups.clone(), machine).await;
+        let (settings, groups, children) = (self.settings.clone(), self.groups.clone(), self.children.clone());
+        let (host, failed) = Host::open_with_children(settings, rpc.clone(), drives, groups, children, BTreeMap::new(), machine).await;
         assert!(failed.is_empty(), "{failed:?}");
         self.nodes.insert(node, Node { rpc, _listening: listening, host });
     }

@@ -2,6 +2,7 @@
 #![cfg(not(madsim))]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod children;
 mod cluster;
 mod exchange;
 mod forward;

@@ -1,5 +1,7 @@
 //! A state machine for tests: named lists of numbers that are appended to.
 
+pub mod forks;
+
 use bytes::Bytes;
 use consensus::{Rows, RowsMut, StateMachine};
 

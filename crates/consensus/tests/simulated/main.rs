@@ -8,6 +8,8 @@ mod batched_reads;
 #[cfg(madsim)]
 mod catching_up;
 #[cfg(madsim)]
+mod conversion;
+#[cfg(madsim)]
 mod crowded;
 #[cfg(madsim)]
 mod every_boundary;
@@ -22,9 +24,10 @@ mod machine;
 mod world;
 
 #[cfg(madsim)]
-const SCENARIOS: [(&str, fn()); 6] = [
+const SCENARIOS: [(&str, fn()); 7] = [
     ("batched_reads", batched_reads::main),
     ("catching_up", catching_up::main),
+    ("conversion", conversion::main),
     ("crowded", crowded::main),
     ("every_boundary", every_boundary::main),
     ("faults", faults::main),
