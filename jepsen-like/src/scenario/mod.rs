@@ -110,6 +110,11 @@ impl Scenario {
         std::iter::once(self.cluster.scheme).chain(self.changes.iter().filter_map(set))
     }
 
+    /// Whether it attacks I14. The simulator then lets partitions split at some KiB.
+    pub fn has_splits(&self) -> bool {
+        self.invariants.iter().any(|invariant| invariant == "I14")
+    }
+
     /// When the last workload ends.
     pub fn until(&self) -> Duration {
         self.workloads.iter().map(|workload| workload.until).max().unwrap_or_default()
@@ -160,8 +165,8 @@ impl File {
     fn unsound(&self) -> Option<(usize, String)> {
         for invariant in &self.invariants {
             let number = invariant.get_ref().strip_prefix('I').and_then(|number| number.parse::<u32>().ok());
-            if !number.is_some_and(|number| (1..=13).contains(&number)) {
-                return Some((invariant.span().start, format!("there is no invariant {}: I1 to I13", invariant.get_ref())));
+            if !number.is_some_and(|number| (1..=14).contains(&number)) {
+                return Some((invariant.span().start, format!("there is no invariant {}: I1 to I14", invariant.get_ref())));
             }
         }
         if self.runs_on.get_ref().is_empty() {

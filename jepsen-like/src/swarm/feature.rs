@@ -37,6 +37,7 @@ pub const FEATURES: &[(&str, Test)] = &[
     ("failover", |scenario| scenario.chores.failover_every.is_some()),
     ("replication", |scenario| scenario.chores.replicate),
     ("older release", |scenario| scenario.chores.upgrade.is_some()),
+    ("splits", Scenario::has_splits),
     ("join", |scenario| changes(scenario, |kind| matches!(kind, ChangeKind::Join { .. }))),
     ("add", |scenario| changes(scenario, |kind| matches!(kind, ChangeKind::AddDrive { .. }))),
     ("drain", |scenario| changes(scenario, |kind| matches!(kind, ChangeKind::Drain { .. }))),

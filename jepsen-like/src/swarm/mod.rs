@@ -40,6 +40,7 @@ struct Mix {
     layout: Layout,
     changes: Changes,
     settings: Settings,
+    has_splits: bool,
 }
 
 /// The text of the scenario that `seed` draws. Run it under the same seed.
@@ -49,6 +50,15 @@ pub fn scenario(seed: u64) -> String {
 
 /// The same with only the faults and features that `world` has.
 pub fn scenario_on(world: RunsOn, seed: u64) -> String {
+    draw(world, false, seed)
+}
+
+/// The mix of [`scenario`], in which partitions split too. Only its strikes at waypoints differ.
+pub fn scenario_with_splits(seed: u64) -> String {
+    draw(RunsOn::Sim, true, seed)
+}
+
+fn draw(world: RunsOn, has_splits: bool, seed: u64) -> String {
     let stream = |purpose: &str| stream_for(seed, &format!("swarm {purpose}"), 0, 0);
     let (seconds, runs_on): (&[u64], _) = if world == RunsOn::Sim { (&SECONDS, "sim") } else { (&SECONDS_ON_PROCESSES, "processes") };
     let seconds = one(&mut stream("seconds"), seconds);
@@ -58,11 +68,12 @@ pub fn scenario_on(world: RunsOn, seed: u64) -> String {
         RunsOn::Sim => Settings::draw(&layout, &changes, seconds, &mut stream("settings")),
         RunsOn::Processes => Settings::plain(&mut stream("settings")),
     };
-    let mix = Mix { world, seconds, layout, changes, settings };
+    let mix = Mix { world, seconds, layout, changes, settings, has_splits };
     let kinds = nemeses::kinds(&mix, &mut stream("kinds"));
     let head = format!(
         "# Claim: nothing acknowledged is lost, and every answer is right, in the mix that seed {seed} of the swarm draws.\n\
-         invariants = [\"I1\", \"I2\", \"I3\", \"I4\", \"I7\"]\nruns_on = [\"{runs_on}\"]\n{}",
+         invariants = [\"I1\", \"I2\", \"I3\", \"I4\", \"I7\"{}]\nruns_on = [\"{runs_on}\"]\n{}",
+        if has_splits { ", \"I14\"" } else { "" },
         mix.settings.skip_line()
     );
     let mut tables = vec![head, mix.layout.table()];

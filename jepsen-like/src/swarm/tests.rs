@@ -33,6 +33,8 @@ fn all_faults_and_features_are_drawn_and_each_seed_leaves_most_out() {
         calms += usize::from(!scenario.skipped_phases.contains(&Phase::Calm));
     }
     assert_eq!(kinds, Fault::ALL.iter().copied().collect());
+    assert!(!had.contains("splits"));
+    had.extend(features(&Scenario::parse(NAME, &scenario_with_splits(0)).unwrap()));
     assert_eq!(had, FEATURES.iter().map(|(name, _)| *name).collect());
     assert!((30..=90).contains(&calms), "{calms}");
 }
