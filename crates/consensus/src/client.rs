@@ -123,6 +123,12 @@ impl Client {
         self.inner.directory.introduce(spec);
     }
 
+    /// The one value of type `T` that all clients share which share their knowledge of groups: clones, and those of one host. A layer
+    /// above keeps its own knowledge of groups there. It must not hold a client, or neither is ever dropped.
+    pub fn annex<T: std::any::Any + Default + Send + Sync>(&self) -> Arc<T> {
+        self.inner.directory.annex()
+    }
+
     /// Propose `command` and return the state machine's reply. With a session it is retried over leader changes
     /// until `deadline`; without one it is sent once more only if it certainly was not taken.
     #[runtime::boxed]

@@ -3,25 +3,37 @@
 use crate::members::Members;
 use crate::place::GroupSpec;
 use protocol::GroupId;
+use std::any::Any;
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 /// The newest known configuration of each group. An outdated one costs only a detour: the node that is asked names others.
 #[derive(Default)]
 pub(crate) struct Directory {
     groups: Mutex<BTreeMap<GroupId, Members>>,
+    /// At most one of each type.
+    annexes: Mutex<Vec<Arc<dyn Any + Send + Sync>>>,
 }
 
 impl Directory {
     /// The groups as they were bootstrapped.
     pub(crate) fn of<'a>(specs: impl IntoIterator<Item = &'a GroupSpec>) -> Directory {
         let groups = specs.into_iter().map(|spec| (spec.group, Members::founding(spec))).collect();
-        Directory { groups: Mutex::new(groups) }
+        Directory { groups: Mutex::new(groups), annexes: Mutex::default() }
     }
 
     /// Add a group that was founded later. One that is known stays as it is.
     pub(crate) fn introduce(&self, spec: &GroupSpec) {
         self.groups.lock().expect("no holder panics").entry(spec.group).or_insert_with(|| Members::founding(spec));
+    }
+
+    pub(crate) fn annex<T: Any + Default + Send + Sync>(&self) -> Arc<T> {
+        let mut annexes = self.annexes.lock().expect("no holder panics");
+        annexes.iter().find_map(|annex| annex.clone().downcast().ok()).unwrap_or_else(|| {
+            let annex = Arc::new(T::default());
+            annexes.push(annex.clone());
+            annex
+        })
     }
 
     pub(crate) fn members(&self, group: GroupId) -> Option<Members> {
