@@ -5,7 +5,7 @@
 use protocol::GroupId;
 
 use crate::range::{Position, Range};
-use crate::router::Target;
+use crate::routes::Target;
 
 /// The keys of one lineage that are not done yet.
 pub(crate) struct KeyBatches {

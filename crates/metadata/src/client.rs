@@ -32,7 +32,8 @@ use crate::commands::{Command, Page, Query};
 use crate::error::UNKNOWN_QUERY;
 use crate::extra::Naming;
 use crate::replies::reply_of;
-use crate::router::{Router, Served, Target};
+use crate::router::{Router, Served};
+use crate::routes::Target;
 use crate::rows::Share;
 use crate::session::Sessions;
 use crate::{

@@ -66,8 +66,8 @@ pub(crate) struct Stretch {
 
 impl Stretch {
     /// The stretches of `lineage` that touch `span`, in order.
-    pub fn all(lineage: GroupId, table: &[ActiveChild], span: &Range) -> Vec<Stretch> {
-        let mut children: Vec<&ActiveChild> = table.iter().filter(|child| child.lineage == lineage).collect();
+    pub fn all<'a>(lineage: GroupId, table: impl Iterator<Item = &'a ActiveChild>, span: &Range) -> Vec<Stretch> {
+        let mut children: Vec<&ActiveChild> = table.filter(|child| child.lineage == lineage).collect();
         children.sort_by(|one, other| one.low.cmp(&other.low));
         children.dedup_by(|later, earlier| later.low == earlier.low);
         let (mut all, mut partition, mut low) = (Vec::new(), lineage, None);

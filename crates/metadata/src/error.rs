@@ -93,6 +93,16 @@ pub enum Error {
     ReplicaConflict,
 }
 
+impl Error {
+    /// Whether the partition only waits for a split to go on: it is frozen, or has not removed its foreign rows yet. That passes by itself.
+    pub fn awaits_split(&self) -> bool {
+        matches!(self, Error::Unavailable(why) if why.ends_with(FROZEN) || why.ends_with(UNPRUNED))
+    }
+}
+
+/// How the texts end that [`Error::awaits_split`] looks for.
+pub(crate) const FROZEN: &str = "is being split";
+pub(crate) const UNPRUNED: &str = "still removes the rows that a split has moved";
 /// The reply of every release to a command that it does not know.
 pub(crate) const UNKNOWN_COMMAND: &str = "the command does not decode";
 /// The same for a query.

@@ -15,6 +15,7 @@ use protocol::{BlobRef, BucketId, Home, Revision, UploadId};
 use runtime::probe;
 
 use crate::commands::VERSION_6;
+use crate::error::UNPRUNED;
 use crate::ownership::SplitState;
 use crate::range::Range;
 use crate::rows::{GarbageContent, GarbageRow, PartRow, REPLY_BYTES, Read, decode, decode_garbage, unreadable};
@@ -67,8 +68,7 @@ pub(crate) fn list(rows: &impl Read, after: Option<GarbageId>, max: u32) -> Resu
     rows.visit(&from, &end, &mut |key, value| {
         if entries.len() >= max || bytes >= REPLY_BYTES {
             // An empty answer would say that the queue has ended.
-            failed =
-                (entries.is_empty() && max > 0).then(|| Error::Unavailable("garbage waits until a split's foreign rows are gone".into()));
+            failed = (entries.is_empty() && max > 0).then(|| Error::Unavailable(format!("the partition {UNPRUNED}")));
             return false;
         }
         bytes += value.len();

@@ -47,6 +47,7 @@ mod restore;
 pub mod restoring;
 mod rewrap;
 mod router;
+mod routes;
 pub mod rows;
 mod session;
 pub mod split;

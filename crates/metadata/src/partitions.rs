@@ -4,7 +4,7 @@
 //! all calls of its visit. A list of partitions never counts as all of them: one may have split since the list was read.
 
 use futures::future::{join_all, try_join_all};
-use protocol::{BlobId, GroupId};
+use protocol::{BlobId, BucketId, GroupId};
 use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -66,12 +66,25 @@ impl Partitions {
         Partitions::new(walks, &bucket.partitions).within(Range::of_bucket(bucket.id))
     }
 
+    /// The owners of each bucket in a lineage, with its `items`. Buckets that have the same owners by the table are joined.
+    pub fn grouped<T>(walks: &Walks, items: BTreeMap<(GroupId, BucketId), Vec<T>>) -> Vec<(Partitions, Vec<T>)> {
+        let mut grouped: BTreeMap<Vec<GroupId>, (Partitions, Vec<T>)> = BTreeMap::new();
+        for ((lineage, bucket), items) in items {
+            let own = Partitions::new(walks, &[lineage]).within(Range::of_bucket(bucket));
+            let (owners, all) = grouped.entry(own.expected()).or_insert_with(|| (own.clone(), Vec::new()));
+            // The buckets come in rising order.
+            owners.span.high = own.span.high;
+            all.extend(items);
+        }
+        grouped.into_values().collect()
+    }
+
     /// Only those that own a position of `span`.
     pub fn within(self, span: Range) -> Partitions {
         Partitions { span, ..self }
     }
 
-    /// With children that are known already, so that they are asked at once. `table` may lack any of them.
+    /// With children beyond those of [`follow_table`](crate::split::follow_table), so that they too are asked at once.
     pub fn with_table(self, table: Vec<ActiveChild>) -> Partitions {
         Partitions { table, ..self }
     }
@@ -125,9 +138,27 @@ impl Partitions {
     /// The partitions that are known so far, with all that this client has visited. Use it to vouch for answers, never to ask them all.
     pub fn known(&self) -> Vec<GroupId> {
         let mut children = self.walks.visited_children();
-        children.extend(self.table.iter().map(|child| (child.partition, child.lineage)));
+        let followed = self.walks.routes().table();
+        children.extend(followed.iter().chain(&self.table).map(|child| (child.partition, child.lineage)));
         children.retain(|_, lineage| self.lineages.contains(lineage));
         self.lineages.iter().copied().chain(children.into_keys()).collect()
+    }
+
+    /// The owners of the span by the table, without a request. Use it for hints and shares, never to ask them all.
+    pub fn expected(&self) -> Vec<GroupId> {
+        self.stretches().iter().map(|stretch| stretch.partition).collect()
+    }
+
+    /// Whether none that has answered holds foreign rows now. Until then [`Partitions::references`] may include blobs that their owner
+    /// has deleted. It asks only partitions that have taken part in a split.
+    #[runtime::boxed]
+    pub async fn are_pruned(&self, wait: Duration) -> Result<bool, Error> {
+        for partition in self.known() {
+            if self.walks.narrowed_state(partition, now() + wait).await?.is_some_and(|state| state.pruning.is_some()) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// [`Walks::recoveries`] of all that have answered, and of the root group.
@@ -145,7 +176,8 @@ impl Partitions {
     }
 
     fn stretches(&self) -> Vec<Stretch> {
-        self.lineages.iter().flat_map(|lineage| Stretch::all(*lineage, &self.table, &self.span)).collect()
+        let followed = self.walks.routes().table();
+        self.lineages.iter().flat_map(|lineage| Stretch::all(*lineage, followed.iter().chain(&self.table), &self.span)).collect()
     }
 
     /// Visit the partitions of a stretch, each of which names the next.
@@ -173,6 +205,13 @@ impl Partitions {
         Fut: Future<Output = Result<T, Error>>,
     {
         self.follow(first, visit).await.into_iter().map(|outcome| outcome.result).collect()
+    }
+}
+
+impl Walks {
+    /// How many partitions own keys of `bucket`, by the table.
+    pub fn partition_count(&self, bucket: &BucketRef) -> usize {
+        Partitions::of_bucket(self, bucket).expected().len()
     }
 }
 

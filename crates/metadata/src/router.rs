@@ -3,37 +3,34 @@
 //! Always holds:
 //! - **Only a refusal permits another try.** A command goes elsewhere, or again under a new number, only after its partition has refused it
 //!   under its own number. An unknown outcome ends the call. So a command never applies in both parent and child.
-//! - Routes are only hints, which replies correct. The partition checks the position.
+//! - [Routes](crate::routes) are only hints, which replies correct. The partition checks the position.
 
 use bytes::Bytes;
 use protocol::{BucketId, GroupId};
 use runtime::probe;
 use runtime::time::{Backoff, Instant, now, sleep};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use crate::Error;
-use crate::coverage::Extent;
+use crate::coverage::{ActiveChild, Extent};
 use crate::envelope::{self, ReplyHead, RequestHead};
-use crate::ownership::Ownership;
+use crate::error::{FROZEN, UNPRUNED};
+use crate::ownership::{Child, Ownership};
 use crate::range::{Position, Range};
 use crate::replies::{command_error, query_error};
+use crate::routes::{Route, Routes, Target};
 use crate::session::Sessions;
 
 /// Pause before a group is asked again for the outcome of a command.
 pub(crate) const ASK_PAUSE: Duration = Duration::from_millis(250);
 /// Pauses while a partition is frozen or inactive.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(100));
+/// The least time that a repeated request gets.
+const TRY_MIN: Duration = Duration::from_millis(100);
 
-/// The partition that a request is for.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Target<'a> {
-    /// This one, whatever it owns.
-    Partition(GroupId),
-    /// The owner of a key in its lineage.
-    Owner { lineage: GroupId, bucket: BucketId, key: &'a str },
-}
+const NOT_OWNED: &str = "does not own the key";
+const AWAITS_RANGE: &str = "waits for its range of keys";
 
 /// What kind of request it is.
 #[derive(Clone, Copy)]
@@ -55,31 +52,25 @@ pub(crate) struct Served {
     pub extent: Extent,
 }
 
-/// Cheap to clone; the clones share what they learn.
+/// Cheap to clone. All routers of one `consensus` client share the table, and what they learn.
 #[derive(Clone)]
 pub(crate) struct Router {
     pub groups: consensus::Client,
     routes: Arc<Mutex<Routes>>,
 }
 
-/// What replies have told of splits.
-#[derive(Default)]
-struct Routes {
-    /// The children of each lineage, each after the lower end of its range, and sorted by that.
-    children: BTreeMap<GroupId, Vec<(Position, GroupId)>>,
-    /// The partitions that need an envelope.
-    narrowed: BTreeSet<GroupId>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Route {
-    partition: GroupId,
-    needs_envelope: bool,
+/// Give the partition table's active children to every [`Client`](crate::Client), [`Walks`](crate::Walks) and
+/// [`Partitions`](crate::Partitions) that is or will be made from `groups`, or from another client of its host. They replace the former ones.
+///
+/// Without it a client reaches a child only through the partitions before it.
+pub fn follow_table(groups: &consensus::Client, children: Vec<(ActiveChild, Child)>) {
+    children.iter().for_each(|(_, child)| groups.introduce(&child.spec()));
+    Router::new(groups.clone()).routes().set_table(children.into_iter().map(|(active, _)| active).collect());
 }
 
 impl Router {
     pub fn new(groups: consensus::Client) -> Router {
-        Router { groups, routes: Arc::default() }
+        Router { routes: groups.annex(), groups }
     }
 
     /// Send `request` until a partition serves it. It follows `Moved`, and waits out `Frozen` and `Inactive` until `deadline`.
@@ -89,7 +80,7 @@ impl Router {
             let route = self.routes().find(target);
             let (head, reply) = self.exchange(route, target, delivery, request, deadline).await.inspect_err(|error| {
                 if *error != Error::Busy {
-                    self.routes().forget(target, route.partition);
+                    self.routes().forget(route.partition);
                 }
             })?;
             let why = match head {
@@ -97,23 +88,32 @@ impl Router {
                 Some(ReplyHead::Served(None)) => return Ok(Served { reply, extent: no_extent() }),
                 Some(ReplyHead::Served(Some(ownership))) => {
                     self.learn(target, route.partition, &ownership);
-                    return Ok(Served { reply, extent: ownership.extent() });
+                    // A command has been applied, so only a query can be repeated.
+                    if !matches!(delivery, Delivery::Query) || !self.routes().contradicts(target, &ownership.range) {
+                        return Ok(Served { reply, extent: ownership.extent() });
+                    }
+                    AWAITS_RANGE
                 }
                 Some(ReplyHead::Moved(ownership)) => {
                     probe!("metadata-request-moved");
                     self.learn(target, route.partition, &ownership);
-                    if self.routes().find(target) == route || now() >= deadline {
-                        return Err(unavailable(route, "does not own the key"));
+                    if self.routes().find(target) != route && now() < deadline {
+                        continue;
                     }
-                    continue;
+                    if matches!(target, Target::Partition(_)) {
+                        return Err(unavailable(route, NOT_OWNED));
+                    }
+                    // Another request has just forgotten the child, or the table is outdated.
+                    NOT_OWNED
                 }
-                Some(ReplyHead::Unpruned) => return Err(unavailable(route, "still removes the rows that a split has moved")),
-                Some(ReplyHead::Frozen) => "is being split",
-                Some(ReplyHead::Inactive) => "waits for its range of keys",
+                Some(ReplyHead::Unpruned) => return Err(unavailable(route, UNPRUNED)),
+                Some(ReplyHead::Frozen) => FROZEN,
+                Some(ReplyHead::Inactive) => AWAITS_RANGE,
             };
             let pause = backoff.next_pause();
-            if now() + pause >= deadline {
-                self.routes().forget(target, route.partition);
+            // A try that the deadline cuts off would end with an unknown outcome.
+            if now() + pause + TRY_MIN >= deadline {
+                self.routes().forget(route.partition);
                 return Err(unavailable(route, why));
             }
             probe!("metadata-request-waited-for-a-split");
@@ -130,7 +130,7 @@ impl Router {
         request: &Bytes,
         deadline: Instant,
     ) -> Result<(Option<ReplyHead>, Bytes), Error> {
-        let request = if route.needs_envelope { Bytes::from(envelope::wrap(&target.head(), request)) } else { request.clone() };
+        let request = if route.needs_envelope { Bytes::from(envelope::wrap(&head_for(target), request)) } else { request.clone() };
         let reply = match delivery {
             Delivery::Query => self.groups.read(route.partition, request, deadline).await.map_err(query_error),
             Delivery::Command => self.groups.propose(route.partition, None, request, deadline).await.map_err(command_error),
@@ -168,65 +168,22 @@ impl Router {
         proposed.map_err(command_error)
     }
 
-    fn learn(&self, target: Target<'_>, partition: GroupId, Ownership { range, next }: &Ownership) {
-        if let Some(next) = next {
+    fn learn(&self, target: Target<'_>, partition: GroupId, ownership: &Ownership) {
+        if let Some(next) = &ownership.next {
             self.groups.introduce(&next.spec());
         }
-        let mut routes = self.routes();
-        if *range != Range::WHOLE {
-            routes.narrowed.insert(partition);
-        }
-        let Some((low, next)) = range.high.as_ref().zip(next.as_ref()) else { return };
-        routes.narrowed.insert(next.group);
-        if let Target::Owner { lineage, .. } = target {
-            let children = routes.children.entry(lineage).or_default();
-            match children.binary_search_by(|(known, _)| known.cmp(low)) {
-                Ok(index) => children[index].1 = next.group,
-                Err(index) => children.insert(index, (low.clone(), next.group)),
-            }
-        }
+        self.routes().learn(target, partition, ownership);
     }
 
-    fn routes(&self) -> MutexGuard<'_, Routes> {
+    pub fn routes(&self) -> MutexGuard<'_, Routes> {
         self.routes.lock().expect("nothing panics under this lock")
     }
 }
 
-impl Routes {
-    fn find(&self, target: Target<'_>) -> Route {
-        let partition = match target {
-            Target::Partition(partition) => partition,
-            Target::Owner { lineage, bucket, key } => {
-                let children = self.children.get(&lineage).map_or(&[][..], Vec::as_slice);
-                let below = children.partition_point(|(low, _)| (low.bucket, low.key.as_str()) < (bucket, key));
-                children[..below].last().map_or(lineage, |(_, child)| *child)
-            }
-        };
-        Route { partition, needs_envelope: self.narrowed.contains(&partition) }
-    }
-
-    /// A restore may have abandoned a child that does not serve. The partition before it tells the next request.
-    fn forget(&mut self, target: Target<'_>, partition: GroupId) {
-        if let Target::Owner { lineage, .. } = target
-            && let Some(children) = self.children.get_mut(&lineage)
-        {
-            children.retain(|(_, child)| *child != partition);
-        }
-    }
-}
-
-impl Target<'_> {
-    fn head(self) -> RequestHead {
-        match self {
-            Target::Partition(_) => RequestHead::default(),
-            Target::Owner { bucket, key, .. } => RequestHead { position: Some(Position::new(bucket, key)) },
-        }
-    }
-}
-
-impl From<GroupId> for Target<'_> {
-    fn from(partition: GroupId) -> Self {
-        Target::Partition(partition)
+fn head_for(target: Target<'_>) -> RequestHead {
+    match target {
+        Target::Partition(_) => RequestHead::default(),
+        Target::Owner { bucket, key, .. } => RequestHead { position: Some(Position::new(bucket, key)) },
     }
 }
 

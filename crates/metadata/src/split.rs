@@ -19,6 +19,7 @@ pub(crate) mod prune;
 pub(crate) mod steps;
 
 pub use crate::ownership::{Child, FreezeStamp, Ownership, Pruning, SplitOutcome, SplitPhase, SplitState};
+pub use crate::router::follow_table;
 pub use counts::BucketCounts;
 pub use median::{Median, MedianCursor};
 pub use messages::{SplitCommand, SplitQuery};

@@ -11,7 +11,8 @@ use crate::answers::{self, WithExtra};
 use crate::commands::{self, Command, Query, Reply, VERSION_3};
 use crate::error::UNKNOWN_COMMAND;
 use crate::replies::{answer_of, reply_of};
-use crate::router::{ASK_PAUSE, Delivery, Served, Target};
+use crate::router::{ASK_PAUSE, Delivery, Served};
+use crate::routes::Target;
 use crate::{Error, Extent, Terms};
 
 /// How long a command waits for its partition to raise the command version. A new or just upgraded group needs a few seconds.

@@ -26,9 +26,9 @@ impl Walks {
         let mut batches = KeyBatches::new(partition, positions.ok_or_else(|| malformed("only rows of versions are read"))?, VERSIONS_MAX);
         while let Some((owner, indexes)) = batches.next_batch() {
             let query = Query::UnnotedReads { read: indexes.into_iter().map(|index| read[index].clone()).collect(), clock };
-            let (read, range): (Vec<Vec<u8>>, _) = self.ask_owner(owner, &query, deadline).await?;
+            let (read, mut range): (Vec<Vec<u8>>, _) = self.ask_owner(owner, &query, deadline).await?;
             if !read.is_empty() {
-                self.tell_owner::<()>(owner, &Command::NoteReads { read, clock }, deadline).await?;
+                range = range.intersection(&self.tell_owner::<()>(owner, &Command::NoteReads { read, clock }, deadline).await?.1);
             }
             batches.advance(&range);
         }

@@ -36,43 +36,34 @@ impl Walks {
     }
 
     async fn cold_amounts_in(&self, partition: GroupId, buckets: Vec<BucketId>, deadline: Instant) -> Result<Vec<ColdAmounts>, Error> {
-        let mut all = Vec::with_capacity(buckets.len());
-        for page in buckets.chunks(page_buckets()) {
-            match self.ask::<Vec<ColdAmounts>>(partition, &Query::ColdAmounts { buckets: page.to_vec() }, deadline).await {
-                // An older release answered, so nothing is cold yet.
-                Err(Error::Malformed(_)) => all.resize(all.len() + page.len(), ColdAmounts::default()),
-                answer => all.extend(answer?.0),
-            }
+        let count = buckets.len();
+        match self.ask(partition, &Query::ColdAmounts { buckets }, deadline).await {
+            // An older release answered, so nothing is cold yet.
+            Err(Error::Malformed(_)) => Ok(vec![ColdAmounts::default(); count]),
+            answer => Ok(answer?.0),
         }
-        Ok(all)
     }
 
     async fn weights_in(&self, partition: GroupId, buckets: Vec<BucketId>, deadline: Instant) -> Result<Vec<ExcessWeight>, Error> {
-        let mut all = Vec::with_capacity(buckets.len());
-        for page in buckets.chunks(page_buckets()) {
-            match self.ask::<Vec<ExcessWeight>>(partition, &Query::Weights { buckets: page.to_vec() }, deadline).await {
-                // An older release answered, so the partition weighs nothing yet.
-                Err(Error::Malformed(_)) => all.resize(all.len() + page.len(), ExcessWeight { bytes: 0, is_partial: true }),
-                answer => all.extend(answer?.0),
-            }
+        let count = buckets.len();
+        match self.ask(partition, &Query::Weights { buckets }, deadline).await {
+            // An older release answered, so the partition weighs nothing yet.
+            Err(Error::Malformed(_)) => Ok(vec![ExcessWeight { bytes: 0, is_partial: true }; count]),
+            answer => Ok(answer?.0),
         }
-        Ok(all)
     }
 
     async fn usage_in(&self, partition: GroupId, buckets: Vec<BucketId>, deadline: Instant) -> Result<Vec<UsageCounts>, Error> {
+        match self.ask(partition, &Query::UsageCounts { buckets: buckets.clone() }, deadline).await {
+            // An older release answered. It has the totals.
+            Err(Error::Malformed(_)) => {}
+            answer => return Ok(answer?.0),
+        }
         let mut all = Vec::with_capacity(buckets.len());
-        for page in buckets.chunks(page_buckets()) {
-            match self.ask::<Vec<UsageCounts>>(partition, &Query::UsageCounts { buckets: page.to_vec() }, deadline).await {
-                // An older release answered. It has the totals.
-                Err(Error::Malformed(_)) => {
-                    for bucket in page {
-                        let totals = self.usage(partition, *bucket, deadline).await?;
-                        let (objects, bytes, uploads) = totals.map_or((0, 0, 0), |totals| (totals.objects, totals.bytes, totals.uploads));
-                        all.push(UsageCounts { versions: Amount { objects, bytes }, uploads, is_partial: true, ..UsageCounts::default() });
-                    }
-                }
-                answer => all.extend(answer?.0),
-            }
+        for bucket in buckets {
+            let totals = self.usage(partition, bucket, deadline).await?;
+            let (objects, bytes, uploads) = totals.map_or((0, 0, 0), |totals| (totals.objects, totals.bytes, totals.uploads));
+            all.push(UsageCounts { versions: Amount { objects, bytes }, uploads, is_partial: true, ..UsageCounts::default() });
         }
         Ok(all)
     }
@@ -105,11 +96,8 @@ impl Walks {
     }
 }
 
-fn page_buckets() -> usize {
-    runtime::shrinkable("usage-page", BUCKETS_MAX, 2)
-}
-
-/// Adds up what the partitions of each of `buckets` answer. `ask` gets a visit and the buckets of its lineage, and returns one item for each.
+/// Adds up what the partitions of each of `buckets` answer. `ask` gets a visit and a page of the buckets of its lineage, and returns one item
+/// for each. Each page is a cover of its own: a split between two pages of one visit would count the first in parent and child.
 async fn sum_by_bucket<T, Fut>(walks: &Walks, buckets: &[BucketRef], ask: impl Fn(Visit, Vec<BucketId>) -> Fut) -> Vec<Result<T, GroupId>>
 where
     T: Clone + Default + for<'a> AddAssign<&'a T>,
@@ -121,16 +109,24 @@ where
     }
     let (ask, mut asked) = (&ask, Vec::new());
     for (lineage, indexes) in &indexes {
-        let ids: Vec<BucketId> = indexes.iter().map(|index| buckets[*index].id).collect();
-        let (first, last) = ids.iter().min().zip(ids.iter().max()).expect("a bucket has put the lineage here");
-        let partitions = Partitions::new(walks, &[*lineage]).within(Range::new(Range::of_bucket(*first).low, Range::of_bucket(*last).high));
-        asked.push(async move { partitions.cover(|visit| ask(visit, ids.clone())).await });
+        asked.push(async move {
+            let mut outcomes = Vec::new();
+            for page in indexes.chunks(runtime::shrinkable("usage-page", BUCKETS_MAX, 2)) {
+                let ids: Vec<BucketId> = page.iter().map(|index| buckets[*index].id).collect();
+                let (first, last) = ids.iter().min().zip(ids.iter().max()).expect("no chunk is empty");
+                let span = Range::new(Range::of_bucket(*first).low, Range::of_bucket(*last).high);
+                let partitions = Partitions::new(walks, &[*lineage]).within(span);
+                let answers = partitions.cover(|visit| ask(visit, ids.clone())).await;
+                outcomes.extend(answers.into_iter().map(|outcome| (page, outcome)));
+            }
+            outcomes
+        });
     }
     let outcomes = join_all(asked).await;
     let mut sums = vec![Ok(T::default()); buckets.len()];
-    for outcome in outcomes.iter().flatten() {
+    for (page, outcome) in outcomes.iter().flatten() {
         let mut answer = outcome.result.iter().flatten();
-        for &index in &indexes[&outcome.lineage] {
+        for &index in *page {
             match (&mut sums[index], answer.next()) {
                 _ if !outcome.concerns(&buckets[index]) => {}
                 (Ok(sum), Some(counts)) => *sum += counts,

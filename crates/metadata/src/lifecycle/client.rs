@@ -16,7 +16,8 @@ use crate::coverage::Tally;
 use crate::extra::Naming;
 use crate::range::Range;
 use crate::replies::{answer_of, reply_of};
-use crate::router::{Delivery, Router, Served, Target};
+use crate::router::{Delivery, Router, Served};
+use crate::routes::{Routes, Target};
 use crate::{
     ClassedPage, Cursor, Cutoff, EnvelopePage, Error, ExpiredItem, ExpiryStep, Garbage, GarbageId, Lookahead, OverduePage, Rebind, Rewrap,
     StoredPage, StoredPosition, Terms,
@@ -154,7 +155,7 @@ impl Walks {
 
     /// Whether all of a partition's answers came from the original group, and its revision never went back. After a group recovery or a
     /// restore from backup, it may have lost commands. A recovered group has new replicas, which a client can reach only if it knows of the
-    /// recovery. So no such answer goes unnoticed.
+    /// recovery. So no such answer goes unnoticed. A child begins as founded: no partition splits while a recovery is unconfirmed.
     pub fn is_as_founded(&self, partition: GroupId) -> bool {
         self.groups().known(partition).is_ok_and(|members| members.recovery_number() == 0) && !self.seen().gone_back.contains(&partition)
     }
@@ -169,6 +170,23 @@ impl Walks {
     pub fn recoveries(&self, partitions: &[GroupId]) -> BTreeMap<GroupId, u64> {
         let number = |group: &GroupId| Some((*group, self.groups().known(*group).ok()?.recovery_number()));
         partitions.iter().chain([&ROOT]).filter_map(number).filter(|(_, number)| *number > 0).collect()
+    }
+
+    /// The number of the last recovery of the rows in `partition`, also if they were then an ancestor's. Like [`Walks::recoveries`] it covers
+    /// the answers so far. Only a partition that has taken part in a split is asked, and only once.
+    #[runtime::boxed]
+    pub async fn last_recovery(&self, partition: GroupId, deadline: Instant) -> Result<Option<u64>, Error> {
+        let own = || self.recoveries(&[partition]).remove(&partition);
+        if own().is_some() || !self.routes().is_narrowed(partition) {
+            return Ok(own());
+        }
+        let known = self.routes().inherited_recoveries.get(&partition).copied();
+        if let Some(inherited) = known {
+            return Ok(inherited);
+        }
+        let inherited = Some(self.split_state(partition, deadline).await?.1).filter(|number| *number > 0);
+        self.routes().inherited_recoveries.insert(partition, inherited);
+        Ok(own().or(inherited))
     }
 
     /// The last writer that had blobs in `partition` at its recovery `number`. `None` if an older release has recovered it.
@@ -317,6 +335,10 @@ impl Walks {
 
     pub(crate) fn groups(&self) -> &consensus::Client {
         &self.router.groups
+    }
+
+    pub(crate) fn routes(&self) -> MutexGuard<'_, Routes> {
+        self.router.routes()
     }
 
     async fn call(&self, partition: GroupId, delivery: Delivery<'_>, request: &Bytes, deadline: Instant) -> Result<Bytes, Error> {

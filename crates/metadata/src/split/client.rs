@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use protocol::{GroupId, wire};
-use runtime::time::{Instant, now};
+use runtime::time::{Instant, now, since, sleep};
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 
@@ -23,16 +23,27 @@ impl Walks {
         self.ask_split(partition, SplitQuery::State, deadline).await
     }
 
+    /// Row `B` of a partition that its answers so far, or the table, show as narrowed. For any other it is `None`, without a request.
+    #[runtime::boxed]
+    pub async fn narrowed_state(&self, partition: GroupId, deadline: Instant) -> Result<Option<SplitState>, Error> {
+        if !self.routes().is_narrowed(partition) {
+            return Ok(None);
+        }
+        Ok(Some(self.split_state(partition, deadline).await?.0))
+    }
+
     /// Walk the partition once for the position that halves its rows by bytes. `None` if one part would get less than a tenth, as with one
-    /// huge key. Each step reads about 1 MiB, and has `wait`.
+    /// huge key. Each step reads about 1 MiB, and has `wait`. The walk then rests as long as the step took.
     #[runtime::boxed]
     pub async fn median(&self, partition: GroupId, wait: Duration) -> Result<Option<Median>, Error> {
         let mut search = MedianSearch::new();
         loop {
-            let page = self.ask_split(partition, SplitQuery::Measure(Box::new(search.cursor.clone())), now() + wait).await?;
+            let begun = now();
+            let page = self.ask_split(partition, SplitQuery::Measure(Box::new(search.cursor.clone())), begun + wait).await?;
             if search.take(page) {
                 return Ok(search.median());
             }
+            sleep(since(begun)).await;
         }
     }
 

@@ -1,6 +1,7 @@
 //! [`Partitions`] against a model in which partitions split, and misbehave, between any two calls.
 #![cfg(not(madsim))]
 
+use crate::split::{Child, follow_table};
 use crate::{ActiveChild, Error, Extent, Partitions, Position, Range, Visit, Walks};
 use futures::FutureExt;
 use protocol::{BucketId, ClusterId, GroupId, NodeId};
@@ -25,15 +26,14 @@ fn rows_in(lineage: GroupId, range: &Range) -> Vec<Row> {
     all.filter(|at| range.contains(at.bucket, &at.key)).map(|at| (lineage, at)).collect()
 }
 
+fn unconnected() -> consensus::Client {
+    let (secret, listen) = (Secret(b"secret".as_slice().into()), "127.0.0.1:0".parse().unwrap());
+    consensus::Client::new(Rpc::new(Settings { node: NodeId(1), cluster: ClusterId(1), secret, listen, peers: BTreeMap::new() }), vec![])
+}
+
 /// It reaches no partition: the model gives the replies.
 fn walks() -> Walks {
-    static GROUPS: LazyLock<consensus::Client> = LazyLock::new(|| {
-        let (secret, listen) = (Secret(b"secret".as_slice().into()), "127.0.0.1:0".parse().unwrap());
-        consensus::Client::new(
-            Rpc::new(Settings { node: NodeId(1), cluster: ClusterId(1), secret, listen, peers: BTreeMap::new() }),
-            vec![],
-        )
-    });
+    static GROUPS: LazyLock<consensus::Client> = LazyLock::new(unconnected);
     Walks::new(GROUPS.clone())
 }
 
@@ -246,6 +246,21 @@ fn a_reply_that_contradicts_the_table_or_leaves_a_gap_does_not_count() {
     assert!(!counts(None, None, None) && !counts(None, at("x"), Some(GroupId(4))), "it has forgotten the split");
     assert!(!counts(None, at("m"), Some(GroupId(4))), "it names another child");
     assert!(!counts(None, at("c"), None) && !counts(at("a"), at("m"), Some(child)), "it leaves a gap");
+}
+
+#[test]
+fn buckets_share_a_cover_only_if_they_have_the_same_owners() {
+    let (groups, parent, child) = (unconnected(), GroupId(1), GroupId(2));
+    let grouped = || {
+        let items = (1..=4).map(|bucket| ((parent, BucketId(bucket)), vec![bucket])).collect();
+        Partitions::grouped(&Walks::new(groups.clone()), items)
+    };
+    let before = grouped();
+    assert_eq!(before.iter().map(|(_, items)| items.len()).collect::<Vec<_>>(), [4]);
+    follow_table(&groups, vec![(ActiveChild::new(parent, child, Position::new(BucketId(3), "m")), Child::new(child, Vec::new()))]);
+    assert_eq!(before[0].0.expected(), [parent, child], "the span lacks one of its buckets");
+    let owners: Vec<_> = grouped().into_iter().map(|(owners, items)| (owners.expected(), items)).collect();
+    assert_eq!(owners, [(vec![parent], vec![1, 2]), (vec![parent, child], vec![3]), (vec![child], vec![4])]);
 }
 
 #[test]

@@ -3,8 +3,8 @@
 
 use super::*;
 use crate::replication::{ReplicationRule, ReplicationRules, VersionState};
-use crate::split::Ownership;
-use crate::{BucketRef, Client, Deletion, ListQuery, Partitions, UploadQuery, VersionQuery, Walks};
+use crate::split::{Ownership, follow_table};
+use crate::{ActiveChild, BucketRef, Client, Deletion, ListQuery, Partitions, UploadQuery, VersionQuery, Walks};
 use consensus::{Bootstrap, GroupSpec, Host, HostDrive, Rows, RowsMut, Settings};
 use futures::future::{join, join_all};
 use protocol::{ClusterId, Versioning};
@@ -81,6 +81,10 @@ fn soon() -> Instant {
     now() + Duration::from_secs(60)
 }
 
+fn table(children: &[(u64, &str)]) -> Vec<(ActiveChild, Child)> {
+    children.iter().map(|(group, low)| (ActiveChild::new(PARENT, GroupId(*group), at(low)), child(*group))).collect()
+}
+
 impl Cluster {
     /// With an open, versioned bucket in the lineage of [`PARENT`], and the empty groups 2 and 3.
     async fn start() -> Cluster {
@@ -114,6 +118,14 @@ impl Cluster {
     /// It knows only the founding partition.
     fn client(&self, writer: u64) -> Client {
         Client::new(consensus::Client::new(self.rpc.clone(), vec![child(1).spec()]), WriterId(writer))
+    }
+
+    /// It knows no group but these children, each with its `low`.
+    fn client_by_table(&self, writer: u64, children: &[(u64, &str)]) -> Client {
+        let groups = consensus::Client::new(self.rpc.clone(), Vec::new());
+        let client = Client::new(groups.clone(), WriterId(writer));
+        follow_table(&groups, table(children));
+        client
     }
 
     async fn put(&self, client: &Client, key: &str, body: Body) -> Result<crate::AppliedWrite, Error> {
@@ -224,5 +236,61 @@ fn an_empty_replica_does_not_pass_for_a_child() {
         assert!(matches!(client.get(&cluster.bucket, "z", soon()).await, Err(Error::Unavailable(_))));
         let named = Partitions::new(&client.walks(), &[PARENT]).references(&[blob_id(1)], Duration::from_secs(60)).await;
         assert!(matches!(named, Err(Error::Unavailable(_))), "{named:?}");
+    });
+}
+
+#[test]
+fn with_the_table_a_child_is_reached_without_its_predecessor() {
+    runtime::process::block_on(async {
+        let cluster = Cluster::start().await;
+        cluster.finish(PARENT, GroupId(2), cluster.fork(PARENT, 2, Median::uncounted(at("m"))).await).await;
+        let (bucket, client) = (&cluster.bucket, cluster.client_by_table(1, &[(2, "m")]));
+        assert!(matches!(client.get(bucket, "a", soon()).await, Err(Error::Unavailable(_))), "it reaches the parent");
+        cluster.put(&client, "z", inline("x")).await.unwrap();
+        assert_eq!(cluster.count(&client, "z").await, 1);
+        client.open_bucket(&BucketRef { id: BucketId(8), ..bucket.clone() }, 1, soon()).await.unwrap();
+        assert_eq!(client.walks().partition_count(bucket), 2);
+
+        // All clients of a host get it.
+        follow_table(&cluster.host.client(), table(&[(2, "m")]));
+        for walks in [cluster.walks.clone(), Walks::new(cluster.host.client())] {
+            assert_eq!(Partitions::new(&walks, &[PARENT]).known(), [PARENT, GroupId(2)]);
+        }
+    });
+}
+
+#[test]
+fn a_parent_that_has_forgotten_its_last_split_lists_none_of_the_moved_keys() {
+    runtime::process::block_on(async {
+        let cluster = Cluster::start().await;
+        cluster.put(&cluster.client(1), "d", inline("x")).await.unwrap();
+        cluster.finish(PARENT, GroupId(2), cluster.fork(PARENT, 2, Median::uncounted(at("m"))).await).await;
+        let groups = cluster.host.client();
+        follow_table(&groups, table(&[(3, "c"), (2, "m")]));
+        let (client, query) = (Client::new(groups, WriterId(2)), ListQuery { max: 9, ..ListQuery::default() });
+        let listed = client.list(&cluster.bucket, query, now() + Duration::from_secs(1)).await;
+        assert!(matches!(listed, Err(Error::Unavailable(_))), "{listed:?}");
+    });
+}
+
+#[test]
+fn jobs_can_tell_that_a_partition_is_unpruned_and_that_a_child_has_recovered_rows() {
+    runtime::process::block_on(async {
+        let cluster = Cluster::start().await;
+        let (walks, child, wait) = (&cluster.walks, GroupId(2), Duration::from_secs(60));
+        let all = Partitions::new(walks, &[PARENT]);
+        assert_eq!((all.are_pruned(wait).await, walks.last_recovery(PARENT, soon()).await), (Ok(true), Ok(None)));
+        cluster.finish(PARENT, child, cluster.fork(PARENT, 2, Median::uncounted(at("m"))).await).await;
+        let mark = vec![(vec![crate::keys::RECOVERY], wire::encode(&(5_u64, WriterId(0))))];
+        cluster.host.client().propose(child, None, [vec![COPY], wire::encode(&mark)].concat().into(), soon()).await.unwrap();
+        all.references(&[], wait).await.unwrap();
+        for partition in [PARENT, child] {
+            assert!(walks.confirm_restore(partition, 1, soon()).await.is_err_and(|error| error.awaits_split()));
+            assert_eq!(all.are_pruned(wait).await, Ok(false));
+            cluster.prune(partition).await;
+        }
+        assert_eq!(all.are_pruned(wait).await, Ok(true));
+        assert_eq!(join_all([PARENT, child].map(|partition| walks.last_recovery(partition, soon()))).await, [Ok(None), Ok(Some(5))]);
+        assert!(walks.holds(GroupId(9), soon()).await.is_err_and(|error| !error.awaits_split()));
     });
 }
