@@ -13,6 +13,8 @@
 //!
 //! The search asks a blob's home first, which spares the other partitions all referenced blobs. Nothing is deleted on that answer.
 //!
+//! Each round asks about every blob anew. A split relies on that: it drops garbage without a key from the queues, and deletes no blob.
+//!
 //! The delay `after` protects slow writers; safety does not depend on it. Candidates are kept only in memory.
 
 use crate::bulk_limit::{BulkLimit, VolumeTally};
@@ -191,9 +193,9 @@ impl Auditor {
             }
             is_last = listed.len() < page_max;
             tally.blobs += listed.len() as u64;
-            let homes = by_home(listed.iter().map(|(blob, (_, home))| (*blob, *home)), &self.partitions);
-            for (lineage, asked) in homes {
-                let named = Partitions::new(&self.walks, &[lineage]).references(&asked, WAIT).await.map_err(|error| error.to_string())?;
+            let homes = by_home(&self.walks, listed.iter().map(|(blob, (_, home))| (*blob, *home)), &self.partitions);
+            for (owners, asked) in homes {
+                let named = owners.references(&asked, WAIT).await.map_err(|error| error.to_string())?;
                 named.iter().for_each(|blob| _ = listed.remove(blob));
             }
             not_at_home.append(&mut listed);

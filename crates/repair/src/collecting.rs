@@ -106,11 +106,11 @@ impl Collector {
     /// Collect entries up to this revision, some pages of them.
     async fn collect(&self, partition: GroupId, due: Revision, led: &mut LedPartition) -> Result<(), String> {
         for _ in 0..PAGES {
-            let mut entries = self
-                .walks
-                .garbage(partition, led.after, runtime::shrinkable("garbage-page", ENTRIES, 16), soon())
-                .await
-                .map_err(|error| error.to_string())?;
+            let mut entries = match self.walks.garbage(partition, led.after, runtime::shrinkable("garbage-page", ENTRIES, 16), soon()).await
+            {
+                Err(error) if error.awaits_split() => return Ok(()),
+                listed => listed.map_err(|error| error.to_string())?,
+            };
             let last = entries.last().map(|last| last.id);
             led.after = last.filter(|last| last.revision <= due);
             entries.retain(|entry| entry.id.revision <= due);

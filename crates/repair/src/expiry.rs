@@ -89,19 +89,24 @@ impl Walker {
         let (now_ms, settled) = self.read_time().await?;
         // All of them before the first walk, which may take long.
         for (partition, revision) in seen.iter().filter(|_| settled) {
-            if let Err(error) = self.walks.mark_age(*partition, *revision, now_ms, soon()).await {
+            if let Err(error) = self.walks.mark_age(*partition, *revision, now_ms, soon()).await
+                && !error.awaits_split()
+            {
                 outcome = Err(format!("partition {partition} took no age mark: {error}"));
             }
         }
         for (partition, _) in seen.into_iter().filter(|_| now_ms > 0) {
             if self.placement.level() >= LEVEL_5
                 && let Err(error) = self.end_overdue(partition, now_ms).await
+                && !error.awaits_split()
             {
                 outcome = Err(format!("the search for overdue restores and uploads in partition {partition} ended early: {error}"));
             }
             match self.walk(partition, now_ms).await {
                 Ok(0) => {}
                 Ok(removed) => tracing::info!(%partition, removed, "lifecycles removed or transitioned versions and uploads"),
+                // The cursor is in the rows, so parent and child go on from it.
+                Err(error) if error.awaits_split() => {}
                 // Another node walks there, or will.
                 Err(error) => outcome = Err(format!("the walk over partition {partition} ended early: {error}")),
             }
@@ -109,6 +114,7 @@ impl Walker {
             if settled
                 && self.placement.level() >= LEVEL_8
                 && let Err(error) = self.retier(partition).await
+                && !error.awaits_split()
             {
                 outcome = Err(format!("the search for unread versions in partition {partition} ended early: {error}"));
             }

@@ -2,24 +2,25 @@
 
 use metadata::{Partitions, Walks};
 use placement::root::buckets::choose_partitions;
-use protocol::{BlobId, GroupId, Home};
+use protocol::{BlobId, BucketId, GroupId, Home};
 use runtime::time::{Instant, now};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 const WAIT: Duration = Duration::from_secs(10);
 
-/// Groups blobs by the lineage of the key that they were written for. That is only a hint: a reference there settles the question, but
-/// its absence proves nothing. A restored machine reuses blob ids under other keys, and the bucket's row is not read.
-pub(crate) fn by_home(blobs: impl Iterator<Item = (BlobId, Home)>, partitions: &[GroupId]) -> BTreeMap<GroupId, Vec<BlobId>> {
-    let (mut of_buckets, mut grouped) = (BTreeMap::new(), BTreeMap::<GroupId, Vec<BlobId>>::new());
+/// Groups blobs by the partitions that may own the key that they were written for: those of its bucket in its lineage. That is only a hint: a
+/// reference there settles the question, but its absence proves nothing. A restored machine reuses blob ids under other keys, and the
+/// bucket's row is not read.
+pub(crate) fn by_home(walks: &Walks, blobs: impl Iterator<Item = (BlobId, Home)>, lineages: &[GroupId]) -> Vec<(Partitions, Vec<BlobId>)> {
+    let (mut of_buckets, mut homes) = (BTreeMap::new(), BTreeMap::<(GroupId, BucketId), Vec<BlobId>>::new());
     for (blob, home) in blobs {
-        let chosen = of_buckets.entry(home.bucket).or_insert_with(|| choose_partitions(home.bucket, partitions));
+        let chosen = of_buckets.entry(home.bucket).or_insert_with(|| choose_partitions(home.bucket, lineages));
         if let Some(index) = home.key_hash.checked_rem(chosen.len() as u64) {
-            grouped.entry(chosen[usize::try_from(index).expect("less than a length")]).or_default().push(blob);
+            homes.entry((chosen[usize::try_from(index).expect("less than a length")], home.bucket)).or_default().push(blob);
         }
     }
-    grouped
+    Partitions::grouped(walks, homes)
 }
 
 /// Fails unless `lineages` are all that the cluster was founded with. Blobs that another one references would pass for garbage.

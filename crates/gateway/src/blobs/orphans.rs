@@ -140,7 +140,8 @@ async fn named(cluster: &Cluster, walks: &metadata::Walks, blobs: Vec<BlobId>) -
 async fn delete_orphans(mut cluster: Cluster, mut waiting: Receiver<(VolumeId, BlobId)>) {
     let (walks, mut knows_partitions) = (cluster.metadata.walks(), false);
     while let Some((volume, blob)) = waiting.recv().await {
-        sleep(GATHER.max(GATHER_PER_PARTITION * u32::try_from(cluster.partitions.len()).unwrap_or(u32::MAX))).await;
+        let asked = Partitions::new(&walks, &cluster.partitions).known().len();
+        sleep(GATHER.max(GATHER_PER_PARTITION * u32::try_from(asked).unwrap_or(u32::MAX))).await;
         let mut volumes = BTreeMap::from([(volume, vec![blob])]);
         // Those that come meanwhile are for the next time.
         for _ in 0..waiting.len().min(WAITING_MAX - 1) {

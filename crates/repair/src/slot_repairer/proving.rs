@@ -194,7 +194,7 @@ impl Prover {
                 if !self.losses.is_hurried() {
                     self.pause().await;
                 }
-                is_whole &= self.judge(partition, suspects).await?;
+                is_whole &= self.judge(walks, partition, suspects).await?;
             }
             let Some(next) = page.next else {
                 self.losses.end_walk(partition);
@@ -206,7 +206,7 @@ impl Prover {
     }
 
     /// Check the suspects again, and report confirmed losses. True if all could be checked.
-    async fn judge(&self, partition: GroupId, suspects: Vec<StoredEntry>) -> Result<bool, String> {
+    async fn judge(&self, walks: &Walks, partition: GroupId, suspects: Vec<StoredEntry>) -> Result<bool, String> {
         let mut seen = self.look(&suspects, CheckDepth::Exact).await?;
         let mut named = BTreeSet::new();
         for stored in suspects {
@@ -214,7 +214,7 @@ impl Prover {
             if !seen.concerns(&stored) {
                 continue;
             }
-            let stored = self.still_referenced(partition, stored).await?;
+            let stored = Self::still_referenced(walks, partition, stored).await?;
             named.extend(stored.blobs.iter().map(|named| named.blob));
             let lost: Vec<BlobId> = stored.blobs.iter().map(|named| named.blob).filter(|blob| seen.lost.contains_key(blob)).collect();
             if let Some(first) = lost.first() {
@@ -263,7 +263,12 @@ impl Prover {
     }
 
     async fn is_lost(&self, partition: GroupId, at: &StoredPosition) -> Result<bool, String> {
-        let Some(stored) = self.still(partition, at).await? else { return Ok(false) };
+        let Some(stored) = Self::still(&self.walks, partition, at).await? else {
+            if self.has_moved(partition, at).await? {
+                self.losses.seek();
+            }
+            return Ok(false);
+        };
         // A node forgets known rot when it restarts, so read the shards before calling an object readable again.
         for care in [CheckDepth::Exact, CheckDepth::Reading] {
             let seen = self.look(std::slice::from_ref(&stored), care).await?;
@@ -277,15 +282,22 @@ impl Prover {
         Ok(false)
     }
 
-    /// The entry at this position now.
-    async fn still(&self, partition: GroupId, at: &StoredPosition) -> Result<Option<StoredEntry>, String> {
-        let page = self.walks.stored(partition, at.clone(), 1, soon()).await.map_err(|error| error.to_string())?;
+    /// Whether a split has given the row at `at` to another partition.
+    async fn has_moved(&self, partition: GroupId, at: &StoredPosition) -> Result<bool, String> {
+        let state = self.walks.narrowed_state(partition, soon()).await.map_err(|error| error.to_string())?;
+        let position = metadata::keys::bucket_in(&at.row).zip(metadata::keys::split(&at.row));
+        Ok(state.zip(position).is_some_and(|(state, (bucket, (key, _)))| !state.ownership.range.contains(bucket, &key)))
+    }
+
+    /// The entry at this position now. In a visit, `walks` must be the visit's: a split may have moved the entry to a child.
+    async fn still(walks: &Walks, partition: GroupId, at: &StoredPosition) -> Result<Option<StoredEntry>, String> {
+        let page = walks.stored(partition, at.clone(), 1, soon()).await.map_err(|error| error.to_string())?;
         Ok(page.entries.into_iter().next().filter(|stored| stored.at == *at))
     }
 
     /// `stored` without the blobs that its row has given up since. A Rebind replaces some, and leaves the unreadable ones.
-    async fn still_referenced(&self, partition: GroupId, mut stored: StoredEntry) -> Result<StoredEntry, String> {
-        let present = self.still(partition, &stored.at).await?.map(|present| present.blobs).unwrap_or_default();
+    async fn still_referenced(walks: &Walks, partition: GroupId, mut stored: StoredEntry) -> Result<StoredEntry, String> {
+        let present = Self::still(walks, partition, &stored.at).await?.map(|present| present.blobs).unwrap_or_default();
         stored.blobs.retain(|blob| present.contains(blob));
         Ok(stored)
     }

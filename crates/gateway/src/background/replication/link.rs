@@ -10,6 +10,7 @@ use super::fault::SendFault;
 use super::queue::{QueueReader, has_due};
 use super::sender::{LOCAL_PAUSE, LinkSender, Resources, soon};
 use super::transfer::{self, TaskProgress};
+use crate::buckets::reference;
 use crate::replication::remotes::{Remote, RemoteOptions};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -44,6 +45,8 @@ pub(super) struct LinkWorker {
     /// The remote's rows, and the remote itself if it has passed a probe since the last fault.
     row: Option<(Arc<Remote>, RemoteOptions)>,
     destination: Option<Arc<Destination>>,
+    /// The number of partitions that share the remote's rate.
+    shares: usize,
     /// The recoveries that are known to be confirmed.
     confirmed: BTreeMap<GroupId, u64>,
     readers: [QueueReader; 2],
@@ -71,7 +74,7 @@ fn is_undated(status: &LinkStatus) -> bool {
 
 impl LinkWorker {
     pub fn new(resources: Arc<Resources>, partition: GroupId, bucket: Arc<Bucket>, statuses: watch::Receiver<LinkStatus>) -> LinkWorker {
-        let status = statuses.borrow().clone();
+        let (status, shares) = (statuses.borrow().clone(), resources.walks.partition_count(&reference(&bucket)));
         LinkWorker {
             sender: Arc::new(LinkSender::new(resources, partition, status.link(), bucket)),
             problem: status.problem.clone().map(|problem| (problem, now())),
@@ -79,6 +82,7 @@ impl LinkWorker {
             status,
             row: None,
             destination: None,
+            shares,
             confirmed: BTreeMap::new(),
             readers: [Queue::Pending, Queue::Failed].map(QueueReader::new),
             waiting: VecDeque::new(),
@@ -160,6 +164,10 @@ impl LinkWorker {
             self.backoff.reset();
             self.problem.iter_mut().for_each(|(_, until)| *until = now());
         }
+        let shares = walks.partition_count(&reference(&sender.bucket));
+        if std::mem::replace(&mut self.shares, shares) != shares {
+            self.destination = None;
+        }
         if status.paused.is_some() || !has_tasks(&status) {
             self.problem = None;
         }
@@ -182,7 +190,11 @@ impl LinkWorker {
             && self.status.pending.versions < runtime::shrinkable("replication-backfill", BACKFILL_PENDING_MAX, 4)
         {
             for _ in 0..BACKFILL_STEPS {
-                walks.backfill(partition, link, soon()).await?;
+                match walks.backfill(partition, link, soon()).await {
+                    // Pruning may take an hour, and new writes must be sent meanwhile.
+                    Err(error) if error.awaits_split() => break,
+                    stepped => stepped?,
+                }
             }
         }
         Ok(())
@@ -216,8 +228,7 @@ impl LinkWorker {
         }
         let (row, options) =
             self.row.clone().ok_or_else(|| SendFault::Link("the remote is not known: see `keepstone remote list`".into()))?;
-        let destination =
-            Destination::open(&row, options, &self.sender.resources.cluster.secret_keys, self.sender.bucket.partitions.len())?;
+        let destination = Destination::open(&row, options, &self.sender.resources.cluster.secret_keys, self.shares)?;
         destination.probe().await?;
         Ok(self.destination.insert(Arc::new(destination)).clone())
     }

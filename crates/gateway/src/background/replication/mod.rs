@@ -20,8 +20,10 @@ mod transfer;
 
 pub(crate) use sender::Resources;
 
+use crate::buckets::reference;
 use link::LinkWorker;
 use metadata::replication::{LinkId, LinkStatus};
+use metadata::{BucketRef, Partitions, Walks};
 use placement::Bucket;
 use placement::level::LEVEL_6;
 use protocol::{BucketId, GroupId};
@@ -98,8 +100,44 @@ async fn serve_partition(resources: Arc<Resources>, partition: GroupId, mut buck
             tracing::debug!(%partition, %error, "rows of a removed replication link stay for now");
         }
         sleep((since(asked) * REST).clamp(POLL, TICK)).await;
-        if is_unused && buckets.wait_for(|all| all.values().any(|bucket| bucket.partitions.contains(&partition))).await.is_err() {
-            return;
+        if is_unused {
+            let all = Partitions::new(&resources.walks, &resources.cluster.partitions);
+            let is_needed =
+                |buckets: &ReplicatedBuckets| may_hold(&resources.walks, &all, partition, buckets.values().map(|it| reference(it)));
+            if buckets.wait_for(is_needed).await.is_err() {
+                return;
+            }
         }
+    }
+}
+
+/// Whether `partition` may own keys of one of `buckets`. A child that `all` does not know yet may own any.
+fn may_hold(walks: &Walks, all: &Partitions, partition: GroupId, mut buckets: impl Iterator<Item = BucketRef>) -> bool {
+    let is_known = all.known().contains(&partition);
+    buckets.any(|bucket| !is_known || Partitions::of_bucket(walks, &bucket).expected().contains(&partition))
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+    use metadata::split::{Child, follow_table};
+    use metadata::{ActiveChild, Position};
+    use protocol::{ClusterId, NodeId};
+    use runtime::rpc::{Rpc, Secret, Settings};
+
+    #[test]
+    fn a_replicated_bucket_wakes_the_children_that_may_own_its_keys() {
+        let (secret, listen) = (Secret(b"secret".as_slice().into()), "127.0.0.1:0".parse().unwrap());
+        let rpc = Rpc::new(Settings { node: NodeId(1), cluster: ClusterId(1), secret, listen, peers: BTreeMap::new() });
+        let groups = consensus::Client::new(rpc, Vec::new());
+        let child = |group, bucket| {
+            (ActiveChild::new(GroupId(1), GroupId(group), Position::new(BucketId(bucket), "m")), Child::new(GroupId(group), Vec::new()))
+        };
+        follow_table(&groups, vec![child(3, 7), child(4, 8)]);
+        let (walks, bucket) = (Walks::new(groups), BucketRef { id: BucketId(7), partitions: vec![GroupId(1)] });
+        let all = Partitions::new(&walks, &[GroupId(1), GroupId(2)]);
+        let woken = [1, 2, 3, 4, 5].map(|group| may_hold(&walks, &all, GroupId(group), std::iter::once(bucket.clone())));
+        assert_eq!(woken, [true, false, true, false, true]);
     }
 }

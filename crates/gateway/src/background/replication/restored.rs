@@ -1,4 +1,4 @@
-//! Keeps a recovered partition from putting its past over what a plain remote has got since.
+//! Keeps a recovered partition, and its later children, from putting their past over what a plain remote has got since.
 //!
 //! The recovered rows do not know what was sent after them. Ids and contents decide, because the two sides' clocks need not agree.
 //! A Keepstone orders versions and tags itself.
@@ -50,8 +50,8 @@ pub(super) async fn check(
     lock: Lock,
 ) -> Result<(), SendFault> {
     let walks = &sender.resources.walks;
-    let recovery = walks.recoveries(&[sender.partition]).get(&sender.partition).copied();
-    if !destination.is_plain() || !recovery.is_some_and(|number| predates_recovery(&assignment.version, number)) {
+    let recovery = if destination.is_plain() { walks.last_recovery(sender.partition, soon()).await? } else { None };
+    if !recovery.is_some_and(|number| predates_recovery(&assignment.version, number)) {
         return Ok(());
     }
     let links = walks.links(sender.partition, Some(sender.bucket.id), soon()).await?;

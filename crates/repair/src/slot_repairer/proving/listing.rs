@@ -112,7 +112,10 @@ impl Prover {
             }
             for stored in page.entries {
                 let is_missed = |named: &BlobRef| seen.lost.contains_key(&named.blob) || seen.away.contains_key(&named.blob);
-                let stored = if stored.blobs.iter().any(is_missed) { self.still_referenced(partition, stored).await? } else { continue };
+                if !stored.blobs.iter().any(is_missed) {
+                    continue;
+                }
+                let stored = Self::still_referenced(&visit.walks, partition, stored).await?;
                 if !stored.blobs.iter().any(is_missed) {
                     continue;
                 }
