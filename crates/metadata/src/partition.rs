@@ -12,7 +12,7 @@
 //! would delete blobs that a record references.
 
 use consensus::{Rows, RowsMut, StateMachine};
-use protocol::wire;
+use protocol::{GroupId, wire};
 use serde::Serialize;
 
 use crate::admission::{self, Admission};
@@ -23,7 +23,7 @@ use crate::error::{UNKNOWN_COMMAND, UNKNOWN_QUERY, malformed};
 use crate::events::{self, EventKind};
 use crate::extra::Naming;
 use crate::owned::OwnedRows;
-use crate::ownership::SplitState;
+use crate::ownership::{SplitPhase, SplitState};
 use crate::replica::ReplicaWrite;
 use crate::replication::{self, Assignment, LinkRef, ReplicationCommand, ReplicationQuery, VersionPlace};
 use crate::rows::{Read, skip_revisions};
@@ -73,6 +73,14 @@ impl StateMachine for Partition {
     fn note_recovery(&self, rows: &mut RowsMut<'_>, recovery_number: u64) {
         replication::pause_after_recovery(rows).expect("the links decode, as every write reads them");
         recovery::note(rows, recovery_number).expect("the counters decode, as every command reads them");
+    }
+
+    fn convert(&self, rows: &mut RowsMut<'_>, child: GroupId, hash: u64) -> Option<u32> {
+        steps::convert(rows, child, hash).ok()
+    }
+
+    fn is_inactive(&self, rows: &RowsMut<'_>) -> bool {
+        SplitState::of(rows).is_ok_and(|state| matches!(state.phase, SplitPhase::Inactive { .. }))
     }
 
     fn query(&self, rows: &Rows<'_>, request: &[u8]) -> Vec<u8> {

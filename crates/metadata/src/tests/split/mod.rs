@@ -95,7 +95,8 @@ impl Machine {
     fn fork(&mut self, group: u64, median: Median) -> (Machine, u64) {
         let FreezeStamp { hash, .. } = self.step(freezing(group, median)).unwrap();
         let mut copy = self.clone();
-        let version = convert(&mut copy.rows.rows_mut(), GroupId(group), hash).unwrap();
+        let version = Partition.convert(&mut copy.rows.rows_mut(), GroupId(group), hash).unwrap();
+        assert!(Partition.is_inactive(&copy.rows.rows_mut()) && !Partition.is_inactive(&self.rows.rows_mut()));
         copy.rows.set_version(version);
         (copy, hash)
     }
@@ -105,6 +106,7 @@ impl Machine {
         let (mut child, hash) = self.fork(group, median);
         assert_eq!(self.step(SplitCommand::HandOver { child: GroupId(group), hash }), Ok(SplitOutcome::HandedOver));
         child.step::<()>(SplitCommand::Activate { hash }).unwrap();
+        assert!(!Partition.is_inactive(&child.rows.rows_mut()), "a host would remove its files");
         child
     }
 
