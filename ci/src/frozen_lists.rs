@@ -19,15 +19,12 @@ const GROUPS: &str = "is about the groups themselves, whatever their ranges";
 const OTHER: &str = "its field is no list of partitions";
 
 /// (path, why). A path that ends in `/` stands for all below it.
-const READERS: [(&str, &str); 24] = [
+const READERS: [(&str, &str); 21] = [
     ("crates/gateway/src/background/mover.rs", OTHER),
     ("crates/gateway/src/buckets/restoring.rs", ROUTING),
     ("crates/gateway/src/health.rs", "asks a sample"),
     ("crates/metadata/src/client.rs", ROUTING),
-    ("crates/metadata/src/client/ranks.rs", ROUTING),
-    ("crates/metadata/src/client/uploads.rs", ROUTING),
     ("crates/metadata/src/client/usage.rs", ROUTING),
-    ("crates/metadata/src/replication/client.rs", ROUTING),
     ("crates/placement/src/level.rs", GROUPS),
     ("crates/placement/src/root/", FOUNDING),
     ("crates/placement/src/service/blob_movers.rs", GROUPS),
