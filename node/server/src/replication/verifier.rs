@@ -16,8 +16,8 @@ use gateway::secret_keys::SecretKeys;
 use metadata::replication::VersionState;
 use metadata::{ListedVersion, Partitions, VersionQuery, VersionSource, Visit, Walks};
 use placement::{Directory, Edit};
+use protocol::VersionId;
 use protocol::lifecycle::DAY_MS;
-use protocol::{ROOT, VersionId};
 use remote::{Element, Entry, Listing};
 use runtime::rpc::Rpc;
 use runtime::time::wall_ms;
@@ -167,8 +167,11 @@ impl LinkVerifier {
         let remote_rules = if matches!(purpose, PassPurpose::Unsent) { RemoteRules::default() } else { fetch_rules(&remote).await? };
         // A partition's recoveries are known once it has answered.
         let (partitions, bucket) = (Partitions::of_bucket(&walks, &link.partitions()), link.bucket.id);
-        let parts =
-            partitions.try_cover(|visit: Visit| async move { visit.walks.links(visit.partition, Some(bucket), soon()).await }).await?;
+        let ask = |visit: Visit| async move {
+            let links = visit.walks.links(visit.partition, Some(bucket), soon()).await?;
+            visit.walks.last_recovery(visit.partition, soon()).await.map(|recovery| (links, recovery))
+        };
+        let (parts, recoveries): (Vec<_>, Vec<_>) = partitions.try_cover(ask).await?.into_iter().unzip();
         let sent: u64 = parts.iter().flatten().filter(|part| part.remote == link.remote).map(|part| part.sent.versions).sum();
         // Only a look at all versions may replace a count of gaps.
         let was_clean = directory.get::<LastVerification>(&link.row_name()).is_none_or(|last| last.differing_keys.unwrap_or(0) == 0);
@@ -180,8 +183,7 @@ impl LinkVerifier {
             PassPurpose::Unsent => Vec::new(),
         };
         let lifecycle = self.placement.bucket_lifecycle(&link.bucket.name, soon()).await?.set;
-        let recoveries = partitions.recoveries().into_iter().filter(|(group, _)| *group != ROOT);
-        let restored_ms = recoveries.map(|(_, number)| number.saturating_mul(1000)).max();
+        let restored_ms = recoveries.into_iter().flatten().map(|number| number.saturating_mul(1000)).max();
         let writer = self.placement.open_writer(soon()).await?;
         let metadata = metadata::Client::new(self.groups.clone(), writer);
         let reader = DigestReader::new(gateway::Cluster {
