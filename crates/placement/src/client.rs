@@ -19,6 +19,7 @@ mod maps;
 mod mirror;
 mod movement;
 mod owners;
+mod partitions;
 mod recoveries;
 mod relocation;
 mod replication;
@@ -89,6 +90,7 @@ struct Inner {
     loading: runtime::sync::Mutex<mirror::Loading>,
     level: AtomicU32,
     maps: runtime::sync::watch::Sender<Option<Arc<crate::LiveMap>>>,
+    tables: runtime::sync::watch::Sender<Option<Arc<crate::PartitionTable>>>,
     reports: Sender<LeaderRequest>,
     _reporter: Task<()>,
 }
@@ -102,8 +104,9 @@ impl Client {
         let sessions = Sessions::default();
         let (caches, loads) = (Mutex::new(Caches::new()), identities::Loads::default());
         let (loading, level) = (runtime::sync::Mutex::default(), AtomicU32::new(1));
-        let (maps, _) = runtime::sync::watch::channel(None);
-        Client { inner: Arc::new(Inner { groups, leader, sessions, caches, loads, loading, level, maps, reports, _reporter }), bound: None }
+        let (maps, tables) = (runtime::sync::watch::channel(None).0, runtime::sync::watch::channel(None).0);
+        let inner = Inner { groups, leader, sessions, caches, loads, loading, level, maps, tables, reports, _reporter };
+        Client { inner: Arc::new(inner), bound: None }
     }
 
     /// The background job of this name on the client's node.

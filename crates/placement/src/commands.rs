@@ -6,6 +6,7 @@
 use crate::directory::{ClusterStanding, StoredRow, Writes};
 use crate::live_map::{DriveFacts, Invitation, LiveMap, MapDelta, MapEdit, Newcomer, Resizing};
 use crate::messages::relocation::{Retirement, UsePage};
+use crate::partitions::{Border, ChildRow, PartitionTable, SplitEvidence, TableCursor, TablePage};
 use crate::rows::bucket_access::{AccessPart, BucketAccess};
 use crate::rows::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
 use crate::rows::replication::BucketReplication;
@@ -190,6 +191,16 @@ pub enum Command {
     SwitchKey { access_key: String, enabled: bool, writes: Writes },
     /// `RemoveIdentity`, but its user stays. `StaleAttempt` unless the directory was last edited at `seen`.
     WithdrawKey { access_key: String, seen: u64 },
+    /// Enter a child of `parent` for the positions above `low`, with first voters on `drives`. Needs level 8.
+    BeginSplit { parent: GroupId, recovery_number: u64, low: Border, drives: Vec<DriveId> },
+    /// [`PartitionTable::advance`]. An abandoned child loses its group row.
+    AdvanceSplit { child: GroupId, evidence: SplitEvidence },
+    /// [`PartitionTable::merge`]. A child that was not known gets a doubtful group row.
+    MergePartitions(PartitionTable),
+    /// The recovered `partition` is about to serve up to `high`, or without limit.
+    ClaimRange { partition: GroupId, recovery_number: u64, high: Option<Border> },
+    /// All nodes that answer have offered their partition tables since the root group was recovered under this number.
+    EndGathering { recovery_number: u64 },
 }
 
 impl Command {
@@ -226,6 +237,8 @@ impl Command {
             Command::SuspendPermissions => VERSION_10,
             Command::ResizeMap { .. } | Command::BeginDismiss { .. } => VERSION_10,
             Command::SwitchKey { .. } | Command::WithdrawKey { .. } => VERSION_10,
+            Command::BeginSplit { .. } | Command::AdvanceSplit { .. } | Command::MergePartitions(_) => VERSION_10,
+            Command::ClaimRange { .. } | Command::EndGathering { .. } => VERSION_10,
             _ => 1,
         }
     }
@@ -261,7 +274,7 @@ pub enum Query {
     Unsealed,
     /// Cluster time.
     Time,
-    /// Groups with ids from `from` on, at most `max`.
+    /// Groups with ids from `from` on, at most `max`. A child counts once it is active.
     Groups {
         from: GroupId,
         max: u32,
@@ -342,6 +355,10 @@ pub enum Query {
     MapSince {
         revision: u64,
     },
+    /// A page of what changed in the partition table after a cursor.
+    Partitions {
+        after: TableCursor,
+    },
 }
 
 /// The result of a successful command or query.
@@ -392,6 +409,8 @@ pub enum Reply {
     BucketWithReplication(Box<(Bucket, BucketAccess, ClusterStanding)>, Option<Vec<u8>>, Box<BucketReplication>),
     ReplicatedBuckets(Vec<(Bucket, BucketReplication)>),
     MapDelta(Box<MapDelta>),
+    Child(ChildRow),
+    Partitions(TablePage),
 }
 
 /// The volumes that may still change by writing, and how many there are of each kind.

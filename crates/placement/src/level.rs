@@ -7,9 +7,9 @@
 //! Always holds: the level rises only when every node that was heard within [`AWAY`] runs a release that knows it, and every group applies
 //! its commands. From then on nodes refuse older releases, whose gateways would grant what the level denies.
 
-use crate::Bootstrap;
 use crate::commands::{VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8, VERSION_9, VERSION_10};
 use crate::messages::leader::{KNOWN_LEVEL, LeaderReply, Refusal};
+use crate::{Bootstrap, PartitionTable};
 use bytes::Bytes;
 use futures::future::join_all;
 use protocol::{GroupId, NodeId, ROOT, wire};
@@ -52,6 +52,7 @@ pub(crate) async fn obstacle(
     rpc: &Rpc,
     groups: &consensus::Client,
     cluster: &Bootstrap,
+    table: &PartitionTable,
     level: u32,
     away: &[NodeId],
     deadline: Instant,
@@ -63,7 +64,7 @@ pub(crate) async fn obstacle(
         return Some(obstacle);
     }
     let until = deadline.min(now() + ASK);
-    let all = cluster.partitions.iter().copied().chain([ROOT]);
+    let all = table.partitions(&cluster.partitions).into_iter().chain([ROOT]);
     join_all(all.map(|group| of_group(groups, group, level, until))).await.into_iter().flatten().min()
 }
 

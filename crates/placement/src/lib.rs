@@ -7,6 +7,7 @@ mod error;
 pub mod level;
 pub mod live_map;
 mod messages;
+pub mod partitions;
 mod policy;
 pub mod root;
 mod rows;
@@ -26,6 +27,7 @@ pub use live_map::{
 };
 pub use messages::heartbeat::{DriveHealth, Health, Heartbeat, REFOUNDED_MAX, TO_BE_REPLACED_MAX};
 pub use messages::leader::{DriveRoom, FillFailure, LastCopy, NO_ROOM, RoomySlot, WastefulSlot};
+pub use partitions::PartitionTable;
 pub use policy::allocator::Allocator;
 pub use policy::durability::{Durability, default_scheme, describe, durability};
 pub use policy::replicas::{place_replicas, replacement};

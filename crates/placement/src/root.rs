@@ -13,6 +13,7 @@ mod map_changes;
 mod map_edits;
 pub(crate) mod map_rows;
 pub(crate) mod owners;
+pub mod partitions;
 mod recoveries;
 pub mod restoring;
 mod tables;
@@ -109,6 +110,7 @@ impl StateMachine for Root {
 
     fn note_recovery(&self, rows: &mut RowsMut<'_>, recovery_number: u64) {
         recoveries::skip_by_time(rows, recovery_number);
+        partitions::doubt(rows, recovery_number);
     }
 
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
@@ -120,7 +122,8 @@ impl StateMachine for Root {
             Ok(Query::Volume { volume }) => volumes::query(rows, volume),
             Ok(Query::Unsealed) => Ok(volumes::query_unsealed(rows, &counters)),
             Ok(Query::Time) => Ok(Reply::Time { now_ms: time::now_ms(rows.get(time::row())) }),
-            Ok(Query::Groups { from, max }) => Ok(groups::query_page(rows, from, max)),
+            Ok(Query::Groups { from, max }) => Ok(groups::query_page(rows, from, max, |group| partitions::is_future(rows, group))),
+            Ok(Query::Partitions { after }) => Ok(partitions::query(rows, after)),
             Ok(Query::Recoveries) => Ok(recoveries::query(rows)),
             Ok(Query::LostDrives) => Ok(drives::query_lost(rows)),
             Ok(Query::BucketTags { name }) => settings::query_tags(rows, &name),
@@ -196,6 +199,11 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::EditMap { version, edit } => map_edits::edit(rows, counters, version, &edit),
         Command::ResizeMap { version, resizing, edit } => map_edits::resize(rows, counters, version, &resizing, edit.as_ref()),
         Command::BeginDismiss { group, leaves } => groups::begin_dismiss(rows, counters, group, leaves),
+        Command::BeginSplit { parent, recovery_number, low, drives } => partitions::begin(rows, parent, recovery_number, low, &drives),
+        Command::AdvanceSplit { child, evidence } => partitions::advance(rows, child, evidence),
+        Command::MergePartitions(copy) => partitions::merge(rows, &copy),
+        Command::ClaimRange { partition, recovery_number, high } => partitions::claim(rows, partition, recovery_number, high),
+        Command::EndGathering { recovery_number } => Ok(partitions::end_gathering(rows, recovery_number)),
         Command::Announce { node, address, drives } => map_edits::announce(rows, node, address, drives),
         Command::Invite { hash, invitation } => invitations::invite(rows, &hash, &invitation),
         Command::JoinNode { invitation, newcomer, now_ms } => invitations::join(rows, invitation, newcomer, now_ms),

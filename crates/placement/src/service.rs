@@ -27,6 +27,7 @@ mod scanning;
 mod slot_count;
 mod slot_moves;
 mod slot_sizes;
+mod splitting;
 #[cfg(test)]
 #[cfg(not(madsim))]
 mod tests;
@@ -35,7 +36,8 @@ mod vacuum;
 pub use healing::{COMING_TO_DRIVE_MAX, COMING_TO_NODE_MAX};
 
 use crate::commands::{Command, Query, Reply, decoded};
-use crate::messages::leader::{Refusal, SERVICE, WATCH, error_of};
+use crate::messages::leader::{LeaderClient, Refusal, SERVICE, WATCH, error_of};
+use crate::partitions::SplitDesk;
 use crate::policy::replicas::locations;
 use crate::policy::scheme_choice::Exclusion;
 use crate::policy::stand_in::StandIns;
@@ -79,7 +81,7 @@ pub const DRIVE_AWAY: &str = "drive unavailable";
 
 /// Runs on every node; acts only while a replica of the root group on it leads.
 pub struct Service {
-    _root_leader: Arc<RootLeader>,
+    root_leader: Arc<RootLeader>,
     _work: Vec<Task<()>>,
 }
 
@@ -100,6 +102,9 @@ pub(crate) struct RootLeader {
     /// Held while the map is read.
     following: runtime::sync::Mutex<()>,
     table: runtime::sync::Mutex<scanning::TermTable>,
+    /// Held while splits are planned or begun.
+    splitting: runtime::sync::Mutex<()>,
+    desk: SplitDesk,
     /// There is something to seal.
     wake: Notify,
     /// How long a drive may be away before its slots are rebuilt elsewhere.
@@ -133,6 +138,7 @@ pub(crate) struct State {
     vacuum: vacuum::VacuumState,
     blob_movers: blob_movers::BlobMoverState,
     retiring: retiring::RetireState,
+    splits: splitting::SplitState,
     idle_stand_ins: idle_stand_ins::IdleStandIns,
 }
 
@@ -210,6 +216,8 @@ impl Service {
             following: runtime::sync::Mutex::new(()),
             preparing: runtime::sync::Mutex::new(()),
             table: runtime::sync::Mutex::default(),
+            splitting: runtime::sync::Mutex::new(()),
+            desk: SplitDesk::default(),
             wake: Notify::new(),
             rebuild_after,
             stand_ins,
@@ -233,6 +241,7 @@ impl Service {
         );
         // A panic under the leader's lock spoils its state for all of them, and for its requests. The tick then ends the process.
         let job = |name| rpc.jobs().job(name);
+        let (leader, desk) = (LeaderClient::new(rpc.clone(), root_leader.groups.clone()), root_leader.desk.clone());
         let work = vec![
             job("lead-root").spawn_vital(work(root_leader.clone())),
             job("replace-replicas").spawn_vital(replace_lost(root_leader.clone())),
@@ -242,9 +251,16 @@ impl Service {
             runtime::task::spawn(regrouping::regroup(root_leader.clone(), job("move-voters"))),
             runtime::task::spawn(following::watch_silent_nodes(root_leader.clone(), job("watch-silent-nodes"))),
             runtime::task::spawn(dialling::check_doubted_nodes(root_leader.clone(), job("check-connections"))),
+            runtime::task::spawn(splitting::plan_splits(root_leader.clone(), job("plan-splits"))),
+            runtime::task::spawn(splitting::report_partitions(leader, desk, job("report-partitions"))),
             job("raise-level").spawn_vital(raising::raise_level(root_leader.clone(), rpc.clone())),
         ];
-        Service { _root_leader: root_leader, _work: work }
+        Service { root_leader, _work: work }
+    }
+
+    /// Where this node reports the partitions that it leads, and learns which of them are to split.
+    pub fn split_desk(&self) -> SplitDesk {
+        self.root_leader.desk.clone()
     }
 }
 
@@ -393,7 +409,7 @@ impl RootLeader {
                 state.healing = RebuildState::default();
                 state.reopening = ReopenState::default();
                 state.last_copies = LastCopies::default();
-                (state.vacuum, state.idle_stand_ins, state.blob_movers, state.retiring) = Default::default();
+                (state.vacuum, state.idle_stand_ins, state.blob_movers, state.retiring, state.splits) = Default::default();
                 state.choices.clear();
                 state.refreshed = None;
                 (state.complained, state.time_held) = (false, false);

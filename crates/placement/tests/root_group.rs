@@ -4,6 +4,8 @@
 
 #[path = "root_group/batches.rs"]
 mod batches;
+#[path = "root_group/splits.rs"]
+mod splits;
 
 use consensus::{Host, HostDrive, StateMachine};
 use placement::{

@@ -112,6 +112,13 @@ impl<K: Ord + Clone, V: Clone> Cache<K, V> {
         self.entries.values().filter(|entry| entry.covered).map(|entry| &entry.value)
     }
 
+    /// Forget the entry, unless it was read at `revision` or later.
+    pub fn forget_before(&mut self, key: &K, revision: u64) {
+        if self.entries.get(key).is_some_and(|entry| entry.revision < revision) {
+            self.forget(key);
+        }
+    }
+
     pub fn forget<Q: Ord + ?Sized>(&mut self, key: &Q)
     where
         K: std::borrow::Borrow<Q>,

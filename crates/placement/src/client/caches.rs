@@ -8,11 +8,12 @@ use super::roster::Roster;
 use super::{AGE_MAX, BUCKETS_MAX, PATIENCE, REPORT_EVERY, REPORTS_MAX, VOLUMES_MAX};
 use crate::client::cache::{Cache, CacheLookup};
 use crate::messages::relocation::{Relocation, RemovedVolumes};
+use crate::partitions::{FollowedTable, RememberedTable};
 use crate::root::volumes::FIRST;
 use crate::rows::Identity;
 use crate::soft_state::changes::{Change, ChangeBatch};
 use crate::{Bucket, BucketState, BucketView, Directory, LiveMap};
-use protocol::{ClusterMap, DriveId, NodeId, Volume, VolumeId, VolumeState};
+use protocol::{ClusterMap, DriveId, NodeId, ROOT, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now};
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +33,8 @@ pub(super) struct Caches {
     client: u64,
     map: Cache<(), Arc<ClusterMap>>,
     pub fetched_map: Option<FetchedMap>,
+    table: Cache<(), FollowedTable>,
+    pub remembered: RememberedTable,
     /// The volumes that writers were offered lately.
     offered: Cache<VolumeId, ()>,
     buckets: Cache<String, Arc<Bucket>>,
@@ -79,6 +82,8 @@ impl Caches {
             buckets: Cache::new(runtime::shrinkable("bucket-cache", BUCKETS_MAX, 3), AGE_MAX),
             volumes: Cache::new(VOLUMES_MAX, AGE_MAX),
             fetched_map: None,
+            table: Cache::new(1, AGE_MAX),
+            remembered: RememberedTable::default(),
             offered: Cache::new(OFFERED_MAX, OFFERED_AGE_MAX),
             roster: None,
             views: DatedCache::new(),
@@ -115,6 +120,7 @@ impl Caches {
             None => {
                 runtime::probe!("placement: a watcher began anew");
                 self.map.doubt(news.revision);
+                self.table.doubt(news.revision);
                 self.buckets.doubt(news.revision);
                 self.volumes.doubt(news.revision);
                 self.views.all_changed(news.revision);
@@ -141,9 +147,10 @@ impl Caches {
                 self.views.changed(&bucket.name, revision);
                 self.buckets.renew(&bucket.name, Arc::new(bucket.clone()), now, revision);
             }
+            // A lagging watch may tell of the creation of a bucket that was read since.
             Change::Bucket { name, .. } => {
-                self.views.raise_floor(revision);
-                self.forget_bucket(name);
+                self.views.ended(name, revision);
+                self.buckets.forget_before(name, revision);
             }
             Change::MapAndVolumes => {
                 self.map.doubt(revision);
@@ -170,6 +177,7 @@ impl Caches {
                 self.map.doubt(revision);
                 self.handed.volumes.retain(|handed| handed.slots.iter().all(|slot| slot.drive != *drive));
             }
+            Change::Group(row) if row.group == ROOT => self.table.doubt(revision),
             // Groups are not cached here: the consensus client asks their nodes.
             Change::Group(_) => {}
         }
@@ -196,6 +204,28 @@ impl Caches {
     /// Reset the age of the cached map, so that not every caller waits for an unreachable root.
     pub fn touch_map(&mut self) {
         self.map.touch(&(), now());
+    }
+
+    pub fn table(&self) -> CacheLookup<FollowedTable> {
+        self.table.get(&(), now(), self.is_live(now()))
+    }
+
+    /// The partition table, however old.
+    pub fn last_table(&self) -> Option<FollowedTable> {
+        self.table.peek(&()).cloned()
+    }
+
+    pub fn keep_table(&mut self, table: FollowedTable, revision: u64) {
+        let covered = self.is_covered(revision);
+        self.table.put((), table, now(), revision, covered);
+    }
+
+    pub fn doubt_table(&mut self) {
+        self.table.doubt_one(&());
+    }
+
+    pub fn touch_table(&mut self) {
+        self.table.touch(&(), now());
     }
 
     pub fn bucket(&self, name: &str) -> CacheLookup<Arc<Bucket>> {
@@ -431,6 +461,13 @@ mod tests {
         assert_eq!(attempt(&caches), None);
         // A push alone does not add an entry; the first lookup does.
         caches.hear(&told(8, Some(bucket(4, BucketState::Live))), now(), now());
+        assert!(matches!(caches.bucket("photos"), CacheLookup::Absent));
+        // The watch lags behind the lookup.
+        caches.keep_bucket(&Arc::new(bucket(5, BucketState::Live)), 11);
+        caches.hear(&told(9, None), now(), now());
+        caches.hear(&told(10, Some(bucket(5, BucketState::Creating))), now(), now());
+        assert_eq!(attempt(&caches), Some(5));
+        caches.hear(&told(12, None), now(), now());
         assert!(matches!(caches.bucket("photos"), CacheLookup::Absent));
     }
 

@@ -109,6 +109,14 @@ impl<V: Clone> DatedCache<V> {
         self.entries.get_mut(name).into_iter().for_each(|entry| entry.excused = Some(now));
     }
 
+    /// The entry ended at `revision`. One that was read since stays.
+    pub fn ended(&mut self, name: &str, revision: u64) {
+        self.raise_floor(revision);
+        if self.entries.get(name).is_some_and(|entry| entry.revision < revision) {
+            self.forget(name);
+        }
+    }
+
     pub fn forget(&mut self, name: &str) {
         self.bytes -= self.entries.remove(name).map_or(0, |entry| entry.bytes);
     }

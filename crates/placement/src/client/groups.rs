@@ -27,7 +27,7 @@ impl Client {
         }
     }
 
-    /// All groups, the root group first.
+    /// All groups, the root group first. The child of a split counts once it is active.
     #[runtime::boxed]
     pub async fn groups(&self, deadline: Instant) -> Result<Vec<Group>, Error> {
         let mut groups: Vec<Group> = Vec::new();

@@ -56,7 +56,8 @@ impl Client {
 
     async fn obstacle_to(&self, level: u32, deadline: Instant) -> Result<Option<Obstacle>, Error> {
         let cluster = crate::Bootstrap { map: self.live_map(deadline).await?.for_shards(), ..self.founding(deadline).await? };
-        Ok(obstacle(self.inner.leader.rpc(), &self.inner.groups, &cluster, level, &[], deadline).await)
+        let table = self.partition_table(deadline).await?;
+        Ok(obstacle(self.inner.leader.rpc(), &self.inner.groups, &cluster, &table, level, &[], deadline).await)
     }
 
     /// How the cluster stands now, linearizable.

@@ -19,8 +19,8 @@ const ASK_GROUP: Duration = Duration::from_secs(1);
 const LOAD: Duration = Duration::from_secs(2);
 
 impl Client {
-    /// Keep the caches fresh until the task is dropped, by receiving changes to buckets, volumes, groups, identities, the directory and
-    /// the map from the root leader.
+    /// Keep the caches fresh until the task is dropped, by receiving changes to buckets, volumes, groups, identities, the directory, the
+    /// map and the partition table from the root leader.
     pub fn watch(&self) -> Task<()> {
         self.job("watch-root").spawn_vital(watch(self.inner.clone()))
     }
@@ -67,6 +67,9 @@ async fn watch(inner: Arc<Inner>) {
                 }
                 if let Err(error) = client.map(now() + LOAD).await {
                     tracing::debug!(%error, "the map was not loaded");
+                }
+                if let Err(error) = client.follow_table(now() + LOAD).await {
+                    tracing::debug!(%error, "the partition table was not loaded, or not offered to the root group");
                 }
                 inner.meet_groups(news).await;
             }

@@ -5,6 +5,7 @@
 use crate::messages::movement::Movement;
 use crate::messages::relocation::{MoverPermit, MoverReport, Reencoding};
 use crate::messages::tally::{TallyRequest, VolumeTally};
+use crate::partitions::{Border, ChildRow, PartitionReport, PartitionStatus, SplitOrders};
 use crate::rows::{NewDrive, Work};
 use crate::soft_state::changes::ChangeBatch;
 use crate::{Error, Health, Reachability};
@@ -35,6 +36,8 @@ pub(crate) const LED: Method = Method(0x0311);
 pub(crate) const HAND_OVER: Method = Method(0x0312);
 /// A list of nodes: asks any node whether it can connect to them.
 pub(crate) const DIAL: Method = Method(0x0313);
+/// Whether the root leader has orders for it: asks any node for its reports on the partitions that it leads.
+pub(crate) const PARTITION_REPORTS: Method = Method(0x0314);
 /// The service of a node's repairer. Its one method answers with an [`Inventory`](crate::messages::movement::Inventory).
 pub(crate) const INVENTORY_SERVICE: u8 = 8;
 pub(crate) const INVENTORY: Method = Method(0x0801);
@@ -161,6 +164,26 @@ pub(crate) enum LeaderRequest {
     Tally(TallyRequest),
     /// The connections that fail in one direction.
     Reachability,
+    /// All partitions that the sender leads. Replaces its previous report.
+    PartitionSizes {
+        reports: Vec<PartitionReport>,
+    },
+    PartitionStatuses,
+    /// An operator wants `partition` to get another last active child than `last_child`.
+    RequestSplit {
+        partition: GroupId,
+        last_child: Option<GroupId>,
+    },
+    /// The leader of `parent` has found where to split it.
+    BeginSplit {
+        parent: GroupId,
+        recovery_number: u64,
+        low: Border,
+    },
+    /// The root group, recovered under this number, has all that the sender knows of the partition table.
+    TableOffered {
+        recovery_number: u64,
+    },
 }
 
 /// A slot whose file is worth rewriting without its deleted shards. Ordered by the cost of that.
@@ -251,6 +274,11 @@ pub(crate) enum LeaderReply {
     /// Nodes, and whether a connection to each could be opened.
     Dialled(Vec<(NodeId, Result<(), String>)>),
     Reachability(Reachability),
+    SplitOrders(SplitOrders),
+    PartitionReports(Vec<PartitionReport>),
+    PartitionStatuses(Vec<PartitionStatus>),
+    PartitionStatus(PartitionStatus),
+    Child(ChildRow),
 }
 
 /// Why a request was refused.

@@ -2,7 +2,7 @@
 //!
 //! - New volumes: [`scheme_choice`] and [`stand_in`] choose the scheme, and [`allocator`] the drives.
 //! - Moves of slots: [`move_choice`] for repair and drains, and [`shard_balance`] for even fills.
-//! - Raft groups: [`replicas`] places voters, and [`voter_balance`] moves them.
+//! - Raft groups: [`replicas`] places voters, and [`voter_balance`] moves them. [`splits`] decides which partitions split, and where to.
 //! - [`durability`](mod@durability) computes the losses that the result survives.
 
 pub mod allocator;
@@ -13,5 +13,6 @@ pub(crate) mod move_map;
 pub mod replicas;
 pub mod scheme_choice;
 pub(crate) mod shard_balance;
+pub(crate) mod splits;
 pub mod stand_in;
 pub(crate) mod voter_balance;

@@ -14,7 +14,7 @@ use crate::commands::{LEVEL_8, Reply, VERSION_6};
 use crate::rows::{Group, Replacement};
 use crate::{Bootstrap, Error, MapDrive, place_replicas};
 use consensus::members::ID_STEP_MAX;
-use consensus::{Members, ReplicaPlace, Rows, RowsMut};
+use consensus::{GroupSpec, Members, ReplicaPlace, Rows, RowsMut};
 use protocol::{DriveId, DriveState, GroupId, NodeId, ROOT, ReplicaId, wire};
 
 const PREFIX: &[u8] = b"group/";
@@ -33,6 +33,39 @@ pub(super) fn found(rows: &mut RowsMut<'_>, bootstrap: &Bootstrap) {
     for spec in place_replicas(&bootstrap.map, &groups) {
         store(rows, &Group::founded(spec));
     }
+}
+
+/// Store the row of a child with first voters on `drives`, and return them. They begin as learners of `parent`, so they take its next ids.
+pub(super) fn found_child(rows: &mut RowsMut<'_>, parent: GroupId, child: GroupId, drives: &[DriveId]) -> Result<Vec<ReplicaPlace>, Error> {
+    let mut parent = find(rows, parent)?;
+    if parent.replacing.is_some() || parent.doubtful || parent.is_short() || drives.len() != usize::from(parent.wanted) {
+        return Err(Error::Refused(format!("the voters of group {} are changing", parent.group)));
+    }
+    let mut row = Group { wanted: parent.wanted, ..Group::founded(GroupSpec { group: child, voters: Vec::new() }) };
+    for &drive in drives {
+        let known = drives::known(rows, drive, MapDrive::takes_replicas);
+        let (node, _) = known.ok_or_else(|| Error::Refused(format!("drive {drive} is not known")))?;
+        check(rows, &row, None, node, drive).map_err(Error::Refused)?;
+        parent.last.0 += 1;
+        row.voters.push(ReplicaPlace { replica: parent.last, node, drive });
+    }
+    row.last = parent.last;
+    store(rows, &parent);
+    store(rows, &row);
+    Ok(row.voters)
+}
+
+/// Give a child that has no row a doubtful one. Lost commands may have used replica ids and exchanged its first voters.
+pub(super) fn recall(rows: &mut RowsMut<'_>, spec: GroupSpec) {
+    if let (Err(_), Ok(root)) = (find(rows, spec.group), find(rows, ROOT)) {
+        let row = Group::founded(spec);
+        store(rows, &Group { last: ReplicaId(row.last.0.saturating_add(SKIPPED_IDS)), wanted: root.wanted, doubtful: true, ..row });
+    }
+}
+
+/// Remove the row of an abandoned child.
+pub(super) fn forget(rows: &mut RowsMut<'_>, child: GroupId) {
+    rows.remove(&numbered(PREFIX, child.0));
 }
 
 /// Begin to replace the voter `leaves` with a new replica on `drive`, or to add a voter to a group that is short of one. Idempotent.
@@ -184,12 +217,13 @@ pub(super) fn all(rows: &RowsMut<'_>) -> Vec<Group> {
     groups
 }
 
-/// Groups with ids from `from` on, at most `max` and [`PAGE_MAX`].
-pub(super) fn query_page(rows: &Rows<'_>, from: GroupId, max: u32) -> Reply {
+/// Groups with ids from `from` on, at most `max` and [`PAGE_MAX`]. Future ones are left out: they cannot be asked or repaired yet.
+pub(super) fn query_page(rows: &Rows<'_>, from: GroupId, max: u32, is_future: impl Fn(GroupId) -> bool) -> Reply {
     let mut groups = Vec::new();
     let max = max.min(PAGE_MAX) as usize;
     rows.scan(&numbered(PREFIX, from.0), PREFIX_END, &mut |_, value| {
-        groups.push(wire::decode::<Group>(value).expect("rows of the root group are written by this state machine"));
+        let row = wire::decode::<Group>(value).expect("rows of the root group are written by this state machine");
+        groups.extend(Some(row).filter(|row| !is_future(row.group)));
         groups.len() < max
     });
     Reply::Groups(groups)
@@ -225,7 +259,6 @@ mod tests {
     use super::*;
     use crate::commands::{Command, Query};
     use crate::root::testing::Model;
-    use consensus::GroupSpec;
     use consensus::{Change, StateMachine};
 
     fn groups(model: &Model) -> Vec<Group> {

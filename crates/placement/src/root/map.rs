@@ -11,10 +11,10 @@ use protocol::limits::COMMAND_BYTES_MAX;
 use protocol::{ClusterMap, Node, ROOT, wire};
 use std::collections::BTreeSet;
 
+pub use crate::partitions::PARTITIONS_MAX;
+
 pub(super) const BOOTSTRAP: &[u8] = b"bootstrap";
 
-/// Most partitions of a cluster.
-pub const PARTITIONS_MAX: usize = 1024;
 /// Most drives in the static bootstrap: the map must fit in a command.
 pub const DRIVES_MAX: usize = 32_768;
 pub(crate) const DRIVES_BELOW_VERSION_9_MAX: usize = 4096;

@@ -1,8 +1,8 @@
 //! Brings the staged rows of a restored root group up to what the nodes, drives and partitions show. No replica runs on them yet, so
 //! these changes are not commands.
 
-use super::{COUNTERS, Counters, Root, apply_bootstrap, buckets, counters, drives, groups, map_rows, owners, tables, volumes};
-use crate::{Bootstrap, Error, LiveMap};
+use super::{COUNTERS, Counters, Root, apply_bootstrap, buckets, counters, drives, groups, map_rows, owners, partitions, tables, volumes};
+use crate::{Bootstrap, Error, LiveMap, PartitionTable};
 use consensus::restore::restarted_counter;
 use consensus::{RowsMut, StateMachine};
 use protocol::{Volume, VolumeId, wire};
@@ -21,6 +21,8 @@ pub enum RootAmendment {
     MissingVolumes(Vec<VolumeId>),
     /// All deleted buckets come before the others, and of those the later incarnations first.
     Bucket(Box<FoundBucket>),
+    /// A copy of the partition table, or a part of one, to merge.
+    Partitions(PartitionTable),
 }
 
 impl RootAmendment {
@@ -42,6 +44,7 @@ impl RootAmendment {
             RootAmendment::Volumes(found) => volumes::adoption::restore(rows, &mut counters, found)?,
             RootAmendment::MissingVolumes(ids) => ids.into_iter().for_each(|id| volumes::adoption::forget(rows, &mut counters, id)),
             RootAmendment::Bucket(found) => remark = buckets::reconciliation::reconcile(rows, &mut counters, *found)?,
+            RootAmendment::Partitions(copy) => drop(partitions::merge(rows, &copy)?),
         }
         counters.revision += 1;
         rows.put(COUNTERS, &wire::encode(&counters));

@@ -4,9 +4,9 @@
 
 use super::following::StoredCluster;
 use super::{RootLeader, State};
-use crate::Error;
 use crate::messages::relocation::{MoverPermit, MoverReport, Reencoding, UseSummary};
 use crate::policy::scheme_choice::{Exclusion, SchemeChoice, choose_scheme};
+use crate::{Error, PartitionTable};
 use protocol::{ClassName, DriveId, GroupId, VolumeId};
 use runtime::time::{Instant, now, since};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -39,14 +39,16 @@ impl BlobMoverState {
         self.reports.insert(report.partition, (now(), report));
     }
 
-    fn progress(&self, cluster: &StoredCluster, summary: UseSummary, permit: MoverPermit) -> Reencoding {
+    fn progress(&self, cluster: &StoredCluster, table: &PartitionTable, summary: UseSummary, permit: MoverPermit) -> Reencoding {
         let head = &cluster.live.head;
         let mut sum = Reencoding { counted: head.walked >= head.redefined, retired_volumes: summary.emptying, ..Reencoding::default() };
         if summary.emptying == 0 && head.classes.is_empty() {
             return sum;
         }
         let mut waiting = BTreeSet::new();
-        for partition in &cluster.bootstrap.partitions {
+        // A parent that has handed over no longer reports its child's blobs.
+        sum.counted &= table.open().next().is_none();
+        for partition in &table.partitions(&cluster.bootstrap.partitions) {
             let last = self.reports.get(partition);
             sum.counted &= last.is_some_and(|(at, report)| since(*at) < REPORT_AGE_MAX && report.generation == Some(summary.generation));
             let Some((_, report)) = last else { continue };
@@ -101,10 +103,10 @@ impl State {
 
 impl RootLeader {
     pub(super) async fn hear_of_movers(&self, reports: Vec<MoverReport>, deadline: Instant) -> Result<MoverPermit, Error> {
-        let cluster = self.cluster()?;
+        let (cluster, table) = (self.cluster()?, self.known_table());
         reports
             .into_iter()
-            .filter(|report| cluster.bootstrap.partitions.contains(&report.partition))
+            .filter(|report| cluster.bootstrap.partitions.contains(&report.partition) || table.row(report.partition).is_some())
             .for_each(|report| self.state().blob_movers.hear(report));
         self.mover_permit(&cluster, deadline).await
     }
@@ -115,7 +117,8 @@ impl RootLeader {
         let cluster = self.cluster()?;
         let summary = self.read_uses(VolumeId(0), 1, deadline).await?.summary;
         let permit = self.mover_permit(&cluster, deadline).await?;
-        Ok(self.state().blob_movers.progress(&cluster, summary, permit))
+        let table = self.read_table(deadline).await?.table;
+        Ok(self.state().blob_movers.progress(&cluster, &table, summary, permit))
     }
 
     async fn mover_permit(&self, cluster: &StoredCluster, deadline: Instant) -> Result<MoverPermit, Error> {
@@ -135,6 +138,7 @@ impl RootLeader {
 mod tests {
     use super::*;
     use crate::messages::relocation::Urgency;
+    use crate::partitions::{Border, ChildRow, ChildState};
     use crate::root::testing::bootstrap;
     use crate::{DriveHealth, Heartbeat, LiveMap};
 
@@ -175,14 +179,17 @@ mod tests {
 
     #[test]
     fn it_is_done_only_when_all_partitions_have_counted_after_the_last_retirement() {
-        let is_done = |silent, generation, redefined| {
+        let is_done = |silent, generation, redefined, child: Option<ChildState>| {
+            let row = ChildRow::new(GroupId(9), GroupId(1), GroupId(1), Border::new(protocol::BucketId(1), "m"), Vec::new(), 0);
+            let table: PartitionTable = child.map(|state| ChildRow { state, ..row }).into_iter().collect();
             let (cluster, mut movers) = (cluster(|live| live.head.redefined = redefined), BlobMoverState::default());
             for &partition in &cluster.bootstrap.partitions[silent..] {
                 movers.hear(MoverReport { partition, generation, pending_bytes: 0, urgent_bytes: 0, moved_bytes: 0, problem: None });
             }
-            movers.progress(&cluster, UseSummary { changed: 7, generation: 7, emptying: 1 }, MoverPermit::default()).is_done()
+            movers.progress(&cluster, &table, UseSummary { changed: 7, generation: 7, emptying: 1 }, MoverPermit::default()).is_done()
         };
-        assert!(is_done(0, Some(7), 0));
-        assert!(!is_done(1, Some(7), 0) && !is_done(0, Some(6), 0) && !is_done(0, Some(7), 1));
+        assert!(is_done(0, Some(7), 0, None) && is_done(0, Some(7), 0, Some(ChildState::Abandoned)));
+        assert!(!is_done(1, Some(7), 0, None) && !is_done(0, Some(6), 0, None) && !is_done(0, Some(7), 1, None));
+        assert!(!is_done(0, Some(7), 0, Some(ChildState::Forking)) && !is_done(0, Some(7), 0, Some(ChildState::Active)));
     }
 }

@@ -59,10 +59,11 @@ impl RootLeader {
         let founded = self.state().founded.clone().ok_or_else(|| Error::Unavailable("the cluster is not founded yet".into()))?;
         let nodes = founded.bootstrap.map.nodes.iter().map(|node| node.id);
         let away: Vec<_> = nodes.filter(|node| self.state().liveness.silence(*node) >= AWAY).collect();
+        let table = self.read_table(now() + WORK).await?.table;
         // Straight to the highest level that is possible, so that a new cluster is not seen at one in between.
         let (mut level, mut found) = (present, None);
         while level < LEVEL && found.is_none() {
-            found = obstacle(rpc, &self.groups, &founded.bootstrap, level + 1, &away, now() + WORK).await;
+            found = obstacle(rpc, &self.groups, &founded.bootstrap, &table, level + 1, &away, now() + WORK).await;
             level += u32::from(found.is_none());
         }
         if level > present {

@@ -141,10 +141,11 @@ impl RootLeader {
         Ok(replacing > 0)
     }
 
-    /// Whether the group needs no repair, apart from a voter on the drive `except`.
+    /// Whether the group needs no repair, apart from a voter on the drive `except`. Only such a drive is worth ending a split for.
     fn is_healthy(&self, row: &Group, except: Option<DriveId>) -> bool {
         let is_settled = row.replacing.is_none() && !row.doubtful && !row.is_short();
-        is_settled && self.stopped_voters(row).iter().all(|voter| Some(voter.drive) == except && row.voters.len() > 2)
+        let is_free = except.is_some() || self.known_table().open_split(row.group).is_none();
+        is_settled && is_free && self.stopped_voters(row).iter().all(|voter| Some(voter.drive) == except && row.voters.len() > 2)
     }
 
     /// The voters that are lost, beyond repair or away.

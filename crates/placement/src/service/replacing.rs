@@ -219,6 +219,9 @@ impl RootLeader {
                 groups.iter().filter_map(|row| Some((row.group, misplaced(map, &row.voters, &all, &barred)?))).collect()
             })?;
         }
+        // A move would end the split.
+        let table = self.known_table();
+        why.misplaced.retain(|group, _| table.open_split(*group).is_none());
         let due = groups.iter().filter(|row| why.is_due(row)).cloned().collect();
         Ok((due, Arc::new(groups), Arc::new(why)))
     }
@@ -294,7 +297,10 @@ impl RootLeader {
         };
         let Some(members) = members else { return Err(Error::Unavailable(format!("no replica of group {group} answers"))) };
         // No row explains these learners: remove them.
-        let unknown = |learner: &&ReplicaPlace| node.is_none() && row.replacing.is_none_or(|replacing| replacing.enters != **learner);
+        let table = self.read_table(until + STEP).await?.table;
+        let of_splits = table.open().filter(|open| open.parent == group).flat_map(|open| &open.learners);
+        let explained: Vec<ReplicaPlace> = of_splits.copied().chain(row.replacing.map(|replacing| replacing.enters)).collect();
+        let unknown = |learner: &&ReplicaPlace| node.is_none() && !explained.contains(learner);
         for learner in members.learners.iter().filter(unknown) {
             let _ = self.groups.change(group, Change::RemoveLearner(learner.replica), now() + STEP).await;
         }

@@ -6,7 +6,9 @@ use super::following::VOUCH_EVERY;
 use super::offering::VolumeOffer;
 use super::{FULL, RootLeader, State};
 use crate::commands::{Command, Reply, unexpected};
-use crate::messages::leader::{ASK, DIAL, HAND_OVER, HEARD, HEARTBEAT, KNOWN_LEVEL, LED, LeaderReply, LeaderRequest, Refusal};
+use crate::messages::leader::{
+    ASK, DIAL, HAND_OVER, HEARD, HEARTBEAT, KNOWN_LEVEL, LED, LeaderReply, LeaderRequest, PARTITION_REPORTS, Refusal,
+};
 use crate::soft_state::open_volumes::Decision;
 use crate::{Error, Health, Heartbeat};
 use bytes::Bytes;
@@ -42,6 +44,10 @@ impl RootLeader {
             },
             DIAL => match wire::decode(&request.meta) {
                 Ok(nodes) => Ok(LeaderReply::Dialled(super::dialling::dial(&self.rpc, nodes).await)),
+                Err(error) => Err(Refusal::Failed(Error::Malformed(error.to_string()))),
+            },
+            PARTITION_REPORTS => match wire::decode(&request.meta) {
+                Ok(has_orders) => Ok(LeaderReply::PartitionReports(self.desk.show(has_orders))),
                 Err(error) => Err(Refusal::Failed(Error::Malformed(error.to_string()))),
             },
             ASK => match wire::decode::<LeaderRequest>(&request.meta) {
@@ -126,6 +132,18 @@ impl RootLeader {
             LeaderRequest::Tally(request) => self.tally(&request, deadline).await.map(LeaderReply::Tally),
             LeaderRequest::Movement => self.movement(deadline).await.map(LeaderReply::Movement),
             LeaderRequest::Reachability => Ok(LeaderReply::Reachability(self.state().liveness.reachability(self.rpc.node()))),
+            LeaderRequest::PartitionSizes { reports } => self.hear_of_sizes(from, reports, deadline).await.map(LeaderReply::SplitOrders),
+            LeaderRequest::PartitionStatuses => self.partition_statuses(deadline).await.map(LeaderReply::PartitionStatuses),
+            LeaderRequest::RequestSplit { partition, last_child } => {
+                self.request_split(partition, last_child, deadline).await.map(LeaderReply::PartitionStatus)
+            }
+            LeaderRequest::BeginSplit { parent, recovery_number, low } => {
+                self.begin_split(parent, recovery_number, low, deadline).await.map(LeaderReply::Child)
+            }
+            LeaderRequest::TableOffered { recovery_number } => {
+                self.hear_of_offer(from, recovery_number);
+                Ok(LeaderReply::Done)
+            }
             LeaderRequest::Silence { node } => Ok(LeaderReply::Silence(self.state().liveness.unheard(node))),
             LeaderRequest::LeftOn { drive } => Ok(LeaderReply::Left(self.state().healing.left_on(drive))),
             LeaderRequest::ReplaceDrive { drive, by_its_node } => {

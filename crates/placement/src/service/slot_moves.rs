@@ -369,9 +369,12 @@ impl RootLeader {
     /// The last count, if it was taken under the present map: a drive that was empty under an earlier one may have been used since.
     pub(super) async fn movement(&self, deadline: Instant) -> Result<Movement, Error> {
         self.read_drives(deadline).await?;
-        let (cluster, groups) = (self.cluster()?, self.groups_of_root().await?);
+        // The table first, so that a child that becomes active meanwhile is in one of them.
+        let (cluster, table, groups) = (self.cluster()?, self.read_table(deadline).await?.table, self.groups_of_root().await?);
         let mut voters = BTreeMap::<DriveId, u64>::new();
-        groups.iter().flat_map(|row| BTreeSet::from_iter(row.drives())).for_each(|drive| *voters.entry(drive).or_default() += 1);
+        let future = table.open().flat_map(|row| &row.learners).map(|place| place.drive);
+        let present = groups.iter().flat_map(|row| BTreeSet::from_iter(row.drives()));
+        present.chain(future).for_each(|drive| *voters.entry(drive).or_default() += 1);
         self.with_gone(|state, _, gone| {
             let SlotMoveState { counted, moved_bytes, filled, begun, .. } = &state.slot_moves;
             let (is_current, moves) = (counted.version == cluster.live.head.version, state.healing.works.all().len() as u64);

@@ -15,7 +15,7 @@ use crate::root::identities;
 use crate::root::{buckets, counters, map_rows, volumes};
 use crate::rows::{Group, Identity};
 use consensus::{Members, Rows, RowsMut, StateMachine};
-use protocol::{DriveId, Volume, VolumeId, wire};
+use protocol::{DriveId, ROOT, Volume, VolumeId, wire};
 use runtime::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -50,6 +50,7 @@ pub enum Change {
         bucket: Option<Bucket>,
     },
     Volume(Volume),
+    /// The row of the root group also stands for the partition table, which the watcher must read again.
     Group(Group),
     /// The drive will not come back.
     LostDrive(DriveId),
@@ -108,11 +109,13 @@ struct ChangeRing {
     /// In revision order, each with its encoded size. Revisions that changed no watched row are left out.
     changes: VecDeque<(u64, Change, usize)>,
     bytes: usize,
+    /// Rises whenever the partition table may have changed.
+    table_changes: u64,
 }
 
 impl ChangeRing {
     fn new(bounds: Bounds) -> ChangeRing {
-        ChangeRing { bounds, base: 0, last: 0, changes: VecDeque::new(), bytes: 0 }
+        ChangeRing { bounds, base: 0, last: 0, changes: VecDeque::new(), bytes: 0, table_changes: 0 }
     }
 
     /// Record the command that made `revision`. True if watchers must be woken.
@@ -129,6 +132,7 @@ impl ChangeRing {
             self.base = revision - 1;
         }
         self.last = revision;
+        self.table_changes += u64::from(gap || matches!(&change, Some(Change::Group(row)) if row.group == ROOT));
         let Some(change) = change else { return gap };
         let bytes = wire::encode(&change).len();
         self.bytes += bytes;
@@ -235,6 +239,11 @@ impl Changes {
     /// Changes when there is something to look for.
     pub fn signal(&self) -> watch::Receiver<u64> {
         self.inner.signal.subscribe()
+    }
+
+    /// Rises whenever a replica on this node may have changed the partition table.
+    pub(crate) fn table_changes(&self) -> u64 {
+        self.ring().table_changes
     }
 
     /// Wake all waiting watchers.
@@ -362,6 +371,11 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
         | Command::AbandonReplace { group, .. }
         | Command::FormerTold { group, .. }
         | Command::NoteMembers { members: Members { group, .. } } => groups::find(rows, group).ok().map(Change::Group),
+        Command::BeginSplit { .. }
+        | Command::AdvanceSplit { .. }
+        | Command::MergePartitions(_)
+        | Command::ClaimRange { .. }
+        | Command::EndGathering { .. } => groups::find(rows, ROOT).ok().map(Change::Group),
         Command::LoseDrive { drive } => Some(Change::LostDrive(drive)),
         Command::CreateIdentity { access_key, .. }
         | Command::RotateIdentity { access_key, .. }
@@ -387,7 +401,7 @@ mod tests {
     use consensus::GroupSpec;
     use consensus::members::VERSIONS_PER_RECOVERY;
     use consensus::rows::MemoryRows;
-    use protocol::{Epoch, NodeId, ROOT, ReplicaId, SlotIndex, SlotPlace, Versioning};
+    use protocol::{Epoch, NodeId, ReplicaId, SlotIndex, SlotPlace, Versioning};
     use std::collections::BTreeMap;
 
     fn drive(id: u64) -> Change {
