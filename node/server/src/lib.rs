@@ -16,4 +16,6 @@ pub mod replication;
 pub mod restore;
 pub mod secrets;
 pub mod settings;
+pub mod splitting;
 pub mod start;
+pub mod table_follower;

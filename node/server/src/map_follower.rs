@@ -10,9 +10,11 @@ use crate::notes::fence_note::{self, Fences};
 use crate::notes::map_note::MapNote;
 use crate::notes::versioned_writes::VersionedWrites;
 use crate::settings::LocalSettings;
+use crate::splitting::SplitFigures;
+use crate::table_follower::TableFollower;
 use futures::FutureExt;
 use futures::future::join_all;
-use placement::{Bootstrap, DriveFacts, LiveMap, MapDrive, MapEdit, Membership};
+use placement::{Bootstrap, DriveFacts, LiveMap, MapDrive, MapEdit, Membership, PartitionTable};
 use protocol::{DriveId, NodeId, ROOT, wire};
 use runtime::disk::Disk;
 use runtime::rpc::{Reply, Request, Rpc};
@@ -52,17 +54,29 @@ pub(crate) struct MapFollower {
     pub written: watch::Sender<u64>,
     /// What each drive has taken since the start.
     pub written_fences: futures::lock::Mutex<BTreeMap<DriveId, Fences>>,
+    pub table_follower: Arc<TableFollower>,
+    pub splits: Arc<SplitFigures>,
 }
 
 impl MapFollower {
     /// Never returns.
     pub async fn run(self: Arc<Self>) {
         let callers = serve_note(&self.rpc, self.local.addresses.clone(), self.note.subscribe(), Arc::downgrade(&self));
-        futures::join!(self.follow_root(), self.follow_peers(callers), self.keep_notes(), self.keep_rows());
+        futures::join!(self.follow_root(), self.follow_peers(callers), self.keep_notes(), self.keep_rows(), self.table_follower.run());
     }
 
     pub fn note(&self) -> Option<Arc<MapNote>> {
         self.note.borrow().clone()
+    }
+
+    /// The partition table as this node knows it, without the root group.
+    pub fn table(&self) -> Arc<PartitionTable> {
+        self.table_follower.table()
+    }
+
+    /// See [`TableFollower::adopt`].
+    pub async fn adopt_table(&self, table: &PartitionTable) -> bool {
+        self.table_follower.adopt(table).await
     }
 
     /// Where other machines reach this node, if they can.

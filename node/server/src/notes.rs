@@ -5,6 +5,7 @@ pub mod fence_note;
 pub(crate) mod founding_note;
 pub(crate) mod level_note;
 pub mod map_note;
+pub mod table_note;
 pub(crate) mod text_notes;
 pub(crate) mod versioned_writes;
 pub mod waiting_note;

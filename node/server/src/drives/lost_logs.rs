@@ -1,6 +1,7 @@
 //! Gives new Raft logs to the drives that were without a usable one at the node's start, as soon as that is safe.
 
 use crate::drives::{DriveTable, MountedDrive, RefusedDrive};
+use crate::table_follower::TableFollower;
 use repair::Inventory;
 use runtime::task::{Task, spawn};
 use runtime::time::{now, sleep};
@@ -14,6 +15,7 @@ const PAUSE: Duration = Duration::from_secs(10);
 pub fn renew(
     host: Arc<consensus::Host>,
     table: Arc<DriveTable>,
+    follower: Arc<TableFollower>,
     inventory: Inventory,
     mounted: &[MountedDrive],
     logless: &[RefusedDrive],
@@ -30,6 +32,11 @@ pub fn renew(
         }
         while !left.is_empty() {
             sleep(PAUSE).await;
+            // The groups that must have a quorum without the drive include the children.
+            if let Err(error) = follower.fetch(now() + PAUSE).await {
+                tracing::info!(%error, "no drive can get a new Raft log yet");
+                continue;
+            }
             for (drive, disk) in std::mem::take(&mut left) {
                 let is_confirmed = async { placement.are_confirmed(partitions.recoveries(), now() + PAUSE).await == Ok(true) };
                 match host.renew_log(drive, disk.clone(), is_confirmed).await {

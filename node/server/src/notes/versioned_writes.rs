@@ -34,6 +34,11 @@ impl<Place: Ord + Copy> VersionedWrites<Place> {
         has_no_place || self.durable.values().any(|durable| *durable == version)
     }
 
+    /// Whether `version` is durable in `place`.
+    pub fn has(&self, place: Place, version: u64) -> bool {
+        self.durable.get(&place) == Some(&version)
+    }
+
     async fn settle(&mut self, wait: Duration, is_chosen: impl Fn(&Place) -> bool) {
         let (mut places, mut writes) = (Vec::new(), Vec::new());
         for (place, (version, write)) in self.under_way.iter_mut().filter(|(place, _)| is_chosen(place)) {

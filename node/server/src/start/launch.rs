@@ -5,7 +5,7 @@
 use super::fingerprint::FingerprintCheck;
 use super::founding;
 use super::joining::Admissions;
-use super::leadership::{leads_root, led};
+use super::leadership::leads_root;
 use super::membership::Membership;
 use super::serving::{Local, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
 use super::stores::Stores;
@@ -21,10 +21,13 @@ use crate::health::report::Reporter;
 use crate::map_follower::MapFollower;
 use crate::notes::level_note;
 use crate::settings::{Bootstrap, LocalSettings, Settings};
+use crate::splitting::Splitter;
+use crate::table_follower::TableFollower;
 use crate::{file_edits, restore};
 use gateway::secret_keys::SecretKeys;
 use metadata::Walks;
 use placement::Heartbeat;
+use placement::partitions::SplitDesk;
 use protocol::{GroupId, NodeId};
 use runtime::jobs::Job;
 use runtime::sync::watch;
@@ -44,13 +47,20 @@ pub(super) struct Launch<'a> {
     stores: &'a Stores,
     /// It also holds the clients, the table of drives and the bootstrap record.
     pub follower: Arc<MapFollower>,
+    splitter: Splitter,
     pub tasks: Vec<Task<()>>,
 }
 
 impl<'a> Launch<'a> {
-    /// Follows the cluster's level and map, watches the drives, and sends heartbeats.
-    pub fn follow_cluster(settings: &'a Settings, local: LocalSettings, member: &mut Membership, stores: &'a Stores) -> Launch<'a> {
-        let Stores { host, storage, without_replicas, .. } = stores;
+    /// Follows the cluster's level, map and partition table, watches the drives, sends heartbeats, and splits partitions.
+    pub fn follow_cluster(
+        settings: &'a Settings,
+        local: LocalSettings,
+        member: &mut Membership,
+        stores: &'a Stores,
+        desk: SplitDesk,
+    ) -> Launch<'a> {
+        let Stores { host, storage, without_replicas, noted, .. } = stores;
         let placement = placement::Client::new(member.rpc.clone(), host.client());
         placement.learn_level(member.level);
         let job = |name| member.rpc.jobs().job(name);
@@ -66,6 +76,7 @@ impl<'a> Launch<'a> {
         let (found, missing) = watch::channel(MissingVoters::new());
         tasks.push(job("start").spawn_vital(old_copies::compare(settings.node, host.clone(), placement.clone(), found)));
         tasks.push(placement.heartbeat(pulse(settings.node, drive_table.clone(), host.clone(), missing)));
+        let table_follower = Arc::new(TableFollower::new(placement.clone(), host, drive_table.clone(), noted));
         tasks.push(placement.watch());
         let follower = Arc::new(MapFollower {
             founding: member.founded.clone(),
@@ -80,9 +91,13 @@ impl<'a> Launch<'a> {
             note: watch::channel(member.note.take().map(Arc::new)).0,
             written: watch::channel(0).0,
             written_fences: Default::default(),
+            table_follower: table_follower.clone(),
+            splits: Arc::default(),
         });
         tasks.push(job("follow-map").spawn_vital(follower.clone().run()));
-        Launch { settings, stores, follower, tasks }
+        let splitter = Splitter::new(host.clone(), follower.placement.clone(), desk, table_follower, follower.splits.clone());
+        tasks.push(task::spawn(splitter.clone().run(job("split-partitions"))));
+        Launch { settings, stores, follower, splitter, tasks }
     }
 
     /// Applies lifecycle rules and counts usage in the partitions that the node leads. Returns what the rules expire.
@@ -118,8 +133,14 @@ impl<'a> Launch<'a> {
         self.tasks.push(repairer.inventory().adopt_volumes(leads_root(host)));
         self.tasks.push(repairer.inventory().remove_volumes(repairer.losses().clone(), leads_root(host)));
         self.tasks.push(repairer.inventory().write_off_volumes(repairer.losses().clone(), leads_root(host)));
-        let renewing =
-            lost_logs::renew(host.clone(), self.follower.drive_table.clone(), repairer.inventory(), &member.mounted, without_replicas);
+        let renewing = lost_logs::renew(
+            host.clone(),
+            self.follower.drive_table.clone(),
+            self.follower.table_follower.clone(),
+            repairer.inventory(),
+            &member.mounted,
+            without_replicas,
+        );
         self.tasks.push(self.job("renew-logs").spawn_vital(renewing));
         self.tasks.push(self.job("restore").spawn_vital(restore::agent::serve(host, &self.follower)));
         self.tasks.push(task::spawn(mirror::watch(self.job(mirror::JOB), self.follower.clone())));
@@ -244,7 +265,7 @@ impl<'a> Launch<'a> {
 
     /// The partitions that the node leads.
     fn led(&self) -> impl Fn() -> Vec<GroupId> + Clone + Send + Sync + use<> {
-        led(&self.stores.host, &self.follower.founding.partitions)
+        self.splitter.led()
     }
 }
 

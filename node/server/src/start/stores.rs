@@ -2,8 +2,10 @@
 
 use super::membership::Membership;
 use crate::drives::{self, MountedDrive, RefusedDrive};
+use crate::notes::table_note;
 use crate::raft_groups;
 use crate::settings::Settings;
+use crate::table_follower::child_groups;
 use protocol::{DriveId, GroupId, ROOT};
 use std::sync::Arc;
 
@@ -15,6 +17,8 @@ pub(super) struct Stores {
     pub changes: placement::Changes,
     /// Drives whose log is damaged. Their shards are served.
     pub without_replicas: Vec<RefusedDrive>,
+    /// The partition table as the drives have noted it.
+    pub noted: placement::PartitionTable,
 }
 
 impl Stores {
@@ -25,8 +29,10 @@ impl Stores {
         let host_drives = mounted.iter().map(host_drive).collect();
         let changes = placement::Changes::default();
         let machine = fed(settings.machine, changes.clone());
+        let noted = table_note::read_all(mounted).await;
+        let (consensus, children) = (settings.consensus.clone(), child_groups(&noted));
         let (host, failed) =
-            consensus::Host::open_fenced(settings.consensus.clone(), rpc.clone(), host_drives, groups, fences, machine).await;
+            consensus::Host::open_with_children(consensus, rpc.clone(), host_drives, groups, children, fences, machine).await;
         let host = Arc::new(host);
         let mut without_replicas = Vec::new();
         for (drive, error) in failed {
@@ -48,7 +54,7 @@ impl Stores {
             storage.full_scrubs().suspect(drive.drive);
             tracing::error!(drive = %drive.label, reason = %drive.reason, "the drive's metadata replicas cannot run; its shards are still served");
         }
-        Stores { host, storage, changes, without_replicas }
+        Stores { host, storage, changes, without_replicas, noted }
     }
 }
 

@@ -1,0 +1,41 @@
+//! The note `partitions` on each drive: the node's copy of the partition table. By it a node starts its replicas of children while the
+//! root group is away. It has the form of the note `founding`, and is absent until the first split.
+
+use crate::drives::MountedDrive;
+use crate::notes::founding_note;
+use placement::PartitionTable;
+use runtime::disk::{self, Disk};
+use std::sync::Arc;
+
+const NOTE: &str = "partitions";
+
+/// `None` if the note is missing or unreadable. Blocks on the drive.
+pub fn read_blocking(disk: &Arc<dyn Disk>) -> Option<PartitionTable> {
+    founding_note::read_named(disk, NOTE).ok()?
+}
+
+/// `None` if the note is missing or unreadable.
+pub async fn read(disk: &Arc<dyn Disk>) -> Option<PartitionTable> {
+    let noted = disk.clone();
+    disk::run(disk, move || read_blocking(&noted)).await
+}
+
+/// The notes of all `drives`, merged.
+pub(crate) async fn read_all(drives: &[MountedDrive]) -> PartitionTable {
+    let mut table = PartitionTable::default();
+    for drive in drives {
+        table.merge(&read(&drive.disk).await.unwrap_or_default());
+    }
+    table
+}
+
+/// Makes `table` the durable note.
+pub(crate) async fn keep(disk: &Arc<dyn Disk>, table: Arc<PartitionTable>) -> disk::Result<()> {
+    let noted = disk.clone();
+    let keep = move || match read_blocking(&noted) {
+        // A killed process may have renamed the file, and not synced the folder.
+        Some(present) if present == *table => noted.sync_dir(""),
+        _ => founding_note::keep_named(&noted, NOTE, &*table),
+    };
+    disk::run(disk, keep).await
+}

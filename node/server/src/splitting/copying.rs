@@ -1,0 +1,117 @@
+//! Judges the learners of an open split by their reports. Pure.
+//!
+//! Always holds: a parent freezes only when every learner has caught up, and its drive has noted that the child is forking.
+
+use consensus::{ChildPhase, LearnerCondition, LearnerReport, Members};
+use placement::partitions::ChildState;
+use protocol::GroupId;
+use runtime::time::Instant;
+use std::time::Duration;
+
+/// A split is abandoned when its learners have not all been at work for this long.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// The same if they work, but do not catch up. A slow drive copies some hundred GiB in this time.
+const COPYING_MAX: Duration = Duration::from_secs(6 * 3600);
+
+/// Times the learners of one split under one leader.
+pub(super) struct LearnerWatch {
+    pub child: GroupId,
+    begun: Instant,
+    all_worked: Instant,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum CopyProgress {
+    /// Some are still to be added.
+    Missing,
+    Behind,
+    Ready,
+    /// Why the split is to be abandoned.
+    Failed(String),
+}
+
+impl LearnerWatch {
+    pub fn new(child: GroupId, at: Instant) -> LearnerWatch {
+        LearnerWatch { child, begun: at, all_worked: at }
+    }
+
+    /// `members` are the parent's.
+    pub fn judge(&mut self, state: ChildState, members: &Members, reports: &[LearnerReport], at: Instant) -> CopyProgress {
+        let mut idle = None;
+        for report in reports {
+            let of = |what: &str| format!("the copy on drive {} of node {} {what}", report.place.drive, report.place.node);
+            let lacks_note = state == ChildState::Forking && report.phase != Some(ChildPhase::Forking);
+            match &report.condition {
+                _ if members.is_gone(report.place.replica) => return CopyProgress::Failed(of("was removed")),
+                LearnerCondition::Stopped(why) => return CopyProgress::Failed(of(&format!("has stopped: {why}"))),
+                LearnerCondition::Converted => return CopyProgress::Failed(of("belongs to a handover that was interrupted")),
+                LearnerCondition::Running { silence, .. } if *silence >= SILENCE_MAX => return CopyProgress::Failed(of("hears no leader")),
+                LearnerCondition::Running { .. } if lacks_note => idle = Some(of("has not noted the split")),
+                LearnerCondition::Running { .. } => {}
+                LearnerCondition::Unreachable(why) => idle = Some(of(&format!("does not answer: {why}"))),
+                _ => idle = Some(of("could not be created")),
+            }
+        }
+        match idle {
+            Some(why) if at >= self.all_worked + SILENCE_MAX => CopyProgress::Failed(why),
+            Some(_) if reports.iter().any(|report| matches!(report.condition, LearnerCondition::Missing)) => CopyProgress::Missing,
+            Some(_) => CopyProgress::Behind,
+            None => {
+                self.all_worked = at;
+                match reports.iter().all(LearnerReport::is_caught_up) {
+                    true => CopyProgress::Ready,
+                    false if at >= self.begun + COPYING_MAX => CopyProgress::Failed("its copies do not catch up".to_owned()),
+                    false => CopyProgress::Behind,
+                }
+            }
+        }
+    }
+}
+
+/// Whether most drives of a child's first voters answer that they have none. A handover needs them all, so there was none.
+pub(super) fn has_no_quorum(reports: &[LearnerReport]) -> bool {
+    let lacks_voter = |report: &&LearnerReport| matches!(report.condition, LearnerCondition::Running { .. } | LearnerCondition::Missing);
+    2 * reports.iter().filter(lacks_voter).count() > reports.len()
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+    use LearnerCondition::{Converted, Missing, Unreachable};
+    use consensus::{GroupSpec, ReplicaPlace};
+    use protocol::{DriveId, NodeId, ReplicaId};
+    use runtime::time::now;
+
+    fn place(replica: u64) -> ReplicaPlace {
+        ReplicaPlace { replica: ReplicaId(replica), node: NodeId(1), drive: DriveId(1) }
+    }
+
+    fn running(lag: u64) -> LearnerCondition {
+        LearnerCondition::Running { lag, silence: Duration::ZERO }
+    }
+
+    #[test]
+    fn a_parent_freezes_only_for_learners_that_are_ready_and_waits_a_minute_for_silent_ones() {
+        let (members, begun) = (Members::founding(&GroupSpec { group: GroupId(1), voters: vec![place(1)] }), now());
+        let mut watch = LearnerWatch::new(GroupId(5), begun);
+        let mut judge = |condition, phase, seconds| {
+            let reports = [LearnerReport::new(place(2), running(0), Some(ChildPhase::Forking)), LearnerReport::new(place(3), condition, phase)];
+            watch.judge(ChildState::Forking, &members, &reports, begun + Duration::from_secs(seconds))
+        };
+        assert_eq!(judge(Missing, None, 0), CopyProgress::Missing);
+        assert_eq!(judge(running(0), Some(ChildPhase::Copying), 1), CopyProgress::Behind);
+        assert_eq!(judge(running(129), Some(ChildPhase::Forking), 600), CopyProgress::Behind);
+        assert_eq!(judge(running(128), Some(ChildPhase::Forking), 601), CopyProgress::Ready);
+        assert_eq!(judge(Unreachable(String::new()), None, 660), CopyProgress::Behind);
+        assert!(matches!(judge(Unreachable(String::new()), None, 661), CopyProgress::Failed(_)));
+        assert!(matches!(judge(Converted, Some(ChildPhase::Forking), 0), CopyProgress::Failed(_)));
+    }
+
+    #[test]
+    fn silent_drives_do_not_prove_that_a_child_was_never_formed() {
+        let proves = |conditions: [LearnerCondition; 3]| has_no_quorum(&conditions.map(|it| LearnerReport::new(place(2), it, None)));
+        assert!(proves([Missing, running(0), Converted]));
+        assert!(!proves([Missing, Unreachable(String::new()), Unreachable(String::new())]));
+    }
+}

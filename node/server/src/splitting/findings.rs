@@ -1,0 +1,98 @@
+//! What a node has found out about the partitions that it leads.
+//!
+//! Always holds: a finding counts only in the term in which it was made.
+
+use placement::partitions::{PartitionReport, SplitObstacle};
+use protocol::GroupId;
+use runtime::time::Instant;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard};
+
+#[derive(Default)]
+pub(super) struct LedPartitions(Mutex<BTreeMap<GroupId, LeaderFindings>>);
+
+/// Of one partition in one term.
+#[derive(Clone, Default)]
+pub(super) struct LeaderFindings {
+    pub term: u64,
+    /// Its range lies within the one that the root group's table gives it.
+    pub is_checked: bool,
+    pub is_splitting: bool,
+    /// Since when it is pruned and has no open split. Only then does its size tell whether it should split.
+    pub settled: Option<Instant>,
+    pub file_bytes: Option<u64>,
+    pub measured: Option<MeasuredSize>,
+    pub obstacle: Option<SplitObstacle>,
+    /// Why the last round of its leader failed.
+    pub failure: Option<String>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct MeasuredSize {
+    pub used_bytes: u64,
+    pub at: Instant,
+    /// The log index up to which it was applied.
+    pub applied: u64,
+}
+
+impl LedPartitions {
+    /// The node leads exactly these partitions, in these terms.
+    pub fn follow(&self, terms: &BTreeMap<GroupId, u64>) {
+        let mut all = self.lock();
+        all.retain(|partition, findings| terms.get(partition) == Some(&findings.term));
+        for (partition, term) in terms {
+            all.entry(*partition).or_insert_with(|| LeaderFindings { term: *term, ..LeaderFindings::default() });
+        }
+    }
+
+    /// `None`, and no change, once the term is over.
+    pub fn edit<T>(&self, partition: GroupId, term: u64, edit: impl FnOnce(&mut LeaderFindings) -> T) -> Option<T> {
+        self.lock().get_mut(&partition).filter(|findings| findings.term == term).map(edit)
+    }
+
+    pub fn is_checked(&self, partition: GroupId, term: u64) -> bool {
+        self.edit(partition, term, |findings| findings.is_checked) == Some(true)
+    }
+
+    pub fn all(&self) -> BTreeMap<GroupId, LeaderFindings> {
+        self.lock().clone()
+    }
+
+    /// One for each partition whose file size is known.
+    pub fn reports(&self) -> Vec<PartitionReport> {
+        let report = |(partition, findings): (&GroupId, &LeaderFindings)| {
+            let mut report = PartitionReport::new(*partition, findings.file_bytes?);
+            report.used_bytes = findings.measured.map(|measured| measured.used_bytes);
+            (report.obstacle, report.is_splitting) = (findings.obstacle.clone(), findings.is_splitting);
+            Some(report)
+        };
+        self.lock().iter().filter_map(report).collect()
+    }
+
+    /// Of the first partition that has one.
+    pub fn failure(&self) -> Option<String> {
+        self.lock().iter().find_map(|(partition, findings)| Some(format!("partition {partition}: {}", findings.failure.as_ref()?)))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, LeaderFindings>> {
+        self.0.lock().expect("nothing panics under this lock")
+    }
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_of_the_range_does_not_outlive_its_term() {
+        let (led, partition) = (LedPartitions::default(), GroupId(1));
+        let check = |term| led.edit(partition, term, |findings| findings.is_checked = true);
+        led.follow(&[(partition, 3)].into());
+        check(3);
+        assert_eq!([3, 4].map(|term| led.is_checked(partition, term)), [true, false]);
+        led.follow(&[(partition, 4)].into());
+        check(3);
+        assert_eq!([3, 4].map(|term| led.is_checked(partition, term)), [false, false]);
+    }
+}
