@@ -272,6 +272,7 @@ pub(crate) enum LearnerProgress {
     Missing,
     Stopped(String),
     Converted,
+    Removed,
 }
 
 /// Convert the learner `replica` into that voter of the child `group`, if its rows show a freeze with `hash`.

@@ -43,12 +43,18 @@ pub enum LearnerCondition {
     Unreachable(String),
     /// It was not created yet.
     Missing,
-    /// It is damaged, has diverged, or was removed. The split cannot go on.
+    /// It is damaged, or has diverged. The split cannot go on.
     Stopped(String),
     Converted,
+    /// Its drive has neither the learner any more, nor the child's voter. The split cannot go on.
+    Removed,
 }
 
 impl LearnerReport {
+    pub fn new(place: ReplicaPlace, condition: LearnerCondition, phase: Option<ChildPhase>) -> LearnerReport {
+        LearnerReport { place, condition, phase }
+    }
+
     /// Whether it hears its leader, and lacks at most 128 entries.
     pub fn is_caught_up(&self) -> bool {
         matches!(self.condition, LearnerCondition::Running { lag, silence } if lag <= LAG_MAX && silence <= SILENCE_MAX)
@@ -90,6 +96,7 @@ impl Client {
                 LearnerProgress::Missing => LearnerCondition::Missing,
                 LearnerProgress::Stopped(reason) => LearnerCondition::Stopped(reason),
                 LearnerProgress::Converted => LearnerCondition::Converted,
+                LearnerProgress::Removed => LearnerCondition::Removed,
             };
             LearnerReport { place, condition, phase: admitted }
         };
@@ -114,7 +121,9 @@ impl Client {
                     ("its checkpoint takes too long".to_owned(), CHECKPOINT_PAUSE)
                 }
                 Ok(LearnerProgress::Stopped(reason)) => return Err(failed(&reason)),
-                Ok(LearnerProgress::Missing | LearnerProgress::Converted) => return Err(failed("it does not exist")),
+                Ok(LearnerProgress::Missing | LearnerProgress::Converted | LearnerProgress::Removed) => {
+                    return Err(failed("it does not exist"));
+                }
                 Err(reason) => (reason, STEP_PAUSE),
             };
             if time::now() + pause >= deadline {

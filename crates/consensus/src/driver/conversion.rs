@@ -59,7 +59,7 @@ impl Driver {
             None => match self.stopped.get(&learner) {
                 Some(stopped) => LearnerProgress::Stopped(stopped.reason.clone()),
                 None if self.shared.drive_of(voter).is_some() => LearnerProgress::Converted,
-                None if self.turnover.gone.contains(&learner) => LearnerProgress::Stopped("it was removed".to_owned()),
+                None if self.turnover.gone.contains(&learner) => LearnerProgress::Removed,
                 None => LearnerProgress::Missing,
             },
         };

@@ -144,7 +144,7 @@ fn a_learner_is_not_converted_after_its_freeze_has_ended_or_with_another_hash() 
             }
             let refused = client.convert(&child, hash ^ u64::from(!has_ended), within(20)).await.unwrap_err();
             assert!(refused.to_string().contains("not frozen"), "{refused}");
-            assert!(matches!(reports(&cluster, &child).await[0].condition, LearnerCondition::Stopped(_)));
+            assert_eq!(reports(&cluster, &child).await[0].condition, LearnerCondition::Removed);
             restart(&mut cluster, 1).await;
             assert_eq!((replicas(&cluster, CHILD), replicas(&cluster, GROUP).len()), (Vec::new(), 1));
             assert_eq!(list(&cluster.client()).await, [1, 2, 3]);
