@@ -17,7 +17,6 @@ mod step;
 pub use figures::{SplitCounts, SplitFigures};
 
 use crate::table_follower::TableFollower;
-use findings::LedPartitions;
 use leader::{LeaderTools, PartitionLeader};
 use placement::partitions::SplitDesk;
 use protocol::GroupId;
@@ -75,9 +74,9 @@ impl Splitter {
 
     /// Ends the leaders of past terms, and starts those that are missing.
     fn appoint(&self, leaders: &mut Leaders, job: &Job) {
-        let (terms, led): (_, &LedPartitions) = (terms_of(&self.tools.host), &self.tools.led);
+        let terms = terms_of(&self.tools.host);
         leaders.retain(|partition, (term, task)| terms.get(partition) == Some(term) && !task.is_finished());
-        led.follow(&terms);
+        self.tools.led.follow(&terms);
         for (partition, term) in terms {
             let start = || (term, job.spawn_part(PartitionLeader::new(self.tools.clone(), partition, term).run()));
             leaders.entry(partition).or_insert_with(start);

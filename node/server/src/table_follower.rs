@@ -116,8 +116,7 @@ impl TableFollower {
         loop {
             let (version, table) = tables.borrow_and_update().clone();
             let drives = self.drive_table.open();
-            let write =
-                |(drive, disk): (DriveId, Arc<dyn Disk>)| (drive, note_on(drive, disk, table.clone(), self.host.clone()).boxed());
+            let write = |(drive, disk): (DriveId, Arc<dyn Disk>)| (drive, note_on(drive, disk, table.clone(), self.host.clone()).boxed());
             let due = drives.iter().cloned().map(write).collect();
             let is_durable = writes.round(version, due, WRITE_WAIT).await;
             if is_durable && drives.into_iter().all(|(drive, disk)| writes.has(drive, version) || times(&disk).is_hung()) {
@@ -128,7 +127,12 @@ impl TableFollower {
     }
 }
 
-async fn note_on(drive: DriveId, disk: Arc<dyn Disk>, table: Arc<PartitionTable>, host: Weak<consensus::Host>) -> runtime::disk::Result<()> {
+async fn note_on(
+    drive: DriveId,
+    disk: Arc<dyn Disk>,
+    table: Arc<PartitionTable>,
+    host: Weak<consensus::Host>,
+) -> runtime::disk::Result<()> {
     table_note::keep(&disk, table.clone()).await?;
     runtime::probe::waypoint("split-table-noted").await;
     if let Some(host) = host.upgrade() {

@@ -43,6 +43,7 @@ impl LearnerWatch {
             let lacks_note = state == ChildState::Forking && report.phase != Some(ChildPhase::Forking);
             match &report.condition {
                 _ if members.is_gone(report.place.replica) => return CopyProgress::Failed(of("was removed")),
+                LearnerCondition::Removed => return CopyProgress::Failed(of("was removed")),
                 LearnerCondition::Stopped(why) => return CopyProgress::Failed(of(&format!("has stopped: {why}"))),
                 LearnerCondition::Converted => return CopyProgress::Failed(of("belongs to a handover that was interrupted")),
                 LearnerCondition::Running { silence, .. } if *silence >= SILENCE_MAX => return CopyProgress::Failed(of("hears no leader")),
@@ -70,7 +71,9 @@ impl LearnerWatch {
 
 /// Whether most drives of a child's first voters answer that they have none. A handover needs them all, so there was none.
 pub(super) fn has_no_quorum(reports: &[LearnerReport]) -> bool {
-    let lacks_voter = |report: &&LearnerReport| matches!(report.condition, LearnerCondition::Running { .. } | LearnerCondition::Missing);
+    let lacks_voter = |report: &&LearnerReport| {
+        matches!(report.condition, LearnerCondition::Running { .. } | LearnerCondition::Missing | LearnerCondition::Removed)
+    };
     2 * reports.iter().filter(lacks_voter).count() > reports.len()
 }
 
@@ -96,7 +99,8 @@ mod tests {
         let (members, begun) = (Members::founding(&GroupSpec { group: GroupId(1), voters: vec![place(1)] }), now());
         let mut watch = LearnerWatch::new(GroupId(5), begun);
         let mut judge = |condition, phase, seconds| {
-            let reports = [LearnerReport::new(place(2), running(0), Some(ChildPhase::Forking)), LearnerReport::new(place(3), condition, phase)];
+            let reports =
+                [LearnerReport::new(place(2), running(0), Some(ChildPhase::Forking)), LearnerReport::new(place(3), condition, phase)];
             watch.judge(ChildState::Forking, &members, &reports, begun + Duration::from_secs(seconds))
         };
         assert_eq!(judge(Missing, None, 0), CopyProgress::Missing);

@@ -286,7 +286,9 @@ impl PartitionLeader {
                 self.activated = Some(group);
                 waypoint("split-activated").await;
             }
-            Err(error) => tracing::warn!(%partition, child = %group, %error, "a new partition is not active yet; requests for its keys wait"),
+            Err(error) => {
+                tracing::warn!(%partition, child = %group, %error, "a new partition is not active yet; requests for its keys wait")
+            }
         }
     }
 

@@ -138,7 +138,12 @@ fn a_child_whose_rows_the_parent_has_pruned_is_never_abandoned() {
         check(recovered(pruned()), table(state), SplitStep::Record(CHILD, SplitEvidence::ChildActive), false);
     }
     let split_again = changed(pruned(), |state| state.last_child = GroupId(6));
-    check(split_again, table(Forking), SplitStep::Bar(&row(Forking), SplitEvidence::ParentDecided { recovery_number: BEGUN, is_handed_over: false }), true);
+    check(
+        split_again,
+        table(Forking),
+        SplitStep::Bar(&row(Forking), SplitEvidence::ParentDecided { recovery_number: BEGUN, is_handed_over: false }),
+        true,
+    );
     check(changed(abandoned(), |state| state.last_child = GroupId(6)), table(Forking), decided(false), true);
 }
 
