@@ -44,8 +44,10 @@ task("a killed drive turns red, and heals", link, async (tab) => {
 task("work in progress shows its time left", link, async (tab) => {
   const scrub = { running: true, read_bytes: 2 ** 39, total_bytes: 2 ** 40 };
   const reencoding = { counted: true, pending_bytes: 2 ** 30, seconds_left: 7200, waiting: [] };
+  const split = { state: "waiting", stuck: false, text: "waiting: its group is being repaired: see `keepstone status`" };
   await tab.page.route(/v1\/(status|hardware)/, async (route) => {
     const json = await (await route.fetch()).json();
+    json.partitions?.splitting.push({ ...json.partitions.largest[0], split });
     scrub.read_bytes += 2 ** 30;
     if (json.drives) json.drives[0].scrub = scrub;
     else Object.assign(json, { reencoding, slots_to_be_rebuilt: 40, slots_being_rebuilt: 2, rebuilt_in_s: 600 });
@@ -55,6 +57,7 @@ task("work in progress shows its time left", link, async (tab) => {
   await tab.see("About 10 minutes left", tab.region("Repair"));
   await tab.see("About 2 hours left", tab.region("Re-encoding"));
   await tab.see(/About .* left/, tab.region("Scrub"));
+  await tab.see("its group is being repaired", tab.region("Metadata partitions"));
   await tab.screenshots("work");
   await tab.page.unrouteAll({ behavior: "wait" });
 });

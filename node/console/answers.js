@@ -14,6 +14,8 @@
  * @typedef {{bucket: string, remote: string, all_counted: boolean, paused: boolean, backfilling: boolean, pending_versions: number,
  *   pending_bytes: number, failed_versions: number, lag_s: number, problem: Maybe<string>, differing_keys: Maybe<number>,
  *   disabled: boolean}} Link
+ * @typedef {{partition: number, parent: Maybe<number>, leader_node: Maybe<number>, bytes: Maybe<number>,
+ *   split: Maybe<{state: string, stuck: boolean, text: string}>}} Partition
  * @typedef {{well: boolean, troubles: string[], warnings: string[], metadata_answers: boolean, zones: string[], nodes: ClusterNode[],
  *   volumes: Maybe<{by_spare: Record<string, number>, unreadable: number, all_counted: boolean}>,
  *   groups: Maybe<{by_spare: Record<string, number>, without_majority: number}>,
@@ -23,6 +25,7 @@
  *   objects: Maybe<{count: number, bytes: number, all_counted: boolean}>, drives_closed: {drive: number, reason: string}[],
  *   slots_being_rebuilt: Maybe<number>, slots_to_be_rebuilt: Maybe<number>, rebuilt_in_s: Maybe<number>,
  *   replication: Maybe<Link[]>, backup: Maybe<{age_s: Maybe<number>, held_bytes: Maybe<number>}>,
+ *   partitions: Maybe<{count: number, largest: Partition[], splitting: Partition[]}>,
  *   not_whole_elsewhere: Maybe<{drive: number}[]>, reencoding: Maybe<Reencoding>}} Status
  *
  * @typedef {{running: boolean, read_bytes: number, total_bytes: number, obstacle: Maybe<string>, ended_ms: Maybe<number>}} Scrub

@@ -9,6 +9,7 @@ import { capitalized, count, date, duration, number, size } from "./format.js";
 import { icon } from "./icons.js";
 import { polled } from "./loading.js";
 import { verdict } from "./overview.js";
+import { partitions } from "./partitions.js";
 import { redraw } from "./route.js";
 import { badge, bar, button, card, facts, heading, notice, prose } from "./widgets.js";
 
@@ -20,7 +21,7 @@ export function hardware() {
       const nodes = status.nodes.filter((node) => node.zone === zone).map((node) => machine(node, hardware.drives));
       return card(`Zone ${zone}`, div("columns", nodes));
     });
-    return [drawActivity(status, hardware), div("columns", zones), !status.well && verdict(status)];
+    return [drawActivity(status, hardware), div("columns", zones), !status.well && verdict(status), partitions(status)];
   });
   return [heading("Hardware", isAdmin() && button("Scrub all drives", () => scrub())), picture];
 }

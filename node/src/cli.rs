@@ -31,6 +31,7 @@ pub mod node;
 pub mod oidc;
 pub mod ok_to_stop;
 pub mod operator;
+pub mod partition;
 pub mod plan;
 pub mod policy;
 pub mod quota;

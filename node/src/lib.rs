@@ -57,7 +57,7 @@ pub mod operator {
         Removal, RequestedOwner, RetirementWalk, SigningIdentity, UnconfirmedPermissions, Usage, UsageReport, UsageScope, connect_rpc,
         line,
     };
-    pub use node_operator::operator::{ListedLogin, ListedSignOn, SignOnSettings};
+    pub use node_operator::operator::{ListedLogin, ListedSignOn, PartitionRow, SignOnSettings, SplitProgress, SplitStep};
 }
 
 /// The Raft groups of a cluster.

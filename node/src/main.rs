@@ -61,6 +61,9 @@ enum Command {
     Drive(DriveCommand),
     #[command(flatten)]
     Change(cli::reshape::ClusterChange),
+    /// List and split the partitions of the metadata
+    #[command(subcommand)]
+    Partition(cli::partition::PartitionCommand),
     /// Print the cluster-wide settings, and say where this node's files differ
     Settings(cli::settings::Flags),
     /// Format the drives of a NEW cluster with hand-written files. Run it once on each node, before its first start; `init` is simpler
@@ -212,6 +215,7 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Drive(DriveCommand::Change(change)) => change.run().await,
         Command::Bucket(command) => cli::bucket::run(command).await,
         Command::Change(change) => change.run().await,
+        Command::Partition(command) => cli::partition::run(command).await,
         Command::MetadataGroup(command) => cli::metadata_group::run(command).await,
         Command::Backup(command) => cli::backup::run(command).await,
         Command::LostObjects(command) => cli::lost_objects::run(command).await,

@@ -50,6 +50,7 @@ pub(crate) const FILES: &[(&str, &[u8])] = embedded![
     "objects.js",
     "operators.js",
     "overview.js",
+    "partitions.js",
     "plot.js",
     "policies.js",
     "policy_test.js",

@@ -129,6 +129,7 @@ impl State {
         let has_quorum = self.operator.placement().standing(now() + BRIEF_WAIT).await.is_ok();
         let mut overview = self.operator.brief_overview(&[], if has_quorum { soon() } else { now() + BRIEF_WAIT }).await;
         if has_quorum {
+            self.operator.size_partitions(&mut overview, now() + BRIEF_WAIT).await;
             self.operator.count_objects(&mut overview, now() + BRIEF_WAIT).await;
         }
         last.insert((now(), Arc::new(overview))).1.clone()

@@ -16,6 +16,7 @@ mod identities;
 mod imported_keys;
 mod keys;
 mod logins;
+mod partitions;
 mod policies;
 mod providers;
 mod question;
@@ -44,7 +45,9 @@ pub use imported_keys::ExistingKeys;
 pub use keys::{KeyRing, RetirementWalk};
 pub use logins::ListedLogin;
 pub use node_server::discovery::connect_rpc;
+pub use node_server::health::partition_list::{PartitionRow, SplitProgress};
 pub use node_server::health::usage::{AccountUsage, BucketUsage, DetailedUsage, Usage, UsageReport, UsageScope};
+pub use partitions::SplitStep;
 pub use placement::tenants::{Quota, RateLimit};
 pub use providers::{ListedProvider, ProviderKeys};
 pub use question::bucket_facts;
@@ -133,13 +136,20 @@ impl Operator {
 
     /// Whether the cluster is well.
     pub async fn overview(&self, deadline: Instant) -> Overview {
-        self.view.overview(deadline).await
+        // The table only shortens the way to the children, and without a quorum it must not use up the time.
+        futures::join!(self.learn_groups(deadline), self.view.overview(deadline)).1
     }
 
     /// See [`ClusterView::brief_overview`].
     #[runtime::boxed]
     pub async fn brief_overview(&self, stopping: &[protocol::NodeId], deadline: Instant) -> Overview {
-        self.view.brief_overview(stopping, deadline).await
+        futures::join!(self.learn_groups(deadline), self.view.brief_overview(stopping, deadline)).1
+    }
+
+    /// See [`ClusterView::size_partitions`].
+    #[runtime::boxed]
+    pub async fn size_partitions(&self, overview: &mut Overview, deadline: Instant) {
+        self.view.size_partitions(overview, deadline).await;
     }
 
     /// See [`ClusterView::count_objects`].

@@ -4,6 +4,7 @@ pub(crate) mod metrics;
 pub(crate) mod mirror;
 pub mod missed_restores;
 pub mod overview;
+pub mod partition_list;
 pub mod report;
 pub mod survival;
 pub mod tolerance;

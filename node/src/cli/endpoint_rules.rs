@@ -46,12 +46,12 @@ const COMMANDS: &[(Reach, &str)] = &[
     (Reach::Served(AdminScope::View), "bucket list, bucket show, access-key list, account list, user list, token list"),
     (Reach::Served(AdminScope::View), "policy get, policy list, policy test, role get, role list, oidc list, quota list, rate-limit list"),
     (Reach::Served(AdminScope::View), "encryption-key list, webhook list, backup list, remote list, replication status"),
-    (Reach::Served(AdminScope::View), "metadata-group status, operator list, sign-on list"),
+    (Reach::Served(AdminScope::View), "metadata-group status, partition list, operator list, sign-on list"),
     (Reach::Served(AdminScope::Admin), "bucket create, bucket set, bucket restore, bucket remove, trace, scrub, lost-objects list"),
     (Reach::Served(AdminScope::Admin), "access-key create, access-key import, access-key restrict, access-key rotate"),
     (Reach::Served(AdminScope::Admin), "access-key disable, access-key enable, access-key end-sessions, access-key remove"),
     (Reach::Served(AdminScope::Admin), "node drain, node remove, node set, drive drain, drive remove, drive set, zone drain, zone remove"),
-    (Reach::Served(AdminScope::Admin), "class set, balance pause, balance resume, token create, token remove"),
+    (Reach::Served(AdminScope::Admin), "class set, balance pause, balance resume, partition split, token create, token remove"),
     (Reach::Served(AdminScope::Admin), "account create, account rename, account set, account remove, user create, user remove"),
     (Reach::Served(AdminScope::Admin), "policy put, policy remove, policy attach, policy detach, role put, role end-sessions, role remove"),
     (Reach::Served(AdminScope::Admin), "oidc put, oidc remove, quota set, quota remove, rate-limit set, rate-limit remove"),
@@ -82,6 +82,7 @@ const EXCEPTIONS: &[(&str, &str, Reach)] = &[
     ("sign-on put", "view_claim", LOGIN),
     ("backup create", "folder", FOLDER),
     ("backup schedule", "store_secret_file", SECRET),
+    ("partition list", "ranges", Reach::Served(AdminScope::Admin)),
     ("backup list", "source", Reach::ThisMachine),
     ("drive remove, node remove, zone remove", "accept_data_loss", RECOVERY),
 ];
@@ -194,6 +195,9 @@ pub fn describe(name: &str, command: &Command) -> Option<String> {
     let has_local_form = excepted.is_some_and(|(_, reach)| reach == Reach::ThisMachine);
     if !has_local_form && own().any(|argument| is_path(argument) && !is_decided(argument)) {
         return None;
+    }
+    if let Some((argument, Reach::Served(wider))) = excepted {
+        return Some(format!("Token: `{scope}`, or `{}` with `{}`.", wider.name(), spelling(argument)));
     }
     let is_change = |argument: &Arg| !lists(VIEW_ARGUMENTS, argument.get_id().as_str()) && argument.get_id().as_str() != "help";
     let more = if scope == "view" && !has_local_form && own().any(is_change) { ", or `admin` for a change" } else { "" };

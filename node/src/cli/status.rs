@@ -10,7 +10,7 @@ use protocol::NodeId;
 use runtime::time::now;
 use std::time::Duration;
 
-/// The longest wait for the number of objects.
+/// The longest wait for the sizes of the partitions, and for the number of objects.
 const COUNT_WAIT: Duration = Duration::from_secs(3);
 
 /// Prints the overview, and fails unless all is well.
@@ -47,6 +47,7 @@ pub async fn run(store: &StoreFlags, json: bool) -> Result<(), Failure> {
 
 async fn look(operator: &Operator) -> Overview {
     let mut overview = operator.brief_overview(&[], soon()).await;
+    operator.size_partitions(&mut overview, now() + COUNT_WAIT).await;
     operator.count_objects(&mut overview, now() + COUNT_WAIT).await;
     overview
 }

@@ -56,6 +56,7 @@ mod sign_in;
 mod slow_slots;
 mod small_clusters;
 mod space;
+mod splits;
 mod stopping;
 mod takeover;
 mod tenants;

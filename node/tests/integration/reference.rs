@@ -66,7 +66,7 @@ fn the_page_of_configuration_keys_names_exactly_those_of_the_files() {
 fn the_page_of_status_lines_names_each_line_and_no_other() {
     let page = read("../docs/reference/status.md");
     let phrases = first_cells(page.split("## JSON").next().unwrap()).concat();
-    let lines = ["backups", "classes", "comparisons", "growth", "jobs", "reach", "text", "trouble"];
+    let lines = ["backups", "classes", "comparisons", "growth", "jobs", "reach", "splits", "text", "trouble"];
     let lines: Vec<String> = lines.iter().flat_map(|file| strings(&format!("overview/{file}"))).collect();
     // Advice follows a line, and begins with a capital or a sign.
     let is_line = |text: &&String| {

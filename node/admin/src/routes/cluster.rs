@@ -152,7 +152,7 @@ pub async fn list_groups(call: &Call) -> Outcome<Page<GroupRow>> {
 }
 
 /// Text that sorts as the number does.
-fn sortable(id: u64) -> String {
+pub(super) fn sortable(id: u64) -> String {
     format!("{id:020}")
 }
 

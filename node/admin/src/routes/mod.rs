@@ -6,6 +6,7 @@ mod cluster;
 mod identities;
 mod integrations;
 mod operators;
+mod partitions;
 mod permissions;
 mod replication;
 mod sessions;
@@ -91,6 +92,10 @@ pub(super) const ROUTES: &[Route] = routes! {
     GET "/traffic" View "Requests, bytes and latency in the last hour" cluster::get_traffic(NONE) -> cluster::TRAFFIC;
     GET "/nodes" View "List the nodes" cluster::list_nodes(PAGED) -> Page(cluster::NODE);
     GET "/groups" View "List the metadata groups" cluster::list_groups(PAGED) -> Page(cluster::GROUP);
+    GET "/partitions" View "List the metadata partitions with their sizes and splits"
+        partitions::list_partitions(PAGED) -> Page(partitions::PARTITION);
+    POST "/splits" Admin "Ask for the split of a partition. Repeat it with the answer's `last_child` until the answer has a `child`"
+        partitions::request_split(&[("partition", COUNT), ("last_child?", COUNT)]) -> partitions::STEP;
     GET "/backups" View "The metadata backups and their schedule" cluster::get_backups(NONE) -> Described("As `keepstone backup list --json`");
     POST "/scrubs" Admin "Start a full scrub of one drive, or of all"
         cluster::start_scrubs(&[("drive?", COUNT)]) -> Object(&[("drives", List(&Described("As in `keepstone scrub --json`")))]);

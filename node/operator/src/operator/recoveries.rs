@@ -1,7 +1,6 @@
 //! The operator's commands after a loss: listing unreadable objects, and confirming group recoveries.
 
 use super::{Error, Operator};
-use node_server::raft_groups::presumed;
 use repair::{Inventory, RecoveryReview};
 use runtime::time::Instant;
 
@@ -14,8 +13,7 @@ impl Operator {
         for node in map.members().filter(|node| !known.contains(&node.id)) {
             node.address.iter().for_each(|address| self.view.rpc.introduce_at(node.id, address));
         }
-        // Groups may have moved off all of their original nodes.
-        self.placement.groups(deadline).await?.iter().for_each(|row| self.groups.learn(row.group, &presumed(row)));
+        self.learn_groups(deadline).await?;
         Ok(Inventory {
             partitions: self.placement.founding(deadline).await?.partitions,
             placement: self.placement.clone(),

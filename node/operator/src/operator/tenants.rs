@@ -33,6 +33,7 @@ impl Operator {
     /// As [`usage`](Self::usage), with the weight of metadata and the access tiers.
     #[runtime::boxed]
     pub async fn detailed_usage(&self, scope: &UsageScope, deadline: Instant) -> Result<UsageReport<DetailedUsage>, Error> {
+        self.learn_groups(deadline).await?;
         UsageReport::fetch(&self.placement, &metadata::Walks::new(self.groups.clone()), scope, deadline).await.map_err(of_lookup)
     }
 

@@ -9,6 +9,7 @@ use crate::config::{METRICS, MetricsAddress};
 use crate::health::overview::{ClusterView, Overview};
 use crate::health::report::Reporter;
 use crate::health::usage::{AccountUsage, DetailedUsage, UsageReport, UsageScope};
+use crate::splitting::SplitFigures;
 use crate::start::serving::Readiness;
 use bytes::Bytes;
 use gateway::health::Question;
@@ -54,6 +55,7 @@ pub(crate) struct Source {
     reporter: Arc<Reporter>,
     view: ClusterView,
     ready: Readiness,
+    splits: Arc<SplitFigures>,
     // Weak: a connection must not keep the node alive.
     host: Weak<consensus::Host>,
     storage: Weak<storage::Server>,
@@ -169,6 +171,7 @@ impl Source {
         reporter: Arc<Reporter>,
         view: ClusterView,
         ready: Readiness,
+        splits: Arc<SplitFigures>,
         host: &Arc<consensus::Host>,
         storage: &Arc<storage::Server>,
     ) -> Source {
@@ -176,6 +179,7 @@ impl Source {
             reporter,
             view,
             ready,
+            splits,
             host: Arc::downgrade(host),
             storage: Arc::downgrade(storage),
             overview: Mutex::default(),

@@ -16,6 +16,7 @@ mod metrics;
 mod reach;
 mod replication;
 mod spares;
+mod splits;
 mod stopping;
 mod text;
 mod trouble;
@@ -31,7 +32,6 @@ use crate::health::missed_restores::MissedRestore;
 use crate::health::report::{self, LostObject, Report, ReportAnswer, StoppedReplica};
 use crate::health::survival::Survival;
 use crate::health::tolerance::Layout;
-use crate::raft_groups::presumed;
 use consensus::ReplicaPlace;
 use futures::future::try_join_all;
 use placement::directory::ClusterStanding;
@@ -131,6 +131,7 @@ struct Root {
     growth: growth::Growth,
     classes: classes::ClassSurvey,
     backups: BackupSummary,
+    splits: splits::PartitionSurvey,
 }
 
 /// Deleted objects whose space is not reclaimed yet.
@@ -258,9 +259,8 @@ impl ClusterView {
             is_silent(node.id) && !node.drives.is_empty() && node.drives.iter().all(|drive| lost.contains(&drive.id))
         };
         map.nodes.retain(|node| !is_given_up(node));
-        let groups = self.placement.groups(deadline).await?;
-        // Groups may have moved off all of their original nodes.
-        groups.iter().for_each(|group| self.groups.learn(group.group, &presumed(group)));
+        // The child of an open split counts like any group: it may serve by the time that a verdict is acted on.
+        let (groups, table) = self.learn_groups(deadline).await?;
         // A drive that was declared lost is not expected back.
         health.closed_drives.retain(|(drive, _)| !lost.contains(drive));
         let away = health.closed_drives.iter().map(|(drive, _)| *drive);
@@ -295,6 +295,7 @@ impl ClusterView {
             growth: growth.with_groups(&live, &groups, obstacle),
             classes: classes::ClassSurvey::fetch(&self.placement, &live, deadline).await?,
             backups: BackupSummary::default(),
+            splits: self.survey_partitions(&groups, &table, nodes, deadline).await?,
         };
         groups.iter().for_each(|group| root.add_group(group.group, &group.voters, &present));
         let unreliable =

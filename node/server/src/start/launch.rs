@@ -179,7 +179,7 @@ impl<'a> Launch<'a> {
             placement: self.placement(),
             groups: host.client(),
         };
-        let source = metrics::Source::new(reporter.clone(), view.clone(), ready.clone(), host, storage);
+        let source = metrics::Source::new(reporter.clone(), view.clone(), ready.clone(), self.follower.splits.clone(), host, storage);
         let (metrics, telling) = metrics::start(settings.metrics, source).await;
         self.tasks.push(self.job("serve-metrics").spawn_vital(telling));
         (reporter, view, metrics)

@@ -1,15 +1,20 @@
 //! Upgrades from a release of level 2 or later, and growth afterwards.
 
 mod slow {
+    use crate::accounts::Commands;
     use crate::machines::{Machines, eventually};
+    use crate::released::answers::ExpectedAnswers;
     use crate::released::rights::ExpectedRights;
     use crate::released::want::ExpectedContent;
     use crate::released::{archive, nothing_wrong, optional, releases};
-    use crate::server::{ACCESS_KEY, SECRET_KEY};
+    use crate::server::{ACCESS_KEY, SECRET_KEY, Up};
+    use crate::splits;
+    use crate::watched::{status_of, until};
     use jepsen_like::s3::{Client, Content, Credentials, Error, Request, Tamper};
     use runtime::process::block_on;
     use std::io::Write;
     use std::os::unix::fs::PermissionsExt;
+    use std::path::Path;
     use std::sync::{Arc, Mutex, Weak};
     use std::time::Duration;
 
@@ -129,6 +134,45 @@ mod slow {
         for number in acknowledged {
             block_on(async { client.get_stream(BUCKET, &number.to_string()).await.unwrap().verify(content(number)).await.unwrap() });
         }
+    }
+
+    /// Starts today's binary on what `release` stored, and splits every partition. `check` must pass before, after, and after a kill.
+    fn split_all(release: &Path, prepare: impl Fn(&Client), check: impl Fn(&Client)) {
+        let folder = crate::machines::roomy_folder();
+        archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
+        let data = folder.path().join("data");
+        let (up, commands) = (Up::start(&data), Commands(&data));
+        until(|| status_of(&data, &[]), |said| said.stdout.contains(&format!("\nlevel {}\n", placement::level::LEVEL)));
+        if !placement::partitions::SPLITTING_IS_ON {
+            return commands.fails("partition split 1", &splits::refusal());
+        }
+        prepare(&up.client());
+        check(&up.client());
+        (1..=4).for_each(|partition| _ = commands.ok(&format!("partition split {partition} --wait 3m")));
+        assert_eq!(commands.ok("partition list").lines().count(), 8);
+        check(&up.client());
+        up.kill();
+        let up = Up::start(&data);
+        check(&up.client());
+    }
+
+    #[test]
+    fn a_store_of_level_7_splits_after_its_upgrade() {
+        let release = releases("want-access.json").into_iter().find(|release| release.ends_with("level-7")).unwrap();
+        let want = ExpectedAnswers::read(&release.join("want-access.json"));
+        // It has too few keys for that.
+        let fill = |client: &Client| splits::fill(client, "tiers", 64);
+        split_all(&release, fill, |client| {
+            nothing_wrong(&release, &block_on(want.check(client)));
+            splits::assert_read(client, "tiers", 0..64);
+        });
+    }
+
+    #[test]
+    fn the_versions_and_uploads_of_an_early_release_are_divided_by_splits() {
+        let release = releases("want.json").into_iter().find(|release| release.ends_with("c25eb23")).unwrap();
+        let want = ExpectedContent::read(&release.join("want.json"));
+        split_all(&release, |_| (), |client| nothing_wrong(&release, &block_on(want.check(client))));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use super::Source;
 use crate::health::overview::Labels;
 use crate::health::report::{DriveReport, Report};
 use crate::health::usage::{AccountUsage, DetailedUsage};
+use crate::splitting::SplitCounts;
 use crate::start::serving::HeldBytes;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet, prometheus_text};
 use prometheus_client::metrics::MetricType;
@@ -95,6 +96,7 @@ impl Source {
         let end_s = certificate.map_or(0, |certificate| certificate.valid_ms().end / 1000);
         page.gauge("certificate_expiry_timestamp_seconds", "When the served TLS certificate ends; 0 if none is served", end_s as f64);
         self.groups(&mut page);
+        splits(&mut page, self.splits.read());
         jobs(&mut page, &self.view.rpc.jobs().statuses());
         accounts(&mut page, usage);
         if let Some(served) = self.ready.borrow().iter().flatten().next() {
@@ -151,6 +153,15 @@ impl Source {
         each("raft_behind_entries", "Entries that are agreed on and not applied here yet", |of| of.3 as f64);
         page.gauge("raft_replicas_in_trouble", "Replicas of this node that do not run, or not well", f64::from(troubled));
     }
+}
+
+fn splits(page: &mut Page, counts: SplitCounts) {
+    let outcomes = [("handed_over", counts.handed_over), ("abandoned", counts.abandoned)];
+    let values = outcomes.map(|(outcome, number)| (vec![("outcome", outcome.to_owned())], number as f64)).into();
+    page.0.register("splits", "Splits of partitions that this node has led", Lines { is_counter: true, values });
+    let values = vec![(Vec::new(), counts.pause_total.as_secs_f64())];
+    page.0.register("split_pause_seconds", "For how long they paused writes", Lines { is_counter: true, values });
+    page.gauge("split_pause_max_seconds", "The longest of those pauses", counts.pause_max.as_secs_f64());
 }
 
 fn jobs(page: &mut Page, jobs: &[JobStatus]) {

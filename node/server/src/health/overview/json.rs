@@ -3,6 +3,7 @@
 
 use super::capacity::ObjectCount;
 use super::spares::Spares;
+use super::splits::PartitionAnswer;
 use super::trouble::is_full;
 use super::{Overview, Root};
 use crate::backup::BackupSummary;
@@ -31,6 +32,7 @@ struct StatusAnswer<'a> {
     orphans_held: u64,
     nodes_away: BTreeSet<NodeId>,
     drives_closed: Vec<ClosedDrive>,
+    partitions: Option<PartitionAnswer<'a>>,
     partitions_silent: Option<&'a Vec<GroupId>>,
     not_whole_elsewhere: Option<Vec<LeavingDrive>>,
     slots_being_rebuilt: Option<usize>,
@@ -160,6 +162,7 @@ impl Overview {
             orphans_held: reports().map(|report| report.held_orphans).sum(),
             nodes_away: self.away(),
             drives_closed: self.closed().into_iter().map(|(drive, reason)| ClosedDrive { drive, reason }).collect(),
+            partitions: root.map(|root| root.splits.answer()),
             partitions_silent: root.map(|_| &self.silent),
             not_whole_elsewhere: root.map(leaving),
             slots_being_rebuilt: root.map(|root| root.rebuilding),

@@ -52,6 +52,7 @@ impl Overview {
             ),
             ("cluster_volumes_retired", "Volumes of a former or stand-in scheme that are to be removed", one(left.retired_volumes as f64)),
         ]);
+        gauges.extend(root.splits.gauges());
         gauges.extend(self.link_gauges());
         gauges
     }

@@ -65,6 +65,7 @@ fn well(nodes: u64) -> Overview {
         growth: Default::default(),
         classes: Default::default(),
         backups: BackupSummary::default(),
+        splits: Default::default(),
         layout: Availability::new(&map, &nodes, &health, &[]).layout(&map, "rs(4,2)".parse().unwrap(), &nodes, &[]),
         health,
     };
@@ -115,6 +116,27 @@ fn a_search_for_lost_objects_is_a_problem_and_none_is_to_be_deleted_before_a_rec
     assert!(overview.to_string().contains("or delete them"), "{overview}");
     root(&mut overview).recovered.push(GroupId(1));
     assert!(!overview.to_string().contains("or delete them") && overview.to_string().contains("Do not delete them"), "{overview}");
+}
+
+#[test]
+fn a_split_is_a_problem_only_when_it_lasts_an_hour_or_a_side_is_silent_at_the_handover() {
+    use crate::health::partition_list::PartitionRow;
+    use placement::partitions::{Border, ChildRow, ChildState};
+    let seen = |state, after_s: u64, silent: &[GroupId]| {
+        let mut child = ChildRow::new(GroupId(5), GroupId(1), GroupId(1), Border::new(protocol::BucketId(1), "secret"), Vec::new(), 0);
+        (child.state, child.begun_ms) = (state, 1);
+        let mut overview = Overview { silent: silent.to_vec(), ..well(6) };
+        root(&mut overview).splits.rows = vec![PartitionRow::new(GroupId(1), &[child].into_iter().collect(), after_s * 1000)];
+        assert!(!overview.json().contains("secret"));
+        overview.to_string()
+    };
+    let running = seen(ChildState::Copying, 3599, &[]);
+    assert!(running.starts_with("all is well") && running.contains("\nsplitting partition 1: copying"), "{running}");
+    let stuck = seen(ChildState::Copying, 7200, &[]);
+    assert!(stuck.starts_with("degraded\n- the split of partition 1 is stuck"), "{stuck}");
+    assert!(seen(ChildState::Forking, 1, &[]).starts_with("all is well"));
+    assert!(seen(ChildState::Forking, 1, &[GroupId(5)]).contains("run `keepstone metadata-group restore`"));
+    assert!(!seen(ChildState::Active, 7200, &[]).contains("split"));
 }
 
 #[test]

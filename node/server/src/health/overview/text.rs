@@ -41,6 +41,7 @@ impl fmt::Display for Overview {
             reported_shared_disks(&self.nodes).iter().try_for_each(|line| writeln!(f, "{line}"))?;
             self.stand_ins(root, f)?;
             root.classes.notices(root.layout.class).try_for_each(|line| writeln!(f, "{line}"))?;
+            root.splits.lines().iter().try_for_each(|line| writeln!(f, "{line}"))?;
             root.backups.lines().iter().try_for_each(|line| writeln!(f, "{line}"))?;
         }
         self.capacity(f)?;

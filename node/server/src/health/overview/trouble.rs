@@ -82,6 +82,7 @@ impl Overview {
                 )
             });
             lines.extend(some(silent.collect(), "such group"));
+            lines.extend(root.splits.troubles(&self.silent));
             if root.uncounted {
                 lines.push(
                     "the volumes could not all be counted in time, so problems may be missing here: run the command again".to_owned(),

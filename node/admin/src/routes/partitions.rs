@@ -1,0 +1,48 @@
+//! Routes for the metadata partitions. No answer has a border between ranges, because those are users' keys.
+
+use super::cluster::sortable;
+use crate::call::{Call, Outcome, Page};
+use crate::schema::Schema::{Flag, Object, OneOf, Text};
+use crate::schema::{COUNT, Fields, Schema};
+use crate::state::soon;
+use node_operator::operator::{PartitionRow, SplitStep};
+use protocol::GroupId;
+
+const SPLIT: Schema = Object(&[
+    ("state", OneOf(&["waiting", "starting", "copying", "forking"])),
+    ("child?", COUNT),
+    ("cause?", Text),
+    ("waits_for?", Text),
+    ("abandoned", COUNT),
+    ("lasted_s", COUNT),
+    ("stuck", Flag),
+    ("text", Text),
+]);
+pub const PARTITION: Fields = &[
+    ("partition", COUNT),
+    ("lineage", COUNT),
+    ("parent?", COUNT),
+    ("last_child?", COUNT),
+    ("leader_node?", COUNT),
+    ("bytes?", COUNT),
+    ("measured", Flag),
+    ("split?", SPLIT),
+];
+pub const STEP: Schema = Object(&[
+    ("partition", COUNT),
+    ("last_child", COUNT),
+    ("child?", COUNT),
+    ("state", OneOf(&["waiting", "starting", "copying", "forking", "activating", "done"])),
+    ("waits_for?", Text),
+    ("text", Text),
+]);
+
+pub async fn list_partitions(call: &Call) -> Outcome<Page<PartitionRow>> {
+    let (rows, _) = call.operator().list_partitions(soon()).await?;
+    Ok(call.page(rows, |row| sortable(row.partition.0)))
+}
+
+pub async fn request_split(call: &Call) -> Outcome<SplitStep> {
+    let partition = GroupId(call.number("partition").expect("the route requires it"));
+    Ok(call.operator().request_split(partition, call.number("last_child").map(GroupId), soon()).await?)
+}
