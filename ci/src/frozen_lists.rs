@@ -30,7 +30,7 @@ const READERS: [(&str, &str); 21] = [
     ("crates/placement/src/service/blob_movers.rs", GROUPS),
     ("crates/repair/src/references.rs", "compares a node's list with the founding"),
     ("node/operator/src/operator.rs", FOUNDING),
-    ("node/operator/src/restore/amendments.rs", GROUPS),
+    ("node/operator/src/restore/plan.rs", GROUPS),
     ("node/operator/src/sizing/text.rs", OTHER),
     ("node/server/src/health/tolerance.rs", FOUNDING),
     ("node/server/src/raft_groups.rs", FOUNDING),

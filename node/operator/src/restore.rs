@@ -8,18 +8,25 @@
 //! - A group that answers, or of which most voters still have their votes, is left alone.
 //! - A node obeys one command at a time. The next command's survey shows all that the previous one has started there.
 //! - No group starts before all leased nodes have [fenced](node_server::notes::fence_note) its former replicas.
+//! - Partitions get the ranges of the present partition table, also from rows that are older than a split.
 //! - Nothing is deleted, and the command can be repeated from any interruption.
 
 mod amendments;
 pub(crate) mod failover;
 mod lease;
 mod plan;
+mod sources;
+mod splits;
+mod table;
+#[cfg(test)]
+mod testing;
 
 use consensus::Members;
 use futures::future::join_all;
 use lease::Leases;
 use node_server::backup::Backup;
 use node_server::health::overview::ClusterView;
+use node_server::notes::map_note::MapNote;
 use node_server::restore::messages::{NOT_UNDERSTOOD, Step};
 use placement::backups::BackupCatalog;
 use plan::{ClusterSurvey, GroupPlan, RowSource};
@@ -27,16 +34,19 @@ use protocol::{GroupId, ROOT};
 use runtime::time::{Instant, now, sleep, wall_ms};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use table::Settlement;
 
 /// The longest wait for a group that should answer, and for one that should not.
 const ANSWER_WAIT: Duration = Duration::from_secs(30);
 const PROBE_WAIT: Duration = Duration::from_secs(3);
 
-/// What an operator asks for. A group takes the newer of the backup and its best surviving replica.
+/// What an operator asks for. A group takes the newer of the backup and its best surviving replica. A child that has neither takes those
+/// of its nearest ancestor that still has its keys.
 #[derive(Clone, Default)]
 pub struct RestoreRequest<'a> {
     pub backup: Option<&'a Backup>,
-    /// Groups that do not use the backup, and begin empty if no replica survives.
+    /// Groups that do not use the backup, and begin empty if no replica survives. Without a backup, the root group and all founding
+    /// partitions together stand for the children too.
     pub empty: BTreeSet<GroupId>,
     pub absent: AbsentPolicy,
     /// Without it, the plan is only reported.
@@ -59,6 +69,7 @@ struct RestoreRun<'a> {
     leases: &'a Leases,
     survey: ClusterSurvey,
     plans: Vec<GroupPlan>,
+    settlement: Settlement,
     report: &'a mut (dyn FnMut(&str) + Send),
 }
 
@@ -72,10 +83,7 @@ pub(crate) async fn run<'a>(
     let note = lease::find_nodes(&view.rpc).await?;
     plan::check_request(&note, &request)?;
     let leases = Leases::take(&view.rpc, &note.map).await?;
-    let work = async {
-        let survey = ClusterSurvey { nodes: leases.ask_all(&Step::Survey).await?, note };
-        RestoreRun { view, leases: &leases, survey, plans: Vec::new(), report }.restore(&request).await
-    };
+    let work = async { RestoreRun::begin(view, &leases, note, report).await?.restore(&request).await };
     let outcome = runtime::select! {
         outcome = work => outcome,
         never = leases.keep() => match never {},
@@ -84,11 +92,25 @@ pub(crate) async fn run<'a>(
     outcome
 }
 
-impl RestoreRun<'_> {
+impl<'a> RestoreRun<'a> {
+    async fn begin(
+        view: &'a ClusterView,
+        leases: &'a Leases,
+        note: MapNote,
+        report: &'a mut (dyn FnMut(&str) + Send),
+    ) -> Result<RestoreRun<'a>, String> {
+        let survey = ClusterSurvey::new(note, leases.ask_all(&Step::Survey).await?);
+        let mut run = RestoreRun { view, leases, survey, plans: Vec::new(), settlement: Settlement::default(), report };
+        run.survey_tables().await?;
+        Ok(run)
+    }
+
     async fn restore(&mut self, request: &RestoreRequest<'_>) -> Result<Vec<GroupId>, String> {
-        let (intact, lost) = self.probe().await;
+        let (intact, mut lost) = self.find_lost(request).await.map_err(|why| format!("nothing was changed: {why}"))?;
         self.survey.describe_unreadable(&lost).iter().for_each(|line| (self.report)(line));
+        lost.retain(|members| self.survey.is_serving(members.group));
         self.plans = self.survey.plan(&lost, request, wall_ms(), runtime::entropy::u64())?;
+        self.describe_splits();
         self.survey.describe(&self.plans, request, wall_ms()).iter().for_each(|line| (self.report)(line));
         if let Some(backup) = request.backup.filter(|_| intact.iter().any(|members| members.group == ROOT)) {
             self.warn_if_released(backup).await;
@@ -105,11 +127,15 @@ impl RestoreRun<'_> {
 
     /// Reads the rows that the plans would load, so that a dry run fails where the restore would.
     async fn read_through(&mut self, backup: &Backup) -> Result<(), String> {
+        let mut read = BTreeSet::new();
         for plan in self.plans.iter().filter(|plan| matches!(plan.source, RowSource::Backup { .. })) {
+            if !read.insert(plan.of) {
+                continue;
+            }
             let unreadable = |error| format!("nothing was changed: {}", unreadable(plan.group(), &error));
-            let mut reader = backup.rows(plan.group()).map_err(unreadable)?;
+            let mut reader = backup.rows(plan.of).map_err(unreadable)?;
             while reader.next().await.map_err(unreadable)?.is_some() {}
-            (self.report)(&format!("the backup of group {} is intact", plan.group()));
+            (self.report)(&format!("the backup of group {} is intact", plan.of));
         }
         Ok(())
     }
@@ -126,9 +152,30 @@ impl RestoreRun<'_> {
         }
     }
 
-    /// The newest configurations of the groups that answer, and of those that do not.
-    async fn probe(&mut self) -> (Vec<Members>, Vec<Members>) {
-        let (client, all) = (&self.view.groups, self.survey.newest_members());
+    /// The newest configurations of the groups that answer, and of those that do not. The survey then has the table to restore by.
+    async fn find_lost(&mut self, request: &RestoreRequest<'_>) -> Result<(Vec<Members>, Vec<Members>), String> {
+        request.backup.iter().for_each(|backup| self.learn_table(&backup.ranges().table));
+        let (mut intact, mut lost) = self.probe(self.survey.newest_members()).await;
+        if intact.iter().any(|members| members.group == ROOT) && !self.survey.may_be_older() {
+            let table = self.view.placement.partition_table_now(soon()).await.map_err(|error| error.to_string())?;
+            self.learn_table(&table);
+            let mut new = self.survey.newest_members();
+            new.retain(|members| intact.iter().chain(&lost).all(|probed| probed.group != members.group));
+            let (answering, silent) = self.probe(new).await;
+            intact.extend(answering);
+            lost.extend(silent);
+        }
+        self.survey.check_groups(request)?;
+        if !lost.is_empty() {
+            self.survey_ranges().await?;
+            self.judge_splits(&intact, &lost, request).await?;
+        }
+        Ok((intact, lost))
+    }
+
+    /// Sorts `all` into those that answer, and those that do not.
+    async fn probe(&mut self, all: Vec<Members>) -> (Vec<Members>, Vec<Members>) {
+        let client = &self.view.groups;
         let waits: Vec<_> = all.iter().map(|members| if self.survey.may_elect(members) { ANSWER_WAIT } else { PROBE_WAIT }).collect();
         all.iter().for_each(|members| client.learn(members.group, members));
         let answers =
@@ -146,20 +193,23 @@ impl RestoreRun<'_> {
         for members in intact.iter().filter(|members| members.recovery_number() > 0) {
             self.announce(members).await?;
         }
+        self.end_splits().await?;
         let plans = self.plans.clone();
-        let Some(number) = plans.first().map(|plan| plan.members.recovery_number()) else { return Ok(()) };
+        let Some(number) = plans.first().map(|plan| plan.members.recovery_number()) else { return self.store_table().await };
         self.leases.ask_all::<()>(&Step::Prepare { number, intact }).await?;
-        for plan in &plans {
-            self.stage(plan, backup).await?;
-            (self.report)(&format!("group {} is loaded", plan.group()));
-            runtime::probe::waypoint("restore-group-loaded").await;
-        }
-        let catalogs = self.fetch_catalogs().await?;
         let (root, partitions) = plans.split_at(usize::from(plans[0].group() == ROOT));
+        self.load(root, backup).await?;
+        let of_root = self.fetch_table().await?;
+        self.spread_children(&of_root).await?;
+        self.load(partitions, backup).await?;
+        self.amend_ranges(partitions).await?;
+        let catalogs = self.fetch_catalogs().await?;
+        self.fence_parents().await?;
         for plan in root {
             self.amend_root(plan, &catalogs).await?;
             self.start(plan).await?;
         }
+        self.store_table().await?;
         self.amend_partitions(partitions, &catalogs).await?;
         for plan in partitions {
             self.start(plan).await?;
@@ -168,6 +218,15 @@ impl RestoreRun<'_> {
             self.view.groups.read(plan.group(), Default::default(), soon()).await.map_err(|error| error.to_string())?;
         }
         self.until_recorded().await;
+        self.until_serving(partitions).await
+    }
+
+    async fn load(&mut self, plans: &[GroupPlan], backup: Option<&Backup>) -> Result<(), String> {
+        for plan in plans {
+            self.stage(plan, backup).await?;
+            (self.report)(&format!("group {} is loaded", plan.group()));
+            runtime::probe::waypoint("restore-group-loaded").await;
+        }
         Ok(())
     }
 
@@ -182,19 +241,24 @@ impl RestoreRun<'_> {
 
     async fn stage(&mut self, plan: &GroupPlan, backup: Option<&Backup>) -> Result<(), String> {
         let (group, node) = (plan.group(), plan.node());
-        let from = if let RowSource::Survivor(replica) = plan.source { Some(replica) } else { None };
-        self.leases.ask::<()>(node, &Step::Stage { members: plan.members.clone(), from }).await?;
+        let members = plan.members.clone();
+        let step = match plan.source {
+            RowSource::Survivor(from) if plan.of != group => Step::StageInherited { members, ancestor: plan.of, from },
+            RowSource::Survivor(from) => Step::Stage { members, from: Some(from) },
+            RowSource::Backup { .. } | RowSource::Empty => Step::Stage { members, from: None },
+        };
+        self.leases.ask::<()>(node, &step).await?;
         let (RowSource::Backup { .. }, Some(backup)) = (plan.source, backup) else { return Ok(()) };
         let unreadable = |error| unreadable(group, &error);
-        let mut reader = backup.rows(group).map_err(unreadable)?;
+        let mut reader = backup.rows(plan.of).map_err(unreadable)?;
         while let Some(page) = reader.next().await.map_err(unreadable)? {
             let rows = page.rows.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
             self.leases.ask::<()>(node, &Step::Fill { group, table: page.table, rows }).await?;
         }
-        let file = backup.manifest().groups.iter().find(|file| file.group == group).expect("the plan chose this file");
-        self.leases
-            .ask(node, &Step::Check { group, at: (file.head.term, file.head.applied), rows: file.rows, rows_hash: file.rows_hash })
-            .await
+        let file = backup.manifest().groups.iter().find(|file| file.group == plan.of).expect("the plan chose this file");
+        let check = Step::Check { group, at: (file.head.term, file.head.applied), rows: file.rows, rows_hash: file.rows_hash };
+        self.leases.ask::<()>(node, &check).await?;
+        if plan.of == group { Ok(()) } else { self.leases.ask(node, &Step::ForgetSessions(group)).await }
     }
 
     async fn start(&mut self, plan: &GroupPlan) -> Result<(), String> {
@@ -210,7 +274,7 @@ impl RestoreRun<'_> {
     /// Stops the group's former replicas on all nodes, for good. Their files stay.
     async fn fence(&mut self, plan: &GroupPlan) -> Result<(), String> {
         let (group, number) = (plan.group(), plan.members.recovery_number());
-        let may_be_older = self.survey.nodes.values().all(|node| node.level < placement::level::LEVEL_8);
+        let may_be_older = self.survey.may_be_older();
         for (node, outcome) in self.leases.ask_each::<()>(&Step::Fence { group, number }).await {
             match outcome {
                 Err(why) if may_be_older && why.ends_with(NOT_UNDERSTOOD) => (self.report)(&format!(

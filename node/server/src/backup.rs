@@ -5,6 +5,7 @@
 
 mod envelope;
 mod name;
+mod ranges;
 mod reader;
 mod schedule;
 mod store;
@@ -16,6 +17,7 @@ mod upkeep;
 mod writer;
 
 pub use name::BackupId;
+pub use ranges::BackupRanges;
 pub use reader::{Backup, RowReader};
 pub use store::{FILE_BYTES_MAX, Store};
 pub use summary::{BackupList, BackupSummary, ListedBackup};
@@ -46,7 +48,7 @@ pub struct Manifest {
     pub hold_until_ms: u64,
     pub bootstrap: placement::Bootstrap,
     pub map: placement::LiveMap,
-    /// The partitions, and then the root group.
+    /// The partitions, and then the root group. A child that was born during the backup may be in [its parent's file](BackupRanges).
     pub groups: Vec<GroupFile>,
 }
 

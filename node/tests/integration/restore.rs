@@ -7,6 +7,7 @@ mod slow {
     use jepsen_like::s3::{Client, Content, Credentials, Request};
     use runtime::process::block_on;
     use std::collections::BTreeSet;
+    use std::ops::Range;
     use std::sync::atomic::{AtomicBool, Ordering};
 
     const MANUAL: &str = include_str!("../../../docs/operating/restore.md");
@@ -168,6 +169,54 @@ mod slow {
         assert!(store.machines.path("a1", "mnt/salvage/_index-2.jsonl").exists());
         assert!(store.put_versions("versioned").into_iter().all(|(id, key, _)| ids.insert((id, key))));
         store.run("keepstone backup create /mnt/backups");
+    }
+
+    #[test]
+    fn backups_from_before_and_after_two_splits_restore_as_one_group_or_all() {
+        if !placement::partitions::SPLITTING_IS_ON {
+            return eprintln!(
+                "SKIPPED TEST backups_from_before_and_after_two_splits_restore_as_one_group_or_all: this build does not split"
+            );
+        }
+        let mut store = Store::up();
+        let key = |number: u64| format!("{}-{number}", number % 7);
+        let put = |store: &Store, numbers: Range<u64>| numbers.for_each(|number| store.put("split", &key(number), number));
+        let holds = |store: &Store, numbers: Vec<u64>| {
+            numbers.iter().for_each(|number| assert!(store.has("split", &key(*number), *number), "{number}"));
+            assert_eq!(block_on(store.client().list_all("split", "", 1000)).unwrap().len(), numbers.len());
+        };
+        let split = |store: &Store, parent: u64| {
+            store.machines.run("a1", &format!("keepstone partition split {parent} --json --data /data > answer"));
+            let answer = std::fs::read(store.machines.path("", "answer")).unwrap();
+            serde_json::from_slice::<serde_json::Value>(&answer).unwrap()["child"].as_u64().unwrap()
+        };
+        store.create("split");
+        put(&store, 0..64);
+        store.run("keepstone backup create /mnt/before");
+        let child = split(&store, 1);
+        let grandchild = split(&store, child);
+
+        store.lose(&["a1"], &format!("raft/g{grandchild}-*.redb"), "Ctrl-C");
+        let printed = store.run("keepstone group restore --backup /mnt/before --apply");
+        assert!(printed.contains("of its ancestor") && printed.contains("restored 1 group"), "{printed}");
+        store.machines.until("a1", &store.line("keepstone group confirm --apply"), "confirmed");
+        holds(&store, (0..64).collect());
+
+        put(&store, 64..96);
+        assert!(store.run("keepstone backup create /mnt/backups").contains("7 groups"));
+        store.lose(&["a1"], "raft", "keepstone metadata-group restore");
+        assert!(!store.follow_manual().contains("ancestor"));
+        holds(&store, (0..96).collect());
+
+        store.machines.run("a1", "rm -r /mnt/backups");
+        store.machines.run("a1", "mv /mnt/before /mnt/backups");
+        store.lose(&["a1"], "raft", "keepstone metadata-group restore");
+        let printed = store.follow_manual();
+        assert!(printed.contains("from the backup of its ancestor 1") && printed.contains("restored 7 groups"), "{printed}");
+        put(&store, 96..128);
+        holds(&store, (0..64).chain(96..128).collect());
+        assert!(store.run("keepstone backup create /mnt/after").contains("7 groups"));
+        assert!(store.run("keepstone backup release --all").contains("released"));
     }
 
     #[test]

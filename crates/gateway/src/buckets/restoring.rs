@@ -18,8 +18,8 @@ use std::time::Duration;
 /// The longest that a creation waits for its name to be stored.
 const NAMING_WAIT: Duration = Duration::from_secs(1);
 
-/// The commands that open the bucket in `partition` with all that a partition keeps of its settings, pending ones included. None if the
-/// bucket has no keys there. Fails if a stored setting cannot be read.
+/// The commands that open the bucket in the founding `partition` or a descendant, with all that a partition keeps of its settings, pending
+/// ones included. None if the bucket has no keys in that lineage. Fails if a stored setting cannot be read.
 pub fn restoring_commands(view: &BucketView, lifecycle: &BucketLifecycle, partition: GroupId) -> S3Result<Vec<Command>> {
     let Bucket { id: bucket, attempt, ref partitions, versioning, setting, .. } = *view.bucket;
     let Some((index, _)) = (0..).zip(partitions).find(|(_, own)| **own == partition) else { return Ok(Vec::new()) };

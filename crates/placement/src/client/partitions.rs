@@ -104,7 +104,12 @@ impl Client {
     /// Have `partition` split at any size, unless its [last active child](PartitionTable::last_active_child) is no longer `last_child`.
     /// Only the present root leader keeps the request, for 10 minutes, so repeat it while waiting. Needs level 8.
     #[runtime::boxed]
-    pub async fn request_split(&self, partition: GroupId, last_child: Option<GroupId>, deadline: Instant) -> Result<PartitionStatus, Error> {
+    pub async fn request_split(
+        &self,
+        partition: GroupId,
+        last_child: Option<GroupId>,
+        deadline: Instant,
+    ) -> Result<PartitionStatus, Error> {
         self.require_level_of(LEVEL_8, deadline).await?;
         match self.inner.leader.ask(&LeaderRequest::RequestSplit { partition, last_child }, deadline).await? {
             LeaderReply::PartitionStatus(status) => Ok(status),

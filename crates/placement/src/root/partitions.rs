@@ -9,9 +9,9 @@
 use super::map::PARTITIONS_MAX;
 use super::map_rows::Scan;
 use super::{Verdict, decode_row, groups, map, numbered, tables, time};
+use crate::Error;
 use crate::commands::{LEVEL_8, Reply};
 use crate::partitions::{Border, ChildRow, ChildState, PartitionTable, RangeClaim, SplitEvidence, TableCursor, TablePage};
-use crate::Error;
 use consensus::{Members, Rows, RowsMut};
 use protocol::{DriveId, GroupId, wire};
 use serde::{Deserialize, Serialize};

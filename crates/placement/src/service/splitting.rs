@@ -179,7 +179,8 @@ impl RootLeader {
         let (recovery_number, awaited) = {
             let state = self.state();
             let number = state.splits.followed.cursor.recovery_number;
-            let is_awaited = |node: &NodeId| state.splits.offered.get(node) != Some(&number) && state.liveness.silence(*node) < ABSENT_AFTER;
+            let is_awaited =
+                |node: &NodeId| state.splits.offered.get(node) != Some(&number) && state.liveness.silence(*node) < ABSENT_AFTER;
             (number, cluster.in_service.nodes.iter().map(|node| node.id).filter(is_awaited).collect::<Vec<_>>())
         };
         if awaited.is_empty() || is_overdue {
@@ -387,7 +388,8 @@ impl SplitState {
         let wait_of = |partition: &GroupId| verdicts.get(partition).and_then(|(_, drives)| drives.as_ref().err());
         self.requests.retain(|partition, _| !wait_of(partition).is_some_and(SplitWait::is_final));
         let waiting = verdicts.keys().filter(|partition| wait_of(partition).is_some());
-        self.waiting_since = waiting.map(|partition| (*partition, self.waiting_since.get(partition).copied().unwrap_or_else(now))).collect();
+        self.waiting_since =
+            waiting.map(|partition| (*partition, self.waiting_since.get(partition).copied().unwrap_or_else(now))).collect();
         let statuses = members.iter().zip(back_offs).map(|(row, (abandoned, _))| {
             let (partition, report) = (row.group, self.report(row.group));
             let status = PartitionStatus {

@@ -9,7 +9,7 @@ use placement::recoveries::RecoveryNumbers;
 use placement::{Directory, Edit};
 use protocol::{GroupId, Home, ROOT, WriterId};
 use repair::OrphanList;
-use runtime::time::{Instant, now};
+use runtime::time::{Instant, now, sleep};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -67,7 +67,16 @@ impl Operator {
     pub(super) async fn confirm_restores(&self, recoveries: &RecoveryNumbers) -> Result<(), metadata::Error> {
         let walks = Walks::new(self.groups.clone());
         for group in self.restore_marks(recoveries).await?.into_keys() {
-            while !walks.confirm_restore(group, recoveries[&group], now() + WAIT).await? {}
+            let pruned_by = now() + WAIT;
+            loop {
+                match walks.confirm_restore(group, recoveries[&group], now() + WAIT).await {
+                    Ok(true) => break,
+                    Ok(false) => {}
+                    // The partition first removes the rows of its relatives.
+                    Err(error) if error.awaits_split() && now() < pruned_by => sleep(WAIT / 50).await,
+                    Err(error) => return Err(error),
+                }
+            }
         }
         Ok(())
     }

@@ -2,15 +2,18 @@
 //! group. So a restored partition takes no write under outdated settings.
 
 use super::plan::{GroupPlan, RowSource};
-use super::{RestoreRun, soon};
+use super::{RestoreRun, soon, splits};
 use access::AccountId;
+use metadata::Range;
 use metadata::catalog::CatalogEntry;
 use metadata::rows::BucketState;
+use metadata::split::SplitQuery;
 use metadata::staging::PartitionAmendment;
 use node_server::restore::messages::Step;
-use placement::Bucket;
 use placement::commands::{Answer, Query, Reply};
+use placement::partitions::TableCursor;
 use placement::root::restoring::{FoundBucket, RootAmendment};
+use placement::{Bucket, PartitionTable};
 use protocol::{BucketId, GroupId, ROOT, Volume, VolumeId, wire};
 use repair::FoundVolumes;
 use std::cmp::Reverse;
@@ -21,21 +24,47 @@ fn page_rows() -> u32 {
     runtime::shrinkable("restore-rows", 1000, 2)
 }
 
-/// What each partition, staged or running, has of each bucket.
+/// What each partition, staged or running, has of each bucket that touches its range.
 type Catalogs = BTreeMap<BucketId, BTreeMap<GroupId, CatalogEntry>>;
+/// The lineage and the range of each partition that is not being restored.
+type RunningPartitions = BTreeMap<GroupId, (GroupId, Range)>;
 
 impl RestoreRun<'_> {
+    /// The table of the root group, staged or running.
+    pub(super) async fn fetch_table(&mut self) -> Result<PartitionTable, String> {
+        let (mut table, mut next) = (PartitionTable::default(), (!self.survey.may_be_older()).then(TableCursor::default));
+        while let Some(after) = next
+            && let Reply::Partitions(page) = self.query_root(Query::Partitions { after }).await?
+        {
+            next = page.enter_into(&mut table);
+        }
+        Ok(table)
+    }
+
+    /// Rows with a range await their leader's word on it before they serve a key.
+    pub(super) async fn amend_ranges(&mut self, plans: &[GroupPlan]) -> Result<(), String> {
+        let table = &self.survey.table;
+        for plan in plans.iter().filter(|plan| self.survey.needs_range(plan.group())) {
+            let amendment = PartitionAmendment::Range(splits::ownership(table, plan.group()));
+            self.leases.ask::<()>(plan.node(), &Step::AmendPartition(plan.group(), amendment)).await?;
+        }
+        Ok(())
+    }
+
     pub(super) async fn fetch_catalogs(&mut self) -> Result<Catalogs, String> {
+        use metadata::commands::Query::{Catalog, Split};
         let mut catalogs = Catalogs::new();
-        for group in self.survey.note.founding.partitions.clone() {
-            let mut from = BucketId(0);
+        for group in self.survey.partitions() {
+            let (mut from, range) = (BucketId(0), splits::ownership(&self.survey.table, group).range);
+            let may_have_split = splits::may_have_split(&self.survey.table, group);
             loop {
-                let reply: metadata::commands::Reply<Vec<CatalogEntry>> =
-                    self.query(group, wire::encode(&metadata::commands::Query::Catalog { from })).await?;
+                let query = if may_have_split { Split(SplitQuery::Catalog { from }) } else { Catalog { from } };
+                let reply: metadata::commands::Reply<Vec<CatalogEntry>> = self.query(group, wire::encode(&query)).await?;
                 let page = reply.result.map_err(|error| format!("group {group} does not list its buckets: {error}"))?;
                 let Some(last) = page.last() else { break };
                 from = BucketId(last.id.0 + 1);
-                page.into_iter().for_each(|entry| _ = catalogs.entry(entry.id).or_default().insert(group, entry));
+                let own = page.into_iter().filter(|entry| range.overlaps(&Range::of_bucket(entry.id)));
+                own.for_each(|entry| _ = catalogs.entry(entry.id).or_default().insert(group, entry));
             }
         }
         Ok(catalogs)
@@ -54,13 +83,16 @@ impl RestoreRun<'_> {
         let found = FoundVolumes::take(&storage, &note.map, &open, known).await?;
         (self.report)(&format!("the drives hold {}", node_server::plural::count(found.volumes.len() as u64, "volume")));
 
-        let (named, mut running) = (self.fetch_buckets().await?, note.founding.partitions.clone());
-        running.retain(|group| self.plans.iter().all(|plan| plan.group() != *group));
+        let (named, table) = (self.fetch_buckets().await?, self.survey.table.clone());
+        let running = self.survey.partitions().into_iter().filter(|group| self.plans.iter().all(|plan| plan.group() != *group));
+        let running: RunningPartitions =
+            running.map(|group| (group, (table.lineage(group), splits::ownership(&table, group).range))).collect();
         let mut buckets: Vec<_> = catalogs.iter().map(|(id, entries)| found_bucket(entries, named.get(id), &running)).collect();
         buckets.retain(|found| !found.is_deleted || named.contains_key(&found.id));
         buckets.sort_by_key(|found| Reverse((found.is_deleted, found.id)));
 
         let mut amendments = vec![RootAmendment::Cluster { founding: Box::new(note.founding), map: Box::new(note.map), level }];
+        amendments.extend((!table.is_empty()).then_some(RootAmendment::Partitions(table)));
         amendments.extend(found.volumes.chunks(page_rows() as usize).map(|page| RootAmendment::Volumes(page.to_vec())));
         amendments.extend(found.missing.chunks(page_rows() as usize).map(|page| RootAmendment::MissingVolumes(page.to_vec())));
         amendments.extend(buckets.into_iter().map(|found| RootAmendment::Bucket(Box::new(found))));
@@ -76,15 +108,20 @@ impl RestoreRun<'_> {
         self.plans.retain(|plan| plan.group() != ROOT);
         let (named, placement, leases) = (self.fetch_buckets().await?, &self.view.placement, self.leases);
         let is_removed = |id: &BucketId| catalogs.get(id).is_some_and(|entries| entries.values().any(CatalogEntry::is_removed));
+        let table = &self.survey.table;
+        let ranges: Vec<_> =
+            plans.iter().map(|plan| (plan, table.lineage(plan.group()), splits::ownership(table, plan.group()).range)).collect();
         for bucket in named.values() {
-            let own: Vec<_> = plans.iter().filter(|plan| bucket.partitions.contains(&plan.group())).collect();
+            let keys = Range::of_bucket(bucket.id);
+            let own: Vec<_> =
+                ranges.iter().filter(|(_, lineage, range)| bucket.partitions.contains(lineage) && range.overlaps(&keys)).collect();
             if own.is_empty() || bucket.state == placement::BucketState::Creating || is_removed(&bucket.id) {
                 continue;
             }
             let view = placement.bucket_view_now(&bucket.name, soon()).await.map_err(|error| error.to_string())?;
             let lifecycle = placement.bucket_lifecycle(&bucket.name, soon()).await.map_err(|error| error.to_string())?;
-            for plan in own {
-                let commands = gateway::restoring_commands(&view, &lifecycle, plan.group()).map_err(|error| error.to_string())?;
+            for (plan, lineage, _) in own {
+                let commands = gateway::restoring_commands(&view, &lifecycle, *lineage).map_err(|error| error.to_string())?;
                 leases.ask::<()>(plan.node(), &Step::AmendPartition(plan.group(), PartitionAmendment::Settings(commands))).await?;
             }
         }
@@ -145,21 +182,24 @@ impl RestoreRun<'_> {
     }
 }
 
-/// `known` is its row in the staged root group. `running` are the partitions that are not being restored.
-fn found_bucket(entries: &BTreeMap<GroupId, CatalogEntry>, known: Option<&Bucket>, running: &[GroupId]) -> FoundBucket {
+/// `known` is its row in the staged root group.
+fn found_bucket(entries: &BTreeMap<GroupId, CatalogEntry>, known: Option<&Bucket>, running: &RunningPartitions) -> FoundBucket {
     // A backup may have caught a partition between two commands of one attempt.
-    let rank = |(group, entry): &(&GroupId, &CatalogEntry)| (entry.row.attempt, running.contains(group), entry.protection.lock.is_some());
+    let rank =
+        |(group, entry): &(&GroupId, &CatalogEntry)| (entry.row.attempt, running.contains_key(group), entry.protection.lock.is_some());
     let (_, newest) = entries.iter().max_by_key(rank).expect("an entry made the bucket known");
     let name = newest.name.as_ref().or_else(|| entries.values().find_map(|entry| entry.name.as_ref()));
     let is_open = |group: &GroupId| entries.get(group).is_some_and(|entry| entry.row.state == BucketState::Open);
+    let keys = Range::of_bucket(newest.id);
+    let lacking = running.iter().filter(|(group, (_, range))| range.overlaps(&keys) && !is_open(group));
     FoundBucket {
         id: newest.id,
         name: known.map(|known| &known.name).or(name.map(|name| &name.name)).cloned(),
         owner: name.map_or(AccountId::FIRST, |name| AccountId::of_bucket_owner(&name.owner)),
         created_ms: name.map_or(0, |name| name.created_ms),
         is_deleted: entries.values().any(CatalogEntry::is_removed),
-        not_open_in: running.iter().copied().filter(|group| !is_open(group)).collect(),
-        is_half_set: running.iter().filter_map(|group| entries.get(group)).any(|entry| entry.row.attempt < newest.row.attempt),
+        not_open_in: lacking.map(|(_, (lineage, _))| *lineage).collect(),
+        is_half_set: running.keys().filter_map(|group| entries.get(group)).any(|entry| entry.row.attempt < newest.row.attempt),
         attempt: newest.row.attempt,
         versioning: newest.row.versioning,
         lifecycle: newest.lifecycle.clone(),

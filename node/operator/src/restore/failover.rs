@@ -43,10 +43,7 @@ struct FailoverSurvey<'a> {
 pub(crate) async fn run(view: &ClusterView, is_unchecked: bool, report: &mut (dyn FnMut(&str) + Send)) -> Result<Vec<GroupId>, String> {
     let note = lease::find_nodes(&view.rpc).await?;
     let leases = Leases::take(&view.rpc, &note.map).await?;
-    let work = async {
-        let survey = ClusterSurvey { nodes: leases.ask_all(&Step::Survey).await?, note };
-        RestoreRun { view, leases: &leases, survey, plans: Vec::new(), report }.fail_over(is_unchecked).await
-    };
+    let work = async { RestoreRun::begin(view, &leases, note, report).await?.fail_over(is_unchecked).await };
     let outcome = runtime::select! {
         outcome = work => outcome,
         never = leases.keep() => match never {},
@@ -58,12 +55,16 @@ pub(crate) async fn run(view: &ClusterView, is_unchecked: bool, report: &mut (dy
 impl RestoreRun<'_> {
     async fn fail_over(&mut self, is_unchecked: bool) -> Result<Vec<GroupId>, String> {
         // No probe decides this: a group whose drive hangs may still answer reads.
-        let (intact, lost): (Vec<_>, Vec<_>) = self.survey.newest_members().into_iter().partition(|members| self.survey.may_elect(members));
+        let (intact, mut lost): (Vec<_>, Vec<_>) =
+            self.survey.newest_members().into_iter().partition(|members| self.survey.may_elect(members));
         if intact.is_empty() && lost.is_empty() {
             return Err("nothing was changed: no node answers. Start the node; it runs without a quorum".into());
         }
         let survey = FailoverSurvey { cluster: &self.survey, mirrors: self.leases.ask_all(&Step::SurveyMirror).await?, is_unchecked };
         let (now_ms, random) = (wall_ms(), runtime::entropy::u64());
+        // A child that was not made on this drive was never handed a key. Its parent's leader ends the split.
+        let is_made = |group: GroupId| self.survey.nodes.values().flat_map(|node| &node.survivors).any(|one| one.members.group == group);
+        lost.retain(|members| self.survey.is_serving(members.group) || is_made(members.group));
         // The root group goes last: S3 opens with it.
         let plans: Result<Vec<_>, _> = lost.iter().rev().map(|members| survey.plan(members, now_ms, random)).collect();
         let plans = plans.map_err(|why| format!("nothing was changed: {why}"))?;
@@ -215,7 +216,7 @@ mod tests {
         let mut mirror = MirrorSurvey { complete, failovers: BTreeMap::new(), recoveries: Some(SeenRecoveries::default()) };
         let mut node = NodeSurvey { clock_ms: NOW_MS, ..NodeSurvey::default() };
         change(&mut node, &mut mirror);
-        let cluster = ClusterSurvey { note: crate::tests::note(), nodes: [(NODE, node)].into() };
+        let cluster = ClusterSurvey::new(crate::tests::note(), [(NODE, node)].into());
         FailoverSurvey { cluster: &cluster, mirrors: [(NODE, mirror)].into(), is_unchecked }.plan(&members, NOW_MS, 7)
     }
 

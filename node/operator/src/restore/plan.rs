@@ -1,11 +1,14 @@
 //! Decides from what each lost group is restored, on which drive, and whether at all. Pure.
 
-use super::{AbsentPolicy, RestoreRequest};
+use super::sources::{self, RowCopy};
+use super::{AbsentPolicy, RestoreRequest, splits};
 use consensus::restore::Survivor;
 use consensus::{Members, ReplicaPlace};
+use metadata::staging::SurvivingRange;
 use node_server::notes::map_note::MapNote;
 use node_server::restore::messages::NodeSurvey;
-use placement::{MapDrive, Membership};
+use placement::partitions::{ChildState, SPLITTING_IS_ON};
+use placement::{MapDrive, Membership, PartitionTable};
 use protocol::{DriveId, GroupId, NodeId, ROOT, ReplicaId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +22,9 @@ const NAMED_MAX: usize = 8;
 pub(super) struct ClusterSurvey {
     pub note: MapNote,
     pub nodes: BTreeMap<NodeId, NodeSurvey>,
+    pub table: PartitionTable,
+    /// Of the survivors in the lineages that have begun a split.
+    pub ranges: BTreeMap<(GroupId, DriveId, ReplicaId), SurvivingRange>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,6 +42,8 @@ pub(super) struct GroupPlan {
     /// The new configuration, with one voter.
     pub members: Members,
     pub source: RowSource,
+    /// Whose file or replica that is: the group's own, or an ancestor's.
+    pub of: GroupId,
 }
 
 impl GroupPlan {
@@ -48,11 +56,8 @@ impl GroupPlan {
     }
 }
 
-/// Fails unless the backup and the named groups are this cluster's.
+/// Fails unless the backup is this cluster's.
 pub(super) fn check_request(note: &MapNote, request: &RestoreRequest<'_>) -> Result<(), String> {
-    if let Some(group) = request.empty.iter().find(|group| **group != ROOT && !note.founding.partitions.contains(group)) {
-        return Err(format!("nothing was changed: this cluster has no group {group}"));
-    }
     let (own, Some(backup)) = (&note.map.head, request.backup) else { return Ok(()) };
     let other = &backup.manifest().map.head;
     if other.cluster != own.cluster {
@@ -67,12 +72,33 @@ pub(super) fn check_request(note: &MapNote, request: &RestoreRequest<'_>) -> Res
 }
 
 impl ClusterSurvey {
+    /// Without the table.
+    pub fn new(note: MapNote, nodes: BTreeMap<NodeId, NodeSurvey>) -> ClusterSurvey {
+        ClusterSurvey { note, nodes, table: PartitionTable::default(), ranges: BTreeMap::new() }
+    }
+
+    /// Fails unless the named groups, and all that have a survivor, are founding ones or in the table.
+    pub fn check_groups(&self, request: &RestoreRequest<'_>) -> Result<(), String> {
+        let is_unknown = |group: &GroupId| !self.is_founding(*group) && self.table.row(*group).is_none();
+        if let Some(group) = request.empty.iter().copied().find(is_unknown) {
+            return Err(format!("this cluster has no group {group}"));
+        }
+        match self.survivors().find(|one| is_unknown(&one.members.group)) {
+            Some(Survivor { place, members: Members { group, .. }, .. }) => Err(format!(
+                "drive {} has a replica of group {group}, but nothing tells which keys that group owns. Start the other nodes, or add a \
+                 backup from after its split. To give its keys up, stop the nodes and move the files raft/g{group}-* off all drives",
+                place.drive
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// One plan for each of the `lost` groups, or why none is restored. `random` keeps the new replica ids apart from all others.
     pub fn plan(&self, lost: &[Members], request: &RestoreRequest<'_>, now_ms: u64, random: u64) -> Result<Vec<GroupPlan>, String> {
-        let mut plans = Vec::new();
+        let (mut plans, copies) = (Vec::new(), self.copies(request));
         for members in lost {
             let checked = self.check_absent(request.absent).and_then(|()| self.check_clock(members, request, now_ms));
-            let plan = checked.and_then(|()| self.plan_group(members, request, &plans, now_ms / 1000, random));
+            let plan = checked.and_then(|()| self.plan_group(members, request, &copies, &plans, now_ms / 1000, random));
             plans.push(plan.map_err(|why| format!("nothing was changed: {why}"))?);
         }
         Ok(plans)
@@ -82,33 +108,75 @@ impl ClusterSurvey {
         &self,
         lost: &Members,
         request: &RestoreRequest<'_>,
+        copies: &[RowCopy],
         others: &[GroupPlan],
         at_s: u64,
         random: u64,
     ) -> Result<GroupPlan, String> {
         let group = lost.group;
-        if self.may_elect(lost) {
-            return Err(format!(
-                "group {group} does not answer, but most of its voters are there and may repair each other. Check `keepstone status` and \
-                 the network between the nodes. If it stays down, use `keepstone metadata-group recover` for it first"
-            ));
-        }
-        let manifest = request.backup.filter(|_| !request.empty.contains(&group)).map(|backup| backup.manifest());
-        let head = manifest.and_then(|manifest| manifest.groups.iter().find(|file| file.group == group)).map(|file| &file.head);
-        let rank = |one: &&Survivor| (one.members.recovery_number(), one.whole_to);
-        let to_beat = head.map_or((0, (0, 0)), |head| (head.members.recovery_number(), (head.term, head.applied)));
-        let best = self.survivors().filter(|one| one.members.group == group && rank(one) > to_beat).max_by_key(rank);
-        let (source, (node, drive)) = match (best, head.and(manifest)) {
-            (Some(best), _) => (RowSource::Survivor(best.place.replica), (best.place.node, best.place.drive)),
-            (None, Some(manifest)) => (RowSource::Backup { started_ms: manifest.started_ms }, self.choose_drive(others)?),
-            (None, None) if request.empty.contains(&group) => (RowSource::Empty, self.choose_drive(others)?),
-            (None, None) => {
+        self.check_no_quorum(lost)?;
+        let is_usable = |copy: &&RowCopy| copy.place.is_some() || !(request.empty.contains(&group) || request.empty.contains(&copy.group));
+        let usable: Vec<_> = copies.iter().filter(is_usable).collect();
+        let best = sources::choose(&self.table, group, &splits::ownership(&self.table, group).range, &usable);
+        let (source, (node, drive)) = match (best.map(|best| best.place), request.backup) {
+            (Some(Some(place)), _) => (RowSource::Survivor(place.replica), (place.node, place.drive)),
+            (Some(None), Some(backup)) => (RowSource::Backup { started_ms: backup.manifest().started_ms }, self.choose_drive(others)?),
+            _ if self.may_be_empty(group, request) => (RowSource::Empty, self.choose_drive(others)?),
+            (_, Some(_)) => {
+                return Err(format!(
+                    "neither the backup nor a replica has all keys of group {group}. Choose another backup with --id, or give up all \
+                     its metadata with --empty={group}"
+                ));
+            }
+            (_, None) => {
                 return Err(format!("no replica of group {group} is left. Add --backup SOURCE, or give up all its metadata with --empty"));
             }
         };
-        let saved = head.map_or(lost, |head| &head.members);
-        let newest = Members { last: lost.last.max(saved.last), machine: lost.machine.max(saved.machine), ..lost.clone() };
-        Ok(GroupPlan { members: newest.recovered(node, drive, at_s, random).ok_or("ids or versions are exhausted")?, source })
+        let saved = usable.iter().find(|copy| copy.group == group && copy.place.is_none()).map_or(lost, |file| &file.members);
+        let machine = best.map_or(0, |best| best.members.machine).max(lost.machine).max(saved.machine);
+        let newest = Members { last: lost.last.max(saved.last), machine, ..lost.clone() };
+        let members = newest.recovered(node, drive, at_s, random).ok_or("ids or versions are exhausted")?;
+        Ok(GroupPlan { members, source, of: best.map_or(group, |best| best.group) })
+    }
+
+    /// The backup's files, and the survivors that are not empty.
+    pub fn copies(&self, request: &RestoreRequest<'_>) -> Vec<RowCopy> {
+        let mut copies = Vec::new();
+        for Survivor { place, members, whole_to } in
+            self.survivors().filter(|one| (one.members.recovery_number(), one.whole_to) > (0, (0, 0)))
+        {
+            let range = self.ranges.get(&(members.group, place.drive, place.replica)).cloned().unwrap_or(SurvivingRange::WHOLE);
+            copies.push(RowCopy { group: members.group, place: Some(*place), members: members.clone(), whole_to: *whole_to, range });
+        }
+        let Some(backup) = request.backup else { return copies };
+        for file in &backup.manifest().groups {
+            let (head, range) = (&file.head, SurvivingRange::new(backup.ranges().complete(file.group), false));
+            copies.push(RowCopy {
+                group: file.group,
+                place: None,
+                members: head.members.clone(),
+                whole_to: (head.term, head.applied),
+                range,
+            });
+        }
+        copies
+    }
+
+    /// A caller that names all founding groups cannot know the children.
+    fn may_be_empty(&self, group: GroupId, request: &RestoreRequest<'_>) -> bool {
+        let named = request.empty.iter().filter(|group| self.is_founding(**group)).count();
+        request.empty.contains(&group) || (request.backup.is_none() && named > self.note.founding.partitions.len())
+    }
+
+    pub fn check_no_quorum(&self, lost: &Members) -> Result<(), String> {
+        if !self.may_elect(lost) {
+            return Ok(());
+        }
+        Err(format!(
+            "group {} does not answer, but most of its voters are there and may repair each other. Check `keepstone status` and the \
+             network between the nodes. If it stays down, use `keepstone metadata-group recover` for it first",
+            lost.group
+        ))
     }
 
     /// The drive with the most free space for each group that it then has.
@@ -121,7 +189,7 @@ impl ClusterSurvey {
         best.map(|(_, node, drive)| (node, drive)).ok_or_else(|| "no drive that takes metadata answers: bring one back".into())
     }
 
-    fn check_absent(&self, policy: AbsentPolicy) -> Result<(), String> {
+    pub fn check_absent(&self, policy: AbsentPolicy) -> Result<(), String> {
         let Some(absent) = self.absent() else { return Ok(()) };
         let nodes: BTreeSet<_> = self.drives_in_use().map(|drive| drive.node).collect();
         let is_most = nodes.iter().filter(|node| self.nodes.contains_key(node)).count() > nodes.len() / 2;
@@ -155,6 +223,12 @@ impl ClusterSurvey {
         let line = |plan: &GroupPlan| {
             let (group, drive) = (plan.group(), plan.members.voters[0].drive);
             let from = match plan.source {
+                RowSource::Backup { started_ms } if plan.of != group => {
+                    format!("from the backup of its ancestor {}; changes after {} may be LOST", plan.of, remote::format_time(started_ms))
+                }
+                RowSource::Survivor(replica) if plan.of != group => {
+                    format!("from replica {replica} of its ancestor {}; all changes since their split may be LOST", plan.of)
+                }
                 RowSource::Backup { started_ms } => {
                     format!("from the backup; changes after {} may be LOST", remote::format_time(started_ms))
                 }
@@ -183,13 +257,13 @@ impl ClusterSurvey {
     fn warn_of_later_restore(&self, plan: &GroupPlan, request: &RestoreRequest<'_>) -> Option<String> {
         let group = plan.group();
         let source = match plan.source {
-            RowSource::Backup { .. } => &request.backup?.manifest().groups.iter().find(|file| file.group == group)?.head.members,
-            RowSource::Survivor(id) => &self.survivors().find(|one| one.members.group == group && one.place.replica == id)?.members,
+            RowSource::Backup { .. } => &request.backup?.manifest().groups.iter().find(|file| file.group == plan.of)?.head.members,
+            RowSource::Survivor(id) => &self.survivors().find(|one| one.members.group == plan.of && one.place.replica == id)?.members,
             RowSource::Empty => return None,
         };
         let last = *self.nodes.values().filter_map(|node| node.fences.get(&group)).max()?;
         let at = remote::format_time(last * 1000);
-        (source.recovery_number() < last).then(|| {
+        (plan.of != group || source.recovery_number() < last).then(|| {
             format!("WARNING: the source of group {group} predates its restore of {at}: any writes that the restored group took are LOST")
         })
     }
@@ -205,9 +279,12 @@ impl ClusterSurvey {
         lines
     }
 
-    /// Of each group, the root group first.
+    /// Of each group that may have replicas that count, the root group first.
     pub fn newest_members(&self) -> Vec<Members> {
-        let mut all: Vec<_> = self.nodes.values().flat_map(|node| &node.members).chain(self.survivors().map(|one| &one.members)).collect();
+        let first: Vec<_> = self.table.rows().map(|row| Members::founding(&row.spec())).collect();
+        let known = self.nodes.values().flat_map(|node| &node.members).chain(self.survivors().map(|one| &one.members));
+        let mut all: Vec<_> = known.chain(&first).collect();
+        all.retain(|members| self.table.row(members.group).is_none_or(|row| matches!(row.state, ChildState::Forking | ChildState::Active)));
         all.sort_by_key(|members| (members.group, Reverse(members.version)));
         all.dedup_by_key(|members| members.group);
         all.into_iter().cloned().collect()
@@ -220,6 +297,31 @@ impl ClusterSurvey {
         let has_most = |voters: &[ReplicaPlace]| voters.iter().filter(votes).count() > voters.len() / 2;
         let has_state = self.survivors().any(|one| one.members.group == members.group && members.place(one.place.replica).is_some());
         has_state && has_most(&members.voters) && (!members.is_joint() || has_most(&members.outgoing))
+    }
+
+    /// The founding partitions, and the active children.
+    pub fn partitions(&self) -> Vec<GroupId> {
+        self.table.partitions(&self.note.founding.partitions)
+    }
+
+    /// False for a child whose split is open or abandoned.
+    pub fn is_serving(&self, group: GroupId) -> bool {
+        self.table.row(group).is_none_or(|row| row.state == ChildState::Active)
+    }
+
+    /// Whether the restored `partition` must claim its range from the root group before it serves. An absent drive may be the only one
+    /// that knows of a child, which must not take over keys that were written since.
+    pub fn needs_range(&self, partition: GroupId) -> bool {
+        splits::may_have_split(&self.table, partition) || (SPLITTING_IS_ON && !self.may_be_older() && self.absent().is_some())
+    }
+
+    /// Whether some nodes may run a release that knows neither fences nor splits.
+    pub fn may_be_older(&self) -> bool {
+        self.table.is_empty() && self.nodes.values().all(|node| node.level < placement::level::LEVEL_8)
+    }
+
+    fn is_founding(&self, group: GroupId) -> bool {
+        group == ROOT || self.note.founding.partitions.contains(&group)
     }
 
     pub fn open_drives(&self) -> BTreeSet<DriveId> {
@@ -246,6 +348,7 @@ impl ClusterSurvey {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::restore::testing::{CHILD, PARENT, below, copy, row};
     use consensus::GroupSpec;
 
     const NOW_MS: u64 = 1_800_000_000_000;
@@ -263,7 +366,7 @@ mod tests {
     fn source(change: impl FnOnce(&mut NodeSurvey)) -> Result<RowSource, String> {
         let mut node = NodeSurvey { drives: [(DRIVE, 1)].into(), clock_ms: NOW_MS, ..NodeSurvey::default() };
         change(&mut node);
-        let survey = ClusterSurvey { note: crate::tests::note(), nodes: [(NodeId(1), node)].into() };
+        let survey = ClusterSurvey::new(crate::tests::note(), [(NodeId(1), node)].into());
         Ok(survey.plan(&[members()], &RestoreRequest { empty: [ROOT].into(), ..RestoreRequest::default() }, NOW_MS, 7)?[0].source)
     }
 
@@ -271,6 +374,53 @@ mod tests {
     fn the_newest_survivor_is_taken_even_if_the_operator_says_empty() {
         assert_eq!(source(|node| node.survivors = vec![survivor(0, (0, 0))]), Ok(RowSource::Empty));
         assert_eq!(source(|node| node.survivors = vec![survivor(0, (3, 5)), survivor(1, (2, 9))]), Ok(RowSource::Survivor(ReplicaId(1))));
+    }
+
+    /// Only one replica of the parent is left of a lineage that has split.
+    fn after_split(state: ChildState) -> ClusterSurvey {
+        let RowCopy { place, members, whole_to, .. } = copy(PARENT, 9, below("m"));
+        let survivors = vec![Survivor { place: place.unwrap(), members, whole_to }];
+        let node = NodeSurvey { drives: [(DRIVE, 1)].into(), clock_ms: NOW_MS, survivors, ..NodeSurvey::default() };
+        let mut survey = ClusterSurvey::new(crate::tests::note(), [(NodeId(1), node)].into());
+        (survey.note.founding.partitions, survey.table) = (vec![PARENT], [row(CHILD, PARENT, "m", state)].into_iter().collect());
+        survey
+    }
+
+    #[test]
+    fn a_child_without_a_replica_is_restored_from_its_unpruned_parent_or_else_refused_by_name() {
+        let mut survey = after_split(ChildState::Active);
+        let plan = |survey: &ClusterSurvey, empty: &[GroupId]| {
+            let request = RestoreRequest { empty: empty.iter().copied().collect(), ..RestoreRequest::default() };
+            let child = survey.plan(&survey.newest_members(), &request, NOW_MS, 7)?.remove(1);
+            Ok::<_, String>((child.group(), child.source, child.of))
+        };
+        assert_eq!(plan(&survey, &[]), Ok((CHILD, RowSource::Survivor(ReplicaId(1)), PARENT)));
+        survey.ranges.insert((PARENT, DRIVE, ReplicaId(1)), SurvivingRange::new(below("m"), false));
+        assert!(plan(&survey, &[PARENT]).unwrap_err().contains("no replica of group 5 is left"));
+        for empty in [&[CHILD][..], &[ROOT, PARENT]] {
+            assert_eq!(plan(&survey, empty), Ok((CHILD, RowSource::Empty, CHILD)));
+        }
+    }
+
+    #[test]
+    fn an_abandoned_child_is_no_group_and_a_replica_without_a_range_stops_the_restore() {
+        let mut survey = after_split(ChildState::Abandoned);
+        assert_eq!(survey.newest_members().iter().map(|members| members.group).collect::<Vec<_>>(), [PARENT]);
+        assert_eq!(survey.check_groups(&RestoreRequest::default()), Ok(()));
+        survey.nodes.values_mut().for_each(|node| node.survivors[0].members.group = GroupId(6));
+        assert!(survey.check_groups(&RestoreRequest::default()).unwrap_err().contains("replica of group 6"));
+    }
+
+    #[test]
+    fn a_partition_awaits_its_range_only_if_it_may_have_split() {
+        let mut survey = after_split(ChildState::Abandoned);
+        survey.nodes.values_mut().for_each(|node| node.level = placement::level::LEVEL_8);
+        assert_eq!([PARENT, GroupId(2)].map(|group| survey.needs_range(group)), [true, false]);
+        survey.table = PartitionTable::default();
+        survey.nodes.values_mut().for_each(|node| node.drives.clear());
+        assert_eq!(survey.needs_range(PARENT), SPLITTING_IS_ON);
+        survey.nodes.values_mut().for_each(|node| node.level = placement::level::LEVEL_7);
+        assert!(!survey.needs_range(PARENT));
     }
 
     #[test]

@@ -4,12 +4,12 @@
 //! is never passed over in favour of an older one.
 
 use super::name::{BackupId, FileName};
-use super::{Error, GroupFile, Manifest, Store, envelope};
+use super::{BackupRanges, Error, GroupFile, Manifest, Store, envelope};
 use bytes::Bytes;
 use consensus::export::ExportPage;
 use crc_fast::{CrcAlgorithm, Digest};
 use gateway::secret_keys::SecretKeys;
-use protocol::{ClusterId, GroupId, wire};
+use protocol::{ClusterId, GroupId};
 use runtime::rpc::Secret;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,6 +20,7 @@ pub struct Backup {
     pub(super) store: Store,
     pub(super) keys: SecretKeys,
     pub(super) manifest: Arc<Manifest>,
+    pub(super) ranges: Arc<BackupRanges>,
 }
 
 /// The rows of one group, in order. It holds one segment in memory.
@@ -57,13 +58,19 @@ impl Backup {
 
     pub(super) async fn read(store: &Store, keys: SecretKeys, name: FileName) -> Result<Backup, Error> {
         let plain = envelope::open(&keys, name, &store.read(name).await?)?;
-        let manifest = wire::decode::<Manifest>(&plain).ok().filter(|manifest| manifest.level <= placement::level::LEVEL);
-        let manifest = manifest.ok_or_else(|| Error::Refused(format!("a newer release took backup {}: use that release", name.id)))?;
-        Ok(Backup { store: store.clone(), keys, manifest: Arc::new(manifest) })
+        let decoded = BackupRanges::decode_after(&plain).ok().filter(|(manifest, _)| manifest.level <= placement::level::LEVEL);
+        let (manifest, ranges) =
+            decoded.ok_or_else(|| Error::Refused(format!("a newer release took backup {}: use that release", name.id)))?;
+        Ok(Backup { store: store.clone(), keys, manifest: Arc::new(manifest), ranges: Arc::new(ranges) })
     }
 
     pub fn manifest(&self) -> &Manifest {
         &self.manifest
+    }
+
+    /// Which keys its files hold.
+    pub fn ranges(&self) -> &BackupRanges {
+        &self.ranges
     }
 
     /// What derives keys from the store secret of the backup's cluster.
@@ -86,9 +93,13 @@ impl Backup {
         })
     }
 
-    /// Reads and checks all rows of all groups. It says nothing about the shards.
+    /// Reads and checks all rows of all groups, and that some file has each key. It says nothing about the shards.
     #[runtime::boxed]
     pub async fn verify(&self) -> Result<(), Error> {
+        if !self.ranges.leave_no_gap(&self.manifest) {
+            let file = FileName { id: self.manifest.id, cluster: self.manifest.cluster, segment: None }.to_string();
+            return Err(Error::Damaged { file, fault: "lacks a partition" });
+        }
         for file in &self.manifest.groups {
             let mut rows = self.rows(file.group)?;
             while rows.next().await?.is_some() {}

@@ -2,19 +2,20 @@
 //!
 //! Always holds:
 //! - A partition's rows are accepted only if they contain the backup's hold. So the hold is older than the frozen view.
+//! - A file speaks for the range in its rows. A child that is born later has inherited the hold, and its rows are in that file.
 //! - The root group comes last, so it knows every volume and bucket that the partitions' rows name, or has deleted it.
 //! - Nothing is taken or deleted while a group recovery is unconfirmed: a backup of what was lost must not replace one that has it.
 
 use super::name::{BackupId, FileName};
 use super::writer::RowWriter;
-use super::{Backup, BackupClient, Error, GroupFile, Manifest, Store, envelope, soon};
+use super::{Backup, BackupClient, BackupRanges, Error, GroupFile, Manifest, Store, envelope, ranges, soon};
 use crate::health::report::{self, ReportAnswer};
 use consensus::export::Export;
 use gateway::encryption::keys::StoreKey;
 use metadata::hold::{self, HoldChange};
-use metadata::{Extent, Partitions, Walks};
+use metadata::split::SplitState;
 use placement::backups::{BackupCatalog, BackupState, KEEP_MAX};
-use protocol::{GroupId, ROOT, wire};
+use protocol::{GroupId, ROOT};
 use runtime::time::{now, since, sleep, wall_ms};
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,13 +65,14 @@ impl BackupClient {
     ) -> Result<TakenBackup, Error> {
         let mut manifest = self.begin(store, request, is_scheduled).await?;
         let (number, cluster) = (manifest.id.0, manifest.cluster);
-        if let Err(error) = self.write_groups(store, &mut manifest, progress).await {
+        let mut ranges = BackupRanges::default();
+        if let Err(error) = self.write_groups(store, &mut manifest, &mut ranges, progress).await {
             self.abandon(&manifest, &error).await;
             let _ = store.delete(cluster, &[number].into()).await;
             return Err(error);
         }
         runtime::probe::waypoint("backup-before-manifest").await;
-        if let Err(error) = self.write_manifest(store, &manifest).await {
+        if let Err(error) = self.write_manifest(store, &manifest, &ranges).await {
             // A manifest that may exist keeps its hold.
             if store.delete(cluster, &[number].into()).await.is_ok() {
                 self.abandon(&manifest, &error).await;
@@ -116,18 +118,26 @@ impl BackupClient {
         Ok(wall_ms().saturating_add_signed(ahead.get(ahead.len().saturating_sub(1) / 2).copied().unwrap_or(0)))
     }
 
-    async fn write_groups(&self, store: &Store, manifest: &mut Manifest, progress: &(dyn Fn(&GroupFile) + Sync)) -> Result<(), Error> {
+    async fn write_groups(
+        &self,
+        store: &Store,
+        manifest: &mut Manifest,
+        ranges: &mut BackupRanges,
+        progress: &(dyn Fn(&GroupFile) + Sync),
+    ) -> Result<(), Error> {
         let (id, begun) = (manifest.id, now());
-        let mut cover = Partitions::new(&Walks::new(self.groups.clone()), &manifest.bootstrap.partitions).cover_in_turn();
+        let mut cover = self.fetch_partitions().await?.cover_in_turn();
         let name = FileName { id, cluster: manifest.cluster, segment: None };
         let of_partitions = async {
             while let Some(visit) = cover.next_visit().map_err(|error| Error::Refused(error.to_string()))? {
                 let partition = visit.partition;
                 self.change_hold(partition, HoldChange::Place { backup: id.0, until_ms: manifest.hold_until_ms }).await?;
                 runtime::probe::waypoint("backup-hold-placed").await;
-                manifest.groups.push(self.write_group(store, name, partition).await.inspect(progress)?);
+                let (file, state) = self.write_group(store, name, partition).await?;
+                progress(&file);
+                manifest.groups.push(file);
                 // The file counts, and not the reply to the hold: the partition may have split in between.
-                visit.note(Extent::WHOLE).map_err(|error| Error::of_group(partition, error))?;
+                visit.note(ranges.enter(partition, visit.lineage, state)).map_err(|error| Error::of_group(partition, error))?;
             }
             Ok::<(), Error>(())
         };
@@ -136,10 +146,17 @@ impl BackupClient {
             refusal = self.send_heartbeats(id) => return Err(refusal),
         }
         self.advance(id, BackupState::Finishing).await?;
-        manifest.groups.push(self.write_group(store, name, ROOT).await.inspect(progress)?);
+        manifest.groups.push(self.write_group(store, name, ROOT).await.map(|(file, _)| file).inspect(progress)?);
         manifest.map = (*self.placement.live_map_now(soon()).await?).clone();
         manifest.level = self.placement.standing(soon()).await?.level;
-        Backup { store: store.clone(), keys: self.keys.clone(), manifest: Arc::new(manifest.clone()) }.verify().await?;
+        if manifest.level >= placement::level::LEVEL_8 {
+            let table = self.placement.partition_table_now(soon()).await?;
+            if table.rows().next().is_some() {
+                ranges.table.merge(&table);
+            }
+        }
+        let (store, keys) = (store.clone(), self.keys.clone());
+        Backup { store, keys, manifest: Arc::new(manifest.clone()), ranges: Arc::new(ranges.clone()) }.verify().await?;
         let holds = self.fetch_confirmed_holds().await?;
         let is_same_life = |file: &GroupFile| {
             self.groups.known(file.group).is_ok_and(|members| members.recovery_number() == file.head.members.recovery_number())
@@ -163,7 +180,7 @@ impl BackupClient {
         }
     }
 
-    async fn write_group(&self, store: &Store, name: FileName, group: GroupId) -> Result<GroupFile, Error> {
+    async fn write_group(&self, store: &Store, name: FileName, group: GroupId) -> Result<(GroupFile, SplitState), Error> {
         let mut attempt = 0;
         loop {
             let written = match Export::open(&self.rpc, &self.groups, group, attempt as usize).await {
@@ -183,9 +200,9 @@ impl BackupClient {
         }
     }
 
-    async fn write_manifest(&self, store: &Store, manifest: &Manifest) -> Result<(), Error> {
+    async fn write_manifest(&self, store: &Store, manifest: &Manifest, ranges: &BackupRanges) -> Result<(), Error> {
         let name = FileName { id: manifest.id, cluster: manifest.cluster, segment: None };
-        store.write(name, envelope::seal(&self.keys, name, &wire::encode(manifest))).await?;
+        store.write(name, envelope::seal(&self.keys, name, &ranges.encode_after(manifest))).await?;
         Backup::read(store, self.keys.clone(), name).await.map(drop)
     }
 
@@ -224,12 +241,20 @@ impl BackupClient {
     }
 }
 
-async fn copy(export: &mut Export, mut writer: RowWriter<'_>, id: BackupId) -> Result<GroupFile, Error> {
+/// Returns the file, and what its rows own.
+async fn copy(export: &mut Export, mut writer: RowWriter<'_>, id: BackupId) -> Result<(GroupFile, SplitState), Error> {
     let group = export.head().members.group;
-    let mut is_held = group == ROOT;
+    let (mut is_held, mut state) = (group == ROOT, SplitState::default());
     while let Some(page) = export.next().await.map_err(|reason| Error::of_group(group, reason))? {
         is_held = is_held || (page.table == 0 && hold::among(&page.rows).is_some_and(|holds| holds.contains_key(&id.0)));
+        if group != ROOT
+            && page.table == 0
+            && let Some(found) = SplitState::among(&page.rows).map_err(|error| Error::of_group(group, error))?
+        {
+            ranges::check_serving(&found).map_err(|reason| Error::of_group(group, reason))?;
+            state = found;
+        }
         writer.append(&page).await?;
     }
-    if is_held { writer.finish().await } else { Err(Error::of_group(group, "its rows lack the backup's hold")) }
+    if is_held { Ok((writer.finish().await?, state)) } else { Err(Error::of_group(group, "its rows lack the backup's hold")) }
 }

@@ -5,7 +5,9 @@ use super::writer::RowWriter;
 use super::*;
 use bytes::Bytes;
 use consensus::export::ExportPage;
-use protocol::wire;
+use metadata::split::{Child, Ownership, SplitState};
+use metadata::{Extent, Position, Range};
+use protocol::{BucketId, wire};
 use runtime::disk::{Disk, Open};
 use runtime::process::block_on;
 use runtime::rpc::Secret;
@@ -57,6 +59,44 @@ fn the_bytes_stay_as_documented() {
     assert_eq!(ExportPage::split_from(&mut plain), Some(page(0, b"v".into())));
     let (_folder, _, store) = folder();
     assert_eq!(hex::encode(wire::encode(&block_on(write(&store, MANIFEST, "secret", &[page(0, b"v".into())])))), GOLDEN_MANIFEST);
+}
+
+/// The rows of a partition that has given the keys above `m` to group 2, and has not pruned them.
+fn narrowed() -> SplitState {
+    let mut state = SplitState::default();
+    state.ownership = Ownership::new(Range::new(None, Some(Position::new(BucketId(7), "m"))), Some(Child::new(GroupId(2), Vec::new())));
+    state
+}
+
+#[test]
+fn only_the_manifest_of_a_split_store_has_ranges_and_their_bytes_stay_as_documented() {
+    let (_folder, _, store) = folder();
+    let (manifest, mut ranges) = (block_on(write(&store, MANIFEST, "secret", &[page(0, b"v".into())])), BackupRanges::default());
+    assert_eq!(ranges.enter(GroupId(1), GroupId(1), SplitState::default()), Extent::WHOLE);
+    assert_eq!(hex::encode(ranges.encode_after(&manifest)), GOLDEN_MANIFEST);
+    ranges.enter(GroupId(1), GroupId(1), narrowed());
+    assert_eq!(hex::encode(ranges.encode_after(&manifest)), format!("{GOLDEN_MANIFEST}0000010101000107016d0000"));
+    assert_eq!(BackupRanges::decode_after(&ranges.encode_after(&manifest)).unwrap(), (manifest, ranges));
+}
+
+#[test]
+fn a_partition_that_split_before_its_export_needs_the_file_of_its_child() {
+    let (_folder, _, store) = folder();
+    let (mut manifest, mut ranges) = (block_on(write(&store, MANIFEST, "secret", &[])), BackupRanges::default());
+    assert_eq!(ranges.enter(GroupId(1), GroupId(1), narrowed()).next, Some(GroupId(2)));
+    let verified = block_on(async {
+        store.write(MANIFEST, envelope::seal(&keys("secret", MANIFEST.cluster), MANIFEST, &ranges.encode_after(&manifest))).await.unwrap();
+        Backup::open(&store, None, b"secret").await.unwrap().verify().await
+    });
+    assert!(verified.unwrap_err().to_string().contains("lacks a partition"));
+
+    let mut child = SplitState::default();
+    child.ownership.range.low = narrowed().ownership.range.high;
+    manifest.groups.push(GroupFile { group: GroupId(2), ..manifest.groups[0].clone() });
+    ranges.enter(GroupId(2), GroupId(1), child.clone());
+    assert!(ranges.leave_no_gap(&manifest) && ranges::check_serving(&child).is_ok());
+    child.awaits_range = true;
+    assert!(ranges::check_serving(&child).is_err());
 }
 
 #[test]

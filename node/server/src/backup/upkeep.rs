@@ -4,8 +4,9 @@
 //! ends one.
 
 use super::{BackupClient, BackupId, Error, soon};
+use crate::table_follower::position;
 use metadata::hold::{HoldChange, Holds};
-use metadata::{Partitions, Visit, Walks};
+use metadata::{ActiveChild, Partitions, Visit, Walks};
 use placement::backups::{BackupCatalog, BackupState};
 use protocol::GroupId;
 use runtime::time::{Instant, now, since, sleep};
@@ -14,6 +15,8 @@ use std::time::Duration;
 
 /// A running backup without a heartbeat for this long is given up.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
+/// Passes of a release over all partitions. Only a split during one pass calls for another.
+const PASSES_MAX: u32 = 8;
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The state of each running backup, and since when this leader has seen it unchanged.
@@ -24,7 +27,7 @@ impl BackupClient {
     pub async fn release(&self, chosen: Option<&[BackupId]>) -> Result<BTreeSet<BackupId>, Error> {
         let is_chosen = |number: &u64| chosen.is_none_or(|chosen| chosen.contains(&BackupId(*number)));
         self.placement.require_level_of(placement::level::LEVEL_6, soon()).await?;
-        let answers = self.fetch_holds().await?;
+        let mut answers = self.fetch_holds().await?;
         let held: BTreeSet<u64> = answers.values().flatten().flat_map(Holds::keys).copied().filter(is_chosen).collect();
         let ending = self.placement.edit_backups(soon(), |catalog, _| {
             if let Some(id) = chosen.into_iter().flatten().find(|id| !held.contains(&id.0) && !catalog.entries.contains_key(&id.0)) {
@@ -37,14 +40,23 @@ impl BackupClient {
             return Err(Error::Refused(format!("nothing was released, as there is no backup {id}: see `keepstone backup list`")));
         }
         runtime::probe::waypoint("backup-retired").await;
-        for (partition, holds) in answers {
-            for backup in holds?.into_keys() {
-                if held.contains(&backup) {
-                    self.change_hold(partition, HoldChange::Release { backup }).await?;
+        for _ in 0..PASSES_MAX {
+            let mut is_done = true;
+            for (partition, holds) in answers {
+                for backup in holds?.into_keys() {
+                    if held.contains(&backup) {
+                        self.change_hold(partition, HoldChange::Release { backup }).await?;
+                        is_done = false;
+                    }
                 }
             }
+            if is_done {
+                return Ok(held.into_iter().map(BackupId).collect());
+            }
+            // A child that was born meanwhile has inherited the holds.
+            answers = self.fetch_holds().await?;
         }
-        Ok(held.into_iter().map(BackupId).collect())
+        Err(Error::Refused("new partitions still have the hold: repeat the command".into()))
     }
 
     /// One pass of the root leader. Returns whether any hold may be left.
@@ -97,8 +109,21 @@ impl BackupClient {
         }
     }
 
-    async fn fetch_holds(&self) -> Result<BTreeMap<GroupId, Result<Holds, Error>>, Error> {
+    /// With the table, so that a partition which has forgotten a split cannot speak for its child.
+    pub(super) async fn fetch_partitions(&self) -> Result<Partitions, Error> {
         let partitions = Partitions::new(&Walks::new(self.groups.clone()), &self.placement.founding(soon()).await?.partitions);
+        if self.placement.level() < placement::level::LEVEL_8 {
+            return Ok(partitions);
+        }
+        let mut children = Vec::new();
+        for row in self.placement.partition_table(soon()).await?.active() {
+            children.push(ActiveChild::new(row.lineage, row.child, position(&row.low)));
+        }
+        Ok(partitions.with_table(children))
+    }
+
+    async fn fetch_holds(&self) -> Result<BTreeMap<GroupId, Result<Holds, Error>>, Error> {
+        let partitions = self.fetch_partitions().await?;
         let answers = partitions.cover(|visit: Visit| async move { visit.walks.holds(visit.partition, soon()).await }).await;
         Ok(answers.into_iter().map(|it| (it.partition, it.result.map_err(|error| Error::of_group(it.partition, error)))).collect())
     }

@@ -157,9 +157,12 @@ fn stopped_groups(follower: &MapFollower, replicas: &[ReplicaStatus], voters: u8
     };
     // Groups also pass through two voters while they grow.
     let is_mirrored = |group: GroupId| voters == 2 || follower.groups.known(group).is_ok_and(|members| members.with_vote().count() == 2);
+    // A child gets its voters one by one, and serves nothing before its split has ended.
+    let table = follower.table();
     replicas
         .iter()
         .map(|replica| replica.group)
+        .filter(|group| table.row(*group).is_none_or(|row| row.state == placement::partitions::ChildState::Active))
         .filter(|group| is_mirrored(*group) && !is_served(*group) && !is_elsewhere(*group))
         .collect()
 }

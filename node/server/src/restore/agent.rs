@@ -9,10 +9,11 @@ use crate::notes::failover_notes::{Failover, keep_failover, keep_recoveries, kno
 use crate::notes::fence_note::LAST_RESTORE;
 use crate::notes::founding_note;
 use consensus::restore::StagedReplica;
-use consensus::{Host, Members};
+use consensus::{Host, Members, ReplicaPlace};
 use futures::FutureExt;
+use metadata::staging::SurvivingRange;
 use protocol::{GroupId, ROOT, ReplicaId, wire};
-use runtime::disk;
+use runtime::disk::{self, Disk};
 use runtime::rpc::{Reply, Request};
 use runtime::sync::{Receiver, Sender, channel, watch};
 use runtime::task::{Task, spawn};
@@ -118,8 +119,8 @@ impl RestoreAgent {
             }
             Step::Prepare { number, intact } => self.prepare(number, &intact).await?,
             Step::Stage { members, from } => {
-                let disk = members.voters.first().and_then(|voter| self.table.open_disks().remove(&voter.drive));
-                self.staged.insert(members.group, self.host.stage(&disk.ok_or("its drive was closed")?, members, from).await?);
+                let disk = self.disk_of(members.voters.first())?;
+                self.staged.insert(members.group, self.host.stage(&disk, members, from).await?);
             }
             Step::Fill { group, table, rows } => {
                 self.staged(group)?.fill(table, rows.into_iter().map(|(key, value)| (key.into(), value.into())).collect()).await?;
@@ -149,6 +150,17 @@ impl RestoreAgent {
             Step::Fence { group, number } => self.fence(group, number).await?,
             Step::SurveyMirror => return Ok(wire::encode(&self.survey_mirror().await?)),
             Step::FailOver { members, from, failover } => self.fail_over(members, from, failover).await?,
+            Step::SurveyTable => return Ok(wire::encode(&*self.follower.table())),
+            Step::AdoptTable(table) => {
+                let is_stored = self.follower.adopt_table(&table).await;
+                is_stored.then_some(()).ok_or("a drive cannot record the partition table: see the node's log")?;
+            }
+            Step::SurveyRange { group, place } => return Ok(wire::encode(&self.survey_range(group, place).await?)),
+            Step::StageInherited { members, ancestor, from } => {
+                let disk = self.disk_of(members.voters.first())?;
+                self.staged.insert(members.group, self.host.stage_inherited(&disk, members, ancestor, from).await?);
+            }
+            Step::ForgetSessions(group) => self.staged(group)?.forget_sessions().await?,
         }
         Ok(wire::encode(&()))
     }
@@ -173,7 +185,7 @@ impl RestoreAgent {
     /// The steps that the head of `failover` lists.
     async fn fail_over(&mut self, members: Members, from: ReplicaId, failover: Failover) -> Result<(), String> {
         let (group, number, is_checked) = (members.group, members.recovery_number(), failover.is_checked);
-        let disk = members.voters.first().and_then(|voter| self.table.open_disks().remove(&voter.drive)).ok_or("its drive was closed")?;
+        let disk = self.disk_of(members.voters.first())?;
         keep_failover(&disk, group, failover).await.map_err(|error| error.to_string())?;
         runtime::probe::waypoint("failover-noted").await;
         self.staged.insert(group, self.host.stage_complete(&disk, members, from).await?);
@@ -209,10 +221,18 @@ impl RestoreAgent {
         }
         let voting = self.host.status().into_iter().filter(|status| !status.to_be_replaced && survey.drives.contains_key(&status.drive));
         survey.voting = voting.map(|status| (status.group, status.replica)).collect();
-        survey.members = founding.partitions.iter().chain([&ROOT]).filter_map(|group| groups.known(*group).ok()).collect();
+        let children: Vec<GroupId> = self.follower.table().rows().map(|row| row.child).collect();
+        survey.members = founding.partitions.iter().chain(&children).chain([&ROOT]).filter_map(|group| groups.known(*group).ok()).collect();
         let mut fences = self.host.fences();
         consensus::restore::merge_fences(&mut fences, read_recoveries(&self.follower).await.unwrap_or_default().numbers);
         Ok(NodeSurvey { clock_ms: wall_ms(), fences, ..survey })
+    }
+
+    async fn survey_range(&self, group: GroupId, place: ReplicaPlace) -> Result<SurvivingRange, String> {
+        let disk = self.disk_of(Some(&place))?;
+        let read = self.host.read_survivor(&disk, group, place, vec![metadata::keys::RANGE]).await;
+        let range = read.and_then(|(row, commands)| SurvivingRange::after(row.as_deref(), &commands).map_err(|error| error.to_string()));
+        range.map_err(|why| format!("cannot read replica {} of group {group} on {}: {why}", place.replica, disk.label()))
     }
 
     async fn prepare(&self, number: u64, intact: &[Members]) -> Result<(), String> {
@@ -237,6 +257,10 @@ impl RestoreAgent {
             tracing::warn!(%group, error, "the node cannot remember the restore without its drives: never start it on an absent one alone");
         }
         is_stored.then_some(()).ok_or_else(|| "a drive cannot record the restore: see the node's log".into())
+    }
+
+    fn disk_of(&self, place: Option<&ReplicaPlace>) -> Result<Arc<dyn Disk>, &'static str> {
+        place.and_then(|place| self.table.open_disks().remove(&place.drive)).ok_or("its drive was closed")
     }
 
     fn staged(&self, group: GroupId) -> Result<&StagedReplica, String> {

@@ -2,9 +2,10 @@
 //! is a [`LeaseReply`]. Variants are only appended.
 
 use crate::notes::failover_notes::{Failover, Failovers, SeenRecoveries};
-use consensus::Members;
 use consensus::restore::Survivor;
+use consensus::{Members, ReplicaPlace};
 use metadata::staging::PartitionAmendment;
+use placement::PartitionTable;
 use placement::root::restoring::RootAmendment;
 use protocol::{DriveId, GroupId, ReplicaId};
 use runtime::rpc::Method;
@@ -96,6 +97,23 @@ pub enum Step {
         from: ReplicaId,
         failover: Failover,
     },
+    /// The [`PartitionTable`] that it has noted. Releases before level 8 lack it, and all that follow.
+    SurveyTable,
+    /// Merge it into the notes of all drives.
+    AdoptTable(PartitionTable),
+    /// The [`SurvivingRange`](metadata::staging::SurvivingRange) of a survivor.
+    SurveyRange {
+        group: GroupId,
+        place: ReplicaPlace,
+    },
+    /// [`Step::Stage`] from an ancestor's replica, without its sessions.
+    StageInherited {
+        members: Members,
+        ancestor: GroupId,
+        from: ReplicaId,
+    },
+    /// Follows the [`Step::Check`] of an ancestor's file.
+    ForgetSessions(GroupId),
 }
 
 /// What a failover needs to know of a node besides its [`NodeSurvey`].

@@ -43,8 +43,13 @@ pub async fn run(Flags { store, backup, source, empty, allow_absent, apply }: Fl
         None => None,
     };
     let absent = allow_absent.map_or(AbsentPolicy::Refuse, |many| if many == "most" { AbsentPolicy::Any } else { AbsentPolicy::Minority });
-    let groups = operator.restore(RestoreRequest { backup: backup.as_ref(), empty, absent, apply }, |line| println!("{line}")).await?;
-    if groups.is_empty() {
+    let mut has_plan = false;
+    let report = |line: &str| {
+        has_plan = true;
+        println!("{line}");
+    };
+    let groups = operator.restore(RestoreRequest { backup: backup.as_ref(), empty, absent, apply }, report).await?;
+    if groups.is_empty() && (apply || !has_plan) {
         println!("all groups answer, so there is nothing to restore. `keepstone status` says whether a confirmation is due");
     } else if apply {
         println!(

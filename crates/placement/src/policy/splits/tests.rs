@@ -137,7 +137,8 @@ fn the_children_of_a_plan_are_well_spread_on_drives_of_their_own_with_room_and_w
         let mut begun = 0;
         for (partition, (_, drives)) in planner.plan(candidates) {
             let (Ok(drives), index) = (drives, partition.0 as usize - 1) else { continue };
-            let place = |drive: &DriveId| ReplicaPlace { replica: ReplicaId(1), node: cluster.map.drive(*drive).unwrap().0.id, drive: *drive };
+            let place =
+                |drive: &DriveId| ReplicaPlace { replica: ReplicaId(1), node: cluster.map.drive(*drive).unwrap().0.id, drive: *drive };
             let (voters, parent) = (drives.iter().map(place).collect::<Vec<_>>(), &cluster.rows[index].voters);
             assert!(voters.len() == parent.len() && !drawn[index].1.is_multiple_of(7));
             assert!(drives.iter().all(|drive| busy.insert(*drive) && free_bytes[drive] >= 2 * sizes[index]));

@@ -1,0 +1,60 @@
+//! Chooses the rows from which a lost group is restored. Pure.
+//!
+//! Always holds: the chosen rows are complete for the group's present range. A group's own rows are never older than an ancestor's rows of
+//! that range, which stopped changing at the split.
+
+use consensus::{Members, ReplicaPlace};
+use metadata::Range;
+use metadata::staging::SurvivingRange;
+use placement::PartitionTable;
+use protocol::GroupId;
+
+/// A surviving replica, or a file of the backup.
+#[derive(Clone, Debug)]
+pub(super) struct RowCopy {
+    pub group: GroupId,
+    /// `None` for a file.
+    pub place: Option<ReplicaPlace>,
+    pub members: Members,
+    /// Term and index of its last entry.
+    pub whole_to: (u64, u64),
+    pub range: SurvivingRange,
+}
+
+/// The newest of the group's own `copies` that is complete for `range`, or else of its nearest ancestor's. A file goes before a replica with the same rows.
+pub(super) fn choose<'a>(table: &PartitionTable, group: GroupId, range: &Range, copies: &[&'a RowCopy]) -> Option<&'a RowCopy> {
+    [group].into_iter().chain(table.ancestors(group)).find_map(|of| {
+        let complete = copies.iter().copied().filter(|copy| copy.group == of && copy.range.complete.includes(range));
+        complete.max_by_key(|copy| (copy.members.recovery_number(), copy.whole_to, copy.place.is_none()))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::restore::splits::ownership;
+    use crate::restore::testing::{CHILD, PARENT, above, below, copy, row};
+    use placement::partitions::ChildState::Active;
+
+    const GRANDCHILD: GroupId = GroupId(9);
+
+    fn chosen(group: GroupId, copies: &[RowCopy]) -> Option<(GroupId, u64)> {
+        let table = [row(CHILD, PARENT, "m", Active), row(GRANDCHILD, CHILD, "t", Active)].into_iter().collect();
+        choose(&table, group, &ownership(&table, group).range, &Vec::from_iter(copies)).map(|copy| (copy.group, copy.whole_to.1))
+    }
+
+    #[test]
+    fn a_lost_child_takes_its_own_rows_or_else_those_of_the_nearest_ancestor() {
+        let copies = [copy(PARENT, 90, Range::WHOLE), copy(CHILD, 5, above("m")), copy(GRANDCHILD, 1, above("m"))];
+        let with = |count: usize| chosen(GRANDCHILD, &copies[..count]);
+        assert_eq!([3, 2, 1, 0].map(with), [Some((GRANDCHILD, 1)), Some((CHILD, 5)), Some((PARENT, 90)), None]);
+        assert_eq!(chosen(PARENT, &copies[1..]), None);
+    }
+
+    #[test]
+    fn a_parent_that_has_begun_to_prune_gives_way_to_an_older_copy_that_has_not() {
+        let copies = [copy(PARENT, 90, below("m")), copy(PARENT, 80, Range::WHOLE), copy(PARENT, 70, Range::WHOLE)];
+        assert_eq!([PARENT, CHILD].map(|group| chosen(group, &copies)), [Some((PARENT, 90)), Some((PARENT, 80))]);
+        assert_eq!(chosen(CHILD, &copies[..1]), None);
+    }
+}
