@@ -124,8 +124,7 @@ impl DriveOpener {
         Ok(OpenedDrive { log, reserve, held, replicas, stopped, gone })
     }
 
-    /// Record that both replicas of an interrupted conversion have left. Its mark is a state of a child's first voter that the log does
-    /// not know: that was the learner's file.
+    /// Remove the learner of an interrupted conversion, and then its mark: the state of a child's first voter that the log does not know.
     fn undo_conversions(&self, log: &mut Log, recovered: &mut BTreeMap<Key, ReplayedReplica>) -> Result<(), Error> {
         let mut unknown = Vec::new();
         for child in &self.children {
@@ -136,16 +135,16 @@ impl DriveOpener {
             return Ok(());
         }
         let files: BTreeSet<String> = self.disk.list(FOLDER)?.iter().map(|entry| format!("{FOLDER}/{}", entry.name)).collect();
-        for keys in unknown.into_iter().filter(|[_, voter]| files.contains(&state_name(*voter, 1))) {
+        for [learner, voter] in unknown.into_iter().filter(|[_, voter]| files.contains(&state_name(*voter, 1))) {
             runtime::probe!("consensus-conversion-undone");
-            let start_of = |key: Key| recovered.get(&key).map_or_else(Start::default, |one| one.start);
-            let records = keys.map(|key| Record { key, start: Some(start_of(key)), reset: true, removed: true, ..Record::default() });
-            match log.write(&records) {
+            let start = Some(recovered.get(&learner).map_or_else(Start::default, |one| one.start));
+            match log.write(&[Record { key: learner, start, reset: true, removed: true, ..Record::default() }]) {
                 // The learner then counts as damaged until its group removes it.
                 Err(error) if error.is_full() => continue,
                 written => written?,
             }
-            keys.into_iter().for_each(|key| recovered.entry(key).or_default().removed = true);
+            recovered.entry(learner).or_default().removed = true;
+            manifest::remove_files(self.disk.as_ref(), voter)?;
         }
         Ok(())
     }

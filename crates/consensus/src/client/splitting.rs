@@ -45,8 +45,9 @@ pub enum LearnerCondition {
     Missing,
     /// It is damaged, or has diverged. The split cannot go on.
     Stopped(String),
+    /// Its drive has the child's voter, is making it, or had it.
     Converted,
-    /// Its drive has neither the learner any more, nor the child's voter. The split cannot go on.
+    /// It left without becoming the child's voter. The split cannot go on.
     Removed,
 }
 

@@ -5,7 +5,7 @@
 //! 3. One batch of the log starts the child's voter and removes the learner. Then the caller is answered.
 //!
 //! Always holds: the drive has the intact learner, or the whole voter, or neither. A file with the child's name that the log does not
-//! know marks an interrupted conversion: the next start removes both replicas (`opening`). So does a conversion that fails. The learner
+//! know marks an interrupted conversion: the next start removes it and the learner (`opening`). So does a conversion that fails. The learner
 //! was in no quorum, and the split is abandoned.
 
 use super::members::{done, failed};
@@ -44,7 +44,10 @@ impl Driver {
     /// Tell the parent's leader how a learner is, and begin a checkpoint if it asks for one.
     pub(super) fn report_learner(&mut self, asked: &LearnerRequest, waiter: Waiter) {
         let [learner, voter] = [asked.parent, asked.child].map(|group| Key { group, replica: asked.replica });
+        // The other answers prove that there was no handover. A voter may have left a child that is active.
+        let has_or_had_voter = self.shared.drive_of(voter).is_some() || self.is_converting(voter) || self.turnover.gone.contains(&voter);
         let progress = match self.replicas.get_mut(&learner) {
+            _ if has_or_had_voter => LearnerProgress::Converted,
             Some(replica) if replica.agreement.disputed => LearnerProgress::Stopped("its state differs from another replica's".to_owned()),
             Some(replica) => {
                 if asked.checkpoint && replica.applied > replica.durable {
@@ -58,13 +61,16 @@ impl Driver {
             }
             None => match self.stopped.get(&learner) {
                 Some(stopped) => LearnerProgress::Stopped(stopped.reason.clone()),
-                None if self.shared.drive_of(voter).is_some() => LearnerProgress::Converted,
                 None if self.turnover.gone.contains(&learner) => LearnerProgress::Removed,
                 None => LearnerProgress::Missing,
             },
         };
         let reply = LearnerReply { progress, admitted: self.shared.children.admitted(asked.child, self.drive) };
         let _ = waiter.send((Answer::Reply, protocol::wire::encode(&reply).into()));
+    }
+
+    fn is_converting(&self, voter: Key) -> bool {
+        self.turnover.converting.contains(&voter) || self.turnover.coming.contains_key(&voter)
     }
 
     /// Convert the learner `replica` as soon as no job works on its state. It has applied all that its group had committed.
@@ -80,13 +86,13 @@ impl Driver {
         if self.replicas.contains_key(&voter) {
             return done(waiter);
         }
-        if self.turnover.converting.contains(&voter) || self.turnover.coming.contains_key(&voter) || self.closing.is_some() {
+        if self.is_converting(voter) || self.closing.is_some() {
             let _ = waiter.send((Answer::Busy, Bytes::new()));
             return;
         }
         // A first voter that exists or existed may have voted.
         if child.phase == ChildPhase::Active || self.stopped.contains_key(&voter) || self.turnover.gone.contains(&voter) {
-            return failed(waiter, "its learner was converted or removed before");
+            return failed(waiter, "its learner was converted before");
         }
         if self.shared.children.admitted(voter.group, self.drive) != Some(ChildPhase::Forking) {
             let _ = waiter.send((Answer::Behind, Bytes::new()));
@@ -138,7 +144,7 @@ impl Driver {
             }
             Err(reason) => {
                 tracing::warn!(replica = %learner, reason, "cannot convert a learner; it is removed, and its split will be abandoned");
-                self.record_departure(voter, Start::default(), None, None);
+                self.discard_after_batch(voter);
                 failed(waiter, &reason);
             }
         }

@@ -368,6 +368,11 @@ impl Driver {
         self.turnover.leaving.push(LeavingReplica { key, batch: self.batch.number, state, waiter });
     }
 
+    /// Delete the files of a replica that never entered the log, once the next batch is durable.
+    pub(super) fn discard_after_batch(&mut self, key: Key) {
+        self.turnover.leaving.push(LeavingReplica { key, batch: self.batch.number, state: None, waiter: None });
+    }
+
     /// A batch is durable: continue the creations and removals that waited for it.
     pub(super) fn members_durable(&mut self) {
         let coming = self.turnover.coming.iter().filter(|(key, coming)| coming.batch <= self.durable_of(**key) && !coming.begun);

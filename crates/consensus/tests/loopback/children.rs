@@ -118,7 +118,7 @@ fn a_child_has_its_parents_rows_without_its_sessions_and_lives_on_as_any_group()
         let (client, enters) = (cluster.client(), place(14, 1));
         assert!(client.create_replica(CHILD, enters, within(1)).await.is_err());
         note(&mut cluster, ChildPhase::Active);
-        client.exchange(CHILD, enters, ReplicaId(11), within(30)).await.unwrap();
+        let members = client.exchange(CHILD, enters, ReplicaId(11), within(30)).await.unwrap();
         let agree = async || {
             let (mut digests, mut entered) = (Vec::new(), false);
             for node in cluster.nodes.values() {
@@ -130,6 +130,8 @@ fn a_child_has_its_parents_rows_without_its_sessions_and_lives_on_as_any_group()
             entered && digests.iter().all(|digest| *digest == digests[0])
         };
         until(&cluster, "all hold the same", agree).await;
+        client.remove_replica(CHILD, place(11, 1), &members, within(20)).await.unwrap();
+        assert_eq!(reports(&cluster, &child).await[0].condition, LearnerCondition::Converted, "it does not pass for one that never was");
     });
 }
 
@@ -146,6 +148,8 @@ fn a_learner_is_not_converted_after_its_freeze_has_ended_or_with_another_hash() 
             assert!(refused.to_string().contains("not frozen"), "{refused}");
             assert_eq!(reports(&cluster, &child).await[0].condition, LearnerCondition::Removed);
             restart(&mut cluster, 1).await;
+            assert_eq!(reports(&cluster, &child).await[0].condition, LearnerCondition::Removed);
+            assert_eq!(files(&cluster, "g2-"), [""; 0]);
             assert_eq!((replicas(&cluster, CHILD), replicas(&cluster, GROUP).len()), (Vec::new(), 1));
             assert_eq!(list(&cluster.client()).await, [1, 2, 3]);
         }
