@@ -18,6 +18,9 @@ pub struct NarrowedSwarm {
     pub faults: &'static [Fault],
 }
 
+/// No seed of the swarm itself has this feature.
+const SPLITS: &str = "splits";
+
 pub const ALL: &[NarrowedSwarm] = &[
     NarrowedSwarm { name: "crash-leaders", features: &[], faults: &[Fault::LeaderTransfer] },
     NarrowedSwarm { name: "edited-configurations", features: &[], faults: &[Fault::ConfigurationEdited] },
@@ -28,6 +31,7 @@ pub const ALL: &[NarrowedSwarm] = &[
     NarrowedSwarm { name: "ports-closed", features: &[], faults: &[Fault::PortClosed] },
     NarrowedSwarm { name: "rolling-restart", features: &[], faults: &[Fault::RollingRestart] },
     NarrowedSwarm { name: "root-leader-deaf", features: &[], faults: &[Fault::AsymmetricPartition] },
+    NarrowedSwarm { name: "swarm-splits", features: &[SPLITS], faults: &[] },
     NarrowedSwarm { name: "torn-tails-everywhere", features: &[], faults: &[Fault::PowerCutMidWrite] },
     NarrowedSwarm { name: "workload-copy", features: &["copying"], faults: &[Fault::Kill] },
 ];
@@ -40,8 +44,9 @@ impl NarrowedSwarm {
     /// The plan of the first fitting mix among those that `seed` draws. Fails if the swarm no longer draws such a mix.
     pub fn draw(&self, seed: u64) -> Result<Plan, String> {
         let mut random = stream_for(seed, self.name, 0, 0);
+        let mix = if self.features.contains(&SPLITS) { swarm::scenario_with_splits } else { swarm::scenario };
         for _ in 0..TRIES_MAX {
-            let text = swarm::scenario(random.random::<u32>().into());
+            let text = mix(random.random::<u32>().into());
             // Parsing takes far longer than this look.
             if !self.faults.iter().all(|fault| text.contains(fault.name())) {
                 continue;

@@ -37,6 +37,17 @@ impl StateMachine for Next {
         self.0.note_recovery(rows, recovery_number);
     }
 
+    fn convert(&self, rows: &mut RowsMut<'_>, child: GroupId, hash: u64) -> Option<u32> {
+        let version = self.0.convert(rows, child, hash)?;
+        // It counts refused commands too, and each learner has applied another number of them since the freeze.
+        rows.remove(COUNT);
+        Some(version)
+    }
+
+    fn is_inactive(&self, rows: &RowsMut<'_>) -> bool {
+        self.0.is_inactive(rows)
+    }
+
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
         self.0.query(rows, query)
     }

@@ -47,6 +47,14 @@ impl StateMachine for OlderMachine {
         self.present.note_recovery(rows, recovery_number);
     }
 
+    fn convert(&self, rows: &mut RowsMut<'_>, child: GroupId, hash: u64) -> Option<u32> {
+        self.present.convert(rows, child, hash)
+    }
+
+    fn is_inactive(&self, rows: &RowsMut<'_>) -> bool {
+        self.present.is_inactive(rows)
+    }
+
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
         self.present.query(rows, query)
     }

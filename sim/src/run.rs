@@ -13,7 +13,7 @@ use crate::guarded::Guard;
 use crate::judge::{Judge, take_panics};
 use crate::margin::SimulatedWorld;
 use crate::nemesis::{self, FaultLog};
-use crate::plan::{DriveAddress, Phase, Plan};
+use crate::plan::{DriveAddress, Phase, Plan, SPLIT_LIMIT};
 use crate::ranking::rank_buckets;
 use crate::timeline::Watch;
 use crate::violation::Violation;
@@ -152,6 +152,9 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         report.tally.extend(findings.tally);
     }
 
+    let unsettled = judge.splits_settle(&plan).await;
+    let has_settled = unsettled.is_empty();
+    report.violations.extend(unsettled);
     if plan.knobs.runs(Phase::Repair) {
         judge.is_whole_again(healed, &plan).await;
         judge.losses_are_told(healed).await;
@@ -176,8 +179,13 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     if plan.knobs.runs(Phase::Space) {
         judge.space_returns(&clients_machine, &plan).await;
     }
+    if has_settled {
+        report.violations.extend(judge.splits_settle(&plan).await);
+    }
     drop(judging);
     let history = recorder.history();
+    report.violations.extend(judge.has_split_unnoticed(&plan, &history));
+    report.tally.extend(judge.split_tally());
     watch.finish(&plan, &scenario.claim, &deeds.deeds, &history);
     let ids = |places: &BTreeSet<DriveAddress>| judge.drives_at(places);
     judge.explain(&ids(&deeds.damaged), &ids(&deeds.rotten_states), &(&ids(&deeds.exchanged) | &deeds.taken_out));
@@ -226,9 +234,10 @@ fn refused_without_reason(cluster: &Cluster, deeds: &FaultLog) -> Vec<Violation>
 }
 
 /// Lifts the limit `large-state` when the faults end. Under it leaders hand over for a compaction every few seconds, and each begins anew
-/// the minute for which it waits for a closed drive.
+/// the minute for which it waits for a closed drive. From then on no split begins either.
 async fn steady_leaders(mut small_limits: BTreeSet<String>, after: Duration) {
     time::sleep(after).await;
     small_limits.remove("large-state");
+    small_limits.remove(SPLIT_LIMIT);
     runtime::side::shrink_limits(small_limits);
 }

@@ -63,6 +63,14 @@ impl StateMachine for TappedMachine {
         self.machine.note_recovery(rows, recovery_number);
     }
 
+    fn convert(&self, rows: &mut RowsMut<'_>, child: GroupId, hash: u64) -> Option<u32> {
+        self.machine.convert(rows, child, hash)
+    }
+
+    fn is_inactive(&self, rows: &RowsMut<'_>) -> bool {
+        self.machine.is_inactive(rows)
+    }
+
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
         self.machine.query(rows, query)
     }

@@ -71,7 +71,11 @@ impl Backups {
         let (id, applied): (_, BTreeMap<_, _>) =
             (manifest.id, manifest.groups.iter().map(|file| (file.group, file.head.applied)).collect());
         let mut wrong = |why: String| self.found.push(Violation::new("backup-is-whole", format!("backup {id} was taken, but {why}")));
-        if let Some((group, index)) = committed.iter().find(|(group, index)| applied.get(*group) < Some(*index)) {
+        // A recovery may have given a child's range back to its parent.
+        let owners = self.judge.committed();
+        if let Some((group, index)) =
+            committed.iter().find(|(group, index)| owners.contains_key(*group) && applied.get(*group) < Some(*index))
+        {
             wrong(format!("it lacks entry {index} of group {group}, which was committed before"));
         }
         // A blob never comes back into a version. So one that is there before and after was there when its partition was read.

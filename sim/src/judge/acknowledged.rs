@@ -93,7 +93,7 @@ pub fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: &mut Sl
     }
     if let Some(version) = &written.version {
         // A late answer, such as that to a repeated Complete, may be for a version that was replaced and collected since.
-        let is_living = || logs.living().any(|(of, _, living, _)| of == group && living.revision == written.revision);
+        let is_living = || logs.living().any(|(_, _, living, _)| living.group == group && living.revision == written.revision);
         let (mut version, removed) = (version.clone(), super::removals::removed(logs.root().rows()));
         version.blobs.retain(|blob| !removed.contains(&blob.volume) || is_living());
         let mut missing = missing_shards(written, &version, &operation.key, drives, logs, slots);

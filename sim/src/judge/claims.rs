@@ -76,7 +76,7 @@ impl Claims {
 
     /// Compare what `status` says with what the drives hold durably in the same moment.
     pub fn judge(&mut self, status: &[ReplicaStatus], logs: &Logs) {
-        for replica in status.iter().filter(|replica| replica.trouble.is_none()) {
+        for replica in status.iter().filter(|replica| replica.trouble.is_none() && logs.witnesses().contains_key(&replica.group)) {
             let found = persisted(replica, logs);
             let leads = replica.leader == Some(replica.replica) && !self.elected.contains(&(replica.group, replica.term));
             let start = self.starts.get(&(replica.group, replica.replica)).copied().unwrap_or(0);

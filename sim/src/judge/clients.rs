@@ -31,8 +31,9 @@ impl Judge {
         let state = self.state.lock().expect("nothing panics under this lock");
         let lacking = ledger::without_quorum(&Harm::now(&self.drives(), &self.cluster), &state.logs);
         let Some(bucket) = node::inspect::bucket(state.logs.root().rows(), bucket) else { return BTreeSet::new() };
-        let group = |key: &str| bucket.partitions[(protocol::key_hash(bucket.id, key) % bucket.partitions.len() as u64) as usize];
-        keys.map(String::as_str).filter(|key| lacking.contains(&group(key))).collect()
+        let lineage = |key: &str| bucket.partitions[(protocol::key_hash(bucket.id, key) % bucket.partitions.len() as u64) as usize];
+        let is_silent = |key: &&str| state.logs.owner(lineage(key), bucket.id, key).is_some_and(|owner| lacking.contains(&owner));
+        keys.map(String::as_str).filter(is_silent).collect()
     }
 
     /// Whether a write was applied at a version of commands that holds its time back behind that of what it replaces.

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 /// What stands in one partition, as far as lifecycles go.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Expiry {
     lifecycles: BTreeMap<BucketId, Lifecycle>,
     /// By key, the oldest first.
@@ -23,6 +23,7 @@ pub struct Expiry {
     readings: Vec<u64>,
 }
 
+#[derive(Clone)]
 struct TrackedVersion {
     revision: Revision,
     id: VersionId,

@@ -123,7 +123,7 @@ fn truth(cluster: &Cluster, drives: &Drives, harm: &Harm, logs: &Logs) -> Truth 
     let (mut is_short, mut is_uneven) = (false, false);
     let wanted = inspect::live_map(logs.root().rows()).map(|map| usize::from(map.due_rise().map_or(map.head.voters, |rise| rise.voters)));
     let zones: BTreeSet<&str> = drives.iter().map(|(_, place)| place.zone.as_str()).collect();
-    for spec in inspect::groups(&cluster.bootstrap) {
+    for spec in logs.first_voters() {
         let voters = &logs.members(spec.group).voters;
         let runs = |drive: &DriveId, replica| present.with_replicas.contains(drive) && !present.stopped.contains(&(spec.group, replica));
         let there = voters.iter().filter(|voter| runs(&voter.drive, voter.replica)).count();

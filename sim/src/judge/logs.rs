@@ -4,6 +4,7 @@
 //! applies, never whether an acknowledgement was sound. Membership is read from the log too.
 
 use super::drives::Drives;
+use super::ranges;
 use super::refoundings::{PlannedRecovery, RecoveredGroup, Refoundings, Restart};
 use super::witness::{Version, Witness, WitnessedWrite};
 use crate::violation::Violation;
@@ -11,9 +12,9 @@ use crate::{next, tap};
 use consensus::group_recovery::RecoveryDecision;
 use consensus::inspect::{LogView, LoggedEntry, ReplicaLog, decode_change};
 use consensus::{Change, GroupSpec, Members, ReplicaPlace};
-use protocol::{BlobId, DriveId, GroupId, Home, ROOT, ReplicaId};
+use protocol::{BlobId, BucketId, DriveId, GroupId, Home, ROOT, ReplicaId};
 use runtime::disk::Disk;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The logs of all drives, read as far as they go.
 pub struct Logs {
@@ -22,7 +23,12 @@ pub struct Logs {
     /// Drives that have, or are about to have, a replica.
     homes_of_replicas: BTreeSet<DriveId>,
     views: BTreeMap<DriveId, LogView>,
+    /// Also of children that own no key, and perhaps never will.
     witnesses: BTreeMap<GroupId, Witness>,
+    /// The root group, the founding partitions, and the children that were handed a range.
+    owners: BTreeSet<GroupId>,
+    /// Two partitions served the same key. It is told once.
+    has_overlapped: bool,
     /// Groups of which an entry was cut before it was read: from then on nothing can be said of them. They are not taken up
     /// again from a checkpoint's rows: those do not tell which entry wrote them, so that the gap would excuse whatever was
     /// acknowledged in it. The run has failed by then, and the judge must look more often.
@@ -30,7 +36,7 @@ pub struct Logs {
     /// By which home each blob was named.
     homes: BTreeMap<BlobId, Home>,
     /// The key that got each version id of level 8.
-    keys_by_id: BTreeMap<(protocol::BucketId, protocol::RankedId), String>,
+    keys_by_id: BTreeMap<(BucketId, protocol::RankedId), String>,
     refoundings: Refoundings,
     /// Groups for which a failover or a restore may start a replica on any drive.
     restarts: BTreeMap<GroupId, Restart>,
@@ -45,6 +51,8 @@ impl Logs {
         let witnesses = groups.iter().map(|spec| (spec.group, Witness::new(spec.group, next::machine(spec.group)))).collect();
         let drives = groups.iter().flat_map(|spec| spec.voters.iter().map(|voter| voter.drive)).collect();
         Logs {
+            owners: groups.iter().map(|spec| spec.group).collect(),
+            has_overlapped: false,
             groups: groups.into_iter().map(|spec| (spec.group, vec![(0, Members::founding(&spec))])).collect(),
             homes_of_replicas: drives,
             views: BTreeMap::new(),
@@ -72,12 +80,16 @@ impl Logs {
         for planned in self.refoundings.decided(&self.views).into_iter().chain(self.restarted(drives)) {
             found.extend(self.found_anew(planned, known_ms));
         }
-        let groups: Vec<GroupId> = self.groups.keys().copied().collect();
-        for group in groups {
+        let mut groups: VecDeque<GroupId> = self.groups.keys().copied().collect();
+        while let Some(group) = groups.pop_front() {
             if !self.has_rows(group) {
                 continue;
             }
             self.witness_more(group, committed.get(&group).copied().unwrap_or(0), known_ms);
+            for (spec, child) in self.witnesses.get_mut(&group).expect("one for each group").take_born() {
+                groups.push_back(spec.group);
+                found.extend(self.adopt(group, &spec, child));
+            }
             let witness = self.witnesses.get_mut(&group).expect("one for each group");
             found.extend(witness.take_broken());
             for ((bucket, id), key) in witness.take_given() {
@@ -104,7 +116,26 @@ impl Logs {
                 view.forget(group, next - 1);
             }
         }
+        self.owners = ranges::owners(self.witnesses.values().map(|witness| (witness.group, witness.ancestors.is_empty(), witness.split())));
+        if !self.has_overlapped && self.sees_all() {
+            let present = self.witnesses.values().filter(|witness| witness.group != ROOT && !self.is_lost(witness.group));
+            let overlap = ranges::overlap(&present.map(|witness| (witness.group, witness.lineage(), witness.split())).collect::<Vec<_>>());
+            self.has_overlapped = overlap.is_some();
+            found.extend(overlap);
+        }
         found
+    }
+
+    /// Follow the log of a new child of `parent` too.
+    fn adopt(&mut self, parent: GroupId, spec: &GroupSpec, mut child: Witness) -> Option<Violation> {
+        if self.restarts.get(&parent) == Some(&Restart::Failover) {
+            self.restarts.insert(spec.group, Restart::Failover);
+        }
+        let mut members = Members::founding(spec);
+        members.machine = child.command_version();
+        self.groups.insert(spec.group, vec![(0, members)]);
+        let text = || format!("group {parent} was frozen for the child {}, and there has been a group with that id", spec.group);
+        self.witnesses.insert(spec.group, child).map(|_| Violation::new("id-never-twice", text()))
     }
 
     /// A home by the name of its key, for people.
@@ -155,7 +186,11 @@ impl Logs {
             self.without_rows.remove(&group);
             self.is_root_restored |= group == ROOT;
         }
-        !self.without_rows.contains(&group) && !matches!(self.restarts.get(&group), Some(Restart::Restore { .. }))
+        !self.is_lost(group)
+    }
+
+    fn is_lost(&self, group: GroupId) -> bool {
+        self.without_rows.contains(&group) || matches!(self.restarts.get(&group), Some(Restart::Restore { .. }))
     }
 
     /// A group is what it was decided to be: it goes on with all that the survivor's log had, committed or not.
@@ -177,8 +212,8 @@ impl Logs {
         match restart {
             Restart::Recovery => witness.refounded(index, members.recovery_number()),
             Restart::Failover => witness.failed_over(index, &members),
-            Restart::Restore { backed_up } => {
-                witness.go_back(backed_up, index).iter().for_each(|blob| _ = self.homes.remove(blob));
+            Restart::Restore { source, backed_up } => {
+                witness.go_back(source, backed_up, index).iter().for_each(|blob| _ = self.homes.remove(blob));
                 // Its indexes are given out again.
                 configurations.iter_mut().for_each(|(at, _)| *at = 0);
                 self.restarts.remove(&group);
@@ -267,9 +302,19 @@ impl Logs {
         self.witness(ROOT)
     }
 
-    /// All partitions' witnesses.
+    /// The witnesses of the partitions that own keys.
     pub fn partitions(&self) -> impl Iterator<Item = &Witness> {
-        self.witnesses.values().filter(|witness| witness.group != ROOT)
+        self.groups().filter(|group| *group != ROOT).map(|group| self.witness(group))
+    }
+
+    /// All witnesses, also of children that own no key.
+    pub fn witnesses(&self) -> &BTreeMap<GroupId, Witness> {
+        &self.witnesses
+    }
+
+    /// The partition of `lineage` that owns a key.
+    pub fn owner(&self, lineage: GroupId, bucket: BucketId, key: &str) -> Option<GroupId> {
+        self.partitions().find(|witness| witness.lineage() == lineage && witness.owns(bucket, key)).map(|witness| witness.group)
     }
 
     /// Whether the entry `index` of `term` is held durably by the replicas that can have committed it: a majority of the voters, in a
@@ -290,9 +335,14 @@ impl Logs {
         (held, count, members.voters.len())
     }
 
-    /// All groups.
+    /// The root group, and the partitions that own keys.
     pub fn groups(&self) -> impl Iterator<Item = GroupId> {
-        self.groups.keys().copied()
+        self.owners.iter().copied()
+    }
+
+    /// The same, each with its first voters.
+    pub fn first_voters(&self) -> Vec<GroupSpec> {
+        self.groups().map(|group| GroupSpec { group, voters: self.groups[&group][0].1.voters.clone() }).collect()
     }
 
     /// The members of a group, as of what its witness applied.
@@ -326,9 +376,12 @@ impl Logs {
         self.members(group).voters.iter().map(|voter| voter.drive)
     }
 
-    /// The write of `key` that `is` picks, the newest first, with its group.
+    /// The write of `key` that `is` picks, the newest first, with the group that applied it.
     pub fn find(&self, key: &str, is: impl Fn(&WitnessedWrite) -> bool) -> Option<(GroupId, &WitnessedWrite)> {
-        self.partitions().find_map(|witness| Some((witness.group, witness.written(key).iter().rev().find(|written| is(written))?)))
+        // A child may serve before its parent's log has shown that the handover is committed.
+        let others = self.witnesses.values().filter(|witness| !self.owners.contains(&witness.group) && !self.is_lost(witness.group));
+        let written = self.partitions().chain(others).find_map(|witness| witness.written(key).iter().rev().find(|written| is(written)))?;
+        Some((written.group, written))
     }
 
     /// The copies that versions got since the last call.
@@ -341,7 +394,7 @@ impl Logs {
         self.homes.contains_key(&blob)
     }
 
-    /// Every key's version at present.
+    /// Every key's version at present, with its owner.
     pub fn living(&self) -> impl Iterator<Item = (GroupId, &str, &WitnessedWrite, &Version)> {
         self.partitions()
             .flat_map(|witness| witness.living().into_iter().map(|(key, written, version)| (witness.group, key, written, version)))

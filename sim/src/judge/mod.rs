@@ -34,6 +34,7 @@ mod orphans;
 mod outages;
 mod panics;
 mod queues;
+mod ranges;
 mod redundancy;
 mod refoundings;
 mod refusals;
@@ -48,6 +49,7 @@ mod root_log;
 mod rows;
 mod rules;
 pub mod slots;
+mod splits;
 mod stamps;
 mod strays;
 mod surface;
@@ -260,7 +262,7 @@ impl Judge {
 
     /// Commands that a group accepted lately, the oldest first.
     pub fn accepted(&self, group: GroupId) -> Vec<AcceptedCommand> {
-        self.advanced().logs.witness(group).accepted().cloned().collect()
+        self.advanced().logs.witnesses().get(&group).into_iter().flat_map(|witness| witness.accepted().cloned()).collect()
     }
 
     /// Blobs that lie in slots and that no record has named, with the homes that their shards say.
@@ -361,8 +363,8 @@ impl Judge {
             return self.state.lock().expect("nothing panics under this lock").found.extend(found);
         }
         if queues::is_expected(&self.scenario, plan) {
-            let mut found = queues::judge(&self.cluster, machine, runtime::time::now() + SPACE_WITHIN).await;
-            if found.is_empty() {
+            let mut found = queues::judge(&self.cluster, self.partitions(), machine, runtime::time::now() + SPACE_WITHIN).await;
+            if found.is_empty() && !self.has_divided_old_garbage() {
                 found = orphans::risen(&self.without_record());
             }
             self.state.lock().expect("nothing panics under this lock").found.extend(found);
@@ -433,7 +435,7 @@ impl Judge {
             let lost: BTreeSet<DriveId> = node::inspect::lost_drives(logs.root().rows()).into_iter().collect();
             let heal = rotten_states.difference(&lost).copied().collect();
             replicas::GroupPlacement {
-                founded: node::inspect::groups(&self.cluster.bootstrap),
+                founded: logs.first_voters(),
                 groups,
                 lost,
                 heal,

@@ -4,6 +4,7 @@ use super::redundancy;
 use crate::cluster::Cluster;
 use crate::plan::Plan;
 use crate::violation::Violation;
+use consensus::GroupSpec;
 use jepsen_like::scenario::{Fault, Scenario};
 use protocol::GroupId;
 use runtime::side::Machine;
@@ -31,17 +32,24 @@ pub fn loses_no_tombstones(plan: &Plan) -> bool {
     plan.faults.iter().all(|planned| !planned.beyond && !LEAVE_GARBAGE.contains(&planned.fault))
 }
 
-/// Wait until the queues of all partitions are empty, until `deadline`; asks as an operator on `machine`.
-pub async fn judge(cluster: &Arc<Cluster>, machine: &Machine, deadline: Instant) -> Vec<Violation> {
-    let partitions = cluster.bootstrap.partitions.clone();
+/// Wait until the queues of `partitions` are empty, until `deadline`; asks as an operator on `machine`.
+pub async fn judge(cluster: &Arc<Cluster>, partitions: Vec<GroupSpec>, machine: &Machine, deadline: Instant) -> Vec<Violation> {
     loop {
         let (cluster, partitions) = (cluster.clone(), partitions.clone());
         let full: Vec<GroupId> = machine
             .spawn(async move {
                 let operator = cluster.operator();
                 let mut full = Vec::new();
-                for partition in partitions {
-                    if operator.has_garbage(partition, now() + ANSWER).await.unwrap_or(true) {
+                for spec in partitions {
+                    let partition = spec.group;
+                    let has_garbage = if cluster.bootstrap.partitions.contains(&partition) {
+                        operator.has_garbage(partition, now() + ANSWER).await.unwrap_or(true)
+                    } else {
+                        // The operator's client may know only the founding groups.
+                        let walks = metadata::Walks::new(consensus::Client::new(cluster.line(), vec![spec]));
+                        !walks.garbage(partition, None, 1, now() + ANSWER).await.is_ok_and(|queued| queued.is_empty())
+                    };
+                    if has_garbage {
                         full.push(partition);
                     }
                 }

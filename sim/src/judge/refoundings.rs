@@ -14,8 +14,9 @@ use std::collections::BTreeMap;
 pub enum Restart {
     Recovery,
     Failover,
-    /// From a backup that has the entries up to this.
+    /// From a backup that has the entries of `source` up to `backed_up`. The source is the group or its ancestor.
     Restore {
+        source: GroupId,
         backed_up: u64,
     },
 }
@@ -49,7 +50,8 @@ impl PlannedRecovery {
         let (&(group, replica), log) = logs.next().filter(|((_, replica), log)| *replica > before.last && log.start > 0)?;
         let members = read_checkpoint(disk, drive, group, replica).ok()??.members;
         let place = *members.place(replica).filter(|_| members.recovery_number() > before.recovery_number())?;
-        let survivor = logs.next().filter(|_| restart == Restart::Failover);
+        // The learners of splits have had higher ids on the same drive.
+        let survivor = logs.find(|((_, former), _)| before.has_vote(*former)).filter(|_| restart == Restart::Failover);
         let from = ReplicaPlace { replica: survivor.map_or(replica, |((_, former), _)| *former), ..place };
         Some(PlannedRecovery {
             restart,

@@ -21,7 +21,10 @@ pub fn removed(root: &MemoryRows) -> BTreeSet<VolumeId> {
 pub fn referenced(logs: &Logs) -> BTreeSet<VolumeId> {
     let mut found: BTreeSet<VolumeId> = logs.living().flat_map(|(.., version)| &version.blobs).map(|blob| blob.volume).collect();
     for witness in logs.partitions() {
-        for (.., begun) in scan::<UploadRow>(witness.rows(), keys::family(keys::UPLOADS)) {
+        let uploads = scan::<UploadRow>(witness.rows(), keys::family(keys::UPLOADS));
+        for (.., begun) in
+            uploads.filter(|(row, _, begun)| keys::bucket_in(row).is_some_and(|bucket| witness.owns(bucket, &begun.upload.key)))
+        {
             for (.., row) in scan::<PartRow>(witness.rows(), keys::parts(begun.upload.id, 0)) {
                 if let Body::Blobs(blobs) = &row.part.body {
                     found.extend(blobs.iter().map(|blob| blob.volume));

@@ -2,6 +2,7 @@
 
 use super::refoundings::Restart;
 use super::rollback::Rollback;
+use super::witness::Witness;
 use super::{Judge, State};
 use consensus::{Members, ReplicaStatus};
 use protocol::{DriveId, GroupId, ReplicaId};
@@ -12,18 +13,25 @@ const IDS_APART: u64 = 1024;
 
 impl Judge {
     /// No node runs, and the groups in `backed_up` are about to lose all replicas. Each will be restored as of that entry of its log.
-    /// `rollback` is there if clients lose writes.
-    pub fn loses_groups(&self, backed_up: &BTreeMap<GroupId, u64>, rollback: Option<Rollback>) {
+    /// Their descendants are lost with them. `rollback` is there if clients lose writes. Returns all that are lost.
+    pub fn loses_groups(&self, backed_up: &BTreeMap<GroupId, u64>, rollback: Option<Rollback>) -> Vec<GroupId> {
         let mut state = self.advanced();
         let State { logs, claims, .. } = &mut *state;
-        for (&group, &index) in backed_up {
+        let restart = |witness: &Witness| {
+            let mut sources = witness.ancestors.iter().chain([&witness.group]).rev();
+            let (&source, &backed_up) = sources.find_map(|source| backed_up.get_key_value(source))?;
+            Some((witness.group, Restart::Restore { source, backed_up }))
+        };
+        let lost: BTreeMap<GroupId, Restart> = logs.witnesses().values().filter_map(restart).collect();
+        for (&group, &restart) in &lost {
             let first = ReplicaId(logs.members(group).last.0 + IDS_APART);
             self.wiped.lock().expect("nothing panics under this lock").insert(group, first);
             claims.forget(group);
-            logs.expect_restart(group, Restart::Restore { backed_up: index }, &self.drives());
+            logs.expect_restart(group, restart, &self.drives());
             crate::tap::open(group);
         }
         state.rollback = rollback;
+        lost.into_keys().collect()
     }
 
     /// Whether what is left of a replica that was wiped reports this status.

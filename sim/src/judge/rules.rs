@@ -9,7 +9,7 @@ use consensus::rows::MemoryRows;
 use metadata::commands::Command;
 use metadata::replication::ReplicationCommand;
 use metadata::rows::{self, BucketRow, Share};
-use metadata::{AppliedWrite, CompletedUpload, ExpiredItem, ExpiryStep, ExpiryTarget, TaggedVersion};
+use metadata::{AppliedWrite, CompletedUpload, ExpiredItem, ExpiryStep, ExpiryTarget, Range, TaggedVersion};
 use protocol::{BlobId, Body, BucketId, Home, RankedId, Revision, VersionId, Versioning, WriterId, key_hash};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,7 +18,7 @@ use std::fmt;
 const KEYED_FROM: u32 = 6;
 
 /// What was accepted so far in one partition.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Rules {
     buckets: BTreeMap<BucketId, BucketState>,
     /// By writer, the counter up to which nothing new may be named.
@@ -27,11 +27,16 @@ pub struct Rules {
     revision: Option<Revision>,
     /// Blobs that were named since they were last taken, and the homes that named them.
     named: Vec<(BlobId, Home)>,
+    /// Of the command that is being judged.
+    foreign_writes: Vec<Violation>,
     /// The version at which the partition applies commands.
     pub command_version: u32,
+    /// The positions that it owns; `None`: all. The versions of other keys are kept, as a recovery may widen the range again.
+    pub range: Option<Range>,
 }
 
 /// An incarnation of a bucket, as the accepted commands left it.
+#[derive(Clone)]
 struct BucketState {
     id: BucketId,
     state: State,
@@ -171,7 +176,8 @@ impl Rules {
                             standing.state, standing.attempt
                         ));
                     }
-                    if let Some((key, version)) = standing.versions.first() {
+                    let is_own = |key: &str| self.range.as_ref().is_none_or(|range| range.contains(*bucket, key));
+                    if let Some((key, version)) = standing.versions.iter().find(|(key, _)| is_own(key)) {
                         fence(format!("bucket {bucket} was removed with {} versions, {version} of {key} for one", standing.versions.len()));
                     }
                     standing.state = State::Removed;
@@ -274,6 +280,7 @@ impl Rules {
             }
             _ => {}
         }
+        found.append(&mut self.foreign_writes);
         found
     }
 
@@ -322,6 +329,10 @@ impl Rules {
 
     /// The standing of a bucket that took a write to `key`.
     fn write(&mut self, bucket: BucketId, key: &str, fence: &mut impl FnMut(String)) -> &mut BucketState {
+        if let Some(range) = self.range.as_ref().filter(|range| !range.contains(bucket, key)) {
+            let text = format!("I14: a partition that owns {range:?} took a write to {key} of bucket {bucket}");
+            self.foreign_writes.push(Violation::new("only-the-owner-serves", text));
+        }
         let nowhere = Share { index: 0, of: 0 };
         let known = self.buckets.contains_key(&bucket);
         let standing = self.buckets.entry(bucket).or_insert(BucketState::new(bucket, State::Closed, 0, nowhere));
@@ -431,6 +442,18 @@ mod tests {
         }
         let elsewhere = Share { index: 1 - (key_hash(BUCKET, "k") % 2) as u32, of: 2 };
         assert_eq!(broken(&[(Command::OpenBucket { bucket: BUCKET, attempt: 1, share: elsewhere }, done(())), put(1)]), 1);
+    }
+
+    #[test]
+    fn a_foreign_key_takes_no_write_and_keeps_no_bucket_from_being_removed() {
+        let mut rules = Rules::default();
+        let mut judge = |range, (command, reply): (Command, Vec<u8>)| {
+            rules.range = range;
+            rules.judge(&command, None, &reply).len()
+        };
+        let lower = || Some(Range::new(None, Some(metadata::Position::new(BUCKET, "j"))));
+        assert_eq!([judge(None, open(1)), judge(None, put(1)), judge(lower(), put(2))], [0, 0, 1]);
+        assert_eq!([judge(lower(), close(2)), judge(lower(), remove(2))], [0, 0]);
     }
 
     #[test]

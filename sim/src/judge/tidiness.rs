@@ -60,10 +60,13 @@ impl Judge {
         }
         if spares_drives(plan) && side::elapsed_ns() < NONE_REPLACED_NS && !self.advanced().is_reshaped() {
             let state = self.advanced();
-            let mut founded = node::inspect::groups(&self.cluster.bootstrap);
+            let (mut founded, table) = (state.logs.first_voters(), super::splits::table(&state.logs));
             // The groups of two drives get their second voter after the start.
             founded.retain(|spec| spec.voters.len() >= state.logs.members(spec.group).voters.len());
-            let changed = founded.iter().filter(|spec| spec.voters.iter().all(|voter| voter.replica < state.logs.members(spec.group).last));
+            let changed = founded.iter().filter(|spec| {
+                let learners = table.rows().filter(|row| row.parent == spec.group).flat_map(|row| &row.learners);
+                spec.voters.iter().chain(learners).all(|known| known.replica < state.logs.members(spec.group).last)
+            });
             let text = |group: GroupId| format!("group {group} got a new replica, and no drive was harmed or away for a minute");
             found.extend(changed.map(|spec| Violation::new("replaced-for-a-reason", text(spec.group))));
         }
@@ -111,7 +114,8 @@ impl Judge {
             let has_run = drives
                 .get(one.drive)
                 .is_some_and(|place| before[place.machine] == now[place.machine] && !now[place.machine].1 && place.drive.gone().is_none());
-            let is_whole = state.logs.voters(one.group).count() == then.iter().filter(|other| other.group == one.group).count();
+            let is_whole = state.logs.groups().any(|group| group == one.group)
+                && state.logs.voters(one.group).count() == then.iter().filter(|other| other.group == one.group).count();
             has_run && is_whole && state.logs.log(one.group, one.replica, one.drive).is_some_and(|log| !log.removed && log.start < applied)
         };
         let text =
@@ -134,6 +138,10 @@ impl Judge {
             let ids =
                 |places: &[ReplicaPlace]| places.iter().map(|place| (place.replica, place.node, place.drive)).collect::<BTreeSet<_>>();
             for row in rows.iter().filter(|_| state.logs.sees_all()) {
+                if !state.logs.groups().any(|group| group == row.group) {
+                    found.insert(format!("group {} is recorded, and owns no key", row.group));
+                    continue;
+                }
                 let (group, members) = (row.group, state.logs.members(row.group));
                 let mut running = status.iter().filter(|one| one.group == group && one.trouble.is_none() && members.is_voter(one.replica));
                 let claims = [

@@ -1,9 +1,12 @@
 //! [`Witness`]: a replica of a group in the simulator's memory. It is fed with what the drives of the real replicas hold
 //! durably, and so knows every version that was ever committed, and which blobs it has. It counts commands by itself:
 //! a command that is retried is applied once here whatever the replicas do.
+//!
+//! The witness of a child partition begins as a copy of its parent's at the freeze. So it knows all writes of its keys.
 
 use super::expiry::Expiry;
-use super::replies::accepted;
+use super::ranges;
+use super::replies::{accepted, opened};
 use super::root_log::RootLog;
 use super::rules::{Rules, owner_of};
 use super::stamps;
@@ -13,9 +16,10 @@ use crate::violation::Violation;
 use bytes::Bytes;
 use consensus::inspect::{LoggedEntry, Session, decode_change, decode_command};
 use consensus::rows::MemoryRows;
-use consensus::{Change, Members, StateMachine};
-use metadata::commands::Command;
+use consensus::{Change, GroupSpec, Members, StateMachine};
+use metadata::commands::{Command, VERSION_6};
 use metadata::rows::{PartRow, decode};
+use metadata::split::{SplitPhase, SplitState};
 use metadata::{AppliedWrite, CompletedUpload, Rebind, keys};
 use protocol::lifecycle::Rule;
 use protocol::{BlobId, BlobRef, Body, BucketId, GroupId, Home, RankedId, Record, Revision};
@@ -33,7 +37,9 @@ const VALUE: &str = "value";
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WitnessedWrite {
     pub bucket: BucketId,
-    /// Where in the group's log.
+    /// The partition that applied it. A child may own the key by now.
+    pub group: GroupId,
+    /// Where in that group's log.
     pub index: u64,
     pub term: u64,
     pub revision: Revision,
@@ -65,12 +71,18 @@ pub struct AcceptedCommand {
 /// What the simulator knows of one group.
 pub struct Witness {
     pub group: GroupId,
+    /// The partitions that it descends from, the founding one first.
+    pub ancestors: Vec<GroupId>,
     /// Empty for a partition.
     pub root_log: RootLog,
     /// How many commands brought a replica.
     pub replicas_received: usize,
     machine: Arc<dyn StateMachine>,
     rows: MemoryRows,
+    /// Row `B` of `rows`.
+    split: SplitState,
+    /// The children of its freezes since they were last taken.
+    born: Vec<(GroupSpec, Witness)>,
     applied: u64,
     writers: BTreeMap<u64, Writer>,
     written: BTreeMap<String, Vec<WitnessedWrite>>,
@@ -80,8 +92,17 @@ pub struct Witness {
     rules: Rules,
     expiry: Expiry,
     broken: Vec<Violation>,
-    /// All entries from the first, each with the cluster time known then. They are kept only where a restore may go back to one.
-    entries: Option<Vec<(LoggedEntry, u64)>>,
+    /// All entries from the first, those of its ancestors too. They are kept only where a restore may go back to one.
+    entries: Option<Vec<KeptEntry>>,
+}
+
+#[derive(Clone)]
+struct KeptEntry {
+    group: GroupId,
+    index: u64,
+    entry: LoggedEntry,
+    /// The cluster time that was known then.
+    known_ms: u64,
 }
 
 #[derive(Default)]
@@ -95,10 +116,13 @@ impl Witness {
     pub fn new(group: GroupId, machine: Arc<dyn StateMachine>) -> Witness {
         Witness {
             group,
+            ancestors: Vec::new(),
             root_log: RootLog::default(),
             replicas_received: 0,
             machine,
             rows: MemoryRows::default(),
+            split: SplitState::default(),
+            born: Vec::new(),
             applied: 0,
             writers: BTreeMap::new(),
             written: BTreeMap::new(),
@@ -109,6 +133,31 @@ impl Witness {
             broken: Vec::new(),
             entries: None,
         }
+    }
+
+    /// The witnesses of the children that it was frozen for since the last call, with their first voters.
+    pub fn take_born(&mut self) -> Vec<(GroupSpec, Witness)> {
+        std::mem::take(&mut self.born)
+    }
+
+    /// The founding partition that it is, or descends from.
+    pub fn lineage(&self) -> GroupId {
+        self.ancestors.first().copied().unwrap_or(self.group)
+    }
+
+    /// Its range and phase.
+    pub fn split(&self) -> &SplitState {
+        &self.split
+    }
+
+    /// Whether the key lies in its range.
+    pub fn owns(&self, bucket: BucketId, key: &str) -> bool {
+        self.split.ownership.range.contains(bucket, key)
+    }
+
+    /// The version at which it applies commands.
+    pub fn command_version(&mut self) -> u32 {
+        self.rows.rows_mut().version()
     }
 
     /// Rules that commands broke since the last call.
@@ -167,12 +216,12 @@ impl Witness {
         self.written.iter().find(|(key, written)| is(key, written)).map(|(key, _)| key.as_str())
     }
 
-    /// The versions that keys have at present, also those that are not current.
+    /// The versions that its own keys have at present, also those that are not current.
     pub fn living(&self) -> Vec<(&str, &WitnessedWrite, &Version)> {
         let rows = self.rows.rows();
         let mut living = Vec::new();
         for (key, written) in &self.written {
-            let stands = |one: &&WitnessedWrite| rows.get(&one.row).is_some();
+            let stands = |one: &&WitnessedWrite| self.owns(one.bucket, key) && rows.get(&one.row).is_some();
             let standing = written.iter().filter(stands);
             living.extend(standing.filter_map(|one| Some((key.as_str(), one, one.version.as_ref()?))));
         }
@@ -184,7 +233,7 @@ impl Witness {
         assert_eq!(index, self.applied + 1, "entries are applied one after another");
         self.applied = index;
         if let Some(entries) = &mut self.entries {
-            entries.push((entry.clone(), known_ms));
+            entries.push(KeptEntry { group: self.group, index, entry: entry.clone(), known_ms });
         }
         if entry.change {
             // The state machine ignores membership, but tracks the command version.
@@ -202,7 +251,8 @@ impl Witness {
             self.accepted.drain(..self.accepted.len().saturating_sub(ACCEPTED_MAX));
         }
         let standing = if self.group == protocol::ROOT { StandingWork::met_by(command, &self.rows) } else { None };
-        let reply = self.machine.apply(&mut self.rows.rows_mut(), command);
+        let translated = ranges::with_own_hash(command, &self.split);
+        let reply = self.machine.apply(&mut self.rows.rows_mut(), translated.as_deref().unwrap_or(command));
         self.broken.extend(standing.and_then(|standing| standing.judge(&self.rows)));
         if self.group != protocol::ROOT {
             self.note(index, entry.term, command, &reply, known_ms);
@@ -215,6 +265,10 @@ impl Witness {
     pub fn refounded(&mut self, index: u64, recovery_number: u64) {
         self.machine.after_recovery(&mut self.rows.rows_mut());
         self.machine.note_recovery(&mut self.rows.rows_mut(), recovery_number);
+        if self.group != protocol::ROOT && self.command_version() >= VERSION_6 {
+            metadata::split::await_range(&mut self.rows.rows_mut()).expect("rows in memory decode");
+        }
+        self.follow_split();
         self.root_log.model.skip_by_time(recovery_number);
         self.root_log.model.recovered();
         self.applied = index;
@@ -226,6 +280,7 @@ impl Witness {
         if self.group != protocol::ROOT {
             metadata::staging::restart_revisions(&mut self.rows.rows_mut(), members.recovery_number()).expect("rows in memory decode");
         }
+        self.follow_split();
         self.applied = index;
     }
 
@@ -234,25 +289,36 @@ impl Witness {
         self.entries = Some(Vec::new());
     }
 
-    /// The group begins again at the entry `index`, from a backup of its entry `backed_up`. Returns all blobs that it had named.
-    /// It applies nothing before [`Witness::restored`].
-    pub fn go_back(&mut self, backed_up: u64, index: u64) -> Vec<BlobId> {
+    /// The group begins again at the entry `index`, from a backup of the entry `backed_up` of `source`, which is itself or an ancestor.
+    /// Returns all blobs that it had named. It applies nothing before [`Witness::restored`].
+    pub fn go_back(&mut self, source: GroupId, backed_up: u64, index: u64) -> Vec<BlobId> {
         let (entries, mut named) = (self.entries.take().expect("a run has one restore"), Vec::new());
         if self.group == protocol::ROOT {
             self.root_log.model.restored();
         } else {
-            let replayed = |last: u64| {
-                let mut witness = Witness::new(self.group, self.machine.clone());
-                (1..=last).zip(&entries).for_each(|(index, (entry, known_ms))| witness.apply(index, entry, *known_ms));
-                witness
-            };
-            named = replayed(u64::MAX).take_named();
-            *self = Witness { broken: Vec::new(), rebound: BTreeSet::new(), ..replayed(backed_up) };
+            named = self.replayed(&entries, self.group, u64::MAX).take_named();
+            let past = self.replayed(&entries, source, backed_up);
+            let (group, ancestors) = (self.group, self.ancestors.clone());
+            *self = Witness { group, ancestors, born: Vec::new(), broken: Vec::new(), rebound: BTreeSet::new(), ..past };
             self.take_given();
         }
         self.accepted.clear();
         self.applied = index;
         named.into_iter().map(|(blob, _)| blob).collect()
+    }
+
+    /// The witness of `source` as of its entry `last`, or of its freeze for the next of this one's ancestors. A child has a higher id than its parent.
+    fn replayed(&self, entries: &[KeptEntry], source: GroupId, last: u64) -> Witness {
+        let mut witness = Witness::new(self.lineage(), self.machine.clone());
+        for group in self.ancestors.iter().chain([&self.group]).filter(|group| **group <= source) {
+            if let Some((_, child)) = witness.take_born().pop() {
+                witness = child;
+            }
+            for kept in entries.iter().filter(|kept| kept.group == *group && (kept.group < source || kept.index <= last)) {
+                witness.apply(kept.index, &kept.entry, kept.known_ms);
+            }
+        }
+        witness
     }
 
     /// The restored group began with `rows`, at this command version. A partition must have exactly the objects and uploads of the backup.
@@ -273,6 +339,39 @@ impl Witness {
         }
         self.rows = rows;
         self.rows.set_version(version);
+        self.follow_split();
+    }
+
+    /// Row `B` may have changed.
+    fn follow_split(&mut self) {
+        if self.group != protocol::ROOT {
+            self.split = ranges::state_in(&self.rows);
+            self.rules.range = Some(self.split.ownership.range.clone());
+        }
+    }
+
+    /// A command of a split was applied. A new freeze makes a child, which has no sessions and begins behind its entry 1.
+    fn note_split(&mut self) {
+        let before = self.split.phase.clone();
+        self.follow_split();
+        let SplitPhase::Frozen { child, copy, .. } = &self.split.phase else { return };
+        if self.split.phase == before {
+            return;
+        }
+        let mut born = Witness {
+            ancestors: [&self.ancestors[..], &[self.group]].concat(),
+            rows: self.rows.clone(),
+            applied: 1,
+            written: self.written.clone(),
+            rules: self.rules.clone(),
+            expiry: self.expiry.clone(),
+            entries: self.entries.clone(),
+            ..Witness::new(child.group, self.machine.clone())
+        };
+        self.machine.convert(&mut born.rows.rows_mut(), child.group, copy.hash).expect("the rows are frozen for this child");
+        born.follow_split();
+        born.take_given();
+        self.born.push((GroupSpec { group: child.group, voters: child.voters.clone() }, born));
     }
 
     /// Whether a command is new, and within its writer's window.
@@ -291,8 +390,17 @@ impl Witness {
         let Some((terms, command)) = metadata::commands::decode(command) else { return };
         let replica = terms.replica.map(|replica| replica.id);
         self.replicas_received += usize::from(replica.is_some());
+        if matches!(command, Command::Split(_)) {
+            return self.note_split();
+        }
+        let reply = match opened(reply, &self.split.ownership) {
+            Ok(Some(reply)) => reply,
+            Ok(None) => return,
+            Err(why) => return self.broken.push(Violation::new("judge-sees-all", format!("{why} (group {}, entry {index})", self.group))),
+        };
         self.rules.command_version = self.rows.rows_mut().version();
         let mut broken = self.rules.judge(&command, replica, reply);
+        broken.extend(ranges::served_out_of_turn(&command, &self.split));
         // A replica keeps its time, and no simulated lifecycle selects one.
         if replica.is_none() {
             broken.extend(self.expiry.judge(&command, reply, known_ms));
@@ -328,7 +436,7 @@ impl Witness {
         // A replica that was deleted and sent again has its former row key. A delete without effect only repeats the last revision.
         let is_replaced = |former: &WitnessedWrite| former.row == row && (version.is_some() || former.revision != revision);
         writes.iter_mut().filter(|former| is_replaced(former)).for_each(|former| former.row.clear());
-        writes.push(WitnessedWrite { bucket, index, term, revision, row, applied_at, version });
+        writes.push(WitnessedWrite { bucket, group: self.group, index, term, revision, row, applied_at, version });
     }
 
     /// Make the swaps in the version that was witnessed, and compare it with its rows. An upload is witnessed when it completes.

@@ -127,10 +127,10 @@ impl Procedures {
         for node in 0..world.shape.nodes() {
             if self.random.random() { world.kill(node) } else { world.cut_power(node, &mut self.random) }
         }
-        world.judge.loses_groups(&backed_up, (lost != LostGroups::Root).then_some(rollback));
+        let groups = world.judge.loses_groups(&backed_up, (lost != LostGroups::Root).then_some(rollback));
         let prefixes: Vec<String> = match lost {
             LostGroups::All => vec![String::new()],
-            _ => backed_up.keys().map(|group| format!("g{}-r", group.0)).collect(),
+            _ => groups.iter().map(|group| format!("g{}-r", group.0)).collect(),
         };
         let deadline = self.deadline();
         for place in world.shape.drives() {

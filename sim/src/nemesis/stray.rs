@@ -63,7 +63,7 @@ pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
 /// What is sent to one partition.
 enum StrayBatch {
     Put { to: GroupId, bucket: BucketId, key: String },
-    Settle { to: GroupId, writer: WriterId, asked: Vec<(Home, BlobId)> },
+    Settle { to: GroupId, writer: WriterId, up_to: u64, asked: Vec<(Home, BlobId)> },
     Again { to: GroupId, session: Session, command: Bytes },
 }
 
@@ -87,10 +87,7 @@ impl StrayBatch {
                 let bucket = BucketRef { id: bucket, partitions: vec![to] };
                 client.put(&bucket, &key, record, Preconditions::default(), deadline).await.result.is_ok()
             }
-            StrayBatch::Settle { to, writer, asked } => {
-                let up_to = asked.iter().map(|(_, blob)| blob.counter).max().unwrap_or(0);
-                client.settle(to, writer, up_to, asked, deadline).await.is_ok()
-            }
+            StrayBatch::Settle { to, writer, up_to, asked } => client.settle(to, writer, up_to, asked, deadline).await.is_ok(),
             StrayBatch::Again { to, session, command } => groups.propose(to, Some(session), command, deadline).await.is_ok(),
         }
     }
@@ -99,11 +96,11 @@ impl StrayBatch {
 /// To each partition, writes that it must refuse.
 fn strays(world: &World, partitions: &[GroupId], number: u64) -> Vec<StrayBatch> {
     let mut sent = Vec::new();
-    let buckets = world.judge.buckets();
-    for to in partitions {
+    let (buckets, lineages) = (world.judge.buckets(), world.judge.lineages());
+    for (to, lineage) in partitions.iter().filter_map(|to| lineages.get_key_value(to)) {
         sent.push(StrayBatch::Put { to: *to, bucket: BucketId(u64::MAX - number), key: "never-opened".to_string() });
         for (bucket, of) in &buckets {
-            let elsewhere = |key: &String| of.get((key_hash(*bucket, key) % of.len().max(1) as u64) as usize) != Some(to);
+            let elsewhere = |key: &String| of.get((key_hash(*bucket, key) % of.len().max(1) as u64) as usize) != Some(lineage);
             let keys = (0..KEYS_MAX).map(|number| format!("stray-{number}")).filter(elsewhere).take(STRAYS);
             sent.extend(keys.map(|key| StrayBatch::Put { to: *to, bucket: *bucket, key }));
         }
@@ -127,12 +124,22 @@ fn duplicates(world: &World, partitions: &[GroupId], random: &mut ChaCha12Rng) -
 
 /// Each writer's blobs that no record names, to the partitions that would name them.
 fn settlements(world: &World) -> Vec<StrayBatch> {
-    let buckets = world.judge.buckets();
+    let (buckets, lineages) = (world.judge.buckets(), world.judge.lineages());
     let mut asked: BTreeMap<(GroupId, WriterId), Vec<(Home, BlobId)>> = BTreeMap::new();
     for (home, blob) in world.judge.orphans() {
         let Some(of) = buckets.get(&home.bucket).filter(|of| !of.is_empty()) else { continue };
-        let to = of[(home.key_hash % of.len() as u64) as usize];
-        asked.entry((to, blob.writer)).or_default().push((home, blob));
+        let lineage = of[(home.key_hash % of.len() as u64) as usize];
+        for (to, _) in lineages.iter().filter(|(_, own)| **own == lineage) {
+            asked.entry((*to, blob.writer)).or_default().push((home, blob));
+        }
     }
-    asked.into_iter().map(|((to, writer), asked)| StrayBatch::Settle { to, writer, asked }).collect()
+    let settle = |((to, writer), mut asked): ((GroupId, WriterId), Vec<(Home, BlobId)>)| {
+        let up_to = asked.iter().map(|(_, blob)| blob.counter).max().unwrap_or(0);
+        // A partition that has split only raises its floor: a home does not tell whose key it is.
+        if lineages.values().filter(|own| **own == lineages[&to]).count() > 1 {
+            asked.clear();
+        }
+        StrayBatch::Settle { to, writer, up_to, asked }
+    };
+    asked.into_iter().map(settle).collect()
 }

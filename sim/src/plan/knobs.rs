@@ -47,6 +47,8 @@ pub const SCALE_LIMITS: [&str; 10] = [
     "node-sample",
     "vacuum-gain",
 ];
+/// The limit under which partitions split at some KiB. No seed draws it: a scenario asks for it.
+pub const SPLIT_LIMIT: &str = "split-size";
 /// Limits of the caches that serve a gateway while it cannot reach the root group.
 const CACHES: [&str; 2] = ["bucket-cache", "view-cache"];
 
@@ -241,6 +243,7 @@ impl Knobs {
         if scenario.nemeses.iter().any(|nemesis| is_at_compaction(&nemesis.when)) {
             knobs.small_limits.insert("compaction-gain".to_owned());
         }
+        knobs.small_limits.extend(scenario.has_splits().then(|| SPLIT_LIMIT.to_owned()));
         let size = |bytes: Option<u64>, drawn: usize| bytes.map_or(drawn, |bytes| usize::try_from(bytes).expect("64 bits"));
         knobs.blob_bytes = size(fixed.blob_bytes, knobs.blob_bytes);
         knobs.inline_bytes_max = size(fixed.inline_bytes_max, knobs.inline_bytes_max);
@@ -329,7 +332,7 @@ impl Knobs {
         let share_of = |name: &str| if name == "part-bytes" { 0.9 } else { small_share };
         let limits = inventory::LIMITS.iter().map(|(name, _)| (*name).to_owned()).filter(|name| !DRILL_LIMITS.contains(&name.as_str()));
         Knobs {
-            small_limits: limits.filter(|name| stream(name).random_bool(share_of(name))).collect(),
+            small_limits: limits.filter(|name| name != SPLIT_LIMIT && stream(name).random_bool(share_of(name))).collect(),
             latency_us,
             tail,
             bytes_per_second: *one(&mut stream("bandwidth"), &[None, None, None, Some(20 << 20)]),

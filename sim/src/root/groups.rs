@@ -1,15 +1,19 @@
-//! The model's groups and drives: replacements of voters, what recoveries leave, lost drives and their successors.
+//! The model's groups and drives: replacements of voters, what recoveries leave, the children of splits, lost drives and their
+//! successors.
 
 use super::{Ids, Outcome, ask, refused, shows, spread};
 use consensus::rows::MemoryRows;
 use consensus::{Members, ReplicaPlace};
 use placement::commands::{Command, Query, Reply};
-use placement::{Bootstrap, Error, Group, Holds, LiveMap, MapDrive, Membership, NewDrive, Replacement};
+use placement::partitions::{ChildRow, ChildState};
+use placement::{Bootstrap, Error, Group, Holds, LiveMap, MapDrive, Membership, NewDrive, PartitionTable, Replacement};
 use protocol::{Drive, DriveId, DriveState, GroupId, NodeId, ROOT, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most groups in an answer.
 const PAGE_MAX: u32 = 256;
+/// Replica ids that lost commands may have given out.
+const SKIPPED_IDS: u64 = 1 << 16;
 /// The first ordinal of a new drive.
 const FIRST_ORDINAL: u16 = 1 << 15;
 
@@ -24,6 +28,8 @@ pub struct GroupRows {
     /// The drives of the stored map, and the next ordinal of each node. They are learnt from the replies to its edits.
     drives: BTreeMap<DriveId, MapDrive>,
     next: BTreeMap<NodeId, u16>,
+    /// It is learnt from the rows.
+    table: PartitionTable,
 }
 
 impl GroupRows {
@@ -61,21 +67,61 @@ impl GroupRows {
         Ok(())
     }
 
+    /// `command` has left this partition table. Its rows only advance, and a child has a group row until it is abandoned.
+    pub fn follow_table(&mut self, command: &Command, table: PartitionTable) -> Result<(), String> {
+        let is_merge = matches!(command, Command::MergePartitions(_));
+        for was in self.table.rows() {
+            let goes_on = |row: &ChildRow| row.state >= was.state && row.low == was.low && (was.state.is_open() || is_merge);
+            if table.row(was.child).is_none_or(|row| row != was && !goes_on(row)) {
+                return Err(format!("{was:?} has become {:?}", table.row(was.child)));
+            }
+        }
+        for row in table.rows() {
+            if row.state == ChildState::Abandoned {
+                self.rows.remove(&row.child);
+            } else if self.table.row(row.child).is_none() {
+                let child = self.new_child(row, is_merge)?;
+                self.rows.insert(row.child, child);
+            }
+        }
+        self.table = table;
+        Ok(())
+    }
+
+    /// The first voters of a new child take the next replica ids of its parent. One that comes back from a node's copy is doubtful.
+    fn new_child(&mut self, row: &ChildRow, is_merge: bool) -> Result<Group, String> {
+        let (group, voters, mut wanted) = (row.child, row.voters(), self.rows[&ROOT].wanted);
+        let mut last = voters.iter().map(|voter| voter.replica).max().unwrap_or(ReplicaId(0));
+        if is_merge {
+            last.0 += SKIPPED_IDS;
+        } else {
+            let is_newest = self.rows.keys().chain(self.table.rows().map(|row| &row.child)).all(|known| *known < group);
+            let parent =
+                self.rows.get_mut(&row.parent).filter(|_| is_newest).ok_or_else(|| format!("{row:?} has no parent, or an old id"))?;
+            if !voters.iter().map(|voter| voter.replica.0).eq((parent.last.0 + 1..).take(parent.wanted.into())) {
+                return Err(format!("{row:?} does not take the next ids of {parent:?}"));
+            }
+            (parent.last, wanted) = (last, parent.wanted);
+        }
+        Ok(Group { group, voters, last, replacing: None, ended: 0, wanted, era: 0, doubtful: is_merge, former: Vec::new() })
+    }
+
     /// Lost commands may have given out ids, and exchanged voters.
     pub fn recovered(&mut self) {
         self.ordinals += 1024;
         self.next.values_mut().for_each(|next| *next = next.saturating_add(1024));
         for row in self.rows.values_mut() {
-            row.last.0 += 1 << 16;
+            row.last.0 += SKIPPED_IDS;
             row.doubtful = true;
         }
     }
 
     /// Whether queries show groups and drives as they are here.
     pub fn shows(&self, rows: &MemoryRows) -> Result<(), String> {
-        let groups = self.rows.values().take(PAGE_MAX as usize).cloned().collect();
+        let shown = || self.rows.values().filter(|row| self.table.row(row.group).is_none_or(|child| !child.state.is_open()));
+        let groups = shown().take(PAGE_MAX as usize).cloned().collect();
         shows(rows, &Query::Groups { from: ROOT, max: PAGE_MAX }, &Ok(Reply::Groups(groups)))?;
-        let second = self.rows.values().skip(1).take(2).cloned().collect();
+        let second = shown().skip(1).take(2).cloned().collect();
         shows(rows, &Query::Groups { from: GroupId(ROOT.0 + 1), max: 2 }, &Ok(Reply::Groups(second)))?;
         shows(rows, &Query::LostDrives, &Ok(Reply::Drives(self.lost.iter().copied().collect())))?;
         shows(rows, &Query::NewDrives, &Ok(Reply::NewDrives(self.new.values().cloned().collect())))

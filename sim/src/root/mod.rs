@@ -171,7 +171,7 @@ impl RootModel {
         shown.map_err(|wrong| format!("after {}, {wrong}", what()))
     }
 
-    /// The reply that is due; `None` for commands about the map, volumes, identities and accounts.
+    /// The reply that is due; `None` for commands about the map, splits, volumes, identities and accounts.
     fn predict(&mut self, command: &Command, said: &Outcome, rows: &MemoryRows) -> Result<Option<Outcome>, String> {
         Ok(match (command, &self.founded) {
             (Command::Bootstrap(wanted), Some(stored)) => Some(if wanted == stored { Ok(Reply::Done) } else { Err(refused()) }),
@@ -211,6 +211,14 @@ impl RootModel {
                     self.groups.follow(&map)?;
                     self.groups.shows(rows)?;
                 }
+                None
+            }
+            (
+                Command::BeginSplit { .. } | Command::AdvanceSplit { .. } | Command::MergePartitions(_) | Command::ClaimRange { .. },
+                Some(_),
+            ) => {
+                self.groups.follow_table(command, placement::root::partitions::table(&rows.rows()))?;
+                self.groups.shows(rows)?;
                 None
             }
             (_, None) => said.is_ok().then(|| buckets::name_in(command)).flatten().map(|_| Err(Error::Unavailable(String::new()))),
@@ -253,6 +261,7 @@ fn since(command: &Command) -> u32 {
         Command::EnterSixthLevel => 8,
         Command::EnterSeventhLevel => 9,
         Command::EnterEighthLevel | Command::BeginDismiss { .. } => 10,
+        Command::BeginSplit { .. } | Command::AdvanceSplit { .. } | Command::MergePartitions(_) | Command::ClaimRange { .. } => 10,
         _ => 1,
     }
 }

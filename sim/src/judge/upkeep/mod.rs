@@ -90,7 +90,7 @@ impl Judge {
         let deadline = now() + DONE_WITHIN;
         let reading = reader::read_slowly(&self.cluster, machine, gateway, object);
         let (mut found, (), ()) = join3(reading, self.commit_late(late), self.make_uneven(uneven, &mut random)).await;
-        found.extend(queues::judge(&self.cluster, machine, deadline).await);
+        found.extend(queues::judge(&self.cluster, self.partitions(), machine, deadline).await);
         found.extend(self.all_is_tidy(&struck, deadline).await);
         found.extend(self.is_whole_by(deadline).await);
         found
