@@ -186,13 +186,13 @@ async fn convert_file(
     let own = disk.clone();
     let rename = move || own.rename(&file, &state_name(manifest.key, manifest.file)).and_then(|()| own.sync_dir(FOLDER));
     disk::run(&disk, rename).await.map_err(|error| error.to_string())?;
-    waypoint("consensus-snapshot-before-manifest").await;
+    waypoint("split-state-renamed").await;
     let own = disk.clone();
     let convert = move || catching(|| Ok(state.convert(machine.as_ref(), manifest.key, members, hash)?.then_some(state)));
     let prepare = move || manifest.prepare(own.as_ref());
     let (converted, prepared) = futures::future::join(disk::run(&disk, convert), disk::run(&disk, prepare)).await;
     let state = converted.map_err(|error| error.to_string())?.ok_or("its rows are not frozen for this child with this hash")?;
     prepared.map_err(|error| error.to_string())?;
-    waypoint("consensus-snapshot-before-log-reset").await;
+    waypoint("split-state-converted").await;
     Ok(state)
 }
