@@ -73,9 +73,9 @@ impl Judge {
         misplaced.into_iter().chain(foreign.map(|text| Violation::new("foreign-rows-go", text))).collect()
     }
 
-    /// A scenario whose only faults are at the steps of splits must have split. Without faults, its clients must have seen no error.
+    /// A scenario whose only faults are at waypoints must have split. Without faults, its clients must have seen no error.
     pub fn has_split_unnoticed(&self, plan: &Plan, history: &History) -> Vec<Violation> {
-        let is_at_a_step = |when: &When| matches!(when, When::On { waypoint, .. } if waypoint.starts_with("split-"));
+        let is_at_a_step = |when: &When| matches!(when, When::On { .. });
         let is_plain = self.scenario.changes.is_empty() && self.scenario.chores == Default::default();
         if !plan.knobs.small_limits.contains(SPLIT_LIMIT) || !is_plain || !self.scenario.nemeses.iter().all(|one| is_at_a_step(&one.when)) {
             return Vec::new();
