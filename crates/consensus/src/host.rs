@@ -1,5 +1,6 @@
 //! The replicas of one node: for each drive a shared log and the replicas that live on it.
 
+mod old_copies;
 mod restoring;
 mod splitting;
 
@@ -99,7 +100,7 @@ impl Host {
         fences: BTreeMap<GroupId, u64>,
         machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync + 'static,
     ) -> (Host, Vec<(DriveId, Error)>) {
-        let node = rpc.node();
+        let (node, peers) = (rpc.node(), rpc.known_peers());
         let founding: BTreeMap<GroupId, GroupSpec> = groups.into_iter().map(|spec| (spec.group, spec)).collect();
         let founded_here = founding.values().flat_map(|spec| &spec.voters).filter(|voter| voter.node == node).count();
         // A node that joined has no founding replica. On three nodes it gets up to two of each group's five.
@@ -132,9 +133,14 @@ impl Host {
                 }
             }
         }
+        for (_, found, _) in &mut opened {
+            found.stop_those(&twice, "it is on two drives of this node, and might vote twice: it has to be replaced");
+        }
+        let sound = opened.iter().flat_map(|(_, found, _)| found.last_members()).collect();
+        let outdated = old_copies::find(&host.client(), node, &peers, sound).await;
         methods::register(&host.shared);
         for (drive, mut found, inbox) in opened {
-            found.stop_those(&twice);
+            found.stop_those(&outdated, "it is an old copy, and would serve old metadata: it has to be replaced");
             host.start_driver(drive, found, inbox);
         }
         (host, failed)

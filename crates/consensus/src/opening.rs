@@ -7,9 +7,9 @@ use crate::children::ChildGroup;
 use crate::driver::{Driver, Remedy, StoppedReplica};
 use crate::error::Error;
 use crate::input::Input;
-use crate::log::{FOLDER, Hard, Key, Log, Record, ReplayedReplica, Start};
+use crate::log::{FOLDER, Hard, Key, Log, Record, ReplayedReplica, Start, kind_of};
 use crate::manifest::{self, Manifest, state_name};
-use crate::members::Members;
+use crate::members::{Change, Members};
 use crate::place::{Bootstrap, GroupSpec};
 use crate::refetch::DamagedLog;
 use crate::replica::{Replica, ReplicaParts};
@@ -331,13 +331,23 @@ impl OpenedDrive {
         here.chain(self.gone.iter().copied()).collect()
     }
 
-    /// Replicas that are on another drive of this node as well: they would vote twice, and none is to be preferred.
-    pub fn stop_those(&mut self, twice: &BTreeSet<Key>) {
-        let reason = "it is on two drives of this node, and might vote twice: it has to be replaced";
-        for (_, _, left) in self.stopped.iter_mut().filter(|(key, ..)| twice.contains(key)) {
+    /// The replicas that would run, each with its configuration after all entries of its log.
+    pub fn last_members(&self) -> impl Iterator<Item = (Key, Members)> {
+        self.replicas.iter().map(|replica| {
+            let Meta { mut members, applied, .. } = replica.state.meta();
+            let changes = replica.log.entries.values().filter(|entry| entry.index > applied && kind_of(entry) != 0);
+            // A refused change has no effect when it is applied either.
+            changes.filter_map(|entry| Change::decode(&entry.data)).for_each(|change| _ = members.take(change));
+            (replica.key, members)
+        })
+    }
+
+    /// Leave out those of `keys` that are here, as replicas that have to be replaced.
+    pub fn stop_those(&mut self, keys: &BTreeSet<Key>, reason: &str) {
+        for (_, _, left) in self.stopped.iter_mut().filter(|(key, ..)| keys.contains(key)) {
             (left.to_be_replaced, left.reason) = (true, format!("{reason} ({})", left.reason));
         }
-        let (stop, run) = std::mem::take(&mut self.replicas).into_iter().partition(|found| twice.contains(&found.key));
+        let (stop, run) = std::mem::take(&mut self.replicas).into_iter().partition(|found| keys.contains(&found.key));
         self.replicas = run;
         let stop: Vec<SoundReplica> = stop;
         for SoundReplica { key, state, file, log } in stop {

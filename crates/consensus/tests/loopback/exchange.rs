@@ -252,3 +252,32 @@ fn a_replica_that_is_found_on_two_drives_does_not_run_on_either() {
         assert!(host.leads(GROUP).is_none());
     });
 }
+
+#[test]
+fn an_old_copy_of_a_former_only_voter_does_not_elect_itself() {
+    runtime::process::block_on(async {
+        let mut cluster = Cluster::start(1, 1, quick()).await;
+        cluster.client().propose(GROUP, session(1, 1), append(1, 1, 0), within(10)).await.unwrap();
+        cluster.kill(1).await;
+        let old = tempfile::tempdir().unwrap();
+        let copied = std::process::Command::new("cp").arg("-a").arg(cluster.folders[0].path().join(".")).arg(old.path()).status();
+        assert!(copied.unwrap().success());
+        add_node(&mut cluster).await;
+        add_node(&mut cluster).await;
+        // Peers that know of nothing later do not stop it.
+        cluster.open(1, Bootstrap::Again).await;
+        for node in [2, 3] {
+            cluster.client().enlarge(GROUP, place(node), within(20)).await.unwrap();
+        }
+        cluster.client().propose(GROUP, session(2, 2), append(1, 2, 0), within(10)).await.unwrap();
+        cluster.agree().await;
+        cluster.kill(1).await;
+
+        cluster.folders[0] = old;
+        cluster.open(1, Bootstrap::Again).await;
+        let status = cluster.nodes[&1].host.status();
+        let [one] = &status[..] else { panic!("{status:?}") };
+        assert!(one.to_be_replaced && one.trouble.as_ref().is_some_and(|trouble| trouble.contains("old copy")), "{one:?}");
+        assert_eq!(list(&cluster.nodes[&1].host.client()).await, [1, 2]);
+    });
+}
