@@ -1,6 +1,7 @@
 //! A simulated cluster: machines with drives that run the production node.
 
 mod addresses;
+mod balancer;
 mod membership;
 
 pub use addresses::{Outsider, Site};
@@ -81,6 +82,8 @@ struct MachineState {
     shown: BTreeMap<usize, SimDrive>,
     /// Drives that some life refused, by ordinal, and the last reason.
     refused: BTreeMap<usize, String>,
+    /// Its last life ended at its start, because it could use no drive.
+    found_no_drive: bool,
     /// Its next lives run the next program.
     upgraded: bool,
     /// Its next lives run the release of this earlier level.
@@ -221,6 +224,11 @@ impl Cluster {
     /// Whether all drives of some node have failed for good. That node cannot start again.
     pub fn has_node_without_drives(&self) -> bool {
         self.machines.iter().any(|machine| machine.drives().iter().all(SimDrive::has_failed))
+    }
+
+    /// Whether the node on a machine is down because its last start found no usable drive.
+    pub fn has_ended_without_drives(&self, index: usize) -> bool {
+        self.machines[index].is_dead() && lock(&self.seats[index]).found_no_drive
     }
 
     /// How often a node began to start on a machine.
@@ -385,6 +393,7 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
         lock(&seat).refused.extend(refused.filter_map(|refused| Some((ordinal(refused)?, refused.reason.clone()))));
     };
     lock(&seat).starts += 1;
+    lock(&seat).found_no_drive = false;
     let section = node::config::AdminSection { listen: node::config::MetricsAddress::Nowhere, plain: false, public_url: None };
     let admin = node::admin::Settings::new(&section, &settings.gateway, None, None).filter(|_| lock(&seat).has_admin_service);
     match Node::start_with(settings, slots, local).await {
@@ -415,6 +424,7 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
                 .iter()
                 .for_each(|refused| tracing::error!(drive = refused.label, reason = refused.reason, "a node ends, as it has no drive"));
             note(&refused);
+            lock(&seat).found_no_drive = true;
         }
         Err(node::node::Error::Founding(why)) if why == node::founding::removed(id) => {}
         Err(error) => panic!("node {id} does not start: {error}"),

@@ -138,6 +138,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         let (judge, clients) = (judge.clone(), clients.clone());
         clients_machine.spawn(async move { judge.serves_again(&clients, healed).await }).await;
     }
+    cluster.divert_from_ended_nodes(&clients_machine).await;
     if let Some(confirmation) = confirmation {
         report.violations.extend(clients_machine.spawn(confirmation.confirm(judge.clone())).await);
     }

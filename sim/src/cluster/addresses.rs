@@ -87,6 +87,7 @@ pub enum Outsider {
     PlainStore,
     Archivist,
     Rescuer,
+    Balancer,
 }
 
 impl Outsider {

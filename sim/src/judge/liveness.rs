@@ -14,17 +14,20 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Longest wait for one reply.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Whether every gateway whose machine runs serves before `deadline`.
+/// Whether every gateway whose machine runs serves before `deadline`. A node that is still starting may yet end for lack of drives.
 pub async fn judge(cluster: &Cluster, clients: &[Client], deadline: Instant) -> Vec<Violation> {
     let running = |index: &usize| !cluster.machines[*index].is_dead();
-    let tries = (0..clients.len()).filter(running).map(|index| serves(index, clients[index].with_timeout(PATIENCE), deadline));
+    let tries = (0..clients.len()).filter(running).map(|index| serves(cluster, index, clients[index].with_timeout(PATIENCE), deadline));
     let outcomes = futures::future::join_all(tries).await;
     outcomes.into_iter().flatten().collect()
 }
 
-async fn serves(index: usize, client: Client, deadline: Instant) -> Option<Violation> {
+async fn serves(cluster: &Cluster, index: usize, client: Client, deadline: Instant) -> Option<Violation> {
     loop {
         let Err(reason) = put_and_get(index, &client).await else { return None };
+        if cluster.has_ended_without_drives(index) {
+            return None;
+        }
         if time::now() >= deadline {
             let text = format!("the gateway of node {} does not serve in time after the last fault: {reason}", index + 1);
             return Some(Violation::new("serves-after-faults", text));
