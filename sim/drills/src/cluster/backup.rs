@@ -4,6 +4,9 @@
 //! - The backup survives a power cut of its drive. All that it has reads back, and intact partitions lose nothing.
 //! - No version id repeats. The simulator itself watches the ids of writers and blobs.
 //! - No backup is taken before the restore is confirmed. After that and the release, all space returns.
+//! - Even seeds add one of the [`endings`].
+
+mod endings;
 
 use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine, served, until};
 use crate::{Verdict, demand, done, same};
@@ -56,14 +59,14 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
         let losses = [(); 2].map(|()| *[None, None, Some(ROOT), Some(GroupId(1))].choose(&mut random).expect("there are some"));
         let store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
         let mut trial = BackupTrial { store, latest: BTreeMap::new(), saved: BTreeMap::new(), versions: BTreeMap::new() };
-        let verdict = trial.go_through(losses).await;
+        let verdict = trial.go_through(losses, seed).await;
         trial.store.end(losses, verdict)
     })
     .await
 }
 
 impl BackupTrial {
-    async fn go_through(&mut self, losses: [Option<GroupId>; 2]) -> Verdict {
+    async fn go_through(&mut self, losses: [Option<GroupId>; 2], seed: u64) -> Verdict {
         let client = self.store.client();
         create_buckets(client.clone(), vec![BUCKET.to_owned(), VERSIONED.to_owned()], soon()).await?;
         self.store.await_level().await?;
@@ -93,7 +96,13 @@ impl BackupTrial {
             }
         }
         self.write_all(false).await?;
-        self.space_returns().await
+        self.space_returns().await?;
+        self.versions.values_mut().for_each(|content| *content = None);
+        match seed % 4 {
+            0 => self.restore_a_scheduled_backup(seed).await,
+            2 => self.miss_a_restore().await,
+            _ => Ok(()),
+        }
     }
 
     /// Two backups, of which the second replaces the first. Each movement of data begins before it, or after it.
