@@ -362,7 +362,9 @@ impl Judge {
             let found = self.upkeep(machine, plan).await;
             return self.state.lock().expect("nothing panics under this lock").found.extend(found);
         }
-        if queues::is_expected(&self.scenario, plan) {
+        // The collector waits an hour for the reads of a silent node.
+        let has_silent_node = self.cluster.members().any(|index| self.cluster.has_ended_without_drives(index));
+        if queues::is_expected(&self.scenario, plan) && !has_silent_node {
             let mut found = queues::judge(&self.cluster, self.partitions(), machine, runtime::time::now() + SPACE_WITHIN).await;
             if found.is_empty() && !self.has_divided_old_garbage() {
                 found = orphans::risen(&self.without_record());
