@@ -83,6 +83,8 @@ struct World {
     start: Instant,
     /// No planned fault lasts beyond this.
     faults_end: Instant,
+    /// The plan has other faults than old copies.
+    may_silence_peers: bool,
     /// Its permit is held during a change of the map.
     changing: Semaphore,
     standing: Mutex<ActiveFaults>,
@@ -108,6 +110,7 @@ pub(crate) async fn carry_out_with(stage: RunStage<'_>, plan: &Plan, shelf: Arc<
         shape: plan.shape,
         start,
         faults_end: start + plan.faults.iter().map(PlannedFault::until).max().unwrap_or_default(),
+        may_silence_peers: plan.faults.iter().any(|planned| planned.fault != Fault::OldDriveCopy),
         changing: Semaphore::new(1),
         standing: Mutex::new(ActiveFaults::new(plan)),
         over: Notify::new(),
@@ -151,6 +154,10 @@ async fn carry_out_one(world: &Arc<World>, planned: &PlannedFault) -> Option<Fau
     let mut copies = Vec::new();
     if let Some(us) = planned.copied_us {
         time::sleep_until(world.start + Duration::from_micros(us)).await;
+        // The copy of a group's only voter comes back as a majority of its own, unless a peer answers at its start.
+        if !planned.beyond && world.may_silence_peers && world.judge.voters_min() < 3 {
+            return idle("no copy is taken while a group has too few voters".to_string());
+        }
         copies = drive::copies(world, planned, &mut random);
     }
     let mut first = None;
