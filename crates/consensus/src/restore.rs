@@ -256,7 +256,7 @@ mod tests {
         };
         let source = stage(1, 1);
         source.state.apply(&Echo, &[entry(1, 7, b"applied")]).unwrap();
-        let log = DamagedLog { entries: [(2, entry(2, 8, b"logged"))].into(), ..DamagedLog::default() };
+        let log = DamagedLog { entries: [(1, entry(1, 7, b"applied")), (2, entry(2, 8, b"logged"))].into(), ..DamagedLog::default() };
         let remains = ReplicaRemains { state: Some(source.state.clone()), log, is_intact: true };
         let read = remains.clone().read_row((source.drive, disk.as_ref()), source.key, b"last");
         assert_eq!(read, Ok((Some("applied".into()), vec!["logged".into()])));
