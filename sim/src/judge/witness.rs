@@ -17,7 +17,7 @@ use bytes::Bytes;
 use consensus::inspect::{LoggedEntry, Session, decode_change, decode_command};
 use consensus::rows::MemoryRows;
 use consensus::{Change, GroupSpec, Members, StateMachine};
-use metadata::commands::{Command, VERSION_6};
+use metadata::commands::Command;
 use metadata::rows::{PartRow, decode};
 use metadata::split::{SplitPhase, SplitState};
 use metadata::{AppliedWrite, CompletedUpload, Rebind, keys};
@@ -30,6 +30,8 @@ use std::sync::Arc;
 const WINDOW: u64 = 1024;
 /// Commands that are kept for sending them again: the latest, so that many of their writers have gone on since, and some not.
 const ACCEPTED_MAX: usize = 128;
+/// The command version from which a recovered partition awaits its range.
+const RANGES_FROM: u32 = 6;
 /// User metadata in which the workloads name what they wrote: `id:bytes`.
 const VALUE: &str = "value";
 
@@ -265,7 +267,7 @@ impl Witness {
     pub fn refounded(&mut self, index: u64, recovery_number: u64) {
         self.machine.after_recovery(&mut self.rows.rows_mut());
         self.machine.note_recovery(&mut self.rows.rows_mut(), recovery_number);
-        if self.group != protocol::ROOT && self.command_version() >= VERSION_6 {
+        if self.group != protocol::ROOT && self.command_version() >= RANGES_FROM {
             metadata::split::await_range(&mut self.rows.rows_mut()).expect("rows in memory decode");
         }
         self.follow_split();
