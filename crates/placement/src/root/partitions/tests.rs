@@ -66,7 +66,8 @@ impl Model {
     fn recover_and_gather(&mut self, recovery_number: u64) {
         self.recover_root(recovery_number);
         self.apply(Command::EndGathering { recovery_number }).result.unwrap();
-        for row in groups::all(&self.0.rows_mut()) {
+        let all = groups::all(&self.0.rows_mut());
+        for row in all {
             let members = Members::founding(&consensus::GroupSpec { group: row.group, voters: row.voters });
             self.apply(Command::NoteMembers { members }).result.unwrap();
         }
