@@ -3,27 +3,25 @@
 use super::Operator;
 use consensus::client::GroupView;
 use consensus::{Members, ReplicaPlace};
+use node_server::health::partition_list::unlisted_children;
 use node_server::health::report::{self, ReportAnswer};
-use placement::partitions::{ChildRow, ChildState};
-use placement::{Error, Group, PartitionTable, Replacement};
+use placement::partitions::ChildRow;
+use placement::{Error, Group, Replacement};
 use protocol::{ClusterMap, DriveId, GroupId, NodeId, ROOT, ReplicaId};
 use runtime::time::{Instant, now, sleep};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The pause between two queries for the progress of a replacement, and the longest wait for one.
 const POLL_EVERY: Duration = Duration::from_secs(1);
 const POLL_WAIT: Duration = Duration::from_secs(10);
-/// The longest wait for the child of an open split, which may not exist yet.
-const FORKING_WAIT: Duration = Duration::from_secs(1);
 
 /// A group as the root group and the group itself have it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupStatus {
     pub row: Group,
-    /// `None` if none of its nodes answers, or it is the child of a split and does not run yet.
+    /// `None` if none of its nodes answers.
     pub view: Option<GroupView>,
 }
 
@@ -36,7 +34,8 @@ pub struct ClusterStatus {
     pub groups: Vec<GroupStatus>,
     pub lost: BTreeSet<DriveId>,
     hosts: ReplicaHosts,
-    table: Arc<PartitionTable>,
+    /// The children of splits that are not among `groups` yet.
+    children: Vec<ChildRow>,
 }
 
 /// What the nodes report of their drives and replicas.
@@ -52,17 +51,11 @@ impl Operator {
     #[runtime::boxed]
     pub async fn status(&self, deadline: Instant) -> Result<ClusterStatus, Error> {
         let (rows, table) = self.learn_groups(deadline).await?;
+        let children = unlisted_children(&rows, &table).into_iter().cloned().collect();
         let lost = self.placement.lost_drives(deadline).await?.into_iter().collect();
-        let views = rows.iter().map(|row| {
-            let until = match table.row(row.group).map(|child| child.state) {
-                None | Some(ChildState::Active) => Some(deadline),
-                Some(ChildState::Forking) => Some(deadline.min(now() + FORKING_WAIT)),
-                Some(_) => None,
-            };
-            async move { self.groups.members(row.group, until?).await.ok() }
-        });
+        let views = rows.iter().map(|row| self.groups.members(row.group, deadline));
         let views = futures::future::join_all(views).await;
-        let groups = rows.into_iter().zip(views).map(|(row, view)| GroupStatus { row, view }).collect();
+        let groups = rows.into_iter().zip(views).map(|(row, view)| GroupStatus { row, view: view.ok() }).collect();
         let map = self.placement.live_map(deadline).await.map_or_else(|_| self.map.clone(), |live| live.in_service());
         let nodes: Vec<_> = map.nodes.iter().map(|node| node.id).collect();
         let mut hosts = ReplicaHosts::default();
@@ -72,7 +65,7 @@ impl Operator {
             hosts.has_log.extend(open.map(|drive| (DriveId(drive.drive), !drive.without_replicas)));
             hosts.stopped.extend(report.stopped_replicas.into_iter().map(|stopped| (stopped.id(), stopped.reason)));
         }
-        Ok(ClusterStatus { addresses: self.view.addresses(&map), map, groups, lost, hosts, table })
+        Ok(ClusterStatus { addresses: self.view.addresses(&map), map, groups, lost, hosts, children })
     }
 
     /// Declares a drive permanently lost, so that its replicas are replaced. Returns once that is durable.
@@ -132,20 +125,14 @@ impl Operator {
 impl ClusterStatus {
     /// Replicas on `drive` that are not replaced yet.
     pub fn left_on(&self, drive: DriveId) -> usize {
-        self.groups.iter().filter(|status| status.row.voters.iter().any(|voter| voter.drive == drive)).count()
-    }
-
-    /// The row of `group`, if the split that makes it has not succeeded.
-    fn unborn(&self, group: GroupId) -> Option<&ChildRow> {
-        self.table.row(group).filter(|row| row.state != ChildState::Active)
+        let all = self.groups.iter().map(|status| &status.row.voters).chain(self.children.iter().map(|row| &row.learners));
+        all.filter(|voters| voters.iter().any(|voter| voter.drive == drive)).count()
     }
 
     /// Why the group cannot get a voter on another drive now.
     fn obstacle(&self, GroupStatus { row, view }: &GroupStatus) -> Option<&'static str> {
         let is_free = |drive: &DriveId| !self.lost.contains(drive) && row.drives().all(|own| own != *drive);
-        if self.unborn(row.group).is_some() {
-            Some("a split must end first: see `keepstone partition list`")
-        } else if view.as_ref().is_none_or(|view| view.leader.is_none()) {
+        if view.as_ref().is_none_or(|view| view.leader.is_none()) {
             Some("a group has no leader: bring most of its voters back, or see `keepstone metadata-group recover --help`")
         } else if row.replacing.is_none() && !self.hosts.has_log.iter().any(|(drive, has_log)| *has_log && is_free(drive)) {
             Some("no drive is free for another replica: bring one back, or put in a new disk and run `keepstone drive replace FOLDER`")
@@ -172,11 +159,10 @@ impl fmt::Display for ClusterStatus {
         for group @ GroupStatus { row, view } in &self.groups {
             let name = if row.group == ROOT { "root group".to_owned() } else { format!("partition {}", row.group) };
             let leader = view.as_ref().and_then(|view| view.leader);
-            match (self.unborn(row.group), view, leader) {
-                (Some(child), ..) => writeln!(f, "{name}: is being split off partition {} ({})", child.parent, child.state)?,
-                (None, None, _) => writeln!(f, "{name}: NONE OF ITS NODES ANSWERS")?,
-                (None, Some(_), None) => writeln!(f, "{name}: NO LEADER IS KNOWN")?,
-                (None, Some(_), Some(leader)) => writeln!(f, "{name}: replica {leader} leads")?,
+            match (view, leader) {
+                (None, _) => writeln!(f, "{name}: NONE OF ITS NODES ANSWERS")?,
+                (Some(_), None) => writeln!(f, "{name}: NO LEADER IS KNOWN")?,
+                (Some(_), Some(leader)) => writeln!(f, "{name}: replica {leader} leads")?,
             }
             for voter in &row.voters {
                 write!(f, "  replica {} on {}", voter.replica, self.place(voter))?;
@@ -218,6 +204,10 @@ impl fmt::Display for ClusterStatus {
                     self.place(former)
                 )?;
             }
+        }
+        for row in &self.children {
+            writeln!(f, "partition {}: is being split off partition {} ({})", row.child, row.parent, row.state)?;
+            row.learners.iter().try_for_each(|place| writeln!(f, "  replica {} on {}", place.replica, self.place(place)))?;
         }
         for drive in &self.lost {
             let name = self.drive(*drive, true);
@@ -277,8 +267,8 @@ mod tests {
         let view = Some(GroupView { members, leader: Some(ReplicaId(1)) });
         let lost = BTreeSet::from([DriveId(2)]);
         let addresses = (1..=4).map(|id| (NodeId(id), format!("n{id}:7100"))).collect();
-        let (hosts, table) = Default::default();
-        let mut status = ClusterStatus { map, addresses, groups: vec![GroupStatus { row, view }], lost, hosts, table };
+        let (hosts, children) = Default::default();
+        let mut status = ClusterStatus { map, addresses, groups: vec![GroupStatus { row, view }], lost, hosts, children };
         assert_eq!(
             status.to_string(),
             "partition 3: replica 1 leads
@@ -291,10 +281,8 @@ drive 2 (/data/2 on node 2 at n2:7100, zone z2) was lost; replicas left to repla
         assert_eq!(status.left_on(DriveId(1)), 1);
         assert_eq!(status.left_on(DriveId(4)), 0);
 
-        // A child that is still being copied has no leader, and that is no reason for a recovery.
-        let child = ChildRow::new(GroupId(3), GroupId(1), GroupId(1), Border::new(BucketId(1), "m"), Vec::new(), 0);
-        (status.table, status.groups[0].view) = (Arc::new([child].into_iter().collect()), None);
-        assert!(status.to_string().starts_with("partition 3: is being split off partition 1"), "{status}");
-        assert!(status.obstacle(&status.groups[0]).is_some_and(|why| why.contains("partition list")));
+        status.children.push(ChildRow::new(GroupId(5), GroupId(3), GroupId(3), Border::new(BucketId(1), "m"), vec![place(4)], 0));
+        assert!(status.to_string().contains("partition 5: is being split off partition 3 (copying)\n  replica 4 on node 4"), "{status}");
+        assert_eq!(status.left_on(DriveId(4)), 1);
     }
 }

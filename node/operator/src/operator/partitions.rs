@@ -137,7 +137,7 @@ impl Operator {
 
     /// All groups, and the partition table. From then on this client asks children at once, and not only when their predecessors name them.
     pub(super) async fn learn_groups(&self, deadline: Instant) -> Result<(Vec<Group>, Arc<PartitionTable>), placement::Error> {
-        let (groups, table) = self.view.learn_groups(deadline).await?;
+        let (groups, table) = self.view.learn_groups(true, deadline).await?;
         let route = |row: &ChildRow| {
             let low = Position::new(row.low.bucket, row.low.key.as_str());
             (ActiveChild::new(row.lineage, row.child, low), Child::new(row.child, row.voters()))

@@ -7,6 +7,7 @@
 use super::reshaping::{Hardware, refused};
 use super::{Error, Operator};
 use node_server::health::overview::size;
+use node_server::health::partition_list::{unlisted_children, unlisted_owners};
 use node_server::plural::count;
 use placement::movement::DriveLoad;
 use placement::{LiveMap, MapDrive, MapEdit, Membership};
@@ -138,10 +139,14 @@ impl Operator {
         gone.extend(drives.iter().chain(health.closed_drives.iter().map(|(drive, _)| drive)));
         gone.extend(health.suspected_nodes.iter().flat_map(|node| map.drives_of(*node)).map(|drive| drive.id));
         let instead = format!("Bring back what is away, and run `{}`", hardware.command("drain"));
-        for group in self.placement.groups(deadline).await?.iter().filter(|group| group.drives().any(|drive| drives.contains(&drive))) {
-            let (all, left) = (group.voters.len(), group.voters.iter().filter(|voter| !gone.contains(&voter.drive)).count());
+        let (groups, table) = self.learn_groups(deadline).await?;
+        let listed = groups.iter().filter(|group| group.drives().any(|drive| drives.contains(&drive))).map(|row| (row.group, &row.voters));
+        let young =
+            unlisted_owners(&groups, &table).into_iter().filter(|row| row.learners.iter().any(|place| drives.contains(&place.drive)));
+        for (group, voters) in listed.chain(young.map(|row| (row.child, &row.learners))) {
+            let (all, left) = (voters.len(), voters.iter().filter(|voter| !gone.contains(&voter.drive)).count());
             if left <= all / 2 {
-                let why = format!("metadata group {} would keep {left} of its {all} voters", group.group);
+                let why = format!("metadata group {group} would keep {left} of its {all} voters");
                 return Err(refused(format!("{why}. {instead}. If they are gone for good, see `keepstone metadata-group recover --help`")));
             }
         }
@@ -167,8 +172,9 @@ impl Operator {
         }
         let (mut left, lost) = (Remainder::default(), map.lost());
         self.visit_volumes(&ids, |volume| left.slots += u64::from(!(accept_loss && needs(volume, &lost))), deadline).await?;
-        let groups = self.placement.groups(deadline).await?;
-        left.voters = groups.iter().flat_map(|group| group.drives()).filter(|drive| ids.contains(drive)).count() as u64;
+        let (groups, table) = self.learn_groups(deadline).await?;
+        let future = unlisted_children(&groups, &table).into_iter().flat_map(|row| &row.learners).map(|place| place.drive);
+        left.voters = groups.iter().flat_map(|group| group.drives()).chain(future).filter(|drive| ids.contains(drive)).count() as u64;
         let loads = self.counted_movement(deadline).await?.drives;
         for drive in drives().filter(|drive| drive.state != Membership::Removed) {
             let load = loads.iter().find(|load| load.drive == drive.id);

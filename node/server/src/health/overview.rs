@@ -29,6 +29,7 @@ pub use text::{lasting, size};
 
 use crate::backup::{BackupList, BackupSummary};
 use crate::health::missed_restores::MissedRestore;
+use crate::health::partition_list::unlisted_owners;
 use crate::health::report::{self, LostObject, Report, ReportAnswer, StoppedReplica};
 use crate::health::survival::Survival;
 use crate::health::tolerance::Layout;
@@ -259,8 +260,7 @@ impl ClusterView {
             is_silent(node.id) && !node.drives.is_empty() && node.drives.iter().all(|drive| lost.contains(&drive.id))
         };
         map.nodes.retain(|node| !is_given_up(node));
-        // The child of an open split counts like any group: it may serve by the time that a verdict is acted on.
-        let (groups, table) = self.learn_groups(deadline).await?;
+        let (groups, table) = self.learn_groups(stopping != Some(&[]), deadline).await?;
         // A drive that was declared lost is not expected back.
         health.closed_drives.retain(|(drive, _)| !lost.contains(drive));
         let away = health.closed_drives.iter().map(|(drive, _)| *drive);
@@ -298,6 +298,7 @@ impl ClusterView {
             splits: self.survey_partitions(&groups, &table, nodes, deadline).await?,
         };
         groups.iter().for_each(|group| root.add_group(group.group, &group.voters, &present));
+        unlisted_owners(&groups, &table).iter().for_each(|row| root.add_group(row.child, &row.learners, &present));
         let unreliable =
             stopping.map(|stopping| stopping::unreliable_drives(&map, nodes, addenda, &[stopping, &root.health.suspected_nodes].concat()));
         root.uncounted = !self.count_volumes(&present, unreliable, &mut root, deadline).await?;

@@ -56,6 +56,18 @@ pub struct SplitProgress {
     pub text: String,
 }
 
+/// The children that have replicas, or are getting them, although `groups` does not list them: those of open splits, and those that
+/// became active since. `table` must not be older than `groups`.
+pub fn unlisted_children<'a>(groups: &[Group], table: &'a PartitionTable) -> Vec<&'a ChildRow> {
+    let is_listed = |child: GroupId| groups.binary_search_by_key(&child, |row| row.group).is_ok();
+    table.rows().filter(|row| row.state != ChildState::Abandoned && !is_listed(row.child)).collect()
+}
+
+/// Those of the [`unlisted_children`] that may own keys already. The root group learns of a handover only afterwards.
+pub fn unlisted_owners<'a>(groups: &[Group], table: &'a PartitionTable) -> Vec<&'a ChildRow> {
+    unlisted_children(groups, table).into_iter().filter(|row| row.state != ChildState::Copying).collect()
+}
+
 impl PartitionRow {
     /// By id, without what only the root leader knows. `table` must not be older than `groups`. `now_ms` is cluster time,
     /// or 0 if that is not known.
@@ -133,6 +145,19 @@ impl SplitProgress {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use placement::partitions::Border;
+
+    #[test]
+    fn a_child_needs_its_drives_from_the_start_and_may_own_keys_once_it_is_forking() {
+        let states = [ChildState::Copying, ChildState::Forking, ChildState::Active, ChildState::Abandoned];
+        let rows = states.into_iter().zip(1..).map(|(state, id)| {
+            let mut row = ChildRow::new(GroupId(4 + id), GroupId(id), GroupId(id), Border::new(protocol::BucketId(1), "m"), Vec::new(), 0);
+            row.state = state;
+            row
+        });
+        let (table, ids) = (rows.collect(), |rows: Vec<&ChildRow>| Vec::from_iter(rows.iter().map(|row| row.child.0)));
+        assert_eq!((ids(unlisted_children(&[], &table)), ids(unlisted_owners(&[], &table))), (vec![5, 6, 7], vec![6, 7]));
+    }
 
     #[test]
     fn a_wait_is_stuck_only_if_it_is_long_harms_the_partition_and_can_end() {

@@ -212,7 +212,8 @@ impl World {
     fn report(&mut self, at: &Position, choice: u8) {
         let links: LinkPage = self.twin.query(&Query::Replication(ReplicationQuery::Links { first: at.bucket, last: at.bucket }));
         let Some(link) = links.links.get(usize::from(choice % 2)).map(|link| link.link()) else { return };
-        let result = if choice.is_multiple_of(3) { TaskResult::Failed { at_ms: 1, reason: "no".into() } } else { TaskResult::Completed(None) };
+        let result =
+            if choice.is_multiple_of(3) { TaskResult::Failed { at_ms: 1, reason: "no".into() } } else { TaskResult::Completed(None) };
         let index = self.lineage.owner(at);
         let [own, twins] = [&mut self.lineage.0[index], &mut self.twin].map(|machine| {
             let next: Option<Assignment> =

@@ -45,14 +45,17 @@ pub(super) struct PartitionAnswer<'a> {
 }
 
 impl ClusterView {
-    /// All groups with the children of open splits, and the partition table. From then on the client finds each group, also one that was
-    /// split off or has left its first nodes. The table is empty if no group is a child.
+    /// All groups, and a partition table that is no older. From then on the client finds each group, also one that was split off or has
+    /// left its first nodes. Unless it `is_exact`, the table may lack a first split that began in the last seconds.
     #[doc(hidden)]
     #[runtime::boxed]
-    pub async fn learn_groups(&self, deadline: Instant) -> Result<(Vec<Group>, Arc<PartitionTable>), Error> {
+    pub async fn learn_groups(&self, is_exact: bool, deadline: Instant) -> Result<(Vec<Group>, Arc<PartitionTable>), Error> {
         let groups = self.placement.groups(deadline).await?;
         let has_children = groups.iter().any(|row| row.group != ROOT && !self.partitions.contains(&row.group));
-        let table = if has_children { self.placement.partition_table_now(deadline).await? } else { Arc::default() };
+        let table = match is_exact || has_children {
+            true => self.placement.partition_table_now(deadline).await?,
+            false => self.placement.partition_table(deadline).await?,
+        };
         groups.iter().for_each(|row| self.groups.learn(row.group, &presumed(row)));
         Ok((groups, table))
     }
@@ -114,15 +117,22 @@ impl PartitionSurvey {
     pub fn troubles(&self, silent: &[GroupId]) -> Vec<String> {
         let trouble = |(row, split): (&PartitionRow, &SplitProgress)| {
             let (partition, text) = (row.partition, &split.text);
-            if let Some(child) = split.child.filter(|child| split.state == "forking" && (silent.contains(&partition) || silent.contains(child))) {
+            if let Some(child) =
+                split.child.filter(|child| split.state == "forking" && (silent.contains(&partition) || silent.contains(child)))
+            {
                 return Some(format!(
                     "the split of partition {partition} cannot end until it and partition {child} answer: bring back their nodes and drives. \
                      If those are gone for good, run `keepstone metadata-group restore`"
                 ));
             }
-            split.stuck.then(|| format!("the split of partition {partition} is stuck, so it keeps growing: see the log of the node that leads it. It is {text}"))
+            split.stuck.then(|| {
+                format!(
+                    "the split of partition {partition} is stuck, so it keeps growing: see the log of the node that leads it. It is {text}"
+                )
+            })
         };
-        let unknown = self.failure.iter().map(|why| format!("the state of splits could not be read in time: run the command again ({why})"));
+        let unknown =
+            self.failure.iter().map(|why| format!("the state of splits could not be read in time: run the command again ({why})"));
         unknown.chain(some(self.splits().filter_map(trouble).collect(), "such split")).collect()
     }
 
