@@ -134,6 +134,7 @@ impl PartitionLeader {
         let partition = self.partition;
         match step {
             SplitStep::AwaitParent => return Ok(NextRound::Later),
+            SplitStep::ReportActive => self.record(partition, SplitEvidence::ChildActive).await?,
             SplitStep::ActivateByTable => {
                 probe!("split-child-activated-by-the-table");
                 self.walks.activate_by_table(partition, soon()).await?;

@@ -39,8 +39,10 @@ pub(super) enum UrgentStep {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum SplitStep<'a> {
-    /// It is a child whose split is open or abandoned.
+    /// It is an inactive child whose split is open, or an abandoned one.
     AwaitParent,
+    /// It is a child that serves, and the table does not show that yet.
+    ReportActive,
     ActivateByTable,
     /// The first range after a recovery or restore. The root group must know it first.
     ClaimRange(Ownership),
@@ -79,8 +81,10 @@ pub(super) fn urgent_step(state: &SplitState, noted: &PartitionTable) -> Option<
 pub(super) fn next_step<'a>(facts: &PartitionFacts<'a>) -> SplitStep<'a> {
     let PartitionFacts { partition, state, members, table, .. } = *facts;
     let (own, listed) = (&state.ownership, listed_ownership(table, partition));
-    if table.row(partition).is_some_and(|row| row.state != ChildState::Active) {
-        return SplitStep::AwaitParent;
+    if let Some(row) = table.row(partition).filter(|row| row.state != ChildState::Active) {
+        // Its parent may fail before it tells the root group.
+        let was_activated = row.state.is_open() && state.phase == SplitPhase::Serving && own.range.low == Some(position(&row.low));
+        return if was_activated { SplitStep::ReportActive } else { SplitStep::AwaitParent };
     }
     if own.range.low != listed.range.low {
         return SplitStep::Disagree("its range does not begin where the partition table says");
@@ -136,7 +140,8 @@ fn step_of_split<'a>(facts: &PartitionFacts<'a>, row: &'a ChildRow) -> SplitStep
 impl SplitStep<'_> {
     /// Whether the partition that has this step to take owns no key that the table gives to another.
     pub fn confirms_range(&self, state: &SplitState) -> bool {
-        let is_about_range = matches!(self, Self::AwaitParent | Self::ActivateByTable | Self::Narrow(_) | Self::Disagree(_));
+        let is_about_range =
+            matches!(self, Self::AwaitParent | Self::ReportActive | Self::ActivateByTable | Self::Narrow(_) | Self::Disagree(_));
         !is_about_range && !state.awaits_range
     }
 }

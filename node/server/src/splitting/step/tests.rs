@@ -179,7 +179,10 @@ fn a_child_waits_for_the_table_and_an_empty_replica_never_passes_for_it() {
     let inactive = changed(serving.clone(), |state| state.phase = SplitPhase::Inactive { copy: stamp(), is_barred: true });
     let (members, active) = (members(&[]), table(Active));
     for table in [Copying, Forking, Abandoned].map(table) {
-        assert_eq!([&inactive, &serving].map(|state| step_with(CHILD, state, &members, &table)), [const { SplitStep::AwaitParent }; 2]);
+        assert_eq!(step_with(CHILD, &inactive, &members, &table), SplitStep::AwaitParent);
+        assert_eq!(step_with(CHILD, &whole(), &members, &table), SplitStep::AwaitParent);
+        let if_serving = if table.open_split(PARENT).is_some() { SplitStep::ReportActive } else { SplitStep::AwaitParent };
+        assert_eq!(step_with(CHILD, &serving, &members, &table), if_serving);
     }
     assert_eq!(step_with(CHILD, &inactive, &members, &active), SplitStep::ActivateByTable);
     assert_eq!(step_with(CHILD, &serving, &members, &active), SplitStep::Prune);
