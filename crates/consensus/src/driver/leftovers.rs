@@ -34,7 +34,9 @@ fn log_end(replica: &Replica) -> LogEnd {
 fn has_nothing_to_keep(stopped: &StoppedReplica) -> bool {
     let log = &stopped.log;
     let is_whole = stopped.voted && !stopped.damaged && log.lost.is_empty() && log.start == CHILD_START;
-    stopped.next_file == 1 || (is_whole && log.entries.values().all(|entry| kind_of(entry) != 0 || entry.data.is_empty()))
+    // A drive that cannot be listed also shows no state file.
+    let has_no_state = stopped.next_file == 1 && !stopped.voted && stopped.members().is_none();
+    has_no_state || (is_whole && log.entries.values().all(|entry| kind_of(entry) != 0 || entry.data.is_empty()))
 }
 
 impl Driver {
