@@ -52,7 +52,7 @@ fn a_survivor_is_judged_with_the_commands_in_its_log() {
 #[test]
 fn a_partition_that_is_restored_empty_is_no_source_for_its_descendants() {
     let (mut empty, owned) = (Machine::open_at(VERSION_6), Ownership::new(Range::new(None, Some(at("m"))), Some(child(2))));
-    empty.all_rows().iter().for_each(|(key, _)| _ = empty.rows.rows_mut().remove(key));
+    empty.all_rows().iter().for_each(|(key, _)| empty.rows.rows_mut().remove(key));
     amend(&mut empty, PartitionAmendment::Range(owned.clone()));
     assert_eq!(empty.state().complete, owned.range);
 }
