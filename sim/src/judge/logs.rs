@@ -282,6 +282,21 @@ impl Logs {
         members.is_settled() && left.any(has_all)
     }
 
+    /// Whether the voters on `drives` could forget their logs now: a majority of each group holds their last entries without them.
+    pub fn may_forget(&self, drives: &BTreeSet<DriveId>) -> bool {
+        self.groups().all(|group| {
+            let (members, log) = (self.members(group), |voter: &ReplicaPlace| self.log(group, voter.replica, voter.drive));
+            members.with_vote().filter(|voter| drives.contains(&voter.drive)).filter_map(log).all(|own| {
+                let has_last = |other: &&ReplicaLog| match own.entries.last_key_value() {
+                    Some((index, entry)) => other.holds(*index, entry.term),
+                    None => other.start >= own.start || other.entries.contains_key(&own.start),
+                };
+                let others = members.voters.iter().filter(|voter| !drives.contains(&voter.drive)).filter_map(log);
+                others.filter(has_last).count() > members.voters.len() / 2
+            })
+        })
+    }
+
     /// Groups that were recovered.
     pub fn founded_anew(&self) -> &BTreeMap<GroupId, RecoveredGroup> {
         self.refoundings.all()

@@ -6,7 +6,7 @@ use super::witness::Witness;
 use super::{Judge, State};
 use consensus::{Members, ReplicaStatus};
 use protocol::{DriveId, GroupId, ReplicaId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The ids of a group that begins again are further than this from all before.
 const IDS_APART: u64 = 1024;
@@ -50,6 +50,11 @@ impl Judge {
         let count = |members: &Members| members.voters.len().min(if members.is_joint() { members.outgoing.len() } else { usize::MAX });
         let state = self.advanced();
         state.logs.groups().map(|group| count(state.logs.members(group))).min().unwrap_or(0)
+    }
+
+    /// Whether no entry would depend on what the voters on `drives` have acknowledged, if they forgot it now.
+    pub fn may_forget(&self, drives: &BTreeSet<DriveId>) -> bool {
+        self.advanced().logs.may_forget(drives)
     }
 
     pub fn has_voter_on(&self, drive: DriveId) -> bool {

@@ -2,7 +2,7 @@
 //! does not get its replicas to run again by itself, its node is restarted, as its log advises.
 
 use super::aim::SHARDS;
-use super::{FaultStrike, World};
+use super::{FaultStrike, Stage, World};
 use crate::plan::{DriveAddress, PlannedFault};
 use jepsen_like::scenario::Fault;
 use rand::Rng;
@@ -18,6 +18,9 @@ const HANDS: Duration = Duration::from_millis(500);
 /// Time for replicas to run again by themselves, and how often is looked whether they do.
 const BY_ITSELF: Duration = Duration::from_secs(15);
 const LOOK: Duration = Duration::from_millis(250);
+/// The longest wait for a moment in which an old copy may come back, and the pause between two looks.
+const MOMENT_MAX: Duration = Duration::from_secs(2);
+const MOMENT_LOOK: Duration = Duration::from_millis(3);
 /// How long a dying drive is read-only, in milliseconds.
 const READ_ONLY_MS: std::ops::Range<u64> = 100..2_000;
 /// Parts of the paths of the files that an unwritable drive does not change.
@@ -59,6 +62,9 @@ pub async fn carry_out(blow: &FaultStrike<'_>, copies: Vec<(DriveAddress, SimDri
         Fault::LostWrite => each(|drive, folder, _| drive.lose_next_write(folder), random),
         Fault::OldDriveCopy => {
             blow.let_go();
+            if !blow.planned.beyond && !await_moment_to_forget(world, places).await {
+                return world.note(blow.planned, Stage::Idle, "some entry has no majority without the drive".to_owned());
+            }
             exchange(world, &copies.iter().map(|(place, _)| *place).collect::<Vec<_>>(), || {
                 copies.iter().for_each(|(place, copy)| world.drive(*place).bring_back(copy));
             })
@@ -91,6 +97,18 @@ async fn read_only_then_gone(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
         world.standing().drives.entry(*place).or_default().unwritable.remove(&number);
         world.set_conditions(*place);
     }
+}
+
+/// An old copy forgets what it has acknowledged. No quorum bears that while two majorities may have only that drive in common.
+async fn await_moment_to_forget(world: &World, places: &[DriveAddress]) -> bool {
+    let (drives, patience) = (places.iter().map(|place| world.id(*place)).collect::<BTreeSet<_>>(), time::now() + MOMENT_MAX);
+    while !world.judge.may_forget(&drives) {
+        if time::now() >= patience {
+            return false;
+        }
+        time::sleep(MOMENT_LOOK).await;
+    }
+    true
 }
 
 /// Change drives while their machines are down.
