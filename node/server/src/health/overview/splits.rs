@@ -158,7 +158,7 @@ impl PartitionSurvey {
         let stuck = self.splits().filter(|(_, split)| split.stuck).count();
         [
             ("cluster_partitions", "Partitions that own keys", one(self.rows.len() as f64)),
-            ("cluster_largest_partition_bytes", "0 while all are too small to split", one(self.largest_bytes().unwrap_or(0) as f64)),
+            ("cluster_largest_partition_bytes", "0 while none can split", one(self.largest_bytes().unwrap_or(0) as f64)),
             ("cluster_splits", "Splits that are wanted or have begun", ["waiting", "starting", "copying", "forking"].map(in_state).into()),
             ("cluster_splits_stuck", "Those of them that have lasted for an hour, and need an operator", one(stuck as f64)),
         ]
