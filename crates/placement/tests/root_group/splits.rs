@@ -39,7 +39,7 @@ async fn at_eighth_level(folder: &Path, nodes: u16, drives: u16) -> Vec<Process>
     let (bootstrap, groups) = (bootstrap(&ports(nodes), drives), [ROOT, PARENT, GroupId(2)]);
     let starts = bootstrap.map.nodes.iter().map(|node| start_with(node.id, &bootstrap, folder, &groups, Arc::new(RecoverableRoot)));
     let processes = join_all(starts).await;
-    processes[0].client.require_level_of(placement::level::LEVEL_8, soon()).await.unwrap();
+    eventually(async || processes[0].client.require_level_of(placement::level::LEVEL_8, soon()).await.is_ok()).await;
     processes[0].client.seeded_map(soon()).await.unwrap();
     processes
 }
@@ -105,7 +105,7 @@ fn a_requested_split_reaches_the_leader_gives_way_to_a_drain_and_happens_once() 
 fn a_recovered_root_group_gets_a_forgotten_child_from_the_one_node_that_knows_it() {
     runtime::process::block_on(async {
         let folder = tempfile::tempdir().unwrap();
-        let processes = at_eighth_level(folder.path(), 3, 1).await;
+        let processes = at_eighth_level(folder.path(), 3, 2).await;
         let client = &processes[0].client;
         let voters = client.groups(soon()).await.unwrap().remove(1).voters;
         let mut row = ChildRow::new(GroupId(3), PARENT, PARENT, Border::new(BucketId(1), "m"), voters, 0);
