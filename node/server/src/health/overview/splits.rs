@@ -9,7 +9,7 @@ use super::{ClusterView, Overview};
 use crate::health::partition_list::{PartitionRow, SplitProgress};
 use crate::health::report::ReportAnswer;
 use crate::plural::count;
-use crate::raft_groups::presumed;
+use crate::raft_groups::presume;
 use placement::partitions::{SPLITTING_IS_ON, SplitWait, measured_from_bytes};
 use placement::{Error, Group, PartitionTable};
 use protocol::{GroupId, NodeId, ROOT};
@@ -56,7 +56,7 @@ impl ClusterView {
             true => self.placement.partition_table_now(deadline).await?,
             false => self.placement.partition_table(deadline).await?,
         };
-        groups.iter().for_each(|row| self.groups.learn(row.group, &presumed(row)));
+        groups.iter().for_each(|row| presume(&self.groups, row));
         Ok((groups, table))
     }
 
