@@ -69,12 +69,12 @@ impl LearnerWatch {
     }
 }
 
-/// Whether most drives of a child's first voters answer that they have none. A handover needs them all, so there was none.
+/// Whether at least half of the drives of a child's first voters answer that they never had one. A handover needs them all, so there was
+/// none. One answer is not enough among more than two: that drive may be an old copy.
 pub(super) fn has_no_quorum(reports: &[LearnerReport]) -> bool {
-    let lacks_voter = |report: &&LearnerReport| {
-        matches!(report.condition, LearnerCondition::Running { .. } | LearnerCondition::Missing | LearnerCondition::Removed)
-    };
-    2 * reports.iter().filter(lacks_voter).count() > reports.len()
+    use LearnerCondition::{Missing, Removed, Running, Stopped};
+    let lacking = reports.iter().filter(|report| matches!(report.condition, Running { .. } | Stopped(_) | Missing | Removed)).count();
+    lacking > 0 && 2 * lacking >= reports.len()
 }
 
 #[cfg(test)]
@@ -117,5 +117,12 @@ mod tests {
         let proves = |conditions: [LearnerCondition; 3]| has_no_quorum(&conditions.map(|it| LearnerReport::new(place(2), it, None)));
         assert!(proves([Missing, running(0), Converted]));
         assert!(!proves([Missing, Unreachable(String::new()), Unreachable(String::new())]));
+    }
+
+    /// A failover stops the learner on the drive that is left.
+    #[test]
+    fn one_drive_of_two_proves_that_a_child_was_never_formed() {
+        let proves = |own| has_no_quorum(&[own, Unreachable(String::new())].map(|it| LearnerReport::new(place(2), it, None)));
+        assert_eq!([LearnerCondition::Stopped(String::new()), Converted].map(proves), [true, false]);
     }
 }
