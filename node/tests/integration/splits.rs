@@ -137,7 +137,7 @@ mod slow {
         (number, acknowledged)
     }
 
-    /// Splits the oldest partitions first. Every third split meets the death of a node, each time at another moment.
+    /// Splits the oldest partitions first. In every third split a node dies, during the copy or the handover.
     fn grow(zones: &Zones) {
         let mut queue = VecDeque::from_iter(1..=4_u64);
         for round in 0..PARTITIONS as u16 - 4 {
@@ -145,7 +145,8 @@ mod slow {
             let said = std::thread::scope(|scope| {
                 let split = scope.spawn(|| zones.keepstone(1, &["partition", "split", &parent.to_string(), "--wait", "5m", "--json"]));
                 if round % 3 == 0 {
-                    std::thread::sleep(Duration::from_millis(300 * u64::from(round / 3 + 1)));
+                    let awaited = if round % 2 == 0 { "copying" } else { "handing" };
+                    while !split.is_finished() && !zones.try_keepstone(1, &["partition", "list"]).stdout.contains(awaited) {}
                     let node = round / 3 % 3 + 1;
                     zones.kill(node);
                     zones.start(node);

@@ -136,8 +136,8 @@ mod slow {
         }
     }
 
-    /// Starts today's binary on what `release` stored, and splits every partition. `check` must pass before, after, and after a kill.
-    fn split_all(release: &Path, prepare: impl Fn(&Client), check: impl Fn(&Client)) {
+    /// Starts today's binary on what `release` stored, and splits these `partitions`. `check` must pass before, after, and after a kill.
+    fn split_stored(release: &Path, partitions: &[u64], prepare: impl Fn(&Client), check: impl Fn(&Client)) {
         let folder = crate::machines::roomy_folder();
         archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
         let data = folder.path().join("data");
@@ -148,8 +148,8 @@ mod slow {
         }
         prepare(&up.client());
         check(&up.client());
-        (1..=4).for_each(|partition| _ = commands.ok(&format!("partition split {partition} --wait 3m")));
-        assert_eq!(commands.ok("partition list").lines().count(), 8);
+        partitions.iter().for_each(|partition| _ = commands.ok(&format!("partition split {partition} --wait 3m")));
+        assert_eq!(commands.ok("partition list").lines().count(), 4 + partitions.len());
         check(&up.client());
         up.kill();
         let up = Up::start(&data);
@@ -162,7 +162,7 @@ mod slow {
         let want = ExpectedAnswers::read(&release.join("want-access.json"));
         // It has too few keys for that.
         let fill = |client: &Client| splits::fill(client, "tiers", 64);
-        split_all(&release, fill, |client| {
+        split_stored(&release, &[1, 2, 3, 4], fill, |client| {
             nothing_wrong(&release, &block_on(want.check(client)));
             splits::assert_read(client, "tiers", 0..64);
         });
@@ -172,7 +172,8 @@ mod slow {
     fn the_versions_and_uploads_of_an_early_release_are_divided_by_splits() {
         let release = releases("want.json").into_iter().find(|release| release.ends_with("c25eb23")).unwrap();
         let want = ExpectedContent::read(&release.join("want.json"));
-        split_all(&release, |_| (), |client| nothing_wrong(&release, &block_on(want.check(client))));
+        // One key has nearly all bytes of partition 2.
+        split_stored(&release, &[1, 3, 4], |_| (), |client| nothing_wrong(&release, &block_on(want.check(client))));
     }
 
     #[test]
