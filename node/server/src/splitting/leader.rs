@@ -324,7 +324,11 @@ impl PartitionLeader {
     }
 
     async fn record(&self, child: GroupId, evidence: SplitEvidence) -> Result<(), RoundFailure> {
-        self.tools.placement.advance_split(child, evidence, soon()).await?;
+        let state = self.tools.placement.advance_split(child, evidence, soon()).await?;
+        if matches!(evidence, SplitEvidence::ParentRecovered { .. } | SplitEvidence::ChildBarred { .. }) {
+            probe!("split-ended-after-a-recovery");
+            tracing::warn!(partition = %self.partition, %child, %state, "ended a split that a recovery had interrupted");
+        }
         waypoint("split-outcome-recorded").await;
         Ok(())
     }
