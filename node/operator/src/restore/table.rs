@@ -66,6 +66,7 @@ impl RestoreRun<'_> {
         let mut verdicts = Vec::new();
         for row in before.open() {
             let verdict = SplitVerdict::of(row, &before, &running, &copies);
+            let verdict = verdict.sparing_child(row, &copies, request.backup.map(|backup| &backup.ranges().table));
             let waits_for_child = find_lost(row.child).is_some() && matches!(verdict, SplitVerdict::Active | SplitVerdict::NeverActivated);
             if find_lost(ROOT).or(find_lost(row.parent)).is_none() && !waits_for_child {
                 continue;
