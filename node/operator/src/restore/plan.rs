@@ -42,7 +42,7 @@ pub(super) struct GroupPlan {
     /// The new configuration, with one voter.
     pub members: Members,
     pub source: RowSource,
-    /// Whose file or replica that is: the group's own, or an ancestor's.
+    /// Whose file or replica that is: the group's own, an ancestor's, or a child's.
     pub of: GroupId,
 }
 
@@ -117,7 +117,9 @@ impl ClusterSurvey {
         self.check_no_quorum(lost)?;
         let is_usable = |copy: &&RowCopy| copy.place.is_some() || !(request.empty.contains(&group) || request.empty.contains(&copy.group));
         let usable: Vec<_> = copies.iter().filter(is_usable).collect();
-        let best = sources::choose(&self.table, group, &splits::ownership(&self.table, group).range, &usable);
+        let (range, backed_up) = (splits::ownership(&self.table, group).range, request.backup.map(|backup| &backup.ranges().table));
+        let of_child = sources::choose_of_child((&self.table, backed_up), group, &range, &usable);
+        let best = of_child.or_else(|| sources::choose(&self.table, group, &range, &usable));
         let (source, (node, drive)) = match (best.map(|best| best.place), request.backup) {
             (Some(Some(place)), _) => (RowSource::Survivor(place.replica), (place.node, place.drive)),
             (Some(None), Some(backup)) => (RowSource::Backup { started_ms: backup.manifest().started_ms }, self.choose_drive(others)?),
@@ -227,7 +229,8 @@ impl ClusterSurvey {
                     format!("from the backup of its ancestor {}; changes after {} may be LOST", plan.of, remote::format_time(started_ms))
                 }
                 RowSource::Survivor(replica) if plan.of != group => {
-                    format!("from replica {replica} of its ancestor {}; all changes since their split may be LOST", plan.of)
+                    let relative = if plan.of > group { "child" } else { "ancestor" };
+                    format!("from replica {replica} of its {relative} {}; all changes since their split may be LOST", plan.of)
                 }
                 RowSource::Backup { started_ms } => {
                     format!("from the backup; changes after {} may be LOST", remote::format_time(started_ms))

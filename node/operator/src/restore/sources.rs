@@ -7,6 +7,7 @@ use consensus::{Members, ReplicaPlace};
 use metadata::Range;
 use metadata::staging::SurvivingRange;
 use placement::PartitionTable;
+use placement::partitions::{ChildRow, ChildState};
 use protocol::GroupId;
 
 /// A surviving replica, or a file of the backup.
@@ -19,6 +20,27 @@ pub(super) struct RowCopy {
     /// Term and index of its last entry.
     pub whole_to: (u64, u64),
     pub range: SurvivingRange,
+}
+
+impl RowCopy {
+    /// Whether it is a file that is certainly older than the freeze for `split`. `backed_up` is the table at the end of the backup.
+    pub fn predates(&self, split: &ChildRow, backed_up: Option<&PartitionTable>) -> bool {
+        self.place.is_none() && backed_up.and_then(|table| table.row(split.child)).is_none_or(|row| row.state == ChildState::Copying)
+    }
+}
+
+/// A replica of the group's latest child that still has the rows of `range` as of its freeze, unless the group may have newer ones.
+pub(super) fn choose_of_child<'a>(
+    (table, backed_up): (&PartitionTable, Option<&PartitionTable>),
+    group: GroupId,
+    range: &Range,
+    copies: &[&'a RowCopy],
+) -> Option<&'a RowCopy> {
+    let complete = |of: GroupId| copies.iter().copied().filter(move |copy| copy.group == of && copy.range.complete.includes(range));
+    let splits = table.rows().rev().filter(|row| row.parent == group);
+    // A restored child may have got its rows from any older source.
+    let is_original = |copy: &&RowCopy| copy.place.is_some() && copy.members.recovery_number() == 0;
+    splits.filter(|row| complete(group).all(|own| own.predates(row, backed_up))).find_map(|row| complete(row.child).find(is_original))
 }
 
 /// The newest of the group's own `copies` that is complete for `range`, or else of its nearest ancestor's. A file goes before a replica with the same rows.
@@ -49,6 +71,19 @@ mod tests {
         let with = |count: usize| chosen(GRANDCHILD, &copies[..count]);
         assert_eq!([3, 2, 1, 0].map(with), [Some((GRANDCHILD, 1)), Some((CHILD, 5)), Some((PARENT, 90)), None]);
         assert_eq!(chosen(PARENT, &copies[1..]), None);
+    }
+
+    #[test]
+    fn a_lost_parent_takes_the_unpruned_rows_of_its_child_rather_than_an_older_file() {
+        let table: PartitionTable = [row(CHILD, PARENT, "m", Active)].into_iter().collect();
+        let takes_child = |backed_up: Option<&PartitionTable>, copies: &[&RowCopy]| {
+            choose_of_child((&table, backed_up), PARENT, &below("m"), copies).is_some_and(|copy| copy.group == CHILD)
+        };
+        let (child, survivor) = (copy(CHILD, 1, Range::WHOLE), copy(PARENT, 9, Range::WHOLE));
+        let file = RowCopy { place: None, ..survivor.clone() };
+        assert!(takes_child(None, &[&child]) && takes_child(Some(&PartitionTable::default()), &[&child, &file]));
+        assert!(!takes_child(Some(&table), &[&child, &file]) && !takes_child(None, &[&child, &survivor]));
+        assert!(!takes_child(None, &[&copy(CHILD, 2, above("m"))]));
     }
 
     #[test]

@@ -53,8 +53,7 @@ impl SplitVerdict {
     /// Completes a split instead if the child has the newest rows of its keys: the parent is left with no replica, and at most a file from
     /// before the freeze. `backed_up` is the table at the end of the backup.
     pub fn sparing_child(self, row: &ChildRow, copies: &[RowCopy], backed_up: Option<&PartitionTable>) -> SplitVerdict {
-        let is_file_older = backed_up.and_then(|table| table.row(row.child)).is_none_or(|row| row.state == ChildState::Copying);
-        let is_parent_older = copies.iter().filter(|copy| copy.group == row.parent).all(|copy| copy.place.is_none() && is_file_older);
+        let is_parent_older = copies.iter().filter(|copy| copy.group == row.parent).all(|copy| copy.predates(row, backed_up));
         let is_undecided = matches!(self, SplitVerdict::BarChild | SplitVerdict::NeverActivated);
         if is_undecided && is_parent_older && copies.iter().any(|copy| copy.group == row.child) { SplitVerdict::Active } else { self }
     }

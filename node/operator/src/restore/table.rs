@@ -67,7 +67,7 @@ impl RestoreRun<'_> {
         for row in before.open() {
             let verdict = SplitVerdict::of(row, &before, &running, &copies);
             let verdict = verdict.sparing_child(row, &copies, request.backup.map(|backup| &backup.ranges().table));
-            let waits_for_child = find_lost(row.child).is_some() && matches!(verdict, SplitVerdict::Active | SplitVerdict::NeverActivated);
+            let waits_for_child = find_lost(row.child).is_some() && verdict != SplitVerdict::AskParent;
             if find_lost(ROOT).or(find_lost(row.parent)).is_none() && !waits_for_child {
                 continue;
             }

@@ -10,6 +10,7 @@ use super::name::{BackupId, FileName};
 use super::writer::RowWriter;
 use super::{Backup, BackupClient, BackupRanges, Error, GroupFile, Manifest, Store, envelope, ranges, soon};
 use crate::health::report::{self, ReportAnswer};
+use consensus::GroupSpec;
 use consensus::export::Export;
 use gateway::encryption::keys::StoreKey;
 use metadata::hold::{self, HoldChange};
@@ -136,6 +137,9 @@ impl BackupClient {
                 let (file, state) = self.write_group(store, name, partition).await?;
                 progress(&file);
                 manifest.groups.push(file);
+                if let Some(next) = &state.ownership.next {
+                    self.groups.introduce(&GroupSpec { group: next.group, voters: next.voters.clone() });
+                }
                 // The file counts, and not the reply to the hold: the partition may have split in between.
                 visit.note(ranges.enter(partition, visit.lineage, state)).map_err(|error| Error::of_group(partition, error))?;
             }

@@ -106,7 +106,7 @@ pub enum Step {
         group: GroupId,
         place: ReplicaPlace,
     },
-    /// [`Step::Stage`] from an ancestor's replica, without its sessions.
+    /// [`Step::Stage`] from the replica of an ancestor, or of an unpruned child, without its sessions.
     StageInherited {
         members: Members,
         ancestor: GroupId,
