@@ -441,7 +441,7 @@ impl Judge {
                 groups,
                 lost,
                 heal,
-                anew: logs.founded_anew().clone(),
+                anew: splits::recovered_groups(logs),
                 full: self.scenario.expect.voters_full || voters_full,
                 voters: state.map.as_ref().map(|map| usize::from(map.head.voters)),
                 is_reshaped: state.is_reshaped(),

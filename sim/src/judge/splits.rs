@@ -2,6 +2,7 @@
 
 use super::Judge;
 use super::logs::Logs;
+use super::refoundings::RecoveredGroup;
 use super::witness::Witness;
 use crate::plan::{DRIVE_BYTES, Plan, SPLIT_LIMIT};
 use crate::violation::Violation;
@@ -28,6 +29,17 @@ const OF_KEYS: [u8; 6] = [keys::OBJECTS, keys::UPLOADS, keys::ALIASES, keys::NUL
 /// The partition table by the root group's log.
 pub(super) fn table(logs: &Logs) -> PartitionTable {
     placement::root::partitions::table(&logs.root().rows().rows())
+}
+
+/// The groups that were recovered. The former replicas of an abandoned child need not be kept: its parent has their rows.
+pub(super) fn recovered_groups(logs: &Logs) -> BTreeMap<GroupId, RecoveredGroup> {
+    let (table, mut recovered) = (table(logs), logs.founded_anew().clone());
+    for row in table.rows().filter(|row| row.state == ChildState::Abandoned) {
+        if let Some(child) = recovered.get_mut(&row.child) {
+            child.former.clear();
+        }
+    }
+    recovered
 }
 
 impl Judge {
