@@ -83,6 +83,8 @@ pub struct Witness {
     rows: MemoryRows,
     /// Row `B` of `rows`.
     split: SplitState,
+    /// A restore has made it of an ancestor's rows.
+    is_inherited: bool,
     /// The children of its freezes since they were last taken.
     born: Vec<(GroupSpec, Witness)>,
     applied: u64,
@@ -124,6 +126,7 @@ impl Witness {
             machine,
             rows: MemoryRows::default(),
             split: SplitState::default(),
+            is_inherited: false,
             born: Vec::new(),
             applied: 0,
             writers: BTreeMap::new(),
@@ -302,6 +305,7 @@ impl Witness {
             let past = self.replayed(&entries, source, backed_up);
             let (group, ancestors) = (self.group, self.ancestors.clone());
             *self = Witness { group, ancestors, born: Vec::new(), broken: Vec::new(), rebound: BTreeSet::new(), ..past };
+            self.is_inherited = source != group;
             self.take_given();
         }
         self.accepted.clear();
@@ -331,8 +335,14 @@ impl Witness {
             all
         };
         if self.group != protocol::ROOT {
+            // A repeated restore may copy the restored ancestor, which has taken writes to its own keys since.
+            let (range, is_inherited) = (ranges::state_in(&rows).ownership.range, self.is_inherited);
+            let counts = |row: &[u8]| {
+                let position = || keys::bucket_in(row).zip(keys::split(row)).filter(|_| matches!(row[0], keys::OBJECTS | keys::UPLOADS));
+                !is_inherited || position().is_some_and(|(bucket, (key, _))| range.contains(bucket, &key))
+            };
             for family in [keys::OBJECTS, keys::UPLOADS, keys::PARTS, keys::BLOBS, keys::GARBAGE] {
-                if let Some((key, _)) = all(&self.rows, family).symmetric_difference(&all(&rows, family)).next() {
+                if let Some((key, _)) = all(&self.rows, family).symmetric_difference(&all(&rows, family)).find(|(row, _)| counts(row)) {
                     let text = format!("the row {} of group {} is not as it was at the backup", key.escape_ascii(), self.group);
                     self.broken.push(Violation::new("restored-as-backed-up", text));
                 }
