@@ -43,6 +43,11 @@ pub(super) fn recovered_groups(logs: &Logs) -> BTreeMap<GroupId, RecoveredGroup>
 }
 
 impl Judge {
+    /// Whether the scenario asks for splits.
+    pub fn has_splits(&self) -> bool {
+        self.scenario.has_splits()
+    }
+
     /// The partitions that own keys, each with its lineage.
     pub fn lineages(&self) -> BTreeMap<GroupId, GroupId> {
         self.advanced().logs.partitions().map(|witness| (witness.group, witness.lineage())).collect()

@@ -20,7 +20,7 @@ use rand::Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha12Rng;
 use runtime::disk;
-use runtime::side::{Machine, SimDrive, stream_for};
+use runtime::side::{Machine, ReachedWaypoint, SimDrive, arm_waypoint, stream_for};
 use runtime::time::{Instant, now, sleep, sleep_until, timeout};
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +31,10 @@ const COMMAND_WAIT: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_secs(1);
 /// Clients have given up every request from before a loss when the restore begins.
 const NOTICED_AFTER: Duration = Duration::from_secs(13);
+
+/// Where partitions split, the drive of a mirror fails at one of these steps, if it is reached in this time.
+const STEPS_OF_A_SPLIT: [&str; 4] = ["split-forking", "split-frozen", "split-converted", "split-handed-over"];
+const STEP_WAIT: Duration = Duration::from_secs(10);
 
 /// A drive may be away for good after these. The level then waits for an hour, and a restore for a flag that is not always true.
 const TAKE_A_DRIVE: &[Fault] =
@@ -182,8 +186,10 @@ impl Procedures {
         if world.judge.voters_min() < 2 {
             return Ok(());
         }
+        let held = self.await_step_of_a_split().await;
         world.damaged(&[place]);
         world.drive(place).set_gone(Some("it failed"));
+        drop(held);
         tracing::info!(%place, "a drive of the mirror fails");
         self.idle(5).await;
         let deadline = self.deadline();
@@ -199,6 +205,15 @@ impl Procedures {
         world.bring_up(place.node);
         world.count("failovers");
         Ok(())
+    }
+
+    /// The split stands still until the result is dropped. Returns at once in a scenario without splits.
+    async fn await_step_of_a_split(&mut self) -> Option<ReachedWaypoint> {
+        if !self.world.judge.has_splits() {
+            return None;
+        }
+        let mut armed = arm_waypoint(STEPS_OF_A_SPLIT[self.random.random_range(0..STEPS_OF_A_SPLIT.len())], 1);
+        timeout(STEP_WAIT, armed.reached()).await.ok()
     }
 
     /// Runs a command, each time on a new connection, until it succeeds. One first attempt in three is interrupted.
