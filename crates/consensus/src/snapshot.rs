@@ -31,6 +31,14 @@ struct HeldSnapshot {
     last_used: Instant,
 }
 
+impl HeldSnapshot {
+    /// Ending a read takes a lock of redb's. Another reader may hold that while it waits for a writer, and so for the drive.
+    fn release(self) {
+        let HeldSnapshot { frozen, disk, .. } = self;
+        disk.submit(disk::Lane::Work, Box::new(move || drop(frozen)));
+    }
+}
+
 /// The snapshots that this node offers.
 #[derive(Default)]
 pub(crate) struct Offers {
@@ -81,7 +89,9 @@ impl Offers {
     /// Release the snapshots that no peer has read within `idle`.
     pub(crate) fn expire(&self, idle: Duration) {
         let now = time::now();
-        self.held.lock().expect("no holder panics").retain(|_, one| now.saturating_duration_since(one.last_used) < idle);
+        let is_idle = |_: &u64, one: &mut HeldSnapshot| now.saturating_duration_since(one.last_used) >= idle;
+        let expired: Vec<_> = self.held.lock().expect("no holder panics").extract_if(.., is_idle).collect();
+        expired.into_iter().for_each(|(_, one)| one.release());
     }
 
     /// Release a replica's snapshots: its state will be reopened, and the old pages may be overwritten.
@@ -91,7 +101,8 @@ impl Offers {
 
     /// Let go of a snapshot that cannot be proved, or of which the replica stopped.
     pub(crate) fn withdraw(&self, token: u64) {
-        self.held.lock().expect("no holder panics").remove(&token);
+        let withdrawn = self.held.lock().expect("no holder panics").remove(&token);
+        withdrawn.into_iter().for_each(HeldSnapshot::release);
     }
 
     /// Time since a peer last read the snapshot; `None` if it is gone.
