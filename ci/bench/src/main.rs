@@ -10,6 +10,7 @@ mod copies;
 mod limits;
 mod minio;
 mod namespace;
+mod partitions;
 mod report;
 mod root;
 mod rounds;
@@ -56,6 +57,7 @@ Usage: cargo ci bench [OPTIONS]
                     fairness: a quiet account beside a flooding one; usage: `keepstone usage` of 10,000 buckets;
                     paused: PUT under a paused replication link; lag: of replication; backlog: memory of pending versions;
                     import: from MinIO, beside `rclone copy`;
+                    partitions: PUT, GET and LIST at 4, 64 and 256 partitions, and the pause of a split;
                     root: the root group against made-up nodes, with drives 80 % full, or 4 % with --quick;
                     select: queries over 1 GiB of CSV, beside MinIO if it is installed. Can be repeated (default: all)
   --data DIR        where the servers keep their data (default: below the output folder)
@@ -160,6 +162,7 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
             "--only" => {
                 let name = value()?;
                 if name != REQUESTS
+                    && name != partitions::NAME
                     && name != root::NAME
                     && name != select::NAME
                     && !copies::NAMES.contains(&name.as_str())
@@ -229,6 +232,9 @@ async fn run(options: Options) -> Result<(), String> {
     }
     for name in tenants::NAMES.into_iter().filter(|name| options.wants(name)) {
         upkeep.extend(tenants::run(name, &options.keepstone, &data.join(name), &options.plan).await?);
+    }
+    if options.wants(partitions::NAME) {
+        upkeep.extend(partitions::run(&options.keepstone, &data.join(partitions::NAME), &options.plan).await?);
     }
     if options.wants(root::NAME) {
         upkeep.extend(root::run(&options.nodes, &data.join(root::NAME), &options.plan).await);

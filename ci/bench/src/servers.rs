@@ -257,7 +257,7 @@ pub fn make_empty(folder: &Path) -> Result<(), String> {
     std::fs::create_dir_all(folder).map_err(fail)
 }
 
-fn free_address() -> Result<SocketAddr, String> {
+pub fn free_address() -> Result<SocketAddr, String> {
     TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).map_err(|error| format!("no free port: {error}"))
 }
 
