@@ -64,7 +64,6 @@ const ALLOWED: &[Excuse] = &[
     ("node/src/cli/drive.rs", "files", "a replacement request lies in a folder that is not a drive yet"),
     ("crates/erasure/src/combine.rs", "unsafe", "calls code for a processor feature that it has just detected"),
     ("crates/erasure/src/combine/gfni.rs", "unsafe", "takes bytes as vector registers of the same size"),
-    ("crates/placement/src/partitions/status.rs", "runtimes", "the simulator splits partitions before release builds do"),
     ("jepsen-like/src/plan/mod.rs", "files", "plans are saved and loaded around a run, not in it"),
     ("sim/src/", "processes", "a process for each seed"),
     ("sim/src/", "files", "reads scenarios, writes reports"),

@@ -15,7 +15,7 @@ pub(crate) use desk::SplitOrders;
 pub(crate) use following::{FollowedTable, RememberedTable};
 pub use following::{TableCursor, TablePage};
 pub(crate) use status::SplitLimits;
-pub use status::{PartitionReport, PartitionStatus, SPLITTING_IS_ON, SplitCause, SplitObstacle, SplitWait, measured_from_bytes};
+pub use status::{PartitionReport, PartitionStatus, SPLIT_BYTES, SplitCause, SplitObstacle, SplitWait, measured_from_bytes};
 
 use crate::error::Error;
 use consensus::{GroupSpec, ReplicaPlace};

@@ -7,8 +7,6 @@ use crate::survey::Survey;
 use consensus::group_recovery::{RecoveredGroup, RecoveryDecision, recover_group};
 use consensus::{ReplicaPlace, Settings, StateMachine};
 use metadata::staging::MaybeSplitPartition;
-use node_server::notes::table_note;
-use placement::partitions::SPLITTING_IS_ON;
 use protocol::{DriveId, ReplicaId};
 use runtime::disk::Disk;
 use std::collections::BTreeSet;
@@ -111,11 +109,9 @@ pub fn carry_out(plan: &Plan, drives: &[(DriveId, Arc<dyn Disk>)], settings: &Se
     if !node_server::drives::has_had_replicas(disk).map_err(|error| error.to_string())? {
         return Err(format!("{}: its node never completed its first start; start the node", plan.label));
     }
-    // The notes may be as old as the survivor. So only a release that begins no split relies on them.
-    let has_table = |disk: &Arc<dyn Disk>| table_note::read_blocking(disk).is_some_and(|table| table.rows().next().is_some());
-    let may_have_split = group != protocol::ROOT && (SPLITTING_IS_ON || drives.iter().any(|(_, disk)| has_table(disk)));
+    // The notes may be as old as the survivor, so any partition may have split.
     let machine: Arc<dyn StateMachine> =
-        if may_have_split { Arc::new(MaybeSplitPartition) } else { node_server::raft_groups::machine(group) };
+        if group == protocol::ROOT { node_server::raft_groups::machine(group) } else { Arc::new(MaybeSplitPartition) };
     recover_group(disk, settings, &plan.refounding, machine.as_ref()).map_err(|error| format!("{}: {error}", plan.label))
 }
 

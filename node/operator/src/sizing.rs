@@ -12,6 +12,7 @@ pub use hardware::{Hardware, SurvivedLosses};
 use node_server::settings::REBUILD_AFTER;
 use placement::default_scheme;
 use placement::liveness::CLOSED_MAX;
+use placement::partitions::SPLIT_BYTES;
 use placement::root::buckets::PARTITIONS_PER_BUCKET;
 use placement::root::map::PARTITIONS_MAX;
 use protocol::Scheme;
@@ -26,7 +27,7 @@ const DEFAULT_OBJECT_BYTES: f64 = (4 << 20) as f64;
 /// Metadata of an object of one blob, as measured, and of each further blob, as estimated.
 const RECORD_BYTES: f64 = 400.0;
 const FURTHER_BLOB_BYTES: f64 = 80.0;
-/// The advised size of a partition. A larger one works, but is slower, and takes longer to copy to a new replica.
+/// The advised size of a partition once no more can split. A larger one works, but is slower, and takes longer to copy.
 const PARTITION_BYTES: u64 = 8 << 30;
 const YEAR_S: f64 = 365.0 * 86_400.0;
 
@@ -104,7 +105,7 @@ pub struct SchemeEstimate {
     pub class_list_nines: u32,
     /// One replica of all partitions.
     pub metadata_bytes: u64,
-    /// Partitions to start with: from 4 to 1024.
+    /// The fewest partitions that the metadata splits into: from 4 to 1024.
     pub partitions: u64,
     /// Objects at which a partition has its advised size.
     pub objects_per_partition: u64,
@@ -167,7 +168,7 @@ impl Assumptions {
         let objects = self.objects.unwrap_or((fill / each.total) as u64);
         let metadata_bytes = objects as f64 * each.record;
         let objects_per_partition = (hardware.partition_bytes() as f64 / each.record).max(1.0) as u64;
-        let partitions = objects.div_ceil(objects_per_partition).clamp(PARTITIONS_PER_BUCKET as u64, PARTITIONS_MAX as u64);
+        let partitions = ((metadata_bytes / SPLIT_BYTES as f64).ceil() as u64).clamp(PARTITIONS_PER_BUCKET as u64, PARTITIONS_MAX as u64);
 
         let drive_shard_bytes = (objects as f64 * each.shards).min(room) / drives as f64;
         let drive_slots = (drive_shard_bytes / slot_bytes as f64).ceil().max(1.0);

@@ -23,7 +23,7 @@ drives:
   # Empty: the default class.
   storageClass: ""
 
-# Neither can change once the cluster is founded.
+# Neither can change once the cluster is founded. Leave `partitions` as it is: they split by themselves.
 region: us-east-1
 partitions: 4
 

@@ -12,7 +12,7 @@ use futures::FutureExt;
 use metadata::split::Child;
 use metadata::{ActiveChild, Position};
 use placement::PartitionTable;
-use placement::partitions::{Border, ChildRow, ChildState, SPLITTING_IS_ON};
+use placement::partitions::{Border, ChildRow, ChildState};
 use protocol::DriveId;
 use runtime::disk::Disk;
 use runtime::sync::watch;
@@ -66,7 +66,7 @@ impl TableFollower {
 
     /// Whether no split is known, although this node's drives may be old copies that lack their notes.
     pub fn is_unsplit(&self) -> bool {
-        (!SPLITTING_IS_ON || self.has_heard_root.load(Ordering::SeqCst)) && self.table().is_empty()
+        self.has_heard_root.load(Ordering::SeqCst) && self.table().is_empty()
     }
 
     /// The root group's table, linearizably. It is merged into the node's.

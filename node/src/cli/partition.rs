@@ -25,7 +25,7 @@ pub enum PartitionCommand {
         #[arg(long)]
         ranges: bool,
     },
-    /// Split a partition at its middle key, and wait until the new one serves. Release builds refuse this for now
+    /// Split a partition at its middle key, and wait until the new one serves
     ///
     /// Its writes pause briefly. A split that has begun goes on if this command is interrupted
     Split {

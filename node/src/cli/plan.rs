@@ -7,8 +7,8 @@ use std::time::Duration;
 
 /// Compare erasure-coding schemes for planned hardware
 ///
-/// It shows usable space, the losses that each scheme survives, rebuild time and durability, and advises a number of metadata
-/// partitions. It needs no cluster
+/// It shows usable space, the losses that each scheme survives, rebuild time and durability, and the size of the metadata.
+/// It needs no cluster
 #[derive(clap::Args)]
 pub struct Flags {
     /// Availability zones

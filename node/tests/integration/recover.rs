@@ -93,10 +93,8 @@ fn groups_that_lost_most_of_their_voters_are_recovered_by_their_operator() {
     assert!(recovered > 0, "{before:?}");
     LEFT.iter().for_each(|node| zones.start(*node));
     LEFT.iter().for_each(|node| zones.serves(*node));
-    if placement::partitions::SPLITTING_IS_ON {
-        // The partitions await their ranges, and the recovered root group first waits for the lost nodes' partition tables.
-        (0..OBJECTS).for_each(|number| becomes(&clients[3], &Request::object("GET", BUCKET, &number.to_string()), 200));
-    }
+    // The partitions await their ranges, and the recovered root group first waits for the lost nodes' partition tables.
+    (0..OBJECTS).for_each(|number| becomes(&clients[3], &Request::object("GET", BUCKET, &number.to_string()), 200));
     block_on(async {
         for node in LEFT {
             all_there(&clients[usize::from(node) - 1], OBJECTS).await;

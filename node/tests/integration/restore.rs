@@ -173,11 +173,6 @@ mod slow {
 
     #[test]
     fn backups_from_before_and_after_two_splits_restore_as_one_group_or_all() {
-        if !placement::partitions::SPLITTING_IS_ON {
-            return eprintln!(
-                "SKIPPED TEST backups_from_before_and_after_two_splits_restore_as_one_group_or_all: this build does not split"
-            );
-        }
         let mut store = Store::up();
         let key = |number: u64| format!("{}-{number}", number % 7);
         let put = |store: &Store, numbers: Range<u64>| numbers.for_each(|number| store.put("split", &key(number), number));

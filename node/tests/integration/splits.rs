@@ -1,10 +1,10 @@
-//! `keepstone partition`. In a build that does not split, each test checks the refusal instead.
+//! `keepstone partition`.
 
 use crate::admin::port::Port;
 use crate::machines::{Machines, eventually};
 use crate::small_clusters::put_with_retries;
 use jepsen_like::s3::{Client, Content, List, ListKind};
-use placement::partitions::{SPLITTING_IS_ON, SplitObstacle, SplitWait};
+use placement::partitions::SplitObstacle;
 use runtime::process::block_on;
 use serde_json::{Value, json};
 
@@ -41,11 +41,6 @@ fn listed(client: &Client, bucket: &str, token: Option<String>) -> Vec<String> {
     }
 }
 
-/// What a build that does not split answers.
-pub fn refusal() -> String {
-    SplitWait::SwitchedOff.to_string()
-}
-
 #[test]
 fn a_split_keeps_all_keys_and_tokens_and_shows_its_border_only_to_an_admin() {
     const KEYS: u64 = 64;
@@ -66,11 +61,6 @@ fn a_split_keeps_all_keys_and_tokens_and_shows_its_border_only_to_an_admin() {
     machines.refuses("a1", "keepstone partition split 99", "no partition 99");
     for line in ["partition split 1", "partition list --ranges"] {
         machines.refuses("a1", &remote("view", line), "needs the scope admin");
-    }
-    if !SPLITTING_IS_ON {
-        machines.refuses("a1", "keepstone partition split 1", &refusal());
-        assert_eq!(admin.call("POST splits", json!({ "partition": 1 })).status, 409);
-        return assert_eq!(json_of("keepstone partition list")["partitions"].as_array().unwrap().len(), 4);
     }
     machines.refuses("a1", "keepstone partition split 4", &SplitObstacle::Indivisible.to_string());
 
@@ -163,11 +153,6 @@ mod slow {
     fn one_bucket_grows_to_over_32_partitions_under_load_while_nodes_with_one_drive_are_killed() {
         let folder = crate::machines::roomy_folder();
         let (zones, _) = three_machines(folder.path(), 1, "scheme = 'replicas(3)'");
-        if !SPLITTING_IS_ON {
-            until_it_says(&zones, &["status"], &format!("\nlevel {}\n", placement::level::LEVEL));
-            let said = zones.try_keepstone(1, &["partition", "split", "1"]);
-            return assert!(!said.success && said.stderr.contains(&refusal()), "{said:?}");
-        }
         let clients = zones.clients();
         fill(&clients[0], BUCKET, FIRST_KEYS);
         let (attempts, acknowledged) = std::thread::scope(|scope| {

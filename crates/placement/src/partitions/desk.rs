@@ -2,7 +2,7 @@
 //!
 //! Always holds: a node whose partitions are small, and not asked to split, sends nothing.
 
-use super::{PartitionReport, SPLITTING_IS_ON, SplitLimits};
+use super::{PartitionReport, SplitLimits};
 use protocol::GroupId;
 use runtime::time::{Instant, now, since};
 use serde::{Deserialize, Serialize};
@@ -72,7 +72,7 @@ impl SplitDesk {
         let is_called = std::mem::take(&mut papers.is_called);
         let reports = fresh(&papers.reports).filter(|reports| !reports.is_empty())?;
         let is_busy = reports.iter().any(|report| report.is_splitting) || fresh(&papers.orders).is_some_and(|last| !last.due.is_empty());
-        let is_large = SPLITTING_IS_ON && reports.iter().any(|report| report.used_bytes > Some(limits.spread_bytes));
+        let is_large = reports.iter().any(|report| report.used_bytes > Some(limits.spread_bytes));
         let is_routine = is_large && papers.orders.as_ref().is_none_or(|(at, _)| since(*at) >= limits.report_every);
         (is_called || is_busy || is_routine).then(|| reports.clone())
     }
@@ -104,7 +104,7 @@ mod tests {
         desk.show(true);
         assert_eq!([desk.outgoing().is_some(), desk.outgoing().is_some()], [true, false]);
         desk.report(vec![PartitionReport { used_bytes: Some(1 << 30), ..small.clone() }]);
-        assert_eq!(desk.outgoing().is_some(), SPLITTING_IS_ON);
+        assert!(desk.outgoing().is_some());
         desk.report(vec![PartitionReport { is_splitting: true, ..small }]);
         assert!(desk.outgoing().is_some());
     }

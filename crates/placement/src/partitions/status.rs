@@ -5,8 +5,8 @@ use protocol::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Whether a root leader of this build begins splits. Everything else about them works in every build.
-pub const SPLITTING_IS_ON: bool = cfg!(any(madsim, debug_assertions));
+/// A partition splits above this size.
+pub const SPLIT_BYTES: u64 = 4 << 30;
 
 /// The numbers that decide on splits.
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +24,7 @@ pub(crate) struct SplitLimits {
 
 impl SplitLimits {
     pub const USUAL: SplitLimits = SplitLimits {
-        large_bytes: 4 << 30,
+        large_bytes: SPLIT_BYTES,
         spread_bytes: 256 << 20,
         count_max: PARTITIONS_MAX,
         pause_min: Duration::from_secs(10),
@@ -103,7 +103,8 @@ pub enum SplitCause {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum SplitWait {
-    #[error("splitting is switched off in this release")]
+    /// Only the root leader of an earlier release says so.
+    #[error("the root group's leader runs a release that does not split. Upgrade all nodes")]
     SwitchedOff,
     #[error("the cluster is below level 8. Upgrade all nodes")]
     Level,

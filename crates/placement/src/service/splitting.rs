@@ -8,7 +8,7 @@ use super::{RootLeader, WORK};
 use crate::commands::{Command, LEVEL_8, Query, Reply, VERSION_10, unexpected};
 use crate::messages::leader::{LeaderClient, LeaderReply, LeaderRequest, PARTITION_REPORTS, Refusal};
 use crate::partitions::{Border, ChildRow, FollowedTable, PartitionReport, PartitionStatus, PartitionTable};
-use crate::partitions::{PARTITIONS_MAX, SPLITTING_IS_ON, SplitDesk, SplitLimits, SplitOrders, SplitWait};
+use crate::partitions::{PARTITIONS_MAX, SplitDesk, SplitLimits, SplitOrders, SplitWait};
 use crate::policy::replicas::locations;
 use crate::policy::splits::{SplitCandidate, SplitPlanner, SplitVerdict, pause_after};
 use crate::root::partitions::CHILDREN_MAX;
@@ -328,9 +328,7 @@ impl RootLeader {
 
     /// What keeps all `count` partitions from splitting.
     async fn stop_to_splits(&self, followed: &FollowedTable, count: usize, deadline: Instant) -> Result<Option<SplitWait>, Error> {
-        Ok(if !SPLITTING_IS_ON {
-            Some(SplitWait::SwitchedOff)
-        } else if !matches!(self.read(Query::Standing, deadline).await?, (_, Reply::Standing(standing)) if standing.level >= LEVEL_8) {
+        Ok(if !matches!(self.read(Query::Standing, deadline).await?, (_, Reply::Standing(standing)) if standing.level >= LEVEL_8) {
             Some(SplitWait::Level)
         } else if followed.table.rows().count() >= CHILDREN_MAX {
             Some(SplitWait::Limit { partitions: u32::try_from(count).unwrap_or(u32::MAX) })

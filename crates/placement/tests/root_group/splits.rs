@@ -3,7 +3,7 @@
 use super::*;
 use consensus::{Rows, RowsMut};
 use futures::future::join_all;
-use placement::partitions::{Border, ChildRow, ChildState, PartitionReport, SPLITTING_IS_ON, SplitEvidence, SplitWait};
+use placement::partitions::{Border, ChildRow, ChildState, PartitionReport, SplitEvidence};
 use placement::{MapEdit, PartitionTable};
 use protocol::BucketId;
 
@@ -71,10 +71,6 @@ fn a_requested_split_reaches_the_leader_gives_way_to_a_drain_and_happens_once() 
         let begin = async |parent| client.begin_split(parent, 0, Border::new(BucketId(1), "m"), soon()).await;
         let decided = |is_handed_over| SplitEvidence::ParentDecided { recovery_number: 0, is_handed_over };
         assert!(matches!([begin(PARENT).await.err(), request(ROOT).await.err()], [Some(Error::Refused(_)), Some(Error::Refused(_))]));
-        if !SPLITTING_IS_ON {
-            assert_eq!(request(PARENT).await.unwrap().waits_for, Some(SplitWait::SwitchedOff));
-            return assert!(begin(PARENT).await.is_err());
-        }
         eventually(async || request(PARENT).await.is_ok() && desk.is_due(PARENT) && begin(PARENT).await.is_ok()).await;
         let first = begin(PARENT).await.unwrap();
 

@@ -7,7 +7,7 @@ use consensus::{Members, ReplicaPlace};
 use metadata::staging::SurvivingRange;
 use node_server::notes::map_note::MapNote;
 use node_server::restore::messages::NodeSurvey;
-use placement::partitions::{ChildState, SPLITTING_IS_ON};
+use placement::partitions::ChildState;
 use placement::{MapDrive, Membership, PartitionTable};
 use protocol::{DriveId, GroupId, NodeId, ROOT, ReplicaId};
 use std::cmp::Reverse;
@@ -315,7 +315,7 @@ impl ClusterSurvey {
     /// Whether the restored `partition` must claim its range from the root group before it serves. An absent drive may be the only one
     /// that knows of a child, which must not take over keys that were written since.
     pub fn needs_range(&self, partition: GroupId) -> bool {
-        splits::may_have_split(&self.table, partition) || (SPLITTING_IS_ON && !self.may_be_older() && self.absent().is_some())
+        splits::may_have_split(&self.table, partition) || (!self.may_be_older() && self.absent().is_some())
     }
 
     /// Whether some nodes may run a release that knows neither fences nor splits.
@@ -421,7 +421,7 @@ mod tests {
         assert_eq!([PARENT, GroupId(2)].map(|group| survey.needs_range(group)), [true, false]);
         survey.table = PartitionTable::default();
         survey.nodes.values_mut().for_each(|node| node.drives.clear());
-        assert_eq!(survey.needs_range(PARENT), SPLITTING_IS_ON);
+        assert!(survey.needs_range(PARENT));
         survey.nodes.values_mut().for_each(|node| node.level = placement::level::LEVEL_7);
         assert!(!survey.needs_range(PARENT));
     }

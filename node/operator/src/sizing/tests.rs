@@ -56,8 +56,8 @@ fn partitions_follow_blobs_and_inline_bytes() {
         let assumed = Assumptions { object_bytes: Some(bytes), objects: Some(GIB), ..ASSUMED };
         estimate(machines(3, 1, 1, TB), assumed, "replicas(3)").partitions
     };
-    // Records of 1024, 400 and 400 + 80 * 15 bytes. A partition holds whole objects, so the last two round up.
-    assert_eq!([624, 1 << 20, 128 << 20].map(partitions), [128, 51, 201]);
+    // Records of 1024, 400 and 400 + 80 * 15 bytes. A partition splits at 4 GiB.
+    assert_eq!([624, 1 << 20, 128 << 20].map(partitions), [256, 100, 400]);
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn exceeded_limits_are_named() {
     assert_eq!(exceeded(machines(4, 512, 16, TB), Some(1)), "");
     assert_eq!(exceeded(machines(4, 513, 16, TB), Some(1)), "watchers bootstrap_drives");
     assert_eq!(exceeded(machines(1, 1, 1, 60 * TB), Some(80_000_000)), "space");
-    assert_eq!(exceeded(machines(4, 2500, 12, 20 * TB), None), "nodes drives partitions bucket volumes");
+    assert_eq!(exceeded(machines(4, 2500, 12, 20 * TB), None), "nodes drives partitions volumes");
 }
 
 #[test]

@@ -6,6 +6,7 @@ use node_server::plural::count;
 use node_server::settings::REBUILD_AFTER;
 use placement::changes::WATCHERS_MAX;
 use placement::durability::ToleratedLosses;
+use placement::partitions::SPLIT_BYTES;
 use placement::root::buckets::PARTITIONS_PER_BUCKET;
 use placement::root::map::{DRIVES_MAX, PARTITIONS_MAX};
 use protocol::limits::INLINE_BYTES_MAX;
@@ -47,14 +48,6 @@ pub(super) fn exceeded_limits(hardware: &Hardware, plan: &SchemeEstimate, slots:
     if plan.objects > plan.objects_per_partition * PARTITIONS_MAX as u64 {
         let (each, advised) = (size(plan.metadata_bytes / plan.partitions), size(hardware.partition_bytes()));
         add("partitions", format!("a cluster has at most {PARTITIONS_MAX} partitions. Each would hold {each}, and {advised} is advised"));
-    }
-    let in_bucket = plan.objects_per_partition * PARTITIONS_PER_BUCKET as u64;
-    if plan.objects > in_bucket {
-        let advice = format!("Spread the objects over {} buckets or more", plan.partitions);
-        add(
-            "bucket",
-            format!("a bucket uses {PARTITIONS_PER_BUCKET} partitions, enough for {} such objects. {advice}", rounded(in_bucket)),
-        );
     }
     let leader_bytes = (plan.volumes as f64 * slots as f64 * LEADER_BYTES_A_SLOT) as u64;
     if leader_bytes > LEADER_BYTES_ADVISED {
@@ -135,11 +128,8 @@ impl Sizing {
         if *object_bytes <= INLINE_BYTES_MAX as u64 {
             writeln!(f, "- Objects this small are stored in the metadata, so its losses and nines apply, whatever the scheme.")?;
         }
-        writeln!(
-            f,
-            "- Start with `keepstone init --partitions {partitions}`, or `partitions = {partitions}` in the cluster file before `bootstrap`."
-        )?;
-        writeln!(f, "  The number cannot change, so plan for the size that the cluster will grow to.\n")
+        writeln!(f, "- The metadata needs {partitions} partitions or more. They split by themselves, up to {PARTITIONS_MAX}.")?;
+        writeln!(f, "  Ascending keys of one bucket are written to {PARTITIONS_PER_BUCKET} of them at a time.\n")
     }
 
     fn write_assumptions(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -152,7 +142,7 @@ impl Sizing {
         writeln!(f, "  `class list` assumes 2% and one day, and so shows {} nines for {}.", plan.class_list_nines, plan.scheme)?;
         writeln!(f, "- A drive is replaced within {} (--replace-within). `stand_ins` has its default.", time(assumed.replacement_s))?;
         writeln!(f, "- All objects have one size (--object-size, --objects), and fill the cluster to FILL TO unless both are given.")?;
-        let partition = size(self.hardware.partition_bytes());
+        let partition = size(SPLIT_BYTES);
         writeln!(
             f,
             "- Metadata takes {RECORD_BYTES} bytes an object, {FURTHER_BLOB_BYTES} a further blob, and up to {partition} a partition."

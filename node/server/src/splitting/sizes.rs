@@ -5,7 +5,7 @@
 
 use super::findings::{LeaderFindings, LedPartitions, MeasuredSize};
 use futures::future::join_all;
-use placement::partitions::{SPLITTING_IS_ON, measured_from_bytes};
+use placement::partitions::measured_from_bytes;
 use protocol::GroupId;
 use runtime::time::{Instant, now, since, sleep, timeout};
 use std::time::Duration;
@@ -19,11 +19,7 @@ const INTERVAL: Duration = Duration::from_secs(30);
 
 /// Never returns.
 pub(super) async fn measure(host: &consensus::Host, led: &LedPartitions) {
-    if SPLITTING_IS_ON {
-        futures::join!(look_at_files(host, led), read_pages(host, led));
-    } else {
-        look_at_files(host, led).await;
-    }
+    futures::join!(look_at_files(host, led), read_pages(host, led));
 }
 
 async fn look_at_files(host: &consensus::Host, led: &LedPartitions) {

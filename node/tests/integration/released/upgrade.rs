@@ -143,9 +143,6 @@ mod slow {
         let data = folder.path().join("data");
         let (up, commands) = (Up::start(&data), Commands(&data));
         until(|| status_of(&data, &[]), |said| said.stdout.contains(&format!("\nlevel {}\n", placement::level::LEVEL)));
-        if !placement::partitions::SPLITTING_IS_ON {
-            return commands.fails("partition split 1", &splits::refusal());
-        }
         prepare(&up.client());
         check(&up.client());
         partitions.iter().for_each(|partition| _ = commands.ok(&format!("partition split {partition} --wait 3m")));

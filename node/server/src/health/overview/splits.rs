@@ -10,7 +10,7 @@ use crate::health::partition_list::{PartitionRow, SplitProgress};
 use crate::health::report::ReportAnswer;
 use crate::plural::count;
 use crate::raft_groups::presume;
-use placement::partitions::{SPLITTING_IS_ON, SplitWait, measured_from_bytes};
+use placement::partitions::measured_from_bytes;
 use placement::{Error, Group, PartitionTable};
 use protocol::{GroupId, NodeId, ROOT};
 use runtime::time::{Instant, now, wall_ms};
@@ -81,7 +81,7 @@ impl ClusterView {
             ReportAnswer::Said(report, _) => report.drives.iter().any(|drive| drive.metadata_bytes >= Some(measured_from_bytes())),
             ReportAnswer::Older | ReportAnswer::Silent(_) => false,
         };
-        if !table.is_empty() || (SPLITTING_IS_ON && nodes.values().any(may_have_large)) {
+        if !table.is_empty() || nodes.values().any(may_have_large) {
             survey.failure = self.add_sizes(&mut survey, deadline.min(now() + SIZES_WAIT)).await.err().map(|error| error.to_string());
         }
         Ok(survey)
@@ -105,8 +105,7 @@ impl ClusterView {
 
 impl PartitionSurvey {
     fn splits(&self) -> impl Iterator<Item = (&PartitionRow, &SplitProgress)> {
-        let all = self.rows.iter().filter_map(|row| Some((row, row.split.as_ref()?)));
-        all.filter(|(_, split)| split.waits_for != Some(SplitWait::SwitchedOff.name()))
+        self.rows.iter().filter_map(|row| Some((row, row.split.as_ref()?)))
     }
 
     fn largest_bytes(&self) -> Option<u64> {
