@@ -4,6 +4,7 @@
 use super::drives::Drives;
 use super::logs::Logs;
 use super::slots::Slots;
+use super::spoiled::SpoiledShards;
 use super::witness::{Version, WitnessedWrite};
 use crate::violation::Violation;
 use consensus::rows::MemoryRows;
@@ -75,7 +76,7 @@ impl MissingItem {
 }
 
 /// What is missing of what `operation` acknowledged.
-pub fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: &mut Slots) -> Vec<MissingItem> {
+pub fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: &mut Slots, spoiled: &SpoiledShards) -> Vec<MissingItem> {
     let Some(promise) = promise(operation) else { return Vec::new() };
     let who = format!("I2: {} of {}/{} was acknowledged", name(&operation.action), operation.bucket, operation.key);
     let Some((group, written)) = logs.find(&operation.key, |written| keeps(written, &promise, operation.revision)) else {
@@ -96,7 +97,7 @@ pub fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: &mut Sl
         let is_living = || logs.living().any(|(_, _, living, _)| living.group == group && living.revision == written.revision);
         let (mut version, removed) = (version.clone(), super::removals::removed(logs.root().rows()));
         version.blobs.retain(|blob| !removed.contains(&blob.volume) || is_living());
-        let mut missing = missing_shards(written, &version, &operation.key, drives, logs, slots);
+        let mut missing = missing_shards(written, &version, &operation.key, drives, logs, slots, spoiled);
         missing.retain(|missing| missing.drive.is_none() || is_living());
         found.extend(missing.into_iter().map(|missing| MissingItem {
             what: Violation { text: format!("{who}, but {}", missing.what.text), ..missing.what },
@@ -107,14 +108,14 @@ pub fn judge(operation: &Operation, drives: &Drives, logs: &Logs, slots: &mut Sl
 }
 
 /// What is missing of the copies that versions have just got. A Rebind promises as much as a write.
-pub fn judge_copies(drives: &Drives, logs: &mut Logs, slots: &mut Slots) -> Vec<MissingItem> {
+pub fn judge_copies(drives: &Drives, logs: &mut Logs, slots: &mut Slots, spoiled: &SpoiledShards) -> Vec<MissingItem> {
     let (copies, mut found) = (logs.take_rebound(), Vec::new());
     if copies.is_empty() {
         return found;
     }
     for (_, key, written, version) in logs.living() {
         let blobs = version.blobs.iter().filter(|blob| copies.contains(&blob.blob)).copied().collect();
-        for mut missing in missing_shards(written, &Version { blobs, ..version.clone() }, key, drives, logs, slots) {
+        for mut missing in missing_shards(written, &Version { blobs, ..version.clone() }, key, drives, logs, slots, spoiled) {
             missing.what.text = format!("I2: a Rebind of {key} was committed, but {}", missing.what.text);
             found.push(missing);
         }
@@ -129,6 +130,7 @@ fn missing_shards(
     drives: &Drives,
     logs: &Logs,
     slots: &mut Slots,
+    spoiled: &SpoiledShards,
 ) -> Vec<MissingItem> {
     let home = Home::of(written.bucket, key);
     let mut found = Vec::new();
@@ -139,14 +141,21 @@ fn missing_shards(
         };
         found.extend(layout(&volume, drives, logs).into_iter().map(MissingItem::of_the_layout));
         for slot in 0..volume.slots.len() {
-            if let Err(reason) = shard(&volume, slot, blob, home, drives, slots) {
-                let drive = volume.slots[slot].drive;
+            let drive = volume.slots[slot].drive;
+            if let Err(reason) = shard(&volume, slot, blob, home, drives, slots)
+                && !spoiled.contains(drive, address(&volume, slot), blob.blob)
+            {
                 let text = format!("shard {slot} of blob {} in volume {} on {}: {reason}", blob.blob, volume.id, drives.label(drive));
                 found.push(MissingItem::of(drive, "acknowledged-shard", text));
             }
         }
     }
     found
+}
+
+fn address(volume: &Volume, slot: usize) -> SlotAddress {
+    let slot = SlotIndex(u8::try_from(slot).expect("a volume has at most 32 slots"));
+    SlotAddress { volume: volume.id, generation: volume.generation, slot }
 }
 
 /// A shard that is durable, intact and the right one.
@@ -159,8 +168,7 @@ pub fn shard(
     slots: &mut Slots,
 ) -> Result<super::slots::Shard, String> {
     let drive = volume.slots[slot].drive;
-    let index = SlotIndex(u8::try_from(slot).expect("a volume has at most 32 slots"));
-    let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: index };
+    let at = address(volume, slot);
     let shard = slots.shard(drive, drives.durable(drive).as_ref(), at, blob.blob)?;
     let header = &shard.view.header;
     if shard.view.address.at != at || header.home != home || header.scheme != volume.scheme {

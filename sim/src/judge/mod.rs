@@ -50,6 +50,7 @@ mod rows;
 mod rules;
 pub mod slots;
 mod splits;
+mod spoiled;
 mod stamps;
 mod strays;
 mod surface;
@@ -120,6 +121,7 @@ pub struct Judge {
 struct State {
     logs: Logs,
     slots: Slots,
+    spoiled: spoiled::SpoiledShards,
     /// The map, in a scenario that changes it.
     map: Option<placement::LiveMap>,
     found: Vec<Violation>,
@@ -167,6 +169,7 @@ impl Judge {
         let state = Mutex::new(State {
             logs,
             slots: Slots::default(),
+            spoiled: spoiled::SpoiledShards::default(),
             map: None,
             found: Vec::new(),
             missing: Vec::new(),
@@ -204,8 +207,17 @@ impl Judge {
         if state.rollback.as_ref().is_some_and(|rollback| operation.begun_us <= rollback.lost_us) {
             return;
         }
-        let State { logs, slots, missing, .. } = &mut *state;
-        missing.extend(acknowledged::judge(operation, &self.drives(), logs, slots));
+        let State { logs, slots, spoiled, missing, .. } = &mut *state;
+        missing.extend(acknowledged::judge(operation, &self.drives(), logs, slots, spoiled));
+    }
+
+    /// The node on `machine` is about to start, and to recover its slots.
+    pub fn before_start(&self, machine: usize) {
+        let drives = self.drives();
+        let mut state = self.state.lock().expect("nothing panics under this lock");
+        for (id, place) in drives.iter().filter(|(_, place)| place.machine == machine) {
+            state.spoiled.note(id, drives.durable(id).as_ref(), &place.drive.fault_marks());
+        }
     }
 
     /// Take in what the drives hold by now: logs are cut, so that looking only at acknowledgements could miss entries.
@@ -505,7 +517,7 @@ impl Judge {
             *known = (*known).max(replica.committed);
         }
         let mut guard = self.state.lock().expect("nothing panics under this lock");
-        let State { logs, slots, claims, volumes, time, found, missing, too_old, map, .. } = &mut *guard;
+        let State { logs, slots, spoiled, claims, volumes, time, found, missing, too_old, map, .. } = &mut *guard;
         let applied = logs.root().applied();
         found.extend(logs.advance(&self.drives(), &committed, time.seen_ms()));
         if logs.take_root_restored() {
@@ -525,7 +537,7 @@ impl Judge {
         claims.judge(&status, logs);
         let (lacking, moved) = volumes.judge(logs, &self.drives());
         missing.extend(lacking);
-        missing.extend(acknowledged::judge_copies(&self.drives(), logs, slots));
+        missing.extend(acknowledged::judge_copies(&self.drives(), logs, slots, spoiled));
         found.extend(moved);
         let arrived = volumes.take_arrived();
         if !arrived.is_empty() && !self.beyond_budget() {

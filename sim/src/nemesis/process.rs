@@ -146,15 +146,20 @@ impl World {
         let process = &mut self.standing().processes[node];
         process.down -= 1;
         if process.down == 0 {
-            self.machine(node).restart();
+            self.start(node);
         }
     }
 
     /// Start a machine that ended by itself: what an operator, or its supervisor, does.
     pub(super) fn revive(&self, node: usize) {
         if self.standing().processes[node].down == 0 && self.machine(node).is_dead() {
-            self.machine(node).restart();
+            self.start(node);
         }
+    }
+
+    fn start(&self, node: usize) {
+        self.judge.before_start(node);
+        self.machine(node).restart();
     }
 
     /// Let a node end in order, until [`World::bring_up`].
