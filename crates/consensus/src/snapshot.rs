@@ -89,14 +89,17 @@ impl Offers {
     /// Release the snapshots that no peer has read within `idle`.
     pub(crate) fn expire(&self, idle: Duration) {
         let now = time::now();
-        let is_idle = |_: &u64, one: &mut HeldSnapshot| now.saturating_duration_since(one.last_used) >= idle;
-        let expired: Vec<_> = self.held.lock().expect("no holder panics").extract_if(.., is_idle).collect();
-        expired.into_iter().for_each(|(_, one)| one.release());
+        self.release_those(|one| now.saturating_duration_since(one.last_used) >= idle);
     }
 
     /// Release a replica's snapshots: its state will be reopened, and the old pages may be overwritten.
     pub(crate) fn forget(&self, key: Key) {
-        self.held.lock().expect("no holder panics").retain(|_, one| one.frozen.meta.key != key);
+        self.release_those(|one| one.frozen.meta.key == key);
+    }
+
+    fn release_those(&self, is_chosen: impl Fn(&HeldSnapshot) -> bool) {
+        let chosen: Vec<_> = self.held.lock().expect("no holder panics").extract_if(.., |_, one| is_chosen(one)).collect();
+        chosen.into_iter().for_each(|(_, one)| one.release());
     }
 
     /// Let go of a snapshot that cannot be proved, or of which the replica stopped.
@@ -133,5 +136,38 @@ impl Offers {
         }
         let count = u32::try_from(rows.len()).expect("pages are bounded");
         Reply { meta: encode(&Page::Rows { count, done }).into(), body: vec![body.freeze()] }
+    }
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+    use crate::members::Members;
+    use crate::state::{Meta, State};
+    use crate::{GroupSpec, ReplicaPlace};
+    use protocol::{DriveId, GroupId, NodeId, ReplicaId};
+
+    #[test]
+    fn the_read_of_a_stopped_replica_ends_on_a_thread_of_its_drive() {
+        let folder = tempfile::tempdir().unwrap();
+        let (disk, key) = (disk::open_folder(folder.path()).unwrap(), Key { group: GroupId(1), replica: ReplicaId(1) });
+        let voters = vec![ReplicaPlace { replica: key.replica, node: NodeId(1), drive: DriveId(1) }];
+        let members = Members::founding(&GroupSpec { group: key.group, voters });
+        let meta = Meta { key, applied: 0, term: 0, members, state_hash: 0, marks: Vec::new() };
+        let state = State::create(&disk, "state", 1 << 20, 1, meta).unwrap();
+        let (offers, frozen) = (Offers::default(), Arc::new(state.freeze().unwrap()));
+        let read = Arc::downgrade(&frozen);
+        let token = offers.add(disk.clone(), frozen).token;
+
+        // More jobs than the drive has threads wait at the gate.
+        let gate = Arc::new(Mutex::new(()));
+        let _closed = gate.lock().unwrap();
+        for _ in 0..64 {
+            let gate = gate.clone();
+            disk.submit(disk::Lane::Work, Box::new(move || drop(gate.lock())));
+        }
+        offers.forget(key);
+        assert_eq!((offers.idle(token), read.strong_count()), (None, 1));
     }
 }

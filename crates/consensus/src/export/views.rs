@@ -70,7 +70,8 @@ impl Views {
     }
 
     pub(crate) fn close(&self, token: u64) -> Reply {
-        self.all().remove(&token);
+        let closed = self.all().remove(&token);
+        closed.into_iter().for_each(|(view, _)| release(view));
         Reply { meta: encode(&Ok::<(), &str>(())).into(), body: Vec::new() }
     }
 
@@ -101,16 +102,27 @@ impl Views {
 
     /// Ends the views that are idle, or whose state was closed.
     pub(crate) fn expire(&self) {
-        self.all().retain(|_, (view, used)| since(*used) < IDLE_MAX && view.state.strong_count() > 0);
+        self.release_those(|view, used| since(used) >= IDLE_MAX || view.state.strong_count() == 0);
     }
 
     pub(crate) fn forget(&self, drive: DriveId) {
-        self.all().retain(|_, (view, _)| view.drive != drive);
+        self.release_those(|view, _| view.drive == drive);
+    }
+
+    fn release_those(&self, is_chosen: impl Fn(&FrozenView, Instant) -> bool) {
+        let chosen: Vec<_> = self.all().extract_if(.., |_, (view, used)| is_chosen(view, *used)).collect();
+        chosen.into_iter().for_each(|(_, (view, _))| release(view));
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<u64, (Arc<FrozenView>, Instant)>> {
         self.0.lock().expect("no holder panics")
     }
+}
+
+/// Ending a read may wait for the drive, as that of a snapshot does.
+fn release(view: Arc<FrozenView>) {
+    let disk = view.disk.clone();
+    disk.submit(disk::Lane::Work, Box::new(move || drop(view)));
 }
 
 pub(crate) fn refusal(why: &str) -> Reply {
