@@ -161,7 +161,8 @@ impl DriveOpener {
             ReplicaOutcome::LeftOut(Box::new(left))
         };
         if !self.known.contains_key(&key.group) {
-            return out(log, true, None, "no group names this replica".to_owned());
+            let reason = "no group names this replica. If the note `partitions` was lost, restart the node once the root group answers";
+            return out(log, true, None, reason.to_owned());
         }
         let manifest = match Manifest::read(self.disk.as_ref(), self.drive, key) {
             Ok(manifest) => manifest,

@@ -213,6 +213,24 @@ fn an_abandoned_child_is_deleted_unless_it_was_activated() {
 }
 
 #[test]
+fn a_start_that_lacks_the_note_of_a_child_says_so_and_the_next_one_runs_it() {
+    block_on(async {
+        let mut cluster = start(1).await;
+        let (child, hash) = freeze(&mut cluster).await;
+        cluster.client().convert(&child, hash, within(20)).await.unwrap();
+        assert_eq!(list_of_child(&cluster).await, [1, 2, 3]);
+        cluster.children.clear();
+        restart(&mut cluster, 1).await;
+        let trouble = replicas(&cluster, CHILD).remove(0).trouble.unwrap();
+        assert!(trouble.contains("restart the node"), "{trouble}");
+        note(&mut cluster, ChildPhase::Active);
+        assert_eq!(list(&cluster.client()).await, [1, 2, 3]);
+        restart(&mut cluster, 1).await;
+        assert_eq!(list_of_child(&cluster).await, [1, 2, 3]);
+    });
+}
+
+#[test]
 fn a_new_log_waits_for_a_forking_child_but_not_for_a_copying_or_abandoned_one() {
     block_on(async {
         let mut cluster = start(1).await;
