@@ -2,6 +2,7 @@
 //!
 //! Always holds: a finding counts only in the term in which it was made.
 
+use super::sizes::FileWatch;
 use placement::partitions::{PartitionReport, SplitObstacle};
 use protocol::GroupId;
 use runtime::time::Instant;
@@ -21,6 +22,7 @@ pub(super) struct LeaderFindings {
     /// Since when it is pruned and has no open split. Only then does its size tell whether it should split.
     pub settled: Option<Instant>,
     pub file_bytes: Option<u64>,
+    pub file_watch: FileWatch,
     pub measured: Option<MeasuredSize>,
     pub obstacle: Option<SplitObstacle>,
     /// Why the last round of its leader failed.

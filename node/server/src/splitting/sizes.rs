@@ -4,6 +4,7 @@
 //! and partitions that have not changed.
 
 use super::findings::{LeaderFindings, LedPartitions, MeasuredSize};
+use consensus::ReplicaStatus;
 use futures::future::join_all;
 use placement::partitions::measured_from_bytes;
 use protocol::GroupId;
@@ -12,10 +13,33 @@ use std::time::Duration;
 
 /// Between two looks at the files, and the longest wait for one.
 const LOOK: Duration = Duration::from_secs(1);
+/// A file may change this long after its last command, by a checkpoint. From then on, this is the time between two looks at it.
+const QUIET: Duration = Duration::from_secs(60);
 /// After a measurement the node rests for this multiple of its duration.
 const REST: u32 = 49;
 /// The least time between two measurements of one partition.
 const INTERVAL: Duration = Duration::from_secs(30);
+
+/// Paces the looks at one file.
+#[derive(Clone, Copy, Default)]
+pub(super) struct FileWatch {
+    /// The applied index, and when it was first seen.
+    changed: Option<(u64, Instant)>,
+    looked: Option<Instant>,
+}
+
+impl FileWatch {
+    /// Whether to look at the file now. If so, that look counts as made.
+    fn take_look(&mut self, applied: u64, at: Instant) -> bool {
+        self.changed.take_if(|(last, _)| *last != applied);
+        let (_, changed) = *self.changed.get_or_insert((applied, at));
+        let is_due = at < changed + QUIET || self.looked.is_none_or(|looked| at >= looked + QUIET);
+        if is_due {
+            self.looked = Some(at);
+        }
+        is_due
+    }
+}
 
 /// Never returns.
 pub(super) async fn measure(host: &consensus::Host, led: &LedPartitions) {
@@ -24,15 +48,27 @@ pub(super) async fn measure(host: &consensus::Host, led: &LedPartitions) {
 
 async fn look_at_files(host: &consensus::Host, led: &LedPartitions) {
     loop {
-        let look = |(partition, findings): (GroupId, LeaderFindings)| async move {
+        let look = |(partition, term): (GroupId, u64)| async move {
             if let Ok(Some(bytes)) = timeout(LOOK, host.file_bytes(partition)).await {
-                led.edit(partition, findings.term, |findings| findings.file_bytes = Some(bytes));
+                led.edit(partition, term, |findings| findings.file_bytes = Some(bytes));
             }
         };
-        let looks: Vec<_> = led.all().into_iter().map(look).collect();
+        let looks: Vec<_> = due_files(host, led).into_iter().map(look).collect();
         join_all(looks).await;
         sleep(LOOK).await;
     }
+}
+
+/// The partitions whose files are to be looked at now, each with its term.
+fn due_files(host: &consensus::Host, led: &LedPartitions) -> Vec<(GroupId, u64)> {
+    let is_due = |status: &ReplicaStatus| {
+        led.edit(status.group, status.term, |findings| findings.file_watch.take_look(status.applied, now())) == Some(true)
+    };
+    leading(host).filter(is_due).map(|status| (status.group, status.term)).collect()
+}
+
+fn leading(host: &consensus::Host) -> impl Iterator<Item = ReplicaStatus> {
+    host.status().into_iter().filter(|status| status.leader == Some(status.replica))
 }
 
 async fn read_pages(host: &consensus::Host, led: &LedPartitions) {
@@ -60,12 +96,25 @@ fn most_due(host: &consensus::Host, led: &LedPartitions) -> Option<(GroupId, Lea
     if large.is_empty() {
         return None;
     }
-    let leading = host.status().into_iter().filter(|status| status.leader == Some(status.replica));
-    let all = leading.filter_map(|status| Some((status.group, large.remove(&status.group)?, status.applied)));
+    let all = leading(host).filter_map(|status| Some((status.group, large.remove(&status.group)?, status.applied)));
     let due = all.filter(|(_, findings, applied)| is_outdated(findings.measured, *applied, now()));
     due.min_by_key(|(_, findings, _)| findings.measured.map(|measured| measured.at))
 }
 
 fn is_outdated(measured: Option<MeasuredSize>, applied: u64, at: Instant) -> bool {
     measured.is_none_or(|last| last.applied != applied && at >= last.at + runtime::shrinkable("split-size", INTERVAL, LOOK))
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_of_an_idle_partition_is_looked_at_once_a_minute() {
+        let (mut watch, begun) = (FileWatch::default(), now());
+        let looks = [(1, 0), (1, 59), (1, 60), (1, 118), (1, 119), (1, 120), (2, 121), (2, 122)];
+        let taken = looks.map(|(applied, seconds)| watch.take_look(applied, begun + Duration::from_secs(seconds)));
+        assert_eq!(taken, [true, true, false, false, true, false, true, true]);
+    }
 }
