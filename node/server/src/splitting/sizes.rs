@@ -78,7 +78,7 @@ async fn read_pages(host: &consensus::Host, led: &LedPartitions) {
         pause = LOOK;
         let Some((partition, before, applied)) = most_due(host, led) else { continue };
         let begun = now();
-        let used_bytes = host.used_bytes(partition).await;
+        let used_bytes = within_term(led, partition, before.term, host.used_bytes(partition)).await;
         led.edit(partition, before.term, |findings| {
             // Otherwise it may have counted rows that a split has moved since.
             if findings.settled == before.settled {
@@ -86,6 +86,19 @@ async fn read_pages(host: &consensus::Host, led: &LedPartitions) {
             }
         });
         pause = (since(begun) * REST).max(LOOK / 10);
+    }
+}
+
+/// `None` once the term is over. A drive that hangs loses its leaders, and must not keep the node from measuring the others.
+async fn within_term(led: &LedPartitions, partition: GroupId, term: u64, measurement: impl Future<Output = Option<u64>>) -> Option<u64> {
+    let term_ends = async {
+        while led.edit(partition, term, |_| ()).is_some() {
+            sleep(LOOK).await;
+        }
+    };
+    runtime::select! {
+        bytes = measurement => bytes,
+        () = term_ends => None,
     }
 }
 
@@ -116,5 +129,15 @@ mod tests {
         let looks = [(1, 0), (1, 59), (1, 60), (1, 118), (1, 119), (1, 120), (2, 121), (2, 122)];
         let taken = looks.map(|(applied, seconds)| watch.take_look(applied, begun + Duration::from_secs(seconds)));
         assert_eq!(taken, [true, true, false, false, true, false, true, true]);
+    }
+
+    #[test]
+    fn a_measurement_that_hangs_is_given_up_with_its_term() {
+        let (led, partition) = (LedPartitions::default(), GroupId(1));
+        led.follow(&[(partition, 4)].into());
+        runtime::process::block_on(async {
+            assert_eq!(within_term(&led, partition, 4, async { Some(9) }).await, Some(9));
+            assert_eq!(within_term(&led, partition, 3, std::future::pending()).await, None);
+        });
     }
 }
