@@ -6,7 +6,7 @@ use super::beginning::SplitStarter;
 use super::copying::{CopyProgress, LearnerWatch, has_no_quorum};
 use super::figures::SplitFigures;
 use super::findings::{LeaderFindings, LedPartitions};
-use super::step::{PartitionFacts, SplitStep, UrgentStep, concerning, freeze_time, next_step, urgent_step};
+use super::step::{PartitionFacts, SplitStep, UrgentStep, concerning, freeze_time, next_step, urgent_step, was_activated};
 use crate::table_follower::{TableFollower, border, child, child_group, position};
 use consensus::GroupSpec;
 use metadata::split::{Child, Median, Ownership, SplitOutcome, SplitPhase, SplitState};
@@ -154,6 +154,10 @@ impl PartitionLeader {
             }
             SplitStep::Copy(row) => return self.copy(facts, row).await,
             SplitStep::Record(child, evidence) => self.record(child, evidence).await?,
+            SplitStep::RecordUnlessActive(child, unless_active) => {
+                let is_active = self.answers_as_active(facts.table, child).await;
+                self.record(child, if is_active { SplitEvidence::ChildActive } else { unless_active }).await?;
+            }
             SplitStep::Bar(row, unless_active) => {
                 let evidence = if self.bar(row).await? { SplitEvidence::ChildActive } else { unless_active };
                 self.record(row.child, evidence).await?;
@@ -306,11 +310,24 @@ impl PartitionLeader {
         Ok(NextRound::Now)
     }
 
+    /// Silence counts as no: most abandoned children never had a quorum.
+    async fn answers_as_active(&self, table: &PartitionTable, child: GroupId) -> bool {
+        let Some(row) = table.row(child).filter(|row| row.state == ChildState::Forking) else { return false };
+        if self.was_never_formed(row).await {
+            return false;
+        }
+        self.walks.split_state(child, now() + ACTIVATION_WAIT).await.is_ok_and(|(state, _)| was_activated(&state, row))
+    }
+
+    async fn was_never_formed(&self, row: &ChildRow) -> bool {
+        self.tools.host.learners(&child_group(row), soon()).await.is_some_and(|reports| has_no_quorum(&reports))
+    }
+
     /// Whether the child is active. If not, its parent can no longer activate it.
     async fn bar(&self, row: &ChildRow) -> Result<bool, RoundFailure> {
         let is_active = match self.walks.bar(row.child, soon()).await {
             Ok(is_active) => is_active,
-            Err(_) if self.tools.host.learners(&child_group(row), soon()).await.is_some_and(|reports| has_no_quorum(&reports)) => {
+            Err(_) if self.was_never_formed(row).await => {
                 probe!("split-child-never-formed");
                 false
             }

@@ -1,7 +1,7 @@
 //! What the leader of a partition does next. Pure: it follows from the partition's rows and the partition table, so any successor continues.
 //!
 //! Always holds:
-//! - Under the recovery number of its beginning, only the parent's log ends a split. After a recovery only the child can tell.
+//! - Under the recovery number of its beginning, only the parent's log or an active child ends a split. After a recovery only the child can tell.
 //! - A range is set only after the open split has ended, and widened only over rows that are complete.
 //! - Pruning waits until the table shows the partition and its neighbour as active.
 
@@ -52,6 +52,8 @@ pub(super) enum SplitStep<'a> {
     Copy(&'a ChildRow),
     /// Tell the root group how the split has ended.
     Record(GroupId, SplitEvidence),
+    /// The same for an abandonment, unless the child answers as active. All drives of the parent may be old copies from before the handover.
+    RecordUnlessActive(GroupId, SplitEvidence),
     /// Only the child can tell how the split has ended. If it is not active, the evidence holds.
     Bar(&'a ChildRow, SplitEvidence),
     RemoveLearners(&'a ChildRow),
@@ -83,8 +85,7 @@ pub(super) fn next_step<'a>(facts: &PartitionFacts<'a>) -> SplitStep<'a> {
     let (own, listed) = (&state.ownership, listed_ownership(table, partition));
     if let Some(row) = table.row(partition).filter(|row| row.state != ChildState::Active) {
         // Its parent may fail before it tells the root group.
-        let was_activated = row.state.is_open() && state.phase == SplitPhase::Serving && own.range.low == Some(position(&row.low));
-        return if was_activated { SplitStep::ReportActive } else { SplitStep::AwaitParent };
+        return if row.state.is_open() && was_activated(state, row) { SplitStep::ReportActive } else { SplitStep::AwaitParent };
     }
     if own.range.low != listed.range.low {
         return SplitStep::Disagree("its range does not begin where the partition table says");
@@ -131,8 +132,9 @@ fn step_of_split<'a>(facts: &PartitionFacts<'a>, row: &'a ChildRow) -> SplitStep
     match state.outcome {
         _ if state.last_child < row.child && state.phase == SplitPhase::Serving => SplitStep::Copy(row),
         _ if state.last_child < row.child => SplitStep::Disagree("it is frozen, although this node knows its child to be active"),
-        Some(outcome) if state.last_child == row.child => record(decided(outcome == SplitOutcome::HandedOver)),
-        _ if reaches_child(&state.ownership.range) => record(decided(false)),
+        Some(SplitOutcome::HandedOver) if state.last_child == row.child => record(decided(true)),
+        Some(_) if state.last_child == row.child => SplitStep::RecordUnlessActive(row.child, decided(false)),
+        _ if reaches_child(&state.ownership.range) => SplitStep::RecordUnlessActive(row.child, decided(false)),
         _ => SplitStep::Bar(row, decided(false)),
     }
 }
@@ -144,6 +146,11 @@ impl SplitStep<'_> {
             matches!(self, Self::AwaitParent | Self::ReportActive | Self::ActivateByTable | Self::Narrow(_) | Self::Disagree(_));
         !is_about_range && !state.awaits_range
     }
+}
+
+/// Whether rows with `state` are those of the child of `row`, and serve.
+pub(super) fn was_activated(state: &SplitState, row: &ChildRow) -> bool {
+    state.phase == SplitPhase::Serving && state.ownership.range.low == Some(position(&row.low))
 }
 
 /// Whether it is a learner, or a late command of a former leader could still make it one.

@@ -96,7 +96,9 @@ fn check(state: SplitState, table: PartitionTable, expected: SplitStep<'_>, conf
 }
 
 fn decided(is_handed_over: bool) -> SplitStep<'static> {
-    SplitStep::Record(CHILD, SplitEvidence::ParentDecided { recovery_number: BEGUN, is_handed_over })
+    let evidence = SplitEvidence::ParentDecided { recovery_number: BEGUN, is_handed_over };
+    // Old copies of the parent's drives abandon a split that it had handed over.
+    if is_handed_over { SplitStep::Record(CHILD, evidence) } else { SplitStep::RecordUnlessActive(CHILD, evidence) }
 }
 
 #[test]
