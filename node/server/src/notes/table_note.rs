@@ -39,3 +39,24 @@ pub(crate) async fn keep(disk: &Arc<dyn Disk>, table: Arc<PartitionTable>) -> di
     };
     disk::run(disk, keep).await
 }
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+    use consensus::ReplicaPlace;
+    use placement::partitions::{Border, ChildRow};
+    use protocol::{BucketId, DriveId, GroupId, NodeId, ReplicaId};
+
+    #[test]
+    fn the_bytes_of_the_note_stay_as_documented() {
+        let folder = tempfile::tempdir().unwrap();
+        let disk = disk::open_folder(folder.path()).unwrap();
+        let learners = vec![ReplicaPlace { replica: ReplicaId(6), node: NodeId(2), drive: DriveId(4) }];
+        let row = ChildRow::new(GroupId(9), GroupId(5), GroupId(1), Border::new(BucketId(7), "m"), learners, 3);
+        let table: PartitionTable = [row].into_iter().collect();
+        runtime::process::block_on(keep(&disk, Arc::new(table.clone()))).unwrap();
+        assert_eq!(hex::encode(std::fs::read(folder.path().join("partitions")).unwrap()), "42dcad07010109050107016d0106020403000000");
+        assert_eq!(read_blocking(&disk), Some(table));
+    }
+}
