@@ -261,8 +261,8 @@ impl ClusterView {
         };
         map.nodes.retain(|node| !is_given_up(node));
         let (groups, table) = self.learn_groups(stopping != Some(&[]), deadline).await?;
-        // A drive that was declared lost is not expected back.
-        health.closed_drives.retain(|(drive, _)| !lost.contains(drive));
+        // A drive that was declared lost or removed is not expected back.
+        health.closed_drives.retain(|(drive, _)| !lost.contains(drive) && !growth::is_removed(&live, *drive));
         let away = health.closed_drives.iter().map(|(drive, _)| *drive);
         let is_of_member = |drive: &DriveId| live.drives.get(drive).is_none_or(|drive| !live.nodes[&drive.node].removed);
         let leaving = self.leaving(lost.iter().copied().filter(is_of_member).chain(away).collect(), &groups, deadline).await?;

@@ -56,3 +56,8 @@ impl Growth {
         self
     }
 }
+
+/// The root leader counts a drive that its node has just released as closed, until it has seen the removal and the next heartbeat.
+pub(super) fn is_removed(map: &LiveMap, drive: DriveId) -> bool {
+    map.drives.get(&drive).is_some_and(|drive| drive.state == Membership::Removed)
+}
