@@ -28,7 +28,7 @@ pub use messages::{
     TaskResult, VersionState,
 };
 pub use notes::RemovedVersion;
-pub(crate) use pruning::{forget_sent, prune_one};
+pub(crate) use pruning::{forget_sent, prune_discarded, prune_one, prune_outcome};
 pub(crate) use queries::{assignment, failed_tasks, has_task, is_due, link_page, queued_tasks, status_of};
 pub(crate) use reports::report;
 pub(crate) use resync::{enqueue, enqueue_changes, removed_over, version_states, was_removed};

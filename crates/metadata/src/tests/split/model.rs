@@ -276,9 +276,7 @@ impl World {
             let revision = machine.rows.rows().counters().unwrap().revision;
             machine.prune();
             assert_eq!(machine.rows.rows().counters().unwrap().revision, revision);
-            while !machine.family(keys::DISCARDED_LINKS).is_empty() {
-                machine.tell::<()>(&Command::Replication(ReplicationCommand::Sweep)).unwrap().unwrap();
-            }
+            assert!(machine.family(keys::DISCARDED_LINKS).is_empty());
             check_links(machine);
             check_buckets(machine, &self.twin);
         }

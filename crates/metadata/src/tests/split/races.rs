@@ -261,6 +261,35 @@ fn only_the_owner_of_a_key_sends_it_to_a_remote() {
 }
 
 #[test]
+fn a_queue_does_not_wait_for_the_outcomes_of_foreign_keys_and_pruning_leaves_none() {
+    let mut parent = Machine::open_at(VERSION_6).ranked(1);
+    parent.set_versioning(Versioning::Enabled);
+    let rules = ReplicationRules { rules: vec![ReplicationRule { remote: "r".into(), is_enabled: true, ..Default::default() }] };
+    parent.apply::<()>(&Command::Replication(ReplicationCommand::SetRules { bucket: BUCKET, attempt: 1, rules })).unwrap();
+    let link = parent.query::<LinkPage>(&Query::Replication(ReplicationQuery::Links { first: BUCKET, last: BUCKET })).links[0].link();
+    for key in ["x", "y", "z"] {
+        parent.write(key).unwrap();
+        let assignment = Query::Replication(ReplicationQuery::Assignment { link, key: key.into(), retry: None });
+        let Assignment { place, task, .. } = parent.query::<Option<Assignment>>(&assignment).unwrap();
+        let reports = vec![TaskReport { place, change: task.change, result: TaskResult::Completed(None) }];
+        parent.apply::<()>(&Command::Replication(ReplicationCommand::Report { link, reports })).unwrap();
+    }
+    parent.write("a").unwrap();
+    let mut without_links = parent.clone().split(2, Median::uncounted(Position::new(BucketId(BUCKET.0 + 1), "")));
+    parent.split_at("m");
+
+    let range = parent.range();
+    crate::split::prune::step_of(&mut parent.rows.rows_mut(), &range, 1).unwrap();
+    let queued = Query::Replication(ReplicationQuery::Queued { link, queue: Queue::Pending, after: 0 });
+    assert_eq!(parent.query::<Vec<QueuedTask>>(&queued).len(), 1);
+    for machine in [&mut parent, &mut without_links] {
+        assert_eq!(machine.family(keys::OUTCOMES).len(), 3);
+        machine.prune();
+        assert!(machine.family(keys::OUTCOMES).is_empty() && machine.family(keys::DISCARDED_LINKS).is_empty());
+    }
+}
+
+#[test]
 fn parent_and_child_give_different_ids_at_the_same_revision() {
     for mut parent in [parent(), parent().ranked(1)] {
         parent.set_versioning(Versioning::Enabled);
