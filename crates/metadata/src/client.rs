@@ -14,6 +14,7 @@ mod tiers;
 mod uploads;
 mod usage;
 
+use bytes::Bytes;
 use protocol::{
     BlobId, BucketId, GroupId, Home, Lifecycle, Record, Revision, UploadId, Version, VersionId, Versioning, WriterId, key_hash,
 };
@@ -37,8 +38,8 @@ use crate::routes::Target;
 use crate::rows::Share;
 use crate::session::Sessions;
 use crate::{
-    AppliedWrite, BucketRef, BucketUsage, Deletion, Error, FoundVersion, Garbage, GarbageId, ListPage, ListQuery, Part, Partitions,
-    Position, Preconditions, Protection, Range, Terms, VersionPage, VersionQuery, Visit, merge,
+    AppliedWrite, BucketRef, BucketUsage, Deletion, Error, FoundVersion, Garbage, GarbageId, ListPage, ListQuery, ListedVersion, Part,
+    Partitions, Position, Preconditions, Protection, Range, Terms, VersionPage, VersionQuery, Visit, merge,
 };
 
 /// The longest that it takes to learn what became of an upload.
@@ -136,6 +137,19 @@ impl Client {
     pub async fn remove_bucket(&self, bucket: &BucketRef, attempt: u64, deadline: Instant) -> Result<(), Error> {
         let _: Vec<()> = self.everywhere(bucket, deadline, |_| Command::RemoveBucket { bucket: bucket.id, attempt }).await?;
         Ok(())
+    }
+
+    /// Whether the partition of `visit` owns a version or a delete marker of `bucket`.
+    #[runtime::boxed]
+    pub async fn owns_versions(&self, visit: &Visit, bucket: BucketId, deadline: Instant) -> Result<bool, Error> {
+        let query = Query::ListVersions { bucket, query: VersionQuery { max: 1, ..VersionQuery::default() } };
+        let ask = || async {
+            let Served { reply, extent } = self.read(visit.partition.into(), &query, deadline).await?;
+            Ok((reply, extent))
+        };
+        let reply: Bytes = visit.count(deadline, ask).await?;
+        let page: Page<ListedVersion> = reply_of(&reply, answers::decode)?.result?;
+        Ok(!page.entries.is_empty())
     }
 
     /// Abort all uploads of a bucket that is closed everywhere under `attempt` and holds no version. Fails with [`Error::Malformed`], and

@@ -4,7 +4,7 @@
 
 use super::{Steps, half_done, is_unavailable, reference, soon, unknown};
 use crate::error;
-use metadata::{BucketRef, Partitions, VersionQuery, Visit};
+use metadata::{Partitions, Visit};
 use placement::Bucket;
 use runtime::probe::waypoint;
 use runtime::time::{self, Instant};
@@ -92,9 +92,7 @@ impl Steps {
             // It did not answer when it was to be closed, or another attempt is at work.
             return Err(metadata::Error::Unavailable("a partition was not closed".into()));
         }
-        let alone = BucketRef { id: bucket.id, partitions: vec![visit.lineage] };
-        let first = VersionQuery { max: 1, ..VersionQuery::default() };
-        Ok(!self.metadata.list_versions(&alone, first, deadline).await?.entries.is_empty())
+        self.metadata.owns_versions(&visit, bucket.id, deadline).await
     }
 
     /// Undo the close under the attempt of `bucket`. Requires that no partition has removed the bucket.

@@ -250,6 +250,11 @@ fn with_the_table_a_child_is_reached_without_its_predecessor() {
         assert_eq!(cluster.count(&client, "z").await, 1);
         client.open_bucket(&BucketRef { id: BucketId(8), ..bucket.clone() }, 1, soon()).await.unwrap();
         assert_eq!(client.walks().partition_count(bucket), 2);
+        let mut cover = Partitions::of_bucket(&Walks::new(cluster.host.client()), bucket).cover_in_turn();
+        for (asker, owns) in [(&cluster.client(2), false), (&client, true)] {
+            assert_eq!(asker.owns_versions(&cover.next_visit().unwrap().unwrap(), BUCKET, soon()).await, Ok(owns));
+        }
+        assert!(cover.next_visit().unwrap().is_none());
 
         // All clients of a host get it.
         follow_table(&cluster.host.client(), table(&[(2, "m")]));
