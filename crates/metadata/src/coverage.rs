@@ -59,12 +59,21 @@ pub(crate) struct Stretch {
     pub lineage: GroupId,
     pub partition: GroupId,
     /// From the `low` of `partition` to that of `followed_by`.
-    range: Range,
+    pub range: Range,
     followed_by: Option<GroupId>,
     span: Range,
 }
 
 impl Stretch {
+    /// The children of a `table`, sorted by lineage and `low`, that begin or end a stretch of `lineage` that touches `span`.
+    pub fn borders<'a>(lineage: GroupId, table: &'a [ActiveChild], span: &Range) -> &'a [ActiveChild] {
+        let own = &table[table.partition_point(|child| child.lineage < lineage)..];
+        let own = &own[..own.partition_point(|child| child.lineage == lineage)];
+        let first = own.partition_point(|child| Some(&child.low) <= span.low.as_ref()).saturating_sub(1);
+        let last = own.partition_point(|child| span.high.as_ref().is_none_or(|high| child.low < *high));
+        &own[first..own.len().min(last.max(first) + 1)]
+    }
+
     /// The stretches of `lineage` that touch `span`, in order.
     pub fn all<'a>(lineage: GroupId, table: impl Iterator<Item = &'a ActiveChild>, span: &Range) -> Vec<Stretch> {
         let mut children: Vec<&ActiveChild> = table.filter(|child| child.lineage == lineage).collect();

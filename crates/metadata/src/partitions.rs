@@ -177,7 +177,8 @@ impl Partitions {
 
     fn stretches(&self) -> Vec<Stretch> {
         let followed = self.walks.routes().table();
-        self.lineages.iter().flat_map(|lineage| Stretch::all(*lineage, followed.iter().chain(&self.table), &self.span)).collect()
+        let borders = |lineage: GroupId| Stretch::borders(lineage, &followed, &self.span).iter().chain(&self.table);
+        self.lineages.iter().flat_map(|lineage| Stretch::all(*lineage, borders(*lineage), &self.span)).collect()
     }
 
     /// Visit the partitions of a stretch, each of which names the next.
@@ -240,6 +241,11 @@ impl Visit {
     /// Count an answer that did not come through [`Visit::walks`], such as exported rows. After an error it must not be used.
     pub fn note(&self, extent: Extent) -> Result<(), Error> {
         self.tally.note(extent)
+    }
+
+    /// The partition owns no other positions. It may have given the upper ones to a child.
+    pub(crate) fn range(&self) -> &Range {
+        &self.tally.stretch.range
     }
 
     /// Make and count a call of another client, as [`Tally::count`].

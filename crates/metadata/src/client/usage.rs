@@ -96,8 +96,9 @@ impl Walks {
     }
 }
 
-/// Adds up what the partitions of each of `buckets` answer. `ask` gets a visit and a page of the buckets of its lineage, and returns one item
-/// for each. Each page is a cover of its own: a split between two pages of one visit would count the first in parent and child.
+/// Adds up what the partitions of each of `buckets` answer. `ask` gets a visit and those of a page of buckets that its partition may
+/// hold, and returns one item for each. Each page is a cover of its own: a split between two pages of one visit would count the first in
+/// parent and child.
 async fn sum_by_bucket<T, Fut>(walks: &Walks, buckets: &[BucketRef], ask: impl Fn(Visit, Vec<BucketId>) -> Fut) -> Vec<Result<T, GroupId>>
 where
     T: Clone + Default + for<'a> AddAssign<&'a T>,
@@ -107,16 +108,23 @@ where
     for (index, bucket) in buckets.iter().enumerate() {
         bucket.partitions.iter().for_each(|lineage| indexes.entry(*lineage).or_default().push(index));
     }
+    for indexes in indexes.values_mut() {
+        indexes.sort_by_key(|index| buckets[*index].id);
+    }
     let (ask, mut asked) = (&ask, Vec::new());
     for (lineage, indexes) in &indexes {
         asked.push(async move {
             let mut outcomes = Vec::new();
             for page in indexes.chunks(runtime::shrinkable("usage-page", BUCKETS_MAX, 2)) {
-                let ids: Vec<BucketId> = page.iter().map(|index| buckets[*index].id).collect();
-                let (first, last) = ids.iter().min().zip(ids.iter().max()).expect("no chunk is empty");
-                let span = Range::new(Range::of_bucket(*first).low, Range::of_bucket(*last).high);
+                let (first, last) = (buckets[page[0]].id, buckets[page[page.len() - 1]].id);
+                let span = Range::new(Range::of_bucket(first).low, Range::of_bucket(last).high);
                 let partitions = Partitions::new(walks, &[*lineage]).within(span);
-                let answers = partitions.cover(|visit| ask(visit, ids.clone())).await;
+                let ask_own = |visit: Visit| {
+                    let ids: Vec<BucketId> = touched(page, buckets, visit.range()).iter().map(|index| buckets[*index].id).collect();
+                    // Such a visit fails, which concerns no bucket.
+                    async move { if ids.is_empty() { Ok(Vec::new()) } else { ask(visit, ids).await } }
+                };
+                let answers = partitions.cover(ask_own).await;
                 outcomes.extend(answers.into_iter().map(|outcome| (page, outcome)));
             }
             outcomes
@@ -126,7 +134,8 @@ where
     let mut sums = vec![Ok(T::default()); buckets.len()];
     for (page, outcome) in outcomes.iter().flatten() {
         let mut answer = outcome.result.iter().flatten();
-        for &index in *page {
+        // This range begins where that of the visit did.
+        for &index in touched(page, buckets, &outcome.range) {
             match (&mut sums[index], answer.next()) {
                 _ if !outcome.concerns(&buckets[index]) => {}
                 (Ok(sum), Some(counts)) => *sum += counts,
@@ -136,4 +145,38 @@ where
         }
     }
     sums
+}
+
+/// The part of a `page` of indexes, sorted by their buckets' ids, from the bucket in which `range` begins to that in which it ends.
+fn touched<'a>(page: &'a [usize], buckets: &[BucketRef], range: &Range) -> &'a [usize] {
+    let from = &page[page.partition_point(|index| range.low.as_ref().is_some_and(|low| buckets[*index].id < low.bucket))..];
+    &from[..from.partition_point(|index| range.high.as_ref().is_none_or(|high| buckets[*index].id <= high.bucket))]
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+    use crate::split::{Child, follow_table};
+    use crate::{ActiveChild, Extent, Position};
+    use futures::FutureExt;
+    use std::cell::RefCell;
+
+    #[test]
+    fn a_partition_is_asked_only_about_the_buckets_in_its_range() {
+        let (groups, lineage) = (crate::tests::cover::unconnected(), GroupId(1));
+        let low = |group: u64| Position::new(BucketId(10 * group), "m");
+        let child = |group: u64| (ActiveChild::new(lineage, GroupId(group), low(group)), Child::new(GroupId(group), Vec::new()));
+        follow_table(&groups, (2..=4).map(child).collect());
+        let (buckets, asked) = ([45, 20, 5].map(|id| BucketRef { id: BucketId(id), partitions: vec![lineage] }), RefCell::new(Vec::new()));
+        let ask = |visit: Visit, ids: Vec<BucketId>| {
+            let (group, ids) = (visit.partition.0, Vec::from_iter(ids.iter().map(|id| id.0)));
+            asked.borrow_mut().push((group, ids.clone()));
+            let extent = Extent::new(visit.range().clone(), (group < 4).then_some(GroupId(group + 1)));
+            std::future::ready(visit.note(extent).map(|()| ids))
+        };
+        let sums: Vec<Result<u64, GroupId>> = sum_by_bucket(&Walks::new(groups), &buckets, ask).now_or_never().unwrap();
+        assert_eq!(sums, [Ok(45), Ok(40), Ok(5)]);
+        assert_eq!(asked.into_inner(), [(1, vec![5, 20]), (2, vec![20]), (4, vec![45])]);
+    }
 }

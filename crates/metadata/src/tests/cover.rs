@@ -1,6 +1,7 @@
 //! [`Partitions`] against a model in which partitions split, and misbehave, between any two calls.
 #![cfg(not(madsim))]
 
+use crate::coverage::Stretch;
 use crate::split::{Child, follow_table};
 use crate::{ActiveChild, Error, Extent, Partitions, Position, Range, Visit, Walks};
 use futures::FutureExt;
@@ -26,7 +27,7 @@ fn rows_in(lineage: GroupId, range: &Range) -> Vec<Row> {
     all.filter(|at| range.contains(at.bucket, &at.key)).map(|at| (lineage, at)).collect()
 }
 
-fn unconnected() -> consensus::Client {
+pub(crate) fn unconnected() -> consensus::Client {
     let (secret, listen) = (Secret(b"secret".as_slice().into()), "127.0.0.1:0".parse().unwrap());
     consensus::Client::new(Rpc::new(Settings { node: NodeId(1), cluster: ClusterId(1), secret, listen, peers: BTreeMap::new() }), vec![])
 }
@@ -261,6 +262,20 @@ fn buckets_share_a_cover_only_if_they_have_the_same_owners() {
     assert_eq!(before[0].0.expected(), [parent, child], "the span lacks one of its buckets");
     let owners: Vec<_> = grouped().into_iter().map(|(owners, items)| (owners.expected(), items)).collect();
     assert_eq!(owners, [(vec![parent], vec![1, 2]), (vec![parent, child], vec![3]), (vec![child], vec![4])]);
+}
+
+#[test]
+fn the_stretches_of_a_span_need_only_the_borders_around_it() {
+    let lows = [(2, ""), (3, "a"), (3, "m"), (5, "c"), (6, "")].map(|(bucket, key)| Position::new(BucketId(bucket), key));
+    let children = LINEAGES.iter().flat_map(|lineage| lows.iter().map(move |low| (*lineage, low.clone())));
+    let table: Vec<_> = children.zip(10..).map(|((lineage, low), group)| ActiveChild::new(lineage, GroupId(group), low)).collect();
+    for lineage in (0..4).map(GroupId) {
+        for span in (1..8).map(|bucket| Range::of_bucket(BucketId(bucket))).chain([Range::WHOLE]) {
+            let (borders, all) = (Stretch::borders(lineage, &table, &span), Stretch::all(lineage, table.iter(), &span));
+            assert_eq!(format!("{:?}", Stretch::all(lineage, borders.iter(), &span)), format!("{all:?}"));
+            assert!(borders.len() <= all.len() + 1);
+        }
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 mod claims;
 mod classes;
-mod cover;
+pub(crate) mod cover;
 mod events;
 mod extra;
 mod golden;
