@@ -5,7 +5,6 @@
 //!   revision, event, garbage, task or held bytes. Counts and indexes go down with their rows.
 //! - The first step shrinks the complete range, before any row goes.
 //! - No row is left without what it depends on: tasks go before their versions, parts before their upload or version, buckets last.
-//!   Only the outcomes and notes of links outlast their versions, without which nothing reads them.
 
 use consensus::RowsMut;
 use protocol::{Body, BucketId, Revision, Version};
@@ -60,13 +59,14 @@ fn advance(rows: &mut RowsMut<'_>, range: &Range, through: Revision, stage: Prun
         },
         PruneStage::Garbage(at) => match garbage::prune_one(rows, range, through, &at)? {
             Some((at, cost)) => (PruneStage::Garbage(at), cost),
+            // After the tasks, which queues wait for, and before their versions.
+            None if replication::prune_outcome(rows, range)? => (PruneStage::Garbage(at), 1),
             None => (PruneStage::Keys, 0),
         },
         PruneStage::Keys => match families::foreign_keys(range).find_map(|foreign| rows.first(&foreign.start, &foreign.end)) {
             Some((row, value)) => (PruneStage::Keys, remove_of_key(rows, &row, &value)?),
             None => (PruneStage::Buckets, 0),
         },
-        PruneStage::Buckets if replication::prune_outcome(rows, range)? => (PruneStage::Buckets, 1),
         PruneStage::Buckets if replication::prune_discarded(rows)? => (PruneStage::Buckets, ROWS_MAX),
         PruneStage::Buckets => {
             let Some((row, _)) = families::foreign_buckets(range).find_map(|foreign| rows.first(&foreign.start, &foreign.end)) else {

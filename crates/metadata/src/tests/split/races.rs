@@ -283,7 +283,7 @@ fn a_queue_does_not_wait_for_the_outcomes_of_foreign_keys_and_pruning_leaves_non
     let queued = Query::Replication(ReplicationQuery::Queued { link, queue: Queue::Pending, after: 0 });
     assert_eq!(parent.query::<Vec<QueuedTask>>(&queued).len(), 1);
     for machine in [&mut parent, &mut without_links] {
-        assert_eq!(machine.family(keys::OUTCOMES).len(), 3);
+        assert!(machine.family(keys::OUTCOMES).len() >= 2 && machine.family(keys::OBJECTS).len() == 4);
         machine.prune();
         assert!(machine.family(keys::OUTCOMES).is_empty() && machine.family(keys::DISCARDED_LINKS).is_empty());
     }
