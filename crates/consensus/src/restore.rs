@@ -261,8 +261,12 @@ mod tests {
         let read = remains.clone().read_row((source.drive, disk.as_ref()), source.key, b"last");
         assert_eq!(read, Ok((Some("applied".into()), vec!["logged".into()])));
 
-        for (copy, expected) in [(stage(1, 2), ["applied", "logged"]), (stage(2, 1), ["new", "new"])] {
+        let (kept, dropped) = (["applied", "logged"], ["new", "new"]);
+        for (copy, forgets, expected) in [(stage(1, 2), false, kept), (stage(2, 1), false, dropped), (stage(1, 3), true, dropped)] {
             runtime::process::block_on(copy.copy(source.key, remains.clone())).unwrap();
+            if forgets {
+                runtime::process::block_on(copy.forget_sessions()).unwrap();
+            }
             assert_eq!(copy.state.freeze().unwrap().row(b"last").unwrap().unwrap(), "logged");
             let answers = copy.state.apply(&Echo, &[entry(3, 7, b"new"), entry(4, 8, b"new")]).unwrap().answers;
             assert_eq!(answers.into_iter().map(|(.., reply)| reply).collect::<Vec<_>>(), expected);

@@ -13,6 +13,9 @@ mod findings;
 mod leader;
 mod sizes;
 mod step;
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests;
 
 pub use figures::{SplitCounts, SplitFigures};
 

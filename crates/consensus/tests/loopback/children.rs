@@ -157,6 +157,21 @@ fn a_learner_is_not_converted_after_its_freeze_has_ended_or_with_another_hash() 
 }
 
 #[test]
+fn a_conversion_fails_while_one_learner_has_not_answered() {
+    block_on(async {
+        let mut cluster = start(3).await;
+        let (child, hash) = freeze(&mut cluster).await;
+        cluster.kill(3).await;
+        until(&cluster, "the other two are converted", async || {
+            let has_quorum = replicas(&cluster, CHILD).len() == 2;
+            assert!(cluster.client().convert(&child, hash, within(1)).await.is_err());
+            has_quorum
+        })
+        .await;
+    });
+}
+
+#[test]
 fn only_a_conversion_creates_a_first_voter_of_a_child() {
     block_on(async {
         let mut cluster = Cluster::closed(1, vec![GroupSpec { group: GROUP, voters: vec![place(1, 1)] }], quick());

@@ -223,6 +223,28 @@ fn foreign_rows_do_not_expire_end_move_or_keep_a_bucket() {
 }
 
 #[test]
+fn foreign_versions_are_not_listed_walked_or_enqueued() {
+    let mut parent = Machine::open_at(VERSION_6).ranked(1);
+    parent.set_versioning(Versioning::Enabled);
+    let rules = ReplicationRules { rules: vec![ReplicationRule { remote: "r".into(), is_enabled: true, ..Default::default() }] };
+    parent.apply::<()>(&Command::Replication(ReplicationCommand::SetRules { bucket: BUCKET, attempt: 1, rules })).unwrap();
+    let versions = [("a", 1), ("z", 2)]
+        .map(|(key, number)| (key.to_owned(), parent.put(key, record("e", Body::Blobs(vec![blob(number, 9)]))).unwrap().version.unwrap()));
+    let seen = |machine: &mut Machine| {
+        let from = || StoredPosition { row: vec![keys::OBJECTS], part: 0 };
+        let query = crate::ListQuery { max: 9, ..Default::default() };
+        let listed = machine.query::<Page<crate::ListEntry>>(&Query::List { bucket: BUCKET, query }).entries.len();
+        let stored = machine.query::<crate::StoredPage>(&Query::Stored { from: from(), blobs_max: 9 }).entries.len();
+        let classed = machine.query::<crate::ClassedPage>(&Query::Classed { from: from(), blobs_max: 9 }).entries.len();
+        let enqueue = ReplicationCommand::Enqueue { bucket: BUCKET, remote: "r".into(), versions: versions.to_vec(), with_replicas: false };
+        ([listed, stored, classed], machine.tell::<u64>(&Command::Replication(enqueue)).unwrap().unwrap())
+    };
+    assert_eq!(seen(&mut parent), ([2; 3], 2));
+    parent.split_at("m");
+    assert_eq!(seen(&mut parent), ([1; 3], 1));
+}
+
+#[test]
 fn a_bucket_beyond_the_range_gets_no_row() {
     let mut parent = parent();
     parent.split_at("m");

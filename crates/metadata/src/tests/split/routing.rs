@@ -226,6 +226,19 @@ fn a_write_waits_out_the_freeze_and_applies_once_and_one_without_a_reply_is_not_
 }
 
 #[test]
+fn an_audit_that_began_before_a_split_finds_the_blobs_that_the_parent_has_pruned() {
+    runtime::process::block_on(async {
+        let cluster = Cluster::start().await;
+        let client = cluster.client(1);
+        cluster.put(&client, "z", Body::Blobs(vec![blob(1, 9)])).await.unwrap();
+        let listed = Partitions::new(&client.walks(), &[PARENT]);
+        cluster.finish(PARENT, GroupId(2), cluster.fork(PARENT, 2, Median::uncounted(at("m"))).await).await;
+        cluster.prune(PARENT).await;
+        assert_eq!(listed.references(&[blob_id(1)], Duration::from_secs(60)).await.map(|named| named.len()), Ok(1));
+    });
+}
+
+#[test]
 fn an_empty_replica_does_not_pass_for_a_child() {
     runtime::process::block_on(async {
         let cluster = Cluster::start().await;
