@@ -49,6 +49,8 @@ pub const SCALE_LIMITS: [&str; 10] = [
 ];
 /// The limit under which partitions split at some KiB. No seed draws it: a scenario asks for it.
 pub const SPLIT_LIMIT: &str = "split-size";
+/// The limit under which they split at 128 KiB, until each node has one. Only the study of scaling shrinks it.
+pub const SPREAD_LIMIT: &str = "spread-size";
 /// Limits of the caches that serve a gateway while it cannot reach the root group.
 const CACHES: [&str; 2] = ["bucket-cache", "view-cache"];
 
@@ -331,6 +333,7 @@ impl Knobs {
         // Parts of 5 MiB make a run much dearer.
         let share_of = |name: &str| if name == "part-bytes" { 0.9 } else { small_share };
         let limits = inventory::LIMITS.iter().map(|(name, _)| (*name).to_owned()).filter(|name| !DRILL_LIMITS.contains(&name.as_str()));
+        let limits = limits.filter(|name| name != SPREAD_LIMIT);
         Knobs {
             small_limits: limits.filter(|name| name != SPLIT_LIMIT && stream(name).random_bool(share_of(name))).collect(),
             latency_us,

@@ -36,9 +36,13 @@ impl Hardware {
     /// Starts a cluster with one partition for every three nodes. It runs at full speed until [`Hardware::throttle`].
     pub async fn start(self, seed: u64, nodes: usize, buckets: Vec<String>) -> Result<Arc<Cluster>, String> {
         side::shrink_limits(["chunk-bytes".to_owned()].into());
-        let shape = Shape { zones: ZONES, nodes_per_zone: nodes / ZONES, drives_per_node: self.drives.into(), scheme: SCHEME };
+        let shape = self.shape(nodes);
         let knobs = Knobs { partitions: shape.nodes_per_zone as u16, ..Knobs::usual(&shape) };
         study::start_cluster(seed, &shape, &knobs, buckets).await
+    }
+
+    pub fn shape(self, nodes: usize) -> Shape {
+        Shape { zones: ZONES, nodes_per_zone: nodes / ZONES, drives_per_node: self.drives.into(), scheme: SCHEME }
     }
 
     /// Slows all drives and nodes' networks to their speeds.

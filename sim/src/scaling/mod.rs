@@ -5,10 +5,12 @@
 mod hardware;
 mod rebuild;
 mod requests;
+mod splits;
 
 use crate::study::{self, Study};
 use clap::{Args, ValueEnum};
 use hardware::{Hardware, Measurement, ZONES};
+use splits::{PutBurst, PutRate};
 use std::process::ExitCode;
 
 /// Each node has an address in one /24 network.
@@ -19,7 +21,7 @@ pub struct Arguments {
     /// Cluster sizes, multiples of three; the first is the base of the comparison
     #[arg(long, value_name = "N,..", value_delimiter = ',', default_value = "6,18,60", value_parser = parse_nodes)]
     nodes: Vec<usize>,
-    /// Measure only this
+    /// Measure only this. `metadata`, the PUT rate of one bucket before and after splits, runs only if it is named
     #[arg(long)]
     only: Option<Part>,
     #[arg(long, default_value_t = 1)]
@@ -31,6 +33,8 @@ pub struct Arguments {
     #[command(flatten)]
     drive: rebuild::DeadDrive,
     #[command(flatten)]
+    burst: PutBurst,
+    #[command(flatten)]
     study: Study,
 }
 
@@ -38,18 +42,23 @@ pub struct Arguments {
 enum Part {
     Requests,
     Rebuild,
+    Metadata,
 }
 
 /// Measures each size, and prints a table.
 pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
-    let Arguments { seed, hardware, load, drive, .. } = *arguments;
+    let Arguments { seed, hardware, load, drive, burst, .. } = *arguments;
     match arguments.study.trial()? {
         Some((Part::Requests, nodes)) => return arguments.study.simulate(seed, load.measure(seed, hardware, nodes)),
         Some((Part::Rebuild, nodes)) => return arguments.study.simulate(seed, drive.measure(seed, hardware, nodes)),
+        Some((Part::Metadata, nodes)) => {
+            return arguments.study.simulate(seed, burst.measure(seed, hardware, load.clients as usize, nodes));
+        }
+        None if arguments.only == Some(Part::Metadata) => return print_put_rates(&arguments.nodes),
         None => {}
     }
     println!("| what | nodes | seconds | MiB/s | of linear | drives busy: mean, most | failed requests |\n|---|---|---|---|---|---|---|");
-    for part in Part::value_variants().iter().filter(|part| arguments.only.is_none_or(|only| only == **part)) {
+    for part in [Part::Requests, Part::Rebuild].into_iter().filter(|part| arguments.only.is_none_or(|only| only == *part)) {
         let mut first: Option<Vec<Measurement>> = None;
         for nodes in &arguments.nodes {
             let measurements: Vec<Measurement> = study::in_own_process(&(part, nodes))?;
@@ -57,6 +66,23 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
                 println!("{}", row(measurement, base));
             }
         }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Fails after the table if the metadata was not the bottleneck in all its rows.
+fn print_put_rates(sizes: &[usize]) -> Result<ExitCode, String> {
+    println!("{}", PutRate::HEADER);
+    let mut all: Vec<PutRate> = Vec::new();
+    for nodes in sizes {
+        let rates: Vec<PutRate> = study::in_own_process(&(Part::Metadata, nodes))?;
+        all.extend_from_slice(&rates);
+        for (rate, base) in rates.iter().zip(&all) {
+            println!("{}", rate.row(base));
+        }
+    }
+    if !all.iter().all(PutRate::is_bound_by_logs) {
+        return Err("in some rows no drive was the bottleneck: lower --log-speed, or raise --clients or --puts".to_owned());
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -23,7 +23,7 @@ const RAMP: Duration = Duration::from_secs(2);
 pub struct Load {
     /// Requests at once at each gateway
     #[arg(long, value_name = "N", default_value_t = 6, value_parser = value_parser!(u64).range(1..=64))]
-    clients: u64,
+    pub clients: u64,
     /// Simulated seconds for which PUTs are measured, and then GETs
     #[arg(long, value_name = "SECONDS", default_value_t = 6, value_parser = value_parser!(u64).range(1..=600))]
     seconds: u64,

@@ -35,7 +35,9 @@ impl SplitLimits {
     pub fn of(founders: usize) -> SplitLimits {
         let (second, count_max) = (Duration::from_secs(1), (founders + 4).max(12));
         let small = SplitLimits { large_bytes: 64 << 10, spread_bytes: 16 << 10, count_max, pause_min: second, report_every: second };
-        runtime::shrinkable("split-size", SplitLimits::USUAL, small)
+        let spreading = SplitLimits { spread_bytes: 128 << 10, report_every: second, ..SplitLimits::USUAL };
+        let usual = runtime::shrinkable("spread-size", SplitLimits::USUAL, spreading);
+        runtime::shrinkable("split-size", usual, small)
     }
 }
 
