@@ -2,12 +2,15 @@
 //!
 //! Always holds: a finding counts only in the term in which it was made.
 
-use super::sizes::FileWatch;
 use placement::partitions::{PartitionReport, SplitObstacle};
 use protocol::GroupId;
 use runtime::time::Instant;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+/// A file may change this long after its last command, by a checkpoint. From then on, this is the time between two looks at it.
+const QUIET: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct LedPartitions(Mutex<BTreeMap<GroupId, LeaderFindings>>);
@@ -35,6 +38,27 @@ pub(super) struct MeasuredSize {
     pub at: Instant,
     /// The log index up to which it was applied.
     pub applied: u64,
+}
+
+/// Paces the looks at one file.
+#[derive(Clone, Copy, Default)]
+pub(super) struct FileWatch {
+    /// The applied index, and when it was first seen.
+    changed: Option<(u64, Instant)>,
+    looked: Option<Instant>,
+}
+
+impl FileWatch {
+    /// Whether to look at the file now. If so, that look counts as made.
+    pub fn take_look(&mut self, applied: u64, at: Instant) -> bool {
+        self.changed.take_if(|(last, _)| *last != applied);
+        let (_, changed) = *self.changed.get_or_insert((applied, at));
+        let is_due = at < changed + QUIET || self.looked.is_none_or(|looked| at >= looked + QUIET);
+        if is_due {
+            self.looked = Some(at);
+        }
+        is_due
+    }
 }
 
 impl LedPartitions {
@@ -85,6 +109,15 @@ impl LedPartitions {
 #[cfg(not(madsim))]
 mod tests {
     use super::*;
+    use runtime::time::now;
+
+    #[test]
+    fn the_file_of_an_idle_partition_is_looked_at_once_a_minute() {
+        let (mut watch, begun) = (FileWatch::default(), now());
+        let looks = [(1, 0), (1, 59), (1, 60), (1, 118), (1, 119), (1, 120), (2, 121), (2, 122)];
+        let taken = looks.map(|(applied, seconds)| watch.take_look(applied, begun + Duration::from_secs(seconds)));
+        assert_eq!(taken, [true, true, false, false, true, false, true, true]);
+    }
 
     #[test]
     fn a_check_of_the_range_does_not_outlive_its_term() {

@@ -13,33 +13,10 @@ use std::time::Duration;
 
 /// Between two looks at the files, and the longest wait for one.
 const LOOK: Duration = Duration::from_secs(1);
-/// A file may change this long after its last command, by a checkpoint. From then on, this is the time between two looks at it.
-const QUIET: Duration = Duration::from_secs(60);
 /// After a measurement the node rests for this multiple of its duration.
 const REST: u32 = 49;
 /// The least time between two measurements of one partition.
 const INTERVAL: Duration = Duration::from_secs(30);
-
-/// Paces the looks at one file.
-#[derive(Clone, Copy, Default)]
-pub(super) struct FileWatch {
-    /// The applied index, and when it was first seen.
-    changed: Option<(u64, Instant)>,
-    looked: Option<Instant>,
-}
-
-impl FileWatch {
-    /// Whether to look at the file now. If so, that look counts as made.
-    fn take_look(&mut self, applied: u64, at: Instant) -> bool {
-        self.changed.take_if(|(last, _)| *last != applied);
-        let (_, changed) = *self.changed.get_or_insert((applied, at));
-        let is_due = at < changed + QUIET || self.looked.is_none_or(|looked| at >= looked + QUIET);
-        if is_due {
-            self.looked = Some(at);
-        }
-        is_due
-    }
-}
 
 /// Never returns.
 pub(super) async fn measure(host: &consensus::Host, led: &LedPartitions) {
@@ -122,14 +99,6 @@ fn is_outdated(measured: Option<MeasuredSize>, applied: u64, at: Instant) -> boo
 #[cfg(not(madsim))]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_file_of_an_idle_partition_is_looked_at_once_a_minute() {
-        let (mut watch, begun) = (FileWatch::default(), now());
-        let looks = [(1, 0), (1, 59), (1, 60), (1, 118), (1, 119), (1, 120), (2, 121), (2, 122)];
-        let taken = looks.map(|(applied, seconds)| watch.take_look(applied, begun + Duration::from_secs(seconds)));
-        assert_eq!(taken, [true, true, false, false, true, false, true, true]);
-    }
 
     #[test]
     fn a_measurement_that_hangs_is_given_up_with_its_term() {
