@@ -130,10 +130,24 @@ impl OnlyNode {
     /// Gives the root group a split of the partition in the middle. The child has no replica.
     async fn tell_root(&self, state: ChildState) -> ChildRow {
         let replica = ReplicaId(self.host.client().known(PARENT).unwrap().last.0 + 1);
-        let mut row = ChildRow::new(CHILD, PARENT, PARENT, border(&middle()), vec![ReplicaPlace { replica, node: NODE, drive: self.drive }], 0);
+        let mut row =
+            ChildRow::new(CHILD, PARENT, PARENT, border(&middle()), vec![ReplicaPlace { replica, node: NODE, drive: self.drive }], 0);
         row.state = state;
         self.placement.offer_partition_table(&PartitionTable::from_iter([row.clone()]), soon()).await.unwrap();
         row
+    }
+
+    /// Freezes the parent, and makes its inactive child. Returns the hash of the freeze.
+    async fn fork(&self) -> u64 {
+        let (row, groups) = (self.tell_root(ChildState::Forking).await, self.host.client());
+        let forking = child_group(&row);
+        self.host.admit_children(self.drive, [forking.clone()]);
+        groups.add_learners(&forking, soon()).await.unwrap();
+        let is_ready = |reports: Vec<LearnerReport>| reports.iter().all(LearnerReport::is_caught_up);
+        until("the learner catches up", async || self.host.learners(&forking, soon()).await.is_some_and(is_ready)).await;
+        let hash = self.walks.freeze(PARENT, child(&row), Median::uncounted(middle()), 0, soon()).await.unwrap().hash;
+        groups.convert(&forking, hash, soon()).await.unwrap();
+        hash
     }
 
     async fn state(&self) -> SplitState {
@@ -154,6 +168,20 @@ fn no_job_gets_a_partition_that_returned_as_old_copies_before_it_is_narrowed() {
         let _job = node.run(&splitter);
         until("jobs get the partition", async || led().contains(&PARENT)).await;
         assert_eq!(node.state().await.ownership, Ownership::new(Range::new(None, Some(middle())), Some(child(&row))));
+    });
+}
+
+#[test]
+fn old_copies_of_a_frozen_parent_do_not_abandon_its_active_child() {
+    block_on(async {
+        let node = OnlyNode::start().await;
+        // The parent's log lacks the handover, and the child's leader has not told the root group yet.
+        let hash = node.fork().await;
+        node.walks.activate(CHILD, hash, soon()).await.unwrap();
+        let _leader = spawn(PartitionLeader::new(node.splitter().tools, PARENT, node.host.leads(PARENT).unwrap()).run());
+        let state = async || node.placement.partition_table_now(soon()).await.unwrap().row(CHILD).unwrap().state;
+        until("the split ends", async || !state().await.is_open()).await;
+        assert_eq!(state().await, ChildState::Active);
     });
 }
 
@@ -194,14 +222,7 @@ fn a_backup_finds_a_child_by_the_range_in_its_parents_file() {
         let (groups, bucket) = (node.host.client(), BucketRef { id: BUCKET, partitions: vec![PARENT] });
         metadata::Client::new(groups.clone(), WriterId(1)).open_bucket(&bucket, 1, soon()).await.unwrap();
         // The root group never hears the outcome, so the backup's table is from before the handover.
-        let row = node.tell_root(ChildState::Forking).await;
-        let forking = child_group(&row);
-        node.host.admit_children(node.drive, [forking.clone()]);
-        groups.add_learners(&forking, soon()).await.unwrap();
-        let is_ready = |reports: Vec<LearnerReport>| reports.iter().all(LearnerReport::is_caught_up);
-        until("the learner catches up", async || node.host.learners(&forking, soon()).await.is_some_and(is_ready)).await;
-        let hash = node.walks.freeze(PARENT, child(&row), Median::uncounted(middle()), 0, soon()).await.unwrap().hash;
-        groups.convert(&forking, hash, soon()).await.unwrap();
+        let hash = node.fork().await;
         assert_eq!(node.walks.hand_over(PARENT, CHILD, hash, soon()).await, Ok(SplitOutcome::HandedOver));
         node.walks.activate(CHILD, hash, soon()).await.unwrap();
 
