@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use consensus::restore::restarted_counter;
 use consensus::{Rows, RowsMut, StateMachine};
-use protocol::{BucketId, wire};
+use protocol::{BucketId, GroupId, ROOT, wire};
 use serde::{Deserialize, Serialize};
 
 use crate::commands::{self, Command, Reply, VERSION_6};
@@ -66,24 +66,31 @@ pub struct SurvivingRange {
     pub complete: Range,
     /// They are a child's that was never activated.
     pub is_inactive: bool,
+    /// The highest child whose split has ended in them, or that they name as their neighbour. The root group's id stands for none.
+    pub last_child: GroupId,
 }
 
 impl SurvivingRange {
     /// Of rows that never split.
-    pub const WHOLE: SurvivingRange = SurvivingRange { complete: Range::WHOLE, is_inactive: false };
+    pub const WHOLE: SurvivingRange = SurvivingRange { complete: Range::WHOLE, is_inactive: false, last_child: ROOT };
 
     pub fn new(complete: Range, is_inactive: bool) -> SurvivingRange {
-        SurvivingRange { complete, is_inactive }
+        SurvivingRange { complete, is_inactive, last_child: ROOT }
     }
 
     /// Of rows that have `row` under the key [`keys::RANGE`], once `commands` are applied. If one of them would be refused, `complete` may
-    /// come out too narrow, but never too wide.
+    /// come out too narrow and `last_child` too high, but never the opposite.
     pub fn after(row: Option<&[u8]>, commands: &[Bytes]) -> Result<SurvivingRange, Error> {
-        let SplitState { mut complete, mut phase, .. } = row.map(|row| decode(&[keys::RANGE], row)).transpose()?.unwrap_or_default();
+        let SplitState { mut complete, mut phase, last_child, ownership, .. } =
+            row.map(|row| decode(&[keys::RANGE], row)).transpose()?.unwrap_or_default();
+        let neighbour = |ownership: Ownership| ownership.next.map_or(ROOT, |next| next.group);
+        let mut last_child = last_child.max(neighbour(ownership));
         for command in commands {
             let Some((_, Command::Split(command))) = commands::decode(command) else { continue };
             match (command, &mut phase) {
                 (SplitCommand::Prune { range }, _) => complete = complete.intersection(&range),
+                (SplitCommand::HandOver { child, .. } | SplitCommand::Abandon { child }, _) => last_child = last_child.max(child),
+                (SplitCommand::SetRange { ownership, .. }, _) => last_child = last_child.max(neighbour(ownership)),
                 (SplitCommand::Bar, SplitPhase::Inactive { is_barred, .. }) => *is_barred = true,
                 (SplitCommand::Activate { hash }, SplitPhase::Inactive { copy, is_barred: false }) if hash == copy.hash => {
                     phase = SplitPhase::Serving;
@@ -92,7 +99,7 @@ impl SurvivingRange {
                 _ => {}
             }
         }
-        Ok(SurvivingRange { complete, is_inactive: matches!(phase, SplitPhase::Inactive { .. }) })
+        Ok(SurvivingRange { complete, is_inactive: matches!(phase, SplitPhase::Inactive { .. }), last_child })
     }
 }
 

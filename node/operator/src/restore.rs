@@ -14,6 +14,7 @@
 mod amendments;
 pub(crate) mod failover;
 mod lease;
+mod order;
 mod plan;
 mod sources;
 mod splits;
@@ -195,7 +196,9 @@ impl<'a> RestoreRun<'a> {
         }
         self.end_splits().await?;
         let plans = self.plans.clone();
-        let Some(number) = plans.first().map(|plan| plan.members.recovery_number()) else { return self.store_table().await };
+        let Some(number) = plans.first().map(|plan| plan.members.recovery_number()) else {
+            return self.store_table(self.survey.table.clone()).await;
+        };
         self.leases.ask_all::<()>(&Step::Prepare { number, intact }).await?;
         let (root, partitions) = plans.split_at(usize::from(plans[0].group() == ROOT));
         self.load(root, backup).await?;
@@ -209,11 +212,12 @@ impl<'a> RestoreRun<'a> {
             self.amend_root(plan, &catalogs).await?;
             self.start(plan).await?;
         }
-        self.store_table().await?;
+        self.store_table(self.early_table()).await?;
         self.amend_partitions(partitions, &catalogs).await?;
-        for plan in partitions {
+        for plan in order::starts(partitions) {
             self.start(plan).await?;
         }
+        self.store_table(self.survey.table.clone()).await?;
         for plan in &plans {
             self.view.groups.read(plan.group(), Default::default(), soon()).await.map_err(|error| error.to_string())?;
         }

@@ -92,7 +92,7 @@ impl RestoreRun<'_> {
         buckets.sort_by_key(|found| Reverse((found.is_deleted, found.id)));
 
         let mut amendments = vec![RootAmendment::Cluster { founding: Box::new(note.founding), map: Box::new(note.map), level }];
-        amendments.extend((!table.is_empty()).then_some(RootAmendment::Partitions(table)));
+        amendments.extend((!table.is_empty()).then(|| RootAmendment::Partitions(self.early_table())));
         amendments.extend(found.volumes.chunks(page_rows() as usize).map(|page| RootAmendment::Volumes(page.to_vec())));
         amendments.extend(found.missing.chunks(page_rows() as usize).map(|page| RootAmendment::MissingVolumes(page.to_vec())));
         amendments.extend(buckets.into_iter().map(|found| RootAmendment::Bucket(Box::new(found))));

@@ -230,7 +230,10 @@ impl ClusterSurvey {
                 }
                 RowSource::Survivor(replica) if plan.of != group => {
                     let relative = if plan.of > group { "child" } else { "ancestor" };
-                    format!("from replica {replica} of its {relative} {}; all changes since their split may be LOST", plan.of)
+                    format!(
+                        "from replica {replica} of its {relative} {}; changes since their split, and any that it lacks, may be LOST",
+                        plan.of
+                    )
                 }
                 RowSource::Backup { started_ms } => {
                     format!("from the backup; changes after {} may be LOST", remote::format_time(started_ms))

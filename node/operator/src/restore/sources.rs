@@ -23,9 +23,12 @@ pub(super) struct RowCopy {
 }
 
 impl RowCopy {
-    /// Whether it is a file that is certainly older than the freeze for `split`. `backed_up` is the table at the end of the backup.
-    pub fn predates(&self, split: &ChildRow, backed_up: Option<&PartitionTable>) -> bool {
-        self.place.is_none() && backed_up.and_then(|table| table.row(split.child)).is_none_or(|row| row.state == ChildState::Copying)
+    /// Whether it certainly has no write from after the freeze for `split`. `backed_up` is the table at the end of the backup.
+    fn predates(&self, split: &ChildRow, backed_up: Option<&PartitionTable>) -> bool {
+        match self.place {
+            Some(_) => self.members.recovery_number() <= split.recovery_number && self.range.last_child < split.child,
+            None => backed_up.and_then(|table| table.row(split.child)).is_none_or(|row| row.state == ChildState::Copying),
+        }
     }
 }
 
@@ -74,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_parent_takes_the_unpruned_rows_of_its_child_rather_than_an_older_file() {
+    fn a_lost_parent_takes_the_unpruned_rows_of_its_child_rather_than_an_older_copy() {
         let table: PartitionTable = [row(CHILD, PARENT, "m", Active)].into_iter().collect();
         let takes_child = |backed_up: Option<&PartitionTable>, copies: &[&RowCopy]| {
             choose_of_child((&table, backed_up), PARENT, &below("m"), copies).is_some_and(|copy| copy.group == CHILD)
@@ -82,8 +85,13 @@ mod tests {
         let (child, survivor) = (copy(CHILD, 1, Range::WHOLE), copy(PARENT, 9, Range::WHOLE));
         let file = RowCopy { place: None, ..survivor.clone() };
         assert!(takes_child(None, &[&child]) && takes_child(Some(&PartitionTable::default()), &[&child, &file]));
-        assert!(!takes_child(Some(&table), &[&child, &file]) && !takes_child(None, &[&child, &survivor]));
-        assert!(!takes_child(None, &[&copy(CHILD, 2, above("m"))]));
+        assert!(!takes_child(Some(&table), &[&child, &file]) && !takes_child(None, &[&copy(CHILD, 2, above("m"))]));
+
+        let (mut decided, mut restored) = (survivor.clone(), survivor.clone());
+        decided.range.last_child = CHILD;
+        restored.members = survivor.members.recovered(protocol::NodeId(1), protocol::DriveId(1), 1_800_000_000, 7).unwrap();
+        assert!(takes_child(None, &[&child, &survivor]), "the survivor lags behind the split");
+        assert!(!takes_child(None, &[&child, &survivor, &decided]) && !takes_child(None, &[&child, &survivor, &restored]));
     }
 
     #[test]

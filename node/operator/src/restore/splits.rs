@@ -50,14 +50,6 @@ impl SplitVerdict {
         }
     }
 
-    /// Completes a split instead if the child has the newest rows of its keys: the parent is left with no replica, and at most a file from
-    /// before the freeze. `backed_up` is the table at the end of the backup.
-    pub fn sparing_child(self, row: &ChildRow, copies: &[RowCopy], backed_up: Option<&PartitionTable>) -> SplitVerdict {
-        let is_parent_older = copies.iter().filter(|copy| copy.group == row.parent).all(|copy| copy.predates(row, backed_up));
-        let is_undecided = matches!(self, SplitVerdict::BarChild | SplitVerdict::NeverActivated);
-        if is_undecided && is_parent_older && copies.iter().any(|copy| copy.group == row.child) { SplitVerdict::Active } else { self }
-    }
-
     pub fn state(self) -> ChildState {
         if self == SplitVerdict::Active { ChildState::Active } else { ChildState::Abandoned }
     }
@@ -140,16 +132,6 @@ mod tests {
     #[test]
     fn a_recovered_parent_that_serves_the_keys_keeps_them() {
         assert_eq!(verdict(runs(PARENT, 5, |_| {}), &[of_child(false)]), Abandoned);
-    }
-
-    #[test]
-    fn an_inactive_child_stays_if_only_it_has_the_writes_since_the_backup() {
-        let (open, survivor) = (row(CHILD, PARENT, "m", ChildState::Forking), copy(PARENT, 9, Range::WHOLE));
-        let (file, forking) = (RowCopy { place: None, ..survivor.clone() }, [open.clone()].into_iter().collect());
-        assert_eq!(BarChild.sparing_child(&open, &[of_child(true), file.clone()], Some(&PartitionTable::default())), Active);
-        assert_eq!(BarChild.sparing_child(&open, &[of_child(true), file.clone()], Some(&forking)), BarChild);
-        assert_eq!(NeverActivated.sparing_child(&open, &[of_child(true), survivor], None), NeverActivated);
-        assert_eq!(NeverActivated.sparing_child(&open, &[file], None), NeverActivated);
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 use super::plan::GroupPlan;
 use super::splits::{self, RunningRanges, SplitVerdict};
-use super::{PROBE_WAIT, RestoreRequest, RestoreRun, soon};
+use super::{PROBE_WAIT, RestoreRequest, RestoreRun, order, soon};
 use consensus::{Members, ReplicaPlace};
 use futures::future::try_join_all;
 use metadata::Walks;
@@ -66,7 +66,6 @@ impl RestoreRun<'_> {
         let mut verdicts = Vec::new();
         for row in before.open() {
             let verdict = SplitVerdict::of(row, &before, &running, &copies);
-            let verdict = verdict.sparing_child(row, &copies, request.backup.map(|backup| &backup.ranges().table));
             let waits_for_child = find_lost(row.child).is_some() && verdict != SplitVerdict::AskParent;
             if find_lost(ROOT).or(find_lost(row.parent)).is_none() && !waits_for_child {
                 continue;
@@ -125,13 +124,18 @@ impl RestoreRun<'_> {
         Ok(())
     }
 
-    /// Gives the outcomes to the root group, which runs by now, and to all nodes.
-    pub(super) async fn store_table(&mut self) -> Result<(), String> {
-        if self.survey.table.is_empty() {
+    /// The table with the outcomes that may be stored before the partitions start.
+    pub(super) fn early_table(&self) -> PartitionTable {
+        splits::settled(&self.settlement.before, &order::early_verdicts(&self.settlement.verdicts, &self.plans))
+    }
+
+    /// Gives the outcomes in `table` to the root group, which runs by now, and to all nodes.
+    pub(super) async fn store_table(&mut self, table: PartitionTable) -> Result<(), String> {
+        if table.is_empty() {
             return Ok(());
         }
         let placement = &self.view.placement;
-        placement.offer_partition_table(&self.survey.table, soon()).await.map_err(|error| of(ROOT, error))?;
+        placement.offer_partition_table(&table, soon()).await.map_err(|error| of(ROOT, error))?;
         let stored = placement.partition_table_now(soon()).await.map_err(|error| of(ROOT, error))?;
         self.spread(PartitionTable::clone(&stored)).await?;
         self.learn_unless_replanned(&stored)

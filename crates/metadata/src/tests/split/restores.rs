@@ -50,6 +50,18 @@ fn a_survivor_is_judged_with_the_commands_in_its_log() {
 }
 
 #[test]
+fn a_survivor_shows_whether_it_has_gone_on_after_a_freeze() {
+    let mut parent = Machine::open_at(VERSION_6);
+    let ownership = Ownership::new(Range::new(None, Some(at("m"))), Some(child(2)));
+    assert_eq!(surviving(&parent, &[SplitCommand::SetRange { recovery_number: 0, ownership }]).last_child, GroupId(2));
+    let (_, hash) = parent.fork(2, Median::uncounted(at("m")));
+    assert_eq!(surviving(&parent, &[]).last_child, protocol::ROOT);
+    for decision in [SplitCommand::HandOver { child: GroupId(2), hash }, SplitCommand::Abandon { child: GroupId(2) }] {
+        assert_eq!(surviving(&parent, &[decision]).last_child, GroupId(2));
+    }
+}
+
+#[test]
 fn a_partition_that_is_restored_empty_is_no_source_for_its_descendants() {
     let (mut empty, owned) = (Machine::open_at(VERSION_6), Ownership::new(Range::new(None, Some(at("m"))), Some(child(2))));
     empty.all_rows().iter().for_each(|(key, _)| empty.rows.rows_mut().remove(key));
