@@ -170,6 +170,10 @@ impl<'a> RestoreRun<'a> {
         if !lost.is_empty() {
             self.survey_ranges().await?;
             self.judge_splits(&intact, &lost, request).await?;
+            let children = self.survey.children_of_running(&intact, &lost);
+            if !children.is_empty() {
+                self.survey.check_not_formed(&children, &self.leases.ask_all(&Step::Survey).await?)?;
+            }
         }
         Ok((intact, lost))
     }

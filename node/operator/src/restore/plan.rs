@@ -181,6 +181,22 @@ impl ClusterSurvey {
         ))
     }
 
+    /// The active children among `lost` whose parents run. They may have been silent only because they did not exist yet.
+    pub fn children_of_running(&self, intact: &[Members], lost: &[Members]) -> Vec<GroupId> {
+        let has = |list: &[Members], group: GroupId| list.iter().any(|members| members.group == group);
+        self.table.active().filter(|row| has(lost, row.child) && has(intact, row.parent)).map(|row| row.child).collect()
+    }
+
+    /// Fails if a `later` survey shows a new replica of one of the `children`. That child may be taking writes.
+    pub fn check_not_formed(&self, children: &[GroupId], later: &BTreeMap<NodeId, NodeSurvey>) -> Result<(), String> {
+        let is_known = |new: &Survivor| self.survivors().any(|one| (one.members.group, one.place) == (new.members.group, new.place));
+        let mut all = later.values().flat_map(|node| &node.survivors);
+        match all.find(|one| children.contains(&one.members.group) && one.whole_to > (0, 0) && !is_known(one)) {
+            Some(one) => Err(format!("group {} was split off meanwhile: repeat the command", one.members.group)),
+            None => Ok(()),
+        }
+    }
+
     /// The drive with the most free space for each group that it then has.
     fn choose_drive(&self, others: &[GroupPlan]) -> Result<(NodeId, DriveId), String> {
         let room = |drive: &MapDrive| {
@@ -406,6 +422,18 @@ mod tests {
         for empty in [&[CHILD][..], &[ROOT, PARENT]] {
             assert_eq!(plan(&survey, empty), Ok((CHILD, RowSource::Empty, CHILD)));
         }
+    }
+
+    #[test]
+    fn a_child_that_its_running_parent_has_formed_since_the_survey_is_not_restored() {
+        let survey = after_split(ChildState::Active);
+        let all = survey.newest_members();
+        assert_eq!(survey.children_of_running(&all[..1], &all[1..]), [CHILD]);
+        assert!(survey.children_of_running(&[], &all).is_empty());
+        assert_eq!(survey.check_not_formed(&[PARENT, CHILD], &survey.nodes), Ok(()));
+        let mut later = after_split(ChildState::Active).nodes;
+        later.values_mut().for_each(|node| node.survivors[0].members.group = CHILD);
+        assert!(survey.check_not_formed(&[CHILD], &later).unwrap_err().contains("group 5 was split off meanwhile"));
     }
 
     #[test]
