@@ -126,6 +126,8 @@ impl fmt::Display for Plan {
         if *group == protocol::ROOT {
             writeln!(f, "PERMISSIONS: removed keys and former policies may return; new accounts and settings of buckets may be gone")?;
             writeln!(f, "so only the keys in the nodes' own files are served, until you have run `keepstone policy confirm`")?;
+            writeln!(f, "SPLITS: start this drive's node last, as the group waits only seconds for the others to tell it of splits")?;
+            writeln!(f, "a recovered partition takes back the keys of a child that is unknown by then, and that child's writes are lost")?;
         }
         if self.blind {
             writeln!(f, "UNKNOWN: the lost voters may have acknowledged commands that these drives never saw; those are lost too")?;
@@ -172,6 +174,15 @@ mod tests {
         assert_eq!((from, whole_to, term, plan.blind), (newest.voters[0], 12, 3, true));
         assert_eq!(newest, members(3));
         assert!(plan.to_string().contains("UNKNOWN") && !plan.to_string().contains("LOST: entries"));
+    }
+
+    #[test]
+    fn the_plan_for_the_root_group_says_what_a_late_node_costs() {
+        let warns = |group| {
+            let alone = Survey { group, remains: vec![remains(1, (12, 3), 10, &[], Some(5))] };
+            judged(&alone, &wish(None, &[2, 3])).unwrap().to_string().contains("start this drive's node last")
+        };
+        assert!(warns(protocol::ROOT) && !warns(GroupId(2)));
     }
 
     #[test]

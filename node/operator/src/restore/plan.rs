@@ -286,7 +286,10 @@ impl ClusterSurvey {
         let last = *self.nodes.values().filter_map(|node| node.fences.get(&group)).max()?;
         let at = remote::format_time(last * 1000);
         (plan.of != group || source.recovery_number() < last).then(|| {
-            format!("WARNING: the source of group {group} predates its restore of {at}: any writes that the restored group took are LOST")
+            format!(
+                "WARNING: the source of group {group} predates its restore of {at}. Unless that was interrupted before the group started, \
+                 its writes since then are LOST"
+            )
         })
     }
 
