@@ -91,7 +91,8 @@ impl RestoreRun<'_> {
             self.leases.ask::<()>(node, &step).await?;
             self.announce(members).await?;
         }
-        for group in groups {
+        // The child of an open split may be abandoned, and removed, as soon as the root group runs.
+        for group in groups.into_iter().filter(|group| self.survey.is_serving(*group)) {
             self.view.groups.read(group, Default::default(), soon()).await.map_err(|error| error.to_string())?;
         }
         if plans.is_empty() {
@@ -102,7 +103,9 @@ impl RestoreRun<'_> {
                 .await
                 .map_err(|error| format!("the root group takes no write ({error}); a drive may hang"))?;
         }
-        self.until_confirmed(plans.iter().map(|plan| (plan.members.group, plan.failover.clone())).collect()).await;
+        let serving = plans.iter().filter(|plan| self.survey.is_serving(plan.members.group));
+        let failovers = serving.map(|plan| (plan.members.group, plan.failover.clone())).collect();
+        self.until_confirmed(failovers).await;
         if plans.iter().any(|plan| !plan.failover.is_checked) {
             (self.report)(
                 "WARNING: if the store had gone on from the other drive, those changes are LOST. Older data keeps its space, and \

@@ -114,6 +114,9 @@ impl MirrorWatch {
         }
         let Ok(confirmed) = follower.placement.confirmed_recoveries(soon()).await else { return };
         let mut due = due_confirmations(&self.failovers, &confirmed);
+        // An abandoned child never runs again, so its failover would stay due for good.
+        let table = follower.table();
+        due.retain(|group, _| table.row(*group).is_none_or(|row| row.state != placement::partitions::ChildState::Abandoned));
         self.is_confirmed = due.is_empty();
         due.retain(|group, number| running(replicas, *group).any(|members| members.recovery_number() == *number));
         if !due.is_empty()
