@@ -11,7 +11,7 @@ use crate::driver::Driver;
 use crate::error::Error;
 use crate::input::Input;
 use crate::log::Key;
-use crate::opening::{DriveOpener, OpenedDrive};
+use crate::opening::{DriveOpener, FoundLog, OpenedDrive};
 use crate::place::{Bootstrap, GroupSpec, HostDrive};
 use crate::settings::Settings;
 use crate::status::ReplicaStatus;
@@ -39,6 +39,8 @@ pub struct Host {
     drivers: Mutex<Vec<RunningDriver>>,
     /// Held while a drive gets a new log.
     renewing: futures::lock::Mutex<()>,
+    /// Holds the election floors, for the first seconds.
+    floors: Mutex<Option<Task<()>>>,
 }
 
 /// The driver of a drive as it runs, and where its input goes.
@@ -108,8 +110,13 @@ impl Host {
         let cache_bytes = settings.cache_bytes;
         let (settings, drive_count) = (settings.shared_by(replicas, drives.len()), drives.len());
         let shared = Arc::new(Switchboard::new(rpc, founding, settings, cache_bytes, Box::new(machine)));
-        let host =
-            Host { shared, drivers: Mutex::default(), renewing: Default::default(), drive_cache_bytes: cache_bytes / drive_count.max(1) };
+        let host = Host {
+            shared,
+            drivers: Mutex::default(),
+            renewing: Default::default(),
+            floors: Mutex::default(),
+            drive_cache_bytes: cache_bytes / drive_count.max(1),
+        };
         host.raise_fences(fences);
         host.learn_children(children);
         let (mut opened, mut failed, mut twice) = (Vec::new(), Vec::new(), BTreeSet::new());
@@ -136,14 +143,26 @@ impl Host {
         for (_, found, _) in &mut opened {
             found.stop_those(&twice, "it is on two drives of this node, and might vote twice: it has to be replaced");
         }
-        let sound = opened.iter().flat_map(|(_, found, _)| found.last_members()).collect();
-        let outdated = old_copies::find(&host.client(), node, &peers, sound).await;
+        let mut logs: Vec<FoundLog> = opened.iter().flat_map(|(_, found, _)| found.logs()).collect();
+        let outdated = old_copies::find(&host.client(), node, &peers, &logs).await;
+        logs.retain(|log| !outdated.contains(&log.key));
+        if !logs.is_empty() {
+            host.hold_floors(&logs);
+        }
         methods::register(&host.shared);
         for (drive, mut found, inbox) in opened {
             found.stop_those(&outdated, "it is an old copy, and would serve old metadata: it has to be replaced");
             host.start_driver(drive, found, inbox);
         }
         (host, failed)
+    }
+
+    /// Call it before any of the replicas with these `logs` runs.
+    fn hold_floors(&self, logs: &[FoundLog]) {
+        let Switchboard { floors, rpc, settings, .. } = self.shared.as_ref();
+        floors.raise(logs.iter().filter(|log| log.committed.has_vote(log.key.replica)).map(|log| (log.key.group, log.end)));
+        let task = task::spawn(floors.clone().hold(rpc.clone(), settings.tick, settings.election_ticks));
+        *self.floors.lock().expect("no holder panics") = Some(task);
     }
 
     /// Open a drive that is new to the cluster, so that replicas can be created on it. It starts without any.

@@ -15,6 +15,7 @@ mod digest;
 mod driver;
 mod error;
 mod failover;
+mod floors;
 mod host;
 mod input;
 mod log;

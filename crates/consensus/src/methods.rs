@@ -1,6 +1,7 @@
 //! The methods that replicas serve to each other and to clients (service 2).
 
 use crate::export;
+use crate::floors::LogEnd;
 use crate::input::Input;
 use crate::log::Key;
 use crate::replica::{Query, Waiter};
@@ -100,6 +101,10 @@ async fn serve(shared: Arc<Switchboard>, request: Request) -> Reply {
             Ok(who) => answer(Answer::Reply, encode(&shared.told(who.group)).into()),
             Err(_) => malformed(),
         },
+        wire::LOG_ENDS => {
+            let ends: Vec<_> = shared.statuses().values().filter_map(|(status, _)| LogEnd::of(status)).collect();
+            answer(Answer::Reply, encode(&ends).into())
+        }
         wire::CREATE => {
             let Ok(CreateRequest { group, replica, drive }) = decode(&request.meta) else { return malformed() };
             let key = Key { group, replica };

@@ -6,6 +6,7 @@
 use crate::children::ChildGroup;
 use crate::driver::{Driver, Remedy, StoppedReplica};
 use crate::error::Error;
+use crate::floors::LogEnd;
 use crate::input::Input;
 use crate::log::{FOLDER, Hard, Key, Log, Record, ReplayedReplica, Start, kind_of};
 use crate::manifest::{self, Manifest, state_name};
@@ -58,6 +59,16 @@ struct SoundReplica {
     state: State,
     file: u64,
     log: DamagedLog,
+}
+
+/// What a start compares of a sound replica's log with those of others.
+pub(crate) struct FoundLog {
+    pub key: Key,
+    pub end: LogEnd,
+    /// The configuration after the entries that it knows to be committed.
+    pub committed: Members,
+    /// The configuration after all its entries.
+    pub last: Members,
 }
 
 /// What became of one replica when its drive was opened.
@@ -332,14 +343,20 @@ impl OpenedDrive {
         here.chain(self.gone.iter().copied()).collect()
     }
 
-    /// The replicas that would run, each with its configuration after all entries of its log.
-    pub fn last_members(&self) -> impl Iterator<Item = (Key, Members)> {
-        self.replicas.iter().map(|replica| {
-            let Meta { mut members, applied, .. } = replica.state.meta();
-            let changes = replica.log.entries.values().filter(|entry| entry.index > applied && kind_of(entry) != 0);
-            // A refused change has no effect when it is applied either.
-            changes.filter_map(|entry| Change::decode(&entry.data)).for_each(|change| _ = members.take(change));
-            (replica.key, members)
+    /// The logs of the replicas that would run.
+    pub fn logs(&self) -> impl Iterator<Item = FoundLog> {
+        self.replicas.iter().map(|SoundReplica { key, state, log, .. }| {
+            let members_at = |index: u64| {
+                let Meta { mut members, applied, .. } = state.meta();
+                let changes = log.entries.values().filter(|entry| entry.index > applied && entry.index <= index && kind_of(entry) != 0);
+                // A refused change has no effect when it is applied either.
+                changes.filter_map(|entry| Change::decode(&entry.data)).for_each(|change| _ = members.take(change));
+                members
+            };
+            let Start { term, index } =
+                log.entries.values().next_back().map_or(log.start, |last| Start { index: last.index, term: last.term });
+            let end = LogEnd { term, index, replica: key.replica };
+            FoundLog { key: *key, end, committed: members_at(log.hard.commit), last: members_at(index) }
         })
     }
 

@@ -254,6 +254,14 @@ impl Replica {
         self.raw.tick() || leaves || applies
     }
 
+    /// Stand for election in the place of a candidate below the [floor](crate::floors), so that the group waits for no second timeout.
+    pub(crate) fn stand_instead(&mut self) {
+        let is_waiting = self.leader().is_none() && self.raw.raft.state != StateRole::Candidate;
+        if is_waiting && self.members.has_vote(self.key.replica) && !self.takes_snapshot() {
+            let _ = self.raw.campaign();
+        }
+    }
+
     /// Whether to apply its backlog now. Only a follower for which no query waits may gather entries.
     pub(crate) fn should_apply(&self) -> bool {
         let is_awaited = self.raw.raft.state != StateRole::Follower || self.reads.wait_for_state();

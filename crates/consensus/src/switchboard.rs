@@ -8,6 +8,7 @@ use crate::children::Children;
 use crate::client::Directory;
 use crate::digest::States;
 use crate::export::views::Views;
+use crate::floors::Floors;
 use crate::input::Input;
 use crate::log::Key;
 use crate::place::GroupSpec;
@@ -63,6 +64,7 @@ pub(crate) struct Switchboard {
     pub states: States,
     /// For each restored group, the recovery number below which no replica runs.
     pub fences: Mutex<BTreeMap<GroupId, u64>>,
+    pub floors: Arc<Floors>,
 }
 
 impl Switchboard {
@@ -77,6 +79,7 @@ impl Switchboard {
         Switchboard {
             node: rpc.node(),
             fences: Mutex::default(),
+            floors: Arc::default(),
             rpc,
             directory: Arc::new(Directory::of(founding.values())),
             founding,

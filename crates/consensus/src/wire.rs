@@ -38,6 +38,8 @@ pub(crate) const LEARNER: Method = Method(0x020b);
 pub(crate) const CONVERT: Method = Method(0x020c);
 /// Let a child's first voter, named by a [`ReadRequest`], stand for the first election.
 pub(crate) const CAMPAIGN: Method = Method(0x020d);
+/// Where the logs of this node's voters end. The request is empty.
+pub(crate) const LOG_ENDS: Method = Method(0x020e);
 
 /// What a replica has of entries that another one of its group lost.
 pub(crate) const FETCH: Method = Method(0x0220);

@@ -283,16 +283,20 @@ impl Logs {
     }
 
     /// Whether the voters on `drives` could forget their logs now: a majority of each group holds their last entries without them.
-    pub fn may_forget(&self, drives: &BTreeSet<DriveId>) -> bool {
+    /// If `siblings_run`, one other voter of the same node is enough: it sets the floor of the first election.
+    pub fn may_forget(&self, drives: &BTreeSet<DriveId>, siblings_run: bool) -> bool {
         self.groups().all(|group| {
             let (members, log) = (self.members(group), |voter: &ReplicaPlace| self.log(group, voter.replica, voter.drive));
-            members.with_vote().filter(|voter| drives.contains(&voter.drive)).filter_map(log).all(|own| {
-                let has_last = |other: &&ReplicaLog| match own.entries.last_key_value() {
+            members.with_vote().filter(|voter| drives.contains(&voter.drive)).all(|struck| {
+                let Some(own) = log(struck) else { return true };
+                let has_last = |other: &ReplicaLog| match own.entries.last_key_value() {
                     Some((index, entry)) => other.holds(*index, entry.term),
                     None => other.start >= own.start || other.entries.contains_key(&own.start),
                 };
-                let others = members.voters.iter().filter(|voter| !drives.contains(&voter.drive)).filter_map(log);
-                others.filter(has_last).count() > members.voters.len() / 2
+                let holds = |voter: &ReplicaPlace| !drives.contains(&voter.drive) && log(voter).is_some_and(has_last);
+                let holders = members.voters.iter().filter(|voter| holds(voter)).count();
+                let sibling = members.voters.iter().any(|voter| voter.node == struck.node && holds(voter));
+                holders > members.voters.len() / 2 || (siblings_run && sibling && members.is_settled())
             })
         })
     }

@@ -53,8 +53,8 @@ impl Judge {
     }
 
     /// Whether no entry would depend on what the voters on `drives` have acknowledged, if they forgot it now.
-    pub fn may_forget(&self, drives: &BTreeSet<DriveId>) -> bool {
-        self.advanced().logs.may_forget(drives)
+    pub fn may_forget(&self, drives: &BTreeSet<DriveId>, siblings_run: bool) -> bool {
+        self.advanced().logs.may_forget(drives, siblings_run)
     }
 
     pub fn has_voter_on(&self, drive: DriveId) -> bool {

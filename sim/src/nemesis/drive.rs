@@ -99,10 +99,11 @@ async fn read_only_then_gone(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     }
 }
 
-/// An old copy forgets what it has acknowledged. No quorum bears that while two majorities may have only that drive in common.
+/// An old copy forgets what it has acknowledged. While two majorities may have only that drive in common, that is borne only if
+/// a voter that remembers is sure to run at the start.
 async fn await_moment_to_forget(world: &World, places: &[DriveAddress]) -> bool {
     let (drives, patience) = (places.iter().map(|place| world.id(*place)).collect::<BTreeSet<_>>(), time::now() + MOMENT_MAX);
-    while !world.judge.may_forget(&drives) {
+    while !world.judge.may_forget(&drives, !world.may_silence_peers) {
         if time::now() >= patience {
             return false;
         }

@@ -180,6 +180,22 @@ impl Driver {
                 replica.shorten(&mut message);
             }
             MessageType::MsgHeartbeatResponse => replica.note_confirmation(&message),
+            MessageType::MsgRequestPreVote | MessageType::MsgRequestVote => {
+                if let Some(ahead) = self.shared.floors.ahead_of(key.group, message.log_term, message.index) {
+                    runtime::probe!("consensus-candidate-below-the-floor");
+                    if ahead == key.replica {
+                        replica.stand_instead();
+                        self.dirty.insert(key);
+                    }
+                    return;
+                }
+            }
+            // The voters of nodes that did not start know no floor.
+            MessageType::MsgRequestPreVoteResponse | MessageType::MsgRequestVoteResponse
+                if !message.reject && self.shared.floors.ahead_of(key.group, log.last_term(), log.last_index()).is_some() =>
+            {
+                return;
+            }
             // It would stand for election, see `Replica::tick`.
             MessageType::MsgTimeoutNow if replica.takes_snapshot() => return,
             MessageType::MsgSnapshot => {

@@ -10,3 +10,4 @@ mod hosts;
 #[path = "../machine/mod.rs"]
 mod machine;
 mod no_room;
+mod old_copies;
