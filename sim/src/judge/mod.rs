@@ -147,6 +147,8 @@ struct State {
     too_old: BTreeSet<ReplicaId>,
     /// A restore has taken writes back.
     rollback: Option<Rollback>,
+    /// When an old copy last took an entry from its only majority, in the time of the clients' history.
+    forgot_us: Option<u64>,
 }
 
 impl State {
@@ -187,6 +189,7 @@ impl Judge {
             rotten_states: BTreeSet::new(),
             too_old: BTreeSet::new(),
             rollback: None,
+            forgot_us: None,
         });
         let drives = Mutex::new(Arc::new(drives));
         Judge { scenario: scenario.clone(), cluster, drives, wiped: Mutex::default(), ignored: OnceLock::new(), state }
@@ -205,6 +208,9 @@ impl Judge {
         let mut state = self.advanced();
         // Its answer was on the way while the logs were wiped.
         if state.rollback.as_ref().is_some_and(|rollback| operation.begun_us <= rollback.lost_us) {
+            return;
+        }
+        if state.forgot_us.is_some_and(|forgot_us| operation.begun_us <= forgot_us) {
             return;
         }
         let State { logs, slots, spoiled, missing, .. } = &mut *state;

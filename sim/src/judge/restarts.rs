@@ -57,6 +57,14 @@ impl Judge {
         self.advanced().logs.may_forget(drives, siblings_run)
     }
 
+    /// The voters on `drives` forget their logs. If an entry loses its majority by that, only the history judges the answers on their way.
+    pub fn forgets(&self, drives: &BTreeSet<DriveId>, at_us: u64) {
+        let mut state = self.advanced();
+        if !state.logs.may_forget(drives, false) {
+            state.forgot_us = Some(at_us);
+        }
+    }
+
     pub fn has_voter_on(&self, drive: DriveId) -> bool {
         let state = self.advanced();
         state.logs.groups().any(|group| state.logs.voters(group).any(|own| own == drive))

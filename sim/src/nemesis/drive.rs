@@ -109,6 +109,8 @@ async fn await_moment_to_forget(world: &World, places: &[DriveAddress]) -> bool 
         }
         time::sleep(MOMENT_LOOK).await;
     }
+    let at_us = u64::try_from(time::now().saturating_duration_since(world.start).as_micros()).expect("a run ends within centuries");
+    world.judge.forgets(&drives, at_us);
     true
 }
 
