@@ -57,7 +57,7 @@ Usage: cargo ci bench [OPTIONS]
                     fairness: a quiet account beside a flooding one; usage: `keepstone usage` of 10,000 buckets;
                     paused: PUT under a paused replication link; lag: of replication; backlog: memory of pending versions;
                     import: from MinIO, beside `rclone copy`;
-                    partitions: PUT, GET and LIST at 4, 64 and 256 partitions, and the pause of a split;
+                    partitions: PUT, GET and LIST at 4, 64 and 256 partitions (4 and 16 with --quick), and the pause of a split;
                     root: the root group against made-up nodes, with drives 80 % full, or 4 % with --quick;
                     select: queries over 1 GiB of CSV, beside MinIO if it is installed. Can be repeated (default: all)
   --data DIR        where the servers keep their data (default: below the output folder)
@@ -235,6 +235,7 @@ async fn run(options: Options) -> Result<(), String> {
     }
     if options.wants(partitions::NAME) {
         upkeep.extend(partitions::run(&options.keepstone, &data.join(partitions::NAME), &options.plan).await?);
+        let _ = std::fs::remove_dir_all(data.join(partitions::NAME));
     }
     if options.wants(root::NAME) {
         upkeep.extend(root::run(&options.nodes, &data.join(root::NAME), &options.plan).await);
