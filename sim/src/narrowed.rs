@@ -18,7 +18,7 @@ pub struct NarrowedSwarm {
     pub faults: &'static [Fault],
 }
 
-/// No seed of the swarm itself has this feature.
+/// Only a name that asks for this feature has it.
 const SPLITS: &str = "splits";
 
 pub const ALL: &[NarrowedSwarm] = &[
@@ -44,9 +44,8 @@ impl NarrowedSwarm {
     /// The plan of the first fitting mix among those that `seed` draws. Fails if the swarm no longer draws such a mix.
     pub fn draw(&self, seed: u64) -> Result<Plan, String> {
         let mut random = stream_for(seed, self.name, 0, 0);
-        let mix = if self.features.contains(&SPLITS) { swarm::scenario_with_splits } else { swarm::scenario };
         for _ in 0..TRIES_MAX {
-            let text = mix(random.random::<u32>().into());
+            let text = swarm::scenario_splitting(self.features.contains(&SPLITS), random.random::<u32>().into());
             // Parsing takes far longer than this look.
             if !self.faults.iter().all(|fault| text.contains(fault.name())) {
                 continue;

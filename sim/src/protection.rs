@@ -8,7 +8,7 @@ use jepsen_like::s3::{Client, Credentials};
 use jepsen_like::scenario::Protection;
 use node::operator::{ClassRequest, IssuedKeys, Operator};
 use placement::Holder;
-use protocol::ClassName;
+use protocol::{ClassName, Scheme};
 use runtime::disk::Open;
 use runtime::time::Instant;
 use std::error::Error;
@@ -42,14 +42,23 @@ pub async fn begin(
     let timing = judge.clone();
     let mut trial = Trial::new(clients, callers, seed, move || timing.cluster_time_ms());
     if kind == Protection::Tiers {
-        for (class, scheme) in [(ClassName::StandardIa, "rs(6,3)"), (ClassName::GlacierIr, "rs(2,1)")] {
-            let request = ClassRequest { class, scheme: scheme.parse().ok(), weaken: true, ..ClassRequest::default() };
+        let standard = operator.placement().seeded_map(deadline).await?.head.class.scheme;
+        let [infrequent, archive] = cold_schemes(standard).ok_or("it needs a scheme with a parity of 2 to 4")?;
+        for (class, scheme) in [(ClassName::StandardIa, infrequent), (ClassName::GlacierIr, archive)] {
+            let request = ClassRequest { class, scheme: Some(scheme), weaken: true, ..ClassRequest::default() };
             operator.set_class(&request, false, deadline).await?;
         }
         let day = day.ok_or("it needs the knob `day`")?;
         trial = trial.with_tiers(TierView { day, places: Box::new(move |key: &str| judge.classes_holding(key)) });
     }
     Ok(Workload::begin(kind, trial).await?)
+}
+
+/// For STANDARD_IA and GLACIER_IR. A class with the scheme of STANDARD is no tier, and locked versions enter only the first.
+fn cold_schemes(standard: Scheme) -> Option<[Scheme; 2]> {
+    let schemes = [(6, 3), (5, 4), (3, 4)].map(|(k, m)| Scheme::ReedSolomon { k, m });
+    let infrequent = schemes.into_iter().find(|scheme| *scheme != standard && scheme.parity() >= standard.parity())?;
+    (standard.parity() > 1).then_some([infrequent, Scheme::ReedSolomon { k: 2, m: 1 }])
 }
 
 /// A new user of the first account, and one of the new account `name`.
@@ -73,4 +82,22 @@ pub fn find_plain_text(cluster: &Cluster) -> Option<Violation> {
             bytes.windows(PLAIN_MARK.len()).any(|window| window == PLAIN_MARK).then(|| Violation::new("no-plain-text", text()))
         })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jepsen_like::scenario::Scenario;
+    use jepsen_like::swarm;
+
+    #[test]
+    fn each_mix_with_tiers_has_one_that_is_as_safe_as_standard_and_a_weaker_one() {
+        let texts = (0..3000).map(swarm::scenario).filter(|text| text.contains("protection = \"tiers\""));
+        let drawn: Vec<Scheme> = texts.map(|text| Scenario::parse(swarm::NAME, &text).unwrap().cluster.scheme).collect();
+        for standard in drawn.into_iter().chain([(6, 3), (5, 4)].map(|(k, m)| Scheme::ReedSolomon { k, m })) {
+            let [infrequent, archive] = cold_schemes(standard).unwrap();
+            assert!(infrequent != standard && infrequent.parity() >= standard.parity(), "{standard}");
+            assert!(archive.parity() < standard.parity(), "{standard}");
+        }
+    }
 }

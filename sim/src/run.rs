@@ -121,7 +121,8 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let guarding = clients_machine.spawn(guard.under_faults());
     let ranking = scenario.knobs.ranked.then(|| clients_machine.spawn(rank_buckets(cluster.clone())));
     let mut callers = if plan.knobs.runs(Phase::Callers) { Callers::start(&cluster, &judge, &plan) } else { Callers::default() };
-    let _steadying = task::spawn(steady_leaders(plan.knobs.small_limits.clone(), scenario.until()));
+    let split_every = plan.knobs.chores(&scenario).splits.map(|splits| splits.every);
+    let _steadying = task::spawn(steady_leaders(plan.knobs.small_limits.clone(), split_every, plan.seed, scenario.until()));
     let deeds = nemesis::carry_out_with(stage, &plan, chores.shelf.clone(), time::now()).await;
     report.tally.extend(deeds.procedures.clone());
     report.exposure = Exposure::of(&scenario, &plan.faults, &deeds.deeds);
@@ -236,9 +237,24 @@ fn refused_without_reason(cluster: &Cluster, deeds: &FaultLog) -> Vec<Violation>
 
 /// Lifts the limit `large-state` when the faults end. Under it leaders hand over for a compaction every few seconds, and each begins anew
 /// the minute for which it waits for a closed drive. From then on no split begins either.
-async fn steady_leaders(mut small_limits: BTreeSet<String>, after: Duration) {
-    time::sleep(after).await;
+async fn steady_leaders(mut small_limits: BTreeSet<String>, split_every: Option<Duration>, seed: u64, after: Duration) {
+    match split_every {
+        Some(every) => _ = time::timeout(after, provoke_splits(&small_limits, every, seed)).await,
+        None => time::sleep(after).await,
+    }
     small_limits.remove("large-state");
     small_limits.remove(SPLIT_LIMIT);
     runtime::side::shrink_limits(small_limits);
+}
+
+/// After each pause, of `every` on average, every partition is large enough until a split begins. Never returns.
+async fn provoke_splits(small_limits: &BTreeSet<String>, every: Duration, seed: u64) {
+    let mut random = stream_for(seed, "provoked splits", 0, 0);
+    loop {
+        time::sleep(random.random_range(Duration::ZERO..=every * 2)).await;
+        let mut begun = side::arm_waypoint("split-begun", 1);
+        side::shrink_limits(small_limits.iter().cloned().chain([format!("{SPLIT_LIMIT}-zero")]).collect());
+        begun.reached().await;
+        side::shrink_limits(small_limits.clone());
+    }
 }

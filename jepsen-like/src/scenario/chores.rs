@@ -12,6 +12,8 @@ use super::text::Time;
 
 /// The levels of earlier releases.
 pub const OLDER_LEVELS: RangeInclusive<u32> = 1..=7;
+/// The sizes above which simulated partitions can be made to split.
+pub const SPLIT_KIB: [u32; 4] = [16, 32, 64, 128];
 
 /// By default there are none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -29,6 +31,7 @@ pub struct Chores {
     /// A further bucket is replicated to a second cluster.
     pub replicate: bool,
     pub upgrade: Option<Upgrade>,
+    pub splits: Option<SplitSchedule>,
 }
 
 /// Groups lose all their replicas, and are restored from one of the kept backups.
@@ -59,6 +62,16 @@ pub struct Upgrade {
     pub from_level: u32,
 }
 
+/// When partitions split. By size alone, a light load splits them in its first seconds or never.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SplitSchedule {
+    /// The threshold: one of [`SPLIT_KIB`].
+    pub above_kib: u32,
+    /// The mean pause after which the threshold is 0, until a split begins.
+    pub every: Duration,
+}
+
 impl Chores {
     /// Whether groups begin again from one replica.
     pub fn restarts_groups(&self) -> bool {
@@ -85,6 +98,8 @@ pub(super) fn unsound(scenario: &Scenario) -> Option<&'static str> {
         ),
         (chores.failover_every.is_some() && !is_mirror, "`failover_every` needs one node with two drives, and no changes"),
         (chores.upgrade.is_some_and(|upgrade| !OLDER_LEVELS.contains(&upgrade.from_level)), "`from_level` is between 1 and 7"),
+        (chores.splits.is_some() && !scenario.has_splits(), "`splits` needs the invariant I14"),
+        (chores.splits.is_some_and(|splits| !SPLIT_KIB.contains(&splits.above_kib)), "`above_kib` is 16, 32, 64 or 128"),
     ];
     rules.into_iter().find_map(|(is_broken, why)| is_broken.then_some(why))
 }
@@ -101,6 +116,7 @@ pub(super) struct ChoresTable {
     #[serde(default)]
     replicate: bool,
     upgrade: Option<UpgradeTable>,
+    splits: Option<SplitsTable>,
 }
 
 #[derive(Deserialize)]
@@ -117,6 +133,13 @@ struct UpgradeTable {
     from_level: u32,
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SplitsTable {
+    above_kib: u32,
+    every: Time,
+}
+
 impl From<ChoresTable> for Chores {
     fn from(table: ChoresTable) -> Chores {
         Chores {
@@ -127,6 +150,7 @@ impl From<ChoresTable> for Chores {
             failover_every: table.failover_every.map(|every| every.0),
             replicate: table.replicate,
             upgrade: table.upgrade.map(|upgrade| Upgrade { at: upgrade.at.0, from_level: upgrade.from_level }),
+            splits: table.splits.map(|splits| SplitSchedule { above_kib: splits.above_kib, every: splits.every.0 }),
         }
     }
 }

@@ -19,7 +19,7 @@ mod text;
 mod work;
 
 pub use change::{Change, ChangeKind};
-pub use chores::{Chores, LostGroups, OLDER_LEVELS, Restore, Upgrade};
+pub use chores::{Chores, LostGroups, OLDER_LEVELS, Restore, SPLIT_KIB, SplitSchedule, Upgrade};
 pub use cluster::{Cluster, Knobs, Protection, RunsOn, Sweep};
 pub use expect::{Acknowledged, Expect, Redundancy};
 pub use fault::{Budget, Fault, Side, Strikes};

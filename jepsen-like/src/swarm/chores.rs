@@ -7,7 +7,7 @@ use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 
 use super::one;
-use crate::scenario::{Chores, LostGroups, OLDER_LEVELS, Restore, Upgrade};
+use crate::scenario::{Chores, LostGroups, OLDER_LEVELS, Restore, SPLIT_KIB, SplitSchedule, Upgrade};
 
 /// Chores around a restore, which loses writes that the others count on.
 pub(super) fn with_restore(seconds: u64, random: &mut ChaCha12Rng) -> Chores {
@@ -37,6 +37,10 @@ pub(super) fn upgrade(chores: &Chores, level_min: u32, seconds: u64, random: &mu
     (!levels.is_empty() && random.random_ratio(1, 5)).then(|| Upgrade { at, from_level: random.random_range(levels) })
 }
 
+pub(super) fn splits(random: &mut ChaCha12Rng) -> SplitSchedule {
+    SplitSchedule { above_kib: one(random, &SPLIT_KIB), every: Duration::from_secs(one(random, &[15, 30, 60])) }
+}
+
 /// `[chores]`, if there are any.
 pub(super) fn table(chores: &Chores) -> Option<String> {
     let name = |lost| match lost {
@@ -52,6 +56,7 @@ pub(super) fn table(chores: &Chores) -> Option<String> {
         chores.failover_every.map(|every| format!("failover_every = \"{}s\"\n", every.as_secs())),
         chores.replicate.then(|| "replicate = true\n".to_owned()),
         chores.upgrade.map(|Upgrade { at, from_level }| format!("upgrade = {{ at = \"{}s\", from_level = {from_level} }}\n", at.as_secs())),
+        chores.splits.map(|splits| format!("splits = {{ above_kib = {}, every = \"{}s\" }}\n", splits.above_kib, splits.every.as_secs())),
     ];
     let lines: String = lines.into_iter().flatten().collect();
     (!lines.is_empty()).then(|| format!("[chores]\n{lines}"))

@@ -32,6 +32,8 @@ pub const NAME: &str = "swarm";
 const SECONDS: [u64; 3] = [120, 180, 240];
 /// Real processes take as long in fact.
 const SECONDS_ON_PROCESSES: [u64; 2] = [60, 90];
+/// Simulated partitions split under the seeds that end in one of these digits.
+const SPLITTING_DIGITS: [u64; 3] = [1, 4, 7];
 
 /// All of a scenario but its faults, which must suit it.
 struct Mix {
@@ -40,7 +42,6 @@ struct Mix {
     layout: Layout,
     changes: Changes,
     settings: Settings,
-    has_splits: bool,
 }
 
 /// The text of the scenario that `seed` draws. Run it under the same seed.
@@ -50,12 +51,12 @@ pub fn scenario(seed: u64) -> String {
 
 /// The same with only the faults and features that `world` has.
 pub fn scenario_on(world: RunsOn, seed: u64) -> String {
-    draw(world, false, seed)
+    draw(world, world == RunsOn::Sim && SPLITTING_DIGITS.contains(&(seed % 10)), seed)
 }
 
-/// The mix of [`scenario`], in which partitions split too. Only its strikes at waypoints differ.
-pub fn scenario_with_splits(seed: u64) -> String {
-    draw(RunsOn::Sim, true, seed)
+/// The mix of [`scenario`] with or without splits, whatever the seed's last digit. Apart from them, only the strikes differ.
+pub fn scenario_splitting(has_splits: bool, seed: u64) -> String {
+    draw(RunsOn::Sim, has_splits, seed)
 }
 
 fn draw(world: RunsOn, has_splits: bool, seed: u64) -> String {
@@ -64,11 +65,12 @@ fn draw(world: RunsOn, has_splits: bool, seed: u64) -> String {
     let seconds = one(&mut stream("seconds"), seconds);
     let layout = Layout::draw(&mut stream("layout"));
     let changes = Changes::draw(&layout, seconds, &mut stream("changes"));
-    let settings = match world {
+    let mut settings = match world {
         RunsOn::Sim => Settings::draw(&layout, &changes, seconds, &mut stream("settings")),
         RunsOn::Processes => Settings::plain(&mut stream("settings")),
     };
-    let mix = Mix { world, seconds, layout, changes, settings, has_splits };
+    settings.chores.splits = has_splits.then(|| chores::splits(&mut stream("splits")));
+    let mix = Mix { world, seconds, layout, changes, settings };
     let kinds = nemeses::kinds(&mix, &mut stream("kinds"));
     let head = format!(
         "# Claim: nothing acknowledged is lost, and every answer is right, in the mix that seed {seed} of the swarm draws.\n\

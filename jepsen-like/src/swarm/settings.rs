@@ -66,11 +66,12 @@ impl Settings {
         if !changes.has_hardware {
             protections.push("classes");
         }
-        // It defines a class of rs(6,3) that survives a zone, and a weaker one.
+        // It defines a class of up to nine shards that survives a zone, and a weaker one.
         if layout.cluster.zones == 3 && changes.fewest.drives() >= 9 && changes.tables.is_empty() {
             protections.extend(["tiers"; 3]);
         }
-        self.protection = random.random_ratio(1, 3).then(|| one(random, &protections));
+        let has_weaker_class = layout.cluster.scheme.parity() > 1;
+        self.protection = random.random_ratio(1, 3).then(|| one(random, &protections)).filter(|name| *name != "tiers" || has_weaker_class);
         self.day = match self.protection {
             Some("tiers") => Some(2),
             Some("classes") => Some(10),
@@ -92,7 +93,8 @@ impl Settings {
 
     /// Whether nothing but the clients works on the cluster.
     pub fn is_plain(&self) -> bool {
-        self.protection.is_none() && self.day.is_none() && !self.identities && !self.ranked && self.chores == Chores::default()
+        let has_chores = Chores { splits: None, ..self.chores } != Chores::default();
+        self.protection.is_none() && self.day.is_none() && !self.identities && !self.ranked && !has_chores
     }
 
     pub fn skip_line(&self) -> String {

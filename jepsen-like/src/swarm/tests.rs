@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::plan::{Shape, faults};
-use crate::scenario::{Phase, Scenario};
+use crate::scenario::{Phase, SPLIT_KIB, Scenario};
 
 fn parsed(seed: u64) -> Scenario {
     let text = scenario(seed);
@@ -26,17 +26,27 @@ fn all_faults_and_features_are_drawn_and_each_seed_leaves_most_out() {
     let (mut kinds, mut had, mut calms) = (BTreeSet::new(), BTreeSet::new(), 0);
     for scenario in (0..600).map(parsed) {
         let own: BTreeSet<Fault> = scenario.nemeses.iter().map(|nemesis| nemesis.fault).collect();
-        assert!(own.len() <= Fault::ALL.len() / 2 && features(&scenario).len() <= FEATURES.len() / 2);
+        assert!(own.len() <= Fault::ALL.len() / 2 && features(&scenario).len() - usize::from(scenario.has_splits()) <= FEATURES.len() / 2);
         assert!(scenario.cluster.nodes() >= 3 || !own.contains(&Fault::NodeCloned));
         kinds.extend(own);
         had.extend(features(&scenario));
         calms += usize::from(!scenario.skipped_phases.contains(&Phase::Calm));
     }
     assert_eq!(kinds, Fault::ALL.iter().copied().collect());
-    assert!(!had.contains("splits"));
-    had.extend(features(&Scenario::parse(NAME, &scenario_with_splits(0)).unwrap()));
     assert_eq!(had, FEATURES.iter().map(|(name, _)| *name).collect());
     assert!((30..=90).contains(&calms), "{calms}");
+}
+
+#[test]
+fn three_seeds_in_ten_split_at_a_drawn_size_and_keep_the_rest_of_their_mix() {
+    let sizes: Vec<u32> = (0..200).filter_map(|seed| parsed(seed).chores.splits).map(|splits| splits.above_kib).collect();
+    assert_eq!(sizes.len(), 60);
+    assert_eq!(sizes.into_iter().collect::<BTreeSet<_>>(), BTreeSet::from(SPLIT_KIB));
+    for seed in 0..20 {
+        let [mut with, without] = [true, false].map(|has_splits| Scenario::parse(NAME, &scenario_splitting(has_splits, seed)).unwrap());
+        assert!(with.chores.splits.take().is_some() && with.has_splits() && !without.has_splits());
+        assert_eq!((with.chores, with.workloads, with.changes), (without.chores, without.workloads, without.changes));
+    }
 }
 
 #[test]
@@ -76,6 +86,7 @@ fn chores_that_cannot_be_done_or_judged_are_refused() {
         (format!("{restore}backup_every = \"3s\"\nreplicate = true"), "loses writes"),
         ("failover_every = \"9s\"".to_owned(), "two drives"),
         ("upgrade = { at = \"9s\", from_level = 8 }".to_owned(), "between 1 and 7"),
+        ("splits = { above_kib = 16, every = \"9s\" }".to_owned(), "needs the invariant I14"),
     ] {
         assert!(refusal(&chores).is_some_and(|text| text.contains(why)), "{chores}");
     }

@@ -28,7 +28,7 @@ fn is_featured(waypoint: &str, mix: &Mix, kinds: &[Fault]) -> Option<bool> {
         ("repair-volumes-fenced", changes(&[" address"])),
         ("replication-", chores.replicate),
         ("restore-", chores.restore.is_some()),
-        ("split-", mix.has_splits),
+        ("split-", chores.splits.is_some()),
         // The cluster is founded before the first strike.
         ("consensus-founder-", false),
         ("founding-", false),

@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Clients have given up every request from before a loss when the restore begins.
 const NOTICED_AFTER: Duration = Duration::from_secs(13);
 
-/// Where partitions split, the drive of a mirror fails at one of these steps, if it is reached in this time.
+/// Where partitions split, the drive of a mirror fails, or groups are lost, at one of these steps, if it is reached in this time.
 const STEPS_OF_A_SPLIT: [&str; 4] = ["split-forking", "split-frozen", "split-converted", "split-handed-over"];
 const STEP_WAIT: Duration = Duration::from_secs(10);
 
@@ -62,7 +62,7 @@ pub(super) async fn make(world: Arc<World>, chores: Chores, shelf: Arc<Shelf>, s
         procedures.upgrade(upgrade).await.map_err(|why| Violation::new("upgrade-ends", why))?;
     }
     if let Some(restore) = chores.restore {
-        procedures.restore(restore, shelf, until).await.map_err(|why| Violation::new("restore-ends", why))?;
+        procedures.restore(restore, shelf, chores.splits.is_some(), until).await.map_err(|why| Violation::new("restore-ends", why))?;
     }
     if let Some(every) = chores.failover_every {
         while now() + every < until {
@@ -106,9 +106,9 @@ impl Procedures {
         self.command(&format!("the rise to level {level}"), require).await
     }
 
-    /// Without a backup by `until`, nothing is lost.
-    async fn restore(&mut self, Restore { at, lost, .. }: Restore, shelf: Arc<Shelf>, until: Instant) -> Result<(), String> {
-        let world = self.world.clone();
+    /// Without a backup by `until`, nothing is lost. With `awaits_split`, the loss comes in the middle of a split, if there is one soon.
+    async fn restore(&mut self, chore: Restore, shelf: Arc<Shelf>, awaits_split: bool, until: Instant) -> Result<(), String> {
+        let (world, Restore { at, lost, .. }) = (self.world.clone(), chore);
         sleep_until(world.start + at).await;
         while shelf.kept().is_empty() {
             if now() >= until {
@@ -121,6 +121,7 @@ impl Procedures {
         self.await_noted_removals().await?;
         let fragile = SparedFaults::once_healed(&world, HARMS_A_REPLICA).await;
         let no_backup = shelf.turn.acquire().await;
+        let held = if awaits_split { self.await_step_of_a_split().await } else { None };
         let (backup, voters) = (shelf.kept().choose(&mut self.random).cloned().expect("the newest stays"), world.judge.voters_min());
         let mut backed_up = backup.applied.clone();
         backed_up.retain(|group, _| lost == LostGroups::All || (*group == ROOT) == (lost == LostGroups::Root));
@@ -131,6 +132,7 @@ impl Procedures {
         for node in 0..world.shape.nodes() {
             if self.random.random() { world.kill(node) } else { world.cut_power(node, &mut self.random) }
         }
+        drop(held);
         let groups = world.judge.loses_groups(&backed_up, (lost != LostGroups::Root).then_some(rollback));
         let prefixes: Vec<String> = match lost {
             LostGroups::All => vec![String::new()],

@@ -47,7 +47,7 @@ pub const SCALE_LIMITS: [&str; 10] = [
     "node-sample",
     "vacuum-gain",
 ];
-/// The limit under which partitions split at some KiB. No seed draws it: a scenario asks for it.
+/// The limit under which partitions split at 64 KiB. Limits whose names begin with it change that size. A scenario asks for them all.
 pub const SPLIT_LIMIT: &str = "split-size";
 /// The limit under which they split at 128 KiB, until each node has one. Only the study of scaling shrinks it.
 pub const SPREAD_LIMIT: &str = "spread-size";
@@ -246,6 +246,9 @@ impl Knobs {
             knobs.small_limits.insert("compaction-gain".to_owned());
         }
         knobs.small_limits.extend(scenario.has_splits().then(|| SPLIT_LIMIT.to_owned()));
+        let above_kib = scenario.chores.splits.map(|splits| splits.above_kib);
+        knobs.small_limits.extend(matches!(above_kib, Some(16 | 32)).then(|| format!("{SPLIT_LIMIT}-quarter")));
+        knobs.small_limits.extend(matches!(above_kib, Some(32 | 128)).then(|| format!("{SPLIT_LIMIT}-double")));
         let size = |bytes: Option<u64>, drawn: usize| bytes.map_or(drawn, |bytes| usize::try_from(bytes).expect("64 bits"));
         knobs.blob_bytes = size(fixed.blob_bytes, knobs.blob_bytes);
         knobs.inline_bytes_max = size(fixed.inline_bytes_max, knobs.inline_bytes_max);
@@ -335,7 +338,7 @@ impl Knobs {
         let limits = inventory::LIMITS.iter().map(|(name, _)| (*name).to_owned()).filter(|name| !DRILL_LIMITS.contains(&name.as_str()));
         let limits = limits.filter(|name| name != SPREAD_LIMIT);
         Knobs {
-            small_limits: limits.filter(|name| name != SPLIT_LIMIT && stream(name).random_bool(share_of(name))).collect(),
+            small_limits: limits.filter(|name| !name.starts_with(SPLIT_LIMIT) && stream(name).random_bool(share_of(name))).collect(),
             latency_us,
             tail,
             bytes_per_second: *one(&mut stream("bandwidth"), &[None, None, None, Some(20 << 20)]),

@@ -93,6 +93,18 @@ fn the_scenarios_together_have_every_fault_and_stop_at_every_waypoint() {
 }
 
 #[test]
+fn the_size_of_splits_becomes_limits_that_the_product_has_and_no_seed_draws() {
+    let of_splits = |plan: Plan| plan.knobs.small_limits.into_iter().filter(|name| name.starts_with(SPLIT_LIMIT)).collect::<Vec<_>>();
+    assert!((0..40).all(|seed| of_splits(plan(seed)).is_empty()));
+    let head = SMOKE.replace(", \"processes\"", "").replacen("invariants = [", "invariants = [\"I14\", ", 1);
+    let text = |kib| format!("{head}[chores]\nsplits = {{ above_kib = {kib}, every = \"9s\" }}\n");
+    let drawn = BTreeSet::from(jepsen_like::scenario::SPLIT_KIB.map(|kib| of_splits(Plan::draw("smoke", &text(kib), 1).unwrap())));
+    assert_eq!(drawn.len(), 4, "{drawn:?}");
+    assert!(drawn.iter().flatten().all(|name| crate::inventory::LIMITS.iter().any(|(known, _)| *known == name.as_str())), "{drawn:?}");
+    assert!(Plan::draw("smoke", &text(20), 1).is_err());
+}
+
+#[test]
 fn what_the_scenario_fixes_is_not_drawn() {
     let knobs = "[knobs]\npartitions = 3\nblob_bytes = \"32KiB\"\ngateway_bytes_max = \"16MiB\"\ndrive_bytes = \"1GiB\"\nlatency = \"2ms\"\n\n[expect]";
     let text = include_str!("../../../chaos-scenarios/smoke.toml").replacen("[expect]", knobs, 1);

@@ -34,7 +34,10 @@ impl SplitLimits {
     /// Those of a cluster that was founded with `founders` partitions.
     pub fn of(founders: usize) -> SplitLimits {
         let (second, count_max) = (Duration::from_secs(1), (founders + 4).max(12));
-        let small = SplitLimits { large_bytes: 64 << 10, spread_bytes: 16 << 10, count_max, pause_min: second, report_every: second };
+        let kib: u64 = runtime::shrinkable("split-size-zero", 64, 0);
+        let large_bytes =
+            kib * runtime::shrinkable("split-size-double", 1024_u64, 2048) / runtime::shrinkable("split-size-quarter", 1_u64, 4);
+        let small = SplitLimits { large_bytes, spread_bytes: large_bytes / 4, count_max, pause_min: second, report_every: second };
         let spreading = SplitLimits { spread_bytes: 128 << 10, report_every: second, ..SplitLimits::USUAL };
         let usual = runtime::shrinkable("spread-size", SplitLimits::USUAL, spreading);
         runtime::shrinkable("split-size", usual, small)
