@@ -408,6 +408,11 @@ impl Logs {
         self.witnesses.values_mut().flat_map(Witness::take_rebound).collect()
     }
 
+    /// The blobs of garbage without a key that splits have left to the audit.
+    pub fn left_to_the_audit(&self) -> BTreeSet<BlobId> {
+        self.witnesses.values().flat_map(|witness| witness.left_to_the_audit.iter().copied()).collect()
+    }
+
     /// Whether a record has named `blob`.
     pub fn has_home(&self, blob: BlobId) -> bool {
         self.homes.contains_key(&blob)

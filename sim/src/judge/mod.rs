@@ -18,6 +18,7 @@ mod followers;
 mod growth;
 mod hazards;
 mod held;
+mod keyless;
 mod late;
 mod layout;
 mod ledger;
@@ -384,8 +385,9 @@ impl Judge {
         let has_silent_node = self.cluster.members().any(|index| self.cluster.has_ended_without_drives(index));
         if queues::is_expected(&self.scenario, plan) && !has_silent_node {
             let mut found = queues::judge(&self.cluster, self.partitions(), machine, runtime::time::now() + SPACE_WITHIN).await;
-            if found.is_empty() && !self.has_divided_old_garbage() {
-                found = orphans::risen(&self.without_record());
+            if found.is_empty() {
+                let left = self.without_record();
+                found = orphans::risen(&left, &self.advanced().logs);
             }
             self.state.lock().expect("nothing panics under this lock").found.extend(found);
         }

@@ -60,8 +60,9 @@ fn is_named(logs: &Logs, blob: BlobId) -> bool {
 }
 
 /// What was deleted and lives all the same, now that no queue has it any more.
-pub fn risen(orphans: &[Orphan]) -> Vec<Violation> {
-    let risen = orphans.iter().filter(|orphan| orphan.was_named).take(TOLD);
+pub fn risen(orphans: &[Orphan], logs: &Logs) -> Vec<Violation> {
+    let audited = logs.left_to_the_audit();
+    let risen = orphans.iter().filter(|orphan| orphan.was_named && !audited.contains(&orphan.blob)).take(TOLD);
     risen.map(|orphan| Violation::new("deleted-for-good", format!("{orphan}, and nothing will delete it"))).collect()
 }
 

@@ -15,7 +15,7 @@ use placement::PartitionTable;
 use placement::partitions::ChildState;
 use protocol::{GroupId, ROOT};
 use runtime::time;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A learner may be silent for a minute, and a voter on a closed drive is replaced after another.
@@ -60,11 +60,6 @@ impl Judge {
         partitions.map(|group| GroupSpec { group, voters: state.logs.members(group).voters.clone() }).collect()
     }
 
-    /// Garbage from before level 8 has no key. Both halves of a split keep it, and leave its blobs to the audit.
-    pub(super) fn has_divided_old_garbage(&self) -> bool {
-        self.scenario.chores.upgrade.is_some() && !table(&self.advanced().logs).is_empty()
-    }
-
     /// All faults are healed, and no split begins any more. Waits until those that have begun are over.
     pub async fn splits_settle(&self, plan: &Plan) -> Vec<Violation> {
         if plan.faults.iter().any(|planned| planned.beyond) || plan.knobs.drive_bytes < DRIVE_BYTES || !self.advanced().logs.sees_all() {
@@ -82,11 +77,10 @@ impl Judge {
             }
             time::sleep(LOOK).await;
         }
-        let shares_blobs = self.has_divided_old_garbage();
         let state = self.advanced();
         let misplaced =
             misplaced(&state.logs).map(|why| Violation::new("ranges-divide", format!("I14: {why}; {}", described(&state.logs))));
-        let foreign = state.logs.partitions().filter_map(foreign_row).chain(shared_blob(&state.logs).filter(|_| !shares_blobs));
+        let foreign = state.logs.partitions().filter_map(foreign_row).chain(shared_blob(&state.logs));
         misplaced.into_iter().chain(foreign.map(|text| Violation::new("foreign-rows-go", text))).collect()
     }
 
@@ -183,9 +177,10 @@ fn foreign_row(witness: &Witness) -> Option<String> {
 /// A blob that two partitions reference. Either could collect it.
 fn shared_blob(logs: &Logs) -> Option<String> {
     let (range, mut named, mut found) = (keys::family(keys::BLOBS), BTreeMap::new(), None);
+    let audited: BTreeSet<Vec<u8>> = logs.left_to_the_audit().into_iter().map(keys::blob).collect();
     for witness in logs.partitions() {
         witness.rows().rows().scan(&range.start, &range.end, &mut |row, _| {
-            if let Some(other) = named.insert(row.to_vec(), witness.group) {
+            if let Some(other) = named.insert(row.to_vec(), witness.group).filter(|_| !audited.contains(row)) {
                 found = Some(format!("partitions {other} and {} both have {} in their index of blobs", witness.group, row.escape_ascii()));
             }
             found.is_none()

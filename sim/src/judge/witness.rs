@@ -79,6 +79,7 @@ pub struct Witness {
     pub root_log: RootLog,
     /// How many commands brought a replica.
     pub replicas_received: usize,
+    pub left_to_the_audit: BTreeSet<BlobId>,
     machine: Arc<dyn StateMachine>,
     rows: MemoryRows,
     /// Row `B` of `rows`.
@@ -123,6 +124,7 @@ impl Witness {
             ancestors: Vec::new(),
             root_log: RootLog::default(),
             replicas_received: 0,
+            left_to_the_audit: BTreeSet::new(),
             machine,
             rows: MemoryRows::default(),
             split: SplitState::default(),
@@ -359,6 +361,7 @@ impl Witness {
         if self.group != protocol::ROOT {
             self.split = ranges::state_in(&self.rows);
             self.rules.range = Some(self.split.ownership.range.clone());
+            self.left_to_the_audit.extend(super::keyless::left_to_the_audit(&self.rows, &self.split.ownership.range));
         }
     }
 
