@@ -11,6 +11,10 @@ use futures::future::LocalBoxFuture;
 
 use crate::violation::Violation;
 
+/// Each seed of [`Drill::Handover`] below the product of these has another pair of victim and operation. A handover has about 110.
+pub const HANDOVER_VICTIMS: u64 = 3;
+pub const HANDOVER_OPERATIONS: u64 = 128;
+
 /// Carries out a drill as a seed draws it. It needs a simulation to itself.
 pub type DrillCode = fn(Drill, u64) -> LocalBoxFuture<'static, Vec<Violation>>;
 
@@ -78,6 +82,8 @@ pub enum Drill {
     ReplicationVerdicts,
     /// One node with two drives, of which either fails
     Mirror,
+    /// A split whose handover loses power at one operation of a drive
+    Handover,
 }
 
 impl Drill {
@@ -88,7 +94,7 @@ impl Drill {
             S3 | Rights => 1,
             Replication | ReplicationPlain | ReplicationVerdicts => 2,
             Steps | Flaky | Frozen | Moves | Backup | Mirror | Caches => 3,
-            Group | Costs | Repair | Shapes => 4,
+            Group | Costs | Repair | Shapes | Handover => 4,
             Store | Rows | Garbage | Drive | Host | Leader | Gateway => 6,
             Fences | Limits | Volumes | Spread | Claims | Superblock | Slot | Root => 8,
         }

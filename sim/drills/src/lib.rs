@@ -39,7 +39,7 @@ pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
     side::set_default_link(Link::calm(Duration::from_micros(100)..Duration::from_micros(if random.random() { 500 } else { 5_000 })));
     let bears_scale = matches!(drill, Drill::Backup | Drill::Mirror);
     let limits = inventory::LIMITS.iter().map(|(name, _)| *name).filter(|name| bears_scale || !sim::plan::SCALE_LIMITS.contains(name));
-    let limits = limits.filter(|name| ![sim::plan::SPLIT_LIMIT, sim::plan::SPREAD_LIMIT].contains(name));
+    let limits = limits.filter(|name| !name.starts_with(sim::plan::SPLIT_LIMIT) && *name != sim::plan::SPREAD_LIMIT);
     // A stream for each, so that a new limit changes no other draw.
     side::shrink_limits(limits.filter(|name| stream_for(seed, name, 0, 0).random()).map(str::to_owned).collect());
     let found = match drill {
@@ -68,6 +68,7 @@ pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
         Drill::Repair => check("repair-as-promised", repair::run(seed, random).await),
         Drill::Gateway => check("gateway-as-promised", gateway::run(seed, random).await),
         Drill::Shapes => cluster::shapes::run(seed, random).await,
+        Drill::Handover => cluster::handover::run(seed).await,
         Drill::Root => placement::root::run(seed),
         Drill::S3 => tables::run(Tables::S3, seed, random).await,
         Drill::Replication => replication::run(RemoteKind::Keepstone, seed, random).await,

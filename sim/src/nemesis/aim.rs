@@ -82,6 +82,7 @@ impl World {
                 let (reached, nodes) = (reached?, self.cluster.machines.len());
                 // An operator's command runs on no node.
                 let node = (0..nodes).find(|node| reached.is_on(self.machine(*node))).or_else(|| one(&Vec::from_iter(0..nodes), random))?;
+                let node = (node + super::NumberedCut::get().map_or(0, |cut| cut.nodes_further)) % nodes;
                 struck.nodes = vec![node];
                 if of_drives {
                     struck.drives = vec![one(&self.shape.drives_of(node).collect::<Vec<_>>(), random)?];

@@ -12,6 +12,7 @@ mod cloned;
 mod drive;
 mod lost;
 mod network;
+mod numbered_cut;
 mod procedures;
 mod process;
 mod recover;
@@ -21,6 +22,8 @@ mod seal;
 mod spared;
 mod standing;
 mod stray;
+
+pub use numbered_cut::NumberedCut;
 
 use crate::chores::Shelf;
 use crate::cluster::Cluster;

@@ -1,14 +1,17 @@
 //! Faults of processes: killed visibly or silently, cut from power, paused, restarted in order, and leaders moved.
 
-use super::{FaultStrike, World};
+use super::{FaultStrike, NumberedCut, World};
 use jepsen_like::scenario::Fault;
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::time;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Operations of a drive until a power cut in the middle of its work strikes.
 const OPERATIONS_UNTIL_CUT: u64 = 60;
+/// The longest wait for the operation of a [`NumberedCut`].
+const NUMBERED_WITHIN: Duration = Duration::from_secs(10);
 /// An orderly stop that takes longer than this is ended.
 const STOP_MAX: Duration = Duration::from_secs(15);
 /// How often is looked whether a process has ended.
@@ -59,14 +62,19 @@ pub async fn carry_out(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) -> bool
 /// Wait until some drive of the struck nodes has stopped halfway through a write, at most as long as the fault lasts.
 async fn mid_write(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
     let machines: Vec<_> = blow.struck.nodes.iter().map(|node| blow.world.machine(*node)).collect();
-    let mut lost = Vec::new();
+    let (mut lost, numbered) = (Vec::new(), NumberedCut::get());
     for drive in machines.iter().filter(|machine| !machine.is_dead()).flat_map(|machine| machine.drives()) {
-        drive.cut_power_after(random.random_range(0..OPERATIONS_UNTIL_CUT), random);
+        let drawn = random.random_range(0..OPERATIONS_UNTIL_CUT);
+        drive.cut_power_after(numbered.map_or(drawn, |cut| cut.operations), random);
         lost.push(Box::pin(drive.power_lost()));
     }
     if !lost.is_empty() {
         // Without any write the power is cut all the same.
-        let _ = time::timeout(blow.planned.lasts(), futures::future::select_all(lost)).await;
+        let wait = if numbered.is_some() { NUMBERED_WITHIN } else { blow.planned.lasts() };
+        let has_struck = time::timeout(wait, futures::future::select_all(lost)).await.is_ok();
+        if let Some(cut) = numbered {
+            cut.has_struck.store(has_struck, Ordering::Relaxed);
+        }
     }
 }
 

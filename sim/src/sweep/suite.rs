@@ -5,11 +5,12 @@ use rand::Rng;
 use runtime::side::stream_for;
 
 use super::schedule::{NextRun, Purpose};
-use crate::drill::Drill;
+use crate::drill::{Drill, HANDOVER_OPERATIONS, HANDOVER_VICTIMS};
 use crate::processes::Source;
 use crate::scenarios;
 
 const DRILL_SEED: u64 = 1;
+const HANDOVER_SEEDS: u64 = HANDOVER_VICTIMS * HANDOVER_OPERATIONS;
 
 /// Which scenarios run. Both suites also run past failures, the canaries, some seeds of the swarm, each drill, and one seed a
 /// second time.
@@ -17,7 +18,7 @@ const DRILL_SEED: u64 = 1;
 pub enum Suite {
     /// The scenarios in chaos-scenarios/quick.txt
     Quick,
-    /// Every scenario of `all`, and those in chaos-scenarios/large.txt
+    /// Every scenario of `all`, those in chaos-scenarios/large.txt, and a power cut at each operation of a split's handover
     Full,
 }
 
@@ -31,7 +32,9 @@ impl Suite {
         let mixes = scenarios::swarm_seeds()?.into_iter().map(mix);
         let again = quick.first().map(|name| NextRun::Fixed(Purpose::Again, seeded(name)));
         let drills = Drill::value_variants().iter().map(|&drill| NextRun::Fixed(Purpose::Drill, Source::Drill { drill, seed: DRILL_SEED }));
-        Ok(seeds.chain(mixes).chain(again).chain(drills).collect())
+        let cuts = (0..HANDOVER_SEEDS).filter(|seed| self == Suite::Full && *seed != DRILL_SEED);
+        let cuts = cuts.map(|seed| NextRun::Fixed(Purpose::Drill, Source::Drill { drill: Drill::Handover, seed }));
+        Ok(seeds.chain(mixes).chain(again).chain(drills).chain(cuts).collect())
     }
 }
 
@@ -56,7 +59,8 @@ mod tests {
         let (quick, full) = (Suite::Quick.runs(&all).unwrap(), Suite::Full.runs(&all).unwrap());
         let count = |purpose| full.iter().filter(|run| run.purpose() == purpose).count();
         let seeds = all.len() + scenarios::swarm_seeds().unwrap().len();
-        assert_eq!([Purpose::Seed, Purpose::Again, Purpose::Drill].map(count), [seeds, 1, Drill::value_variants().len()]);
+        let drills = Drill::value_variants().len() + HANDOVER_SEEDS as usize - 1;
+        assert_eq!([Purpose::Seed, Purpose::Again, Purpose::Drill].map(count), [seeds, 1, drills]);
         assert!(quick.len() < full.len() && quick.iter().all(|run| full.contains(run)));
     }
 }

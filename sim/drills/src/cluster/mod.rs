@@ -4,6 +4,7 @@ pub mod backup;
 pub mod costs;
 pub mod flaky;
 pub mod frozen;
+pub mod handover;
 pub mod mirror;
 pub mod moves;
 pub mod shapes;
