@@ -182,10 +182,10 @@ pub fn shard(
 }
 
 /// Whether volumes must survive the loss of one of so many `domains`, if their own scheme can. A stand-in scheme owes no more than the
-/// class does. With several classes, all volumes owe it.
-pub(super) fn class_survives(root: &MemoryRows, domains: usize) -> bool {
+/// class does. With several classes, all volumes owe it. A change of the classes counts once the root leader has walked the volumes.
+pub(super) fn class_survives(root: &MemoryRows, drives: &Drives, domains: usize) -> bool {
     let only_class = inspect::live_map(root).filter(|map| map.head.classes.is_empty()).map(|map| map.head.class.scheme);
-    only_class.is_none_or(|scheme| scheme.total().div_ceil(domains) <= scheme.parity())
+    only_class.is_none_or(|scheme| super::unwalked::survives(scheme, domains)) && drives.unwalked_schemes().survive(domains)
 }
 
 /// What is wrong with where a volume's slots lie.
@@ -196,7 +196,7 @@ fn layout(volume: &Volume, drives: &Drives, logs: &Logs) -> Vec<String> {
         .filter_map(|slot| drives.get(slot.drive).map(|place| (slot.drive, place.machine, place.zone.as_str())))
         .collect();
     let all: Vec<(usize, &str)> = drives.promising().map(|(_, place)| (place.machine, place.zone.as_str())).collect();
-    spread(volume, &places, &all, |domains| class_survives(logs.root().rows(), domains))
+    spread(volume, &places, &all, |domains| class_survives(logs.root().rows(), drives, domains))
 }
 
 /// Pure: `places` are the slots' drives with machine and zone, `all` machine and zone of each drive of the cluster.

@@ -1,6 +1,7 @@
 //! [`Drives`]: the simulated drives by their ids, with the machine and the zone that each stands in, and what faults did
 //! to them.
 
+use super::unwalked::UnwalkedSchemes;
 use crate::cluster::Cluster;
 use crate::plan::DriveAddress;
 use crate::violation::Violation;
@@ -45,7 +46,7 @@ impl DriveLocation {
 }
 
 /// All drives of a cluster.
-pub struct Drives(BTreeMap<DriveId, DriveLocation>);
+pub struct Drives(BTreeMap<DriveId, DriveLocation>, UnwalkedSchemes);
 
 impl Drives {
     /// The drives as the cluster was founded: position, not content.
@@ -57,7 +58,7 @@ impl Drives {
                 places.insert(listed.id, DriveLocation::new(drive, machine, node.id, &node.zone, &node.rack));
             }
         }
-        Drives(places)
+        Drives(places, UnwalkedSchemes::default())
     }
 
     /// With the drives that took the place of lost ones, each behind the one that it replaces. `None` if all are known. What was on a drive that was replaced is
@@ -69,7 +70,7 @@ impl Drives {
             places.insert(*former, place.emptied("replaced"));
             places.insert(*id, place);
         }
-        (places.len() > self.0.len()).then_some(Drives(places))
+        (places.len() > self.0.len()).then(|| Drives(places, self.1.clone()))
     }
 
     /// With the additions, removals and zones of `map`. An added drive is found by its label.
@@ -90,7 +91,12 @@ impl Drives {
                 *place = DriveLocation { is_removed: true, ..place.emptied("removed") };
             }
         }
-        Drives(places)
+        Drives(places, self.1.following(&map.head, cluster.bootstrap.scheme))
+    }
+
+    /// The schemes under which the volumes on these drives may have got their marks.
+    pub fn unwalked_schemes(&self) -> &UnwalkedSchemes {
+        &self.1
     }
 
     /// The drives over which a volume must be spread, unless it is marked as at risk.

@@ -58,6 +58,7 @@ mod surface;
 mod tidiness;
 mod time;
 mod unreadable;
+mod unwalked;
 mod upkeep;
 mod usage;
 mod versions;

@@ -144,7 +144,8 @@ fn unmarked_risk(volume: &Volume, drives: &Drives, root: &MemoryRows) -> Option<
     }
     let parity = volume.scheme.parity();
     let is_promised = !volume.at_risk && can_spread(volume.scheme, drives.promising().map(|(_, place)| &place.zone));
-    let (zone, slots) = zones.into_iter().find(|(_, slots)| is_promised && *slots > parity && class_survives(root, usable_zones))?;
+    let (zone, slots) =
+        zones.into_iter().find(|(_, slots)| is_promised && *slots > parity && class_survives(root, drives, usable_zones))?;
     let text = format!("volume {} of {} has {slots} slots in zone {zone}, and is not marked as at risk", volume.id, volume.scheme);
     Some(Violation::new("risk-is-marked", text))
 }
