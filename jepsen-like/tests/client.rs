@@ -16,7 +16,7 @@ use jepsen_like::s3::{Client, Content, Credentials, Error, Request, Source, Step
 use runtime::net::TcpListener;
 use runtime::task::{self, Task};
 
-/// Keeps what is PUT, and does what the path says: `/b/slow`, `/b/refuse`.
+/// Keeps what is PUT, and does what the path says: `/b/slow`, `/b/refuse`, `/paged`, `/circle`.
 struct Server {
     address: SocketAddr,
     connections: Arc<AtomicUsize>,
@@ -62,6 +62,7 @@ async fn serve(requests_max: usize) -> Server {
 
 async fn answer(request: HttpRequest<Incoming>, objects: &Mutex<BTreeMap<String, Bytes>>) -> Response<Full<Bytes>> {
     let path = request.uri().path().to_owned();
+    let is_continued = ["key-marker=a", "-id-marker=1"].iter().all(|marker| request.uri().query().unwrap_or_default().contains(marker));
     let method = request.method().clone();
     let Ok(body) = request.into_body().collect().await else {
         return Response::builder().status(400).body(Full::default()).unwrap();
@@ -77,6 +78,8 @@ async fn answer(request: HttpRequest<Incoming>, objects: &Mutex<BTreeMap<String,
             403,
             Bytes::from_static(b"<?xml version=\"1.0\"?><Error><Code>AccessDenied</Code><Message>no &amp; never</Message></Error>"),
         ),
+        (_, "/paged") if is_continued => reply(200, page(2, false)),
+        (_, "/paged" | "/circle") => reply(200, page(1, true)),
         ("PUT", _) => {
             objects.lock().unwrap().insert(path, whole);
             reply(200, Bytes::new())
@@ -86,6 +89,15 @@ async fn answer(request: HttpRequest<Incoming>, objects: &Mutex<BTreeMap<String,
             None => reply(404, Bytes::from_static(b"<Error><Code>NoSuchKey</Code></Error>")),
         },
     }
+}
+
+/// A page with one upload and one version of the key `a`.
+fn page(id: u8, is_truncated: bool) -> Bytes {
+    Bytes::from(format!(
+        "<Page><IsTruncated>{is_truncated}</IsTruncated><NextKeyMarker>a</NextKeyMarker>\
+         <NextUploadIdMarker>{id}</NextUploadIdMarker><Upload><Key>a</Key><UploadId>{id}</UploadId></Upload>\
+         <NextVersionIdMarker>{id}</NextVersionIdMarker><Version><Key>a</Key><VersionId>{id}</VersionId></Version></Page>"
+    ))
 }
 
 fn client(server: &Server) -> Client {
@@ -106,6 +118,18 @@ fn bodies_stream_both_ways_over_one_kept_connection() {
         }
         assert!(matches!(client.get_stream("b", "k").await.unwrap().verify(Content::new(9, 9 << 20)).await, Err(Error::WrongBytes(_))));
         assert_eq!(server.connections.load(Ordering::SeqCst), 1);
+    });
+}
+
+#[test]
+fn listings_of_uploads_and_versions_go_on_behind_a_short_page() {
+    runtime::process::block_on(async {
+        let server = serve(usize::MAX).await;
+        let client = client(&server);
+        assert_eq!(client.list_uploads("paged", "").await.unwrap(), ["1", "2"].map(|id| ("a".to_owned(), id.to_owned())));
+        let versions = client.list_versions("paged").await.unwrap();
+        assert_eq!(versions.iter().map(|row| row.text_of("VersionId")).collect::<Vec<_>>(), ["1", "2"]);
+        assert!(matches!(client.list_uploads("circle", "").await, Err(Error::BadReply(_))));
     });
 }
 

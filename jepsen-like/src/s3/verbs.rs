@@ -1,6 +1,6 @@
 //! S3's operations on [`Client`], one method each. What these cannot express goes through [`Client::call`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -331,14 +331,39 @@ impl Client {
         Ok((parts, root.text_of("IsTruncated") == "true"))
     }
 
-    /// ListMultipartUploads: (key, upload id) of the first page.
+    /// ListMultipartUploads: (key, upload id) of all pages. A slow store ends a page before it is full.
     pub async fn list_uploads(&self, bucket: &str, prefix: &str) -> Result<Vec<(String, String)>, Error> {
-        let mut request = Request::bucket("GET", bucket).query("uploads", "");
+        let mut first = Request::bucket("GET", bucket).query("uploads", "");
         if !prefix.is_empty() {
-            request = request.query("prefix", prefix);
+            first = first.query("prefix", prefix);
         }
-        let root = self.call(&request).await?.xml().await?;
-        Ok(root.all("Upload").map(|upload| (upload.text_of("Key").to_owned(), upload.text_of("UploadId").to_owned())).collect())
+        let pages = self.pages(&first, ("NextUploadIdMarker", "upload-id-marker")).await?;
+        let uploads = pages.iter().flat_map(|page| page.all("Upload"));
+        Ok(uploads.map(|upload| (upload.text_of("Key").to_owned(), upload.text_of("UploadId").to_owned())).collect())
+    }
+
+    /// ListObjectVersions: the `Version` and `DeleteMarker` elements of all pages, in order.
+    pub async fn list_versions(&self, bucket: &str) -> Result<Vec<Element>, Error> {
+        let first = Request::bucket("GET", bucket).query("versions", "");
+        let pages = self.pages(&first, ("NextVersionIdMarker", "version-id-marker")).await?;
+        Ok(pages.into_iter().flat_map(|page| page.children).filter(|row| matches!(row.name.as_str(), "Version" | "DeleteMarker")).collect())
+    }
+
+    /// All pages of a listing that continues after a key and an id. The reply has the id in `element`, and the request in `parameter`.
+    async fn pages(&self, first: &Request, (element, parameter): (&str, &str)) -> Result<Vec<Element>, Error> {
+        let (mut pages, mut markers, mut request) = (Vec::new(), BTreeSet::new(), first.clone());
+        loop {
+            let page = self.call(&request).await?.xml().await?;
+            let [is_truncated, key, id] = ["IsTruncated", "NextKeyMarker", element].map(|name| page.text_of(name).to_owned());
+            pages.push(page);
+            if is_truncated != "true" {
+                return Ok(pages);
+            }
+            if key.is_empty() || !markers.insert((key.clone(), id.clone())) {
+                return Err(Error::BadReply("a truncated page without a new marker".to_owned()));
+            }
+            request = first.clone().query("key-marker", key).query(parameter, id);
+        }
     }
 }
 

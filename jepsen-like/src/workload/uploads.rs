@@ -210,7 +210,6 @@ pub(super) async fn list_parts(client: &Client, values: &Values, upload: &Upload
 /// ListMultipartUploads of a whole bucket.
 pub(super) async fn list(client: &Client, bucket: &str) -> Reply {
     match client.list_uploads(bucket, "").await {
-        // A bucket of a workload has far fewer than a page holds.
         Ok(rows) => Outcome::Uploads(rows.into_iter().map(|(key, upload)| ListedUpload { key, upload }).collect()),
         Err(error) => failed(&error),
     }

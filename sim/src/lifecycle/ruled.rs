@@ -234,16 +234,16 @@ impl RuledBuckets {
 
     async fn look(&self, client: &Client, bucket: &Bucket) -> Result<(Vec<Violation>, Vec<String>), Error> {
         let listed = self.list(client, bucket.name).await?;
-        let root = client.call(&Request::bucket("GET", bucket.name).query("uploads", "")).await?.xml().await?;
-        let uploads = root.all("Upload").map(|row| row.text_of("UploadId")).collect();
+        let rows = client.list_uploads(bucket.name, "").await?;
+        let uploads = rows.iter().map(|(_, id)| id.as_str()).collect();
         Ok(bucket.judge(&listed, &uploads))
     }
 
     async fn list(&self, client: &Client, bucket: &str) -> Result<ListedVersions, Error> {
-        let root = client.call(&Request::bucket("GET", bucket).query("versions", "")).await?.xml().await?;
+        let rows = client.list_versions(bucket).await?;
         let mut listed = ListedVersions::new();
         // The newest first.
-        for row in root.children.iter().rev() {
+        for row in rows.iter().rev() {
             let object = match row.name.as_str() {
                 // One that no client wrote has a number that no write has.
                 "Version" => Some(self.written.get(&bare(row.text_of("ETag"))).map_or(u64::MAX, |(number, _)| *number)),
