@@ -78,6 +78,10 @@ struct MachineState {
     stop_delay: Duration,
     /// It is a copy of a node's machine, at another address.
     is_copy: bool,
+    /// Its copies that have not been ended.
+    copies: Vec<Machine>,
+    /// The latest that the wall clocks of its ended copies showed.
+    copies_showed_ms: u64,
     /// Drives that show in the place of another, by ordinal.
     shown: BTreeMap<usize, SimDrive>,
     /// Drives that some life refused, by ordinal, and the last reason.
@@ -211,9 +215,27 @@ impl Cluster {
         settings.metrics = node::config::MetricsAddress::Address(everywhere(METRICS_PORT));
         settings.open_folder = folders(&seat, &drives);
         let ([high, low], mounted) = (number.to_be_bytes(), drives.clone());
-        Machine::start(&format!("copy-{number}"), Ipv4Addr::new(10, 3, high, low).into(), drives, move || {
+        let machine = Machine::start(&format!("copy-{number}"), Ipv4Addr::new(10, 3, high, low).into(), drives, move || {
             live(settings.clone(), mounted.clone(), seat.clone())
-        })
+        });
+        lock(&self.seats[index]).copies.push(machine.clone());
+        machine
+    }
+
+    /// Switches off a copy of the machine `index` for good.
+    pub fn end_copy(&self, index: usize, copy: &Machine) {
+        if !copy.is_dead() {
+            copy.kill();
+        }
+        let mut seat = lock(&self.seats[index]);
+        seat.copies.retain(|other| other.name() != copy.name());
+        seat.copies_showed_ms = seat.copies_showed_ms.max(copy.wall_ms().1);
+    }
+
+    /// The latest that the wall clock of a machine, or of a copy of it, ever showed. Both send heartbeats as the same node.
+    pub fn latest_wall_ms(&self, index: usize) -> u64 {
+        let seat = lock(&self.seats[index]);
+        seat.copies.iter().chain([&self.machines[index]]).map(|machine| machine.wall_ms().1).fold(seat.copies_showed_ms, u64::max)
     }
 
     /// The node that runs on a machine, if it has started.

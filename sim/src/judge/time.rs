@@ -62,10 +62,13 @@ pub fn is_of_clocks(fault: Fault) -> bool {
     matches!(fault, Fault::ClockSkew | Fault::ClockDrift | Fault::ClockJump | Fault::ClockFreeze)
 }
 
-/// For each voter of `root` what the wall clock of its machine shows, and the latest that it ever showed.
+/// For each voter of `root` what the wall clock of its machine shows, and the latest that it or a copy ever showed.
 fn clocks<'a>(cluster: &'a Cluster, root: &'a Members) -> impl Iterator<Item = (u64, u64)> + 'a {
     let machine = |node: NodeId| cluster.machine_of(node).expect("voters live on nodes of the map");
-    root.voters.iter().map(move |voter| cluster.machines[machine(voter.node)].wall_ms())
+    root.voters
+        .iter()
+        .map(move |voter| machine(voter.node))
+        .map(move |index| (cluster.machines[index].wall_ms().0, cluster.latest_wall_ms(index)))
 }
 
 /// What most clocks of the root voters show now, as `root` has them.

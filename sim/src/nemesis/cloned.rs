@@ -44,9 +44,7 @@ async fn run_copy(blow: &FaultStrike<'_>, node: usize, original_off_for: Option<
         }
     }
     side::divert(&world.clients, original, None);
-    if !copy.is_dead() {
-        copy.kill();
-    }
+    world.cluster.end_copy(node, &copy);
     if returns.is_some() {
         world.bring_up(node);
     }
