@@ -13,7 +13,7 @@ use placement::{Holds, MapEdit};
 use protocol::NodeId;
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
-use runtime::side::{Machine, stream_for};
+use runtime::side::{Machine, SimDrive, stream_for};
 use runtime::time::{Instant, now, sleep, sleep_until, timeout};
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,6 +81,9 @@ impl Administrator {
                 self.world.bring_up(node);
                 outcome?;
                 while self.world.cluster.node(node).and_then(|node| node.rpc_address()).map(|bound| bound.to_string()) != address {
+                    if self.has_lost_all_drives(node) {
+                        break;
+                    }
                     self.pause("it does not listen at its new address".to_owned()).await?;
                 }
                 Ok(())
@@ -202,6 +205,12 @@ impl Administrator {
         sleep(PAUSE).await;
         (0..self.world.shape.nodes()).for_each(|node| self.world.revive(node));
         Ok(())
+    }
+
+    /// Whether each drive that the node had has failed for good. It cannot start then, at any address.
+    fn has_lost_all_drives(&self, node: usize) -> bool {
+        let drives = self.world.machine(node).drives();
+        drives.iter().any(SimDrive::has_failed) && drives.iter().all(|drive| drive.has_failed() || id_of(drive).is_none())
     }
 
     fn id(&self, node: usize) -> NodeId {
