@@ -76,6 +76,7 @@ pub use root_log::{PROPOSER, ProposalName};
 pub use witness::AcceptedCommand;
 
 use crate::cluster::Cluster;
+use crate::nemesis::replaced::id_of;
 use crate::plan::{DriveAddress, Plan};
 use crate::violation::Violation;
 use claims::Claims;
@@ -313,12 +314,16 @@ impl Judge {
     pub fn explain(&self, damaged: &BTreeSet<DriveId>, rotten_states: &BTreeSet<DriveId>, exchanged: &BTreeSet<DriveId>) {
         let mut state = self.state.lock().expect("nothing panics under this lock");
         state.touched.extend(damaged.union(rotten_states));
+        // `damaged` lists no replacement. One that a swap took from its place is refused like any other drive.
+        let drives = self.drives();
+        let is_away = |drive: &&DriveId| drives.get(**drive).is_some_and(|place| id_of(&place.drive) != Some(**drive));
+        state.touched.extend(exchanged.iter().filter(is_away));
         state.rotten_states =
             rotten_states.iter().filter(|drive| !damaged.contains(drive) && !exchanged.contains(drive)).copied().collect();
         let excused: BTreeSet<DriveId> = state.touched.union(exchanged).copied().collect();
         let unkept = state.claims.end(&excused);
         state.found.extend(unkept);
-        let unexplained = state.damage.unexplained(&excused, &self.drives());
+        let unexplained = state.damage.unexplained(&excused, &drives);
         state.found.extend(unexplained);
         let needless = state.works.unexplained(&excused);
         state.found.extend(needless);
