@@ -253,6 +253,11 @@ impl Cluster {
         self.machines[index].is_dead() && lock(&self.seats[index]).found_no_drive
     }
 
+    /// How long the root leader waits for a drive that is away, by the settings of the first start.
+    pub fn rebuild_after(&self) -> settings::RebuildDelays {
+        self.settings[0].rebuild_after
+    }
+
     /// How often a node began to start on a machine.
     pub fn starts(&self, index: usize) -> u64 {
         lock(&self.seats[index]).starts

@@ -1,7 +1,7 @@
 //! I9: replicas that applied the same index hold the same bytes. Also checks that a fault explains every damaged replica, and that the
 //! replica is soon repaired or replaced.
 
-use super::drives::{self, Drives, Harm};
+use super::drives::{self, Drives, Harm, OutageCause};
 use super::refoundings::RecoveredGroup;
 use crate::cluster::Cluster;
 use crate::violation::Violation;
@@ -130,13 +130,14 @@ pub(super) async fn compare(
     touched: &BTreeSet<DriveId>,
     placed: impl Fn() -> GroupPlacement,
 ) -> Vec<Violation> {
-    let (begun, mut is_replacing) = (time::now(), false);
+    let (begun, mut is_replacing, mut delay) = (time::now(), false, Duration::ZERO);
     loop {
         let placed = placed();
         let (groups, mut unsettled, mut found) = gather(cluster, drives, touched, &placed);
         // The last replacement may have begun just now, and its learner's drive may be closed too.
         is_replacing |= placed.groups.iter().any(|(_, members)| !members.learners.is_empty());
-        let deadline = begun + if placed.full || is_replacing { FULL_MAX } else { SETTLE_MAX };
+        delay = delay.max(delay_for_silence(cluster, drives, &placed));
+        let deadline = begun + delay + if placed.full || is_replacing { FULL_MAX } else { SETTLE_MAX };
         found.extend(differing(&groups));
         found.extend(placed.replaced_without_need());
         let lacking = placed.unreplaced().into_iter().chain(placed.lacking(&groups));
@@ -155,6 +156,19 @@ pub(super) async fn compare(
         }
         time::sleep(Duration::from_millis(100)).await;
     }
+}
+
+/// How long the root leader waits before it replaces the voters of nodes that cannot start for lack of drives. Such a node reports no
+/// closed drive: it is silent. Zero if there is no such voter, or if none has to be replaced.
+fn delay_for_silence(cluster: &Cluster, drives: &Drives, placed: &GroupPlacement) -> Duration {
+    let voters = placed.groups.iter().flat_map(|(_, members)| &members.voters).map(|voter| voter.drive);
+    let is_silent = |drive: &DriveId| drives.get(*drive).is_some_and(|place| cluster.has_ended_without_drives(place.machine));
+    let silent: Vec<DriveId> = voters.filter(|drive| !placed.lost.contains(drive)).filter(is_silent).collect();
+    if !placed.full || silent.is_empty() {
+        return Duration::ZERO;
+    }
+    let (harm, after) = (Harm::now(drives, cluster), cluster.rebuild_after());
+    if silent.iter().any(|drive| harm.out(*drive) == Some(OutageCause::Zone)) { after.zone } else { after.drive }
 }
 
 /// Compare the rows themselves: the hash above is one of writes, and cannot tell that a row was lost.
