@@ -130,6 +130,12 @@ impl Drives {
         self.0.get(&id)
     }
 
+    /// Whether the superblock in a drive's place names that drive.
+    pub fn is_in_place(&self, id: DriveId) -> bool {
+        let found = self.0.get(&id).map(|place| ::drive::inspect(&place.drive.inspect()));
+        matches!(found, Some(Ok(::drive::Inspection::Formatted(identity))) if identity.drive == id)
+    }
+
     /// All drives that ever stood in a place, the oldest first.
     pub fn at(&self, address: DriveAddress) -> impl Iterator<Item = DriveId> {
         self.0.iter().filter(move |(_, place)| place.drive.label() == address.to_string()).map(|(id, _)| *id)

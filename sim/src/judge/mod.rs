@@ -76,7 +76,6 @@ pub use root_log::{PROPOSER, ProposalName};
 pub use witness::AcceptedCommand;
 
 use crate::cluster::Cluster;
-use crate::nemesis::replaced::id_of;
 use crate::plan::{DriveAddress, Plan};
 use crate::violation::Violation;
 use claims::Claims;
@@ -316,8 +315,7 @@ impl Judge {
         state.touched.extend(damaged.union(rotten_states));
         // `damaged` lists no replacement. One that a swap took from its place is refused like any other drive.
         let drives = self.drives();
-        let is_away = |drive: &&DriveId| drives.get(**drive).is_some_and(|place| id_of(&place.drive) != Some(**drive));
-        state.touched.extend(exchanged.iter().filter(is_away));
+        state.touched.extend(exchanged.iter().filter(|drive| !drives.is_in_place(**drive)));
         state.rotten_states =
             rotten_states.iter().filter(|drive| !damaged.contains(drive) && !exchanged.contains(drive)).copied().collect();
         let excused: BTreeSet<DriveId> = state.touched.union(exchanged).copied().collect();
