@@ -143,6 +143,7 @@ impl Offers {
 #[cfg(not(madsim))]
 mod tests {
     use super::*;
+    use crate::log::FOLDER;
     use crate::members::Members;
     use crate::state::{Meta, State};
     use crate::{GroupSpec, ReplicaPlace};
@@ -155,7 +156,8 @@ mod tests {
         let voters = vec![ReplicaPlace { replica: key.replica, node: NodeId(1), drive: DriveId(1) }];
         let members = Members::founding(&GroupSpec { group: key.group, voters });
         let meta = Meta { key, applied: 0, term: 0, members, state_hash: 0, marks: Vec::new() };
-        let state = State::create(&disk, "state", 1 << 20, 1, meta).unwrap();
+        disk.create_folder(FOLDER).unwrap();
+        let state = State::create(&disk, &format!("{FOLDER}/state"), 1 << 20, 1, meta).unwrap();
         let (offers, frozen) = (Offers::default(), Arc::new(state.freeze().unwrap()));
         let read = Arc::downgrade(&frozen);
         let token = offers.add(disk.clone(), frozen).token;
