@@ -42,7 +42,14 @@ mod tests {
         // Of these, only `narrow` survives one of two zones.
         let [wide, narrow]: [Scheme; 2] = ["rs(4,2)", "rs(2,2)"].map(|scheme| scheme.parse().unwrap());
         let mut schemes = UnwalkedSchemes::default();
-        let steps = [(narrow, 2, 0, false), (narrow, 2, 2, true), (narrow, 4, 2, true), (wide, 5, 2, false), (narrow, 6, 2, false), (narrow, 6, 6, true)];
+        let steps = [
+            (narrow, 2, 0, false),
+            (narrow, 2, 2, true),
+            (narrow, 4, 2, true),
+            (wide, 5, 2, false),
+            (narrow, 6, 2, false),
+            (narrow, 6, 6, true),
+        ];
         for (scheme, reshaped, walked, is_owed) in steps {
             let head = MapHead {
                 cluster: ClusterId(1),
