@@ -91,11 +91,18 @@ fn follows_the_journal(stage: &Stage, side: usize, inventory: &Inventory) -> Fin
         let is_right = match (is_own, stage.is_selected(write)) {
             (false, _) => served.status == "REPLICA",
             (true, false) => served.status.is_empty(),
+            (true, true) if served.status == "FAILED" && is_repeated_at_a_plain_store(stage, &write.key, &write.name) => true,
             (true, true) => (served.status == "COMPLETED") == stage.remote_has_had(write),
         };
         require("completed-is-at-remote", is_right, text("has the wrong status"))?;
     }
     Ok(())
+}
+
+/// Each try has left a copy and lost an answer. A worker gives such a version up, so that the copies have a limit.
+fn is_repeated_at_a_plain_store(stage: &Stage, key: &str, name: &str) -> bool {
+    let Some(plain) = &stage.plain else { return false };
+    versions(&plain.bucket().versions, key).iter().filter(|copy| copy.name == name).count() > 1
 }
 
 fn has_all_that_is_due(stage: &Stage, side: usize, there: &Inventory) -> Finding {
