@@ -4,13 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
-use jepsen_like::s3::{Content, List, ListKind, Payload, Request, Source};
+use futures::future::try_join_all;
+use jepsen_like::s3::{Client, Content, List, ListKind, Payload, Request, Source};
 use jepsen_like::workload::Draws;
 
 use crate::limits::ProcessorTicks;
 use crate::servers::{CONNECTIONS, Server, Usage};
 
 pub const BUCKET: &str = "bench";
+/// The AWS CLI and boto3 move large objects in parts and ranges of this size.
+const PART_BYTES: u64 = 8 << 20;
+/// Of an object of [`Series::Parts`]. All are under way at once.
+const PARTS: u16 = 8;
 const PAGE_KEYS: u32 = 1000;
 /// Folders among which the listed keys are spread.
 const FOLDERS: u64 = 10;
@@ -43,16 +48,21 @@ pub enum Series {
         size: u64,
         concurrencies: &'static [usize],
     },
+    /// One object at a time, as a multipart upload and in ranges.
+    Parts,
     Listings,
 }
 
 impl Series {
+    pub const LARGE: Series = Series::Objects { size: 64 << 20, concurrencies: &[1, 4] };
+
     /// With the names that `--series` takes.
-    pub const ALL: [(&str, Series); 5] = [
+    pub const ALL: [(&str, Series); 6] = [
         ("4k", Series::Objects { size: 4 << 10, concurrencies: &[1, 16, CONNECTIONS] }),
         ("64k", Series::Objects { size: 64 << 10, concurrencies: &[1, 16] }),
         ("1m", Series::Objects { size: 1 << 20, concurrencies: &[1, 16] }),
-        ("64m", Series::Objects { size: 64 << 20, concurrencies: &[1, 4] }),
+        ("64m", Series::LARGE),
+        ("parts", Series::Parts),
         ("list", Series::Listings),
     ];
 }
@@ -63,6 +73,10 @@ pub enum Verb {
     Get,
     /// At a steady rate, whether earlier ones were answered or not: 80 % of what the cell before reached.
     GetUnderLoad,
+    /// A whole multipart upload.
+    PutParts,
+    /// All ranges of an object.
+    GetRanges,
     /// Pages of 1000.
     List,
     /// One page that shows the folders of all keys.
@@ -80,8 +94,10 @@ pub struct Cell {
     pub seconds: f64,
     pub p50: Duration,
     pub p99: Duration,
-    /// Of the server, for each operation.
+    /// Of the server, for each operation: user and system time of all its processes.
     pub cpu: Duration,
+    /// The same in each round, once the rounds are combined.
+    pub cpu_by_round: Vec<Duration>,
     /// Share of the time in which the machine's processors worked, for client, server or kernel. Near 1 they are the limit.
     pub busy: f64,
     /// Bytes on drives for each byte stored, and bytes sent to drives for each byte stored (PUT only).
@@ -99,8 +115,13 @@ impl Cell {
     pub fn mib_per_s(&self) -> f64 {
         match self.verb {
             Verb::List | Verb::ListFolders => 0.0,
-            Verb::Put | Verb::Get | Verb::GetUnderLoad => self.operations_per_s() * self.size as f64 / (1 << 20) as f64,
+            _ => self.operations_per_s() * self.size as f64 / (1 << 20) as f64,
         }
+    }
+
+    /// `None` for a listing.
+    pub fn cpu_ms_per_gib(&self) -> Option<f64> {
+        (self.mib_per_s() > 0.0).then(|| self.cpu.as_secs_f64() * 1000.0 * f64::from(1 << 30) / self.size as f64)
     }
 
     pub fn name(&self) -> String {
@@ -108,6 +129,8 @@ impl Cell {
             Verb::Put => format!("PUT {} x{}", size_name(self.size), self.concurrency),
             Verb::Get => format!("GET {} x{}", size_name(self.size), self.concurrency),
             Verb::GetUnderLoad => format!("GET {} at {:.0} % load", size_name(self.size), LOAD * 100.0),
+            Verb::PutParts => format!("PUT {} in {PARTS} parts", size_name(self.size)),
+            Verb::GetRanges => format!("GET {} in {PARTS} ranges", size_name(self.size)),
             Verb::List => format!("LIST 1000 of {}", self.size),
             Verb::ListFolders => format!("LIST {FOLDERS} folders of {}", self.size),
         }
@@ -130,6 +153,7 @@ pub async fn run(server: &Server, plan: &Plan, series: Series, round: usize) -> 
     warm_up(server).await?;
     let cells = match series {
         Series::Objects { size, concurrencies } => object_cells(server, plan, size, concurrencies, round).await?,
+        Series::Parts => part_cells(server, plan, round).await?.into(),
         Series::Listings => list_cells(server, plan).await?.into(),
     };
     cells.iter().for_each(note);
@@ -174,7 +198,7 @@ async fn object_cells(server: &Server, plan: &Plan, size: u64, concurrencies: &[
 
 fn note(cell: &Cell) {
     eprintln!(
-        "  {:<20} {:>9.1} op/s {:>8.1} MiB/s  p50 {:>9.2?}  p99 {:>9.2?}  cpu/op {:>9.2?}  busy {:>3.0} %",
+        "  {:<22} {:>9.1} op/s {:>8.1} MiB/s  p50 {:>9.2?}  p99 {:>9.2?}  cpu/op {:>9.2?}  busy {:>3.0} %",
         cell.name(),
         cell.operations_per_s(),
         cell.mib_per_s(),
@@ -229,12 +253,7 @@ async fn get_cell(server: &Server, plan: &Plan, prefix: &str, size: u64, keys: u
         let (client, name) = (client.clone(), name.clone());
         async move {
             let which = Draws::new(index, "which").below(keys);
-            let mut reply = client.get_stream(BUCKET, &key(&name, which)).await.map_err(|error| format!("GET: {error}"))?;
-            let mut bytes = 0;
-            while let Some(piece) = reply.next().await.map_err(|error| format!("GET: {error}"))? {
-                bytes += piece.len() as u64;
-            }
-            if bytes == size { Ok(()) } else { Err(format!("GET: {bytes} bytes of {size}")) }
+            download(&client, Request::object("GET", BUCKET, &key(&name, which)), size).await
         }
     };
     let (verb, concurrency, measured) = match asking {
@@ -242,12 +261,70 @@ async fn get_cell(server: &Server, plan: &Plan, prefix: &str, size: u64, keys: u
         RequestPacing::AtRate(rate) => (Verb::GetUnderLoad, CONNECTIONS, measure_at(plan.cell, rate, get).await?),
     };
     let after = server.usage();
-    // Outside the measured time: what is fast and wrong does not count.
+    verify_some(server, prefix, size, keys).await?;
+    Ok(cell(verb, size, concurrency, measured, &before, &after))
+}
+
+/// Read a body of `size` bytes, and only count them.
+async fn download(client: &Client, request: Request, size: u64) -> Result<(), String> {
+    let mut reply = client.call(&request).await.map_err(|error| format!("GET: {error}"))?;
+    let mut bytes = 0;
+    while let Some(piece) = reply.next().await.map_err(|error| format!("GET: {error}"))? {
+        bytes += piece.len() as u64;
+    }
+    if bytes == size { Ok(()) } else { Err(format!("GET: {bytes} bytes of {size}")) }
+}
+
+async fn part_cells(server: &Server, plan: &Plan, round: usize) -> Result<[Cell; 2], String> {
+    let (prefix, size) = (format!("parts-{round}"), u64::from(PARTS) * PART_BYTES);
+    let (client, name, before) = (server.client.clone(), prefix.clone(), server.usage());
+    let upload = move |index| upload_in_parts(client.clone(), key(&name, index), content(&name, index, size));
+    let puts = measure(plan.cell, 1, (plan.bytes_max / size).max(1), upload).await?;
+    let (client, name, between, keys) = (server.client.clone(), prefix.clone(), server.usage(), puts.latencies.len() as u64);
+    let gets = measure(plan.cell, 1, u64::MAX, move |index| download_in_ranges(client.clone(), key(&name, index % keys))).await?;
+    let after = server.usage();
+    verify_some(server, &prefix, size, keys).await?;
+    for part in 0..PARTS {
+        let reply = server.client.call(&range_request(&key(&prefix, 0), part)).await.map_err(|error| format!("GET: {error}"))?;
+        let expected = content(&prefix, 0, size).slice(u64::from(part) * PART_BYTES, PART_BYTES);
+        reply.verify(expected).await.map_err(|error| format!("GET of range {part}: {error}"))?;
+    }
+    let at_once = usize::from(PARTS);
+    Ok([cell(Verb::PutParts, size, at_once, puts, &before, &between), cell(Verb::GetRanges, size, at_once, gets, &between, &after)])
+}
+
+async fn upload_in_parts(client: Client, key: String, body: Content) -> Result<(), String> {
+    let fail = |error: jepsen_like::s3::Error| format!("multipart upload: {error}");
+    let upload = client.create_upload(BUCKET, &key).await.map_err(fail)?;
+    let mut sending = Vec::new();
+    for part in 0..PARTS {
+        sending.push(client.upload_part(BUCKET, &key, &upload, part + 1, body.slice(u64::from(part) * PART_BYTES, PART_BYTES)));
+    }
+    let etags = try_join_all(sending).await.map_err(fail)?;
+    let parts: Vec<(u16, String)> = (1..=PARTS).zip(etags).collect();
+    client.complete_upload(BUCKET, &key, &upload, &parts).await.map(drop).map_err(fail)
+}
+
+async fn download_in_ranges(client: Client, key: String) -> Result<(), String> {
+    let mut reading = Vec::new();
+    for part in 0..PARTS {
+        reading.push(download(&client, range_request(&key, part), PART_BYTES));
+    }
+    try_join_all(reading).await.map(drop)
+}
+
+fn range_request(key: &str, part: u16) -> Request {
+    let first = u64::from(part) * PART_BYTES;
+    Request::object("GET", BUCKET, key).header("range", format!("bytes={first}-{}", first + PART_BYTES - 1))
+}
+
+/// Outside the measured time: what is fast and wrong does not count.
+async fn verify_some(server: &Server, prefix: &str, size: u64, keys: u64) -> Result<(), String> {
     for index in [0, keys / 2, keys - 1] {
         let reply = server.client.get_stream(BUCKET, &key(prefix, index)).await.map_err(|error| format!("GET: {error}"))?;
         reply.verify(content(prefix, index, size)).await.map_err(|error| format!("GET {}: {error}", key(prefix, index)))?;
     }
-    Ok(cell(verb, size, concurrency, measured, &before, &after))
+    Ok(())
 }
 
 async fn list_cells(server: &Server, plan: &Plan) -> Result<[Cell; 2], String> {
@@ -402,7 +479,7 @@ fn cell(verb: Verb, size: u64, concurrency: usize, mut measured: Measurement, be
     let operations = measured.latencies.len() as u64;
     let at = |share: f64| measured.latencies[((operations - 1) as f64 * share) as usize];
     let stored = (operations * size) as f64;
-    let per_byte = |bytes: u64| (verb == Verb::Put).then(|| bytes as f64 / stored);
+    let per_byte = |bytes: u64| matches!(verb, Verb::Put | Verb::PutParts).then(|| bytes as f64 / stored);
     Cell {
         verb,
         size,
@@ -412,6 +489,7 @@ fn cell(verb: Verb, size: u64, concurrency: usize, mut measured: Measurement, be
         p50: at(0.50),
         p99: at(0.99),
         cpu: (after.cpu.saturating_sub(before.cpu)).div_f64(operations as f64),
+        cpu_by_round: Vec::new(),
         busy: measured.busy,
         on_disk: per_byte(after.on_disk.saturating_sub(before.on_disk)),
         written: match (before.written, after.written) {

@@ -6,6 +6,7 @@
 #![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "starts processes and measures the bare machine")]
 
 mod cells;
+mod certificate;
 mod copies;
 mod limits;
 mod minio;
@@ -34,11 +35,14 @@ use variants::Variant;
 const HELP: &str = "\
 Usage: cargo ci bench [OPTIONS]
   --quick           one round, 1 s a cell, 2,000 keys in the listing
-  --against BASE    also measure this commit or binary; fail if a cell of `requests` is more than 10 % slower than there
+  --large           only `requests`, beside MinIO and the base: the series 64m unless --series is given, 2 s a cell
+  --against BASE    also measure this commit or binary, with the variants too;
+                    fail if a cell of `requests` is more than 10 % slower than there
   --also VARIANT    also measure Keepstone so. encrypted: with SSE-S3; policies: for a user, under two policies;
                     stored=N: with N objects in the bucket; zones: six processes in three zones, beside six of MinIO and of SeaweedFS.
-                    Can be repeated
-  --series NAME     of `requests`, only 4k, 64k, 1m, 64m or list. Can be repeated (default: all)
+                    tls: over HTTPS; zones-tls: three zones over HTTPS. MinIO runs with SSE-S3 and TLS too. Can be repeated
+  --series NAME     of `requests`, only 4k, 64k, 1m, 64m, list, or parts: multipart uploads and ranged GETs, 8 of 8 MiB at once.
+                    Can be repeated (default: all)
   --rounds N        how often each cell of `requests` is measured; the median counts (default 3)
   --seconds N       longest time of a cell (default 8)
   --list-keys N     keys in the listing (default 100000)
@@ -138,6 +142,7 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
         variants: Vec::new(),
         only: Vec::new(),
     };
+    let mut is_large = false;
     let mut rest = arguments.into_iter();
     while let Some(argument) = rest.next() {
         let mut value = || rest.next().ok_or_else(|| format!("{argument} needs a value"));
@@ -149,6 +154,11 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
             "--quick" => {
                 options.plan =
                     Plan { cell: Duration::from_secs(1), list_keys: 2000, bytes_max: 256 << 20, rounds: 1, quick: true, ..options.plan }
+            }
+            "--large" => {
+                options.plan = Plan { cell: Duration::from_secs(2), bytes_max: 1 << 30, quick: true, ..options.plan };
+                (is_large, options.garage, options.seaweedfs) = (true, false, false);
+                options.only.push(REQUESTS.to_owned());
             }
             "--seconds" => options.plan.cell = Duration::from_secs(number(value()?)?.max(1)),
             "--list-keys" => options.plan.list_keys = number(value()?)?,
@@ -191,6 +201,9 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
             other => return Err(format!("no option \"{other}\"")),
         }
     }
+    if is_large && options.plan.series.is_empty() {
+        options.plan.series.push(Series::LARGE);
+    }
     if (options.base.is_some() || !options.variants.is_empty() || !options.plan.series.is_empty()) && !options.wants(REQUESTS) {
         return Err(format!("--against, --also and --series are about the cells of `{REQUESTS}`: add --only {REQUESTS}"));
     }
@@ -214,6 +227,9 @@ async fn run(options: Options) -> Result<(), String> {
     // A run that was stopped may have left a store half filled.
     servers::make_empty(&data)?;
 
+    if cfg!(debug_assertions) {
+        eprintln!("This driver is not optimised, so the client limits the rates. `cargo ci bench` builds one that is.");
+    }
     eprintln!("measuring the machine");
     let limits = limits::measure(&data.join("limits"), options.plan.quick).map_err(fail)?;
 
@@ -260,11 +276,22 @@ fn contenders(options: &Options, minio: Option<&Minio>) -> Vec<(String, Contende
     let mut all = vec![("keepstone".to_owned(), Contender::Keepstone(options.keepstone.clone()))];
     all.extend(options.base.clone().map(|binary| ("base".to_owned(), Contender::Keepstone(binary))));
     all.extend(options.variants.iter().map(|variant| (variant.name(), Contender::Variant(options.keepstone.clone(), *variant))));
+    if let Some(base) = &options.base {
+        // A filled store is kept between rounds, and belongs to our binary.
+        let variants = options.variants.iter().filter(|variant| !matches!(variant, Variant::Stored(_)));
+        all.extend(variants.map(|variant| (format!("base {}", variant.name()), Contender::Variant(base.clone(), *variant))));
+    }
     if let Some(minio) = minio {
-        all.push((minio.name.clone(), Contender::Minio(minio.clone())));
-        if options.variants.contains(&Variant::Zones) {
-            all.push((minio.cluster_name(), Contender::MinioCluster(minio.clone())));
-        }
+        let has = |variant: Variant| options.variants.contains(&variant);
+        let setups = [
+            (true, "", Contender::Minio(minio.clone())),
+            (has(Variant::Encrypted), " encrypted", Contender::Minio(minio.with_kms_key())),
+            (has(Variant::Tls), " over TLS", Contender::Minio(minio.with_tls())),
+            (has(Variant::Zones), " cluster", Contender::MinioCluster(minio.clone())),
+            (has(Variant::Zones) || has(Variant::ZonesTls), " cluster over TLS", Contender::MinioCluster(minio.with_tls())),
+        ];
+        let wanted = setups.into_iter().filter(|(is_wanted, ..)| *is_wanted);
+        all.extend(wanted.map(|(_, suffix, contender)| (format!("{}{suffix}", minio.name), contender)));
     }
     if options.seaweedfs {
         match seaweedfs::find() {

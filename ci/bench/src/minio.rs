@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use jepsen_like::s3::{Request, Source};
 
+use crate::certificate::{self, CertificateFiles};
 use crate::namespace;
 use crate::servers::{self, ACCESS_KEY, SECRET_KEY, Server};
 
@@ -21,6 +22,8 @@ const DRIVES_PER_NODE: usize = 2;
 /// Of a single process. Ports need not be drawn in a namespace of our own.
 const ENDPOINT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9100);
 const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// A name, and 32 bytes in Base64. MinIO refuses SSE-S3 without one.
+const KMS_KEY: &str = "bench:AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 
 /// An installed MinIO. There is a value only inside the namespace.
 #[derive(Clone)]
@@ -28,6 +31,9 @@ pub struct Minio {
     binary: PathBuf,
     /// With the date of its release.
     pub name: String,
+    /// Whether it serves HTTPS. A cluster has one port for clients and nodes, so this is about both.
+    pub has_tls: bool,
+    pub has_kms_key: bool,
 }
 
 impl Minio {
@@ -39,15 +45,18 @@ impl Minio {
             Some(_) if !is_isolated => eprintln!("MinIO is left out: {}", namespace::isolate()),
             Some(binary) => {
                 let name = release_date(&binary).map_or("MinIO".to_owned(), |date| format!("MinIO {date}"));
-                return Some(Minio { binary, name });
+                return Some(Minio { binary, name, has_tls: false, has_kms_key: false });
             }
         }
         None
     }
 
-    /// The name of the columns of [`Minio::start_cluster`].
-    pub fn cluster_name(&self) -> String {
-        format!("{} cluster", self.name)
+    pub fn with_tls(&self) -> Minio {
+        Minio { has_tls: true, ..self.clone() }
+    }
+
+    pub fn with_kms_key(&self) -> Minio {
+        Minio { has_kms_key: true, ..self.clone() }
     }
 
     /// One process with one drive, so without parity.
@@ -55,14 +64,14 @@ impl Minio {
         let data = empty_data(folder)?;
         let mut command = self.command(folder, ENDPOINT);
         command.arg(&data);
-        start(vec![command], folder, data, ENDPOINT).await
+        self.start(vec![command], folder, data, ENDPOINT).await
     }
 
     /// One process with six drives, like `keepstone up`.
     pub async fn start_six_drives(&self, folder: &Path) -> Result<Server, String> {
         let data = empty_data(folder)?;
         let drives: Vec<OsString> = (1..=SHARDS).map(|drive| data.join(format!("drive-{drive}")).into()).collect();
-        start(vec![self.command_with_parity(folder, ENDPOINT, &drives)], folder, data, ENDPOINT).await
+        self.start(vec![self.command_with_parity(folder, ENDPOINT, &drives)], folder, data, ENDPOINT).await
     }
 
     /// Six processes with two drives each, asked through the first.
@@ -71,18 +80,28 @@ impl Minio {
         let address = |node| SocketAddr::from((namespace::SECOND_ADDRESS, ENDPOINT.port() + node));
         // Nothing is sent to the address unless it is ours.
         TcpListener::bind(address(1)).map_err(|error| format!("MinIO's cluster cannot listen on {}: {error}", address(1)))?;
+        let scheme = if self.has_tls { "https" } else { "http" };
         let (mut drives, mut urls) = (Vec::new(), Vec::new());
         // Six drives in a row make an erasure set, so this order gives each node one shard of an object.
         for drive in 1..=DRIVES_PER_NODE {
             for node in 1..=NODES {
                 let path = data.join(format!("node-{node}/drive-{drive}"));
-                urls.push(format!("http://{}{}", address(node), path.display()).into());
+                urls.push(format!("{scheme}://{}{}", address(node), path.display()).into());
                 drives.push(path);
             }
         }
         let commands = (1..=NODES).map(|node| self.command_with_parity(folder, address(node), &urls)).collect();
-        let server = start(commands, folder, data, address(1)).await?;
-        wait_until(folder, async || writes_all_shards(&server, &drives).await).await?;
+        let server = self.start(commands, folder, data, address(1)).await?;
+        wait_until(folder, Duration::from_millis(250), async || writes_all_shards(&server, &drives).await).await?;
+        Ok(server)
+    }
+
+    async fn start(&self, commands: Vec<Command>, folder: &Path, data: PathBuf, endpoint: SocketAddr) -> Result<Server, String> {
+        let tls = self.has_tls.then(|| CertificateFiles::write(folder)).transpose()?;
+        let server = servers::start_with(commands, folder, data, endpoint, None, tls.as_ref()).await?;
+        // It answers before it serves.
+        let serves = async || server.client.call(&Request::new("GET", "/")).await.map(drop).map_err(|error| error.to_string());
+        wait_until(folder, servers::START_POLL, serves).await?;
         Ok(server)
     }
 
@@ -90,6 +109,10 @@ impl Minio {
         let mut command = Command::new(&self.binary);
         // The caller's own `MINIO_*` settings would change what is measured.
         command.env_clear().env("HOME", folder).args(["server", "--address", &address.to_string()]);
+        if self.has_tls {
+            command.arg("--certs-dir").arg(folder.join(certificate::FOLDER));
+        }
+        command.envs(self.has_kms_key.then_some(("MINIO_KMS_SECRET_KEY", KMS_KEY)));
         command.envs([("MINIO_ROOT_USER", ACCESS_KEY), ("MINIO_ROOT_PASSWORD", SECRET_KEY)]);
         command.envs(["MINIO_UPDATE", "MINIO_BROWSER", "MINIO_CALLHOME_ENABLE"].map(|name| (name, "off")));
         command
@@ -117,13 +140,6 @@ fn empty_data(folder: &Path) -> Result<PathBuf, String> {
     data.canonicalize().map_err(|error| format!("{}: {error}", data.display()))
 }
 
-async fn start(commands: Vec<Command>, folder: &Path, data: PathBuf, endpoint: SocketAddr) -> Result<Server, String> {
-    let server = servers::start(commands, folder, data, endpoint, None).await?;
-    // It answers before it serves.
-    wait_until(folder, async || server.client.call(&Request::new("GET", "/")).await.map(drop).map_err(|error| error.to_string())).await?;
-    Ok(server)
-}
-
 /// A cluster serves as soon as it has a quorum. Until all drives are connected it writes fewer shards, which must not be measured.
 async fn writes_all_shards(server: &Server, drives: &[PathBuf]) -> Result<(), String> {
     let bucket = format!("probe-{}", runtime::time::wall_ms());
@@ -139,13 +155,13 @@ async fn writes_all_shards(server: &Server, drives: &[PathBuf]) -> Result<(), St
     Ok(())
 }
 
-async fn wait_until(folder: &Path, check: impl AsyncFn() -> Result<(), String>) -> Result<(), String> {
+async fn wait_until(folder: &Path, interval: Duration, check: impl AsyncFn() -> Result<(), String>) -> Result<(), String> {
     let begun = Instant::now();
     while let Err(reason) = check().await {
         if begun.elapsed() > START_TIMEOUT {
             return Err(format!("MinIO is not ready after {START_TIMEOUT:?}: {reason}. Its log is in {}", folder.display()));
         }
-        runtime::time::sleep(Duration::from_millis(250)).await;
+        runtime::time::sleep(interval).await;
     }
     Ok(())
 }

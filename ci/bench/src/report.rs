@@ -17,7 +17,7 @@ fn share(limits: &Limits, cell: &Cell) -> (&'static str, f64) {
         (Verb::Put, true, 1) => ("fdatasync x1", cell.operations_per_s() / limits.fdatasync_per_s_1),
         (Verb::Put, true, _) => ("fdatasync x16", cell.operations_per_s() / limits.fdatasync_per_s_16),
         // The ETag is an MD5, which one processor makes for one stream.
-        (Verb::Put, false, _) => {
+        (Verb::Put, false, _) | (Verb::PutParts, ..) => {
             let md5 = limits.md5_mib_per_s * streams;
             if md5 < limits.sequential_write_mib_per_s {
                 ("MD5", cell.mib_per_s() / md5)
@@ -29,7 +29,7 @@ fn share(limits: &Limits, cell: &Cell) -> (&'static str, f64) {
             ("round trip x1", cell.operations_per_s() / limits.round_trips_per_s_1)
         }
         (Verb::Get | Verb::GetUnderLoad, true, _) => ("round trip x16", cell.operations_per_s() / limits.round_trips_per_s_16),
-        (Verb::Get | Verb::GetUnderLoad, false, _) => ("loopback", cell.mib_per_s() / limits.loopback_mib_per_s),
+        (Verb::Get | Verb::GetUnderLoad, false, _) | (Verb::GetRanges, ..) => ("loopback", cell.mib_per_s() / limits.loopback_mib_per_s),
     }
 }
 
@@ -40,6 +40,7 @@ pub fn table(limits: &Limits, results: &[Results], upkeep: &[Upkeep]) -> String 
     }
     if !results.is_empty() {
         cells_table(&mut text, limits, results);
+        processor_table(&mut text, results);
     }
     if !upkeep.is_empty() {
         text.push_str("\n## Upkeep and queries\n\n");
@@ -99,14 +100,38 @@ fn cells_table(text: &mut String, limits: &Limits, results: &[Results]) {
     text.push('\n');
 }
 
+/// One row for each cell and store.
+fn processor_table(text: &mut String, results: &[Results]) {
+    text.push_str("\n## Processor time of the server\n\nUser and system time of all its processes; medians of the rounds.\n\n");
+    text.push_str("| cell | store | MiB/s | CPU ms/op | CPU ms/GiB | ours | speed, ours / its | CPU, ours / its | in each round |\n");
+    let _ = writeln!(text, "|{}", "---|".repeat(9));
+    for index in 0..results[0].cells.len() {
+        for (store, Results { name, cells, compared_with, .. }) in results.iter().enumerate() {
+            let (its, ours) = (&cells[index], &results[*compared_with].cells[index]);
+            let per_gib = its.cpu_ms_per_gib().map_or("n/a".to_owned(), |ms| format!("{ms:.0}"));
+            let _ =
+                write!(text, "| {} | {name} | {:.1} | {:.3} | {per_gib} |", its.name(), its.mib_per_s(), its.cpu.as_secs_f64() * 1000.0);
+            if store == *compared_with {
+                text.push_str(" | | | |\n");
+                continue;
+            }
+            let pairs = ours.cpu_by_round.iter().zip(&its.cpu_by_round);
+            let rounds: Vec<String> = pairs.map(|(ours, its)| format!("{:.2}", ours.div_duration_f64(*its))).collect();
+            let (speed, cpu) = (ours.operations_per_s() / its.operations_per_s(), ours.cpu.div_duration_f64(its.cpu));
+            let _ = writeln!(text, " {} | {speed:.2} | {cpu:.2} | {} |", results[*compared_with].name, rounds.join(" "));
+        }
+    }
+}
+
 pub fn json(limits: &Limits, results: &[Results], garage: Option<&str>, upkeep: &[Upkeep]) -> String {
     let limits_json: serde_json::Map<String, Value> =
         figures(limits).into_iter().map(|(name, value, unit)| (format!("{name} ({unit})"), json!(value))).collect();
     let servers: Vec<Value> = results
         .iter()
-        .map(|Results { name, cells, resident_peak, .. }| {
-            let cells: Vec<Value> = cells.iter().map(|cell| cell_json(limits, cell)).collect();
-            json!({ "name": name, "resident_peak_bytes": resident_peak, "cells": cells })
+        .map(|Results { name, cells, resident_peak, compared_with }| {
+            let ours = &results[*compared_with];
+            let cells: Vec<Value> = cells.iter().zip(&ours.cells).map(|(cell, ours)| cell_json(limits, cell, ours)).collect();
+            json!({ "name": name, "compared_with": ours.name, "resident_peak_bytes": resident_peak, "cells": cells })
         })
         .collect();
     let upkeep: Vec<Value> = upkeep
@@ -118,7 +143,8 @@ pub fn json(limits: &Limits, results: &[Results], garage: Option<&str>, upkeep: 
     serde_json::to_string_pretty(&whole).expect("plain values")
 }
 
-fn cell_json(limits: &Limits, cell: &Cell) -> Value {
+fn cell_json(limits: &Limits, cell: &Cell, ours: &Cell) -> Value {
+    let by_round: Vec<f64> = cell.cpu_by_round.iter().map(|cpu| cpu.as_secs_f64() * 1000.0).collect();
     let (limit, reached) = share(limits, cell);
     json!({
         "cell": cell.name(), "operations": cell.operations, "seconds": cell.seconds,
@@ -127,6 +153,8 @@ fn cell_json(limits: &Limits, cell: &Cell) -> Value {
         "cpu_ms_per_operation": cell.cpu.as_secs_f64() * 1000.0, "syncs_per_operation": cell.syncs,
         "sent_to_drives_per_byte": cell.written, "on_drives_per_byte": cell.on_disk,
         "processors_busy": cell.busy, "limit": limit, "share_of_limit": reached,
+        "cpu_ms_per_gib": cell.cpu_ms_per_gib(), "cpu_ms_per_operation_by_round": by_round,
+        "cpu_ours_over_its": ours.cpu.div_duration_f64(cell.cpu),
     })
 }
 

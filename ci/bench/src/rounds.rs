@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use crate::cells::{self, Cell, Plan, Series, Verb};
 use crate::minio::Minio;
 use crate::seaweedfs::{self, Setup};
 use crate::servers::{self, Server};
-use crate::variants::Variant;
+use crate::variants::{self, Variant};
 
 /// A cell has regressed if its rate is below this share of the base's.
 const REGRESSED_BELOW: f64 = 0.9;
@@ -49,19 +50,34 @@ impl Contender {
             Contender::SeaweedFs(_) => waiting.expect("it starts with the round"),
         };
         cells::create_bucket(&server).await?;
+        if matches!(self, Contender::Minio(minio) if minio.has_kms_key) {
+            variants::encrypt(&server).await?;
+        }
         Ok(server)
+    }
+
+    /// The variants of ours that it is compared with, the closest first. Without one it is the plain store.
+    fn counterparts(&self) -> Vec<Variant> {
+        match self {
+            Contender::Variant(_, variant) => vec![*variant],
+            Contender::Minio(minio) if minio.has_tls => vec![Variant::Tls],
+            Contender::Minio(minio) if minio.has_kms_key => vec![Variant::Encrypted],
+            Contender::MinioCluster(minio) if minio.has_tls => vec![Variant::ZonesTls, Variant::Zones],
+            Contender::MinioCluster(_) | Contender::SeaweedFs(Setup::Cluster) => vec![Variant::Zones],
+            _ => Vec::new(),
+        }
     }
 }
 
 /// Measure all `contenders`, each with its name. Their data lies in `folder`.
 pub async fn run(contenders: &[(String, Contender)], plan: &Plan, folder: &Path) -> Result<Vec<Results>, String> {
-    let zones = contenders.iter().position(|(_, contender)| matches!(contender, Contender::Variant(_, Variant::Zones)));
     let mut all = Vec::new();
-    for (name, contender) in contenders {
-        let compared_with = match contender {
-            Contender::MinioCluster(_) | Contender::SeaweedFs(Setup::Cluster) => zones.expect("a peer's cluster runs only beside ours"),
-            _ => 0,
+    for (index, (name, contender)) in contenders.iter().enumerate() {
+        // Our variants stand before those of the base, and before the peers.
+        let position = |wanted: Variant| {
+            contenders[..index].iter().position(|(_, other)| matches!(other, Contender::Variant(_, variant) if *variant == wanted))
         };
+        let compared_with = contender.counterparts().into_iter().find_map(position).unwrap_or(0);
         all.push(Results { name: name.clone(), compared_with, cells: Vec::new(), resident_peak: 0 });
     }
     for (_, series) in Series::ALL.into_iter().filter(|(_, series)| plan.series.is_empty() || plan.series.contains(series)) {
@@ -101,12 +117,15 @@ async fn start_ahead(contenders: &[(String, Contender)], folder: &Path) -> Resul
     Ok(started)
 }
 
-/// Of each cell, the round with the median rate; the slower one of two.
+/// Of each cell, the round with the median rate; the slower one of two. The processor time has a median of its own, the higher one of two.
 fn medians(rounds: &[Vec<Cell>]) -> Vec<Cell> {
     let median = |index: usize| {
         let mut cells: Vec<&Cell> = rounds.iter().map(|round| &round[index]).collect();
+        let cpu_by_round: Vec<Duration> = cells.iter().map(|cell| cell.cpu).collect();
+        let mut sorted = cpu_by_round.clone();
+        sorted.sort_unstable();
         cells.sort_by(|one, other| one.operations_per_s().total_cmp(&other.operations_per_s()));
-        cells[(cells.len() - 1) / 2].clone()
+        Cell { cpu: sorted[sorted.len() / 2], cpu_by_round, ..cells[(cells.len() - 1) / 2].clone() }
     };
     (0..rounds[0].len()).map(median).collect()
 }

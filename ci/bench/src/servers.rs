@@ -8,8 +8,13 @@ use std::time::{Duration, Instant, SystemTime};
 
 use jepsen_like::s3::{Auth, Client, Credentials, Request};
 
+use crate::certificate::CertificateFiles;
+
 /// Most requests under way, in any cell. Under a fixed load, more would only time out.
 pub const CONNECTIONS: usize = 256;
+
+/// The interval at which a starting server is asked. It bounds the error of a measured start.
+pub const START_POLL: Duration = Duration::from_millis(10);
 
 const REGION: &str = "us-east-1";
 /// Garage takes keys of this form only.
@@ -22,6 +27,8 @@ const THREE_ZONES_ENDPOINT: ([u8; 4], u16) = ([127, 0, 0, 1], 9001);
 
 pub struct Server {
     pub client: Client,
+    /// When its first process was started.
+    pub started: Instant,
     owners: Vec<Owner>,
     /// The ids of its processes.
     processes: Vec<u32>,
@@ -55,17 +62,30 @@ pub async fn keepstone(binary: &Path, folder: &Path) -> Result<Server, String> {
 
 /// Start `keepstone up` on what the last one left, with more arguments.
 pub async fn keepstone_again(binary: &Path, folder: &Path, more: &[&str]) -> Result<Server, String> {
+    up(binary, folder, more, None).await
+}
+
+/// Start `keepstone up` with HTTPS.
+pub async fn keepstone_with_tls(binary: &Path, folder: &Path) -> Result<Server, String> {
+    make_empty(folder)?;
+    up(binary, folder, &[], Some(&CertificateFiles::write(folder)?)).await
+}
+
+async fn up(binary: &Path, folder: &Path, more: &[&str], tls: Option<&CertificateFiles>) -> Result<Server, String> {
     let endpoint = free_address()?;
     let status = folder.join("status.json");
     let data = folder.join("data");
     let mut command = Command::new(binary);
     command.arg("up").arg("--data").arg(&data).args(["--listen", &endpoint.to_string()]);
     command.args(["--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY]).arg("--status-file").arg(&status).args(more);
-    start(vec![command], folder, data, endpoint, Some(status)).await
+    if let Some(tls) = tls {
+        command.arg("--tls-certificate").arg(&tls.chain).arg("--tls-key").arg(&tls.key);
+    }
+    start_with(vec![command], folder, data, endpoint, Some(status), tls).await
 }
 
-/// Start the example cluster of three zones.
-pub fn three_zones(binary: &Path, folder: &Path) -> Result<Server, String> {
+/// Start the example cluster of three zones. Its nodes always use TLS among themselves; `has_tls` is about the client.
+pub fn three_zones(binary: &Path, folder: &Path, has_tls: bool) -> Result<Server, String> {
     make_empty(folder)?;
     let data = folder.join("data");
     let script = |arguments: &[&str]| {
@@ -74,10 +94,21 @@ pub fn three_zones(binary: &Path, folder: &Path) -> Result<Server, String> {
         command
     };
     let owners = ["a", "b", "c"].map(|zone| Owner::Script(script(&["kill-zone", zone]))).into();
-    let client = client_of(THREE_ZONES_ENDPOINT.into(), credentials(&mut script(&["up"]))?);
+    let started = Instant::now();
+    let mut client = client_of(THREE_ZONES_ENDPOINT.into(), credentials(&mut script(&["up"]))?);
+    if has_tls {
+        // All nodes stop, so that the others do not take the first for lost.
+        script(&["down"]).status().map_err(|error| format!("{THREE_ZONES}: {error}"))?;
+        let (tls, file) = (CertificateFiles::write(folder)?, data.join("node-1.toml"));
+        let section = format!("[s3]\ntls_certificate = '{}'\ntls_key = '{}'", tls.chain.display(), tls.key.display());
+        let edited = std::fs::read_to_string(&file).and_then(|text| std::fs::write(&file, text.replace("[s3]", &section)));
+        edited.map_err(|error| format!("{}: {error}", file.display()))?;
+        credentials(&mut script(&["up"]))?;
+        client = tls.secure(&client);
+    }
     let process = |node| std::fs::read_to_string(data.join(format!("node-{node}.pid"))).ok()?.trim().parse().ok();
     let processes = (1..=6).map(process).collect::<Option<_>>().ok_or("a node of the three zones has no process id")?;
-    Ok(Server { client, owners, processes, data, status: None })
+    Ok(Server { client, started, owners, processes, data, status: None })
 }
 
 /// Run `command`, which prints keys in the format of `credentials.toml`.
@@ -140,10 +171,23 @@ pub async fn start(
     endpoint: SocketAddr,
     status: Option<PathBuf>,
 ) -> Result<Server, String> {
+    start_with(commands, folder, data, endpoint, status, None).await
+}
+
+/// As [`start`], over HTTPS if there is a certificate.
+pub async fn start_with(
+    commands: Vec<Command>,
+    folder: &Path,
+    data: PathBuf,
+    endpoint: SocketAddr,
+    status: Option<PathBuf>,
+    tls: Option<&CertificateFiles>,
+) -> Result<Server, String> {
     let log = folder.join("server.log");
     let output = std::fs::File::create(&log).map_err(|error| format!("{}: {error}", log.display()))?;
     let client = client_of(endpoint, Credentials::new(ACCESS_KEY, SECRET_KEY));
-    let mut server = Server { client, processes: Vec::new(), owners: Vec::new(), data, status };
+    let client = tls.map_or_else(|| client.clone(), |tls| tls.secure(&client));
+    let mut server = Server { client, started: Instant::now(), processes: Vec::new(), owners: Vec::new(), data, status };
     for mut command in commands {
         let output = || output.try_clone().map_err(|error| format!("{}: {error}", log.display()));
         command.stdin(Stdio::null()).stdout(output()?).stderr(output()?);
@@ -151,9 +195,8 @@ pub async fn start(
         server.processes.push(child.id());
         server.owners.push(Owner::Child(child));
     }
-    let begun = Instant::now();
     // Any HTTP reply will do: Garage refuses everything before it has a layout.
-    while server.client.send(&Request::new("GET", "/").auth(Auth::Anonymous)).await.is_err() {
+    while let Err(error) = server.client.send(&Request::new("GET", "/").auth(Auth::Anonymous)).await {
         let tail = || std::fs::read_to_string(&log).unwrap_or_default();
         for owner in &mut server.owners {
             if let Owner::Child(child) = owner
@@ -162,10 +205,10 @@ pub async fn start(
                 return Err(format!("the server ended at once ({status}):\n{}", tail()));
             }
         }
-        if begun.elapsed() > Duration::from_secs(60) {
-            return Err(format!("the server does not answer after 60 s:\n{}", tail()));
+        if server.started.elapsed() > Duration::from_secs(60) {
+            return Err(format!("the server does not answer after 60 s ({error}):\n{}", tail()));
         }
-        runtime::time::sleep(Duration::from_millis(100)).await;
+        runtime::time::sleep(START_POLL).await;
     }
     Ok(server)
 }

@@ -31,6 +31,10 @@ pub enum Variant {
     Stored(u64),
     /// Six processes in three zones, asked through one of them.
     Zones,
+    /// The client uses HTTPS.
+    Tls,
+    /// Both of these.
+    ZonesTls,
 }
 
 impl Variant {
@@ -40,8 +44,10 @@ impl Variant {
             "encrypted" => Ok(Variant::Encrypted),
             "policies" => Ok(Variant::Policies),
             "zones" => Ok(Variant::Zones),
+            "tls" => Ok(Variant::Tls),
+            "zones-tls" => Ok(Variant::ZonesTls),
             _ => (text.strip_prefix("stored=").and_then(|count| count.parse().ok()).filter(|count| *count > 0).map(Variant::Stored))
-                .ok_or_else(|| format!("--also takes encrypted, policies, zones or stored=NUMBER, not \"{text}\"")),
+                .ok_or_else(|| format!("--also takes encrypted, policies, tls, zones, zones-tls or stored=NUMBER, not \"{text}\"")),
         }
     }
 
@@ -52,29 +58,40 @@ impl Variant {
             Variant::Policies => "with policies".to_owned(),
             Variant::Stored(count) => format!("with {count} objects"),
             Variant::Zones => "three zones".to_owned(),
+            Variant::Tls => "over TLS".to_owned(),
+            Variant::ZonesTls => "three zones over TLS".to_owned(),
         }
     }
 
     /// Start `binary` in `folder`, and create the bucket of the cells.
     pub async fn start(self, binary: &Path, folder: &Path) -> Result<Server, String> {
         let mut server = match self {
-            Variant::Zones => servers::three_zones(binary, folder)?,
+            Variant::Zones | Variant::ZonesTls => servers::three_zones(binary, folder, self == Variant::ZonesTls)?,
+            Variant::Tls => servers::keepstone_with_tls(binary, folder).await?,
             Variant::Stored(count) => return filled(binary, &folder.with_file_name(format!("stored-{count}")), count).await,
             _ => servers::keepstone(binary, folder).await?,
         };
         cells::create_bucket(&server).await?;
         match self {
-            Variant::Encrypted => configure(&server, "encryption", ENCRYPTION).await?,
+            Variant::Encrypted => encrypt(&server).await?,
             Variant::Policies => {
                 configure(&server, "policy", POLICY).await?;
                 let mut create = Command::new(binary);
                 create.args(["identity", "create", "--policy", "read-write", "--data"]).arg(server.data());
                 server.client = server.client.with_credentials(servers::credentials(&mut create)?);
             }
-            Variant::Stored(_) | Variant::Zones => {}
+            Variant::Stored(_) | Variant::Zones | Variant::Tls | Variant::ZonesTls => {}
         }
         Ok(server)
     }
+}
+
+/// Make the bucket of the cells encrypt by default, and check that it does.
+pub async fn encrypt(server: &Server) -> Result<(), String> {
+    configure(server, "encryption", ENCRYPTION).await?;
+    let put = Request::object("PUT", BUCKET, "encrypted").source("probe");
+    let (headers, _) = server.client.call_whole(&put).await.map_err(|error| format!("PUT: {error}"))?;
+    if headers.contains_key("x-amz-server-side-encryption") { Ok(()) } else { Err("the bucket does not encrypt a PUT".to_owned()) }
 }
 
 async fn configure(server: &Server, subresource: &str, document: &'static str) -> Result<(), String> {
