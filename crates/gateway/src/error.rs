@@ -42,9 +42,16 @@ pub fn of_metadata(error: metadata::Error) -> S3Error {
             tracing::warn!(%detail, "a partition refused a command or query as malformed");
             s3_error!(InvalidArgument, "The request could not be understood: {detail}")
         }
+        _ if error.is_range_changing() => {
+            tracing::warn!(%error, "a request was refused, because a split or a recovery of its partition has not ended");
+            s3_error!(ServiceUnavailable, "The metadata of this key is being split or recovered; nothing was changed. Please try again.")
+        }
         Unavailable(detail) => {
             tracing::warn!(%detail, "partition unavailable");
-            s3_error!(ServiceUnavailable, "The metadata of this key currently has no quorum; nothing was changed. Please try again.")
+            s3_error!(
+                ServiceUnavailable,
+                "The metadata of this key did not answer in time, and may have no quorum; nothing was changed. Please try again."
+            )
         }
         Unknown(detail) => {
             runtime::probe!("commit-outcome-unknown");
@@ -296,7 +303,9 @@ mod tests {
         let too_few = |lost| of_read(read::Error::TooFew { have: 3, need: 4, missing: why(), lost, met_rot: false });
         let passing = [Partition::NotOpen, Partition::Settled, Partition::NeedsOrigin, Partition::NeedsTime, Partition::TimeInDoubt];
         let mut cases = vec![
-            (of_metadata(Partition::Unavailable(why())), UNAVAILABLE, ""),
+            (of_metadata(Partition::Unavailable(why())), UNAVAILABLE, "no quorum"),
+            (of_metadata(Partition::Unavailable("partition 3 is being split".into())), UNAVAILABLE, "being split"),
+            (of_metadata(Partition::Unavailable("partition 3 waits for its range of keys".into())), UNAVAILABLE, "or recovered"),
             (of_metadata(Partition::Unknown(why())), UNAVAILABLE, UNKNOWN),
             (of_metadata(Partition::MustEncrypt), UNAVAILABLE, ""),
             (of_metadata(Partition::Busy), SLOW_DOWN, ""),

@@ -58,7 +58,7 @@ pub struct Client {
 /// How long an answer to a command is waited for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Wait {
-    /// When to give up on a command that was certainly not applied.
+    /// When to give up on a command that was certainly not applied. A split that holds the command back adds up to 4 s.
     pub deadline: Instant,
     /// Until when to ask for the outcome of a command that may have been applied.
     pub settled: Instant,

@@ -98,11 +98,18 @@ impl Error {
     pub fn awaits_split(&self) -> bool {
         matches!(self, Error::Unavailable(why) if why.ends_with(FROZEN) || why.ends_with(UNPRUNED))
     }
+
+    /// Whether the partition has answered, but did not serve the request because a split or a recovery is changing its range of keys.
+    pub fn is_range_changing(&self) -> bool {
+        self.awaits_split() || matches!(self, Error::Unavailable(why) if why.ends_with(AWAITS_RANGE) || why.ends_with(NOT_OWNED))
+    }
 }
 
-/// How the texts end that [`Error::awaits_split`] looks for.
+/// How the texts end that [`Error::awaits_split`] and [`Error::is_range_changing`] look for.
 pub(crate) const FROZEN: &str = "is being split";
 pub(crate) const UNPRUNED: &str = "still removes the rows that a split has moved";
+pub(crate) const AWAITS_RANGE: &str = "waits for its range of keys";
+pub(crate) const NOT_OWNED: &str = "does not own the key";
 /// The reply of every release to a command that it does not know.
 pub(crate) const UNKNOWN_COMMAND: &str = "the command does not decode";
 /// The same for a query.

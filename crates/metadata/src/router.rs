@@ -15,7 +15,7 @@ use std::time::Duration;
 use crate::Error;
 use crate::coverage::{ActiveChild, Extent};
 use crate::envelope::{self, ReplyHead, RequestHead};
-use crate::error::{FROZEN, UNPRUNED};
+use crate::error::{AWAITS_RANGE, FROZEN, NOT_OWNED, UNPRUNED};
 use crate::ownership::{Child, Ownership};
 use crate::range::{Position, Range};
 use crate::replies::{command_error, query_error};
@@ -28,9 +28,8 @@ pub(crate) const ASK_PAUSE: Duration = Duration::from_millis(250);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(100));
 /// The least time that a repeated request gets.
 const TRY_MIN: Duration = Duration::from_millis(100);
-
-const NOT_OWNED: &str = "does not own the key";
-const AWAITS_RANGE: &str = "waits for its range of keys";
+/// The least time that a write of a key gets once a split holds it back: the longest freeze of 3 s, and the handover.
+const SPLIT_WAIT: Duration = Duration::from_secs(4);
 
 /// What kind of request it is.
 #[derive(Clone, Copy)]
@@ -74,8 +73,10 @@ impl Router {
     }
 
     /// Send `request` until a partition serves it. It follows `Moved`, and waits out `Frozen` and `Inactive` until `deadline`.
-    pub async fn call(&self, target: Target<'_>, delivery: Delivery<'_>, request: &Bytes, deadline: Instant) -> Result<Served, Error> {
+    /// A write of a key waits for [`SPLIT_WAIT`] at least, as its shards may have used up most of its time.
+    pub async fn call(&self, target: Target<'_>, delivery: Delivery<'_>, request: &Bytes, mut deadline: Instant) -> Result<Served, Error> {
         let mut backoff = BACKOFF;
+        let mut may_extend = matches!((target, delivery), (Target::Owner { .. }, Delivery::Numbered { .. }));
         loop {
             let route = self.routes().find(target);
             let (head, reply) = self.exchange(route, target, delivery, request, deadline).await.inspect_err(|error| {
@@ -110,6 +111,9 @@ impl Router {
                 Some(ReplyHead::Frozen) => FROZEN,
                 Some(ReplyHead::Inactive) => AWAITS_RANGE,
             };
+            if std::mem::take(&mut may_extend) {
+                deadline = deadline.max(now() + SPLIT_WAIT);
+            }
             let pause = backoff.next_pause();
             // A try that the deadline cuts off would end with an unknown outcome.
             if now() + pause + TRY_MIN >= deadline {

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// How long the first try may keep a parent frozen before it decides.
 const FREEZE_FIRST: Duration = Duration::from_secs(1);
-/// The same for any try. With the decision and the activation it stays below the 5 s that a gateway gives a write.
+/// The same for any try. With the decision and the activation it stays below the 4 s that a write waits for a split.
 const FREEZE_MAX: Duration = Duration::from_secs(3);
 
 /// What the leader has read: first the rows, then the root group's table.

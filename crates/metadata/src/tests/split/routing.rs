@@ -226,6 +226,26 @@ fn a_write_waits_out_the_freeze_and_applies_once_and_one_without_a_reply_is_not_
 }
 
 #[test]
+fn a_write_that_meets_a_freeze_just_before_its_deadline_waits_as_long_as_a_freeze_may_last() {
+    runtime::process::block_on(async {
+        let cluster = Cluster::start().await;
+        let (client, give_up) = (cluster.client(1), soon());
+        cluster.fork(PARENT, 2, Median::uncounted(at("m"))).await;
+        // On a busy machine, a try may end before the partition has answered.
+        loop {
+            let (begun, written) = (now(), record("e", inline("x")));
+            let put = client.put(&cluster.bucket, "z", written, Preconditions::default(), begun + Duration::from_millis(500));
+            let error = put.await.result.unwrap_err();
+            if error.is_range_changing() {
+                assert!(now() > begun + Duration::from_secs(3), "it gave up during the freeze");
+                break;
+            }
+            assert!(now() < give_up, "{error}");
+        }
+    });
+}
+
+#[test]
 fn an_audit_that_began_before_a_split_finds_the_blobs_that_the_parent_has_pruned() {
     runtime::process::block_on(async {
         let cluster = Cluster::start().await;
