@@ -48,7 +48,11 @@ impl Client {
     #[runtime::boxed]
     pub async fn offer_partition_table(&self, table: &PartitionTable, deadline: Instant) -> Result<(), Error> {
         let stored = self.fetch_table(deadline).await?.table;
-        self.offer(table.lacking_in(&stored, ENTRIES_MAX), deadline).await
+        for part in table.lacking_in(&stored, ENTRIES_MAX) {
+            self.table_command(Command::MergePartitions(part), deadline).await?;
+            tracing::warn!("gave the root group rows of the partition table that it lacked");
+        }
+        Ok(())
     }
 
     /// Begin to split `parent` above `low`. The root leader chooses the child's drives. While a split of `parent` is open, the answer is
@@ -124,17 +128,12 @@ impl Client {
         }
         let stored = self.followed_table(deadline).await?;
         let lacking = self.caches().remembered.lacking_in(&stored.table, ENTRIES_MAX);
-        self.offer(lacking, deadline).await?;
+        // The cached table may be older than what is remembered. So the root group's is read again before anything is given.
+        for part in &lacking {
+            self.offer_partition_table(part, deadline).await?;
+        }
         if stored.is_gathering {
             self.inner.leader.ask(&LeaderRequest::TableOffered { recovery_number: stored.cursor.recovery_number }, deadline).await?;
-        }
-        Ok(())
-    }
-
-    async fn offer(&self, parts: Vec<PartitionTable>, deadline: Instant) -> Result<(), Error> {
-        for part in parts {
-            self.table_command(Command::MergePartitions(part), deadline).await?;
-            tracing::warn!("gave the root group rows of the partition table that it lacked");
         }
         Ok(())
     }

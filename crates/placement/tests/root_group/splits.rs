@@ -3,15 +3,22 @@
 use super::*;
 use consensus::{Rows, RowsMut};
 use futures::future::join_all;
+use placement::commands::Command;
 use placement::partitions::{Border, ChildRow, ChildState, PartitionReport, SplitEvidence};
 use placement::{MapEdit, PartitionTable};
-use protocol::BucketId;
+use protocol::{BucketId, wire};
 
 const PARENT: GroupId = GroupId(1);
 const RECOVER: &[u8] = b"recover";
+/// Watchers do not hear of a command behind this prefix.
+const UNHEARD: &[u8] = b"unheard";
 
 /// A root group that takes [`RECOVER`] for a group recovery.
-struct RecoverableRoot;
+#[derive(Default)]
+struct RecoverableRoot {
+    /// How often clients gave it rows of the partition table.
+    merges: AtomicU16,
+}
 
 impl StateMachine for RecoverableRoot {
     fn version(&self) -> u32 {
@@ -23,7 +30,8 @@ impl StateMachine for RecoverableRoot {
             self.after_recovery(rows);
             Root.note_recovery(rows, 1_800_000_000);
         }
-        Root.apply(rows, command)
+        self.merges.fetch_add(u16::from(matches!(wire::decode::<Command>(command), Ok(Command::MergePartitions(_)))), Ordering::SeqCst);
+        Root.apply(rows, command.strip_prefix(UNHEARD).unwrap_or(command))
     }
 
     fn after_recovery(&self, rows: &mut RowsMut<'_>) {
@@ -35,13 +43,20 @@ impl StateMachine for RecoverableRoot {
     }
 }
 
-async fn at_eighth_level(folder: &Path, nodes: u16, drives: u16) -> Vec<Process> {
+async fn at_eighth_level(folder: &Path, nodes: u16, drives: u16, root: Arc<RecoverableRoot>) -> Vec<Process> {
     let (bootstrap, groups) = (bootstrap(&ports(nodes), drives), [ROOT, PARENT, GroupId(2)]);
-    let starts = bootstrap.map.nodes.iter().map(|node| start_with(node.id, &bootstrap, folder, &groups, Arc::new(RecoverableRoot)));
+    let starts = bootstrap.map.nodes.iter().map(|node| start_with(node.id, &bootstrap, folder, &groups, root.clone()));
     let processes = join_all(starts).await;
     eventually(async || processes[0].client.require_level_of(placement::level::LEVEL_8, soon()).await.is_ok()).await;
     processes[0].client.seeded_map(soon()).await.unwrap();
     processes
+}
+
+async fn active_child(client: &Client) -> ChildRow {
+    let voters = client.groups(soon()).await.unwrap().remove(1).voters;
+    let mut row = ChildRow::new(GroupId(3), PARENT, PARENT, Border::new(BucketId(1), "m"), voters, 0);
+    row.state = ChildState::Active;
+    row
 }
 
 async fn eventually(holds: impl AsyncFn() -> bool) {
@@ -57,7 +72,7 @@ fn a_requested_split_reaches_the_leader_gives_way_to_a_drain_and_happens_once() 
     runtime::process::block_on(async {
         // Six drives have no voter.
         let folder = tempfile::tempdir().unwrap();
-        let process = at_eighth_level(folder.path(), 1, 21).await.remove(0);
+        let process = at_eighth_level(folder.path(), 1, 21, Arc::default()).await.remove(0);
         let (client, desk, other) = (&process.client, process.service.split_desk(), GroupId(2));
         let report = |is_splitting| {
             let mut reports = [PARENT, other].map(|partition| PartitionReport::new(partition, 1 << 20));
@@ -101,11 +116,9 @@ fn a_requested_split_reaches_the_leader_gives_way_to_a_drain_and_happens_once() 
 fn a_recovered_root_group_gets_a_forgotten_child_from_the_one_node_that_knows_it() {
     runtime::process::block_on(async {
         let folder = tempfile::tempdir().unwrap();
-        let processes = at_eighth_level(folder.path(), 3, 2).await;
+        let processes = at_eighth_level(folder.path(), 3, 2, Arc::default()).await;
         let client = &processes[0].client;
-        let voters = client.groups(soon()).await.unwrap().remove(1).voters;
-        let mut row = ChildRow::new(GroupId(3), PARENT, PARENT, Border::new(BucketId(1), "m"), voters, 0);
-        row.state = ChildState::Active;
+        let row = active_child(client).await;
         processes[2].client.remember_partition_table(&PartitionTable::from_iter([row.clone()]));
         let groups = processes[0].host.client();
         eventually(async || groups.propose(ROOT, None, RECOVER.into(), soon()).await.is_ok()).await;
@@ -116,5 +129,23 @@ fn a_recovered_root_group_gets_a_forgotten_child_from_the_one_node_that_knows_it
         })
         .await;
         until(|| processes[1].client.known_partition_table().is_some_and(|table| table.next(PARENT) == Some(&row))).await;
+    });
+}
+
+#[test]
+fn a_client_whose_cached_table_is_outdated_gives_the_root_group_nothing_that_it_has() {
+    runtime::process::block_on(async {
+        let (folder, root) = (tempfile::tempdir().unwrap(), Arc::new(RecoverableRoot::default()));
+        let process = at_eighth_level(folder.path(), 1, 6, root.clone()).await.remove(0);
+        let client = &process.client;
+        client.partition_table_now(soon()).await.unwrap();
+        let table = PartitionTable::from_iter([active_child(client).await]);
+        let merge = [UNHEARD, &wire::encode(&Command::MergePartitions(table.clone()))[..]].concat();
+        process.host.client().propose(ROOT, None, merge.into(), soon()).await.unwrap();
+        client.remember_partition_table(&table);
+        // Any change wakes the watch.
+        client.begin_create_bucket("photos", "ann", 7, soon()).await.unwrap();
+        eventually(async || client.known_partition_table().is_some_and(|known| !known.is_empty())).await;
+        assert_eq!(root.merges.load(Ordering::SeqCst), 0);
     });
 }
