@@ -4,11 +4,18 @@ mod slow {
     use crate::machines::{Machines, eventually};
     use crate::server::{ACCESS_KEY, SECRET_KEY};
     use crate::small_clusters::put_with_retries;
+    use crate::takeover::read_secret;
+    use consensus::client::{Error, Session};
     use jepsen_like::s3::{Client, Content, Credentials, Request};
+    use node::discovery::Contacts;
+    use node::map_note::MapNote;
+    use node::secrets::Secrets;
+    use protocol::{CommandId, GroupId, WriterId};
     use runtime::process::block_on;
     use std::collections::BTreeSet;
     use std::ops::Range;
     use std::sync::atomic::{AtomicBool, Ordering};
+    use std::time::Duration;
 
     const MANUAL: &str = include_str!("../../../docs/operating/restore.md");
     const RESTORE: &str = "keepstone group restore --backup /mnt/backups --apply";
@@ -212,6 +219,42 @@ mod slow {
         holds(&store, (0..64).chain(96..128).collect());
         assert!(store.run("keepstone backup create /mnt/after").contains("7 groups"));
         assert!(store.run("keepstone backup release --all").contains("released"));
+    }
+
+    /// Sends a command without effect as a gateway that outlives all restores, and that has finished all commands below `counter`.
+    fn propose(machines: &Machines, group: u64, counter: u64) -> Result<(), Error> {
+        let note = MapNote::decode(&std::fs::read(machines.path("a1", "disks/1/map")).unwrap()).unwrap();
+        let secrets = Secrets::undivided(read_secret(&machines.path("a1", "etc/keepstone/cluster.secret")), Default::default());
+        let session = Session { id: CommandId { writer: WriterId(1 << 20), counter }, lowest_unfinished: counter };
+        block_on(async {
+            let rpc = Contacts { note: Some(note.clone()), ..Contacts::of(&note.founding, secrets) }.connect();
+            let groups = consensus::Client::new(rpc.clone(), node_server::raft_groups::groups(&note.founding));
+            let deadline = runtime::time::now() + Duration::from_secs(60);
+            // It makes the children known to `groups`.
+            placement::Client::new(rpc, groups.clone()).partition_table_now(deadline).await.unwrap();
+            groups.propose(GroupId(group), Some(session), "no command".into(), deadline).await.map(drop)
+        })
+    }
+
+    #[test]
+    fn a_child_that_is_restored_from_its_ancestors_file_has_none_of_its_sessions() {
+        let Store { mut machines, .. } = Store::first_machine();
+        machines.until("a1", "keepstone partition list", "");
+        block_on(machines.client("a1").create_bucket("split")).unwrap();
+        crate::splits::fill(&machines.client("a1"), "split", 64);
+        propose(&machines, 1, 9).unwrap();
+        machines.until("a1", "keepstone backup create /mnt/backups", "");
+        machines.run("a1", "keepstone partition split 1 --json > answer");
+        let answer: serde_json::Value = serde_json::from_slice(&std::fs::read(machines.path("", "answer")).unwrap()).unwrap();
+
+        machines.stop("a1", "KILL");
+        machines.run("a1", "rm -r /disks/1/raft");
+        machines.start("a1", "keepstone node");
+        machines.until("a1", "keepstone group restore --empty", "has no quorum");
+        assert!(machines.run("a1", RESTORE).contains("from the backup of its ancestor 1"));
+        assert!(matches!(propose(&machines, 1, 1), Err(Error::TooOld { .. })), "the file has the session");
+        // A writer counts from 1 in each group.
+        propose(&machines, answer["child"].as_u64().unwrap(), 1).unwrap();
     }
 
     #[test]
