@@ -14,6 +14,16 @@ impl Judge {
         self.advanced().logs.find(key, |written| written.version.as_ref().is_some_and(is_it)).is_some()
     }
 
+    /// Whether a worker has ever given up the version of `key` with this `x-amz-meta-value`, in doubt whether the remote has it.
+    pub fn has_given_up(&self, key: &str, value: &str) -> bool {
+        let state = self.advanced();
+        let is_it = |written: &super::witness::WitnessedWrite| {
+            written.version.as_ref().is_some_and(|version| version.value.as_deref() == Some(value))
+                && state.logs.partitions().any(|witness| witness.given_up.contains(&written.row))
+        };
+        state.logs.find(key, is_it).is_some()
+    }
+
     /// How many writes of another cluster reached a log, also repeated and refused ones.
     pub fn replicas_received(&self) -> usize {
         self.advanced().logs.partitions().map(|witness| witness.replicas_received).sum()

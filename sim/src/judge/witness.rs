@@ -10,7 +10,7 @@ use super::replies::{accepted, opened};
 use super::root_log::RootLog;
 use super::rules::{Rules, owner_of};
 use super::stamps;
-use super::versions::made_by;
+use super::versions::{given_up_by, made_by};
 use super::works::StandingWork;
 use crate::violation::Violation;
 use bytes::Bytes;
@@ -79,6 +79,7 @@ pub struct Witness {
     pub root_log: RootLog,
     /// How many commands brought a replica.
     pub replicas_received: usize,
+    pub given_up: BTreeSet<Vec<u8>>,
     pub left_to_the_audit: BTreeSet<BlobId>,
     machine: Arc<dyn StateMachine>,
     rows: MemoryRows,
@@ -124,6 +125,7 @@ impl Witness {
             ancestors: Vec::new(),
             root_log: RootLog::default(),
             replicas_received: 0,
+            given_up: BTreeSet::new(),
             left_to_the_audit: BTreeSet::new(),
             machine,
             rows: MemoryRows::default(),
@@ -413,6 +415,7 @@ impl Witness {
             Ok(None) => return,
             Err(why) => return self.broken.push(Violation::new("judge-sees-all", format!("{why} (group {}, entry {index})", self.group))),
         };
+        self.given_up.extend(given_up_by(&command));
         self.rules.command_version = self.rows.rows_mut().version();
         let mut broken = self.rules.judge(&command, replica, reply);
         broken.extend(ranges::served_out_of_turn(&command, &self.split));

@@ -88,10 +88,11 @@ fn follows_the_journal(stage: &Stage, side: usize, inventory: &Inventory) -> Fin
         }
         require("later-write-wins", !journal.replaced_tags.contains(&served.tag), text("has a tag that was replaced"))?;
         require("no-weaker-replica", served.is_held || !write.is_held, text("lacks its legal hold"))?;
+        let is_covered = || at > 0 || journal.writes.iter().any(|other| other.key == write.key && other.may_be_erased[side]);
         let is_right = match (is_own, stage.is_selected(write)) {
             (false, _) => served.status == "REPLICA",
             (true, false) => served.status.is_empty(),
-            (true, true) if served.status == "FAILED" && is_repeated_at_a_plain_store(stage, &write.key, &write.name) => true,
+            (true, true) if served.status == "FAILED" && is_covered() && may_be_dropped(stage, write) => true,
             (true, true) => (served.status == "COMPLETED") == stage.remote_has_had(write),
         };
         require("completed-is-at-remote", is_right, text("has the wrong status"))?;
@@ -99,10 +100,10 @@ fn follows_the_journal(stage: &Stage, side: usize, inventory: &Inventory) -> Fin
     Ok(())
 }
 
-/// Each try has left a copy and lost an answer. A worker gives such a version up, so that the copies have a limit.
-fn is_repeated_at_a_plain_store(stage: &Stage, key: &str, name: &str) -> bool {
-    let Some(plain) = &stage.plain else { return false };
-    versions(&plain.bucket().versions, key).iter().filter(|copy| copy.name == name).count() > 1
+/// No task is left after `wait`, so `FAILED` means that a newer version went first and the task was dropped. A try whose answer was lost
+/// may have left a copy by then. The number of copies tells nothing: a try in doubt need not store one.
+fn may_be_dropped(stage: &Stage, write: &AcknowledgedWrite) -> bool {
+    stage.may_be_overtaken(write) || (stage.plain.is_some() && stage.sites[write.side].judge.has_given_up(&write.key, &write.name))
 }
 
 fn has_all_that_is_due(stage: &Stage, side: usize, there: &Inventory) -> Finding {

@@ -99,12 +99,16 @@ impl Stage {
     /// The writes of `side` that must reach the remote. A plain one gets no existing or failed version once that is covered.
     pub fn due_writes(&self, side: usize) -> Vec<AcknowledgedWrite> {
         let is_due = |write: &&AcknowledgedWrite| {
-            let may_be_covered =
-                !write.key.starts_with(UNTOUCHED) && (write.is_older_than_rule || plain::is_damaged_on_the_way(&write.name));
-            let is_excused = write.may_be_erased[side] || (self.plain.is_some() && may_be_covered);
+            let is_excused = write.may_be_erased[side] || self.may_be_overtaken(write);
             write.side == side && self.is_selected(write) && (write.was_completed || !is_excused)
         };
         self.journal().writes.iter().filter(is_due).cloned().collect()
+    }
+
+    /// Whether a newer version may reach a plain remote first, even if no answer is lost.
+    pub fn may_be_overtaken(&self, write: &AcknowledgedWrite) -> bool {
+        let is_late = write.is_older_than_rule || plain::is_damaged_on_the_way(&write.name);
+        self.plain.is_some() && !write.key.starts_with(UNTOUCHED) && is_late
     }
 
     /// Whether the other side has stored this object at some time. It sends no request, so it can tell during any fault.
