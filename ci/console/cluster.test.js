@@ -57,6 +57,8 @@ task("Hardware follows re-encoding and a drain", link, async (tab) => {
 
 task("Overview works without a quorum, and shows no old verdict without its node", link, async (tab) => {
   await tab.see("1 folder", tab.region("Can lose now"));
+  const [, version, commit, level] = /(\S+) \(commit (\S+), level (\d+)/.exec(await keepstone("--version")) ?? [];
+  await tab.see(`Version ${version} (commit ${commit}) · Level ${level}`);
   await tab.press("Sign out");
   await tab.see("You are signed out");
   for (const other of others) other.kill("SIGKILL");

@@ -5,6 +5,8 @@ mod blank;
 mod chaos;
 mod circles;
 mod clients;
+#[cfg(test)]
+mod commit;
 mod console;
 mod coverage;
 mod edges;

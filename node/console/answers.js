@@ -9,7 +9,7 @@
  *   account_name: Maybe<string>, user: Maybe<string>, policies: Maybe<string[]>, keys: Maybe<string[]>}} Session
  *
  * @typedef {{node: number, zone: string, address: Maybe<string>, answers: boolean, version: Maybe<string>, running_s: Maybe<number>,
- *   drives: Maybe<{file_system: Maybe<number>}[]>}} ClusterNode
+ *   commit: Maybe<string>, drives: Maybe<{file_system: Maybe<number>}[]>}} ClusterNode
  * @typedef {{counted: boolean, pending_bytes: number, seconds_left: Maybe<number>, waiting: string[]}} Reencoding
  * @typedef {{bucket: string, remote: string, all_counted: boolean, paused: boolean, backfilling: boolean, pending_versions: number,
  *   pending_bytes: number, failed_versions: number, lag_s: number, problem: Maybe<string>, differing_keys: Maybe<number>,
@@ -26,7 +26,7 @@
  *   slots_being_rebuilt: Maybe<number>, slots_to_be_rebuilt: Maybe<number>, rebuilt_in_s: Maybe<number>,
  *   replication: Maybe<Link[]>, backup: Maybe<{age_s: Maybe<number>, held_bytes: Maybe<number>}>,
  *   partitions: Maybe<{count: number, largest: Partition[], splitting: Partition[]}>,
- *   not_whole_elsewhere: Maybe<{drive: number}[]>, reencoding: Maybe<Reencoding>}} Status
+ *   not_whole_elsewhere: Maybe<{drive: number}[]>, reencoding: Maybe<Reencoding>, level: Maybe<number>}} Status
  *
  * @typedef {{running: boolean, read_bytes: number, total_bytes: number, obstacle: Maybe<string>, ended_ms: Maybe<number>}} Scrub
  * @typedef {{drive: number, node: number, folder: Maybe<string>, state: string, membership: Maybe<string>, scrub: Maybe<Scrub>,

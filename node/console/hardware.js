@@ -31,7 +31,8 @@ function machine(node, drives) {
   const own = drives.filter((drive) => drive.node === node.node);
   const state = node.answers ? small(node.version && `v${node.version} · up ${duration(node.running_s ?? 0)}`) : badge("bad", "No answer");
   const title = div("spread", element("h3", "row", icon("node"), `Node ${node.node}`), state);
-  return div("node stack", title, own.length ? div("drives", own.map(tile)) : small("No drives"));
+  const commit = node.commit && small(`Commit ${node.commit}`);
+  return div("node stack", title, commit, own.length ? div("drives", own.map(tile)) : small("No drives"));
 }
 
 /** @param {Drive} drive @returns {[import("./widgets.js").Tone, string]} */

@@ -18,7 +18,8 @@ export function overview() {
   const health = polled(async () => {
     const status = await get("status");
     const warnings = status.warnings.map((warning) => notice("warn", paragraph(prose(capitalized(warning)))));
-    return [verdict(status), ...warnings, div("figures", margin(status), ...space(status), nodes(status)), copies(status)];
+    const figures = div("figures", margin(status), ...space(status), nodes(status));
+    return [verdict(status), ...warnings, figures, copies(status), versions(status)];
   });
   return [heading("Overview"), health, polled(async () => plots(await get("traffic")))];
 }
@@ -70,6 +71,12 @@ function space({ objects, available_bytes }) {
 /** @param {Status} status */
 function nodes({ nodes, zones }) {
   return tile("Nodes up", `${nodes.filter((node) => node.answers).length} of ${nodes.length}`, small(`In ${count(zones.length, "zone")}`));
+}
+
+/** The binaries that answering nodes run, and the cluster's level. @param {Status} status */
+function versions({ nodes, level }) {
+  const binaries = nodes.flatMap(({ version, commit }) => (version ? [`Version ${version} (commit ${commit ?? "unknown"})`] : []));
+  return small([...new Set(binaries), `Level ${level ?? "unknown"}`].join(" · "));
 }
 
 /** The last backup, and the links that are furthest behind. @param {Status} status */

@@ -5,10 +5,17 @@ mod cli;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::LazyLock;
+
+/// Set by `build.rs`.
+const COMMIT: &str = env!("KEEPSTONE_COMMIT");
+/// What `--version` prints after the name. `-V` prints only the number.
+static LONG_VERSION: LazyLock<String> =
+    LazyLock::new(|| format!("{} (commit {COMMIT}, level {})", env!("CARGO_PKG_VERSION"), placement::level::LEVEL));
 
 /// Keepstone: an S3-compatible object store, erasure coded over drives, machines and availability zones.
 #[derive(Parser)]
-#[command(name = "keepstone", version)]
+#[command(name = "keepstone", version, long_version = LONG_VERSION.as_str())]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -182,6 +189,7 @@ enum NodeCommand {
 }
 
 fn main() -> ExitCode {
+    node_server::health::report::COMMIT.get_or_init(|| COMMIT);
     let (Cli { command, log, remote }, matches) = cli::default_config::parse(cli::help::by_task(Cli::command()));
     let definition = Cli::command();
     cli::process::run(&log, async {

@@ -4,7 +4,7 @@ set -eu
 umask 022
 binary=$(realpath "$1")
 here=$(dirname "$(realpath "$0")")
-version=$("$binary" --version)
+version=$("$binary" -V)
 version=${version#keepstone }
 # The time of the commit, so that one binary always gives the same package.
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git -C "$here" log -1 --format=%ct 2>/dev/null || date +%s)}

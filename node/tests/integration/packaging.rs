@@ -1,6 +1,7 @@
 //! What packages and images need of the binary.
 
 use crate::server::{ACCESS_KEY, SECRET_KEY, Up, keepstone};
+use crate::watched::{status_of, until};
 use std::process::Command;
 use tempfile::TempDir;
 
@@ -8,6 +9,19 @@ fn printed(command: &mut Command) -> String {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn the_binary_and_its_node_show_the_same_version_commit_and_level() {
+    let (version, commit, level) = (env!("CARGO_PKG_VERSION"), env!("KEEPSTONE_COMMIT"), placement::level::LEVEL);
+    assert_eq!(printed(keepstone().arg("-V")), format!("keepstone {version}\n"));
+    assert_eq!(printed(keepstone().arg("--version")), format!("keepstone {version} (commit {commit}, level {level})\n"));
+    let data = TempDir::new().unwrap();
+    let _up = Up::start(data.path());
+    let lines = format!("\nversion {version} (commit {commit}) on 1 node\nlevel {level}\n");
+    until(|| status_of(data.path(), &[]), |said| said.stdout.contains(&lines));
+    let json: serde_json::Value = serde_json::from_str(&status_of(data.path(), &["--json"]).stdout).unwrap();
+    assert_eq!(json["nodes"][0]["commit"].as_str(), Some(commit));
 }
 
 #[test]
@@ -40,11 +54,13 @@ fn a_container_logs_no_secret_key_and_is_healthy_only_while_it_serves() {
 #[test]
 fn the_debian_package_keeps_needrestart_from_restarting_the_node() {
     if Command::new("dpkg-shlibdeps").arg("--version").output().is_err() {
-        return eprintln!("SKIPPED TEST the_debian_package_keeps_needrestart_from_restarting_the_node: it needs dpkg-dev");
+        // The test harness would capture `eprintln!`.
+        let line = b"SKIPPED TEST the_debian_package_keeps_needrestart_from_restarting_the_node: it needs dpkg-dev\n";
+        return std::io::Write::write_all(&mut std::io::stderr(), line).unwrap();
     }
     // A small stand-in for the binary: to compress the real one takes too long.
     let script = r#"set -e; mkdir bin out; ln -s /bin/true bin/strip; ln -s /bin/true bin/dpkg-shlibdeps
-        printf '#!/bin/sh\ncase $1 in --version) echo keepstone 1.0;; manual) touch $2/keepstone.1;; esac\n' >binary; chmod +x binary
+        printf '#!/bin/sh\ncase $1 in -V) echo keepstone 1.0;; manual) touch $2/keepstone.1;; esac\n' >binary; chmod +x binary
         PATH=$PWD/bin:$PATH sh "$0" binary out >&2
         dpkg-deb --info out/*.deb conffiles; dpkg-deb --extract out/*.deb root
         perl -e 'do "./root/etc/needrestart/conf.d/keepstone.conf"; $rules = $nrconf{override_rc};

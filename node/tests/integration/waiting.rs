@@ -33,7 +33,9 @@ fn drive_commands_print_why_the_node_cannot_use_their_folder() {
 fn init_as_root_says_that_the_owner_of_its_folder_cannot_open_the_files() {
     let machines = Machines::new();
     if machines.attempt("a1", "install -d -o 65534 /etc/keepstone").is_err() {
-        return eprintln!("SKIPPED TEST init_as_root_says_that_the_owner_of_its_folder_cannot_open_the_files: it needs root");
+        // The test harness would capture `eprintln!`.
+        let line = b"SKIPPED TEST init_as_root_says_that_the_owner_of_its_folder_cannot_open_the_files: it needs root\n";
+        return std::io::Write::write_all(&mut std::io::stderr(), line).unwrap();
     }
     assert!(machines.run("a1", INIT).contains("chown -R 65534"));
 }

@@ -39,6 +39,9 @@ const DAMAGED_MAX: usize = 64;
 const NOTE_EVERY: Duration = Duration::from_secs(10);
 const NOTES: usize = 7;
 
+/// The commit of the binary, which sets it. As a constant here, each commit would rebuild this crate and all above it.
+pub static COMMIT: OnceLock<&str> = OnceLock::new();
+
 /// The state of a node. Fields are never removed and never change meaning. Fields that an older release lacks are 0 or empty.
 #[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
@@ -93,6 +96,9 @@ pub struct Addendum {
     pub jobs: Vec<JobStatus>,
     /// Of its open drives.
     pub comparisons: Vec<DriveComparison>,
+    /// See [`COMMIT`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
 }
 
 /// Those of the nodes that were asked. One that did not answer has an empty one.
@@ -262,7 +268,7 @@ impl Reporter {
             SERVICE,
             Arc::new(move |request| {
                 let (report, comparisons) = asked.upgrade().map(|reporter| reporter.answer(&request)).unwrap_or_default();
-                let addendum = Addendum { jobs: jobs.statuses(), comparisons };
+                let addendum = Addendum { jobs: jobs.statuses(), comparisons, commit: COMMIT.get().map(|commit| (*commit).to_owned()) };
                 let meta = Bytes::from(serde_json::to_vec(&SentReport { report, addendum }).expect("text and numbers"));
                 Box::pin(std::future::ready(Reply { meta, body: Vec::new() }))
             }),
@@ -493,7 +499,8 @@ mod tests {
         let text = serde_json::to_string(&report).unwrap();
         assert!(text.contains(r#""damaged_slots":[[1,2,3]]"#), "{text}");
         assert_eq!(serde_json::from_str::<SentReport>(&text).unwrap().report, report);
-        let addendum = Addendum { jobs: vec![JobStatus::default()], comparisons: vec![DriveComparison::default()] };
+        let addendum =
+            Addendum { jobs: vec![JobStatus::default()], comparisons: vec![DriveComparison::default()], commit: Some("abc".into()) };
         let text = serde_json::to_string(&SentReport { report: report.clone(), addendum: addendum.clone() }).unwrap();
         assert_eq!(serde_json::from_str::<SentReport>(&text).unwrap().addendum, addendum);
         assert_eq!(serde_json::from_str::<Report>(&text).unwrap(), report);

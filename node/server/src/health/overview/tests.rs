@@ -31,7 +31,8 @@ fn well(nodes: u64) -> Overview {
         ..DriveReport::default()
     };
     let heard = |node: &Node| {
-        let report = Report { drives: node.drives.iter().map(|known| drive(known.id)).collect(), ..Report::default() };
+        let drives = node.drives.iter().map(|known| drive(known.id)).collect();
+        let report = Report { version: "1.2.3".into(), drives, ..Report::default() };
         (node.id, ReportAnswer::Said(Box::new(report), node.id.0 as i64 * 10))
     };
     let nodes = map.nodes.iter().map(heard).collect();
@@ -103,6 +104,14 @@ fn an_upgrade_under_way_is_no_trouble_and_unconfirmed_permissions_are() {
 }
 
 #[test]
+fn nodes_that_run_different_binaries_are_named() {
+    let mut overview = well(6);
+    overview.addenda.insert(NodeId(2), report::Addendum { commit: Some("abc".into()), ..Default::default() });
+    let lines = "\nversion 1.2.3 (commit abc) on node 2\nversion 1.2.3 (commit unknown) on nodes 1, 3, 4, 5, 6\nlevel 2\n";
+    assert!(overview.is_well() && overview.to_string().ends_with(lines), "{overview}");
+}
+
+#[test]
 fn a_search_for_lost_objects_is_a_problem_and_none_is_to_be_deleted_before_a_recovery_is_confirmed() {
     let mut overview = well(6);
     let change = |overview: &mut Overview, report: Report| {
@@ -153,6 +162,7 @@ room for up to 478 GiB more
 60.0 GiB stored on the drives; reclaimed since the nodes started: 0 bytes
 scrub: 25 % of this round; nothing damaged found
 clocks: within 0.1 s
+version 1.2.3 (commit unknown) on 6 nodes
 level 2
 "
     );
@@ -218,7 +228,7 @@ fn a_zone_that_is_away_is_one_line_and_many_troubles_are_few() {
     let closed = (100..200).flat_map(|node| [node * 10, node * 10 + 1]);
     root(&mut broken).health.closed_drives = closed.map(|drive| (DriveId(drive), "pulled".into())).collect();
     let text = broken.to_string();
-    assert!(text.contains("- and 193 more offline drives\n") && text.lines().count() < 22, "{text}");
+    assert!(text.contains("- and 193 more offline drives\n") && text.lines().count() < 23, "{text}");
 }
 
 #[test]
@@ -372,7 +382,7 @@ fn a_drive_that_was_not_compared_since_its_mount_is_named_and_not_relied_on() {
     let mut overview = well(6);
     let mut compare = |is_doubted| {
         let comparisons = vec![report::DriveComparison { drive: 40, slots_left: 3, is_doubted, ..Default::default() }];
-        overview.addenda.insert(NodeId(4), report::Addendum { jobs: Vec::new(), comparisons });
+        overview.addenda.insert(NodeId(4), report::Addendum { comparisons, ..Default::default() });
         (overview.is_well(), without(&overview, &[1, 2]), without(&overview, &[3, 4]))
     };
     let (is_well, other_zone, own_zone) = compare(true);

@@ -5,7 +5,7 @@ use crate::health::report::ReportAnswer;
 use crate::health::survival::reported_shared_disks;
 use crate::plural::count;
 use protocol::{NodeId, Scheme};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -55,6 +55,7 @@ impl fmt::Display for Overview {
             let tenths = last.abs_diff(*first).div_ceil(100).max(1);
             writeln!(f, "clocks: within {}.{} s", tenths / 10, tenths % 10)?;
         }
+        self.versions(f)?;
         if let Ok(root) = &self.root {
             let lack =
                 if root.standing.level < 2 { "permissions, encryption and locks cannot be set" } else { "the upgrade is not complete" };
@@ -95,6 +96,20 @@ impl Overview {
             text += &format!(": {:.0} % full, the fullest {fullest:.0} %", full(free, total));
         }
         text
+    }
+
+    /// A line for each binary that answering nodes run. It names the nodes if they differ.
+    fn versions(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut binaries: BTreeMap<(&str, &str), BTreeSet<NodeId>> = BTreeMap::new();
+        for (node, report, _) in self.reports() {
+            let commit = self.addenda.get(&node).and_then(|addendum| addendum.commit.as_deref());
+            binaries.entry((report.version.as_str(), commit.unwrap_or("unknown"))).or_default().insert(node);
+        }
+        for ((version, commit), nodes) in &binaries {
+            let nodes = if binaries.len() == 1 { count(nodes.len() as u64, "node") } else { named(nodes) };
+            writeln!(f, "version {version} (commit {commit}) on {nodes}")?;
+        }
+        Ok(())
     }
 
     fn stand_ins(&self, root: &Root, f: &mut fmt::Formatter<'_>) -> fmt::Result {
