@@ -1,10 +1,11 @@
 //! [`Cell`]: one kind of request at one size and concurrency, measured.
 
+mod parts;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
-use futures::future::try_join_all;
 use jepsen_like::s3::{Client, Content, List, ListKind, Payload, Request, Source};
 use jepsen_like::workload::Draws;
 
@@ -12,10 +13,6 @@ use crate::limits::ProcessorTicks;
 use crate::servers::{CONNECTIONS, Server, Usage};
 
 pub const BUCKET: &str = "bench";
-/// The AWS CLI and boto3 move large objects in parts and ranges of this size.
-const PART_BYTES: u64 = 8 << 20;
-/// Of an object of [`Series::Parts`]. All are under way at once.
-const PARTS: u16 = 8;
 const PAGE_KEYS: u32 = 1000;
 /// Folders among which the listed keys are spread.
 const FOLDERS: u64 = 10;
@@ -129,8 +126,8 @@ impl Cell {
             Verb::Put => format!("PUT {} x{}", size_name(self.size), self.concurrency),
             Verb::Get => format!("GET {} x{}", size_name(self.size), self.concurrency),
             Verb::GetUnderLoad => format!("GET {} at {:.0} % load", size_name(self.size), LOAD * 100.0),
-            Verb::PutParts => format!("PUT {} in {PARTS} parts", size_name(self.size)),
-            Verb::GetRanges => format!("GET {} in {PARTS} ranges", size_name(self.size)),
+            Verb::PutParts => format!("PUT {} in {} parts", size_name(self.size), self.concurrency),
+            Verb::GetRanges => format!("GET {} in {} ranges", size_name(self.size), self.concurrency),
             Verb::List => format!("LIST 1000 of {}", self.size),
             Verb::ListFolders => format!("LIST {FOLDERS} folders of {}", self.size),
         }
@@ -153,7 +150,7 @@ pub async fn run(server: &Server, plan: &Plan, series: Series, round: usize) -> 
     warm_up(server).await?;
     let cells = match series {
         Series::Objects { size, concurrencies } => object_cells(server, plan, size, concurrencies, round).await?,
-        Series::Parts => part_cells(server, plan, round).await?.into(),
+        Series::Parts => parts::run(server, plan, round).await?.into(),
         Series::Listings => list_cells(server, plan).await?.into(),
     };
     cells.iter().for_each(note);
@@ -273,49 +270,6 @@ async fn download(client: &Client, request: Request, size: u64) -> Result<(), St
         bytes += piece.len() as u64;
     }
     if bytes == size { Ok(()) } else { Err(format!("GET: {bytes} bytes of {size}")) }
-}
-
-async fn part_cells(server: &Server, plan: &Plan, round: usize) -> Result<[Cell; 2], String> {
-    let (prefix, size) = (format!("parts-{round}"), u64::from(PARTS) * PART_BYTES);
-    let (client, name, before) = (server.client.clone(), prefix.clone(), server.usage());
-    let upload = move |index| upload_in_parts(client.clone(), key(&name, index), content(&name, index, size));
-    let puts = measure(plan.cell, 1, (plan.bytes_max / size).max(1), upload).await?;
-    let (client, name, between, keys) = (server.client.clone(), prefix.clone(), server.usage(), puts.latencies.len() as u64);
-    let gets = measure(plan.cell, 1, u64::MAX, move |index| download_in_ranges(client.clone(), key(&name, index % keys))).await?;
-    let after = server.usage();
-    verify_some(server, &prefix, size, keys).await?;
-    for part in 0..PARTS {
-        let reply = server.client.call(&range_request(&key(&prefix, 0), part)).await.map_err(|error| format!("GET: {error}"))?;
-        let expected = content(&prefix, 0, size).slice(u64::from(part) * PART_BYTES, PART_BYTES);
-        reply.verify(expected).await.map_err(|error| format!("GET of range {part}: {error}"))?;
-    }
-    let at_once = usize::from(PARTS);
-    Ok([cell(Verb::PutParts, size, at_once, puts, &before, &between), cell(Verb::GetRanges, size, at_once, gets, &between, &after)])
-}
-
-async fn upload_in_parts(client: Client, key: String, body: Content) -> Result<(), String> {
-    let fail = |error: jepsen_like::s3::Error| format!("multipart upload: {error}");
-    let upload = client.create_upload(BUCKET, &key).await.map_err(fail)?;
-    let mut sending = Vec::new();
-    for part in 0..PARTS {
-        sending.push(client.upload_part(BUCKET, &key, &upload, part + 1, body.slice(u64::from(part) * PART_BYTES, PART_BYTES)));
-    }
-    let etags = try_join_all(sending).await.map_err(fail)?;
-    let parts: Vec<(u16, String)> = (1..=PARTS).zip(etags).collect();
-    client.complete_upload(BUCKET, &key, &upload, &parts).await.map(drop).map_err(fail)
-}
-
-async fn download_in_ranges(client: Client, key: String) -> Result<(), String> {
-    let mut reading = Vec::new();
-    for part in 0..PARTS {
-        reading.push(download(&client, range_request(&key, part), PART_BYTES));
-    }
-    try_join_all(reading).await.map(drop)
-}
-
-fn range_request(key: &str, part: u16) -> Request {
-    let first = u64::from(part) * PART_BYTES;
-    Request::object("GET", BUCKET, key).header("range", format!("bytes={first}-{}", first + PART_BYTES - 1))
 }
 
 /// Outside the measured time: what is fast and wrong does not count.

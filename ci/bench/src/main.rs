@@ -8,6 +8,7 @@
 mod cells;
 mod certificate;
 mod copies;
+mod idle;
 mod limits;
 mod minio;
 mod namespace;
@@ -18,6 +19,7 @@ mod rounds;
 mod seaweedfs;
 mod select;
 mod servers;
+mod store;
 mod tenants;
 mod upkeep;
 mod variants;
@@ -30,13 +32,15 @@ use cells::{Plan, Series};
 use minio::Minio;
 use rounds::Contender;
 use seaweedfs::Setup;
+use store::Store;
+use upkeep::rebuild;
 use variants::Variant;
 
 const HELP: &str = "\
 Usage: cargo ci bench [OPTIONS]
   --quick           one round, 1 s a cell, 2,000 keys in the listing
   --large           only `requests`, beside MinIO and the base: the series 64m unless --series is given, 2 s a cell
-  --against BASE    also measure this commit or binary, with the variants too;
+  --against BASE    also measure this commit or binary, with the variants and in `idle` and `rebuild` too;
                     fail if a cell of `requests` is more than 10 % slower than there
   --also VARIANT    also measure Keepstone so. encrypted: with SSE-S3; policies: for a user, under two policies;
                     stored=N: with N objects in the bucket; zones: six processes in three zones, beside six of MinIO and of SeaweedFS.
@@ -56,7 +60,9 @@ Usage: cargo ci bench [OPTIONS]
                     measure SeaweedFS only with its fsync option
   --no-minio        the same for MinIO, and with it the cells of `import`
   --only NAME       requests: PUT, GET and LIST; beside: PUT and GET while a drive is rebuilt, and while all are scrubbed;
-                    rebuild: a lost drive; balance: added drives fill, beside PUT and GET; deletes: until space is given back;
+                    idle: the first start, and what a store takes and writes at rest, beside MinIO;
+                    rebuild: a lost drive, beside MinIO's healing;
+                    balance: added drives fill, beside PUT and GET; deletes: until space is given back;
                     reencode: a change of the scheme;
                     fairness: a quiet account beside a flooding one; usage: `keepstone usage` of 10,000 buckets;
                     paused: PUT under a paused replication link; lag: of replication; backlog: memory of pending versions;
@@ -173,6 +179,8 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
                 let name = value()?;
                 if name != REQUESTS
                     && name != partitions::NAME
+                    && name != idle::NAME
+                    && name != rebuild::NAME
                     && name != root::NAME
                     && name != select::NAME
                     && !copies::NAMES.contains(&name.as_str())
@@ -204,8 +212,11 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
     if is_large && options.plan.series.is_empty() {
         options.plan.series.push(Series::LARGE);
     }
-    if (options.base.is_some() || !options.variants.is_empty() || !options.plan.series.is_empty()) && !options.wants(REQUESTS) {
-        return Err(format!("--against, --also and --series are about the cells of `{REQUESTS}`: add --only {REQUESTS}"));
+    if (!options.variants.is_empty() || !options.plan.series.is_empty()) && !options.wants(REQUESTS) {
+        return Err(format!("--also and --series are about the cells of `{REQUESTS}`: add --only {REQUESTS}"));
+    }
+    if options.base.is_some() && ![REQUESTS, idle::NAME, rebuild::NAME].into_iter().any(|name| options.wants(name)) {
+        return Err("--against is about the cells of `requests`, `idle` and `rebuild`: add one of them with --only".to_owned());
     }
     if !options.nodes.is_empty() && !options.wants(root::NAME) {
         return Err("--nodes is about the cells of `root`: add --only root".to_owned());
@@ -217,7 +228,8 @@ fn parse(arguments: Vec<String>) -> Result<Option<Options>, String> {
 }
 
 async fn run(options: Options) -> Result<(), String> {
-    let wants_minio = options.minio && [REQUESTS, select::NAME, copies::IMPORT].into_iter().any(|name| options.wants(name));
+    let wants_minio =
+        options.minio && [REQUESTS, idle::NAME, rebuild::NAME, select::NAME, copies::IMPORT].into_iter().any(|name| options.wants(name));
     let minio = if wants_minio { Minio::find(options.is_isolated) } else { None };
     let contenders = if options.wants(REQUESTS) { contenders(&options, minio.as_ref()) } else { Vec::new() };
     // A folder of our own, because it is removed at the end.
@@ -235,8 +247,19 @@ async fn run(options: Options) -> Result<(), String> {
 
     let results = rounds::run(&contenders, &options.plan, &data.join(REQUESTS)).await?;
     let mut upkeep = Vec::new();
+    let mut stores = vec![Store::Ours(&options.keepstone)];
+    stores.extend(options.base.as_deref().map(Store::Base));
+    stores.extend(minio.as_ref().map(Store::Minio));
+    if options.wants(idle::NAME) {
+        upkeep.extend(idle::run(&stores, &data.join(idle::NAME), &options.plan).await?);
+        let _ = std::fs::remove_dir_all(data.join(idle::NAME));
+    }
+    if options.wants(rebuild::NAME) {
+        upkeep.extend(rebuild::run(&stores, &data.join(rebuild::NAME), &options.plan, &limits).await?);
+        let _ = std::fs::remove_dir_all(data.join(rebuild::NAME));
+    }
     for name in upkeep::NAMES.into_iter().filter(|name| options.wants(name)) {
-        upkeep.extend(upkeep::run(name, &options.keepstone, &data.join(name), &options.plan, &limits).await?);
+        upkeep.extend(upkeep::run(name, &options.keepstone, &data.join(name), &options.plan).await?);
         let _ = std::fs::remove_dir_all(data.join(name));
     }
     for name in copies::NAMES.into_iter().filter(|name| options.wants(name)) {
@@ -267,7 +290,7 @@ async fn run(options: Options) -> Result<(), String> {
         eprintln!("written: {}", path.display());
     }
     let _ = std::fs::remove_dir_all(&data);
-    let slower = if options.base.is_some() { rounds::regressions(&results[0], &results[1]) } else { Vec::new() };
+    let slower = if options.base.is_some() && options.wants(REQUESTS) { rounds::regressions(&results[0], &results[1]) } else { Vec::new() };
     if slower.is_empty() { Ok(()) } else { Err(format!("slower than the base:\n  {}", slower.join("\n  "))) }
 }
 

@@ -16,6 +16,7 @@ pub const CONNECTIONS: usize = 256;
 /// The interval at which a starting server is asked. It bounds the error of a measured start.
 pub const START_POLL: Duration = Duration::from_millis(10);
 
+const STATUS_FILE: &str = "status.json";
 const REGION: &str = "us-east-1";
 /// Garage takes keys of this form only.
 pub const ACCESS_KEY: &str = "GK0123456789abcdef01234567";
@@ -62,26 +63,40 @@ pub async fn keepstone(binary: &Path, folder: &Path) -> Result<Server, String> {
 
 /// Start `keepstone up` on what the last one left, with more arguments.
 pub async fn keepstone_again(binary: &Path, folder: &Path, more: &[&str]) -> Result<Server, String> {
-    up(binary, folder, more, None).await
+    up(binary, folder, more, Some(folder.join(STATUS_FILE)), None).await
+}
+
+/// Start `keepstone up` without the status file, which it would write every second.
+pub async fn keepstone_without_status(binary: &Path, folder: &Path) -> Result<Server, String> {
+    make_empty(folder)?;
+    up(binary, folder, &[], None, None).await
 }
 
 /// Start `keepstone up` with HTTPS.
 pub async fn keepstone_with_tls(binary: &Path, folder: &Path) -> Result<Server, String> {
     make_empty(folder)?;
-    up(binary, folder, &[], Some(&CertificateFiles::write(folder)?)).await
+    up(binary, folder, &[], Some(folder.join(STATUS_FILE)), Some(&CertificateFiles::write(folder)?)).await
 }
 
-async fn up(binary: &Path, folder: &Path, more: &[&str], tls: Option<&CertificateFiles>) -> Result<Server, String> {
+async fn up(
+    binary: &Path,
+    folder: &Path,
+    more: &[&str],
+    status: Option<PathBuf>,
+    tls: Option<&CertificateFiles>,
+) -> Result<Server, String> {
     let endpoint = free_address()?;
-    let status = folder.join("status.json");
     let data = folder.join("data");
     let mut command = Command::new(binary);
     command.arg("up").arg("--data").arg(&data).args(["--listen", &endpoint.to_string()]);
-    command.args(["--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY]).arg("--status-file").arg(&status).args(more);
+    command.args(["--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY]).args(more);
+    if let Some(status) = &status {
+        command.arg("--status-file").arg(status);
+    }
     if let Some(tls) = tls {
         command.arg("--tls-certificate").arg(&tls.chain).arg("--tls-key").arg(&tls.key);
     }
-    start_with(vec![command], folder, data, endpoint, Some(status), tls).await
+    start_with(vec![command], folder, data, endpoint, status, tls).await
 }
 
 /// Start the example cluster of three zones. Its nodes always use TLS among themselves; `has_tls` is about the client.
@@ -236,7 +251,7 @@ impl Server {
         &self.data
     }
 
-    /// The drive folders of a `keepstone up`.
+    /// The drive folders of a `keepstone up`, or of one process of MinIO.
     pub fn drives(&self) -> Vec<PathBuf> {
         (1..=6).map(|number| self.data.join(format!("drive-{number}"))).collect()
     }
@@ -304,7 +319,8 @@ pub fn free_address() -> Result<SocketAddr, String> {
     TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).map_err(|error| format!("no free port: {error}"))
 }
 
-fn blocks(folder: &Path) -> u64 {
+/// Bytes of all blocks of the files below `folder`.
+pub fn blocks(folder: &Path) -> u64 {
     let Ok(entries) = std::fs::read_dir(folder) else { return 0 };
     let mut total = 0;
     for entry in entries.flatten() {

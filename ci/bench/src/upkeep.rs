@@ -1,6 +1,7 @@
 //! Measures rebuild, scrub, balance, re-encoding and garbage collection, and their effect on clients.
 
 mod balance;
+pub mod rebuild;
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -10,7 +11,6 @@ use futures::future::{try_join, try_join_all};
 use jepsen_like::s3::{Payload, Request, Source};
 
 use crate::cells::{self, Plan, RequestPacing};
-use crate::limits::Limits;
 use crate::servers::{self, Server};
 
 const BUCKET: &str = "upkeep";
@@ -30,8 +30,8 @@ const SCRUB_BYTES_PER_S: u64 = 13 << 20;
 /// The longest wait for deleted bytes.
 const GIVEN_BACK_WAIT: Duration = Duration::from_secs(600);
 
-/// Names of the cells that can be chosen, besides those of requests.
-pub const NAMES: [&str; 5] = ["beside", "rebuild", "balance", "reencode", "deletes"];
+/// Names of the cells that can be chosen, besides [`rebuild::NAME`].
+pub const NAMES: [&str; 4] = ["beside", "balance", "reencode", "deletes"];
 
 /// One measurement: its name, and figures with their units.
 pub struct Upkeep {
@@ -55,10 +55,9 @@ impl std::fmt::Display for Upkeep {
 }
 
 /// Measure the cell `name`.
-pub async fn run(name: &str, binary: &Path, folder: &Path, plan: &Plan, limits: &Limits) -> Result<Vec<Upkeep>, String> {
+pub async fn run(name: &str, binary: &Path, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>, String> {
     match name {
         "beside" => beside(binary, folder, plan).await,
-        "rebuild" => rebuild(binary, folder, plan, limits).await,
         "balance" => balance::run(binary, folder, plan).await,
         "reencode" => reencode(binary, folder, plan).await,
         _ => deletes(binary, folder, plan).await,
@@ -87,25 +86,6 @@ async fn beside(binary: &Path, folder: &Path, plan: &Plan) -> Result<Vec<Upkeep>
     requests(&server, "warm-again", PIECE).await?;
     found.push(Times::measure(&server, "scrub", 5, || false).await?.told("while drives are scrubbed, 13 MiB/s each"));
     Ok(found)
-}
-
-/// What a drive's shards take to be rebuilt while no client asks for anything.
-async fn rebuild(binary: &Path, folder: &Path, plan: &Plan, limits: &Limits) -> Result<Vec<Upkeep>, String> {
-    let server = servers::keepstone(binary, folder).await?;
-    server.client.create_bucket(BUCKET).await.map_err(|error| format!("creating a bucket: {error}"))?;
-    let objects = fill(&server, plan.bytes_max).await?;
-    let mib = (objects * OBJECT_BYTES / 4) as f64 / f64::from(1 << 20);
-    let (cpu, begun) = (server.cpu(), Instant::now());
-    RunningCommand::replace_drive(binary, &server.drives()[0])?.wait()?;
-    let (seconds, cpu) = (begun.elapsed().as_secs_f64(), (server.cpu() - cpu).as_secs_f64());
-    // Of each shard four others are read, and it is written and read back; all drives are one here.
-    let figures = vec![
-        ("MiB/s rebuilt", mib / seconds),
-        ("MiB for each second of a processor", mib / cpu),
-        ("% of a sequential write", mib / seconds / limits.sequential_write_mib_per_s * 100.0),
-        ("s in all", seconds),
-    ];
-    Ok(vec![Upkeep::new(format!("a drive with {mib:.0} MiB is rebuilt"), figures)])
 }
 
 /// A change of the scheme without clients, for two numbers of small objects and for large ones. Then requests beside the way back.
