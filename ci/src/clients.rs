@@ -14,7 +14,7 @@ use crate::workspace;
 /// What a server may have resident, whatever is asked of it.
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;
 /// The first is no client, but the lines that `keepstone up` prints for two of them. The last is the Helm chart.
-const CLIENTS: [&str; 26] = [
+pub const CLIENTS: [&str; 26] = [
     "snippets",
     "awscli",
     "awscli-iam",

@@ -18,6 +18,7 @@ mod markdown;
 mod package;
 mod parallel;
 mod planted;
+mod release;
 mod server;
 mod sim;
 mod sources;
@@ -39,7 +40,7 @@ Commands:
               --also STEP      also this step (may be repeated)
               --only STEP      just this step (may be repeated); --list names them
               --from STEP      this step and those after it
-              --wall SECONDS   also sweep under new seeds for so long (default with --full: 120)
+              --wall SECONDS   also sweep under new seeds for so long (default with --full: 120; 0 for none)
               --verbose        show the output of passing steps too
   edges     dependencies of crates, import circles, banned names, anchors of planted bugs, references in the docs
   sim ...   the simulator, built for it: `cargo sim` is the same (try `cargo sim --help`)
@@ -63,8 +64,13 @@ Commands:
               --upload-mib N   the size of the large upload (default: 40)
               --keys N         the keys of the bucket that is paged through (default: 250)
               --lint           instead: formatting, lints and types of its scripts
-  package   the Debian package, in target/package
+  package   the Debian package, a tarball and their SHA-256 sums, in target/package
               --binary FILE    another keepstone than this checkout in the profile dist
+  release [PART...]
+            all that a release must pass and has not passed on this commit. Named parts run again after a failure, too
+              --list           run nothing; show each part and its result
+              --minutes N      begin no run after so many minutes
+              --record FILE    where the results are kept (default: target/ci/release/record.txt)
   help      this
 
 Exit code: 0 all passed, 1 something failed, 2 wrong usage.
@@ -82,7 +88,9 @@ fn main() -> ExitCode {
         "judge" => chaos::judge(rest),
         "bench" => bench::run(rest),
         "help" | "--help" | "-h" => Ok(help()),
-        "test" | "edges" | "clients" | "console" | "coverage" | "package" | "planted" | "invariant-bugs" if workspace::wants_help(rest) => {
+        "test" | "edges" | "clients" | "console" | "coverage" | "package" | "release" | "planted" | "invariant-bugs"
+            if workspace::wants_help(rest) =>
+        {
             Ok(help())
         }
         "test" => test::run(rest),
@@ -93,6 +101,7 @@ fn main() -> ExitCode {
         "clients" => clients::run(rest),
         "console" => console::run(rest),
         "package" => package::run(rest),
+        "release" => release::run(rest),
         other => Err(format!("no command \"{other}\"; `cargo ci help` lists them")),
     };
     outcome.unwrap_or_else(|reason| {

@@ -112,6 +112,13 @@ pub fn must(what: &str, command: &mut Command) -> Result<(), String> {
     if status.success() { Ok(()) } else { Err(format!("{what} failed ({status})")) }
 }
 
+/// What `command` prints, trimmed; failing is an error.
+pub fn output(command: &mut Command) -> Result<String, String> {
+    let output = command.output().map_err(|error| format!("cannot start {}: {error}", command.get_program().to_string_lossy()))?;
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(format!("{command:?} failed: {}", text(&output.stderr))) }
+}
+
 /// A child's end as ours.
 pub fn exit_code(status: ExitStatus) -> ExitCode {
     match status.code() {

@@ -2,9 +2,9 @@
 
 mod binaries;
 mod early_build;
-mod failures;
-mod log;
-mod steps;
+pub mod failures;
+pub mod log;
+pub mod steps;
 
 use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};

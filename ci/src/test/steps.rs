@@ -80,7 +80,7 @@ pub fn all(full: bool, wall: Option<u32>) -> Result<Vec<Step>, String> {
             builds_early: true,
             ..Step::new("tests-sim", "tests inside the simulator", [run_simulated])
         },
-        sweep(full, wall.or(full.then_some(FRESH_SWEEP_SECONDS))),
+        sweep(full, wall.or(full.then_some(FRESH_SWEEP_SECONDS)).filter(|seconds| *seconds > 0)),
         processes(full),
         Step {
             full_only: true,

@@ -1,0 +1,190 @@
+//! `cargo ci release`: runs the [`parts`] that have not passed on this commit, and adds each result to the [`record`].
+//!
+//! Always holds: the exit code is 0 only if all chosen parts have passed on the commit that is checked out, without changes.
+
+mod parts;
+mod record;
+mod standing;
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+use std::time::{Duration, Instant, SystemTime};
+
+use crate::test::failures;
+use crate::test::log::Log;
+use crate::{package, workspace};
+use parts::{Kind, Part};
+use record::{CHANGED, Entry, NO_DRAW, Outcome, Record};
+use standing::{Next, Standing};
+
+struct Options {
+    names: Vec<String>,
+    list: bool,
+    /// No run begins after it.
+    time_max: Duration,
+    record: PathBuf,
+}
+
+pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
+    let (options, all, commit) = (parse(arguments)?, parts::all()?, commit()?);
+    if let Some(unknown) = options.names.iter().find(|name| !all.iter().any(|part| part.is_named(name))) {
+        return Err(format!("no part \"{unknown}\"; `cargo ci release --list` names them"));
+    }
+    let is_chosen = |part: &&Part| options.names.is_empty() || options.names.iter().any(|name| part.is_named(name));
+    let chosen: Vec<&Part> = all.iter().filter(is_chosen).collect();
+    if !options.list {
+        if commit.ends_with(CHANGED) && options.names.is_empty() {
+            return Err("the working tree has changes, so no result would count: commit them, or name the parts to try".to_owned());
+        }
+        run_parts(&chosen, &commit, &options)?;
+    }
+    let record = read_record(&options.record)?;
+    let mut passed = 0;
+    for part in &chosen {
+        let standing = Standing::of(part, &record.entries, &commit);
+        println!("{:<27}{}", part.name, standing.describe());
+        passed += usize::from(standing.has_passed());
+    }
+    let scope = if options.names.is_empty() { "parts" } else { "named parts" };
+    println!("{passed} of {} {scope} have passed on {commit}; the record is {}", chosen.len(), options.record.display());
+    Ok(if passed == chosen.len() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn parse(arguments: &[String]) -> Result<Options, String> {
+    let mut options = Options { names: Vec::new(), list: false, time_max: Duration::MAX, record: parts::folder().join("record.txt") };
+    let mut rest = arguments.iter();
+    while let Some(argument) = rest.next() {
+        match argument.as_str() {
+            "--list" => options.list = true,
+            "--record" => options.record = rest.next().ok_or("--record needs a file")?.into(),
+            "--minutes" => {
+                let minutes: u32 = rest.next().and_then(|minutes| minutes.parse().ok()).ok_or("--minutes needs a whole number")?;
+                options.time_max = Duration::from_secs(60) * minutes;
+            }
+            name if !name.starts_with('-') => options.names.push(name.to_owned()),
+            other => return Err(format!("release has no option \"{other}\"; `cargo ci help` lists them")),
+        }
+    }
+    Ok(options)
+}
+
+/// The record, in which a pass of `package` is unfinished unless its files are here.
+fn read_record(path: &Path) -> Result<Record, String> {
+    let (mut record, sums) = (Record::read(path)?, package::checked_sums().ok());
+    for entry in record.entries.iter_mut().filter(|entry| entry.part == "package" && entry.outcome == Outcome::Passed) {
+        if Some(&entry.note) != sums.as_ref() {
+            (entry.outcome, entry.note) = (Outcome::Begun, "target/package lacks the files that it made".to_owned());
+        }
+    }
+    Ok(record)
+}
+
+/// A part that fails does not stop the others.
+fn run_parts(parts: &[&Part], commit: &str, options: &Options) -> Result<(), String> {
+    let (folder, begun) = (parts::folder(), Instant::now());
+    let lock = std::fs::create_dir_all(&folder).and_then(|()| File::create(folder.join("lock")));
+    let lock = lock.map_err(|error| format!("{}: {error}", folder.display()))?;
+    lock.try_lock().map_err(|error| format!("another `cargo ci release` seems to run in this checkout: {error}"))?;
+    // Now: a later build may replace the file, and the system then names it as deleted.
+    let ci = std::env::current_exe().map_err(|error| format!("where this program lies: {error}"))?;
+    let mut record = read_record(&options.record)?;
+    for part in parts {
+        let mut tried = Vec::new();
+        while let Some(next) = Standing::of(part, &record.entries, commit).next(!options.names.is_empty(), &tried) {
+            if begun.elapsed() >= options.time_max {
+                println!("the time is over; the same command goes on from here");
+                return Ok(());
+            }
+            let draw = match next {
+                Next::Again(draw) => draw,
+                Next::New => part.draw(fresh_seed()?, &record.entries)?,
+            };
+            println!("{}{}", part.name, if draw == NO_DRAW { String::new() } else { format!(", seed {draw}") });
+            run_once(part, &draw, part.prepare(&draw, &ci)?, commit, &mut record)?;
+            tried.push(draw);
+        }
+    }
+    Ok(())
+}
+
+fn run_once(part: &Part, draw: &str, command: Command, commit: &str, record: &mut Record) -> Result<(), String> {
+    let is_same = || Ok::<_, String>(self::commit()? == commit);
+    let changed = || Err(format!("the checkout has changed during {}, so that run does not count: run the command again", part.name));
+    if !is_same()? {
+        return changed();
+    }
+    let time_s = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    let (name, draw) = (part.name.clone(), draw.to_owned());
+    let mut entry = Entry { time_s, commit: commit.to_owned(), part: name, draw, outcome: Outcome::Begun, seconds: 0, note: String::new() };
+    record.append(entry.clone())?;
+
+    let path = parts::folder().join(format!("{}-{time_s}.log", part.name.replace('/', "-")));
+    let (log, begun) = (Log::create(&path, false)?, Instant::now());
+    log.append(&format!("{command:?}"));
+    let succeeded = log.with_progress(|| log.run(command))?;
+    entry.seconds = begun.elapsed().as_secs();
+    let output = log.into_text();
+    (entry.outcome, entry.note) = judge(part.kind, succeeded, &output);
+    match (entry.outcome, part.kind) {
+        (Outcome::Passed, Kind::Swarm) => entry.seconds = parts::swarm_seconds()?,
+        (Outcome::Passed, Kind::Package) => entry.note = package::checked_sums_of(commit.trim_end_matches(CHANGED))?,
+        (Outcome::Failed, _) => {
+            println!("{}", failures::excerpt(&output));
+            entry.note += &format!("see {}", path.strip_prefix(workspace::root()).unwrap_or(&path).display());
+        }
+        _ => {}
+    }
+    let is_same = is_same()?;
+    if !is_same && !commit.ends_with(CHANGED) {
+        entry.commit += CHANGED;
+    }
+    println!("      {entry}");
+    record.append(entry)?;
+    if is_same { Ok(()) } else { changed() }
+}
+
+/// The outcome of a command, and a note on it.
+fn judge(kind: Kind, succeeded: bool, output: &str) -> (Outcome, String) {
+    let skipped = output.lines().filter_map(|line| line.split_once("SKIPPED")?.1.strip_prefix([' ', ':']));
+    let skipped: Vec<&str> = skipped.map(|reason| reason.trim_start_matches("TEST ").trim()).collect();
+    if !succeeded {
+        (Outcome::Failed, String::new())
+    } else if !skipped.is_empty() {
+        (Outcome::Skipped, skipped.join("; "))
+    } else if kind == Kind::Upgrade && !output.contains("rolling_upgrade") {
+        // A filter that matches nothing passes.
+        (Outcome::Failed, "no rolling upgrade ran; ".to_owned())
+    } else {
+        (Outcome::Passed, String::new())
+    }
+}
+
+/// What is checked out, with [`CHANGED`] if the working tree differs from it.
+fn commit() -> Result<String, String> {
+    let git = |arguments: &[&str]| workspace::output(Command::new("git").current_dir(workspace::root()).args(arguments));
+    let changes = git(&["--no-optional-locks", "status", "--porcelain", "--untracked-files=normal"])?;
+    Ok(format!("{:.12}{}", git(&["rev-parse", "HEAD"])?, if changes.is_empty() { "" } else { CHANGED }))
+}
+
+/// Short enough to be typed.
+fn fresh_seed() -> Result<u64, String> {
+    let mut bytes = [0; 8];
+    File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes[..5])).map_err(|error| format!("/dev/urandom: {error}"))?;
+    Ok(u64::from_le_bytes(bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_that_succeeds_has_not_passed_if_it_left_something_out() {
+        let output = "      SKIPPED licences: no tool\ntest a ... SKIPPED TEST b: no root\nSKIPPED: no fuse\n";
+        assert_eq!(judge(Kind::Chaos, true, output), (Outcome::Skipped, "licences: no tool; b: no root; no fuse".into()));
+        assert_eq!(judge(Kind::Chaos, false, output).0, Outcome::Failed);
+        assert_eq!(judge(Kind::Upgrade, true, "test result: ok. 0 passed").0, Outcome::Failed);
+        assert_eq!(judge(Kind::Upgrade, true, "test a_rolling_upgrade ... ok").0, Outcome::Passed);
+    }
+}

@@ -1,0 +1,199 @@
+//! What a release must pass, as `docs/testing/release.md` lists it, and the command of each part.
+//!
+//! Always holds: a draw fixes which runs a command makes. No clock ends a command with new seeds early, so a replay reaches the failure.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::record::{Entry, NO_DRAW};
+use crate::test::steps;
+use crate::tree::Tree;
+use crate::workspace::{self, Flavour};
+use crate::{chaos, clients, server};
+
+/// The last release, from which upgrades begin.
+const RELEASED: &str = "cadc43d";
+/// Seeds of one slice of the swarm. Each slice also runs the canaries, and waits for its last seed.
+const SWARM_SEEDS: &str = "30";
+const SWARM_SUMMARY: &str = "swarm.json";
+/// The operator's named sequences.
+const SEQUENCES: [&str; 7] =
+    ["nodes-added", "drives-edited", "node-only-listed", "machines-renewed", "unedited", "replacements", "upgrade"];
+
+pub struct Part {
+    pub name: String,
+    pub need: Need,
+    pub kind: Kind,
+}
+
+/// How much of a part must pass.
+#[derive(Clone, Copy)]
+pub enum Need {
+    Runs(usize),
+    Seconds(u64),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Step(&'static str),
+    Upgrade,
+    Scenarios,
+    Swarm,
+    Package,
+    Chaos,
+    /// A named sequence, or a drawn one.
+    Operator(Option<&'static str>),
+    Client(&'static str),
+}
+
+/// In the order in which they run.
+pub fn all() -> Result<Vec<Part>, String> {
+    let part = |name: &str, need, kind| Part { name: name.to_owned(), need, kind };
+    let once = |name: &str, kind| part(name, Need::Runs(1), kind);
+    let mut all: Vec<Part> =
+        steps::all(true, None)?.iter().map(|step| once(&format!("test/{}", step.name), Kind::Step(step.name))).collect();
+    all.extend([once("upgrade", Kind::Upgrade), once("scenarios", Kind::Scenarios), part("swarm", Need::Seconds(2 * 3600), Kind::Swarm)]);
+    all.extend([once("package", Kind::Package), part("chaos", Need::Seconds(30 * 60), Kind::Chaos)]);
+    all.extend(SEQUENCES.map(|name| once(&format!("operator/{name}"), Kind::Operator(Some(name)))));
+    all.push(part("operator/drawn", Need::Runs(3), Kind::Operator(None)));
+    all.extend(clients::CLIENTS.map(|name| once(&format!("clients/{name}"), Kind::Client(name))));
+    Ok(all)
+}
+
+/// Holds the logs, and the binary of the last release.
+pub fn folder() -> PathBuf {
+    workspace::root().join("target/ci/release")
+}
+
+impl Part {
+    /// `test` names all of `test/...`.
+    pub fn is_named(&self, name: &str) -> bool {
+        self.name.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
+    /// The draw of a new run. Chaos takes one of the scenarios that `entries` have least often.
+    pub fn draw(&self, seed: u64, entries: &[Entry]) -> Result<String, String> {
+        Ok(match self.kind {
+            Kind::Step("tests" | "tests-sim") | Kind::Scenarios | Kind::Swarm | Kind::Operator(None) => seed.to_string(),
+            Kind::Chaos => {
+                let mut names = scenarios_on_processes(&Tree::read(workspace::root())?);
+                let first = seed as usize % names.len();
+                names.rotate_left(first);
+                let runs = |name: &&String| entries.iter().filter(|entry| entry.draw.split(':').next() == Some(name.as_str())).count();
+                format!("{}:{seed}", names.iter().min_by_key(runs).expect("the swarm is among them"))
+            }
+            _ => NO_DRAW.to_owned(),
+        })
+    }
+
+    /// Builds what the part needs, and returns the command that runs `draw`. `ci` is this program.
+    pub fn prepare(&self, draw: &str, ci: &Path) -> Result<Command, String> {
+        let command = |program: &Path, arguments: &[&str]| {
+            let mut command = Command::new(program);
+            command.current_dir(workspace::root()).args(arguments);
+            command
+        };
+        // All that takes a binary gets the one that is shipped.
+        let on_dist = |mut command: Command| {
+            command.arg("--binary").arg(server::build("dist", "keepstone")?);
+            Ok::<_, String>(command)
+        };
+        let chaos = |arguments: &[&str]| {
+            workspace::must("building chaos", &mut chaos::build(false))?;
+            on_dist(command(Path::new(chaos::program().get_program()), arguments))
+        };
+        let sweep = |arguments: &[&str]| {
+            workspace::must("building the simulator", &mut workspace::build_simulator_and_drills())?;
+            Ok::<_, String>(command(&workspace::simulator(), &[&["sweep", "--from", draw, "--limit", "1800"], arguments].concat()))
+        };
+        let mut command = match self.kind {
+            // `scenarios` and `swarm` take the place of the sweeps that the clock ends.
+            Kind::Step(name) => command(ci, &["test", "--full", "--wall", "0", "--only", name]),
+            Kind::Upgrade => {
+                let mut tests = workspace::tests(Flavour::Production, "test");
+                tests.args(["--test", "integration", "released::"]);
+                tests
+            }
+            Kind::Scenarios => sweep(&["all", "--seeds", "1"])?,
+            Kind::Swarm => sweep(&["swarm", "--seeds", SWARM_SEEDS, "--json", &folder().join(SWARM_SUMMARY).to_string_lossy()])?,
+            Kind::Package => on_dist(command(ci, &["package"]))?,
+            Kind::Chaos => {
+                let (scenario, seed) = draw.split_once(':').ok_or_else(|| format!("the record's draw {draw} is not SCENARIO:SEED"))?;
+                chaos(&[scenario, "--seed", seed, "--or-skip"])?
+            }
+            Kind::Operator(Some("upgrade")) => chaos(&["operator", "upgrade", "--or-skip", "--released", &released()?.to_string_lossy()])?,
+            Kind::Operator(Some(name)) => chaos(&["operator", name, "--or-skip"])?,
+            Kind::Operator(None) => chaos(&["operator", "--seed", draw, "--or-skip"])?,
+            Kind::Client(name) => on_dist(command(ci, &["clients", "--only", name]))?,
+        };
+        if matches!(self.kind, Kind::Step("tests") | Kind::Upgrade) {
+            command.env("KEEPSTONE_RELEASED", released()?);
+        }
+        if matches!(self.kind, Kind::Step(_)) && draw != NO_DRAW {
+            command.env("KEEPSTONE_SEED", draw);
+        }
+        Ok(command)
+    }
+}
+
+/// The processor time of the seeds in the last slice of the swarm, without canaries, past failures and second runs.
+pub fn swarm_seconds() -> Result<u64, String> {
+    let path = folder().join(SWARM_SUMMARY);
+    let text = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let summary: serde_json::Value = serde_json::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+    let seeds = summary["runs"].as_array().into_iter().flatten().filter(|run| run["purpose"] == "seed");
+    let seconds = seeds.filter_map(|run| run["processor_seconds"].as_f64()).sum::<f64>() as u64;
+    if seconds == 0 { Err(format!("{} has no processor time of seeds", path.display())) } else { Ok(seconds) }
+}
+
+/// `swarm`, and the files that run on processes.
+fn scenarios_on_processes(tree: &Tree) -> Vec<String> {
+    let name = |(path, text): (&str, &str)| {
+        let name = path.strip_prefix("chaos-scenarios/")?.strip_suffix(".toml")?;
+        let scenario: toml::Table = text.parse().ok()?;
+        scenario.get("runs_on")?.as_array()?.contains(&"processes".into()).then(|| name.to_owned())
+    };
+    tree.files().filter_map(name).chain(["swarm".to_owned()]).collect()
+}
+
+/// The binary of [`RELEASED`]. It is built from git once.
+fn released() -> Result<PathBuf, String> {
+    let (binary, sources) = (folder().join(format!("keepstone-{RELEASED}")), folder().join(RELEASED));
+    if binary.exists() {
+        return Ok(binary);
+    }
+    let fail = |error: std::io::Error| format!("{}: {error}", sources.display());
+    std::fs::create_dir_all(&sources).map_err(fail)?;
+    // Its files get the time of the commit, so an interrupted build goes on.
+    let (archive, mut git) = (sources.join("sources.tar"), Command::new("git"));
+    git.current_dir(workspace::root()).args(["archive", RELEASED, "--output"]).arg(&archive);
+    workspace::must(&format!("reading commit {RELEASED}, which a shallow clone lacks,"), &mut git)?;
+    workspace::must("tar", Command::new("tar").current_dir(&sources).arg("-xf").arg(&archive))?;
+    let mut build = workspace::cargo(Flavour::Production);
+    build.current_dir(&sources).env("CARGO_TARGET_DIR", sources.join("target"));
+    workspace::must(&format!("building {RELEASED}"), build.args(["build", "--release", "--locked", "--bin", "keepstone"]))?;
+    std::fs::rename(sources.join("target/release/keepstone"), &binary).map_err(fail)?;
+    std::fs::remove_dir_all(&sources).map_err(fail)?;
+    Ok(binary)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_named_sequence_of_the_operator_is_a_part() {
+        let lines = include_str!("../../chaos/src/operator/named.rs").lines().skip_while(|line| !line.starts_with("const NAMED"));
+        assert!(lines.take_while(|line| *line != "];").filter_map(|line| line.split('"').nth(1)).eq(SEQUENCES));
+    }
+
+    #[test]
+    fn chaos_draws_no_scenario_twice_before_it_has_drawn_all() {
+        let (part, mut entries) = (Part { name: "chaos".into(), need: Need::Runs(1), kind: Kind::Chaos }, Vec::new());
+        let names = scenarios_on_processes(&Tree::read(workspace::root()).unwrap());
+        assert!(names.contains(&"smoke".into()) && !names.contains(&"lifecycle-rules".into()));
+        entries
+            .extend(names.iter().filter(|name| *name != "smoke").filter_map(|name| Entry::parse(&format!("1 a chaos {name}:1 passed 9"))));
+        assert_eq!(part.draw(7, &entries).unwrap(), "smoke:7");
+    }
+}
