@@ -7,6 +7,7 @@
 //! Always holds: a floor only withholds votes, which Raft bears like lost messages. It is never stored, and no start waits for it.
 //! It lapses after [`ELECTIONS`] election timeouts, because the voter that set it may have failed since.
 
+use crate::log::Key;
 use crate::status::ReplicaStatus;
 use crate::wire::LOG_ENDS;
 use bytes::Bytes;
@@ -55,6 +56,11 @@ impl Floors {
     pub(crate) fn ahead_of(&self, group: GroupId, term: u64, index: u64) -> Option<ReplicaId> {
         let floor = *self.0.lock().expect("no holder panics").get(&group)?;
         ((term, index) < (floor.term, floor.index)).then_some(floor.replica)
+    }
+
+    /// Whether this voter has set its group's floor. Of several with equal logs, only one has.
+    pub(crate) fn is_set_by(&self, key: Key) -> bool {
+        self.0.lock().expect("no holder panics").get(&key.group).is_some_and(|floor| floor.replica == key.replica)
     }
 
     /// Raise the floors to the logs of all known peers, and let them lapse in the end.

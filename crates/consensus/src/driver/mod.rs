@@ -156,8 +156,12 @@ impl Driver {
 
     /// Drive until told to shut down.
     pub(crate) async fn run(mut self) {
-        // A group with one voter need not wait for silence before it elects itself.
-        for replica in self.replicas.values_mut().filter(|replica| replica.votes_alone()) {
+        // A group with one voter need not wait for silence before it elects itself. Nor does a group of a node without peers: no leader
+        // has outlived the start, and no later answer can raise the floor.
+        let (shared, has_peers) = (&self.shared, !self.shared.rpc.known_peers().is_empty());
+        let is_local = |replica: &Replica| !has_peers && replica.members.all().all(|place| place.node == shared.node);
+        let stands = |replica: &Replica| replica.votes_alone() || (is_local(replica) && shared.floors.is_set_by(replica.key));
+        for replica in self.replicas.values_mut().filter(|replica| stands(replica)) {
             let _ = replica.raw.campaign();
         }
         self.turn();

@@ -124,6 +124,19 @@ fn on_one_machine_the_drive_that_remembers_wins_the_election() {
 }
 
 #[test]
+fn a_node_without_peers_elects_its_leaders_before_any_timeout() {
+    runtime::process::block_on(async {
+        let folders = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let groups = [GroupSpec { group: GROUP, voters: (1..=3).map(on_drive).collect() }];
+        for (bootstrap, number) in [(Bootstrap::First, 1), (Bootstrap::Again, 2)] {
+            let host = machine(&folders, &groups, Settings { election_ticks: 100_000, ..quick() }, bootstrap).await;
+            host.client().propose(GROUP, session(number, number), append(1, number, 0), within(20)).await.unwrap();
+            kill(host, &folders).await;
+        }
+    });
+}
+
+#[test]
 fn an_old_copy_of_a_former_only_voter_is_stopped_by_another_drive_of_its_node() {
     runtime::process::block_on(async {
         let mut folders = [(); 3].map(|()| tempfile::tempdir().unwrap());
