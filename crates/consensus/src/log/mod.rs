@@ -43,6 +43,8 @@ const SPARE_EVERY: u32 = 64;
 const LIGHT_PARTS: usize = 16;
 /// A new segment is filled with zeros in this many steps, ahead of its batches.
 const ZEROED_PARTS: u32 = 64;
+/// The zeros are written a page at a time. Linux caches a longer write as one unit, and counts all of it for each later write into it.
+const ZERO_PAGE: [u8; 4096] = [0; 4096];
 
 /// What every segment's first batch repeats of a replica.
 #[derive(Clone, Debug, Default)]
@@ -106,7 +108,9 @@ impl ActiveSegment {
             return Ok(());
         }
         self.written = self.sectors.min(end + step);
-        match self.file.write_at(u64::from(end) * SECTOR_BYTES as u64, &vec![0; (self.written - end) as usize * SECTOR_BYTES]) {
+        let (from, to) = (end as usize * SECTOR_BYTES, self.written as usize * SECTOR_BYTES);
+        let zero = |at: usize| self.file.write_at(at as u64, &ZERO_PAGE[..ZERO_PAGE.len().min(to - at)]);
+        match (from..to).step_by(ZERO_PAGE.len()).try_for_each(zero) {
             // Some file systems ignore reservations. The batch is whole and must count, so this is no lack of room for it.
             Err(disk::Error::Full { .. }) => {
                 self.written = self.sectors;

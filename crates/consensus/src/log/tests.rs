@@ -68,6 +68,14 @@ fn zeros_ahead_of_small_batches_are_rare_stay_in_their_segment_and_hide_no_entry
     assert_eq!(indexes(&open().1, A), (1..=900).collect::<Vec<u64>>());
 }
 
+#[test]
+fn zeros_are_written_a_page_at_a_time() {
+    let disk = Arc::new(MemoryDisk::default());
+    let (mut log, _) = Log::open(disk.clone(), DriveId(3), 1 << 20, true, &[A]).unwrap();
+    log.write(&[record(A, 1, vec![entry(1, 1, 100)])]).unwrap();
+    assert_eq!(disk.longest_write.load(std::sync::atomic::Ordering::Relaxed), 4096);
+}
+
 /// Sectors in use of the only segment.
 fn used_sectors(disk: &MemoryDisk) -> usize {
     let bytes = disk.bytes(&disk.segments()[0]);

@@ -2,7 +2,7 @@
 
 use runtime::disk::{self, Disk, DiskFile, Entry as FileEntry, Lane, Open, Space};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 /// A drive in memory. Names are durable at once, bytes when they are synced. Damage is done to its bytes by the tests.
@@ -15,6 +15,8 @@ pub(crate) struct MemoryDisk {
     killed: Arc<AtomicBool>,
     /// Bytes that files may yet grow by, if there is an end to them.
     pub(super) left: Arc<Mutex<Option<u64>>>,
+    /// Bytes of the longest write.
+    pub(super) longest_write: Arc<AtomicUsize>,
 }
 
 struct MemoryFile {
@@ -22,6 +24,7 @@ struct MemoryFile {
     durable: Durable,
     killed: Arc<AtomicBool>,
     left: Arc<Mutex<Option<u64>>>,
+    longest_write: Arc<AtomicUsize>,
 }
 
 type Content = Arc<Mutex<Vec<u8>>>;
@@ -88,7 +91,7 @@ impl Disk for MemoryDisk {
         }
         assert!(how != Open::New || !files.contains_key(name), "{name} exists");
         let content = files.entry(name.into()).or_default().clone();
-        Ok(Arc::new(MemoryFile { content, durable: self.durable.clone(), killed: self.killed.clone(), left: self.left.clone() }))
+        Ok(Arc::new(MemoryFile { content, durable: self.durable.clone(), killed: self.killed.clone(), left: self.left.clone(), longest_write: self.longest_write.clone() }))
     }
 
     fn list(&self, folder: &str) -> disk::Result<Vec<FileEntry>> {
@@ -154,6 +157,7 @@ impl DiskFile for MemoryFile {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> disk::Result<()> {
+        self.longest_write.fetch_max(bytes.len(), Ordering::Relaxed);
         let end = offset as usize + bytes.len();
         if self.len()? < end as u64 {
             self.set_len(end as u64)?;
