@@ -120,9 +120,21 @@ impl Host {
         host.raise_fences(fences);
         host.learn_children(children);
         let (mut opened, mut failed, mut twice) = (Vec::new(), Vec::new(), BTreeSet::new());
+        // A first start waits for some sixty syncs of each drive. A later one holds a drive's whole log in memory, so those take turns.
+        let is_first = drives.iter().all(|given| given.bootstrap == Bootstrap::First);
+        let (mut ids, mut openings, mut outcomes) = (Vec::new(), Vec::new(), Vec::new());
         for given in drives {
-            let drive = given.drive;
-            match host.open_drive(given, host.founders_on(drive)).await {
+            let founders = host.founders_on(given.drive);
+            ids.push(given.drive);
+            if is_first {
+                openings.push(host.open_drive(given, founders));
+            } else {
+                outcomes.push(host.open_drive(given, founders).await);
+            }
+        }
+        outcomes.extend(futures::future::join_all(openings).await);
+        for (drive, outcome) in ids.into_iter().zip(outcomes) {
+            match outcome {
                 Ok(found) => {
                     for key in found.keys() {
                         host.shared.connect(key, drive);

@@ -66,6 +66,8 @@ use std::time::Duration;
 
 /// Interval at which the leader counts silence and looks for work.
 const TICK: Duration = Duration::from_millis(500);
+/// The same in the first second of a node without peers, until it has read its cluster: it is elected at once, and S3 waits for that.
+const FIRST_TICK: Duration = Duration::from_millis(20);
 /// Age at which the list of unsealed volumes is refreshed without a request. It can be long, because changes pass through the leader.
 const REFRESH_IDLE: Duration = Duration::from_secs(30);
 /// The longest that the leader waits for its own group in its own work.
@@ -270,10 +272,13 @@ async fn work(root_leader: Arc<RootLeader>) {
     // Time led since the last mark in this term. So frequent leader changes cannot speed up cluster time.
     let mut led = Duration::ZERO;
     let mut has_time = false;
+    let hurries_until = last + 2 * TICK;
     loop {
+        let hurries = last < hurries_until && root_leader.rpc.known_peers().is_empty() && root_leader.state().founded.is_none();
+        let pause = if hurries { FIRST_TICK } else { TICK };
         runtime::select! {
             _ = root_leader.wake.notified() => {}
-            _ = sleep(TICK) => {}
+            _ = sleep(pause) => {}
         }
         let elapsed = now().saturating_duration_since(last);
         last = now();
