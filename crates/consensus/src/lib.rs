@@ -87,6 +87,12 @@ pub trait StateMachine: Send + Sync + 'static {
         false
     }
 
+    /// Whether even an idle group gets this command all the time, and a recovery from a state without its log can do without it. Such
+    /// commands wait ten times as long for a checkpoint. The log has them durably, like all others.
+    fn is_routine(&self, _command: &[u8]) -> bool {
+        false
+    }
+
     /// Answer a query on a snapshot of the rows that is at least as new as the query's arrival.
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8>;
 }

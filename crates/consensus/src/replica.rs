@@ -44,12 +44,15 @@ use runtime::time::{Backoff, Instant};
 use snapshots::{IncomingSnapshot, SnapshotOffers};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 use versions::VersionPoll;
 
 /// Bytes of uncommitted entries that a leader holds; beyond it the group is busy.
 const UNCOMMITTED_BYTES_MAX: u64 = 16 << 20;
 /// Kept free beyond it for changes of the members, of which one at a time is under way: load must not hold an exchange up.
 const CHANGES_BYTES: u64 = 64 << 10;
+/// Routine commands wait so many times as long for a checkpoint, which writes some 60 KiB however little has changed.
+const ROUTINE_FACTOR: u32 = 10;
 
 /// The answer while it is unknown which replica has the right state.
 const DISPUTED: &str = "its replicas hold different states, and no majority agrees on one";
@@ -75,7 +78,17 @@ pub(crate) struct NextCheckpoint {
     pub applied_bytes: usize,
     /// When the first of them was applied.
     pub dirty_since: Option<Instant>,
+    /// Not all of them were [routine](StateMachine::is_routine).
+    pub has_changes: bool,
     pub wanted: bool,
+}
+
+impl NextCheckpoint {
+    /// Whether the state has been ahead of its file for too long. `after` is [`Settings::checkpoint_after`].
+    pub(crate) fn is_late(&self, now: Instant, after: Duration) -> bool {
+        let limit = if self.has_changes { after } else { after.saturating_mul(ROUTINE_FACTOR) };
+        self.dirty_since.is_some_and(|since| now.saturating_duration_since(since) >= limit)
+    }
 }
 
 /// What a split does to a replica as soon as no job works on its state.

@@ -27,7 +27,7 @@ pub struct Settings {
     pub away_ticks: u64,
     /// Bytes of applied commands after which a state is made durable.
     pub checkpoint_bytes: usize,
-    /// Time after which it is in any case.
+    /// Time after which it is in any case; ten times this if all commands were [routine](crate::StateMachine::is_routine).
     pub checkpoint_after: Duration,
     /// Memory for the entries of all replicas of a node, in bytes, 8 MiB at least. A command that does not fit is refused as busy. Each
     /// group may always hold its tail (`tail_bytes`) and 64 KiB. `docs/internals/consensus.md` lists what comes on top of this bound.

@@ -68,6 +68,8 @@ pub(crate) struct AppliedEntries {
     /// Changes of the members that took effect, each with what came of it.
     pub changes: Vec<(Change, Members)>,
     pub bytes: usize,
+    /// All were [routine](StateMachine::is_routine) commands.
+    pub are_routine: bool,
 }
 
 fn read_meta(database: &Database) -> Result<Meta, Error> {
@@ -202,7 +204,10 @@ impl State {
         write_meta(&transaction, &meta)?;
         transaction.commit()?;
         *self.meta.lock().expect("no holder panics") = meta.clone();
-        Ok(AppliedEntries { meta, answers, changes, bytes })
+        let is_routine = |entry: &Entry| {
+            kind_of(entry) == 0 && wire::decode_command(&entry.data).is_some_and(|(_, command)| machine.is_routine(command))
+        };
+        Ok(AppliedEntries { meta, answers, changes, bytes, are_routine: entries.iter().all(is_routine) })
     }
 
     /// Recover the group from this state: it has `members` from now on, as of an entry at `at` that no log holds. Durable when it returns.

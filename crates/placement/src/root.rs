@@ -113,6 +113,11 @@ impl StateMachine for Root {
         partitions::doubt(rows, recovery_number);
     }
 
+    /// Cluster time is a lower bound, and catches up by itself.
+    fn is_routine(&self, command: &[u8]) -> bool {
+        matches!(wire::decode::<Command>(command), Ok(Command::MarkTime { .. }))
+    }
+
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
         let counters: Counters = decode_row(rows.get(COUNTERS)).unwrap_or_default();
         let result = match wire::decode::<Query>(query) {

@@ -98,7 +98,7 @@ impl Judge {
         found
     }
 
-    /// Where no tail is kept, each log is cut behind what all replicas have applied by now. That takes long, and nothing waits for it.
+    /// Where no tail is kept, each partition's log is cut behind what all replicas have applied by now. That takes long, and nothing waits for it.
     pub async fn checkpoints_come(self: Arc<Judge>, plan: Plan) -> Vec<Violation> {
         if plan.knobs.tail_bytes > 0 || !spares_drives(&plan) {
             return Vec::new();
@@ -116,7 +116,11 @@ impl Judge {
                 .is_some_and(|place| before[place.machine] == now[place.machine] && !now[place.machine].1 && place.drive.gone().is_none());
             let is_whole = state.logs.groups().any(|group| group == one.group)
                 && state.logs.voters(one.group).count() == then.iter().filter(|other| other.group == one.group).count();
-            has_run && is_whole && state.logs.log(one.group, one.replica, one.drive).is_some_and(|log| !log.removed && log.start < applied)
+            // The root group's marks of time wait ten times as long.
+            one.group != ROOT
+                && has_run
+                && is_whole
+                && state.logs.log(one.group, one.replica, one.drive).is_some_and(|log| !log.removed && log.start < applied)
         };
         let text =
             |one: &ReplicaStatus| format!("replica {} of group {} keeps entries that it applied {within:?} ago", one.replica, one.group);

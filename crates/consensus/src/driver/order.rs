@@ -293,6 +293,7 @@ impl Driver {
         replica.applied = applied.meta.applied;
         replica.raw.mut_store().applied_to(replica.applied);
         replica.checkpoint.applied_bytes += applied.bytes;
+        replica.checkpoint.has_changes |= !applied.are_routine;
         replica.checkpoint.dirty_since.get_or_insert_with(time::now);
         if replica.checkpoint.applied_bytes >= self.shared.settings.checkpoint_bytes {
             replica.checkpoint.wanted = true;

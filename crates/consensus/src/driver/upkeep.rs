@@ -86,7 +86,7 @@ impl Driver {
         let (heaviest, tail) = (self.heaviest(now), self.tail_bytes());
         let mut room = ForwardRoom::beside(&self.batch.forward, self.log_room);
         for replica in self.replicas.values_mut() {
-            let old = replica.checkpoint.dirty_since.is_some_and(|since| now.saturating_duration_since(since) >= settings.checkpoint_after);
+            let old = replica.checkpoint.is_late(now, settings.checkpoint_after);
             let full = replica.checkpoint.applied_bytes >= settings.checkpoint_bytes;
             let heavy = heaviest.contains(&replica.key);
             let pins = pinning.contains(&replica.key);
@@ -169,6 +169,7 @@ impl Driver {
         replica.durable = meta.applied;
         replica.checkpoint.applied_bytes = 0;
         replica.checkpoint.dirty_since = (replica.applied > meta.applied).then_some(now);
+        replica.checkpoint.has_changes = replica.applied > meta.applied;
         self.dirty.insert(key);
         let kept_from = replica.kept_from(now);
         let store = replica.raw.mut_store();

@@ -171,6 +171,13 @@ mod tests {
     }
 
     #[test]
+    fn a_mark_is_routine_also_for_the_machine_of_a_node() {
+        let machine = crate::Changes::default().fed_by(std::sync::Arc::new(crate::Root));
+        let commands = [Command::MarkTime { clocks: vec![(ReplicaId(1), Some(START))] }, Command::OpenWriter];
+        assert_eq!(commands.map(|command| machine.is_routine(&wire::encode(&command))), [true, false]);
+    }
+
+    #[test]
     fn the_bytes_of_the_row_stay_as_documented() {
         assert_eq!(wire::encode(&300u64), [1, 0xac, 2]);
     }

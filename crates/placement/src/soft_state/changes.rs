@@ -302,6 +302,10 @@ impl StateMachine for WatchedMachine {
         self.machine.note_recovery(rows, recovery_number);
     }
 
+    fn is_routine(&self, command: &[u8]) -> bool {
+        self.machine.is_routine(command)
+    }
+
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
         self.machine.query(rows, query)
     }

@@ -91,7 +91,13 @@ impl Disk for MemoryDisk {
         }
         assert!(how != Open::New || !files.contains_key(name), "{name} exists");
         let content = files.entry(name.into()).or_default().clone();
-        Ok(Arc::new(MemoryFile { content, durable: self.durable.clone(), killed: self.killed.clone(), left: self.left.clone(), longest_write: self.longest_write.clone() }))
+        Ok(Arc::new(MemoryFile {
+            content,
+            durable: self.durable.clone(),
+            killed: self.killed.clone(),
+            left: self.left.clone(),
+            longest_write: self.longest_write.clone(),
+        }))
     }
 
     fn list(&self, folder: &str) -> disk::Result<Vec<FileEntry>> {

@@ -1,7 +1,8 @@
 //! Trials of when checkpoints are made, how many at once, and what they leave in memory (`docs/internals/consensus.md`, "Checkpoints").
 
-use super::bench::{Bench, GROUP, MOMENT, small};
+use super::bench::{Bench, GROUP, MOMENT, patiently, small};
 use super::node::{drive_id, spec};
+use super::table::Command;
 use crate::{Verdict, demand, same};
 use consensus::Settings;
 use consensus::inspect::read_checkpoint;
@@ -57,6 +58,7 @@ pub async fn checkpoints_are_due(bench: &mut Bench) -> Verdict {
         demand((5 * KIB / 2..=4 * KIB).contains(&tail), || format!("a checkpoint leaves {tail} bytes for a tail of 4 KiB"))?;
         time::sleep(AFTER.mul_f64(bench.random.random_range(0.0..1.5))).await;
     }
+    routine_commands_wait(bench).await?;
     bench.write(GROUP, 0).await?;
     time::sleep(MOMENT).await;
     let (applied, drive, is_stuck) = (bench.nodes[0].status(GROUP)?.applied, bench.nodes[0].drives[0].clone(), bench.random.random());
@@ -66,6 +68,22 @@ pub async fn checkpoints_are_due(bench: &mut Bench) -> Verdict {
     demand(stopped.is_ok(), || format!("a shutdown takes too long; its drive is stuck: {is_stuck}"))?;
     let durable = || read_checkpoint(drive.durable().as_ref(), drive_id(0, 0), GROUP, ReplicaId(1)).map(|one| one.map(|one| one.applied));
     if is_stuck { Ok(()) } else { same("what is durable in a state after a shutdown", durable()?, Some(applied)) }
+}
+
+/// From a durable state on, routine commands wait ten times as long.
+async fn routine_commands_wait(bench: &mut Bench) -> Verdict {
+    // The first may get a checkpoint that was asked for earlier.
+    let mut made = 0;
+    for _ in 0..2 {
+        made = begun();
+        bench.expect(GROUP, &Command::routine(), 0);
+        bench.send(GROUP, patiently()).await?;
+        time::sleep(MOMENT).await;
+    }
+    time::sleep(AFTER * 9).await;
+    same("the checkpoints before one of routine commands is due", begun(), made)?;
+    time::sleep(AFTER + LOOK).await;
+    same("the checkpoints after one of routine commands is due", begun(), made + 1)
 }
 
 /// Two checkpoints of a drive hang. No third takes a thread, the other groups go on, and all answer queries. Then each has its turn.

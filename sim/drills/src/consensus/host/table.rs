@@ -72,6 +72,11 @@ impl Command {
         Command { writes, range: Range::draw(random), reply_bytes: 0 }
     }
 
+    /// The one command that [`Table`] calls routine.
+    pub fn routine() -> Command {
+        Command { writes: Vec::new(), range: Range { from: b"routine".to_vec(), ..Range::all() }, reply_bytes: 0 }
+    }
+
     /// Its bytes, padded to `bytes_min`.
     pub fn encode(&self, bytes_min: usize) -> Bytes {
         let head = encode(self);
@@ -139,6 +144,10 @@ impl StateMachine for Table {
 
     fn after_recovery(&self, rows: &mut RowsMut<'_>) {
         count_up(rows, RECOVERY_STEP);
+    }
+
+    fn is_routine(&self, command: &[u8]) -> bool {
+        Command::routine().encode(0)[..] == *command
     }
 
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
