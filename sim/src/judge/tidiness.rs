@@ -98,7 +98,7 @@ impl Judge {
         found
     }
 
-    /// Where no tail is kept, each partition's log is cut behind what all replicas have applied by now. That takes long, and nothing waits for it.
+    /// Without tails, each partition's log is cut behind what all replicas have applied by now. That takes long, and nothing waits for it.
     pub async fn checkpoints_come(self: Arc<Judge>, plan: Plan) -> Vec<Violation> {
         if plan.knobs.tail_bytes > 0 || !spares_drives(&plan) {
             return Vec::new();
