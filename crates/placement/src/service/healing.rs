@@ -267,7 +267,7 @@ impl RootLeader {
                 // Earlier damage reports are outdated. Nodes repeat those that still apply.
                 healing.damaged.values_mut().for_each(|slots| slots.retain(|(_, damaged, _)| *damaged != volume.id));
                 // Another slot of it may be due.
-                healing.survey.take(&volume);
+                healing.survey.take_filled(&volume);
                 Ok(())
             }
             (_, other) => Err(unexpected(&other)),

@@ -116,6 +116,15 @@ impl Survey {
         }
     }
 
+    /// [`take`](Self::take) a volume with a slot that was just filled. If that empties the queue, the next pass scans: a replacement or
+    /// removal is complete only when a scan has found the drive empty.
+    pub fn take_filled(&mut self, volume: &Volume) {
+        self.take(volume);
+        if self.due.is_empty() && self.left.as_ref().is_some_and(|left| !left.is_empty()) {
+            self.begins = None;
+        }
+    }
+
     /// Queue a volume behind all others, unless it is queued.
     pub fn queue_last(&mut self, volume: VolumeId) {
         self.queue(self.spares.get(&volume).copied().unwrap_or(LAST), volume);
@@ -211,6 +220,19 @@ mod tests {
             assert_eq!(turns, urgent);
             assert_eq!([healing.due()[0], healing.due()[0]], [VolumeId(3); 2], "the most urgent one leads every pass");
         }
+    }
+
+    #[test]
+    fn the_last_rebuilt_slot_ends_the_pause_between_scans() {
+        let mut survey = Survey { gone: [DriveId(0)].into(), ..Survey::default() };
+        survey.end_round([(1, VolumeId(1)), (1, VolumeId(2))].into(), [(DriveId(0), 2)].into());
+        for (id, pauses) in [(1, true), (2, false)] {
+            survey.take_filled(&sealed_volume(id, [6, 1, 2, 3, 4, 5]));
+            assert_eq!(survey.begins.is_some(), pauses, "after volume {id}");
+        }
+        survey.end_round(BTreeSet::new(), BTreeMap::new());
+        survey.take_filled(&sealed_volume(1, [7, 1, 2, 3, 4, 5]));
+        assert!(survey.begins.is_some(), "a move needs no scan once the drive is known to be empty");
     }
 
     #[test]
