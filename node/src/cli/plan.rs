@@ -5,6 +5,10 @@ use node::sizing::{Assumptions, Hardware, Sizing};
 use protocol::Scheme;
 use std::time::Duration;
 
+/// The rate of one node with `rs(4,2)` and large objects, from `cargo ci bench --only rebuild`. `docs/operating/sizing.md` and
+/// `docs/scale.md` have figures that follow from it.
+const REBUILD_RATE: &str = "19MiB";
+
 /// Compare erasure-coding schemes for planned hardware
 ///
 /// It shows usable space, the losses that each scheme survives, rebuild time and durability, and the size of the metadata.
@@ -39,7 +43,7 @@ pub struct Flags {
     #[arg(long, default_value_t = 2.0, value_name = "NUMBER")]
     failure_percent: f64,
     /// Bytes that one node rebuilds per second. The default was measured on a small virtual machine
-    #[arg(long, default_value = "19MiB", value_name = "SIZE", value_parser = size::parse)]
+    #[arg(long, default_value = REBUILD_RATE, value_name = "SIZE", value_parser = size::parse)]
     rebuild_rate: u64,
     /// Time until a failed drive is replaced. It counts only where no other drive can take over
     #[arg(long, default_value = "1d", value_name = "DURATION", value_parser = duration::parse)]

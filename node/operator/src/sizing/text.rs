@@ -139,6 +139,7 @@ impl Sizing {
         writeln!(f, "  The nines leave out bad batches, unreadable sectors, lost nodes and zones, bugs and mistakes.")?;
         let (delay, rate) = (time(REBUILD_AFTER.as_secs()), size(assumed.rebuild_bytes_per_s));
         writeln!(f, "- A rebuild starts after {delay}, and each node that takes part writes {rate}/s (--rebuild-rate).")?;
+        writeln!(f, "  With rs(k,m) it reads k times as much. The default is for rs(4,2); wider codes and small objects are slower.")?;
         writeln!(f, "  `class list` assumes 2% and one day, and so shows {} nines for {}.", plan.class_list_nines, plan.scheme)?;
         writeln!(f, "- A drive is replaced within {} (--replace-within). `stand_ins` has its default.", time(assumed.replacement_s))?;
         writeln!(f, "- All objects have one size (--object-size, --objects), and fill the cluster to FILL TO unless both are given.")?;
