@@ -29,7 +29,7 @@ pub fn assert_read(client: &Client, bucket: &str, numbers: impl IntoIterator<Ite
 }
 
 /// The keys from `token` on, in small pages.
-fn listed(client: &Client, bucket: &str, token: Option<String>) -> Vec<String> {
+pub fn listed(client: &Client, bucket: &str, token: Option<String>) -> Vec<String> {
     let (mut keys, mut list) = (Vec::new(), List { token, keys_max: Some(7), ..List::default() });
     loop {
         let page = block_on(client.list(bucket, ListKind::V2, &list)).unwrap();

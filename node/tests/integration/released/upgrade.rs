@@ -10,7 +10,7 @@ mod slow {
     use crate::server::{ACCESS_KEY, SECRET_KEY, Up};
     use crate::splits;
     use crate::watched::{status_of, until};
-    use jepsen_like::s3::{Client, Content, Credentials, Error, Request, Tamper};
+    use jepsen_like::s3::{Client, Content, Credentials, Error, List, ListKind, Request, Tamper};
     use runtime::process::block_on;
     use std::io::Write;
     use std::os::unix::fs::PermissionsExt;
@@ -28,8 +28,10 @@ mod slow {
     #[derive(Default)]
     struct Ledger {
         acknowledged: Vec<u64>,
-        /// Answers that a client would not retry.
-        refusals: Vec<String>,
+        /// The acknowledged writes after which their gateway also gave an earlier object, and listed it.
+        served: Vec<u64>,
+        /// Wrong answers, and those that a client would not retry.
+        faults: Vec<String>,
     }
 
     fn content(number: u64) -> Content {
@@ -47,44 +49,78 @@ mod slow {
         holder.with_header("x-amz-server-side-encryption", "AES256").put(BUCKET, &number.to_string(), content(number)).await.map(drop)
     }
 
-    /// Writes through each pair of nodes in turn, until the ledger is dropped.
-    async fn write(clients: [Client; 3], ledger: Weak<Mutex<Ledger>>) {
+    /// One write, then a read and a listing of an acknowledged object.
+    async fn round(clients: &[Client; 3], number: u64, ledger: &Mutex<Ledger>) -> Result<(), Error> {
+        let gateway = &clients[number as usize % 3];
+        put(&clients[number as usize / 3 % 3], gateway, number).await?;
+        let earlier = {
+            let mut ledger = ledger.lock().unwrap();
+            ledger.acknowledged.push(number);
+            ledger.acknowledged[number.wrapping_mul(0x9e37_79b9) as usize % ledger.acknowledged.len()]
+        };
+        let key = earlier.to_string();
+        let is_read = gateway.get(BUCKET, &key).await?.1 == content(earlier).bytes();
+        let page = gateway.list(BUCKET, ListKind::V2, &List { prefix: key.clone(), keys_max: Some(1), ..List::default() }).await?;
+        let is_listed = page.objects.first().is_some_and(|object| object.key == key);
+        let mut ledger = ledger.lock().unwrap();
+        if is_read && is_listed {
+            ledger.served.push(number);
+        } else {
+            ledger.faults.push(format!("object {key}: has its bytes: {is_read}, is listed: {is_listed}"));
+        }
+        Ok(())
+    }
+
+    /// Goes through each pair of nodes in turn, until the ledger is dropped.
+    async fn load(clients: [Client; 3], ledger: Weak<Mutex<Ledger>>) {
         for number in 1.. {
-            let outcome = put(&clients[number as usize / 3 % 3], &clients[number as usize % 3], number).await;
             let Some(ledger) = ledger.upgrade() else { return };
-            match outcome {
-                Ok(()) => ledger.lock().unwrap().acknowledged.push(number),
-                Err(error) if error.status().is_none_or(|status| status == 503) => eprintln!("write {number}: {error}"),
-                Err(error) => ledger.lock().unwrap().refusals.push(error.to_string()),
+            match round(&clients, number, &ledger).await {
+                Ok(()) => {}
+                Err(error) if error.status().is_none_or(|status| status == 503) => eprintln!("round {number}: {error}"),
+                Err(error) => ledger.lock().unwrap().faults.push(format!("round {number}: {error}")),
             }
-            runtime::time::sleep(Duration::from_millis(100)).await;
+            runtime::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
-    /// Waits for a new write through each of so many pairs.
+    /// Waits for a new round through each of so many pairs.
     fn await_pairs(ledger: &Mutex<Ledger>, pairs: usize) {
-        let before = ledger.lock().unwrap().acknowledged.len();
+        let before = ledger.lock().unwrap().served.len();
         eventually(|| {
-            let Ledger { acknowledged, refusals } = &*ledger.lock().unwrap();
-            assert!(refusals.is_empty(), "{refusals:?}");
-            let served = (0..9).filter(|pair| acknowledged[before..].iter().any(|number| number % 9 == *pair)).count();
-            if served >= pairs { Ok(()) } else { Err(format!("{served} of {pairs} pairs of nodes take writes")) }
+            let Ledger { served, faults, .. } = &*ledger.lock().unwrap();
+            assert!(faults.is_empty(), "{faults:?}");
+            let serving = (0..9).filter(|pair| served[before..].iter().any(|number| number % 9 == *pair)).count();
+            if serving >= pairs { Ok(()) } else { Err(format!("{serving} of {pairs} pairs of nodes serve")) }
         });
     }
 
+    /// Reads and lists all that is acknowledged by now.
+    fn assert_kept(client: &Client, ledger: &Mutex<Ledger>) {
+        let acknowledged = ledger.lock().unwrap().acknowledged.clone();
+        eprintln!("{} writes were acknowledged", acknowledged.len());
+        let keys = splits::listed(client, BUCKET, None);
+        assert!(keys.is_sorted_by(|one, next| one < next), "{keys:?}");
+        for number in acknowledged {
+            assert!(keys.binary_search(&number.to_string()).is_ok(), "{number} is not listed");
+            block_on(async { client.get_stream(BUCKET, &number.to_string()).await.unwrap().verify(content(number)).await.unwrap() });
+        }
+    }
+
     /// Three zones, from the files that were written by hand before `init` existed.
-    fn found(binary: &str) -> Machines {
+    fn found(binary: &str, drives: u16, scheme: &str) -> Machines {
         let mut machines = Machines::new();
         let secret = machines.run("a1", "keepstone secret");
-        let mut cluster = format!("id = '{}'\nsecret_file = 'secret'\nscheme = 'rs(3,3)'\npartitions = 2\n", "5e".repeat(16));
+        let mut cluster = format!("id = '{}'\nsecret_file = 'secret'\nscheme = '{scheme}'\npartitions = 2\n", "5e".repeat(16));
         for (name, id) in FOUNDERS.iter().zip(1..) {
-            cluster += &format!("[[node]]\nid = {id}\nzone = '{name}'\naddress = '127.0.0.1:{}'\ndrives = 3\n", machines.port(name));
+            cluster += &format!("[[node]]\nid = {id}\nzone = '{name}'\naddress = '127.0.0.1:{}'\ndrives = {drives}\n", machines.port(name));
         }
         let keys = format!("access_key = '{ACCESS_KEY}'\nsecret_key = '{SECRET_KEY}'\n");
         for (name, id) in FOUNDERS.iter().zip(1..) {
-            let (drives, port) = ([1, 2, 3].map(|disk| machines.path(name, &format!("disks/{disk}"))), machines.port(name) + 1);
+            let folders: Vec<_> = (1..=drives).map(|disk| machines.path(name, &format!("disks/{disk}"))).collect();
+            let port = machines.port(name) + 1;
             let ports = format!("[s3]\nlisten = '127.0.0.1:{port}'\ncredentials_file = 'credentials.toml'\n[metrics]\nlisten = 'off'");
-            let node = format!("cluster_file = 'cluster.toml'\nnode = {id}\ndrives = {drives:?}\n{ports}");
+            let node = format!("cluster_file = 'cluster.toml'\nnode = {id}\ndrives = {folders:?}\n{ports}");
             machines.run(name, "mkdir -p /etc/keepstone");
             for (file, text) in [("secret", &secret), ("cluster.toml", &cluster), ("credentials.toml", &keys), ("node.toml", &node)] {
                 let path = machines.path(name, "etc/keepstone").join(file);
@@ -103,37 +139,61 @@ mod slow {
         machines.serve(name, &format!("keepstone node join {flags} /disks/1 /disks/2"));
     }
 
-    #[test]
-    fn sessions_and_encrypted_writes_work_throughout_a_rolling_upgrade_and_a_join() {
+    /// Founds a cluster with the earlier binary, and upgrades it as `docs/operating/upgrade.md` says. The load goes on while the ledger
+    /// lives. `None` if no earlier binary is named.
+    fn upgrade_under_load(drives: u16, scheme: &str) -> Option<(Machines, Arc<Mutex<Ledger>>)> {
         let Ok(old) = std::env::var(BINARY_VARIABLE) else {
-            return writeln!(std::io::stderr(), "SKIPPED TEST rolling upgrade: {BINARY_VARIABLE} names no earlier binary").unwrap();
+            writeln!(std::io::stderr(), "SKIPPED TEST rolling upgrade of {scheme}: {BINARY_VARIABLE} names no earlier binary").unwrap();
+            return None;
         };
-        let (mut machines, ledger) = (found(&old), Arc::<Mutex<Ledger>>::default());
-        let (clients, written) = (FOUNDERS.map(|name| machines.client(name)), Arc::downgrade(&ledger));
+        let (mut machines, ledger) = (found(&old, drives, scheme), Arc::<Mutex<Ledger>>::default());
+        let (clients, loaded) = (FOUNDERS.map(|name| machines.client(name)), Arc::downgrade(&ledger));
         block_on(clients[0].create_bucket(BUCKET)).unwrap();
         clients.iter().for_each(|client| eventually(|| block_on(put(client, client, 0)).map_err(|error| error.to_string())));
-        std::thread::spawn(move || block_on(write(clients, written)));
+        std::thread::spawn(move || block_on(load(clients, loaded)));
+        let level = format!("\nlevel {}\n", placement::level::LEVEL);
         for (name, id) in FOUNDERS.iter().zip(1..) {
             await_pairs(&ledger, 9);
             machines.until(name, &format!("{old} status {CONFIG}"), "all is well");
             machines.until(name, "keepstone status", "all is well");
-            machines.refuses(name, "keepstone node invite", "older release");
+            machines.refuses(name, "keepstone partition split 1 --wait 10s", "below level 8");
             machines.until(name, &format!("keepstone node ok-to-stop {id}"), "ok to stop");
             machines.stop(name, "TERM");
             await_pairs(&ledger, 4);
             machines.serve(name, "keepstone node");
         }
+        FOUNDERS.iter().for_each(|name| machines.until(name, "keepstone status", &level));
+        await_pairs(&ledger, 9);
+        Some((machines, ledger))
+    }
+
+    #[test]
+    fn three_drives_serve_throughout_a_rolling_upgrade_and_their_partitions_then_split() {
+        let Some((mut machines, ledger)) = upgrade_under_load(1, "replicas(3)") else { return };
+        for partition in [1, 2] {
+            machines.run("b1", &format!("keepstone partition split {partition} --wait 3m"));
+            await_pairs(&ledger, 9);
+        }
+        let list: serde_json::Value = machines.run("c1", "keepstone partition list --json").parse().unwrap();
+        assert_eq!(list["partitions"].as_array().unwrap().len(), 4, "{list}");
+        machines.until("a1", "keepstone status", "all is well");
+        assert_kept(&machines.client("a1"), &ledger);
+        machines.stop("a1", "KILL");
+        await_pairs(&ledger, 4);
+        assert_kept(&machines.client("c1"), &ledger);
+        await_pairs(&ledger, 4);
+    }
+
+    #[test]
+    fn sessions_and_encrypted_writes_work_throughout_a_rolling_upgrade_and_a_join() {
+        let Some((mut machines, ledger)) = upgrade_under_load(3, "rs(3,3)") else { return };
         machines.until("a1", "keepstone node invite > invitation", "Keep this secret");
         join(&mut machines, "a2", "a1");
         await_pairs(&ledger, 9);
         machines.until("a2", "keepstone status", SURVIVES_A_ZONE);
         machines.stop("b1", "KILL");
         await_pairs(&ledger, 4);
-        let (client, acknowledged) = (machines.client("a2"), ledger.lock().unwrap().acknowledged.clone());
-        eprintln!("{} writes were acknowledged", acknowledged.len());
-        for number in acknowledged {
-            block_on(async { client.get_stream(BUCKET, &number.to_string()).await.unwrap().verify(content(number)).await.unwrap() });
-        }
+        assert_kept(&machines.client("a2"), &ledger);
     }
 
     /// Starts today's binary on what `release` stored, and splits these `partitions`. `check` must pass before, after, and after a kill.
