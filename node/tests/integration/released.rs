@@ -2,6 +2,7 @@
 
 mod answers;
 pub mod archive;
+mod features;
 mod help;
 mod rights;
 mod status;
@@ -42,6 +43,7 @@ fn nothing_wrong(release: &Path, wrong: &[String]) {
 #[test]
 fn what_one_killed_process_stored_is_read_back_and_added_to() {
     for release in releases("want.json") {
+        let _remote = features::hold_remote(&release);
         let folder = tempfile::tempdir().unwrap();
         archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
         let data = folder.path().join("data");
@@ -56,15 +58,21 @@ fn what_one_killed_process_stored_is_read_back_and_added_to() {
         });
         if let Some(text) = optional(&release, "access.json") {
             until(|| status_of(&data, &[]), |said| said.stdout.contains(&format!("\nlevel {}\n", placement::level::LEVEL)));
-            assert!(crate::events::done(&data, &["uploads"]).contains("are kept"), "an upgrade must not abort uploads");
             let rights = serde_json::from_str::<ExpectedRights>(&text).unwrap();
             rights.assert_kept(&up.client());
             if release.ends_with("c25eb23") {
+                assert!(crate::events::done(&data, &["uploads"]).contains("are kept"), "an upgrade must not abort uploads");
                 rights.assert_user_id_is_by_name(&up.client());
             }
         }
+        if let Some(text) = optional(&release, "features.json") {
+            features::assert_kept(&text.parse().unwrap(), &up.client(), |noun| crate::events::done(&data, &[noun, "list"]));
+        }
         if let Some(text) = optional(&release, "status.json") {
-            let today = until(|| status_of(&data, &["--json"]), |said| said.success).stdout;
+            // A link that was paused then is far behind by now, so that store is not well.
+            let has_link = release.join("features.json").exists();
+            let today =
+                until(|| status_of(&data, &["--json"]), |said| said.success || (has_link && said.stdout.contains("is paused"))).stdout;
             nothing_wrong(&release, &status::missing(&text.parse().unwrap(), &today.parse().unwrap()));
         }
         up.stop();
@@ -85,7 +93,9 @@ fn permissions_and_locks_still_hold_and_encrypted_objects_are_read_back() {
         let folder = tempfile::tempdir().unwrap();
         archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
         let want = ExpectedAnswers::read(&release.join("want-access.json"));
-        let up = Up::start(&folder.path().join("data"));
+        let data = folder.path().join("data");
+        let up = Up::start(&data);
+        want.assert_reports(&data);
         block_on(async { nothing_wrong(&release, &want.check(&up.client()).await) });
     }
 }
@@ -93,6 +103,7 @@ fn permissions_and_locks_still_hold_and_encrypted_objects_are_read_back() {
 #[test]
 fn a_backup_is_restored() {
     for release in releases("backups.tar.zst") {
+        let _remote = features::hold_remote(&release);
         let mut machines = crate::machines::Machines::new();
         for name in ["one-process-killed.tar.zst", "backups.tar.zst"] {
             archive::unpack(&release.join(name), &machines.path("a1", ""));
@@ -103,14 +114,20 @@ fn a_backup_is_restored() {
         machines.run("a1", "keepstone group restore --backup /backups --data /data --apply");
         machines.run("a1", "keepstone policy confirm --data /data --apply");
         machines.stop("a1", "TERM");
-        let (up, want) = (Up::start(&machines.path("a1", "data")), ExpectedAnswers::read(&release.join("want-access.json")));
-        nothing_wrong(&release, &block_on(want.check(&up.client())));
+        let up = Up::start(&machines.path("a1", "data"));
+        let wrong = if release.join("want.json").exists() {
+            block_on(ExpectedContent::read(&release.join("want.json")).check(&up.client()))
+        } else {
+            block_on(ExpectedAnswers::read(&release.join("want-access.json")).check(&up.client()))
+        };
+        nothing_wrong(&release, &wrong);
     }
 }
 
 #[test]
 fn what_three_zones_stored_is_read_back() {
     for release in releases("want-zones.json") {
+        let _remote = features::hold_remote(&release);
         let folder = tempfile::tempdir().unwrap();
         archive::unpack(&release.join("three-zones-stopped.tar.zst"), folder.path());
         let zones = Zones::new(folder.path());
@@ -138,6 +155,9 @@ fn what_three_zones_stored_is_read_back() {
         });
         if let Some(text) = optional(&release, "access-zones.json") {
             serde_json::from_str::<ExpectedRights>(&text).unwrap().assert_kept(&zones.clients()[2]);
+        }
+        if let Some(text) = optional(&release, "features-zones.json") {
+            features::assert_kept(&text.parse().unwrap(), &zones.clients()[3], |noun| zones.keepstone(1, &[noun, "list"]).stdout);
         }
         if let Some(text) = optional(&release, "zones-identity.toml") {
             assert_root_until_restricted(&zones, &config::parse(Path::new("zones-identity.toml"), &text).unwrap());

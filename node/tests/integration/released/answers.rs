@@ -1,7 +1,12 @@
-//! Requests on the accounts, permissions, locks and encrypted objects of a release, with the answers that `fill-access.py` wrote down.
+//! Requests on the accounts, permissions, locks and encrypted objects of a release, with the answers that `fill-access.py` or
+//! `make-level-8.py` wrote down.
 
+use crate::accounts::Commands;
+use crate::admin::port::Port;
+use crate::machines::eventually;
 use jepsen_like::s3::{Auth, Client, Credentials, Request, Tamper};
 use serde::Deserialize;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,6 +16,18 @@ pub struct ExpectedAnswers {
     /// Access key and secret key of each caller but `owner` and `anonymous`.
     keys: BTreeMap<String, (String, String)>,
     cases: Vec<Case>,
+    /// By operator.
+    #[serde(default)]
+    passwords: BTreeMap<String, String>,
+    #[serde(default)]
+    commands: Vec<Report>,
+}
+
+/// A command, and a part of what it prints with `--json`.
+#[derive(Deserialize)]
+struct Report {
+    line: String,
+    json: Value,
 }
 
 /// A request and, from `status` on, its answer.
@@ -18,6 +35,8 @@ pub struct ExpectedAnswers {
 #[serde(default, deny_unknown_fields)]
 struct Case {
     caller: String,
+    /// The service that it is signed for, unless that is S3 or STS.
+    service: Option<String>,
     method: String,
     path: String,
     query: BTreeMap<String, String>,
@@ -32,6 +51,22 @@ struct Case {
 impl ExpectedAnswers {
     pub fn read(path: &Path) -> ExpectedAnswers {
         serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
+    }
+
+    /// Panics unless the `up` on `data` reports what it did then, and lets its operators in. Call it before `check`, which changes the store.
+    pub fn assert_reports(&self, data: &Path) {
+        for Report { line, json } in &self.commands {
+            eventually(|| {
+                let said = Commands(data).run(&format!("{line} --json"));
+                let is_kept = said.stdout.parse::<Value>().is_ok_and(|today| includes(&today, json));
+                if is_kept { Ok(()) } else { Err(format!("{line}: {said:?} instead of {json}")) }
+            });
+        }
+        for (name, password) in &self.passwords {
+            let port = Port::of(&Commands(data).ok("console")).with("");
+            let session = port.obtain("POST session/password", json!({ "name": name, "password": password }));
+            assert_eq!(session.get("session")["name"], name.as_str());
+        }
     }
 
     /// Send all requests in order; says what is wrong. Some of them write.
@@ -58,10 +93,23 @@ impl ExpectedAnswers {
     }
 }
 
+/// Whether `today` is `then`, apart from further keys.
+fn includes(today: &Value, then: &Value) -> bool {
+    match (today, then) {
+        (Value::Object(today), Value::Object(then)) => {
+            then.iter().all(|(key, field)| today.get(key).is_some_and(|now| includes(now, field)))
+        }
+        (Value::Array(today), Value::Array(then)) => {
+            today.len() == then.len() && today.iter().zip(then).all(|(now, item)| includes(now, item))
+        }
+        _ => today == then,
+    }
+}
+
 impl Case {
     fn request(&self) -> Request {
         let request = Request::new(&self.method, &self.path).source(self.body.clone());
-        let service = self.query.contains_key("Action").then(|| "sts".to_owned());
+        let service = self.service.clone().or_else(|| self.query.contains_key("Action").then(|| "sts".to_owned()));
         let request = request.tamper(Tamper { service, ..Tamper::default() });
         let request = self.query.iter().fold(request, |request, (name, value)| request.query(name, value));
         self.headers.iter().fold(request, |request, (name, value)| request.header(name, value))

@@ -119,7 +119,7 @@ fn get(key: &str) -> Request {
 
 /// The body of the reply, which must have this status.
 #[track_caller]
-fn fetch(client: &Client, request: &Request, status: u16) -> Vec<u8> {
+pub fn fetch(client: &Client, request: &Request, status: u16) -> Vec<u8> {
     let (got, body) = block_on(async {
         let reply = client.send(request).await.unwrap();
         (reply.status, reply.bytes(1 << 20).await.unwrap())
@@ -137,7 +137,7 @@ fn xml_leaves(element: &Element) -> Vec<(String, String)> {
 }
 
 /// The same for boto3's form of a document, which names lists in the plural and `Queue` as `QueueArn`.
-fn json_leaves(name: &str, value: &Value) -> Vec<(String, String)> {
+pub fn json_leaves(name: &str, value: &Value) -> Vec<(String, String)> {
     match value {
         Value::Object(fields) => fields.iter().flat_map(|(name, field)| json_leaves(name.trim_end_matches("Arn"), field)).collect(),
         Value::Array(items) => items.iter().flat_map(|item| json_leaves(name.trim_end_matches('s'), item)).collect(),
