@@ -2,6 +2,8 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use jepsen_like::s3::{Client, Payload, Request};
@@ -30,15 +32,30 @@ async fn fairness(binary: &Path, folder: &Path, plan: &Plan, size: u64) -> Resul
         let server = servers::keepstone(binary, folder).await?;
         printed(command(binary, folder, "account create quiet"))?;
         let keys = servers::credentials(&mut command(binary, folder, "identity create --account quiet --root"))?;
-        let quiet = servers::client_of(server.client.endpoint(), keys);
+        let endpoint = server.client.endpoint();
         cells::create_bucket(&server).await?;
         flood_alone += flood(server.client.clone(), plan.cell, plan.bytes_max, size).await?;
-        quiet.create_bucket("quiet").await.map_err(|error| error.to_string())?;
-        let begun = Instant::now();
-        alone.extend(put_quietly(&quiet, size, || begun.elapsed() >= plan.cell).await?);
-        let flooding = runtime::task::spawn(flood(server.client.clone(), plan.cell, plan.bytes_max, size));
-        beside.extend(put_quietly(&quiet, size, || flooding.is_finished()).await?);
-        flood_beside += flooding.await?;
+        servers::client_of(endpoint, keys.clone()).create_bucket("quiet").await.map_err(|error| error.to_string())?;
+        // An executor of its own, or the quiet account's requests would queue behind the flood's before they reach the server.
+        let quietly = |is_over: Box<dyn Fn() -> bool + Send>| {
+            let (keys, (sender, receiver)) = (keys.clone(), runtime::sync::oneshot::channel());
+            std::thread::spawn(move || {
+                sender.send(runtime::process::block_on(put_quietly(servers::client_of(endpoint, keys), size, is_over)))
+            });
+            async move { receiver.await.expect("the thread ends with a result") }
+        };
+        let end = Instant::now() + plan.cell;
+        alone.extend(quietly(Box::new(move || Instant::now() >= end)).await?);
+        let (client, is_flooding) = (server.client.clone(), Arc::new(AtomicBool::new(true)));
+        let flooding = async {
+            let rate = flood(client, plan.cell, plan.bytes_max, size).await;
+            is_flooding.store(false, Ordering::Relaxed);
+            rate
+        };
+        let watched = is_flooding.clone();
+        let (rate, latencies) = futures::future::join(flooding, quietly(Box::new(move || !watched.load(Ordering::Relaxed)))).await;
+        beside.extend(latencies?);
+        flood_beside += rate?;
     }
     let (p99_alone, p99_beside) = (percentile_ms(&mut alone, 99), percentile_ms(&mut beside, 99));
     let figures = vec![
@@ -68,7 +85,7 @@ async fn flood(client: Client, time: Duration, bytes_max: u64, size: u64) -> Res
     measured.await.map(|measured| measured.latencies.len() as f64 / measured.seconds)
 }
 
-async fn put_quietly(client: &Client, size: u64, is_over: impl Fn() -> bool) -> Result<Vec<Duration>, String> {
+async fn put_quietly(client: Client, size: u64, is_over: impl Fn() -> bool) -> Result<Vec<Duration>, String> {
     let mut latencies = Vec::new();
     while latencies.is_empty() || !is_over() {
         runtime::time::sleep(QUIET_PAUSE).await;
