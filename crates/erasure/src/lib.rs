@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+mod block_checksums;
 mod code;
 mod combine;
 mod decode;
@@ -8,6 +9,7 @@ mod md5;
 mod stripe;
 
 pub use self::md5::Md5;
+pub use block_checksums::BlockChecksums;
 pub use code::{Code, SHARDS_MAX};
 pub use decode::{decode, decode_pieces, decode_stripes, rebuild, rebuild_one};
 pub use encode::encode;

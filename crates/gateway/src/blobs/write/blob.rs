@@ -7,7 +7,7 @@ use crate::blobs::orphans::WrittenBlobs;
 use crate::blobs::suspects::SUSPICION;
 use crate::blobs::volumes::{self, Destination, FailedTargets, code_of, drive_names, slot_index};
 use bytes::Bytes;
-use erasure::Code;
+use erasure::{BlockChecksums, Code};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -43,7 +43,8 @@ impl WritePath {
         written: Arc<WrittenBlobs>,
     ) -> Result<BlobRef, Error> {
         let bytes = u32::try_from(blob.len()).expect("a blob has at most 32 MiB");
-        let checksum = erasure::checksum(&blob);
+        let shards = Shards::new(blob);
+        let checksum = shards.of_blocks.blob();
         self.hedges.earn();
         let mut placing = BlobWrite {
             path: self,
@@ -51,7 +52,7 @@ impl WritePath {
             home,
             bytes,
             checksum,
-            shards: Shards::new(blob),
+            shards,
             deadline,
             attempts: Vec::new(),
             safe: None,
@@ -81,6 +82,7 @@ impl WritePath {
 struct Shards {
     whole: Option<Bytes>,
     bytes: usize,
+    of_blocks: BlockChecksums,
     code: Option<Code>,
     shards: Vec<Bytes>,
     checksums: Vec<u64>,
@@ -88,7 +90,8 @@ struct Shards {
 
 impl Shards {
     fn new(whole: Bytes) -> Shards {
-        Shards { bytes: whole.len(), whole: Some(whole), code: None, shards: Vec::new(), checksums: Vec::new() }
+        let of_blocks = BlockChecksums::of(&whole);
+        Shards { bytes: whole.len(), whole: Some(whole), of_blocks, code: None, shards: Vec::new(), checksums: Vec::new() }
     }
 
     fn encode(&mut self, code: Code) {
@@ -104,7 +107,7 @@ impl Shards {
             (None, None) => unreachable!("a blob is whole or encoded"),
         };
         self.shards = erasure::encode(code, std::slice::from_ref(&whole));
-        self.checksums = self.shards.iter().map(|shard| erasure::checksum(shard)).collect();
+        self.checksums = self.of_blocks.shards(code, &self.shards);
         self.code = Some(code);
     }
 }
