@@ -37,6 +37,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 /// Shards up to this size are gathered into one write with their neighbours; larger ones are written from where
 /// they are.
 const GATHERED_BYTES_MAX: usize = 64 << 10;
+/// Shards from this size on are written past the page cache. For smaller ones that saves too little to pay for the wait for the device.
+const UNCACHED_BYTES_MIN: usize = 384 << 10;
 /// Damaged shards of a slot that are remembered: one is enough to have it rebuilt.
 const SUSPECTS_MAX: usize = 16;
 
@@ -450,8 +452,8 @@ impl SlotFile {
             return Err(disk::Error::Full { drive: self.disk.label().to_string() });
         }
         self.cut_tail()?;
-        for (offset, bytes) in &batch.writes {
-            self.file.write_at(*offset, bytes)?;
+        for Write { offset, bytes, is_uncached } in &batch.writes {
+            if *is_uncached { self.file.write_uncached(*offset, bytes)? } else { self.file.write_at(*offset, bytes)? }
         }
         self.trim_preallocation(batch.end, space.free)?;
         blocking_waypoint("drive-shards-written");
@@ -642,9 +644,15 @@ struct Batch {
     /// Positions of the operations whose outcome is the batch's.
     waiting: Vec<usize>,
     /// In order and without holes.
-    writes: Vec<(u64, Bytes)>,
+    writes: Vec<Write>,
     /// Bytes that follow the last of `writes`: headers, small shards, padding.
     gathered: BytesMut,
+}
+
+struct Write {
+    offset: u64,
+    bytes: Bytes,
+    is_uncached: bool,
 }
 
 struct BatchedShard {
@@ -672,7 +680,7 @@ impl Batch {
         } else {
             let offset = record.offset + record.header_bytes() as u64;
             self.finish_gathering(offset);
-            self.writes.push((offset, bytes));
+            self.writes.push(Write { offset, is_uncached: bytes.len() >= UNCACHED_BYTES_MIN, bytes });
         }
         self.gathered.put_bytes(0, filling);
         let entry = recovery::entry(&record);
@@ -686,7 +694,7 @@ impl Batch {
     fn finish_gathering(&mut self, end: u64) {
         if !self.gathered.is_empty() {
             let bytes = self.gathered.split().freeze();
-            self.writes.push((end - bytes.len() as u64, bytes));
+            self.writes.push(Write { offset: end - bytes.len() as u64, bytes, is_uncached: false });
         }
     }
 }

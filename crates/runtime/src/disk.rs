@@ -191,6 +191,11 @@ pub trait DiskFile: Send + Sync + 'static {
     }
     /// Write all of `bytes` at `offset`, extending the file (holes read as zero).
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<()>;
+    /// As [`write_at`](Self::write_at), for many bytes that are not read soon. A real drive writes them past the page cache, which takes
+    /// less processor time but waits for the device. They still need a [`sync`](Self::sync).
+    fn write_uncached(&self, offset: u64, bytes: &[u8]) -> Result<()> {
+        self.write_at(offset, bytes)
+    }
     /// Length in bytes.
     fn len(&self) -> Result<u64>;
     /// Bytes of the blocks that the file occupies, so without its holes. `None` if the drive does not say.

@@ -156,6 +156,10 @@ impl DiskFile for InterceptedFile {
         self.pass(CallKind::Write, offset..offset + bytes.len() as u64, Some(bytes))?.write_at(offset, bytes)
     }
 
+    fn write_uncached(&self, offset: u64, bytes: &[u8]) -> Result<()> {
+        self.pass(CallKind::Write, offset..offset + bytes.len() as u64, Some(bytes))?.write_uncached(offset, bytes)
+    }
+
     fn len(&self) -> Result<u64> {
         self.pass(CallKind::Look, 0..0, None)?.len()
     }

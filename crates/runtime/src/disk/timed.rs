@@ -206,6 +206,10 @@ impl DiskFile for TimedFile {
         self.timer.track(|| self.file.write_at(offset, bytes))
     }
 
+    fn write_uncached(&self, offset: u64, bytes: &[u8]) -> Result<()> {
+        self.timer.track(|| self.file.write_uncached(offset, bytes))
+    }
+
     fn len(&self) -> Result<u64> {
         self.timer.track(|| self.file.len())
     }

@@ -8,6 +8,7 @@
 //!   The superblock is held open, so its inode number cannot be reused.
 
 mod descriptors;
+mod direct;
 mod file;
 
 pub(crate) use descriptors::files_left;
@@ -75,6 +76,7 @@ impl FolderDisk {
             reason: Mutex::new(None),
             table: Mutex::new(DescriptorTable::new(Root { folder, watched: Mutex::default(), _lock: lock })),
             closing: Mutex::new(None),
+            direct_buffer: Mutex::new(None),
         });
         let threads =
             Lane::ALL.map(|_| Arc::new(Threads { queue: Mutex::new(Queue { jobs: VecDeque::new(), ended: false }), wake: Condvar::new() }));
@@ -118,6 +120,8 @@ struct State {
     table: Mutex<DescriptorTable>,
     /// The thread that closes the descriptors of a closed drive.
     closing: Mutex<Option<JoinHandle<()>>>,
+    /// Made by the first direct write. The drive's direct writes take turns with it.
+    direct_buffer: Mutex<Option<direct::Buffer>>,
 }
 
 impl Drop for State {

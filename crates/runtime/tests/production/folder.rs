@@ -143,3 +143,26 @@ fn a_closed_drive_holds_no_descriptor_though_its_files_are_still_held() {
     disk.close("as the test wants");
     assert!((0..3000).any(|_| !holds_some()));
 }
+
+#[test]
+fn uncached_writes_of_any_place_and_length_are_seen_by_reads_through_the_cache() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = open_folder(folder.path()).unwrap();
+    let file = disk.open("a", Open::New).unwrap();
+    let mut model = Vec::new();
+    let mut write = |offset: usize, length: usize| {
+        let bytes: Vec<u8> = (0..=250).cycle().skip(offset + length).take(length).collect();
+        file.write_uncached(offset as u64, &bytes).unwrap();
+        model.resize(model.len().max(offset + length), 0);
+        model[offset..][..length].copy_from_slice(&bytes);
+        // This also caches the pages that the next write covers.
+        assert!(file.len().unwrap() == model.len() as u64 && file.read_new(0, model.len()).unwrap() == model, "{length} at {offset}");
+    };
+    for length in [1, 4095, 4096, 8191, 8704, (2 << 20) + 8193] {
+        [0, 1, 512, 4096, 20_000].into_iter().for_each(|offset| write(offset, length));
+    }
+    disk.open("b", Open::New).unwrap();
+    disk.rename("b", "a").unwrap();
+    write(512, 1 << 20);
+    assert_eq!(std::fs::read(folder.path().join("a")).unwrap(), [], "the file that took the name got none of it");
+}

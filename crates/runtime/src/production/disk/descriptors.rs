@@ -148,6 +148,12 @@ impl State {
         }
     }
 
+    /// A second descriptor of a file, with `O_DIRECT`, for one call. `None` if the file has lost its name, or the system refuses.
+    pub(super) fn direct_descriptor(&self, handle: &Handle) -> Option<File> {
+        let name = lock(&self.table).handles.get(&handle.id)?.1.clone();
+        self.open_file(&name, OFlags::DIRECT).ok().filter(|file| inode_of(file).is_ok_and(|inode| inode == handle.inode))
+    }
+
     /// Open all files that have this name, and keep them open for as long as the result lives. Must precede a change of the name.
     pub(super) fn pin(&self, name: &str) -> Vec<Arc<Descriptor>> {
         let handles: Vec<_> = lock(&self.table).handles.values().filter(|(_, its)| its == name).map(|(handle, _)| handle.clone()).collect();

@@ -1,8 +1,9 @@
 //! [`FolderFile`]: a real file of a drive. It borrows a descriptor for each call.
 
-use super::State;
 use super::descriptors::Handle;
-use crate::disk::{DiskFile, Error, Result};
+use super::direct::{Buffer, whole_blocks};
+use super::{State, lock};
+use crate::disk::{DiskFile, Error, FileSystem, Result};
 use bytes::Bytes;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{Advice, FallocateFlags};
@@ -46,6 +47,20 @@ impl FolderFile {
         Ok(outcome)
     }
 
+    /// Write whole blocks past the cache. `None` if that is not possible, and they are to be written in the ordinary way.
+    fn write_blocks(&self, offset: u64, blocks: &[u8]) -> Option<io::Result<()>> {
+        let file = self.state.direct_descriptor(&self.handle)?;
+        let mut buffer = lock(&self.state.direct_buffer);
+        if buffer.is_none() {
+            *buffer = Buffer::new();
+        }
+        match buffer.as_mut()?.write(&file, offset, blocks) {
+            // The device needs a larger alignment.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => None,
+            written => Some(written),
+        }
+    }
+
     fn write_zeros(&self, offset: u64, end: u64) -> Result<()> {
         let zeros = vec![0; ZEROS_BYTES.min(end.saturating_sub(offset)) as usize];
         let mut at = offset;
@@ -81,6 +96,22 @@ impl DiskFile for FolderFile {
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<()> {
         self.change(|file| file.write_all_at(bytes, offset))?.map_err(|error| self.failed(offset, error))
+    }
+
+    fn write_uncached(&self, offset: u64, bytes: &[u8]) -> Result<()> {
+        let blocks = whole_blocks(offset..offset + bytes.len() as u64);
+        // These two keep their cache coherent with direct writes.
+        if blocks.is_empty() || !matches!(self.state.file_system, FileSystem::Ext4 | FileSystem::Xfs) {
+            return self.write_at(offset, bytes);
+        }
+        let (head, rest) = bytes.split_at((blocks.start - offset) as usize);
+        let (middle, tail) = rest.split_at((blocks.end - blocks.start) as usize);
+        let write = |file: &File| {
+            file.write_all_at(head, offset)?;
+            self.write_blocks(blocks.start, middle).unwrap_or_else(|| file.write_all_at(middle, blocks.start))?;
+            file.write_all_at(tail, blocks.end)
+        };
+        self.change(write)?.map_err(|error| self.failed(offset, error))
     }
 
     fn len(&self) -> Result<u64> {
