@@ -5,7 +5,7 @@
 //! - Queued appends are bounded in bytes and in number.
 //! - An operation whose caller gave up is dropped before it starts, never in the middle.
 
-use crate::slot_file::{Blocks, Digest, Operation, Page, ScrubStep, SlotFile, WriteResult};
+use crate::slot_file::{Blocks, Digest, Operation, Page, ScrubStep, SlotFile, Verifier, WriteResult};
 use crate::{Damage, Refusal};
 use bytes::Bytes;
 use protocol::layout::{ShardHeader, SlotAddress};
@@ -163,6 +163,11 @@ impl Slot {
 
     /// Blocks of a shard, each verified. Waits while too much is being read from the drive.
     pub async fn read(&self, blob: BlobId, first: u32, count: u32) -> Result<Blocks, Refusal> {
+        self.read_for(Verifier::Drive, blob, first, count).await
+    }
+
+    /// As [`read`](Self::read), but `verifier` verifies the blocks.
+    pub async fn read_for(&self, verifier: Verifier, blob: BlobId, first: u32, count: u32) -> Result<Blocks, Refusal> {
         let bytes = (count as usize).saturating_mul(SHARD_BLOCK_BYTES).min(READING_BYTES_MAX / 2);
         let permit = self.admission.reading.clone().acquire_many_owned(grains(bytes)).await.expect("never closed");
         self.open()?;
@@ -170,7 +175,7 @@ impl Slot {
         // The job holds the permit even if the caller gives up. This bounds the drive's queue.
         let read = move || {
             let _permit = permit;
-            file.read(blob, first, count)
+            file.read_for(verifier, blob, first, count)
         };
         disk::run_if_awaited(&self.disk, read).await
     }

@@ -120,7 +120,17 @@ pub enum Operation {
 /// The outcome of an [`Operation`]: what was asked for is durable, or nothing was changed.
 pub type WriteResult = Result<(), Refusal>;
 
-/// Blocks of a shard as they were read and verified.
+/// Who verifies the blocks of a read. The record's header is verified either way.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Verifier {
+    /// The drive, by their checksums. Damage is refused, and gets the slot rebuilt.
+    Drive,
+    /// The caller, by the checksum of the whole blob. After a mismatch it must read again with [`Verifier::Drive`].
+    Caller,
+}
+
+/// Blocks of a shard as they were read.
 #[derive(Clone, Debug)]
 pub struct Blocks {
     pub header: ShardHeader,
@@ -521,7 +531,11 @@ impl SlotFile {
 
     /// Read and verify blocks `first .. first + count` of a shard. With no blocks, as for an empty shard, only the header is read.
     pub fn read(&self, blob: BlobId, first: u32, count: u32) -> Result<Blocks, Refusal> {
-        let read = self.read_blocks(blob, first, count);
+        self.read_for(Verifier::Drive, blob, first, count)
+    }
+
+    pub(crate) fn read_for(&self, verifier: Verifier, blob: BlobId, first: u32, count: u32) -> Result<Blocks, Refusal> {
+        let read = self.read_blocks(verifier, blob, first, count);
         if let Err(Refusal::Corrupt { .. }) = read {
             match self.find(&blob)? {
                 // It was deleted while it was read.
@@ -533,7 +547,7 @@ impl SlotFile {
         read
     }
 
-    fn read_blocks(&self, blob: BlobId, first: u32, count: u32) -> Result<Blocks, Refusal> {
+    fn read_blocks(&self, verifier: Verifier, blob: BlobId, first: u32, count: u32) -> Result<Blocks, Refusal> {
         let entry = match self.find(&blob)? {
             Some(BlobState::Living(entry)) => entry,
             Some(BlobState::Dead) => return Err(Refusal::NotFound),
@@ -562,7 +576,9 @@ impl SlotFile {
         };
         let shard = self.decode_shard(blob, entry.offset, &head)?;
         let checksums = shard.block_checksums[first as usize..(first + count) as usize].to_vec();
-        record::verify_blocks(&shard.address, first, &checksums, &bytes)?;
+        if verifier == Verifier::Drive {
+            record::verify_blocks(&shard.address, first, &checksums, &bytes)?;
+        }
         Ok(Blocks { header: shard.header, checksums, bytes })
     }
 

@@ -1,5 +1,6 @@
 //! Client of storage nodes.
-//! Invariant: bytes that it returns were verified on this node, against checksums that cover their address.
+//! Invariant: bytes that it returns were verified on this node, against checksums that cover their address. Only
+//! [`Client::leaving_verification`] makes a client without that promise.
 
 use crate::messages::{
     self, Append, CreateSlot, Delete, Digest, Fence, ListedShard, Page, PresenceQuery, PresenceReply, Read, ReadReply, Reopen, SlotQuery,
@@ -24,9 +25,10 @@ pub struct Client {
     rpc: Rpc,
     append: Method,
     read: Method,
+    verifies: bool,
 }
 
-/// Blocks of one shard, each verified against its checksum on this node.
+/// Blocks of one shard, each verified against its checksum on this node unless the client leaves that to its caller.
 #[derive(Clone, Debug)]
 pub struct Blocks {
     pub header: ShardHeader,
@@ -44,12 +46,18 @@ pub struct List {
 
 impl Client {
     pub fn new(rpc: Rpc) -> Client {
-        Client { rpc, append: messages::APPEND, read: messages::READ }
+        Client { rpc, append: messages::APPEND, read: messages::READ, verifies: true }
     }
 
     /// A client whose appends and reads no [`Pace`](crate::Pace) takes for those of clients. The caller paces them. Needs level 5.
     pub fn in_background(&self) -> Client {
-        Client { rpc: self.rpc.clone(), append: messages::BACKGROUND_APPEND, read: messages::BACKGROUND_READ }
+        Client { append: messages::BACKGROUND_APPEND, read: messages::BACKGROUND_READ, ..self.clone() }
+    }
+
+    /// A client whose reads **may return damaged blocks**. The caller must compare the whole blob with its record's checksum. After a
+    /// mismatch it must read again with an ordinary client, so that the drive notices the damage.
+    pub fn leaving_verification(&self) -> Client {
+        Client { verifies: false, ..self.clone() }
     }
 
     /// Create the slot, file and directory durable. Idempotent for the same epoch and scheme.
@@ -116,13 +124,14 @@ impl Client {
         deadline: Instant,
     ) -> Result<Blocks, Error> {
         let message = Read { drive: place.drive, shard, first, count };
-        let reply = self.call(place.node, Class::Bulk, method, Epoch(0), &message, Vec::new(), deadline).await?;
+        let body = if self.verifies { Vec::new() } else { vec![Bytes::from_static(messages::CALLER_VERIFIES)] };
+        let reply = self.call(place.node, Class::Bulk, method, Epoch(0), &message, body, deadline).await?;
         let ReadReply { header, checksums } = messages::decode_reply(&reply.meta)?;
         if checksums.len() != count as usize || reply.body.len() > count as usize * SHARD_BLOCK_BYTES {
             return Err(Error::Corrupt { detail: format!("{} blocks came, {count} were asked for", checksums.len()) });
         }
         // The own node hands over the very memory that it has just verified.
-        if place.node != self.rpc.node() {
+        if self.verifies && place.node != self.rpc.node() {
             drive::verify_blocks(&shard, first, &checksums, &reply.body)?;
         }
         Ok(Blocks { header, bytes: reply.body })

@@ -20,6 +20,8 @@ pub const CREATE_SLOT: Method = Method(0x0101);
 pub const APPEND: Method = Method(0x0102);
 /// [`Read`] -> [`ReadReply`] with the blocks as body.
 pub const READ: Method = Method(0x0103);
+/// As the body of a [`READ`]: the caller verifies the whole blob, so the node need not verify the blocks. An older build ignores it.
+pub(crate) const CALLER_VERIFIES: &[u8] = &[1];
 /// [`Fence`] -> [`Page`].
 pub const FENCE: Method = Method(0x0104);
 /// [`Reopen`] -> `()`.

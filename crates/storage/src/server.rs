@@ -4,7 +4,7 @@
 //! Invariants:
 //! - A closed, refused or unknown drive answers [`Error::Drive`] with its name.
 //! - No work begins after the caller's deadline.
-//! - Blocks are verified on this node before they are sent.
+//! - Blocks are verified on this node before they are sent, unless the caller says that it verifies their whole blob.
 
 use crate::messages::{
     self, Append, CreateSlot, Delete, Digest, Fence, ListedShard, Page, PresenceQuery, PresenceReply, Read, ReadReply, Reopen, SlotQuery,
@@ -12,7 +12,7 @@ use crate::messages::{
 };
 use crate::{Error, FullScrubs, Kind, Pace};
 use bytes::Bytes;
-use drive::{Drive, Slot};
+use drive::{Drive, Slot, Verifier};
 use futures::FutureExt;
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, DriveId, Epoch, Scheme};
@@ -291,8 +291,9 @@ impl Drives {
 
     async fn read_blocks(&self, request: &Request) -> Result<(ReadReply, Bytes), Error> {
         let Read { drive, shard, first, count } = decode_request(&request.meta)?;
+        let verifier = if request.body == messages::CALLER_VERIFIES { Verifier::Caller } else { Verifier::Drive };
         let read = match self.slot(request, drive, shard.at, READY_WAIT).await {
-            Ok(slot) => within(request, slot.read(shard.blob, first, count)).await,
+            Ok(slot) => within(request, slot.read_for(verifier, shard.blob, first, count)).await,
             Err(error) => Err(error),
         };
         // A rebuild also asks for blobs that were never complete. Other callers have a record that references the blob.

@@ -1,8 +1,8 @@
 //! The read path: from a record to a stream of bytes, for any range.
 //!
 //! Always holds (I4):
-//! - Decoded blocks have passed their checksum, come from one generation of one volume, and have a header that identifies this blob.
-//! - A whole blob must also match the checksum in its record.
+//! - Decoded blocks come from one generation of one volume, and have a header that identifies this blob.
+//! - A whole blob matches the checksum in its record. The blocks of a part of a blob have passed their own checksums.
 //! - An encrypted chunk must also match its tag.
 //! - Bytes that fail are never returned. Before the first byte the request fails. Later the stream is cut (see `pieces`).
 
@@ -33,6 +33,8 @@ const BLOB_WAIT: Duration = Duration::from_secs(5);
 /// Reads bodies.
 pub struct ReadPath {
     cluster: Cluster,
+    /// For the first read of a whole blob.
+    unverified: storage::Client,
     admission: Arc<Admission>,
     suspects: Arc<Suspects>,
     reads: Latency,
@@ -80,7 +82,8 @@ pub enum Error {
 impl ReadPath {
     pub fn new(cluster: Cluster, admission: Arc<Admission>, suspects: Arc<Suspects>) -> Arc<ReadPath> {
         let reads = Latency::new(Duration::from_millis(10));
-        Arc::new(ReadPath { cluster, admission, suspects, reads, hedges: Budget::default(), under_way: Arc::default() })
+        let unverified = cluster.storage.leaving_verification();
+        Arc::new(ReadPath { cluster, unverified, admission, suspects, reads, hedges: Budget::default(), under_way: Arc::default() })
     }
 
     /// Reads that are under way.

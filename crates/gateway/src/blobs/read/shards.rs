@@ -37,8 +37,9 @@ impl ReadPath {
     ) -> Result<Vec<Bytes>, Error> {
         let whole = range.start == 0 && range.end == blob.bytes as usize;
         let stripes = erasure::stripes_of(code_of(layout.scheme), blob.bytes as usize, range.clone());
-        let mut gathering = BlobFetch {
+        let gathering = |skips_blocks: bool| BlobFetch {
             path: self,
+            skips_blocks,
             home,
             layout,
             blob,
@@ -54,7 +55,12 @@ impl ReadPath {
             met_rot: false,
             events: FuturesUnordered::new(),
         };
-        let decoded = gathering.run(whole).await?;
+        // One checksum is enough for intact bytes. Only after a mismatch do the drives look for the damaged block.
+        let first = gathering(whole).run(whole).await;
+        let decoded = match first {
+            Err(Error::Damaged) if whole => Box::pin(gathering(false).run(whole)).await?,
+            first => first?,
+        };
         let start = range.start - stripes.first as usize * layout.scheme.data() * SHARD_BLOCK_BYTES;
         let cut = cut(decoded, start..start + range.len());
         if cut.iter().map(Bytes::len).sum::<usize>() < range.len() { Err(Error::Damaged) } else { Ok(cut) }
@@ -83,6 +89,8 @@ fn order(layout: &Volume, suspected: impl Fn(SlotPlace) -> bool) -> Vec<usize> {
 /// Blocks of one blob on their way here.
 struct BlobFetch<'a> {
     path: &'a ReadPath,
+    /// Blocks are not verified one by one. Only for a whole blob.
+    skips_blocks: bool,
     home: Home,
     layout: &'a Volume,
     blob: &'a BlobRef,
@@ -111,7 +119,8 @@ struct SlotAnswer {
 }
 
 impl BlobFetch<'_> {
-    async fn run(&mut self, whole: bool) -> Result<Vec<Bytes>, Error> {
+    async fn run(mut self, whole: bool) -> Result<Vec<Bytes>, Error> {
+        assert!(whole || !self.skips_blocks, "only the checksums of its blocks cover a range");
         let need = self.layout.scheme.data();
         for _ in 0..need {
             self.ask();
@@ -164,13 +173,14 @@ impl BlobFetch<'_> {
         let at = SlotAddress { volume: self.layout.id, generation: self.layout.generation, slot: slot_index(slot) };
         let shard = ShardAddress { at, blob: self.blob.blob };
         let (path, place, stripes, deadline) = (self.path, self.layout.slots[slot], self.stripes, self.deadline);
+        let storage = if self.skips_blocks { &path.unverified } else { &path.cluster.storage };
         let again = self.unready.contains(&slot);
         self.events.push(Box::pin(async move {
             if again {
                 runtime::time::sleep(ASK_AGAIN).await;
             }
             let since = runtime::time::now();
-            let result = path.cluster.storage.read(place, shard, stripes.first, stripes.count, deadline).await;
+            let result = storage.read(place, shard, stripes.first, stripes.count, deadline).await;
             SlotAnswer { slot, took: runtime::time::since(since), result }
         }));
     }
@@ -268,6 +278,10 @@ impl BlobFetch<'_> {
         let decoded = erasure::decode_pieces(code, self.blob.bytes as usize, self.stripes, &self.blocks);
         match decoded {
             Ok(decoded) if !whole || erasure::checksum_of_pieces(&decoded) == self.blob.checksum => return Some(decoded),
+            _ if self.skips_blocks => {
+                runtime::probe!("blob-read-again-block-by-block");
+                return None;
+            }
             Ok(_) => {
                 runtime::probe!("blob-checksum-wrong-after-decoding");
                 tracing::error!(volume = %self.layout.id, blob = ?self.blob.blob, "a decoded blob fails its checksum");
