@@ -8,6 +8,7 @@
 pub(crate) mod admin_port;
 mod answer;
 pub(crate) mod body_notes;
+mod chunk;
 pub(crate) mod console;
 pub(crate) mod console_sign_on;
 pub(crate) mod control;
@@ -277,7 +278,7 @@ impl Edge {
                 }
                 under_way.answering();
                 is_clean.store(read_whole, Ordering::Relaxed);
-                Ok::<_, Infallible>(response.map(|body| Answer { body, visit, _under_way: under_way }))
+                Ok::<_, Infallible>(response.map(|body| Answer { body, visit, under_way }))
             }
         });
         let mut builder = http1::Builder::new();

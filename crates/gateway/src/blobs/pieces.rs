@@ -19,6 +19,9 @@ use std::task::{Context, Poll, ready};
 /// The bytes of a response.
 pub struct Pieces {
     window: Arc<Window>,
+    /// What is left of the chunk that was taken last.
+    chunk: std::vec::IntoIter<Bytes>,
+    seat: Option<Arc<Seat>>,
     /// At hand while nothing is being fetched.
     cursor: Option<Cursor>,
     fetching: Option<Task<(Cursor, Result<(), Error>)>>,
@@ -36,11 +39,11 @@ impl Pieces {
         tenant: Option<Arc<Tenant>>,
     ) -> Result<Pieces, Error> {
         let remaining = range.end - range.start;
-        let window = Window::open(range.clone(), path.share(remaining), seat);
+        let window = Window::open(range.clone(), path.share(remaining), seat.clone());
         let mut cursor = path.cursor(source, range);
         cursor.tenant = tenant;
         cursor.fill(&window).await?;
-        Ok(Pieces { window, cursor: Some(cursor), fetching: None, failure: None, remaining })
+        Ok(Pieces { window, chunk: Vec::new().into_iter(), seat, cursor: Some(cursor), fetching: None, failure: None, remaining })
     }
 
     fn fetched(&mut self, cursor: Cursor, result: Result<(), Error>) {
@@ -67,6 +70,13 @@ impl Stream for Pieces {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
         while this.remaining > 0 {
+            if let Some(piece) = this.chunk.next() {
+                if let Some(seat) = this.seat.as_ref().filter(|_| this.chunk.len() > 0) {
+                    seat.cork();
+                }
+                this.remaining -= piece.len() as u64;
+                return Poll::Ready(Some(Ok(piece)));
+            }
             if let Some(task) = this.fetching.as_mut().filter(|task| task.is_finished())
                 && let Poll::Ready((cursor, result)) = Pin::new(task).poll(cx)
             {
@@ -83,10 +93,8 @@ impl Stream for Pieces {
                 }));
             }
             if let Some(chunk) = this.window.take() {
-                this.remaining -= chunk.len() as u64;
-                return Poll::Ready(Some(Ok(chunk)));
-            }
-            if let Some(task) = &mut this.fetching {
+                this.chunk = chunk.into_iter();
+            } else if let Some(task) = &mut this.fetching {
                 let (cursor, result) = ready!(Pin::new(task).poll(cx));
                 this.fetched(cursor, result);
             } else if let Some(error) = this.failure.take() {

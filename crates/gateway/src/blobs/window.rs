@@ -1,13 +1,14 @@
 //! The read-ahead buffer of a response. Its bytes are released if the client is slow and other requests need the memory.
 //!
-//! Always holds: bytes leave in order, each once. Released bytes are fetched again when their turn comes. The connection gets only
-//! chunks with buffers of their own, so a client that stalls keeps no shard in memory.
+//! Always holds: bytes leave in order, each once. Released bytes are fetched again when their turn comes. The connection gets chunks
+//! with buffers of their own, so a client that stalls keeps no shard in memory. The exception is a *loan*: slices of shards, which spare
+//! the copy. Loans are bounded, and their memory stays admitted until the connection has dropped the last slice.
 
 use crate::connection::seats::Seat;
 use crate::memory::admission::{Admission, AdmittedMemory};
 use crate::memory::share::Share;
 use crate::memory::transfers::{PACE_EASY, PACE_LEAST, PERIOD, Pace, Transfer};
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use runtime::time::{self, Instant};
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -66,32 +67,56 @@ enum Entry {
 /// Bytes of one blob, with the memory that was admitted for them.
 pub(crate) struct Fetched {
     /// In order, and not all empty.
-    pub pieces: VecDeque<Bytes>,
-    /// Each piece has a buffer of its own, of at most [`CHUNK_BYTES`]. If not, they are slices of shards, which are freed with the last.
-    pub are_chunks: bool,
-    pub admitted: AdmittedMemory,
-    pub admission: Admission,
+    pieces: VecDeque<Bytes>,
+    /// Of the pieces before any was taken.
+    fetched_bytes: usize,
+    are_chunks: bool,
+    /// Empty once the shards are `lent`.
+    admitted: AdmittedMemory,
+    lent: Option<Arc<ChunkMemory>>,
+    admission: Admission,
 }
 
 impl Fetched {
+    /// `are_chunks`: each piece has a buffer of its own, of at most [`CHUNK_BYTES`]. If not, they are slices of shards, which are freed
+    /// with the last.
+    pub fn new(pieces: Vec<Bytes>, are_chunks: bool, admitted: AdmittedMemory, admission: Admission) -> Fetched {
+        let fetched_bytes = pieces.iter().map(Bytes::len).sum();
+        Fetched { pieces: pieces.into(), fetched_bytes, are_chunks, admitted, lent: None, admission }
+    }
+
     fn bytes(&self) -> usize {
         self.pieces.iter().map(Bytes::len).sum()
     }
 
-    /// The next chunk. It is copied only now, so that the socket finds it in the processor's cache.
-    fn take(&mut self, share: Share) -> (Bytes, AdmittedMemory) {
+    /// The pieces of the next chunk. A copy is made only now, so that the socket finds it in the processor's cache.
+    fn take(&mut self, share: Share) -> (Vec<Bytes>, Arc<ChunkMemory>) {
+        let of = |admitted, loan| Arc::new(ChunkMemory { _admitted: admitted, _loan: loan });
         if !self.are_chunks {
+            if self.lent.is_none()
+                && let Some(loan) = self.admission.try_lend(self.fetched_bytes)
+            {
+                self.lent = Some(of(self.admitted.split(usize::MAX), Some(loan)));
+            }
+            if let Some(lent) = self.lent.clone() {
+                return (self.cut(LARGE_CHUNK_BYTES), lent);
+            }
             if let Some(admitted) = self.admission.try_large_chunk(LARGE_CHUNK_BYTES) {
-                return (self.copy_chunk(LARGE_CHUNK_BYTES), admitted);
+                return (vec![self.copy_chunk(LARGE_CHUNK_BYTES)], of(admitted, None));
             }
             match self.admission.try_read(share, CHUNK_BYTES) {
-                Some(admitted) => return (self.copy_chunk(CHUNK_BYTES), admitted),
+                Some(admitted) => return (vec![self.copy_chunk(CHUNK_BYTES)], of(admitted, None)),
                 None => self.copy_all(),
             }
         }
-        let chunk = self.pieces.pop_front().expect("an entry goes with its last piece");
-        let admitted = self.admitted.split(chunk.len());
-        (chunk, admitted)
+        let loan = if self.fetched_bytes > STEP_BYTES { self.admission.try_lend(LARGE_CHUNK_BYTES) } else { None };
+        let room = if loan.is_some() { LARGE_CHUNK_BYTES } else { 0 };
+        let (mut pieces, mut bytes) = (Vec::new(), 0);
+        while let Some(piece) = self.pieces.pop_front_if(|piece| bytes == 0 || bytes + piece.len() <= room) {
+            bytes += piece.len();
+            pieces.push(piece);
+        }
+        (pieces, of(self.admitted.split(bytes), loan))
     }
 
     /// Replace the shards by chunks, so that memory is released with each one that the client takes.
@@ -105,29 +130,40 @@ impl Fetched {
     }
 
     fn copy_chunk(&mut self, bytes_max: usize) -> Bytes {
-        let bytes = self.bytes().min(bytes_max);
-        let mut chunk = Vec::with_capacity(bytes);
-        while let Some(piece) = self.pieces.front_mut() {
-            let now = piece.len().min(bytes - chunk.len());
-            chunk.extend_from_slice(&piece[..now]);
-            piece.advance(now);
-            if !piece.is_empty() {
-                break;
-            }
-            self.pieces.pop_front();
-        }
-        chunk.into()
+        self.cut(bytes_max).concat().into()
     }
+
+    /// Remove the first `bytes`, or all if there are fewer.
+    fn cut(&mut self, mut bytes: usize) -> Vec<Bytes> {
+        let mut cut = Vec::new();
+        while let Some(piece) = self.pieces.pop_front_if(|piece| piece.len() <= bytes) {
+            bytes -= piece.len();
+            cut.push(piece);
+        }
+        cut.extend(self.pieces.front_mut().filter(|_| bytes > 0).map(|piece| piece.split_to(bytes)));
+        cut
+    }
+}
+
+/// What keeps the memory of a chunk admitted. The chunks of lent shards share it.
+struct ChunkMemory {
+    _admitted: AdmittedMemory,
+    _loan: Option<AdmittedMemory>,
 }
 
 /// A chunk that the connection has, with its memory.
 struct AdmittedChunk {
-    bytes: Bytes,
-    _admitted: AdmittedMemory,
+    bytes: usize,
+    _memory: Arc<ChunkMemory>,
     window: Arc<Window>,
 }
 
-impl AsRef<[u8]> for AdmittedChunk {
+struct ChunkPiece {
+    bytes: Bytes,
+    _chunk: Arc<AdmittedChunk>,
+}
+
+impl AsRef<[u8]> for ChunkPiece {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
@@ -136,10 +172,10 @@ impl AsRef<[u8]> for AdmittedChunk {
 impl Drop for AdmittedChunk {
     fn drop(&mut self) {
         let mut state = self.window.lock();
-        state.pace.progress(self.bytes.len());
-        state.steady_pace.progress(self.bytes.len());
-        state.release(self.bytes.len());
-        if self.bytes.len() > CHUNK_BYTES {
+        state.pace.progress(self.bytes);
+        state.steady_pace.progress(self.bytes);
+        state.release(self.bytes);
+        if self.bytes > CHUNK_BYTES {
             state.large_since.pop_front();
         }
     }
@@ -245,24 +281,30 @@ impl Window {
         state.waiting <= ahead && state.start + state.waiting < self.end
     }
 
-    /// The next chunk, if it was fetched.
-    pub fn take(self: &Arc<Self>) -> Option<Bytes> {
+    /// The pieces of the next chunk, if it was fetched.
+    pub fn take(self: &Arc<Self>) -> Option<Vec<Bytes>> {
         let mut state = self.lock();
-        let chunk = match state.entries.pop_front()? {
-            Entry::Inline(bytes) => bytes,
+        let (chunk, bytes) = match state.entries.pop_front()? {
+            Entry::Inline(piece) => {
+                let bytes = piece.len();
+                (vec![piece], bytes)
+            }
             Entry::Fetched(mut fetched) => {
-                let (bytes, _admitted) = fetched.take(self.share);
-                if bytes.len() > CHUNK_BYTES {
+                let (pieces, _memory) = fetched.take(self.share);
+                let bytes = pieces.iter().map(Bytes::len).sum();
+                if bytes > CHUNK_BYTES {
                     state.large_since.push_back(time::now());
                 }
                 if !fetched.pieces.is_empty() {
                     state.entries.push_front(Entry::Fetched(fetched));
                 }
-                Bytes::from_owner(AdmittedChunk { bytes, _admitted, window: self.clone() })
+                assert!(!pieces.is_empty(), "an entry goes with its last piece");
+                let chunk = Arc::new(AdmittedChunk { bytes, _memory, window: self.clone() });
+                (pieces.into_iter().map(|bytes| Bytes::from_owner(ChunkPiece { bytes, _chunk: chunk.clone() })).collect(), bytes)
             }
         };
-        state.start += chunk.len() as u64;
-        state.waiting -= chunk.len() as u64;
+        state.start += bytes as u64;
+        state.waiting -= bytes as u64;
         let is_consistent = state.waiting == 0 || !state.entries.is_empty();
         // A chunk that is dropped takes the lock.
         drop(state);
@@ -348,8 +390,30 @@ mod tests {
         let pieces = shard.chunks(50_001).map(|piece| shard.slice_ref(piece)).collect();
         let admitted = admission.try_read(Share::Reads, 2 * BLOB_BYTES).unwrap();
         let window = Window::open(0..BLOB_BYTES as u64, Share::Reads, None);
-        window.push(0, Fetched { pieces, are_chunks: false, admitted, admission: admission.for_tenant(None) });
+        window.push(0, Fetched::new(pieces, false, admitted, admission.for_tenant(None)));
         (window, shard)
+    }
+
+    fn length(chunk: &[Bytes]) -> usize {
+        chunk.iter().map(Bytes::len).sum()
+    }
+
+    #[test]
+    fn lent_shards_stay_admitted_with_their_last_slice_and_take_at_most_a_quarter_of_the_memory_for_reads() {
+        // Reads have 18 MiB.
+        let admission = Admission::new(48 << 20, BEGINNING_BYTES);
+        let is_lent = |chunk: &[Bytes], shard: &Bytes| shard.as_ptr_range().contains(&chunk[0].as_ptr());
+        let ((first, lent), (second, copied)) = (filled(&admission), filled(&admission));
+        let (mut stalled, copy) = (first.take().unwrap(), second.take().unwrap());
+        assert!(is_lent(&stalled, &lent) && stalled.concat() == lent[..LARGE_CHUNK_BYTES] && !is_lent(&copy, &copied));
+        stalled.truncate(1);
+        let before = admission.held_bytes();
+        first.clear(true);
+        assert_eq!(admission.held_bytes(), before);
+        drop(stalled);
+        assert!(lent.is_unique() && admission.held_bytes() <= before - BLOB_BYTES);
+        let rest: Vec<_> = std::iter::from_fn(|| second.take()).flatten().collect();
+        assert!(is_lent(&rest, &copied) && [copy, rest].concat().concat() == copied);
     }
 
     #[test]
@@ -357,10 +421,10 @@ mod tests {
         let admission = Admission::new(32 << 20, BEGINNING_BYTES);
         let (window, shard) = filled(&admission);
         let chunk = window.take().unwrap();
-        assert!(admission.held_bytes() >= BLOB_BYTES + chunk.len());
-        assert_eq!(window.give_back(), BLOB_BYTES - chunk.len());
+        assert!(admission.held_bytes() >= BLOB_BYTES + length(&chunk));
+        assert_eq!(window.give_back(), BLOB_BYTES - length(&chunk));
         assert!(shard.is_unique());
-        assert_eq!((admission.held_bytes(), window.next()), (chunk.len(), chunk.len() as u64));
+        assert_eq!((admission.held_bytes(), window.next()), (length(&chunk), length(&chunk) as u64));
     }
 
     #[test]
@@ -368,7 +432,7 @@ mod tests {
         // Reads have 12 MiB.
         let (window, _) = filled(&Admission::new(32 << 20, BEGINNING_BYTES));
         let chunks: Vec<_> = std::iter::from_fn(|| window.take()).collect();
-        assert_eq!(chunks.iter().map(Bytes::len).collect::<Vec<_>>(), [&[LARGE_CHUNK_BYTES; 6][..], &[CHUNK_BYTES; 8]].concat());
+        assert_eq!(chunks.iter().map(|chunk| length(chunk)).collect::<Vec<_>>(), [&[LARGE_CHUNK_BYTES; 6][..], &[CHUNK_BYTES; 8]].concat());
     }
 
     #[test]
@@ -385,12 +449,12 @@ mod tests {
     fn a_response_needs_no_free_memory_and_then_releases_each_chunk() {
         let admission = Admission::new(32 << 20, BEGINNING_BYTES);
         let (window, shard) = filled(&admission);
-        let mut sent = window.take().unwrap().to_vec();
+        let mut sent = window.take().unwrap().concat();
         let others: Vec<_> = std::iter::from_fn(|| admission.try_read(Share::Reads, CHUNK_BYTES)).collect();
         while let Some(chunk) = window.take() {
             assert!(shard.is_unique());
             assert_eq!(admission.held_bytes(), others.len() * CHUNK_BYTES + BLOB_BYTES - sent.len());
-            sent.extend_from_slice(&chunk);
+            sent.extend(chunk.concat());
         }
         assert!(sent == shard);
     }

@@ -27,6 +27,8 @@ pub(crate) struct Seat {
     proved: AtomicBool,
     /// Bytes of a response wait for the client.
     writing: AtomicBool,
+    /// The piece of the response that was yielded last belongs into one write with the next.
+    is_corked: AtomicBool,
     stage: Mutex<Stage>,
     request: Mutex<Option<TenantRequest>>,
     leave: Mutex<Option<Eviction>>,
@@ -62,6 +64,7 @@ impl Seat {
             taken: now,
             proved: AtomicBool::new(false),
             writing: AtomicBool::new(false),
+            is_corked: AtomicBool::new(false),
             stage: Mutex::new(Stage::Idle(now)),
             request: Mutex::default(),
             leave: Mutex::default(),
@@ -111,6 +114,11 @@ impl Seat {
     /// Whether the client lets bytes wait that were to be sent.
     pub fn set_writing(&self, writing: bool) {
         self.writing.store(writing, Ordering::Relaxed);
+    }
+
+    /// The response's next piece is at hand, and is to be written together with the one that is being yielded.
+    pub fn cork(&self) {
+        self.is_corked.store(true, Ordering::Relaxed);
     }
 
     /// End the connection, whatever is under way.
@@ -163,6 +171,11 @@ impl ActiveRequest {
     /// The answer is on its way. From now on the client is there as long as it takes something.
     pub fn answering(&self) {
         *self.0.stage() = Stage::Answering;
+    }
+
+    /// Whether [`Seat::cork`] was called since the last call of this.
+    pub fn uncork(&self) -> bool {
+        self.0.is_corked.swap(false, Ordering::Relaxed)
     }
 }
 

@@ -6,12 +6,13 @@ use std::task::{Context, Poll};
 use ::time::OffsetDateTime;
 use ::time::format_description::BorrowedFormatItem;
 use ::time::macros::format_description;
-use bytes::Bytes;
+use bytes::Buf;
 use http::{HeaderValue, Method, StatusCode, header};
 use http_body::{Frame, SizeHint};
 use runtime::time;
 use s3s::{Body, HttpResponse, StdError};
 
+use super::chunk::Chunk;
 use crate::access_log::visit::Visit;
 use crate::connection::seats::ActiveRequest;
 use crate::documents::error_document;
@@ -20,19 +21,31 @@ use crate::documents::error_document;
 pub struct Answer {
     pub body: Body,
     pub visit: Option<Visit>,
-    pub _under_way: ActiveRequest,
+    pub under_way: ActiveRequest,
 }
 
 impl http_body::Body for Answer {
-    type Data = Bytes;
+    type Data = Chunk;
     type Error = StdError;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, StdError>>> {
-        let polled = Pin::new(&mut self.body).poll_frame(cx);
-        if let (Some(visit), Poll::Ready(Some(Ok(frame)))) = (&mut self.visit, &polled) {
-            visit.sent_bytes += frame.data_ref().map_or(0, Bytes::len) as u64;
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Chunk>, StdError>>> {
+        let mut chunk = Chunk::default();
+        loop {
+            match Pin::new(&mut self.body).poll_frame(cx)? {
+                // No response has trailers.
+                Poll::Ready(Some(frame)) => chunk.push(frame.into_data().unwrap_or_default()),
+                _ if chunk.has_remaining() => break,
+                Poll::Ready(None) => return Poll::Ready(None),
+                Poll::Pending => return Poll::Pending,
+            }
+            if !self.under_way.uncork() {
+                break;
+            }
         }
-        polled
+        if let Some(visit) = &mut self.visit {
+            visit.sent_bytes += chunk.remaining() as u64;
+        }
+        Poll::Ready(Some(Ok(Frame::data(chunk))))
     }
 
     fn is_end_stream(&self) -> bool {

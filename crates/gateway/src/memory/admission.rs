@@ -67,6 +67,8 @@ pub struct Pools {
     copies: Pool,
     /// Narrows what large chunks may take of `reads`. They cannot be taken back from a connection.
     large_chunks: Pool,
+    /// The same for what connections get without a copy.
+    loans: Pool,
     transfers: Transfers,
 }
 
@@ -233,6 +235,7 @@ impl Admission {
             reads: Pool::of(Share::Reads, large / 2),
             copies: Pool::of(Share::Copies, large / 2),
             large_chunks: Pool::of(Share::Reads, large / 8),
+            loans: Pool::of(Share::Reads, large / 8),
             transfers: Transfers::default(),
         };
         Admission { pools: Arc::new(pools), tenant: None }
@@ -338,6 +341,12 @@ impl Admission {
         let mut admitted = self.try_read(Share::Reads, bytes)?;
         admitted.leases.push(narrow);
         Some(admitted)
+    }
+
+    /// Leave to lend `bytes` that are admitted already to a connection, if loans then have at most a quarter of the share of reads.
+    pub(crate) fn try_lend(&self, bytes: usize) -> Option<AdmittedMemory> {
+        let (lease, units) = self.loans.try_take(bytes).filter(|(_, units)| *units as usize * UNIT >= bytes)?;
+        Some(AdmittedMemory { leases: vec![lease], units })
     }
 
     /// Take `bytes` of `share` for a read; waits in line.

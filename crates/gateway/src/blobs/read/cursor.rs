@@ -142,7 +142,7 @@ impl Cursor {
                 let pieces = self.fetch(&place, range).await?;
                 // Decrypted pieces have small buffers of their own already.
                 let are_chunks = place.decryptor.is_some();
-                window.push(at, Fetched { pieces: pieces.into(), are_chunks, admitted, admission });
+                window.push(at, Fetched::new(pieces, are_chunks, admitted, admission));
             }
         }
         Ok(())
