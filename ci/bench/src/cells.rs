@@ -68,6 +68,8 @@ impl Series {
 pub enum Verb {
     Put,
     Get,
+    /// Each large object once, just after it was written. A store that writes past the page cache then reads from its drives.
+    FirstGet,
     /// At a steady rate, whether earlier ones were answered or not: 80 % of what the cell before reached.
     GetUnderLoad,
     /// A whole multipart upload.
@@ -125,6 +127,7 @@ impl Cell {
         match self.verb {
             Verb::Put => format!("PUT {} x{}", size_name(self.size), self.concurrency),
             Verb::Get => format!("GET {} x{}", size_name(self.size), self.concurrency),
+            Verb::FirstGet => format!("first GET {} x{}", size_name(self.size), self.concurrency),
             Verb::GetUnderLoad => format!("GET {} at {:.0} % load", size_name(self.size), LOAD * 100.0),
             Verb::PutParts => format!("PUT {} in {} parts", size_name(self.size), self.concurrency),
             Verb::GetRanges => format!("GET {} in {} ranges", size_name(self.size), self.concurrency),
@@ -181,11 +184,12 @@ async fn object_cells(server: &Server, plan: &Plan, size: u64, concurrencies: &[
         let syncs_before = server.syncs_as_of(last_write).await;
         let (mut put, keys) = put_cell(server, plan, &prefix, size, concurrency).await?;
         last_write = SystemTime::now();
+        let first = if size > 1 << 20 { Some(first_get_cell(server, &prefix, size, keys, concurrency).await?) } else { None };
         let get = get_cell(server, plan, &prefix, size, keys, RequestPacing::AtOnce(concurrency)).await?;
         // GETs make no syncs, and the count is fresh after them without a wait.
         put.syncs = syncs_before.zip(server.syncs_as_of(last_write).await).map(|(before, after)| (after - before) as f64 / keys as f64);
         let rate = get.operations_per_s() * LOAD;
-        cells.extend([put, get]);
+        cells.extend([Some(put), first, Some(get)].into_iter().flatten());
         if size == 4 << 10 && concurrency == 16 {
             cells.push(get_cell(server, plan, &prefix, size, keys, RequestPacing::AtRate(rate)).await?);
         }
@@ -232,6 +236,15 @@ async fn put_cell(server: &Server, plan: &Plan, prefix: &str, size: u64, concurr
     let after = server.usage();
     let keys = measured.latencies.len() as u64;
     Ok((cell(Verb::Put, size, concurrency, measured, &before, &after), keys))
+}
+
+async fn first_get_cell(server: &Server, prefix: &str, size: u64, keys: u64, concurrency: usize) -> Result<Cell, String> {
+    let (before, client, name) = (server.usage(), server.client.clone(), prefix.to_owned());
+    let measured = measure(Duration::MAX, concurrency, keys, move |index| {
+        let (client, request) = (client.clone(), Request::object("GET", BUCKET, &key(&name, index)));
+        async move { download(&client, request, size).await }
+    });
+    Ok(cell(Verb::FirstGet, size, concurrency, measured.await?, &before, &server.usage()))
 }
 
 /// How requests follow each other.

@@ -29,7 +29,9 @@ fn share(limits: &Limits, cell: &Cell) -> (&'static str, f64) {
             ("round trip x1", cell.operations_per_s() / limits.round_trips_per_s_1)
         }
         (Verb::Get | Verb::GetUnderLoad, true, _) => ("round trip x16", cell.operations_per_s() / limits.round_trips_per_s_16),
-        (Verb::Get | Verb::GetUnderLoad, false, _) | (Verb::GetRanges, ..) => ("loopback", cell.mib_per_s() / limits.loopback_mib_per_s),
+        (Verb::Get | Verb::GetUnderLoad, false, _) | (Verb::FirstGet | Verb::GetRanges, ..) => {
+            ("loopback", cell.mib_per_s() / limits.loopback_mib_per_s)
+        }
     }
 }
 

@@ -16,7 +16,12 @@ pub async fn run(server: &Server, plan: &Plan, round: usize) -> Result<[Cell; 2]
     let (client, name, before) = (server.client.clone(), prefix.clone(), server.usage());
     let upload = move |index| upload_in_parts(client.clone(), key(&name, index), content(&name, index, size));
     let puts = measure(plan.cell, 1, (plan.bytes_max / size).max(1), upload).await?;
-    let (client, name, between, keys) = (server.client.clone(), prefix.clone(), server.usage(), puts.latencies.len() as u64);
+    let (client, name, written, keys) = (server.client.clone(), prefix.clone(), server.usage(), puts.latencies.len() as u64);
+    // So that every store has them in its cache.
+    for index in 0..keys {
+        download_in_ranges(client.clone(), key(&name, index)).await?;
+    }
+    let cached = server.usage();
     let gets = measure(plan.cell, 1, u64::MAX, move |index| download_in_ranges(client.clone(), key(&name, index % keys))).await?;
     let after = server.usage();
     verify_some(server, &prefix, size, keys).await?;
@@ -26,7 +31,7 @@ pub async fn run(server: &Server, plan: &Plan, round: usize) -> Result<[Cell; 2]
         reply.verify(expected).await.map_err(|error| format!("GET of range {part}: {error}"))?;
     }
     let at_once = usize::from(PARTS);
-    Ok([cell(Verb::PutParts, size, at_once, puts, &before, &between), cell(Verb::GetRanges, size, at_once, gets, &between, &after)])
+    Ok([cell(Verb::PutParts, size, at_once, puts, &before, &written), cell(Verb::GetRanges, size, at_once, gets, &cached, &after)])
 }
 
 async fn upload_in_parts(client: Client, key: String, body: Content) -> Result<(), String> {
