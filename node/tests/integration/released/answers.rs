@@ -53,7 +53,7 @@ impl ExpectedAnswers {
         serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
     }
 
-    /// Panics unless the `up` on `data` reports what it did then, and lets its operators in. Call it before `check`, which changes the store.
+    /// Panics unless the `up` on `data` reports what it did then, and lets its operators in. Call it before `check`, which writes.
     pub fn assert_reports(&self, data: &Path) {
         for Report { line, json } in &self.commands {
             eventually(|| {
