@@ -56,7 +56,7 @@ mod slow {
         let earlier = {
             let mut ledger = ledger.lock().unwrap();
             ledger.acknowledged.push(number);
-            ledger.acknowledged[number.wrapping_mul(0x9e37_79b9) as usize % ledger.acknowledged.len()]
+            ledger.acknowledged[(number.wrapping_mul(0x9e37_79b9) >> 16) as usize % ledger.acknowledged.len()]
         };
         let key = earlier.to_string();
         let is_read = gateway.get(BUCKET, &key).await?.1 == content(earlier).bytes();
