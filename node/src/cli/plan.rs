@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// The rate of one node with `rs(4,2)` and large objects, from `cargo ci bench --only rebuild`. `docs/operating/sizing.md` and
 /// `docs/scale.md` have figures that follow from it.
-const REBUILD_RATE: &str = "19MiB";
+const REBUILD_RATE: &str = "170MiB";
 
 /// Compare erasure-coding schemes for planned hardware
 ///

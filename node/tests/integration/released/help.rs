@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+/// A default that was a wrong measurement: it counted the wait before a rebuild.
+const CORRECTED: &str = "--rebuild-rate by default 19MiB";
+
 /// What `released` (each command's `--help` behind a line `$ keepstone COMMAND --help`) offers and `today` does not, and what is asked for
 /// only today.
 pub fn missing(released: &str, today: impl Fn(&[&str]) -> String) -> Vec<String> {
@@ -17,7 +20,7 @@ pub fn missing(released: &str, today: impl Fn(&[&str]) -> String) -> Vec<String>
         let above = command.trim_end_matches("--help");
         let has_help = |name: &str| name == "help" || answers(&format!("{above} {name}"));
         let gone = before.offered.difference(&now.offered).filter(|gone| !gone.strip_prefix("command ").is_some_and(has_help));
-        wrong.extend(gone.map(|gone| format!("{command}: no {gone}")));
+        wrong.extend(gone.filter(|gone| *gone != CORRECTED).map(|gone| format!("{command}: no {gone}")));
         wrong.extend(now.needed.difference(&before.needed).map(|new| format!("{command}: needs {new}")));
     }
     wrong
