@@ -27,7 +27,8 @@ pub async fn run(stores: &[Store<'_>], folder: &Path, plan: &Plan) -> Result<Vec
     for (index, store) in stores.iter().enumerate() {
         running.push(start(*store, &folder.join(index.to_string())).await?);
     }
-    let (settling_s, resting_s) = if plan.quick { (5, 10) } else { (20, 60) };
+    // The first PUT reaches the metadata files after 30 s. An idle store's own checkpoints come every five minutes.
+    let (settling_s, resting_s) = if plan.quick { (5, 10) } else { (45, 300) };
     eprintln!("the stores settle for {settling_s} s, and rest for {resting_s} s");
     runtime::time::sleep(Duration::from_secs(settling_s)).await;
     let before: Vec<_> = running.iter().map(|server| (Instant::now(), server.usage())).collect();
