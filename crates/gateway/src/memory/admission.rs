@@ -65,10 +65,8 @@ pub struct Pools {
     reads: Pool,
     /// The same for copies.
     copies: Pool,
-    /// Narrows what large chunks may take of `reads`. They cannot be taken back from a connection.
+    /// Narrows what large chunks and lent shards may take of `reads`. They cannot be taken back from a connection.
     large_chunks: Pool,
-    /// The same for what connections get without a copy.
-    loans: Pool,
     transfers: Transfers,
 }
 
@@ -235,7 +233,6 @@ impl Admission {
             reads: Pool::of(Share::Reads, large / 2),
             copies: Pool::of(Share::Copies, large / 2),
             large_chunks: Pool::of(Share::Reads, large / 8),
-            loans: Pool::of(Share::Reads, large / 8),
             transfers: Transfers::default(),
         };
         Admission { pools: Arc::new(pools), tenant: None }
@@ -335,17 +332,18 @@ impl Admission {
         Some(AdmittedMemory { leases: vec![narrow, lease], units })
     }
 
-    /// Take `bytes` of the share of reads if they are free now, and if large chunks then have at most a quarter of it.
+    /// Take `bytes` of the share of reads if they are free now, and [may be lent](Self::try_lend).
     pub(crate) fn try_large_chunk(&self, bytes: usize) -> Option<AdmittedMemory> {
-        let (narrow, _) = self.large_chunks.try_take(bytes).filter(|(_, units)| *units as usize * UNIT >= bytes)?;
+        let loan = self.try_lend(bytes)?;
         let mut admitted = self.try_read(Share::Reads, bytes)?;
-        admitted.leases.push(narrow);
+        admitted.leases.extend(loan.leases);
         Some(admitted)
     }
 
-    /// Leave to lend `bytes` that are admitted already to a connection, if loans then have at most a quarter of the share of reads.
+    /// Leave to give a connection `bytes` beyond its small chunks, if all such loans then have at most a quarter of the share of reads.
+    /// The memory itself is admitted apart from this.
     pub(crate) fn try_lend(&self, bytes: usize) -> Option<AdmittedMemory> {
-        let (lease, units) = self.loans.try_take(bytes).filter(|(_, units)| *units as usize * UNIT >= bytes)?;
+        let (lease, units) = self.large_chunks.try_take(bytes).filter(|(_, units)| *units as usize * UNIT >= bytes)?;
         Some(AdmittedMemory { leases: vec![lease], units })
     }
 
