@@ -19,9 +19,15 @@ pub fn missing(released: &str, today: impl Fn(&[&str]) -> String) -> Vec<String>
         // A command under a former name is not listed, but still has its help.
         let above = command.trim_end_matches("--help");
         let has_help = |name: &str| name == "help" || answers(&format!("{above} {name}"));
-        let gone = before.offered.difference(&now.offered).filter(|gone| !gone.strip_prefix("command ").is_some_and(has_help));
-        wrong.extend(gone.filter(|gone| *gone != CORRECTED).map(|gone| format!("{command}: no {gone}")));
-        wrong.extend(now.needed.difference(&before.needed).map(|new| format!("{command}: needs {new}")));
+        // Nor is a flag under a former name. It still takes a value.
+        let gone = || before.offered.difference(&now.offered);
+        let hidden: Vec<&str> =
+            gone().filter_map(|gone| gone.strip_suffix(" VALUE")).filter(|flag| has_help(&format!("{flag} 1"))).collect();
+        let is_hidden = |offer: &str| offer.split(' ').next().is_some_and(|flag| hidden.contains(&flag));
+        let gone = gone().filter(|gone| *gone != CORRECTED && !is_hidden(gone) && !gone.strip_prefix("command ").is_some_and(has_help));
+        wrong.extend(gone.map(|gone| format!("{command}: no {gone}")));
+        let renamed = before.needed.iter().filter(|needed| is_hidden(needed)).count();
+        wrong.extend(now.needed.difference(&before.needed).skip(renamed).map(|new| format!("{command}: needs {new}")));
     }
     wrong
 }
@@ -38,8 +44,10 @@ impl Help {
         let (mut heading, mut option) = ("", String::new());
         for line in text.lines() {
             if let Some(usage) = line.strip_prefix("Usage: ") {
-                help.needed
-                    .extend(usage.split_whitespace().filter(|word| word.starts_with("--") || word.starts_with('<')).map(str::to_string));
+                // A choice among flags, `<--a <A>|--b <B>>`, may grow.
+                let is_choice = |word: &str| word.starts_with("<--") || word.contains('|') || word.ends_with(">>");
+                let needed = usage.split_whitespace().filter(|word| word.starts_with("--") || word.starts_with('<'));
+                help.needed.extend(needed.map(|word| if is_choice(word) { "one of several flags" } else { word }.to_string()));
             } else if !line.is_empty() && !line.starts_with(' ') {
                 heading = line;
             }
@@ -56,7 +64,8 @@ impl Help {
                 }
                 _ => {}
             }
-            if let Some((_, default)) = line.split_once("[default: ") {
+            // Some releases have a description there, not a value.
+            if let Some((_, default)) = line.split_once("[default: ").filter(|(_, default)| !default.starts_with("the ")) {
                 help.offered.insert(format!("{option}by default {}", in_seconds(default.trim_end_matches(']'))));
             }
         }
@@ -82,7 +91,7 @@ fn what_is_gone_and_what_is_asked_for_anew_is_named() {
         .replace("  go  ", "  gone  ")
         .replace("[default: 3]", "[default: 4]")
         .replace("--a <A>\n\n", "--a <A> --c <C>\n\n");
-    let found = missing(&before, |words| if words.contains(&"go") { String::new() } else { other.clone() });
+    let found = missing(&before, |words| if words.contains(&"go") || words.contains(&"--b") { String::new() } else { other.clone() });
     for wrong in ["no command go", "no --b VALUE", "no --b by default 3", "needs --c", "needs <C>"] {
         assert!(found.iter().any(|line| line.ends_with(wrong)), "{wrong}: {found:?}");
     }
