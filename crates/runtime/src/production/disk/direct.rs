@@ -11,8 +11,8 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Mutex;
 
-/// Offsets and lengths are multiples of this: the usual block of a file system, and at least the sector of a device.
-const BLOCK_BYTES: u64 = 4 << 10;
+/// Offsets and lengths are multiples of this: the usual block of a file system, and a page. Other processors may have pages of 64 KiB.
+const BLOCK_BYTES: u64 = if cfg!(target_arch = "x86_64") { 4 << 10 } else { 64 << 10 };
 /// A huge page on x86-64, and on Arm with pages of 4 KiB.
 const BUFFER_BYTES: usize = 2 << 20;
 
