@@ -37,7 +37,7 @@ impl ReadPath {
     ) -> Result<Vec<Bytes>, Error> {
         let whole = range.start == 0 && range.end == blob.bytes as usize;
         let stripes = erasure::stripes_of(code_of(layout.scheme), blob.bytes as usize, range.clone());
-        let gathering = |skips_blocks: bool| BlobFetch {
+        let gathering = |skips_blocks: bool, doubted: &[usize]| BlobFetch {
             path: self,
             skips_blocks,
             home,
@@ -45,7 +45,7 @@ impl ReadPath {
             blob,
             stripes,
             deadline,
-            order: order(layout, |place| self.suspects.suspected(place)).into(),
+            order: order(layout, doubted, |place| self.suspects.suspected(place)).into(),
             silent: Vec::new(),
             unready: Vec::new(),
             blocks: vec![None; layout.slots.len()],
@@ -56,13 +56,18 @@ impl ReadPath {
             events: FuturesUnordered::new(),
         };
         // One checksum is enough for intact bytes. Only after a mismatch do the drives look for the damaged block.
-        let first = gathering(whole).run(whole).await;
-        let decoded = match first {
-            Err(Error::Damaged) if whole => Box::pin(gathering(false).run(whole)).await?,
-            first => first?,
-        };
+        let mut fetch = gathering(whole, &[]);
+        let mut decoded = fetch.run(whole).await;
+        // A call without time would get healthy nodes reported as unreachable.
+        if whole && matches!(decoded, Err(Error::Damaged)) && runtime::time::now() < deadline {
+            let doubted: Vec<usize> = (0..fetch.blocks.len()).filter(|slot| fetch.blocks[*slot].is_some()).collect();
+            tracing::warn!(volume = %layout.id, blob = ?blob.blob, slots = ?doubted, "a blob fails its checksum; it is read again block by block");
+            fetch = gathering(false, &doubted);
+            decoded = Box::pin(fetch.run(whole)).await;
+        }
+        drop(fetch);
         let start = range.start - stripes.first as usize * layout.scheme.data() * SHARD_BLOCK_BYTES;
-        let cut = cut(decoded, start..start + range.len());
+        let cut = cut(decoded?, start..start + range.len());
         if cut.iter().map(Bytes::len).sum::<usize>() < range.len() { Err(Error::Damaged) } else { Ok(cut) }
     }
 }
@@ -79,10 +84,11 @@ fn cut(pieces: Vec<Bytes>, range: Range<usize>) -> Vec<Bytes> {
     within.collect()
 }
 
-/// The order in which slots are asked: data before parity, suspected slots last.
-fn order(layout: &Volume, suspected: impl Fn(SlotPlace) -> bool) -> Vec<usize> {
+/// The order in which slots are asked: data before parity, suspected slots last. The `doubted` ones come first all the same: one of them has
+/// returned wrong bytes, and its drive must find that out.
+fn order(layout: &Volume, doubted: &[usize], suspected: impl Fn(SlotPlace) -> bool) -> Vec<usize> {
     let mut order: Vec<usize> = (0..layout.slots.len()).collect();
-    order.sort_by_key(|slot| suspected(layout.slots[*slot]));
+    order.sort_by_key(|slot| (!doubted.contains(slot), suspected(layout.slots[*slot])));
     order
 }
 
@@ -119,7 +125,7 @@ struct SlotAnswer {
 }
 
 impl BlobFetch<'_> {
-    async fn run(mut self, whole: bool) -> Result<Vec<Bytes>, Error> {
+    async fn run(&mut self, whole: bool) -> Result<Vec<Bytes>, Error> {
         assert!(whole || !self.skips_blocks, "only the checksums of its blocks cover a range");
         let need = self.layout.scheme.data();
         for _ in 0..need {
@@ -341,9 +347,14 @@ mod tests {
     }
 
     #[test]
+    fn the_slots_that_made_a_wrong_blob_are_asked_again() {
+        assert_eq!(order(&layout(6), &[0, 1, 2, 4], |place| place.drive.0 == 1), [0, 2, 4, 1, 3, 5]);
+    }
+
+    #[test]
     fn suspected_slots_are_asked_last() {
-        assert_eq!(order(&layout(6), |_| false), [0, 1, 2, 3, 4, 5]);
-        assert_eq!(order(&layout(6), |place| place.drive.0 < 2), [2, 3, 4, 5, 0, 1]);
-        assert_eq!(order(&layout(6), |_| true), [0, 1, 2, 3, 4, 5]);
+        assert_eq!(order(&layout(6), &[], |_| false), [0, 1, 2, 3, 4, 5]);
+        assert_eq!(order(&layout(6), &[], |place| place.drive.0 < 2), [2, 3, 4, 5, 0, 1]);
+        assert_eq!(order(&layout(6), &[], |_| true), [0, 1, 2, 3, 4, 5]);
     }
 }
