@@ -94,7 +94,7 @@ impl Fetched {
         let of = |admitted, loan| Arc::new(ChunkMemory { _admitted: admitted, _loan: loan });
         if !self.are_chunks {
             if self.lent.is_none()
-                && let Some(loan) = self.admission.try_lend(self.fetched_bytes)
+                && let Some(loan) = self.admission.try_lend(self.admitted.bytes())
             {
                 self.lent = Some(of(self.admitted.split(usize::MAX), Some(loan)));
             }
@@ -312,16 +312,23 @@ impl Window {
         Some(chunk)
     }
 
-    /// Drop what waits, and return its number of bytes; it is counted as not taken.
+    /// Drop what waits, and return its number of bytes; it is counted as not taken. Unless the response is closed, shards stay of which
+    /// the connection has a slice: dropping them would free nothing.
     pub fn clear(&self, close: bool) -> usize {
         let mut state = self.lock();
         state.closed |= close;
-        for entry in std::mem::take(&mut state.entries) {
+        let kept_bytes = match state.entries.front() {
+            Some(Entry::Fetched(fetched)) if !close && fetched.lent.as_ref().is_some_and(|lent| Arc::strong_count(lent) > 1) => {
+                fetched.bytes()
+            }
+            _ => 0,
+        };
+        for entry in state.entries.split_off(usize::from(kept_bytes > 0)) {
             if let Entry::Fetched(fetched) = entry {
                 state.release(fetched.bytes());
             }
         }
-        usize::try_from(std::mem::take(&mut state.waiting)).expect("they were in memory")
+        usize::try_from(std::mem::replace(&mut state.waiting, kept_bytes as u64)).expect("they were in memory") - kept_bytes
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -400,14 +407,15 @@ mod tests {
 
     #[test]
     fn lent_shards_stay_admitted_with_their_last_slice_and_take_at_most_a_quarter_of_the_memory_for_reads() {
-        // Reads have 18 MiB.
-        let admission = Admission::new(48 << 20, BEGINNING_BYTES);
+        // Reads have 22.5 MiB, and each blob takes 5.
+        let admission = Admission::new(60 << 20, BEGINNING_BYTES);
         let is_lent = |chunk: &[Bytes], shard: &Bytes| shard.as_ptr_range().contains(&chunk[0].as_ptr());
         let ((first, lent), (second, copied)) = (filled(&admission), filled(&admission));
         let (mut stalled, copy) = (first.take().unwrap(), second.take().unwrap());
         assert!(is_lent(&stalled, &lent) && stalled.concat() == lent[..LARGE_CHUNK_BYTES] && !is_lent(&copy, &copied));
         stalled.truncate(1);
         let before = admission.held_bytes();
+        assert_eq!((first.give_back(), first.next()), (0, BLOB_BYTES as u64));
         first.clear(true);
         assert_eq!(admission.held_bytes(), before);
         drop(stalled);

@@ -34,9 +34,14 @@ impl http_body::Body for Answer {
             match Pin::new(&mut self.body).poll_frame(cx)? {
                 // No response has trailers.
                 Poll::Ready(Some(frame)) => chunk.push(frame.into_data().unwrap_or_default()),
-                _ if chunk.has_remaining() => break,
-                Poll::Ready(None) => return Poll::Ready(None),
-                Poll::Pending => return Poll::Pending,
+                Poll::Pending if !chunk.has_remaining() => return Poll::Pending,
+                Poll::Pending => break,
+                Poll::Ready(None) if !chunk.has_remaining() => return Poll::Ready(None),
+                Poll::Ready(None) => {
+                    // A stream that has ended must not be polled again.
+                    self.body = Body::empty();
+                    break;
+                }
             }
             if !self.under_way.uncork() {
                 break;

@@ -358,6 +358,10 @@ impl Admission {
 }
 
 impl AdmittedMemory {
+    pub(crate) fn bytes(&self) -> usize {
+        self.units as usize * UNIT
+    }
+
     /// Release all but `bytes`.
     pub fn shrink_to(&mut self, bytes: usize) {
         let keep = u32::try_from(bytes.div_ceil(UNIT)).unwrap_or(u32::MAX);

@@ -130,7 +130,7 @@ impl Cursor {
             StoredBytes::Blob(_) => {
                 // Shards and what is made of them are held at once.
                 let admission = self.path.admission.for_tenant(self.tenant.clone());
-                let admitted = match admission.try_read(window.share(), range.len() * 2) {
+                let mut admitted = match admission.try_read(window.share(), range.len() * 2) {
                     Some(admitted) => admitted,
                     None => {
                         range.end = range.end.min(range.start + PRESSED_BYTES);
@@ -139,7 +139,11 @@ impl Cursor {
                     }
                 };
                 let _turn = Tenant::turn(self.tenant.as_deref(), "read", range.len()).await;
-                let pieces = self.fetch(&place, range).await?;
+                let pieces = self.fetch(&place, range.clone()).await?;
+                // A whole blob has no partial stripes beyond its ends.
+                if range.len() as u64 == place.bytes() {
+                    admitted.shrink_to(range.len());
+                }
                 // Decrypted pieces have small buffers of their own already.
                 let are_chunks = place.decryptor.is_some();
                 window.push(at, Fetched::new(pieces, are_chunks, admitted, admission));
