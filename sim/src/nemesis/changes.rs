@@ -22,6 +22,8 @@ use std::time::Duration;
 const ENDS_WITHIN: Duration = Duration::from_secs(300);
 /// One run of a command, and the pause before the next.
 const COMMAND_WAIT: Duration = Duration::from_secs(20);
+/// A node that was stopped for a command then runs again for as long. It may be the root group's only voter, as after a restore.
+const STOPPED_MAX: Duration = Duration::from_secs(45);
 const PAUSE: Duration = Duration::from_secs(1);
 /// When a command is interrupted, if it is.
 const INTERRUPTED_MS: std::ops::Range<u64> = 0..100;
@@ -76,10 +78,17 @@ impl Administrator {
             ChangeKind::SetAddress { node } => {
                 self.addresses_set += 1;
                 let address = Some(self.world.cluster.rpc_address(node, self.addresses_set));
-                self.world.kill(node);
-                let outcome = self.edit(MapEdit::SetNode { node: self.id(node), address: address.clone(), zone: None, rack: None }).await;
-                self.world.bring_up(node);
-                outcome?;
+                let edit = MapEdit::SetNode { node: self.id(node), address: address.clone(), zone: None, rack: None };
+                loop {
+                    self.world.kill(node);
+                    let outcome = timeout(STOPPED_MAX, self.edit(edit.clone())).await;
+                    self.world.bring_up(node);
+                    match outcome {
+                        Ok(outcome) => break outcome?,
+                        Err(_) => sleep(STOPPED_MAX).await,
+                    }
+                    self.pause("the root group does not answer without this node".to_owned()).await?;
+                }
                 while self.world.cluster.node(node).and_then(|node| node.rpc_address()).map(|bound| bound.to_string()) != address {
                     if self.has_lost_all_drives(node) {
                         break;
