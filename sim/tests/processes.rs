@@ -182,12 +182,12 @@ fn the_scaling_study_is_bound_by_its_drives() {
 
 #[test]
 fn the_scaling_study_lets_a_bucket_split_and_is_bound_by_its_logs() {
-    let table = succeeds(&["scaling", "--only", "metadata", "--nodes", "6", "--puts", "60"]);
+    let table = succeeds(&["scaling", "--only", "metadata", "--nodes", "6"]);
     let figure = |row: &str, cell| row.split('|').nth(cell).unwrap().split(',').next().unwrap().trim().parse::<u64>().unwrap();
     let rows: Vec<&str> = table.lines().skip(2).collect();
     assert_eq!(rows.iter().map(|row| figure(row, 3)).collect::<Vec<_>>(), [4, 6], "{table}");
-    // Twelve drives of 64 KiB/s, and five replicas of 1 KiB.
-    assert!(rows.iter().all(|row| (1..154).contains(&figure(row, 5))), "{table}");
+    // Twelve drives of 1 MiB/s, and five replicas of 1 KiB.
+    assert!(rows.iter().all(|row| (1..2458).contains(&figure(row, 5))), "{table}");
 }
 
 #[test]

@@ -51,9 +51,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     match arguments.study.trial()? {
         Some((Part::Requests, nodes)) => return arguments.study.simulate(seed, load.measure(seed, hardware, nodes)),
         Some((Part::Rebuild, nodes)) => return arguments.study.simulate(seed, drive.measure(seed, hardware, nodes)),
-        Some((Part::Metadata, nodes)) => {
-            return arguments.study.simulate(seed, burst.measure(seed, hardware, load.clients as usize, nodes));
-        }
+        Some((Part::Metadata, nodes)) => return arguments.study.simulate(seed, burst.measure(seed, hardware, nodes)),
         None if arguments.only == Some(Part::Metadata) => return print_put_rates(&arguments.nodes),
         None => {}
     }
@@ -82,7 +80,7 @@ fn print_put_rates(sizes: &[usize]) -> Result<ExitCode, String> {
         }
     }
     if !all.iter().all(PutRate::is_bound_by_logs) {
-        return Err("in some rows no drive was the bottleneck: lower --log-speed, or raise --clients or --puts".to_owned());
+        return Err("in some rows no drive was the bottleneck: lower --log-speed, or raise --puts-at-once or --puts".to_owned());
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -1,6 +1,6 @@
 //! [`PutBurst`]: PUTs of random keys into one bucket, before and after its four partitions have split by themselves.
 //!
-//! The objects are stored inline, so no shard is written. Only the Raft logs are slow, and no checkpoint falls into a measurement.
+//! The objects are stored inline, so no shard is written. Only the Raft logs and states are slow, and no checkpoint falls into a measurement.
 //! A majority commits, so the replicas on the busiest drives may fall behind. Only the rate at which all replicas follow can last.
 
 use super::hardware::{Hardware, Measurement, Stopwatch};
@@ -37,10 +37,13 @@ const BUSY_MIN: f64 = 0.8;
 #[derive(Args, Clone, Copy)]
 pub struct PutBurst {
     /// For `--only metadata`: measured PUTs for each node
-    #[arg(long, value_name = "N", default_value_t = 150, value_parser = value_parser!(u64).range(10..=1000))]
+    #[arg(long, value_name = "N", default_value_t = 300, value_parser = value_parser!(u64).range(10..=1000))]
     puts: u64,
-    /// For `--only metadata`: KiB of Raft logs that a drive writes in a second
-    #[arg(long, value_name = "KIB", default_value_t = 64, value_parser = value_parser!(u64).range(16..=1 << 20))]
+    /// For `--only metadata`: PUTs at once for each node
+    #[arg(long, value_name = "N", default_value_t = 24, value_parser = value_parser!(u16).range(1..=256))]
+    puts_at_once: u16,
+    /// For `--only metadata`: KiB of Raft logs and states that a drive writes in a second
+    #[arg(long, value_name = "KIB", default_value_t = 1024, value_parser = value_parser!(u64).range(16..=1 << 20))]
     log_speed: u64,
 }
 
@@ -66,9 +69,9 @@ struct PutCounts {
 }
 
 impl PutBurst {
-    /// The rates before and after the splits, with `at_once` requests for each node. Fails if a listing then lacks objects.
-    pub async fn measure(self, seed: u64, hardware: Hardware, at_once: usize, nodes: usize) -> Result<Vec<PutRate>, String> {
-        let (shape, usual) = (hardware.shape(nodes), ConsensusSettings::default());
+    /// The rates before and after the splits. Fails if a listing then lacks objects.
+    pub async fn measure(self, seed: u64, hardware: Hardware, nodes: usize) -> Result<Vec<PutRate>, String> {
+        let (shape, usual, at_once) = (hardware.shape(nodes), ConsensusSettings::default(), usize::from(self.puts_at_once));
         let knobs = Knobs {
             partitions: FOUNDERS,
             checkpoint_after_ms: 3_600_000,
