@@ -143,7 +143,7 @@ mod slow {
     /// lives. `None` if no earlier binary is named.
     fn upgrade_under_load(drives: u16, scheme: &str) -> Option<(Machines, Arc<Mutex<Ledger>>)> {
         let Ok(old) = std::env::var(BINARY_VARIABLE) else {
-            writeln!(std::io::stderr(), "SKIPPED TEST rolling upgrade of {scheme}: {BINARY_VARIABLE} names no earlier binary").unwrap();
+            _ = writeln!(std::io::stderr(), "SKIPPED TEST rolling upgrade of {scheme}: {BINARY_VARIABLE} names no earlier binary");
             return None;
         };
         let (mut machines, ledger) = (found(&old, drives, scheme), Arc::<Mutex<Ledger>>::default());
