@@ -119,7 +119,7 @@ spec:
             - {name: ZONE, value: "a"}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: S3_SETTINGS, value: ""}
-          image: "registry.example.com/keepstone:0.1.0"
+          image: "registry.example.com/keepstone:0.2.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
@@ -138,7 +138,7 @@ spec:
           startupProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 360}
           livenessProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /health/ready, port: metrics}, timeoutSeconds: 5}
-          image: "registry.example.com/keepstone:0.1.0"
+          image: "registry.example.com/keepstone:0.2.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
@@ -197,7 +197,7 @@ spec:
             - {name: ZONE, value: "b"}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: S3_SETTINGS, value: ""}
-          image: "registry.example.com/keepstone:0.1.0"
+          image: "registry.example.com/keepstone:0.2.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
@@ -216,7 +216,7 @@ spec:
           startupProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 360}
           livenessProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /health/ready, port: metrics}, timeoutSeconds: 5}
-          image: "registry.example.com/keepstone:0.1.0"
+          image: "registry.example.com/keepstone:0.2.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
@@ -275,7 +275,7 @@ spec:
             - {name: ZONE, value: "c"}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: S3_SETTINGS, value: ""}
-          image: "registry.example.com/keepstone:0.1.0"
+          image: "registry.example.com/keepstone:0.2.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
@@ -294,7 +294,7 @@ spec:
           startupProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 360}
           livenessProbe: {httpGet: {path: /health/live, port: metrics}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /health/ready, port: metrics}, timeoutSeconds: 5}
-          image: "registry.example.com/keepstone:0.1.0"
+          image: "registry.example.com/keepstone:0.2.0"
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}

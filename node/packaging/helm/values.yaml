@@ -3,7 +3,7 @@
 #   helm template keepstone helm > kubernetes.yaml
 
 # Built from node/packaging/Containerfile. No image is published.
-image: registry.example.com/keepstone:0.1.0
+image: registry.example.com/keepstone:0.2.0
 # Names of Secrets.
 imagePullSecrets: []
 
