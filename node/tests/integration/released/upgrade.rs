@@ -77,7 +77,9 @@ mod slow {
             let Some(ledger) = ledger.upgrade() else { return };
             match round(&clients, number, &ledger).await {
                 Ok(()) => {}
-                Err(error) if error.status().is_none_or(|status| status == 503) => eprintln!("round {number}: {error}"),
+                Err(error @ (Error::Unsent(_) | Error::Unknown(_) | Error::Refused { status: 503, .. })) => {
+                    eprintln!("round {number}: {error}");
+                }
                 Err(error) => ledger.lock().unwrap().faults.push(format!("round {number}: {error}")),
             }
             runtime::time::sleep(Duration::from_millis(50)).await;
@@ -194,6 +196,7 @@ mod slow {
         machines.stop("b1", "KILL");
         await_pairs(&ledger, 4);
         assert_kept(&machines.client("a2"), &ledger);
+        await_pairs(&ledger, 4);
     }
 
     /// Starts today's binary on what `release` stored, and splits these `partitions`. `check` must pass before, after, and after a kill.
