@@ -19,6 +19,9 @@ use parts::{Kind, Part};
 use record::{CHANGED, Entry, NO_DRAW, Outcome, Record};
 use standing::{Next, Standing};
 
+/// The note on a run of chaos that could not judge durability. Its time does not count.
+const NO_WRITES: &str = "no write was acknowledged";
+
 struct Options {
     names: Vec<String>,
     list: bool,
@@ -129,6 +132,7 @@ fn run_once(part: &Part, draw: &str, command: Command, commit: &str, record: &mu
     (entry.outcome, entry.note) = judge(part.kind, succeeded, &output);
     match (entry.outcome, part.kind) {
         (Outcome::Passed, Kind::Swarm) => entry.seconds = parts::swarm_seconds()?,
+        (Outcome::Passed, Kind::Chaos) if entry.note == NO_WRITES => entry.seconds = 0,
         (Outcome::Passed, Kind::Package) => entry.note = package::checked_sums_of(commit.trim_end_matches(CHANGED))?,
         (Outcome::Failed, _) => {
             println!("{}", failures::excerpt(&output));
@@ -153,9 +157,14 @@ fn judge(kind: Kind, succeeded: bool, output: &str) -> (Outcome, String) {
         (Outcome::Failed, String::new())
     } else if !skipped.is_empty() {
         (Outcome::Skipped, skipped.join("; "))
-    } else if kind == Kind::Upgrade && !output.contains("rolling_upgrade") {
+    } else if kind == Kind::Upgrade && (!output.contains("rolling_upgrade") || output.contains(" ... ignored")) {
         // A filter that matches nothing passes.
-        (Outcome::Failed, "no rolling upgrade ran; ".to_owned())
+        (Outcome::Failed, "a test of the upgrade did not run; ".to_owned())
+    } else if matches!(kind, Kind::Client(_)) && !output.contains(" ok    ") {
+        // So does a driver that checks nothing: the check of the server's memory remains.
+        (Outcome::Failed, "the driver reported no check; ".to_owned())
+    } else if kind == Kind::Chaos && output.contains("not judged: durability") {
+        (Outcome::Passed, NO_WRITES.to_owned())
     } else {
         (Outcome::Passed, String::new())
     }
@@ -186,5 +195,9 @@ mod tests {
         assert_eq!(judge(Kind::Chaos, false, output).0, Outcome::Failed);
         assert_eq!(judge(Kind::Upgrade, true, "test result: ok. 0 passed").0, Outcome::Failed);
         assert_eq!(judge(Kind::Upgrade, true, "test a_rolling_upgrade ... ok").0, Outcome::Passed);
+        assert_eq!(judge(Kind::Upgrade, true, "test a_rolling_upgrade ... ignored").0, Outcome::Failed);
+        assert_eq!(judge(Kind::Client("mc"), true, "| mc, http | ok | 9 MiB | 1 s |").0, Outcome::Failed);
+        assert_eq!(judge(Kind::Client("mc"), true, "  put      ok    \n").0, Outcome::Passed);
+        assert_eq!(judge(Kind::Chaos, true, "not judged: durability (no write)").1, NO_WRITES);
     }
 }
