@@ -385,5 +385,7 @@ fn the_stored_bytes_stay_as_documented() {
     assert_eq!(value(b'J', 2, place), b"\x01\0\x01\x01v");
     source.set_rules(&[]);
     assert_eq!(source.0.family(keys::DISCARDED_LINKS), [b"D\0\0\0\0\0\0\0\x02"]);
+    let changes = ReplicationCommand::EnqueueChanges { bucket: BUCKET, remote: "r".into(), versions: vec![("k".into(), VersionId::Null)] };
+    assert_eq!(wire::encode(&Command::Replication(changes)), [1, 29, 7, 7, 1, b'r', 1, 1, b'k', 0]);
     assert!(matches!(Machine::open_at(4).apply::<()>(&Command::Replication(ReplicationCommand::Sweep)), Err(Error::Malformed(_))));
 }

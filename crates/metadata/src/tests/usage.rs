@@ -188,6 +188,7 @@ fn tags_that_a_replica_merges_are_weighed() {
 #[test]
 fn weight_rows_keep_their_bytes() {
     assert_eq!(wire::encode(&WeightRow { excess_bytes: 300, cursor: Some(vec![9]) }), [1, 0xAC, 2, 1, 1, 9]);
+    assert_eq!(wire::encode(&Command::SeedWeights { from: BUCKET, rows_max: 2 }), [1, 34, 7, 2]);
     assert_eq!(keys::weight(BUCKET), b"W\0\0\0\0\0\0\0\x07");
     assert_eq!(keys::upload_weight(UploadId(1)), [&b"X"[..], &[0; 15], &[1]].concat());
 }

@@ -77,4 +77,5 @@ fn the_bytes_of_a_table_stay_as_documented() {
     let claim = RangeClaim { partition: GroupId(5), recovery_number: 8, high: Some(border("m")) };
     let bytes = [1, 1, 9, 5, 1, 7, 1, b'm', 1, 6, 2, 0xac, 2, 3, 4, 2, 1, 5, 8, 1, 7, 1, b'm'];
     assert_eq!(wire::encode(&PartitionTable::of(vec![child], vec![claim])), bytes);
+    assert_eq!(wire::encode(&STATES), [1, 0, 1, 2, 3]);
 }

@@ -3,8 +3,9 @@
 use super::*;
 use crate::commands::VERSION_5;
 use crate::keys;
+use crate::ownership::PruneStage;
 use crate::rows::{GarbageRow, decode};
-use crate::split::Ownership;
+use crate::split::{Ownership, await_range};
 use crate::tests::golden::hex;
 
 fn row(machine: &Machine, key: &[u8]) -> String {
@@ -31,6 +32,25 @@ fn the_rows_of_a_split() {
     assert_eq!(row(&parent, b"B\0"), bytes("01 07 0103 00 0000 00 00 00 01 00 0000 0000"));
     parent.prune();
     assert_eq!(row(&parent, b"B"), bytes("01 000107016d 010201010101 000107016d 00 00 02 0100 00"));
+}
+
+#[test]
+fn the_rows_of_an_abandoned_split_and_of_a_recovered_child() {
+    let mut parent = Machine::open_at(VERSION_6);
+    parent.put("z", record("e", inline("xyz"))).unwrap();
+    let (mut child, hash) = parent.fork(2, Median::uncounted(at("m")));
+    parent.step::<SplitOutcome>(SplitCommand::Abandon { child: GroupId(2) }).unwrap();
+    assert_eq!(row(&parent, b"B"), bytes("01 0000 00 0000 00 00 02 0101 00"));
+
+    let hash_bytes = hex(&wire::encode(&hash)[1..]);
+    await_range(&mut child.rows.rows_mut()).unwrap();
+    assert_eq!(row(&child, b"B"), bytes(&format!("01 0107016d00 00 0000 02 {hash_bytes} 06 01 01 00 00 01 01 00")));
+}
+
+#[test]
+fn the_stages_of_pruning() {
+    let stages = [PruneStage::Tasks, PruneStage::Events(vec![9]), PruneStage::Garbage(vec![9]), PruneStage::Keys, PruneStage::Buckets];
+    assert_eq!(stages.map(|stage| hex(&wire::encode(&stage))), ["0100", "01010109", "01020109", "0103", "0104"]);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 use super::*;
 use crate::commands::{Command, Query, VERSION_10};
+use crate::directory::Writes;
+use crate::live_map::Resizing;
 use crate::partitions::FollowedTable;
 use crate::root::restoring::RootAmendment;
 use crate::root::testing::Model;
@@ -7,7 +9,7 @@ use crate::{MapEdit, Root};
 use ChildState::{Abandoned, Active, Copying, Forking};
 use SplitEvidence::{ChildActive, ChildBarred, LearnersReady, ParentDecided, ParentRecovered};
 use consensus::StateMachine;
-use protocol::{BucketId, NodeId, ROOT};
+use protocol::{BucketId, NodeId, ROOT, ReplicaId};
 
 const PARENT: GroupId = GroupId(1);
 const RECOVERED: u64 = 1_800_000_000;
@@ -276,4 +278,28 @@ fn the_bytes_of_the_rows_stay_as_documented() {
     assert_eq!(row(&numbered(b"partition/claims/", 2)), [1, 1, 1, 1, 2, 3, 0]);
     let encoded = wire::encode(table(&model.0.rows()).row(child).unwrap());
     assert_eq!(row(&numbered(b"partition/child/", 9)), [&[1, 3, 0], &encoded[1..]].concat());
+}
+
+#[test]
+fn the_commands_of_level_8_keep_their_bytes() {
+    let pinned = |command: Command, bytes: &[u8]| assert_eq!(wire::encode(&command)[1..], *bytes, "{command:?}");
+    pinned(Command::EnterEighthLevel, &[59]);
+    pinned(Command::SuspendPermissions, &[60]);
+    let resizing = Resizing { voters: 3, admitted: vec![DriveId(4)] };
+    pinned(Command::ResizeMap { version: 2, resizing, edit: None }, &[61, 2, 3, 1, 4, 0]);
+    pinned(Command::BeginDismiss { group: PARENT, leaves: ReplicaId(2) }, &[62, 1, 2]);
+    let writes = Writes { seen: 2, rows: [("r".to_owned(), None)].into() };
+    pinned(Command::SwitchKey { access_key: "a".into(), enabled: true, writes }, &[63, 1, b'a', 1, 2, 1, 1, b'r', 0]);
+    pinned(Command::WithdrawKey { access_key: "a".into(), seen: 2 }, &[64, 1, b'a', 2]);
+    let begin = Command::BeginSplit { parent: PARENT, recovery_number: 2, low: border("m"), drives: vec![DriveId(4)] };
+    pinned(begin, &[65, 1, 2, 7, 1, b'm', 1, 4]);
+    let advance = |evidence| Command::AdvanceSplit { child: GroupId(9), evidence };
+    pinned(advance(READY), &[66, 9, 0, 0]);
+    pinned(advance(HANDED_OVER), &[66, 9, 1, 0, 1]);
+    pinned(advance(ParentRecovered { recovery_number: 5 }), &[66, 9, 2, 5]);
+    pinned(advance(ChildBarred { recovery_number: 5 }), &[66, 9, 3, 5]);
+    pinned(advance(ChildActive), &[66, 9, 4]);
+    pinned(Command::MergePartitions(PartitionTable::default()), &[67, 0, 0]);
+    pinned(Command::ClaimRange { partition: PARENT, recovery_number: 2, high: Some(border("m")) }, &[68, 1, 2, 1, 7, 1, b'm']);
+    pinned(Command::EndGathering { recovery_number: 2 }, &[69, 2]);
 }
