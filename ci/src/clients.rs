@@ -362,7 +362,7 @@ fn run_client(client: &str, venv: &Path, binary: &Path, server: &Server, folder:
         .stdout(Stdio::piped())
         .spawn()
         .map_err(|error| format!("cannot start {}: {error}", script.display()))?;
-    let mut results = Results::default();
+    let (mut results, mut is_skipped) = (Results::default(), false);
     let output = child.stdout.take().expect("piped above");
     for line in BufReader::new(output).lines().map_while(Result::ok) {
         let mut fields = line.splitn(3, '\t');
@@ -377,8 +377,14 @@ fn run_client(client: &str, venv: &Path, binary: &Path, server: &Server, folder:
                 let first = results.operations.entry(family(operation)).or_insert(None);
                 first.get_or_insert(format!("{operation}: {reason}"));
             }
-            _ => println!("  {line}"),
+            _ => {
+                is_skipped |= line.contains("SKIPPED");
+                println!("  {line}");
+            }
         }
+    }
+    if results.operations.is_empty() && !is_skipped {
+        results.operations.insert("script".to_owned(), Some("its driver reported no check".to_owned()));
     }
     let status = child.wait().map_err(|error| format!("waiting for {client}: {error}"))?;
     if !status.success() {

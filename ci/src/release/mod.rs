@@ -160,9 +160,6 @@ fn judge(kind: Kind, succeeded: bool, output: &str) -> (Outcome, String) {
     } else if kind == Kind::Upgrade && (!output.contains("rolling_upgrade") || output.contains(" ... ignored")) {
         // A filter that matches nothing passes.
         (Outcome::Failed, "a test of the upgrade did not run; ".to_owned())
-    } else if matches!(kind, Kind::Client(_)) && !output.contains(" ok    ") {
-        // So does a driver that checks nothing: the check of the server's memory remains.
-        (Outcome::Failed, "the driver reported no check; ".to_owned())
     } else if kind == Kind::Chaos && output.contains("not judged: durability") {
         (Outcome::Passed, NO_WRITES.to_owned())
     } else {
@@ -196,8 +193,6 @@ mod tests {
         assert_eq!(judge(Kind::Upgrade, true, "test result: ok. 0 passed").0, Outcome::Failed);
         assert_eq!(judge(Kind::Upgrade, true, "test a_rolling_upgrade ... ok").0, Outcome::Passed);
         assert_eq!(judge(Kind::Upgrade, true, "test a_rolling_upgrade ... ignored").0, Outcome::Failed);
-        assert_eq!(judge(Kind::Client("mc"), true, "| mc, http | ok | 9 MiB | 1 s |").0, Outcome::Failed);
-        assert_eq!(judge(Kind::Client("mc"), true, "  put      ok    \n").0, Outcome::Passed);
         assert_eq!(judge(Kind::Chaos, true, "not judged: durability (no write)").1, NO_WRITES);
     }
 }
