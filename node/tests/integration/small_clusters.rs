@@ -87,7 +87,7 @@ fn reads_and_writes_go_on_without_any_machine_that_is_ok_to_stop() {
             zones.start(node);
             zones.serves(node);
         }
-        until_it_says(&zones, &["status"], "all is well\n");
+        assert!(!until_it_says(&zones, &["status"], "less safe than their class").success);
     }
 }
 

@@ -15,7 +15,7 @@ pub(super) struct ClassSurvey {
     pub reencoding: Option<Reencoding>,
     pub suggested: Option<Scheme>,
     /// The schemes of the classes, and those of the volumes that are not retired.
-    of_classes: BTreeSet<Scheme>,
+    pub of_classes: BTreeSet<Scheme>,
     unretired: BTreeSet<Scheme>,
     has_weak: bool,
     is_redefining: bool,
@@ -66,10 +66,13 @@ impl ClassSurvey {
         self.reencoding.is_some() && (self.is_redefining || self.of_classes.contains(&scheme) || !self.unretired.contains(&scheme))
     }
 
-    pub fn trouble(&self) -> Option<String> {
+    /// The drives hold shards of the schemes `stand_ins`, which no mover counts before their volumes are retired. Those with less parity
+    /// than every class are weak, whichever class they stand in for.
+    pub fn trouble(&self, mut stand_ins: impl Iterator<Item = Scheme>) -> Option<String> {
         let progress = self.reencoding.as_ref()?;
+        let awaits_retirement = stand_ins.any(|scheme| self.of_classes.iter().all(|class| scheme.parity() < class.parity()));
         let what = match progress.urgent_bytes {
-            0 if progress.counted || !self.has_weak => return None,
+            0 if !awaits_retirement && (progress.counted || !self.has_weak) => return None,
             0 => "some objects may be".to_owned(),
             bytes => format!("some objects ({}) are", size(bytes)),
         };

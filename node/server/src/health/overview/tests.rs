@@ -313,6 +313,20 @@ fn what_does_not_answer_is_damaged_or_was_not_counted_is_not_well() {
 }
 
 #[test]
+fn shards_of_a_stand_in_with_less_parity_are_not_well_even_before_their_volume_is_retired() {
+    for (stand_in, bytes, is_well) in [("rs(2,1)", GIB, false), ("rs(2,1)", 0, true), ("rs(2,2)", GIB, true)] {
+        let mut overview = well(6);
+        report(&mut overview, 2).drives[0].shard_bytes_by_scheme.insert(stand_in.to_owned(), bytes);
+        assert!(overview.is_well(), "below level 5 nothing re-encodes them, and the upgrade must not wait");
+        let classes = &mut root(&mut overview).classes;
+        classes.reencoding = Some(placement::relocation::Reencoding { counted: true, ..Default::default() });
+        classes.of_classes.insert("rs(4,2)".parse().unwrap());
+        classes.add(stand_in.parse().unwrap(), None);
+        assert_eq!((overview.is_well(), overview.to_string().contains("less safe than their class")), (is_well, !is_well), "{overview}");
+    }
+}
+
+#[test]
 fn clocks_files_and_full_drives_are_told() {
     let mut odd = well(6);
     odd.add_not_in_force(NodeId(2), vec!["the stored scheme is rs(4,2), the configuration says rs(3,3)".into()]);

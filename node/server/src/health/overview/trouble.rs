@@ -135,7 +135,7 @@ impl Overview {
             }
             lines.extend(root.growth.troubles.iter().cloned());
             lines.extend(root.backups.troubles(open().any(is_full)));
-            lines.extend(root.classes.trouble());
+            lines.extend(root.classes.trouble(self.stand_in_bytes(root).into_keys().filter_map(|scheme| scheme.parse().ok())));
             lines.extend(
                 root.layout
                     .unwritable_classes(&Default::default())
