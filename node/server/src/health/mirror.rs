@@ -27,6 +27,8 @@ const STOPPED: &str = "the metadata is on two drives, and one is out of service,
                        on without it, losing no metadata, by `keepstone drive failover`";
 const LEFT_BEHIND: &str = "the store went on from the other drive of its mirror, so the metadata here is outdated and is not served: \
                            bring that drive back, and restart the node";
+const LOST_ON_BOTH: &str = "a metadata group is out of service on both of its drives, so a failover cannot help: fix the cause that \
+                            `keepstone status` gives for its replicas. If their files are lost, run `keepstone metadata-group restore`";
 
 /// What a round leaves to the next.
 #[derive(Default)]
@@ -59,7 +61,8 @@ impl MirrorWatch {
 
         let stopped = stopped_groups(follower, &replicas, voters);
         if !stopped.is_empty() {
-            let advice = if self.is_left_behind(follower, &replicas, &stopped).await { LEFT_BEHIND } else { STOPPED };
+            let is_left_behind = self.is_left_behind(follower, &replicas, &stopped).await;
+            let advice = if is_left_behind { LEFT_BEHIND } else { advice_for(&stopped, &replicas, &self.failovers) };
             self.stopped_rounds += 1;
             if self.stopped_rounds == STOPPED_ROUNDS {
                 tracing::error!("{advice}");
@@ -170,6 +173,17 @@ fn stopped_groups(follower: &MapFollower, replicas: &[ReplicaStatus], voters: u8
         .collect()
 }
 
+/// A failover needs an intact voter of each `stopped` group. The voters that an interrupted failover has stopped are intact.
+fn advice_for(stopped: &BTreeSet<GroupId>, replicas: &[ReplicaStatus], failovers: &Failovers) -> &'static str {
+    let is_lost_on_both = |group: &GroupId| {
+        let is_former = |replica: &ReplicaStatus| failovers.get(group).is_some_and(|failover| failover.former.contains(&replica.replica));
+        let present = replicas.iter().filter(|replica| replica.group == *group && !is_former(replica));
+        let drives: BTreeSet<DriveId> = present.map(|replica| replica.drive).collect();
+        drives.len() > 1 && running(replicas, *group).next().is_none()
+    };
+    if stopped.iter().any(is_lost_on_both) { LOST_ON_BOTH } else { STOPPED }
+}
+
 /// The configurations of the running replicas of `group`.
 fn running(replicas: &[ReplicaStatus], group: GroupId) -> impl Iterator<Item = &Members> {
     replicas.iter().filter(move |replica| replica.group == group).filter_map(|replica| replica.members.as_ref())
@@ -177,4 +191,46 @@ fn running(replicas: &[ReplicaStatus], group: GroupId) -> impl Iterator<Item = &
 
 fn soon() -> Instant {
     now() + WAIT
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::notes::failover_notes::Failover;
+    use consensus::GroupSpec;
+    use protocol::{NodeId, ReplicaId};
+
+    const GROUP: GroupId = GroupId(1);
+
+    fn replica(id: u64, runs: bool) -> ReplicaStatus {
+        let voters = (1..=2).map(|id| ReplicaPlace { replica: ReplicaId(id), node: NodeId(1), drive: DriveId(id) }).collect();
+        ReplicaStatus {
+            group: GROUP,
+            replica: ReplicaId(id),
+            drive: DriveId(id),
+            term: 0,
+            leader: None,
+            applied: 0,
+            committed: 0,
+            persisted: None,
+            members: runs.then_some(Members::founding(&GroupSpec { group: GROUP, voters })),
+            state_hash: 0,
+            trouble: None,
+            to_be_replaced: false,
+            program_too_old: false,
+            healed: None,
+        }
+    }
+
+    #[test]
+    fn no_failover_is_advised_for_a_group_that_is_lost_on_both_drives() {
+        let (stopped, none) = (BTreeSet::from([GROUP]), Failovers::new());
+        let neither = [replica(1, false), replica(2, false)];
+        assert_eq!(advice_for(&stopped, &neither, &none), LOST_ON_BOTH);
+        assert_eq!(advice_for(&stopped, &[replica(1, true), replica(2, false)], &none), STOPPED);
+        assert_eq!(advice_for(&stopped, &neither[..1], &none), STOPPED, "the other drive may come back");
+        let former = vec![ReplicaId(1), ReplicaId(2)];
+        let interrupted = Failover { number: 9, source_number: 0, former_fence: 0, former, is_checked: true };
+        assert_eq!(advice_for(&stopped, &neither, &Failovers::from([(GROUP, interrupted)])), STOPPED);
+    }
 }
