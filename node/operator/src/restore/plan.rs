@@ -231,7 +231,7 @@ impl ClusterSurvey {
             past_s.extend(manifest.groups.iter().map(|file| file.head.members.recovery_number()).chain([manifest.started_ms / 1000]));
         }
         match past_s.into_iter().max().and_then(|past_s| past_s.checked_sub(now_ms / 1000)) {
-            Some(behind_s) => Err(format!("this machine's clock is {behind_s} s behind the backup or an earlier restore: set it, or wait")),
+            Some(behind_s) => Err(format!("this machine's clock is {behind_s} s behind the backup, or an earlier restore or failover: set it, or wait")),
             None => Ok(()),
         }
     }
@@ -287,8 +287,8 @@ impl ClusterSurvey {
         let at = remote::format_time(last * 1000);
         (plan.of != group || source.recovery_number() < last).then(|| {
             format!(
-                "WARNING: the source of group {group} predates its restore of {at}. Unless that was interrupted before the group started, \
-                 its writes since then are LOST"
+                "WARNING: the source of group {group} predates its restore or failover of {at}. Unless that was interrupted before the \
+                 group started, its writes since then are LOST"
             )
         })
     }
@@ -399,6 +399,15 @@ mod tests {
     fn the_newest_survivor_is_taken_even_if_the_operator_says_empty() {
         assert_eq!(source(|node| node.survivors = vec![survivor(0, (0, 0))]), Ok(RowSource::Empty));
         assert_eq!(source(|node| node.survivors = vec![survivor(0, (3, 5)), survivor(1, (2, 9))]), Ok(RowSource::Survivor(ReplicaId(1))));
+    }
+
+    #[test]
+    fn a_source_behind_a_fence_gets_a_warning_that_fits_a_failover_too() {
+        let (survivors, fences) = (vec![survivor(0, (3, 5))], [(ROOT, NOW_MS / 1000 - 60)].into());
+        let node = NodeSurvey { drives: [(DRIVE, 1)].into(), clock_ms: NOW_MS, survivors, fences, ..NodeSurvey::default() };
+        let (survey, request) = (ClusterSurvey::new(crate::tests::note(), [(NodeId(1), node)].into()), RestoreRequest::default());
+        let lines = survey.describe(&survey.plan(&[members()], &request, NOW_MS, 7).unwrap(), &request, NOW_MS);
+        assert!(lines.iter().any(|line| line.contains("predates its restore or failover of")), "{lines:?}");
     }
 
     /// Only one replica of the parent is left of a lineage that has split.
