@@ -76,7 +76,8 @@ fn the_page_of_status_lines_names_each_line_and_no_other() {
     for line in lines.iter().filter(is_line) {
         assert!(phrases.iter().any(|phrase| line.contains(phrase)), "give this line a row in docs/reference/status.md: {line}");
     }
-    let mut others = ["overview/replication", "overview/spares", "survival", "tolerance", "missed_restores", "mirror"].map(strings).concat();
+    let mut others =
+        ["overview/replication", "overview/spares", "survival", "tolerance", "missed_restores", "mirror"].map(strings).concat();
     others.push(read("../crates/placement/src/live_map/waiting.rs"));
     for phrase in phrases {
         assert!(lines.iter().chain(&others).any(|line| line.contains(phrase)), "no status line says {phrase:?} any more");

@@ -231,7 +231,9 @@ impl ClusterSurvey {
             past_s.extend(manifest.groups.iter().map(|file| file.head.members.recovery_number()).chain([manifest.started_ms / 1000]));
         }
         match past_s.into_iter().max().and_then(|past_s| past_s.checked_sub(now_ms / 1000)) {
-            Some(behind_s) => Err(format!("this machine's clock is {behind_s} s behind the backup, or an earlier restore or failover: set it, or wait")),
+            Some(behind_s) => {
+                Err(format!("this machine's clock is {behind_s} s behind the backup, or an earlier restore or failover: set it, or wait"))
+            }
             None => Ok(()),
         }
     }

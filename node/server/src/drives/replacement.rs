@@ -13,7 +13,7 @@
 use crate::drives::addition::{self, AdditionRequest};
 use crate::drives::spare_watch::SpareWatch;
 use crate::drives::{DriveFolder, DriveTable, OpenFolder, mark_replicas_created};
-use crate::health::report::{self, ReportAnswer};
+use crate::health::report::{self, Report, ReportAnswer};
 use crate::map_follower::MapFollower;
 use crate::notes::founding_note;
 use crate::notes::text_notes::{REPLACES, read, replaced_by, write};
@@ -23,8 +23,8 @@ use placement::{Bootstrap, NewDrive};
 use protocol::{DriveId, NodeId};
 use runtime::disk::{self, Disk, Open};
 use runtime::rpc::Rpc;
-use runtime::time::{now, sleep, timeout};
-use std::collections::BTreeSet;
+use runtime::time::{Instant, now, since, sleep, timeout};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +33,8 @@ use std::time::Duration;
 const LOOK: Duration = Duration::from_secs(1);
 /// The longest wait for the root group.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
+/// A rebuild may end because the lost objects were deleted. The nodes report them until their next check, for which they get this long.
+const RECHECK_WAIT: Duration = Duration::from_secs(60);
 /// A file on a new drive: how much is left to rebuild, as a line of text. A second line is a warning about missing spares. The file is
 /// removed when the rebuild is complete.
 pub const LEFT: &str = drive::NOTES[3];
@@ -98,9 +100,10 @@ impl DriveReplacer {
     /// Polls for replacement requests and carries them out.
     async fn serve_requests(&self) {
         let mut waiting = WaitingNote::new(self.follower.local.state.clone());
+        let mut ended = BTreeMap::new();
         loop {
             sleep(LOOK).await;
-            self.say_what_is_left().await;
+            self.say_what_is_left(&mut ended).await;
             let (mut asked, mut causes) = (Vec::new(), Causes::new());
             self.drive_table.extend_places(self.follower.local.folder_count.as_ref().map_or(0, |count| count()));
             for place in self.drive_table.empty_places() {
@@ -169,15 +172,15 @@ impl DriveReplacer {
         without_replicas
     }
 
-    /// Updates [`LEFT`] on each new drive whose rebuild is not complete.
-    async fn say_what_is_left(&self) {
+    /// Updates [`LEFT`] on each new drive whose rebuild is not complete. `ended` has, by former drives, since when nothing is left.
+    async fn say_what_is_left(&self, ended: &mut BTreeMap<Vec<DriveId>, Instant>) {
         for disk in self.drive_table.disks() {
             // One drive that hangs holds up no other.
-            let _ = timeout(ANSWER_WAIT, self.say_what_is_left_of(&disk)).await;
+            let _ = timeout(ANSWER_WAIT, self.say_what_is_left_of(&disk, ended)).await;
         }
     }
 
-    async fn say_what_is_left_of(&self, disk: &Arc<dyn Disk>) {
+    async fn say_what_is_left_of(&self, disk: &Arc<dyn Disk>, ended: &mut BTreeMap<Vec<DriveId>, Instant>) {
         let looked = disk.clone();
         let former = disk::run(disk, move || unfinished(&looked)).await;
         if former.is_empty() {
@@ -192,12 +195,15 @@ impl DriveReplacer {
         let is_left = |group: &&placement::Group| lacks_its_mirror(group) || group.voters.iter().any(|voter| former.contains(&voter.drive));
         let replicas = groups.iter().filter(is_left).count();
         let mut volumes = 0;
-        for drive in former {
-            let Ok(Some(left)) = self.placement.left_on(drive, until).await else { return };
+        for drive in &former {
+            let Ok(Some(left)) = self.placement.left_on(*drive, until).await else { return };
             volumes += left;
         }
         let left = match (volumes, replicas) {
-            (0, 0) => self.lost().await,
+            (0, 0) => {
+                let ended_for = since(*ended.entry(former).or_insert_with(now));
+                self.lost(ended_for).await
+            }
             _ => Some(format!("{volumes} volumes, {replicas} replicas\n{warning}")),
         };
         let written = disk.clone();
@@ -209,20 +215,23 @@ impl DriveReplacer {
     }
 
     /// The text of [`LEFT`] after the rebuild, if objects are lost or a node is still searching for lost ones.
-    async fn lost(&self) -> Option<String> {
+    async fn lost(&self, ended_for: Duration) -> Option<String> {
         let nodes: Vec<NodeId> = self.rpc.known_peers().into_iter().chain([self.node]).collect();
         let heard = report::ask(&self.rpc, &nodes, now() + ANSWER_WAIT).await;
-        let reports = || {
-            heard.values().filter_map(|heard| match heard {
-                ReportAnswer::Said(report, _) => Some(report),
-                ReportAnswer::Older | ReportAnswer::Silent(_) => None,
-            })
-        };
-        if reports().any(|report| report.seeks_lost) {
-            return Some("it is being found out which objects are lost\n".to_owned());
-        }
-        reports().any(|report| !report.lost.is_empty()).then(|| format!("{LOST}objects that cannot be read, see `keepstone status`\n"))
+        let reports = heard.values().filter_map(|heard| match heard {
+            ReportAnswer::Said(report, _) => Some(&**report),
+            ReportAnswer::Older | ReportAnswer::Silent(_) => None,
+        });
+        losses_after_rebuild(&reports.collect::<Vec<_>>(), ended_for)
     }
+}
+
+fn losses_after_rebuild(reports: &[&Report], ended_for: Duration) -> Option<String> {
+    let has_lost = reports.iter().any(|report| !report.lost.is_empty());
+    if reports.iter().any(|report| report.seeks_lost) || (has_lost && ended_for < RECHECK_WAIT) {
+        return Some("it is being found out which objects are lost\n".to_owned());
+    }
+    has_lost.then(|| format!("{LOST}objects that cannot be read, see `keepstone status`\n"))
 }
 
 /// Gets a new drive id for each request in `asked`, and formats its folder. `taken` lists the drives that the node has. A refusal is
@@ -419,6 +428,15 @@ fn unfinished(disk: &Arc<dyn Disk>) -> Vec<DriveId> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_rebuild_ends_with_lost_objects_only_after_the_nodes_have_had_time_to_check_them_again() {
+        let lost = vec![report::LostObjects { partition: 1, objects: 2, some: Vec::new() }];
+        let reporting = Report { lost, ..Report::default() };
+        let is_final = |ended_for| losses_after_rebuild(&[&reporting], ended_for).unwrap().starts_with(LOST);
+        assert_eq!([Duration::ZERO, RECHECK_WAIT].map(is_final), [false, true]);
+        assert_eq!(losses_after_rebuild(&[&Report::default()], Duration::ZERO), None);
+    }
 
     #[test]
     fn a_request_comes_back_and_an_answer_is_none() {
