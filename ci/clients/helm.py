@@ -251,4 +251,4 @@ step("refusals", refuses)
 if os.geteuid() == 0:
     run_releases()
 else:
-    print("SKIPPED TEST helm on processes: it needs root", file=sys.stderr)
+    print("SKIPPED TEST helm on processes: it needs root")

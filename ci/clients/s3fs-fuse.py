@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import sys
 from contextlib import AbstractContextManager
 from pathlib import Path
 
@@ -64,7 +63,7 @@ def delete() -> None:
 
 
 if not os.access("/dev/fuse", os.R_OK | os.W_OK):
-    print("SKIPPED TEST s3fs-fuse: no access to /dev/fuse", file=sys.stderr)
+    print("SKIPPED TEST s3fs-fuse: no access to /dev/fuse")
 elif step("create", create):
     with mounted():
         for file in *SMALL, LARGE:
