@@ -139,6 +139,8 @@ fn edited_files_found_nothing_and_keep_no_node_from_starting() {
 
     // A machine that is renewed does not come back as if it had never voted.
     zones.kill(1);
+    let said = zones.try_keepstone(1, &["bootstrap"]);
+    assert!(!said.success && said.stderr.contains("are intact, it needs no bootstrap"), "{said:?}");
     fs::remove_dir_all(zones.data.join("node-1")).unwrap();
     let said = zones.try_keepstone(1, &["bootstrap"]);
     assert!(!said.success && said.stderr.contains("what they held is missing"), "{said:?}");

@@ -166,7 +166,8 @@ pub async fn permit(rpc: &Rpc, node: NodeId, file: &Bootstrap) -> Result<(), Str
     };
     let Some((who, founding)) = founded else { return Ok(()) };
     let why = match founding.map.node(node) {
-        Some(_) => super::lost(node),
+        // The drives have not been looked at yet.
+        Some(_) => format!("If the drives of this node are intact, it needs no bootstrap. Otherwise, {}", super::lost(node)),
         None => super::stranger(node),
     };
     Err(format!("nothing was formatted: {who} that the cluster is already running. {why}"))
