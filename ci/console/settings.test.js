@@ -277,7 +277,8 @@ task("a user sees only what its key may, until the key is disabled", keyLink, as
   await tab.settled();
   const relisted = tab.page.waitForResponse(/list-type=2/);
   await tab.press("Delete", tab.dialog);
-  await tab.see("Deleted 0 of 1 object");
+  // The progress has the same words, without the full stop.
+  await tab.see("Deleted 0 of 1 object.");
   await tab.press("Close");
   // A click on a row that is being replaced is lost.
   await (await relisted).finished();

@@ -51,12 +51,22 @@ export function start(program, ...flags) {
 /** Runs a command and returns its output. @param {string[]} flags */
 export const keepstone = async (...flags) => (await promisify(execFile)(BINARY, flags, { ...options, timeout: 4 * WAIT_MS })).stdout.trim();
 
+/** Below the ports that the kernel hands out: it may give one of those again, as soon as it is closed. */
+let nextPort = 10_000 + (process.pid % 200) * 100;
+
 export async function freeAddress() {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
-  await once(server.close(), "close");
-  return `127.0.0.1:${port}`;
+  for (;;) {
+    const port = nextPort++;
+    const server = createServer().listen(port, "127.0.0.1");
+    try {
+      await once(server, "listening");
+    } catch (error) {
+      if (/** @type {NodeJS.ErrnoException} */ (error).code === "EADDRINUSE") continue;
+      throw error;
+    }
+    await once(server.close(), "close");
+    return `127.0.0.1:${port}`;
+  }
 }
 
 /** Waits until `check` stops throwing. @template Result @param {() => Promise<Result>} check */
