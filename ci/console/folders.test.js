@@ -106,7 +106,7 @@ task("a renamed folder keeps its odd keys, metadata, tags, classes, encryption a
   await choose(tab, "old/", "Rename", { "New name": "new" });
   await tab.see("Already there: 1 object");
   await tab.confirm("Rename");
-  await tab.see("Renamed 11 of 12 objects");
+  await tab.see("Renamed 11 of 12 objects.");
   await tab.see("it was kept here too");
   await tab.press("Close");
   await choose(tab, "old/", "Rename", { "New name": "new" });
@@ -145,7 +145,7 @@ task("a move replaces and deletes only what it showed and verified, and names th
     await route.continue();
   });
   await tab.confirm("Move");
-  await tab.see("Moved 1 of 6 objects");
+  await tab.see("Moved 1 of 6 objects.");
   await tab.see("changes since the preview: 1 object");
   await tab.screenshots("not-finished");
   await tab.page.unrouteAll({ behavior: "wait" });
@@ -164,7 +164,7 @@ task("a move replaces and deletes only what it showed and verified, and names th
   await choose(tab, "f/", "Move", { Bucket: "onto" });
   await tab.field("Replace them. This cannot be undone.").check();
   await tab.confirm("Move");
-  await tab.see("Moved 5 of 6 objects");
+  await tab.see("Moved 5 of 6 objects.");
   assert.deepEqual(await texts("damaged", "rewritten", "taken"), ["f/damaged", "newer", "f/taken"]);
   assert.deepEqual(await keys("from"), ["f/archived"]);
 });
@@ -224,7 +224,7 @@ task("a folder is downloaded as an archive, which says what it lacks", link, asy
   await put("album", ["trip/../../escape"]);
   const { "trip.incomplete.txt": note, ...others } = await download();
   assert.deepEqual([others, /escape/.test(`${note}`)], [whole, true]);
-  await tab.see("Downloaded 5 of 6 objects");
+  await tab.see("Downloaded 5 of 6 objects.");
   await tab.press("Close");
   await tab.page.route(/key=trip%2Flarge/, async (route) => {
     if (!route.request().headers().range?.startsWith("bytes=0")) await s3("PUT", "album", { key: "trip/large" }, large.replace("0", "1"));
@@ -444,7 +444,7 @@ task("emptying a bucket takes all but locked versions, and brings none of those 
   await tab.see("261 versions");
   await tab.screenshots("empty-bucket");
   await tab.confirm("Empty", { "Type “full” to confirm": "full" });
-  await tab.see("Deleted 262 of 264 items");
+  await tab.see("Deleted 262 of 264 items.");
   assert.deepEqual(
     [await keys("full", { versions: "" }), await keys("full"), await keys("full", { uploads: "" })],
     [["held", "held"], [], []],
