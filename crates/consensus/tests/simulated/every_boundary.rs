@@ -201,6 +201,8 @@ async fn scenario(boundary: u64, draw: u64, killed: Option<(&'static str, u64)>)
     until("commands without it", &world, |world| world.acknowledged.load(Ordering::Relaxed) == 2 * COMMANDS).await;
     // The others cut their logs.
     sleep(Duration::from_secs(3)).await;
+    // A connection that outlives the partition would deliver the missed entries, and no snapshot would be needed.
+    others.iter().for_each(|other| side::reset_connections(&nodes[STRUCK as usize - 1], other));
     side::heal(one, others);
     let equal = |world: &World| {
         let status = world.status.lock().unwrap();
