@@ -156,6 +156,7 @@ fn key(keys: &SecretKeys) -> LessSafeKey {
 }
 
 #[cfg(test)]
+#[cfg(not(madsim))] // A new setting draws entropy, which needs a simulated node.
 mod tests {
     use super::*;
     use serde_json::json;
