@@ -51,12 +51,12 @@ impl Judge {
         let replacements: Vec<DriveId> = inspect::new_drives(logs.root().rows()).into_iter().map(|(_, new)| new).collect();
         let mut found = Vec::new();
         for (volume, mut blobs) in volumes.into_iter().take(VOLUMES) {
-            let Some(volume) = inspect::volume(logs.root().rows(), volume) else { continue };
+            let Some(volume) = inspect::volume(logs.root().rows(), volume).filter(|volume| volume.scheme.parity() > 0) else { continue };
             let mut struck: Vec<usize> = (0..volume.slots.len()).collect();
             struck.shuffle(random);
             // Drives that joined a running node come first: background work may have overlooked them.
             struck.sort_by_key(|slot| !replacements.contains(&volume.slots[*slot].drive));
-            struck.truncate(random.random_range(1..=volume.scheme.parity().max(1)));
+            struck.truncate(random.random_range(1..=volume.scheme.parity()));
             // The last ones of a slot are those that whatever ends too early leaves out.
             blobs.sort_unstable_by_key(|(blob, _)| blob.blob);
             let (last, any) = (blobs.len() - 1, random.random_range(0..blobs.len()));
