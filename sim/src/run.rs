@@ -41,6 +41,8 @@ const SETTLE_MAX: Duration = Duration::from_secs(60);
 /// The calm begins no sooner after the last fault. A connection that a fault cut is given up after 5 s, and for 5 s more the next call
 /// to that peer fails at once.
 const CALM_AFTER: Duration = Duration::from_secs(11);
+/// Time for a split that follows an abandoned one.
+const ANOTHER_TRY_WITHIN: Duration = Duration::from_secs(60);
 /// How often the judge looks at the drives when nothing is acknowledged.
 const WATCH_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -154,6 +156,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         report.tally.extend(findings.tally);
     }
 
+    allow_another_try(&judge, &plan).await;
     let unsettled = judge.splits_settle(&plan).await;
     let has_settled = unsettled.is_empty();
     report.violations.extend(unsettled);
@@ -237,14 +240,27 @@ fn refused_without_reason(cluster: &Cluster, deeds: &FaultLog) -> Vec<Violation>
 
 /// Lifts the limit `large-state` when the faults end. Under it leaders hand over for a compaction every few seconds, and each begins anew
 /// the minute for which it waits for a closed drive. From then on no split begins either.
-async fn steady_leaders(mut small_limits: BTreeSet<String>, split_every: Option<Duration>, seed: u64, after: Duration) {
+async fn steady_leaders(small_limits: BTreeSet<String>, split_every: Option<Duration>, seed: u64, after: Duration) {
     match split_every {
         Some(every) => _ = time::timeout(after, provoke_splits(&small_limits, every, seed)).await,
         None => time::sleep(after).await,
     }
-    small_limits.remove("large-state");
-    small_limits.remove(SPLIT_LIMIT);
-    runtime::side::shrink_limits(small_limits);
+    side::shrink_limits(steady(&small_limits));
+}
+
+/// The limits that stay small after the faults.
+fn steady(small_limits: &BTreeSet<String>) -> BTreeSet<String> {
+    small_limits.iter().filter(|name| !["large-state", SPLIT_LIMIT].contains(&name.as_str())).cloned().collect()
+}
+
+/// If faults have left a run without the split that it must make, splits may begin again until one is made.
+async fn allow_another_try(judge: &Judge, plan: &Plan) {
+    let (limits, deadline) = (steady(&plan.knobs.small_limits), time::now() + ANOTHER_TRY_WITHIN);
+    while judge.owes_a_split(plan) && time::now() < deadline {
+        side::shrink_limits(limits.iter().cloned().chain([SPLIT_LIMIT.to_owned()]).collect());
+        time::sleep(Duration::from_millis(200)).await;
+        side::shrink_limits(limits.clone());
+    }
 }
 
 /// After each pause, of `every` on average, every partition is large enough until a split begins. Never returns.

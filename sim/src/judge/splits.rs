@@ -84,11 +84,24 @@ impl Judge {
         misplaced.into_iter().chain(foreign.map(|text| Violation::new("foreign-rows-go", text))).collect()
     }
 
-    /// A scenario whose only faults are at waypoints must have split. Without faults, its clients must have seen no error.
-    pub fn has_split_unnoticed(&self, plan: &Plan, history: &History) -> Vec<Violation> {
-        let is_at_a_step = |when: &When| matches!(when, When::On { .. });
+    /// A scenario whose only faults are at waypoints must split.
+    fn must_split(&self, plan: &Plan) -> bool {
         let is_plain = self.scenario.changes.is_empty() && self.scenario.chores == Default::default();
-        if !plan.knobs.small_limits.contains(SPLIT_LIMIT) || !is_plain || !self.scenario.nemeses.iter().all(|one| is_at_a_step(&one.when)) {
+        let has_only_waypoints = self.scenario.nemeses.iter().all(|one| matches!(one.when, When::On { .. }));
+        plan.knobs.small_limits.contains(SPLIT_LIMIT) && is_plain && has_only_waypoints
+    }
+
+    /// Whether the scenario must split, has begun to, and has not completed a split yet.
+    pub fn owes_a_split(&self, plan: &Plan) -> bool {
+        self.must_split(plan) && {
+            let table = table(&self.advanced().logs);
+            table.rows().next().is_some() && table.active().next().is_none()
+        }
+    }
+
+    /// Checks that a scenario that must split has done so. Without faults, its clients must have seen no error.
+    pub fn has_split_unnoticed(&self, plan: &Plan, history: &History) -> Vec<Violation> {
+        if !self.must_split(plan) {
             return Vec::new();
         }
         let (state, mut found, is_calm) = (self.advanced(), Vec::new(), self.scenario.nemeses.is_empty());
