@@ -101,6 +101,10 @@ impl<'a> RestoreRun<'a> {
         report: &'a mut (dyn FnMut(&str) + Send),
     ) -> Result<RestoreRun<'a>, String> {
         let survey = ClusterSurvey::new(note, leases.ask_all(&Step::Survey).await?);
+        // The nodes may have stopped since they told the map. An empty survey shows no group as lost.
+        if survey.newest_members().is_empty() {
+            return Err("nothing was changed: no node answers. Start all nodes; they run without a quorum".into());
+        }
         let mut run = RestoreRun { view, leases, survey, plans: Vec::new(), settlement: Settlement::default(), report };
         run.survey_tables().await?;
         Ok(run)

@@ -57,9 +57,6 @@ impl RestoreRun<'_> {
         // No probe decides this: a group whose drive hangs may still answer reads.
         let (intact, mut lost): (Vec<_>, Vec<_>) =
             self.survey.newest_members().into_iter().partition(|members| self.survey.may_elect(members));
-        if intact.is_empty() && lost.is_empty() {
-            return Err("nothing was changed: no node answers. Start the node; it runs without a quorum".into());
-        }
         let survey = FailoverSurvey { cluster: &self.survey, mirrors: self.leases.ask_all(&Step::SurveyMirror).await?, is_unchecked };
         let (now_ms, random) = (wall_ms(), runtime::entropy::u64());
         // A child that was not made on this drive was never handed a key. Its parent's leader ends the split.
