@@ -16,6 +16,9 @@ type Time = unsafe extern "C" fn(*mut libc::time_t) -> libc::time_t;
 
 /// The process id that simulated nodes see.
 const PID: libc::pid_t = 4711;
+/// The states of std's `Mutex` when it is free, and when someone waits for it.
+const UNLOCKED: u32 = 0;
+const CONTENDED: u32 = 2;
 
 fn in_simulation() -> bool {
     super::present::is_simulated()
@@ -60,6 +63,11 @@ fn futex(word: &AtomicU32, operation: libc::c_int, value: u32, for_ever: bool) -
         // Simulations side by side, as in tests, share a few locks of this crate, which are never held for long.
         libc::FUTEX_WAIT | libc::FUTEX_WAIT_BITSET if super::present::running() > 1 => None,
         libc::FUTEX_WAIT | libc::FUTEX_WAIT_BITSET if for_ever && super::job::any_unfinished() => {
+            // A real process runs no destructor when it is killed. Here it does, and its job that holds the mutex never resumes.
+            if value == CONTENDED && super::machine::was_just_killed() {
+                word.store(UNLOCKED, Ordering::SeqCst);
+                return Some(0);
+            }
             static REPORTED: AtomicBool = AtomicBool::new(false);
             if !REPORTED.swap(true, Ordering::SeqCst) {
                 eprintln!("a task waits for a lock that a job of a drive holds: in production it would block a thread of the executor");

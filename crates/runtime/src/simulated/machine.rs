@@ -1,12 +1,29 @@
 //! A simulated machine: a process that can be killed, paused, cut from power and started again, with its drives and clock.
 
 use rand_chacha::ChaCha12Rng;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use super::net::SimNet;
 use super::{Clock, SimDrive};
+
+/// The executor drops the tasks of a killed process in its next turns, which take 100 ns each.
+const DROPPED_WITHIN: Duration = Duration::from_millis(1);
+
+thread_local! {
+    /// The last kill of each machine. A simulation is one thread.
+    static KILLED_AT: RefCell<BTreeMap<u64, Instant>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// Whether the present task's machine was killed so recently that its tasks may still be being dropped.
+pub(super) fn was_just_killed() -> bool {
+    let killed_at = KILLED_AT.with_borrow(|kills| kills.get(&super::machine_or_simulator()).copied());
+    killed_at.zip(super::clock::true_now()).is_some_and(|(killed_at, now)| now < killed_at + DROPPED_WITHIN)
+}
 
 /// A simulated machine; cheap to clone.
 #[derive(Clone)]
@@ -64,6 +81,11 @@ impl Machine {
         for drive in self.drives.iter() {
             drive.process_ended_on(self.number());
         }
+        self.kill_tasks();
+    }
+
+    fn kill_tasks(&self) {
+        KILLED_AT.with_borrow_mut(|kills| kills.extend(super::clock::true_now().map(|now| (self.number(), now))));
         madsim::runtime::Handle::current().kill(self.id);
     }
 
@@ -75,7 +97,7 @@ impl Machine {
             drive.process_ended_on(self.number());
             drive.cut_power(random);
         }
-        madsim::runtime::Handle::current().kill(self.id);
+        self.kill_tasks();
     }
 
     /// Start it again after [`Machine::kill`], [`Machine::kill_silently`], [`Machine::cut_power`] or its own end.
