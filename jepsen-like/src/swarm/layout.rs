@@ -18,9 +18,12 @@ pub(super) struct Layout {
     pub late: Option<Hardware>,
 }
 
-/// The number of drives in use, by zone and machine.
 #[derive(Clone)]
-pub(super) struct Lineup(Vec<Vec<usize>>);
+pub(super) struct Lineup {
+    /// The number of drives in use, by zone and machine.
+    zones: Vec<Vec<usize>>,
+    nodes_per_rack: usize,
+}
 
 impl Layout {
     pub fn draw(random: &mut ChaCha12Rng) -> Layout {
@@ -58,23 +61,23 @@ impl Layout {
 impl Lineup {
     /// All the hardware.
     pub fn of(cluster: &Cluster) -> Lineup {
-        Lineup(vec![vec![cluster.drives_per_node; cluster.nodes_per_zone]; cluster.zones])
+        Lineup { zones: vec![vec![cluster.drives_per_node; cluster.nodes_per_zone]; cluster.zones], nodes_per_rack: cluster.nodes_per_rack }
     }
 
     pub fn without(mut self, hardware: Hardware, cluster: &Cluster) -> Lineup {
         for (node, _) in hardware.drives(cluster) {
-            self.0[node / cluster.nodes_per_zone][node % cluster.nodes_per_zone] -= 1;
+            self.zones[node / cluster.nodes_per_zone][node % cluster.nodes_per_zone] -= 1;
         }
         self
     }
 
     pub fn drives(&self) -> usize {
-        self.0.iter().flatten().sum()
+        self.zones.iter().flatten().sum()
     }
 
     /// Machines with drives.
     pub fn nodes(&self) -> usize {
-        self.0.iter().flatten().filter(|drives| **drives > 0).count()
+        self.zones.iter().flatten().filter(|drives| **drives > 0).count()
     }
 
     /// A scheme that fits, of two draws the wider one.
@@ -87,14 +90,36 @@ impl Lineup {
     /// A promise that `scheme` and groups of any size can keep here, as `--survives` takes it. In several zones it is never `node`, under
     /// which the product would refuse to take in a further zone.
     pub fn promise(&self, scheme: Scheme) -> &'static str {
-        let survives = |domains: Vec<usize>| {
-            let fits = |seats: usize, spare: usize| domains.iter().map(|drives| spare.min(*drives)).sum::<usize>() >= seats;
+        let survives = |domains: Vec<usize>, per_rack: usize| {
+            let fits = |seats: usize, spare: usize| {
+                // Seats are spread evenly over racks first, and any rack may get an odd one.
+                let racks: Vec<usize> = domains.chunks(per_rack).map(|rack| rack.iter().sum()).collect();
+                let Some(share) = (1..=seats).find(|share| room(&racks, *share) >= seats) else { return false };
+                domains.chunks(per_rack).all(|rack| room(rack, spare) >= share.min(rack.iter().sum()))
+            };
             fits(scheme.total(), scheme.parity()) && fits(3, 1) && (self.drives() < 5 || fits(5, 2))
         };
-        match &self.0[..] {
-            [nodes] if survives(nodes.clone()) => "node",
-            zones if survives(zones.iter().map(|nodes| nodes.iter().sum()).collect()) => "zone",
+        match &self.zones[..] {
+            [nodes] if survives(nodes.clone(), self.nodes_per_rack) => "node",
+            zones if survives(zones.iter().map(|nodes| nodes.iter().sum()).collect(), 1) => "zone",
             _ => "drive",
         }
+    }
+}
+
+/// The seats that `domains`, each with so many drives, have if none takes more than `most`.
+fn room(domains: &[usize], most: usize) -> usize {
+    domains.iter().map(|drives| most.min(*drives)).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_is_alone_in_its_rack_may_get_most_voters() {
+        let promise =
+            |nodes: usize, nodes_per_rack| Lineup { zones: vec![vec![3; nodes]], nodes_per_rack }.promise(Scheme::Replicas { n: 3 });
+        assert_eq!([promise(3, 1), promise(3, 2), promise(4, 2)], ["node", "drive", "node"]);
     }
 }
