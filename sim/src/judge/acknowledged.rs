@@ -182,10 +182,12 @@ pub fn shard(
 }
 
 /// Whether volumes must survive the loss of one of so many `domains`, if their own scheme can. A stand-in scheme owes no more than the
-/// class does. With several classes, all volumes owe it. A change of the classes counts once the root leader has walked the volumes.
+/// class does. With several classes, all volumes owe it if one class does. A change of the classes counts once the root leader has walked
+/// the volumes.
 pub(super) fn class_survives(root: &MemoryRows, drives: &Drives, domains: usize) -> bool {
-    let only_class = inspect::live_map(root).filter(|map| map.head.classes.is_empty()).map(|map| map.head.class.scheme);
-    only_class.is_none_or(|scheme| super::unwalked::survives(scheme, domains)) && drives.unwalked_schemes().survive(domains)
+    let is_owed =
+        inspect::live_map(root).is_none_or(|map| map.defined_classes().any(|(_, class)| super::unwalked::survives(class.scheme, domains)));
+    is_owed && drives.unwalked_schemes().survive(domains)
 }
 
 /// What is wrong with where a volume's slots lie.
