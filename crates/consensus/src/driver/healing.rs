@@ -4,6 +4,7 @@
 //! Always holds, in this order: the missing entries are fetched, and a state into a new file if needed; the manifest points to that file;
 //! the whole log of the replica is rewritten and synced; Raft starts.
 
+use super::members::SUPERSEDED;
 use super::stopped::{Remedy, StoppedReplica};
 use super::upkeep::{ForwardRoom, bytes_of};
 use super::{Driver, FinishedJob};
@@ -105,12 +106,19 @@ impl Driver {
         let due = |stopped: &StoppedReplica| stopped.is_idle() && stopped.retry.at <= now;
         let due: Vec<Key> = self.stopped.iter().filter(|(_, stopped)| due(stopped)).map(|(key, _)| *key).collect();
         for key in due {
+            let is_fenced = self.is_fenced(key);
             let stopped = self.stopped.get_mut(&key).expect("it was there");
             if stopped.machine.is_none() || !stopped.voted || stopped.damaged {
                 continue;
             }
             match &stopped.remedy {
                 Remedy::Replacement | Remedy::NewerProgram => {}
+                // Healing would overwrite what it has from before the restore.
+                _ if is_fenced => {
+                    stopped.remedy = Remedy::Replacement;
+                    stopped.healing.progress = Some(SUPERSEDED.to_owned());
+                    self.publish_stopped(key);
+                }
                 Remedy::Reopen(open) if open.strong_count() > 0 => stopped.retry.later(),
                 Remedy::Reopen(_) => self.reopen(key),
                 Remedy::Fetch if stopped.log.lost.is_empty() && stopped.state.is_some() => self.wake(key),

@@ -28,6 +28,10 @@ use runtime::sync::oneshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// Why a replica behind a fence does not run.
+pub(super) const SUPERSEDED: &str = "it is from before a restore of its group, and lacks all writes since. Its files are kept. If the \
+                                     group has no quorum, bring back the newer folders raft/, or run `keepstone metadata-group restore`";
+
 /// The replicas that are coming to the drive, are leaving it, or have left.
 pub(super) struct Turnover {
     /// Replicas that lived on this drive and left their groups.
@@ -281,8 +285,6 @@ impl Driver {
 
     /// Stop the replicas that are behind the [fence](crate::Host::raise_fences) of their group.
     pub(super) fn stop_superseded(&mut self) {
-        const REASON: &str = "it is from before a restore of its group, and lacks all writes since. Its files are kept. If the group \
-                              has no quorum, bring back the newer folders raft/, or run `keepstone metadata-group restore`";
         let fences = self.shared.fences.lock().expect("no holder panics");
         if fences.is_empty() {
             return;
@@ -296,7 +298,17 @@ impl Driver {
         };
         let superseded: Vec<Key> = self.replicas.values().filter(is_superseded).map(|replica| replica.key).collect();
         drop(fences);
-        superseded.into_iter().for_each(|key| self.stop(key, REASON, StopCause::Superseded));
+        superseded.into_iter().for_each(|key| self.stop(key, SUPERSEDED, StopCause::Superseded));
+    }
+
+    /// Whether a replica that does not run is behind the fence of its group.
+    pub(super) fn is_fenced(&self, key: Key) -> bool {
+        let fence = self.shared.fences.lock().expect("no holder panics").get(&key.group).copied().unwrap_or(0);
+        self.stopped.get(&key).is_some_and(|stopped| {
+            stopped.members().is_none_or(|members| members.recovery_number() < fence)
+                && stopped.log.hard.term / TERMS_PER_S < fence
+                && stopped.log.last() > 0
+        })
     }
 
     /// Whether the replica runs and has nothing yet.
