@@ -19,7 +19,7 @@ use crate::notes::founding_note;
 use crate::notes::text_notes::{REPLACES, read, replaced_by, write};
 use crate::notes::waiting_note::{Causes, WaitingNote, unusable};
 use drive::{Inspection, REQUEST};
-use placement::{Bootstrap, NewDrive};
+use placement::{Bootstrap, LiveMap, NewDrive};
 use protocol::{DriveId, NodeId};
 use runtime::disk::{self, Disk, Open};
 use runtime::rpc::Rpc;
@@ -34,11 +34,12 @@ const LOOK: Duration = Duration::from_secs(1);
 /// The longest wait for the root group.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
 /// A rebuild may end because the lost objects were deleted. The nodes report them until their next check, for which they get this long.
+/// A silent node gets as long to answer.
 const RECHECK_WAIT: Duration = Duration::from_secs(60);
 /// A file on a new drive: how much is left to rebuild, as a line of text. A second line is a warning about missing spares. The file is
 /// removed when the rebuild is complete.
 pub const LEFT: &str = drive::NOTES[3];
-/// The prefix of [`LEFT`] if the rebuild has ended and objects are lost.
+/// The prefix of [`LEFT`] if the rebuild has ended, and objects are lost or a node could not be asked for them.
 pub const LOST: &str = "lost: ";
 /// The prefix of a refusal, which overwrites the request.
 pub const REFUSED: &str = "refused: ";
@@ -201,8 +202,8 @@ impl DriveReplacer {
         }
         let left = match (volumes, replicas) {
             (0, 0) => {
-                let ended_for = since(*ended.entry(former).or_insert_with(now));
-                self.lost(ended_for).await
+                let Ok(map) = self.placement.live_map_now(until).await else { return };
+                self.lost(&map, since(*ended.entry(former).or_insert_with(now))).await
             }
             _ => Some(format!("{volumes} volumes, {replicas} replicas\n{warning}")),
         };
@@ -214,24 +215,37 @@ impl DriveReplacer {
         .await;
     }
 
-    /// The text of [`LEFT`] after the rebuild, if objects are lost or a node is still searching for lost ones.
-    async fn lost(&self, ended_for: Duration) -> Option<String> {
+    /// The text of [`LEFT`] after the rebuild, unless all nodes say that no object is lost. Only the node that met a loss knows of it.
+    async fn lost(&self, map: &LiveMap, ended_for: Duration) -> Option<String> {
         let nodes: Vec<NodeId> = self.rpc.known_peers().into_iter().chain([self.node]).collect();
         let heard = report::ask(&self.rpc, &nodes, now() + ANSWER_WAIT).await;
         let reports = heard.values().filter_map(|heard| match heard {
             ReportAnswer::Said(report, _) => Some(&**report),
             ReportAnswer::Older | ReportAnswer::Silent(_) => None,
         });
-        losses_after_rebuild(&reports.collect::<Vec<_>>(), ended_for)
+        // No answer is expected of a node whose drives were all given up.
+        let in_use = map.members().map(|node| node.id).filter(|node| map.drives_of(*node).any(|drive| !drive.lost));
+        let unheard: Vec<NodeId> = in_use.filter(|node| !matches!(heard.get(node), Some(ReportAnswer::Said(..)))).collect();
+        losses_after_rebuild(&reports.collect::<Vec<_>>(), &unheard, ended_for)
     }
 }
 
-fn losses_after_rebuild(reports: &[&Report], ended_for: Duration) -> Option<String> {
+fn losses_after_rebuild(reports: &[&Report], unheard: &[NodeId], ended_for: Duration) -> Option<String> {
     let has_lost = reports.iter().any(|report| !report.lost.is_empty());
     if reports.iter().any(|report| report.seeks_lost) || (has_lost && ended_for < RECHECK_WAIT) {
         return Some("it is being found out which objects are lost\n".to_owned());
     }
-    has_lost.then(|| format!("{LOST}objects that cannot be read, see `keepstone status`\n"))
+    if has_lost {
+        return Some(format!("{LOST}objects that cannot be read, see `keepstone status`\n"));
+    }
+    let node = unheard.first()?;
+    Some(match ended_for < RECHECK_WAIT {
+        true => format!("nothing, but node {node} has not yet said whether it found lost objects\n"),
+        false => format!(
+            "{LOST}nodes that did not say whether they found lost objects, such as node {node}. Start or upgrade them, \
+             then run `keepstone lost-objects list`\n"
+        ),
+    })
 }
 
 /// Gets a new drive id for each request in `asked`, and formats its folder. `taken` lists the drives that the node has. A refusal is
@@ -433,9 +447,16 @@ mod tests {
     fn a_rebuild_ends_with_lost_objects_only_after_the_nodes_have_had_time_to_check_them_again() {
         let lost = vec![report::LostObjects { partition: 1, objects: 2, some: Vec::new() }];
         let reporting = Report { lost, ..Report::default() };
-        let is_final = |ended_for| losses_after_rebuild(&[&reporting], ended_for).unwrap().starts_with(LOST);
+        let is_final = |ended_for| losses_after_rebuild(&[&reporting], &[], ended_for).unwrap().starts_with(LOST);
         assert_eq!([Duration::ZERO, RECHECK_WAIT].map(is_final), [false, true]);
-        assert_eq!(losses_after_rebuild(&[&Report::default()], Duration::ZERO), None);
+        assert_eq!(losses_after_rebuild(&[&Report::default()], &[], Duration::ZERO), None);
+    }
+
+    #[test]
+    fn a_rebuild_is_not_called_complete_while_a_node_is_silent() {
+        let note = |ended_for| losses_after_rebuild(&[&Report::default()], &[NodeId(3)], ended_for).unwrap();
+        let notes = [Duration::ZERO, RECHECK_WAIT].map(note);
+        assert_eq!(notes.map(|note| (note.starts_with(LOST), note.contains("node 3"))), [(false, true), (true, true)]);
     }
 
     #[test]
