@@ -113,15 +113,15 @@ impl Driver {
             }
             match &stopped.remedy {
                 Remedy::Replacement | Remedy::NewerProgram => {}
-                // Healing would overwrite what it has from before the restore.
-                _ if is_fenced => {
+                Remedy::Reopen(open) if open.strong_count() > 0 => stopped.retry.later(),
+                Remedy::Reopen(_) => self.reopen(key),
+                Remedy::Fetch if stopped.log.lost.is_empty() && stopped.state.is_some() => self.wake(key),
+                // Fetching would overwrite what it has from before the restore. One that lacks nothing wakes, and the fence stops it.
+                Remedy::Fetch if is_fenced => {
                     stopped.remedy = Remedy::Replacement;
                     stopped.healing.progress = Some(SUPERSEDED.to_owned());
                     self.publish_stopped(key);
                 }
-                Remedy::Reopen(open) if open.strong_count() > 0 => stopped.retry.later(),
-                Remedy::Reopen(_) => self.reopen(key),
-                Remedy::Fetch if stopped.log.lost.is_empty() && stopped.state.is_some() => self.wake(key),
                 Remedy::Fetch => self.ask(key),
             }
         }
