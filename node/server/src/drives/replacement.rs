@@ -78,6 +78,13 @@ enum ReplacementFailure {
     Refused(String),
 }
 
+/// A rebuild of which nothing is left.
+struct RebuildEnd {
+    at: Instant,
+    /// When all nodes last reported, or `at`.
+    all_heard_at: Instant,
+}
+
 /// Replaces and adds drives while the node runs.
 pub(crate) struct DriveReplacer {
     pub node: NodeId,
@@ -173,15 +180,15 @@ impl DriveReplacer {
         without_replicas
     }
 
-    /// Updates [`LEFT`] on each new drive whose rebuild is not complete. `ended` has, by former drives, since when nothing is left.
-    async fn say_what_is_left(&self, ended: &mut BTreeMap<Vec<DriveId>, Instant>) {
+    /// Updates [`LEFT`] on each new drive whose rebuild is not complete. The keys of `ended` are the former drives.
+    async fn say_what_is_left(&self, ended: &mut BTreeMap<Vec<DriveId>, RebuildEnd>) {
         for disk in self.drive_table.disks() {
             // One drive that hangs holds up no other.
             let _ = timeout(ANSWER_WAIT, self.say_what_is_left_of(&disk, ended)).await;
         }
     }
 
-    async fn say_what_is_left_of(&self, disk: &Arc<dyn Disk>, ended: &mut BTreeMap<Vec<DriveId>, Instant>) {
+    async fn say_what_is_left_of(&self, disk: &Arc<dyn Disk>, ended: &mut BTreeMap<Vec<DriveId>, RebuildEnd>) {
         let looked = disk.clone();
         let former = disk::run(disk, move || unfinished(&looked)).await;
         if former.is_empty() {
@@ -203,7 +210,7 @@ impl DriveReplacer {
         let left = match (volumes, replicas) {
             (0, 0) => {
                 let Ok(map) = self.placement.live_map_now(until).await else { return };
-                self.lost(&map, since(*ended.entry(former).or_insert_with(now))).await
+                self.lost(&map, ended.entry(former).or_insert_with(|| RebuildEnd { at: now(), all_heard_at: now() })).await
             }
             _ => Some(format!("{volumes} volumes, {replicas} replicas\n{warning}")),
         };
@@ -216,7 +223,7 @@ impl DriveReplacer {
     }
 
     /// The text of [`LEFT`] after the rebuild, unless all nodes say that no object is lost. Only the node that met a loss knows of it.
-    async fn lost(&self, map: &LiveMap, ended_for: Duration) -> Option<String> {
+    async fn lost(&self, map: &LiveMap, end: &mut RebuildEnd) -> Option<String> {
         let nodes: Vec<NodeId> = self.rpc.known_peers().into_iter().chain([self.node]).collect();
         let heard = report::ask(&self.rpc, &nodes, now() + ANSWER_WAIT).await;
         let reports = heard.values().filter_map(|heard| match heard {
@@ -224,13 +231,17 @@ impl DriveReplacer {
             ReportAnswer::Older | ReportAnswer::Silent(_) => None,
         });
         // No answer is expected of a node whose drives were all given up.
-        let in_use = map.members().map(|node| node.id).filter(|node| map.drives_of(*node).any(|drive| !drive.lost));
-        let unheard: Vec<NodeId> = in_use.filter(|node| !matches!(heard.get(node), Some(ReportAnswer::Said(..)))).collect();
-        losses_after_rebuild(&reports.collect::<Vec<_>>(), &unheard, ended_for)
+        let mut in_use = map.members().map(|node| node.id).filter(|node| map.drives_of(*node).any(|drive| !drive.lost));
+        let unheard = in_use.find(|node| !matches!(heard.get(node), Some(ReportAnswer::Said(..))));
+        if unheard.is_none() {
+            end.all_heard_at = now();
+        }
+        losses_after_rebuild(&reports.collect::<Vec<_>>(), since(end.at), unheard.map(|node| (node, since(end.all_heard_at))))
     }
 }
 
-fn losses_after_rebuild(reports: &[&Report], unheard: &[NodeId], ended_for: Duration) -> Option<String> {
+/// `unheard`: a node without a report, and for how long some report has been missing.
+fn losses_after_rebuild(reports: &[&Report], ended_for: Duration, unheard: Option<(NodeId, Duration)>) -> Option<String> {
     let has_lost = reports.iter().any(|report| !report.lost.is_empty());
     if reports.iter().any(|report| report.seeks_lost) || (has_lost && ended_for < RECHECK_WAIT) {
         return Some("it is being found out which objects are lost\n".to_owned());
@@ -238,8 +249,8 @@ fn losses_after_rebuild(reports: &[&Report], unheard: &[NodeId], ended_for: Dura
     if has_lost {
         return Some(format!("{LOST}objects that cannot be read, see `keepstone status`\n"));
     }
-    let node = unheard.first()?;
-    Some(match ended_for < RECHECK_WAIT {
+    let (node, unheard_for) = unheard?;
+    Some(match unheard_for < RECHECK_WAIT {
         true => format!("nothing, but node {node} has not yet said whether it found lost objects\n"),
         false => format!(
             "{LOST}nodes that did not say whether they found lost objects, such as node {node}. Start or upgrade them, \
@@ -447,14 +458,14 @@ mod tests {
     fn a_rebuild_ends_with_lost_objects_only_after_the_nodes_have_had_time_to_check_them_again() {
         let lost = vec![report::LostObjects { partition: 1, objects: 2, some: Vec::new() }];
         let reporting = Report { lost, ..Report::default() };
-        let is_final = |ended_for| losses_after_rebuild(&[&reporting], &[], ended_for).unwrap().starts_with(LOST);
+        let is_final = |ended_for| losses_after_rebuild(&[&reporting], ended_for, None).unwrap().starts_with(LOST);
         assert_eq!([Duration::ZERO, RECHECK_WAIT].map(is_final), [false, true]);
-        assert_eq!(losses_after_rebuild(&[&Report::default()], &[], Duration::ZERO), None);
+        assert_eq!(losses_after_rebuild(&[&Report::default()], Duration::ZERO, None), None);
     }
 
     #[test]
     fn a_rebuild_is_not_called_complete_while_a_node_is_silent() {
-        let note = |ended_for| losses_after_rebuild(&[&Report::default()], &[NodeId(3)], ended_for).unwrap();
+        let note = |unheard_for| losses_after_rebuild(&[&Report::default()], RECHECK_WAIT, Some((NodeId(3), unheard_for))).unwrap();
         let notes = [Duration::ZERO, RECHECK_WAIT].map(note);
         assert_eq!(notes.map(|note| (note.starts_with(LOST), note.contains("node 3"))), [(false, true), (true, true)]);
     }
