@@ -81,7 +81,8 @@ pub async fn run(Flags { url, source, bucket, account, options, accept, json, st
     if !options.dry_run && !options.finish && reports.iter().any(|report| !report.finished && report.failed == 0) {
         eprintln!("When the source's writers have stopped, run this command with --finish. That also brings lifecycle rules and policies.");
     }
-    if options.finish && reports.iter().any(|report| report.finished) {
+    let is_whole = reports.iter().all(|report| report.finished && report.left_out + report.failed == 0);
+    if options.finish && is_whole && !reports.is_empty() {
         eprintln!("Check your applications before you erase the source.");
     }
     match reports.iter().fold((0, 0), |(left_out, failed), report| (left_out + report.left_out, failed + report.failed)) {

@@ -39,6 +39,7 @@ impl Site {
         let output = keepstone().current_dir(&self.folder).args(line.split_whitespace()).args(["--data", "data"]).output().unwrap();
         let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
         assert!(output.status.code() == Some(code) && (stdout.contains(expected) || stderr.contains(expected)), "{line}: {stdout}{stderr}");
+        assert!(code == 0 || !stderr.contains("erase the source"), "{line}: {stderr}");
         stdout
     }
 
