@@ -165,10 +165,13 @@ pub fn check(folder: &Path) -> Result<(), String> {
         let name = entry.map_err(|error| told(folder, &error))?.file_name();
         let is_note = drive::NOTES.iter().any(|note| name == *note);
         if name != LOST_AND_FOUND && name != drive::REQUEST && name != "lock" && !is_note {
-            let (folder, name) = (folder.display(), name.to_string_lossy());
-            return Err(format!(
-                "{folder} is not empty (`{name}`): use an empty disk, or move its contents away if they are no longer needed"
-            ));
+            let advice = match has_superblock(folder) {
+                true => {
+                    "it holds a Keepstone drive. Use an empty disk. Empty this one only if no store uses it: see `keepstone drive list`"
+                }
+                false => "use an empty disk, or move its contents away if they are no longer needed",
+            };
+            return Err(format!("{} is not empty (`{}`): {advice}", folder.display(), name.to_string_lossy()));
         }
     }
     let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();

@@ -110,7 +110,7 @@ mod slow {
         let replace = |drive: usize, more: &[&str]| said(&[&["drive", "replace", folders[drive].to_str().unwrap()], more].concat());
 
         let serves = replace(0, &[]);
-        assert!(!serves.success && serves.stderr.contains("not empty"), "{serves:?}");
+        assert!(!serves.success && serves.stderr.contains("not empty") && !serves.stderr.contains("move its contents"), "{serves:?}");
         for (drive, lost) in folders.iter().enumerate().take(4) {
             if drive == 2 {
                 // Nothing empty becomes a drive by a start alone; that takes a replacement request.
