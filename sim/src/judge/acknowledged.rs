@@ -197,17 +197,15 @@ fn layout(volume: &Volume, drives: &Drives, logs: &Logs) -> Vec<String> {
         .iter()
         .filter_map(|slot| drives.get(slot.drive).map(|place| (slot.drive, place.machine, place.zone.as_str())))
         .collect();
-    let all: Vec<(usize, &str)> = drives.promising().map(|(_, place)| (place.machine, place.zone.as_str())).collect();
+    let all: Vec<Domains> = drives.promising().map(|(_, place)| (place.machine, place.zone.as_str(), place.rack.as_str())).collect();
     spread(volume, &places, &all, |domains| class_survives(logs.root().rows(), drives, domains))
 }
 
-/// Pure: `places` are the slots' drives with machine and zone, `all` machine and zone of each drive of the cluster.
-fn spread(
-    volume: &Volume,
-    places: &[(DriveId, usize, &str)],
-    all: &[(usize, &str)],
-    class_survives: impl Fn(usize) -> bool,
-) -> Vec<String> {
+/// The machine, zone and rack of a drive.
+type Domains<'a> = (usize, &'a str, &'a str);
+
+/// Pure: `places` are the slots' drives with machine and zone, `all` has each drive of the cluster.
+fn spread(volume: &Volume, places: &[(DriveId, usize, &str)], all: &[Domains], class_survives: impl Fn(usize) -> bool) -> Vec<String> {
     let mut found = Vec::new();
     let distinct: BTreeSet<DriveId> = places.iter().map(|(drive, ..)| *drive).collect();
     if distinct.len() != volume.scheme.total() {
@@ -216,23 +214,35 @@ fn spread(
     if volume.at_risk {
         return found;
     }
-    let zones: BTreeSet<&str> = all.iter().map(|(_, zone)| *zone).collect();
-    let machines: BTreeSet<usize> = all.iter().map(|(machine, _)| *machine).collect();
+    let zones: BTreeSet<&str> = all.iter().map(|(_, zone, _)| *zone).collect();
+    let machines: BTreeSet<usize> = all.iter().map(|(machine, ..)| *machine).collect();
     let parity = volume.scheme.parity();
     // What the class cannot survive on any layout it does not promise.
-    if can_spread(volume.scheme, all.iter().map(|(_, zone)| *zone)) {
+    if can_spread(volume.scheme, all.iter().map(|(_, zone, _)| *zone)) {
         let most = most(places.iter().map(|(_, _, zone)| *zone));
         if most > parity && class_survives(zones.len()) {
             found.push(format!("volume {} of {} has {most} slots in one zone and is not marked at risk", volume.id, volume.scheme));
         }
     }
-    if can_spread(volume.scheme, all.iter().map(|(machine, _)| *machine)) {
+    if can_spread(volume.scheme, all.iter().map(|(machine, ..)| *machine)) {
         let most = most(places.iter().map(|(_, machine, _)| *machine));
-        if most > parity && class_survives(machines.len()) {
+        if most > parity && class_survives(machines.len()) && share_of_a_machine(volume.scheme, all) <= parity {
             found.push(format!("volume {} of {} has {most} slots on one node and is not marked at risk", volume.id, volume.scheme));
         }
     }
     found
+}
+
+/// The most slots that one machine gets when zones, and the racks of each, are filled evenly whatever their size.
+fn share_of_a_machine(scheme: Scheme, all: &[Domains]) -> usize {
+    let zones = counts(all.iter().map(|(_, zone, _)| zone)).count();
+    let share = |(machine, zone, rack): &Domains| {
+        let in_zone = || all.iter().filter(|other| other.1 == *zone);
+        let racks = counts(in_zone().map(|other| other.2)).count();
+        let machines = counts(in_zone().filter(|other| other.2 == *rack).map(|other| other.0)).count();
+        scheme.total().div_ceil(zones * racks * machines).min(all.iter().filter(|other| other.0 == *machine).count())
+    };
+    all.iter().map(share).max().unwrap_or(0)
 }
 
 /// Whether some layout of `scheme` survives the loss of any domain. `domains` has that of each drive.
@@ -277,7 +287,7 @@ mod tests {
         let volume =
             Volume { id: VolumeId(1), scheme, epoch: Epoch(1), generation: Generation(0), state: VolumeState::Open, slots, at_risk };
         let places = drives.map(|drive| (DriveId(drive), machine(drive), zone(drive)));
-        let all: Vec<(usize, &str)> = (0..12).map(|drive| (machine(drive), zone(drive))).collect();
+        let all: Vec<Domains> = (0..12).map(|drive| (machine(drive), zone(drive), "")).collect();
         spread(&volume, &places, &all, |_| true).len()
     }
 
@@ -289,5 +299,14 @@ mod tests {
         assert_eq!(judge_layout([0, 1, 2, 6, 8, 10], true), 0);
         let can = |zones: &str| can_spread("rs(4,2)".parse().unwrap(), zones.chars());
         assert!(can("aabbcc") && !can("aabccc") && !can("aaaabbbb"));
+    }
+
+    #[test]
+    fn a_machine_that_is_alone_in_its_rack_gets_the_share_of_a_rack() {
+        let share = |racks: [&str; 3]| {
+            let all: Vec<Domains> = (0..6).map(|drive| (drive / 2, "a", racks[drive / 2])).collect();
+            share_of_a_machine("rs(2,1)".parse().unwrap(), &all)
+        };
+        assert_eq!([["1", "2", "3"], ["1", "1", "1"], ["1", "1", "2"]].map(share), [1, 1, 2]);
     }
 }

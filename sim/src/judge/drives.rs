@@ -24,7 +24,7 @@ pub struct DriveLocation {
     pub node: NodeId,
     /// As the map has them.
     pub zone: String,
-    rack: String,
+    pub rack: String,
     /// It takes shards, and the root leader has checked all volumes against a map that says so.
     is_promising: bool,
     /// It was emptied and removed. Only old log entries name it.
