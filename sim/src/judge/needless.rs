@@ -7,7 +7,7 @@ use consensus::StateMachine;
 use node::inspect;
 use placement::commands::{Answer, Query, Reply};
 use placement::{LiveMap, Plan, Root, Work};
-use protocol::{DriveId, VolumeId, wire};
+use protocol::{DriveId, SlotIndex, VolumeId, wire};
 use runtime::side;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,6 +20,8 @@ const PAUSED_AFTER_NS: u64 = 5_000_000_000;
 pub struct SeenWorks {
     /// Volumes of which a slot was to move. A moved slot may lack shards through no fault of its drive.
     moved: BTreeSet<VolumeId>,
+    /// Slots with the drives that they were to leave. A slot moves back to its stray file if too few others could be reached.
+    left: BTreeSet<(VolumeId, SlotIndex, DriveId)>,
     /// Drives on which a slot of another volume was rebuilt.
     in_place: BTreeMap<DriveId, VolumeId>,
     /// Slots that were reported for a vacuum, which rewrites them without any damage.
@@ -57,11 +59,13 @@ impl SeenWorks {
             let Some(from) = volume.slots.get(usize::from(slot.0)).map(|place| place.drive) else { continue };
             if from != to.drive {
                 self.moved.insert(volume.id);
+                self.left.insert((volume.id, slot, from));
+                let goes_back = self.left.contains(&(volume.id, slot, to.drive));
                 let members: Vec<DriveId> = volume.slots.iter().map(|place| place.drive).collect();
                 if map.is_some_and(|map| map.head.reshaped > 0) && self.follows_a_change(&members, from, to.drive, drives) {
                     self.wanted.insert(attempt);
                 }
-                if !volume.at_risk && !self.wanted.contains(&attempt) && inspect::lost_drives(root).is_empty() {
+                if !volume.at_risk && !goes_back && !self.wanted.contains(&attempt) && inspect::lost_drives(root).is_empty() {
                     self.first_move.get_or_insert((volume.id, from, Duration::from_nanos(side::elapsed_ns())));
                 }
             } else if !self.moved.contains(&volume.id) && !self.wasteful.contains(&(from, volume.id)) {
