@@ -193,7 +193,8 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     report.tally.extend(judge.split_tally());
     watch.finish(&plan, &scenario.claim, &deeds.deeds, &history);
     let ids = |places: &BTreeSet<DriveAddress>| judge.drives_at(places);
-    judge.explain(&ids(&deeds.damaged), &ids(&deeds.rotten_states), &(&ids(&deeds.exchanged) | &deeds.taken_out));
+    let damaged = &ids(&deeds.damaged) | &judge.all_drives_at(&deeds.misread);
+    judge.explain(&damaged, &ids(&deeds.rotten_states), &(&ids(&deeds.exchanged) | &deeds.taken_out));
     report.violations.extend(judge.end(&history, &read_back, &deeds.sealed).await);
     if plan.knobs.runs(Phase::Tidiness) {
         report.violations.extend(judge.members_are_recorded(&plan).await);

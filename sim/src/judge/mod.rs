@@ -304,8 +304,14 @@ impl Judge {
 
     /// The drives that were founded or added in these places, without their replacements.
     pub fn drives_at(&self, places: &BTreeSet<DriveAddress>) -> BTreeSet<DriveId> {
-        let (new, drives) = (node::inspect::new_drives(self.advanced().logs.root().rows()), self.drives());
-        places.iter().flat_map(|place| drives.at(*place)).filter(|id| new.iter().all(|(_, new)| new != id)).collect()
+        let new = node::inspect::new_drives(self.advanced().logs.root().rows());
+        self.all_drives_at(places).into_iter().filter(|id| new.iter().all(|(_, new)| new != id)).collect()
+    }
+
+    /// The drives that ever stood in these places, with their replacements.
+    pub fn all_drives_at(&self, places: &BTreeSet<DriveAddress>) -> BTreeSet<DriveId> {
+        let drives = self.drives();
+        places.iter().flat_map(|place| drives.at(*place)).collect()
     }
 
     /// What the nemesis did that nothing shows any more: it struck `damaged`, states of replicas rotted on `rotten_states`, and other drives
@@ -313,7 +319,7 @@ impl Judge {
     pub fn explain(&self, damaged: &BTreeSet<DriveId>, rotten_states: &BTreeSet<DriveId>, exchanged: &BTreeSet<DriveId>) {
         let mut state = self.state.lock().expect("nothing panics under this lock");
         state.touched.extend(damaged.union(rotten_states));
-        // `damaged` lists no replacement. One that a swap took from its place is refused like any other drive.
+        // `damaged` lists no replacement that was not misread. One that a swap took from its place is refused like any other drive.
         let drives = self.drives();
         state.touched.extend(exchanged.iter().filter(|drive| !drives.is_in_place(**drive)));
         state.rotten_states =

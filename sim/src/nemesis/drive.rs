@@ -58,7 +58,10 @@ pub async fn carry_out(blow: &FaultStrike<'_>, copies: Vec<(DriveAddress, SimDri
         Fault::SectorError => each(|drive, folder, random| mark(drive, folder, random, false), random),
         Fault::BitRot => each(|drive, folder, random| mark(drive, folder, random, true), random),
         Fault::MisdirectedWrite => each(|drive, folder, random| drive.misdirect_next_write(folder, random), random),
-        Fault::MisdirectedRead => each(|drive, folder, random| drive.misdirect_next_read(folder, random), random),
+        Fault::MisdirectedRead => {
+            world.done.lock().expect("nothing panics under this lock").misread.extend(places);
+            each(|drive, folder, random| drive.misdirect_next_read(folder, random), random);
+        }
         Fault::LostWrite => each(|drive, folder, _| drive.lose_next_write(folder), random),
         Fault::OldDriveCopy => {
             blow.let_go();

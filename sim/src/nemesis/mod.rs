@@ -53,6 +53,8 @@ pub struct FaultLog {
     pub deeds: Vec<FaultEvent>,
     /// Drives of which bytes were lost, changed or taken away; a node may refuse them.
     pub damaged: BTreeSet<DriveAddress>,
+    /// Where a read was to be misdirected. That leaves no mark, and may strike a replacement.
+    pub misread: BTreeSet<DriveAddress>,
     /// Drives of which the state of some replica rotted: that alone is healed.
     pub rotten_states: BTreeSet<DriveAddress>,
     /// Places where another drive or an old copy was put.
