@@ -437,8 +437,17 @@ impl Driver {
 
     /// Replicas that receive no entries ask whether they have left their groups. No peer would tell them unasked.
     pub(super) fn ask_whether_gone(&mut self) {
-        let forlorn = self.replicas.values().filter(|replica| replica.may_have_left());
-        let asking: Vec<_> = forlorn.map(|replica| (replica.key, replica.others())).collect();
+        let to_ask = |replica: &Replica| {
+            let mut others = if replica.may_have_left() { replica.others() } else { Vec::new() };
+            if replica.leader().is_none() {
+                // All peers of a replica from an old copy may have left too. Then only the present members can tell it.
+                let present = self.shared.directory.members(replica.key.group);
+                let present = present.filter(|present| present.proves_gone(replica.key.replica, &replica.members));
+                others.extend(present.iter().flat_map(Members::all).filter(|place| replica.members.place(place.replica).is_none()));
+            }
+            (replica.key, others)
+        };
+        let asking: Vec<_> = self.replicas.values().map(to_ask).collect();
         for (key, others) in asking {
             for other in others {
                 self.send_note(other.node, Note::AmIGone { group: key.group, to: other.replica, from: key.replica });
