@@ -49,7 +49,9 @@ pub async fn begin(
             operator.set_class(&request, false, deadline).await?;
         }
         let day = day.ok_or("it needs the knob `day`")?;
-        trial = trial.with_tiers(TierView { day, places: Box::new(move |key: &str| judge.classes_holding(key)) });
+        let counting = judge.clone();
+        let fits = Box::new(move |class| counting.has_drives_for(class));
+        trial = trial.with_tiers(TierView { day, places: Box::new(move |key: &str| judge.classes_holding(key)), fits });
     }
     Ok(Workload::begin(kind, trial).await?)
 }

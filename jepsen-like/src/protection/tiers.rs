@@ -141,6 +141,9 @@ impl TieredVersion {
         };
         let deadline = time::now() + view(trial).day * 91 + MOVED_WITHIN;
         while self.places(trial) != BTreeSet::from([coldest]) {
+            if !(view(trial).fits)(coldest) {
+                return self.read(trial, &self.key).await;
+            }
             if time::now() >= deadline {
                 trial.violated("tier-as-read", format!("{} is in {:?}, not in {coldest}", self.key, self.places(trial)));
                 return Ok(());
@@ -163,7 +166,7 @@ impl TieredVersion {
         }
         let warmest = if self.habit == Habit::LockedLate { StandardIa } else { Standard };
         let deadline = time::now() + MOVED_WITHIN;
-        while self.places(trial).iter().any(|class| *class > warmest) {
+        while self.places(trial).iter().any(|class| *class > warmest) && (view(trial).fits)(warmest) {
             if time::now() >= deadline {
                 trial.violated("tier-as-read", format!("{} stays in {:?} after its read or lock", self.key, self.places(trial)));
                 return Ok(());

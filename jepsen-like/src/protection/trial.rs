@@ -43,6 +43,8 @@ pub struct TierView {
     pub day: Duration,
     /// The classes of the volumes that hold the blobs of a key.
     pub places: Box<PlacesOfKey>,
+    /// Whether the drives that are not lost are enough for the slots of a class. If not, nothing moves into it.
+    pub fits: Box<dyn Fn(ClassName) -> bool + Send + Sync>,
 }
 
 type PlacesOfKey = dyn Fn(&str) -> BTreeSet<ClassName> + Send + Sync;

@@ -70,6 +70,12 @@ impl Judge {
         blobs.map(|blob| uses.get(&blob.volume).copied().unwrap_or_default().class).collect()
     }
 
+    /// Whether there is a drive that is not lost for each slot of `class`.
+    pub fn has_drives_for(&self, class: ClassName) -> bool {
+        node::inspect::live_map(self.advanced().logs.root().rows())
+            .is_none_or(|map| map.drives.values().filter(|drive| !drive.lost).count() >= map.class(class).scheme.total())
+    }
+
     /// All faults are healed, the last one at `healed`. It demands nothing while a drive is missing: a scheme may need that drive.
     pub(super) async fn movers_finish(&self, healed: Instant) -> Option<Violation> {
         loop {
