@@ -29,12 +29,24 @@ pub struct DriveLocation {
     is_promising: bool,
     /// It was emptied and removed. Only old log entries name it.
     is_removed: bool,
+    /// The place in which it stood, if it was replaced. An old copy may bring it back there.
+    former_place: Option<SimDrive>,
 }
 
 impl DriveLocation {
     fn new(drive: &SimDrive, machine: usize, node: NodeId, zone: &str, rack: &str) -> DriveLocation {
         let (zone, rack) = (zone.to_owned(), rack.to_owned());
-        DriveLocation { drive: drive.clone(), durable: drive.durable(), machine, node, zone, rack, is_promising: true, is_removed: false }
+        DriveLocation {
+            drive: drive.clone(),
+            durable: drive.durable(),
+            machine,
+            node,
+            zone,
+            rack,
+            is_promising: true,
+            is_removed: false,
+            former_place: None,
+        }
     }
 
     /// The same place, with all that it held gone for good.
@@ -61,13 +73,13 @@ impl Drives {
         Drives(places, UnwalkedSchemes::default())
     }
 
-    /// With the drives that took the place of lost ones, each behind the one that it replaces. `None` if all are known. What was on a drive that was replaced is
-    /// gone for good.
+    /// With the drives that took the place of lost ones, each behind the one that it replaces. `None` if all are known. The shards of a
+    /// drive that was replaced are gone for good.
     pub fn with(&self, new: &[(DriveId, DriveId)]) -> Option<Drives> {
         let mut places = self.0.clone();
         for (former, id) in new.iter().filter(|(_, id)| !self.0.contains_key(id)) {
             let Some(place) = places.get(former).cloned() else { continue };
-            places.insert(*former, place.emptied("replaced"));
+            places.insert(*former, DriveLocation { former_place: Some(place.drive.clone()), ..place.emptied("replaced") });
             places.insert(*id, place);
         }
         (places.len() > self.0.len()).then(|| Drives(places, self.1.clone()))
@@ -126,14 +138,18 @@ impl Drives {
         self.0[&id].durable.clone()
     }
 
+    /// The same for a replaced drive, while an old copy of it stands in the place of its successor. Its replicas then run again.
+    pub fn returned(&self, id: DriveId) -> Option<Arc<dyn Disk>> {
+        self.0.get(&id)?.former_place.as_ref().filter(|place| holds(place, id)).map(SimDrive::durable)
+    }
+
     pub fn get(&self, id: DriveId) -> Option<&DriveLocation> {
         self.0.get(&id)
     }
 
     /// Whether the superblock in a drive's place names that drive.
     pub fn is_in_place(&self, id: DriveId) -> bool {
-        let found = self.0.get(&id).map(|place| ::drive::inspect(&place.drive.inspect()));
-        matches!(found, Some(Ok(::drive::Inspection::Formatted(identity))) if identity.drive == id)
+        self.0.get(&id).is_some_and(|place| holds(&place.drive, id))
     }
 
     /// All drives that ever stood in a place, the oldest first.
@@ -149,6 +165,10 @@ impl Drives {
     pub fn iter(&self) -> impl Iterator<Item = (DriveId, &DriveLocation)> {
         self.0.iter().filter(|(_, place)| !place.is_removed).map(|(id, place)| (*id, place))
     }
+}
+
+fn holds(place: &SimDrive, id: DriveId) -> bool {
+    matches!(::drive::inspect(&place.inspect()), Ok(::drive::Inspection::Formatted(identity)) if identity.drive == id)
 }
 
 /// What people call a drive that is known by its id alone: as its label has it, since ids tell where a drive stood at the founding.

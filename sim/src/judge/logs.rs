@@ -231,7 +231,7 @@ impl Logs {
     fn advance_drive(&mut self, drive: DriveId, drives: &Drives) -> Option<Violation> {
         // A log may name a new drive before the judge has read of it in the root group's. The next look takes it in.
         drives.get(drive)?;
-        let disk = drives.durable(drive);
+        let disk = drives.returned(drive).unwrap_or_else(|| drives.durable(drive));
         let error = self.views.entry(drive).or_default().advance(disk.as_ref()).err()?;
         let text = format!("the log on {} cannot be followed: {error}", drives.label(drive));
         Some(Violation::new("log-can-be-followed", text))
