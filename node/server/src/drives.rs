@@ -8,6 +8,7 @@ pub mod addition;
 pub(crate) mod drive_watch;
 pub(crate) mod lost_logs;
 pub(crate) mod old_copies;
+mod rebuild_end;
 pub mod replacement;
 pub(crate) mod spare_watch;
 

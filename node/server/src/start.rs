@@ -117,7 +117,7 @@ impl Roles {
         let expiries = launch.walk_partitions(member.is_new_cluster);
         let (repairer, shards) = launch.keep_slots(&member, &ready);
         let (reporter, view, metrics) = launch.report(&mut member, &repairer, &ready).await;
-        launch.replace_drives(&view);
+        launch.replace_drives(&view, &repairer);
         let keys = SecretKeys::new(&settings.secrets.store, member.map.cluster);
         launch.guard_copies(view, &keys);
         launch.confirm_founding(std::mem::take(&mut member.mounted));

@@ -111,6 +111,33 @@ mod slow {
         assert!(status.contains("drive 65538 ") && !status.contains("drive 65537 "), "{status}");
     }
 
+    #[test]
+    fn a_rebuild_that_lost_objects_is_not_called_complete_after_a_restart() {
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path().join("data");
+        let (up, drives) = (filled(&data), folders(&data));
+        drives[..2].iter().for_each(|drive| rot(drive));
+        fs::rename(&drives[2], folder.path().join("pulled")).unwrap();
+        fs::create_dir(&drives[2]).unwrap();
+        let (told, up) = std::thread::scope(|scope| {
+            let replacing = scope.spawn(|| said(&["drive", "replace", drives[2].to_str().unwrap(), "--wait", "400"]));
+            while !fs::read_to_string(drives[2].join(node::replacement::LEFT)).is_ok_and(|left| left.contains("which objects are lost")) {
+                assert!(!replacing.is_finished(), "{:?}", replacing.join());
+                std::thread::sleep(Duration::from_millis(100));
+            }
+            // The node forgets both the lost objects and the rot.
+            up.kill();
+            let up = Up::start(&data);
+            (replacing.join().unwrap(), up)
+        });
+        assert!(!told.success && told.stderr.contains("objects that cannot be read"), "{told:?}");
+        up.kill();
+        let up = Up::start(&data);
+        let listed = ask(&data, &["lost-objects", "list", "--json"]).stdout;
+        let unreadable = (0..24).filter(|number| block_on(up.client().get("bucket", &number.to_string())).is_err()).count();
+        assert!(unreadable > 0 && listed.matches(r#""state":"lost""#).count() == unreadable, "{unreadable} GETs fail: {listed}");
+    }
+
     /// Blocks writes while its token lives, as `fsfreeze` does. A failing test drops the token, so that the drive's threads end.
     #[derive(Default)]
     struct Freezer(std::sync::Mutex<Weak<()>>);

@@ -86,7 +86,9 @@ enum CheckDepth {
     Quick,
     /// Use the root group's layout, which must not change meanwhile.
     Exact,
-    /// Also read the shards.
+    /// Also read the shards of a blob that some slot lacks. A rebuild may have left it out for rot that a restart has since forgotten.
+    ReadingIncomplete,
+    /// Also read all shards.
     Reading,
 }
 
@@ -343,7 +345,7 @@ impl Prover {
         }
         let volume = match care {
             CheckDepth::Quick => (*self.placement.volume(id, soon()).await.map_err(|error| error.to_string())?).clone(),
-            CheckDepth::Exact | CheckDepth::Reading => self.at_rest(id).await?,
+            CheckDepth::Exact | CheckDepth::ReadingIncomplete | CheckDepth::Reading => self.at_rest(id).await?,
         };
         let mut seen = BlobFindings::default();
         for blobs in blobs.chunks(runtime::shrinkable("lookup-batch", SOUGHT_MAX, 5)) {
@@ -380,8 +382,12 @@ impl Prover {
         for named in blobs {
             let has = |slot: &&(_, _, _, BTreeSet<BlobId>)| !slot.3.contains(&named.blob);
             let holders: Vec<(SlotAddress, SlotPlace)> = answered.iter().filter(has).map(|(at, place, ..)| (*at, *place)).collect();
-            let sound = answered.iter().filter(has).filter(|(_, _, intact, _)| *intact && care != CheckDepth::Reading).count();
+            let mut sound = answered.iter().filter(has).filter(|(_, _, intact, _)| *intact && care != CheckDepth::Reading).count();
             let needed = volume.scheme.data();
+            let is_doubted = care == CheckDepth::ReadingIncomplete && holders.len() < answered.len() && sound >= needed;
+            if is_doubted && !self.can_be_read(volume, named, &holders).await? {
+                sound = 0;
+            }
             if sound >= needed {
                 for (at, place, ..) in answered.iter().filter(|(_, _, intact, absent)| *intact && absent.contains(&named.blob)) {
                     seen.lacking.entry(*at).or_insert((*place, Vec::new())).1.push(named.blob);

@@ -11,36 +11,34 @@
 //! own id, so the old one can never be mistaken for it. Every step can be interrupted and repeated.
 
 use crate::drives::addition::{self, AdditionRequest};
+use crate::drives::rebuild_end::RebuildEnd;
 use crate::drives::spare_watch::SpareWatch;
 use crate::drives::{DriveFolder, DriveTable, OpenFolder, mark_replicas_created};
-use crate::health::report::{self, Report, ReportAnswer};
+use crate::health::report;
 use crate::map_follower::MapFollower;
 use crate::notes::founding_note;
 use crate::notes::text_notes::{REPLACES, read, replaced_by, write};
 use crate::notes::waiting_note::{Causes, WaitingNote, unusable};
 use drive::{Inspection, REQUEST};
-use placement::{Bootstrap, LiveMap, NewDrive};
+use placement::{Bootstrap, NewDrive};
 use protocol::{DriveId, NodeId};
 use runtime::disk::{self, Disk, Open};
 use runtime::rpc::Rpc;
-use runtime::time::{Instant, now, since, sleep, timeout};
+use runtime::time::{Instant, now, sleep, timeout};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use crate::drives::rebuild_end::LOST;
+
 /// How often the folders of drives that are missing are looked at.
 const LOOK: Duration = Duration::from_secs(1);
 /// The longest wait for the root group.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
-/// A rebuild may end because the lost objects were deleted. The nodes report them until their next check, for which they get this long.
-/// A silent node gets as long to answer.
-const RECHECK_WAIT: Duration = Duration::from_secs(60);
 /// A file on a new drive: how much is left to rebuild, as a line of text. A second line is a warning about missing spares. The file is
 /// removed when the rebuild is complete.
 pub const LEFT: &str = drive::NOTES[3];
-/// The prefix of [`LEFT`] if the rebuild has ended, and objects are lost or a node could not be asked for them.
-pub const LOST: &str = "lost: ";
 /// The prefix of a refusal, which overwrites the request.
 pub const REFUSED: &str = "refused: ";
 /// Why an [`OpenFolder`] leaves a folder closed that nothing is wrong with.
@@ -78,11 +76,13 @@ enum ReplacementFailure {
     Refused(String),
 }
 
-/// A rebuild of which nothing is left.
-struct RebuildEnd {
-    at: Instant,
-    /// When all nodes last reported, or `at`.
-    all_heard_at: Instant,
+/// What this process knows of the rebuilds onto its drives.
+#[derive(Default)]
+struct Rebuilds {
+    /// When each folder, by its label, last held an open drive with nothing to rebuild. A rebuild may begin long before its request.
+    whole_at: BTreeMap<String, Instant>,
+    /// By the former drives.
+    ended: BTreeMap<Vec<DriveId>, RebuildEnd>,
 }
 
 /// Replaces and adds drives while the node runs.
@@ -97,6 +97,7 @@ pub(crate) struct DriveReplacer {
     pub rpc: Rpc,
     pub follower: Arc<MapFollower>,
     pub spares: SpareWatch,
+    pub repairer: Arc<repair::SlotRepairer>,
 }
 
 impl DriveReplacer {
@@ -108,10 +109,10 @@ impl DriveReplacer {
     /// Polls for replacement requests and carries them out.
     async fn serve_requests(&self) {
         let mut waiting = WaitingNote::new(self.follower.local.state.clone());
-        let mut ended = BTreeMap::new();
+        let mut rebuilds = Rebuilds::default();
         loop {
             sleep(LOOK).await;
-            self.say_what_is_left(&mut ended).await;
+            self.say_what_is_left(&mut rebuilds).await;
             let (mut asked, mut causes) = (Vec::new(), Causes::new());
             self.drive_table.extend_places(self.follower.local.folder_count.as_ref().map_or(0, |count| count()));
             for place in self.drive_table.empty_places() {
@@ -180,18 +181,19 @@ impl DriveReplacer {
         without_replicas
     }
 
-    /// Updates [`LEFT`] on each new drive whose rebuild is not complete. The keys of `ended` are the former drives.
-    async fn say_what_is_left(&self, ended: &mut BTreeMap<Vec<DriveId>, RebuildEnd>) {
+    /// Updates [`LEFT`] on each new drive whose rebuild is not complete.
+    async fn say_what_is_left(&self, rebuilds: &mut Rebuilds) {
         for disk in self.drive_table.disks() {
             // One drive that hangs holds up no other.
-            let _ = timeout(ANSWER_WAIT, self.say_what_is_left_of(&disk, ended)).await;
+            let _ = timeout(ANSWER_WAIT, self.say_what_is_left_of(&disk, rebuilds)).await;
         }
     }
 
-    async fn say_what_is_left_of(&self, disk: &Arc<dyn Disk>, ended: &mut BTreeMap<Vec<DriveId>, RebuildEnd>) {
+    async fn say_what_is_left_of(&self, disk: &Arc<dyn Disk>, rebuilds: &mut Rebuilds) {
         let looked = disk.clone();
         let former = disk::run(disk, move || unfinished(&looked)).await;
         if former.is_empty() {
+            rebuilds.whole_at.extend(disk.closed().is_none().then(|| (disk.label().to_owned(), now())));
             return;
         }
         // Asked first, so that the count runs while the root leader still counts what is left.
@@ -210,7 +212,9 @@ impl DriveReplacer {
         let left = match (volumes, replicas) {
             (0, 0) => {
                 let Ok(map) = self.placement.live_map_now(until).await else { return };
-                self.lost(&map, ended.entry(former).or_insert_with(|| RebuildEnd { at: now(), all_heard_at: now() })).await
+                let end = rebuilds.ended.entry(former).or_insert_with(|| RebuildEnd::new(rebuilds.whole_at.get(disk.label()).copied()));
+                let nodes: Vec<NodeId> = self.rpc.known_peers().into_iter().chain([self.node]).collect();
+                end.note(&map, &report::ask(&self.rpc, &nodes, now() + ANSWER_WAIT).await, &self.repairer)
             }
             _ => Some(format!("{volumes} volumes, {replicas} replicas\n{warning}")),
         };
@@ -221,42 +225,6 @@ impl DriveReplacer {
         })
         .await;
     }
-
-    /// The text of [`LEFT`] after the rebuild, unless all nodes say that no object is lost. Only the node that met a loss knows of it.
-    async fn lost(&self, map: &LiveMap, end: &mut RebuildEnd) -> Option<String> {
-        let nodes: Vec<NodeId> = self.rpc.known_peers().into_iter().chain([self.node]).collect();
-        let heard = report::ask(&self.rpc, &nodes, now() + ANSWER_WAIT).await;
-        let reports = heard.values().filter_map(|heard| match heard {
-            ReportAnswer::Said(report, _) => Some(&**report),
-            ReportAnswer::Older | ReportAnswer::Silent(_) => None,
-        });
-        // No answer is expected of a node whose drives were all given up.
-        let mut in_use = map.members().map(|node| node.id).filter(|node| map.drives_of(*node).any(|drive| !drive.lost));
-        let unheard = in_use.find(|node| !matches!(heard.get(node), Some(ReportAnswer::Said(..))));
-        if unheard.is_none() {
-            end.all_heard_at = now();
-        }
-        losses_after_rebuild(&reports.collect::<Vec<_>>(), since(end.at), unheard.map(|node| (node, since(end.all_heard_at))))
-    }
-}
-
-/// `unheard`: a node without a report, and for how long some report has been missing.
-fn losses_after_rebuild(reports: &[&Report], ended_for: Duration, unheard: Option<(NodeId, Duration)>) -> Option<String> {
-    let has_lost = reports.iter().any(|report| !report.lost.is_empty());
-    if reports.iter().any(|report| report.seeks_lost) || (has_lost && ended_for < RECHECK_WAIT) {
-        return Some("it is being found out which objects are lost\n".to_owned());
-    }
-    if has_lost {
-        return Some(format!("{LOST}objects that cannot be read, see `keepstone status`\n"));
-    }
-    let (node, unheard_for) = unheard?;
-    Some(match unheard_for < RECHECK_WAIT {
-        true => format!("nothing, but node {node} has not yet said whether it found lost objects\n"),
-        false => format!(
-            "{LOST}nodes that did not say whether they found lost objects, such as node {node}. Start or upgrade them, \
-             then run `keepstone lost-objects list`\n"
-        ),
-    })
 }
 
 /// Gets a new drive id for each request in `asked`, and formats its folder. `taken` lists the drives that the node has. A refusal is
@@ -453,22 +421,6 @@ fn unfinished(disk: &Arc<dyn Disk>) -> Vec<DriveId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_rebuild_ends_with_lost_objects_only_after_the_nodes_have_had_time_to_check_them_again() {
-        let lost = vec![report::LostObjects { partition: 1, objects: 2, some: Vec::new() }];
-        let reporting = Report { lost, ..Report::default() };
-        let is_final = |ended_for| losses_after_rebuild(&[&reporting], ended_for, None).unwrap().starts_with(LOST);
-        assert_eq!([Duration::ZERO, RECHECK_WAIT].map(is_final), [false, true]);
-        assert_eq!(losses_after_rebuild(&[&Report::default()], Duration::ZERO, None), None);
-    }
-
-    #[test]
-    fn a_rebuild_is_not_called_complete_while_a_node_is_silent() {
-        let note = |unheard_for| losses_after_rebuild(&[&Report::default()], RECHECK_WAIT, Some((NodeId(3), unheard_for))).unwrap();
-        let notes = [Duration::ZERO, RECHECK_WAIT].map(note);
-        assert_eq!(notes.map(|note| (note.starts_with(LOST), note.contains("node 3"))), [(false, true), (true, true)]);
-    }
 
     #[test]
     fn a_request_comes_back_and_an_answer_is_none() {

@@ -186,7 +186,7 @@ impl<'a> Launch<'a> {
     }
 
     /// Carries out the requests in drive folders.
-    pub fn replace_drives(&mut self, view: &ClusterView) {
+    pub fn replace_drives(&mut self, view: &ClusterView, repairer: &Arc<repair::SlotRepairer>) {
         let replacer = DriveReplacer {
             node: self.settings.node,
             founding: self.follower.founding.clone(),
@@ -198,6 +198,7 @@ impl<'a> Launch<'a> {
             rpc: self.follower.rpc.clone(),
             follower: self.follower.clone(),
             spares: SpareWatch::new(view.clone()),
+            repairer: repairer.clone(),
         };
         self.tasks.push(self.job("replace-drives").spawn_vital(replacer.run()));
     }

@@ -43,8 +43,8 @@ pub enum LossFinding {
 }
 
 impl Inventory {
-    /// Gives each finding to `found` as soon as it is certain. Shards are read only in slots with known damage, so rot that neither a read
-    /// nor a scrub has met is not found.
+    /// Gives each finding to `found` as soon as it is certain. Shards are read only in slots with known damage, and of blobs that some
+    /// slot lacks. Other rot is found only if a read or a scrub has met it.
     pub async fn list_losses(&self, mut found: impl FnMut(LossFinding)) {
         let silent = match self.silent_drives().await {
             Ok(silent) => silent,
@@ -166,7 +166,7 @@ impl Prover {
                 answer => answer?.0,
             };
             for blobs in blobs.chunks(runtime::shrinkable("lookup-batch", storage::SOUGHT_MAX, 5)) {
-                self.ask(&volume, blobs, gone, CheckDepth::Exact, &mut seen).await?;
+                self.ask(&volume, blobs, gone, CheckDepth::ReadingIncomplete, &mut seen).await?;
             }
             if self.placement.volume_and_work(id, soon()).await?.0.epoch == volume.epoch {
                 return Ok(seen);
