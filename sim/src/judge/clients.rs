@@ -13,6 +13,13 @@ use std::collections::{BTreeMap, BTreeSet};
 const TIMES_KEPT_FROM: u32 = 2;
 
 impl Judge {
+    /// From `at_us` on, the next read of a slot fails on each of so many `drives`.
+    pub fn reads_fail(&self, drives: usize, at_us: u64) {
+        if drives > self.cluster.bootstrap.scheme.parity() {
+            self.state.lock().expect("nothing panics under this lock").failed_reads_us.push(at_us);
+        }
+    }
+
     /// Keys of a bucket that faults beyond the budget have cost.
     fn lost_keys<'a>(&self, bucket: &str, ledger: &'a Ledger) -> BTreeSet<&'a str> {
         if !self.beyond_budget() {
@@ -67,7 +74,7 @@ impl Judge {
             }
         }
         if !self.beyond_budget() {
-            found.extend(refusals::judge(history));
+            found.extend(refusals::judge(history, &self.state.lock().expect("nothing panics under this lock").failed_reads_us));
         }
         if let Some(most) = self.scenario.expect.outages_max {
             found.extend(outages::judge(history, most));

@@ -151,6 +151,8 @@ struct State {
     rollback: Option<Rollback>,
     /// When an old copy last took an entry from its only majority, in the time of the clients' history.
     forgot_us: Option<u64>,
+    /// When more drives than there is parity were made to fail their next read, in the same time.
+    failed_reads_us: Vec<u64>,
 }
 
 impl State {
@@ -192,6 +194,7 @@ impl Judge {
             too_old: BTreeSet::new(),
             rollback: None,
             forgot_us: None,
+            failed_reads_us: Vec::new(),
         });
         let drives = Mutex::new(Arc::new(drives));
         Judge { scenario: scenario.clone(), cluster, drives, wiped: Mutex::default(), ignored: OnceLock::new(), state }

@@ -2,7 +2,7 @@
 //! for lack of space, so that clients know to retry.
 
 use crate::violation::Violation;
-use jepsen_like::history::{History, Outcome};
+use jepsen_like::history::{Action, History, Outcome};
 
 /// Refusals of sound requests that another request, or a fault, may cause; those that tell something of the state are outcomes of their own.
 const MAY_BE: [&str; 8] = [
@@ -21,11 +21,19 @@ const MAY_BE: [&str; 8] = [
     "RequestTimeTooSkewed",
 ];
 
-/// All such answers of a history.
-pub fn judge(history: &History) -> Vec<Violation> {
-    let mut found = Vec::new();
+/// All such answers of a history. Each of the ascending times `failed_reads_us` excuses one later read: EIO in more shards than there is
+/// parity looks like their loss.
+pub fn judge(history: &History, failed_reads_us: &[u64]) -> Vec<Violation> {
+    let (mut found, mut excuses) = (Vec::new(), failed_reads_us.iter().peekable());
     for operation in &history.operations {
         let (Outcome::Unknown(reason) | Outcome::NotDone(reason)) = &operation.outcome else { continue };
+        let reads = matches!(
+            operation.action,
+            Action::Get | Action::GetIfMatches(_) | Action::GetVersion(_) | Action::Copy(_) | Action::CopyVersion { .. }
+        );
+        if reads && reason == "500 InternalError" && excuses.next_if(|at_us| Some(**at_us) <= operation.ended_us).is_some() {
+            continue;
+        }
         if let Some(check) = unfit(reason) {
             let text =
                 format!("{} of {}/{} was answered {reason}", super::acknowledged::name(&operation.action), operation.bucket, operation.key);

@@ -112,8 +112,7 @@ async fn await_moment_to_forget(world: &World, places: &[DriveAddress]) -> bool 
         }
         time::sleep(MOMENT_LOOK).await;
     }
-    let at_us = u64::try_from(time::now().saturating_duration_since(world.start).as_micros()).expect("a run ends within centuries");
-    world.judge.forgets(&drives, at_us);
+    world.judge.forgets(&drives, world.elapsed_us());
     true
 }
 
@@ -159,7 +158,10 @@ async fn unreadable(blow: &FaultStrike<'_>, random: &mut ChaCha12Rng) {
         }
     };
     count(|faults| *faults += 1);
-    places.iter().filter(|_| !opens).for_each(|place| world.drive(*place).fail_next_read(SHARDS));
+    if !opens {
+        places.iter().for_each(|place| world.drive(*place).fail_next_read(SHARDS));
+        world.judge.reads_fail(places.len(), world.elapsed_us());
+    }
     blow.let_go();
     time::sleep(HANDS).await;
     nodes.iter().for_each(|node| world.bring_up(*node));
@@ -240,6 +242,11 @@ pub(super) fn anywhere<'f>(drive: &SimDrive, files: &'f [Entry], random: &mut Ch
 }
 
 impl World {
+    /// The time of the clients' history.
+    fn elapsed_us(&self) -> u64 {
+        u64::try_from(time::now().saturating_duration_since(self.start).as_micros()).expect("a run ends within centuries")
+    }
+
     fn set_conditions(&self, place: DriveAddress) {
         let conditions = self.standing().drives.entry(place).or_default().clone();
         let drive = self.drive(place);
