@@ -97,5 +97,10 @@ mod slow {
         await_writes(&ledger);
         block_on(read_back(machines.client("g1"), &ledger));
         machines.run("c1", "keepstone identity list");
+
+        // A machine may be wiped before its node has noted the removal.
+        machines.run("g1", "rm -r /etc/keepstone/node.state");
+        machines.run("b1", "keepstone node remove 5");
+        machines.logs("g1", "node 5 was removed");
     }
 }

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 /// How long [`Roles::shut_down`] waits for running requests.
 pub(super) const REQUESTS_WAIT: Duration = Duration::from_secs(5);
+/// How long a removed node tries to note its removal. Its folders may have been wiped already.
+const REMOVAL_NOTE_WAIT: Duration = Duration::from_secs(10);
 
 impl Roles {
     /// Turns unready, and serves on for `delay`, so that load balancers notice. Then closes the S3 port, and gives running requests `wait`
@@ -23,10 +25,15 @@ impl Roles {
         }
     }
 
-    /// Waits until this node has been removed from the cluster and has noted that. Returns what to tell the operator.
+    /// Waits until this node has been removed from the cluster, and has noted that if it can. Returns what to tell the operator.
     pub async fn removed(&self) -> String {
         let node = self.rpc.node();
-        self.noted(|note| note.is_removed(node).then(|| founding::removed(node))).await
+        let mut notes = self.follower.note.subscribe();
+        while !notes.borrow_and_update().as_ref().is_some_and(|note| note.is_removed(node)) {
+            notes.changed().await.expect("the follower is held here");
+        }
+        let noted = self.noted(|note| note.is_removed(node).then(|| founding::removed(node)));
+        timeout(REMOVAL_NOTE_WAIT, noted).await.unwrap_or_else(|_| founding::removed(node))
     }
 
     /// Waits until this node has noted a new address of its own, at which it does not listen. Returns what to tell the operator.
