@@ -107,8 +107,10 @@ mod slow {
         let advice = status.split('`').find(|part| part.starts_with("keepstone drive replace")).unwrap();
         assert!(said(&advice.split(' ').skip(1).chain(["--wait", "120"]).collect::<Vec<_>>()).success, "{advice}");
         [2, 3, 4, 5].into_iter().for_each(pull);
-        let status = until(|| status_of(&data, &[]), |said| said.stdout.contains("no majority online")).stdout;
-        assert!(status.contains("drive 65538 ") && !status.contains("drive 65537 "), "{status}");
+        // A status may have asked the node before its drives closed, and the root group afterwards.
+        let is_current = |said: &CommandOutput| said.stdout.contains("no majority online") && said.stdout.contains("drive 65538 ");
+        let status = until(|| status_of(&data, &[]), is_current).stdout;
+        assert!(!status.contains("drive 65537 "), "{status}");
     }
 
     #[test]
