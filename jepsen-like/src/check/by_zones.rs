@@ -22,8 +22,9 @@ mod chains;
 mod sweep;
 
 use super::Verdict;
-use super::register::Step;
+use super::register::{Effect, Step};
 use chains::Chains;
+use std::collections::BTreeSet;
 
 /// Why there is no order.
 enum Failure {
@@ -37,6 +38,7 @@ enum Failure {
 pub(super) fn judge(steps: &[Step<'_>]) -> Verdict {
     let order = Chains::new(steps).and_then(|chains| sweep::order(steps, &chains));
     match order {
+        Err(Failure::Impossible(why)) if may_be_copied_again(steps) => Verdict::Undecided(format!("unless it was copied again: {why}")),
         Err(Failure::Impossible(why)) => Verdict::Violated(why),
         Err(Failure::Unclear(why)) => Verdict::Undecided(why),
         Ok(order) => match replay(steps, &order) {
@@ -44,6 +46,12 @@ pub(super) fn judge(steps: &[Step<'_>]) -> Verdict {
             Err(why) => Verdict::Undecided(format!("its order does not hold: {why}")),
         },
     }
+}
+
+/// Whether a copy of unknown outcome may have written a value a second time. A read then does not name its write.
+fn may_be_copied_again(steps: &[Step<'_>]) -> bool {
+    let written: BTreeSet<_> = steps.iter().filter_map(|step| step.effect.writes()).collect();
+    steps.iter().any(|step| matches!(&step.effect, Effect::WriteOneOf(values) if values.iter().any(|value| written.contains(value))))
 }
 
 /// Whether `order` explains every result within the times; steps without an end may be missing.

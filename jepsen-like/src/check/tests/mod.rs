@@ -8,7 +8,7 @@ mod speed;
 
 use super::read_back::tests::{Log, value};
 use super::*;
-use crate::history::{Action, History, Outcome};
+use crate::history::{Action, History, Outcome, Source};
 
 /// What all methods together say; they were made without revisions.
 fn verdict(log: Log) -> Vec<Violation> {
@@ -40,6 +40,17 @@ fn an_acknowledged_write_that_vanishes_is_found() {
 fn a_delete_that_comes_undone_is_found() {
     let mut log = Log::default();
     log.put(1).delete().get(Some(1));
+    assert!(matches!(verdict(log)[..], [Violation::NotLinearizable { .. }]));
+}
+
+#[test]
+fn a_copy_of_unknown_outcome_may_bring_a_deleted_value_back_once() {
+    let copy = || Action::Copy(Source { bucket: "b".to_owned(), key: "source".to_owned() });
+    let mut log = Log::default();
+    log.put(1).history.operations[0].key = "source".to_owned();
+    log.end(copy(), Outcome::Copied(value(1))).delete().unknown(copy()).get(Some(1));
+    assert_eq!(linearizable(&log.history), []);
+    log.delete().get(Some(1));
     assert!(matches!(verdict(log)[..], [Violation::NotLinearizable { .. }]));
 }
 
