@@ -369,6 +369,13 @@ impl Logs {
         &self.groups[&group].last().expect("the founding one stays").1
     }
 
+    /// Whether `replica` has never had a vote, and was added when its group already had its present command version.
+    pub fn is_learner_since_raise(&self, group: GroupId, replica: ReplicaId) -> bool {
+        let Some(configurations) = self.groups.get(&group) else { return false };
+        let mut with_it = configurations.iter().map(|(_, members)| members).filter(|members| members.place(replica).is_some());
+        with_it.all(|members| !members.has_vote(replica) && members.machine == self.members(group).machine)
+    }
+
     /// The configurations of a group that were in force when `from` had been applied, or after it, up to `to`.
     pub fn configurations(&self, group: GroupId, from: u64, to: u64) -> impl Iterator<Item = &Members> {
         let all = &self.groups[&group];

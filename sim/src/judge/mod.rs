@@ -565,8 +565,9 @@ impl Judge {
             let (drives, harm) = (self.drives(), Harm::now(&self.drives(), &self.cluster));
             found.extend(arrived.into_iter().filter_map(|(volume, slot)| moved::lacking(volume, slot, &drives, &harm, logs, slots)));
         }
-        // No fault takes a program back, so no group may be further than any of its replicas can follow.
-        for old in status.iter().filter(|status| status.program_too_old && too_old.insert(status.replica)) {
+        // No fault takes a program back, so no group may be further than its replicas can follow. A later learner waits for its upgrade.
+        let stopped = status.iter().filter(|status| status.program_too_old && !logs.is_learner_since_raise(status.group, status.replica));
+        for old in stopped.filter(|status| too_old.insert(status.replica)) {
             let reason = old.trouble.as_deref().unwrap_or("it does not say why");
             let text = format!("replica {} of group {} cannot follow: {reason}", old.replica, old.group);
             found.push(Violation::new("version-known-to-all", text));
