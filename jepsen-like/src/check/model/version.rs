@@ -79,8 +79,14 @@ fn search(object: &str, operations: &[&Operation], deed: impl Fn(&Operation) -> 
         spans.push(Span { begun: operation.begun, ended });
         deeds.push(deed);
     }
+    let is_explained = |spans: &[Span], stack: &Stack| {
+        search::search(spans, &ListedOrder::of(stack), State::default(), STATES_MAX) == SearchResult::Explained
+    };
+    // Each setting of unknown outcome doubles the states. It may never have taken effect, so an order without it is an explanation too.
+    let is_kept = |(span, deed): &(Span, VersionEffect)| span.ended.is_some() || !matches!(deed, VersionEffect::Set(_));
+    let (fewer_spans, fewer): (Vec<_>, Vec<_>) = spans.iter().copied().zip(deeds.iter().cloned()).filter(is_kept).unzip();
     let stack = Stack(deeds);
-    if search::search(&spans, &ListedOrder::of(&stack), State::default(), STATES_MAX) == SearchResult::Explained {
+    if is_explained(&spans, &stack) || is_explained(&fewer_spans, &Stack(fewer)) {
         return None;
     }
     // The guided search would blame a write for a wrong listing.
