@@ -189,7 +189,8 @@ impl Logs {
         !self.is_lost(group)
     }
 
-    fn is_lost(&self, group: GroupId) -> bool {
+    /// Whether all replicas of a group were wiped, and the restored one has not shown its rows yet.
+    pub fn is_lost(&self, group: GroupId) -> bool {
         self.without_rows.contains(&group) || matches!(self.restarts.get(&group), Some(Restart::Restore { .. }))
     }
 

@@ -283,9 +283,11 @@ impl Judge {
         self.advanced().logs.founded_anew().contains_key(&ROOT)
     }
 
-    /// Commands that a group accepted lately, the oldest first.
+    /// Commands that a group accepted lately, the oldest first. None while it is lost: a gateway repeats no acknowledged command, and a
+    /// late message names a former replica.
     pub fn accepted(&self, group: GroupId) -> Vec<AcceptedCommand> {
-        self.advanced().logs.witnesses().get(&group).into_iter().flat_map(|witness| witness.accepted().cloned()).collect()
+        let logs = &self.advanced().logs;
+        logs.witnesses().get(&group).filter(|_| !logs.is_lost(group)).into_iter().flat_map(|witness| witness.accepted().cloned()).collect()
     }
 
     /// Blobs that lie in slots and that no record has named, with the homes that their shards say.

@@ -146,7 +146,7 @@ impl Administrator {
         loop {
             let drive = self.world.drive(place);
             let status = self.world.cluster.node(place.node).map(|node| node.storage().status()).unwrap_or_default();
-            if status.iter().any(|status| Some(status.drive) == id_of(drive) && status.closed.is_none()) {
+            if status.iter().any(|status| Some(status.drive) == id_of(drive) && (status.closed.is_none() || drive.has_failed())) {
                 return Ok(());
             }
             let refusal = answer(drive).filter(|text| *text != request.encode());

@@ -38,6 +38,11 @@ pub fn copies(world: &World, planned: &PlannedFault, random: &mut ChaCha12Rng) -
 /// Strike and heal.
 pub async fn carry_out(blow: &FaultStrike<'_>, copies: Vec<(DriveAddress, SimDrive)>, random: &mut ChaCha12Rng) {
     let (world, places) = (blow.world, &blow.struck.drives);
+    let is_new = |place: &DriveAddress| world.cluster.has_changes && super::replaced::id_of(world.drive(*place)).is_none();
+    if blow.planned.fault == Fault::DriveGone && places.iter().any(is_new) {
+        blow.let_go();
+        return world.note(blow.planned, Stage::Idle, "a change has yet to add the drive".to_owned());
+    }
     let folder = match blow.planned.fault {
         // A log that forgets what it acknowledged is more than any quorum bears: see `budget`.
         Fault::LostWrite | Fault::MisdirectedWrite if !blow.planned.beyond => SHARDS,
