@@ -10,6 +10,7 @@ use crate::violation::Violation;
 use consensus::rows::MemoryRows;
 use jepsen_like::history::{Action, Operation, Outcome, Value};
 use node::inspect;
+use placement::durability::Domain;
 use protocol::layout::SlotAddress;
 use protocol::{BlobRef, DriveId, Home, Scheme, SlotIndex, Volume};
 use std::collections::{BTreeMap, BTreeSet};
@@ -190,6 +191,14 @@ pub(super) fn class_survives(root: &MemoryRows, drives: &Drives, domains: usize)
     is_owed && drives.unwalked_schemes().survive(domains)
 }
 
+/// Whether the zones are so unequal that no class survives the loss of the largest, although each has enough drives. A stand-in scheme
+/// then owes no zone either.
+pub(super) fn are_zones_too_unequal(root: &MemoryRows, drives: &Drives) -> bool {
+    let zones = || drives.promising().map(|(_, place)| &place.zone);
+    let is_confined = |scheme: Scheme| zones().count() >= scheme.total() && !can_spread(scheme, zones());
+    inspect::live_map(root).is_some_and(|map| map.defined_classes().all(|(_, class)| is_confined(class.scheme)))
+}
+
 /// What is wrong with where a volume's slots lie.
 fn layout(volume: &Volume, drives: &Drives, logs: &Logs) -> Vec<String> {
     let places: Vec<(DriveId, usize, &str)> = volume
@@ -198,14 +207,22 @@ fn layout(volume: &Volume, drives: &Drives, logs: &Logs) -> Vec<String> {
         .filter_map(|slot| drives.get(slot.drive).map(|place| (slot.drive, place.machine, place.zone.as_str())))
         .collect();
     let all: Vec<Domains> = drives.promising().map(|(_, place)| (place.machine, place.zone.as_str(), place.rack.as_str())).collect();
-    spread(volume, &places, &all, |domains| class_survives(logs.root().rows(), drives, domains))
+    let root = logs.root().rows();
+    spread(volume, &places, &all, |domain, count| {
+        class_survives(root, drives, count) && !(domain == Domain::Zone && are_zones_too_unequal(root, drives))
+    })
 }
 
 /// The machine, zone and rack of a drive.
 type Domains<'a> = (usize, &'a str, &'a str);
 
 /// Pure: `places` are the slots' drives with machine and zone, `all` has each drive of the cluster.
-fn spread(volume: &Volume, places: &[(DriveId, usize, &str)], all: &[Domains], class_survives: impl Fn(usize) -> bool) -> Vec<String> {
+fn spread(
+    volume: &Volume,
+    places: &[(DriveId, usize, &str)],
+    all: &[Domains],
+    class_survives: impl Fn(Domain, usize) -> bool,
+) -> Vec<String> {
     let mut found = Vec::new();
     let distinct: BTreeSet<DriveId> = places.iter().map(|(drive, ..)| *drive).collect();
     if distinct.len() != volume.scheme.total() {
@@ -220,13 +237,13 @@ fn spread(volume: &Volume, places: &[(DriveId, usize, &str)], all: &[Domains], c
     // What the class cannot survive on any layout it does not promise.
     if can_spread(volume.scheme, all.iter().map(|(_, zone, _)| *zone)) {
         let most = most(places.iter().map(|(_, _, zone)| *zone));
-        if most > parity && class_survives(zones.len()) {
+        if most > parity && class_survives(Domain::Zone, zones.len()) {
             found.push(format!("volume {} of {} has {most} slots in one zone and is not marked at risk", volume.id, volume.scheme));
         }
     }
     if can_spread(volume.scheme, all.iter().map(|(machine, ..)| *machine)) {
         let most = most(places.iter().map(|(_, machine, _)| *machine));
-        if most > parity && class_survives(machines.len()) && share_of_a_machine(volume.scheme, all) <= parity {
+        if most > parity && class_survives(Domain::Node, machines.len()) && share_of_a_machine(volume.scheme, all) <= parity {
             found.push(format!("volume {} of {} has {most} slots on one node and is not marked at risk", volume.id, volume.scheme));
         }
     }
@@ -288,7 +305,7 @@ mod tests {
             Volume { id: VolumeId(1), scheme, epoch: Epoch(1), generation: Generation(0), state: VolumeState::Open, slots, at_risk };
         let places = drives.map(|drive| (DriveId(drive), machine(drive), zone(drive)));
         let all: Vec<Domains> = (0..12).map(|drive| (machine(drive), zone(drive), "")).collect();
-        spread(&volume, &places, &all, |_| true).len()
+        spread(&volume, &places, &all, |_, _| true).len()
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! A volume takes blobs only after every slot of it is durable: whatever the root group calls open has all its slot files, and these are open under its epoch. No slot
 //! is ever at a later epoch than its volume: it would refuse every fence.
 
-use super::acknowledged::{MissingItem, can_spread, class_survives};
+use super::acknowledged::{MissingItem, are_zones_too_unequal, can_spread, class_survives};
 use super::drives::Drives;
 use super::logs::Logs;
 use super::removals;
@@ -144,8 +144,8 @@ fn unmarked_risk(volume: &Volume, drives: &Drives, root: &MemoryRows) -> Option<
     }
     let parity = volume.scheme.parity();
     let is_promised = !volume.at_risk && can_spread(volume.scheme, drives.promising().map(|(_, place)| &place.zone));
-    let (zone, slots) =
-        zones.into_iter().find(|(_, slots)| is_promised && *slots > parity && class_survives(root, drives, usable_zones))?;
+    let is_owed = || class_survives(root, drives, usable_zones) && !are_zones_too_unequal(root, drives);
+    let (zone, slots) = zones.into_iter().find(|(_, slots)| is_promised && *slots > parity && is_owed())?;
     let text = format!("volume {} of {} has {slots} slots in zone {zone}, and is not marked as at risk", volume.id, volume.scheme);
     Some(Violation::new("risk-is-marked", text))
 }
