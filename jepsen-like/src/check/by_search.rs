@@ -1,9 +1,10 @@
 //! Linearizability of one key by search: exact, for histories that are not too concurrent.
 
 use super::Verdict;
-use super::register::{Effect, Step};
+use super::register::{Effect, Step, told};
 use super::search::{Machine, SearchResult, Span, search};
 use crate::history::Value;
+use std::collections::BTreeSet;
 
 /// States of the search for one key after which it gives up.
 const STATES_MAX: usize = 500_000;
@@ -33,12 +34,23 @@ pub(super) fn judge(steps: &[Step<'_>]) -> Verdict {
     if steps.len() > STEPS_MAX {
         return Verdict::Undecided(format!("{} operations are too many for a search", steps.len()));
     }
-    let spans: Vec<Span> = steps.iter().map(|step| Span { begun: step.begun, ended: step.ended }).collect();
-    match search(&spans, &Register(steps), None, STATES_MAX) {
+    // Each write of unknown outcome doubles the states. It may never have taken effect, so an order without it is an explanation too.
+    let seen: BTreeSet<Value> = steps.iter().filter_map(|step| told(&step.effect)).collect();
+    let is_kept = |step: &&Step<'_>| step.ended.is_some() || step.effect.writes().is_none_or(|value| seen.contains(&value));
+    let fewer: Vec<Step<'_>> = steps.iter().filter(is_kept).cloned().collect();
+    if fewer.len() < steps.len() && order(&fewer) == SearchResult::Explained {
+        return Verdict::Linearizable;
+    }
+    match order(steps) {
         SearchResult::Explained => Verdict::Linearizable,
         SearchResult::GivenUp => Verdict::Undecided(format!("given up after {STATES_MAX} states")),
         SearchResult::Impossible { placed, stuck } => Verdict::Violated(explain(steps, placed, stuck)),
     }
+}
+
+fn order(steps: &[Step<'_>]) -> SearchResult {
+    let spans: Vec<Span> = steps.iter().map(|step| Span { begun: step.begun, ended: step.ended }).collect();
+    search(&spans, &Register(steps), None, STATES_MAX)
 }
 
 /// For people: what could not be placed, and what surrounds it.

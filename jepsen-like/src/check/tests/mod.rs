@@ -55,6 +55,14 @@ fn a_copy_of_unknown_outcome_may_bring_a_deleted_value_back_once() {
 }
 
 #[test]
+fn many_repeated_writes_that_never_show_leave_no_key_undecided() {
+    let mut log = Log::default();
+    (0..30).for_each(|attempt| _ = log.unknown(Action::Put(value(1 + attempt / 3))));
+    log.get(None);
+    assert!(linearizable_by_search(&log.history).into_values().eq([Verdict::Linearizable]));
+}
+
+#[test]
 fn an_unknown_write_may_show_late_or_never_but_not_come_and_go() {
     let mut never = Log::default();
     never.put(1).unknown(Action::Put(value(2))).get(Some(1));
