@@ -330,7 +330,12 @@ impl Cluster {
 
     /// An operator of the cluster. Call it on the operator's machine.
     pub fn operator(&self) -> Operator {
-        if self.has_changes { Operator::at(self.contacts()) } else { Operator::new(&self.bootstrap, self.site.secrets()) }
+        if self.has_changes { self.following_operator() } else { Operator::new(&self.bootstrap, self.site.secrets()) }
+    }
+
+    /// The same, and as in a command it also finds a root leader on a node that had no founding voter.
+    pub fn following_operator(&self) -> Operator {
+        Operator::at(self.contacts())
     }
 
     /// A line to its nodes, as of an operator; to be called as above.

@@ -2,7 +2,6 @@
 
 use super::Operator;
 use node_server::discovery::{self, Contacts};
-use node_server::notes::map_note::MapNote;
 use node_server::start::founding::{self, FoundingAnswer, FoundingState};
 use node_server::start::joining::Token;
 use placement::{Error, Invitation};
@@ -81,10 +80,8 @@ async fn follow(rpc: Rpc, groups: consensus::Client, mut contacts: Contacts) {
             contacts.addresses.apply(&rpc, Some(&newer));
             contacts.note = Some(newer);
         }
-        if contacts.note.as_ref().is_some_and(MapNote::has_grown) {
-            // The founding voters may all have left. This asks every node.
-            let _ = groups.members(ROOT, now() + NOTES_WAIT).await;
-        }
+        // The founding voters may all have left, as the cluster grew or by a restore. This then asks every node.
+        let _ = groups.members(ROOT, now() + NOTES_WAIT).await;
         sleep(NOTES_WAIT).await;
     }
 }

@@ -50,7 +50,7 @@ pub async fn read_slowly(cluster: &Arc<Cluster>, machine: &Machine, gateway: usi
 }
 
 async fn read(cluster: &Cluster, gateway: usize, content: Content) -> Result<(), String> {
-    let (client, operator) = (cluster.client(gateway), cluster.operator());
+    let (client, operator) = (cluster.client(gateway), cluster.following_operator());
     let oldest = again("the first read", || client.get_stream(BUCKET, KEY)).await?;
     let begun = now();
     sleep(APART).await;
