@@ -72,14 +72,14 @@ impl GroupPlacement {
     }
 
     /// What is left to do of replacing replicas on lost drives.
-    fn unreplaced(&self, drives: &Drives, touched: &BTreeSet<DriveId>) -> Vec<String> {
+    fn unreplaced(&self, drives: &Drives) -> Vec<String> {
         let mut left = Vec::new();
         for (group, members) in &self.groups {
-            let is_free = |drive| !self.lost.contains(&drive) && !touched.contains(&drive) && members.all().all(|at| at.drive != drive);
-            let has_room = drives.iter().any(|(drive, _)| is_free(drive));
-            let lost = members.voters.iter().filter(|voter| self.lost.contains(&voter.drive));
-            // An old copy of a replaced drive has displaced its successor, which may have been the only free drive.
-            let lost = lost.filter(|voter| has_room || drives.returned(voter.drive).is_none());
+            let is_free = |drive: &DriveId| !self.lost.contains(drive) && members.all().all(|at| at.drive != *drive);
+            let free: Vec<DriveId> = drives.iter().map(|(drive, _)| drive).filter(is_free).collect();
+            // By a swap, or by an old copy of the drive that one has replaced.
+            let are_displaced = || !free.is_empty() && free.iter().all(|drive| !drives.is_in_place(*drive));
+            let lost = members.voters.iter().filter(|voter| self.lost.contains(&voter.drive) && !are_displaced());
             left.extend(
                 lost.map(|voter| format!("replica {} of group {group} is on a lost drive, and is not replaced yet", voter.replica)),
             );
@@ -144,7 +144,7 @@ pub(super) async fn compare(
         let deadline = begun + delay + if placed.full || is_replacing { FULL_MAX } else { SETTLE_MAX };
         found.extend(differing(&groups));
         found.extend(placed.replaced_without_need());
-        let lacking = placed.unreplaced(drives, touched).into_iter().chain(placed.lacking(&groups));
+        let lacking = placed.unreplaced(drives).into_iter().chain(placed.lacking(&groups));
         unsettled.extend(lacking.map(|text| Violation::new("replica-healed", text)));
         let settled =
             unsettled.is_empty() && groups.values().all(|replicas| replicas.iter().all(|replica| replica.applied == replicas[0].applied));

@@ -131,6 +131,8 @@ async fn exchange(world: &World, places: &[DriveAddress], change: impl FnOnce())
     let taken_out = places.iter().filter_map(|place| super::replaced::id_of(world.drive(*place)));
     world.done.lock().expect("nothing panics under this lock").taken_out.extend(taken_out);
     change();
+    // Contents that were full in their time, or in their former place, must not stay so.
+    places.iter().for_each(|place| world.set_conditions(*place));
     time::sleep(HANDS).await;
     nodes.iter().for_each(|node| world.bring_up(*node));
 }
