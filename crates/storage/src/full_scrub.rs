@@ -3,7 +3,8 @@
 //! Always holds:
 //! - A scrub is pending before repair hears of the damage that caused it. So the drive never looks sound in between.
 //! - It ends only when every slot was read or is known to be damaged. A restart continues it.
-//! - A slot that stays damaged starts one scrub for each start of the node, not one after another.
+//! - A slot that stays damaged starts one scrub for each start of the node, not one after another. Only memory knows which slots are
+//!   damaged, so the note asks for that scrub until they are whole.
 
 use crate::Pace;
 use crate::scrub_note::{ScrubCause, ScrubNote};
@@ -224,7 +225,13 @@ impl State {
     fn note(&self, from_volume: u64) -> ScrubNote {
         let cause = if self.status.after_damage { ScrubCause::Damage } else { ScrubCause::Request };
         let next = self.left.as_ref().map_or(from_volume, |left| left.first().filter(|_| !self.again).map_or(0, |at| at.volume.0));
-        ScrubNote { ended_ms: self.status.ended_ms.unwrap_or(0), pending: self.status.running.then_some((cause, next)) }
+        let pending = match (self.status.running, self.damaged.first()) {
+            (false, None) => None,
+            (false, Some(_)) => Some((ScrubCause::Damage, 0)),
+            (true, None) => Some((cause, next)),
+            (true, Some(damaged)) => Some((ScrubCause::Damage, next.min(damaged.volume.0))),
+        };
+        ScrubNote { ended_ms: self.status.ended_ms.unwrap_or(0), pending }
     }
 }
 
@@ -261,8 +268,20 @@ mod tests {
 
     #[test]
     fn a_restart_continues_a_scrub_and_knows_its_cause() {
-        let mut restarted = State::default();
-        assert_eq!(restarted.resume(under_way().note(0)), 3);
+        let (mut repaired, mut restarted) = (under_way(), State::default());
+        repaired.damaged.clear();
+        assert_eq!(restarted.resume(repaired.note(0)), 3);
         assert!(restarted.status.running && restarted.status.after_damage);
+    }
+
+    #[test]
+    fn a_restart_reads_again_what_is_still_damaged() {
+        let mut state = under_way();
+        assert_eq!(state.note(0).pending, Some((ScrubCause::Damage, 1)));
+        state.pass(at(3), false);
+        state.end(5);
+        assert_eq!(state.note(0).pending, Some((ScrubCause::Damage, 0)));
+        state.damaged.clear();
+        assert_eq!(state.note(0).pending, None);
     }
 }

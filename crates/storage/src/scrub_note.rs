@@ -19,7 +19,7 @@ pub(crate) enum ScrubCause {
 pub(crate) struct ScrubNote {
     /// In milliseconds since 1970; 0 for never.
     pub ended_ms: u64,
-    /// The full scrub that has not ended, and the first volume that it has still to read.
+    /// The full scrub that the next process must run, and the first volume that it reads.
     pub pending: Option<(ScrubCause, u64)>,
 }
 
