@@ -89,7 +89,7 @@ async fn list_lost(store: &StoreFlags, json: bool) -> Result<(), Failure> {
     let inventory =
         operator.inventory(soon()).await.map_err(|error| format!("nothing could be checked; see `keepstone status`: {error}"))?;
     let buckets = BucketNames::fetch(&operator).await?;
-    let (mut tally, mut unchecked) = (Tally::default(), BTreeSet::new());
+    let (mut tally, mut unchecked) = (Tally::default(), unverified_drives(&operator).await);
     let found = |finding| match finding {
         LossFinding::Unchecked(what) => _ = unchecked.insert(what),
         LossFinding::Object(object) => {
@@ -149,6 +149,13 @@ impl Tally {
         let parts: Vec<_> = parts.into_iter().filter_map(|(applies, part)| applies.then_some(part)).collect();
         (!parts.is_empty()).then(|| format!("some objects cannot be read. {}", parts.join(". ")))
     }
+}
+
+/// The drives that had damage and are still being scrubbed. The listing takes the shards that they have not read yet for whole.
+async fn unverified_drives(operator: &Operator) -> BTreeSet<String> {
+    let drives = operator.brief_overview(&[], soon()).await.drives().into_iter();
+    let unverified = drives.filter(|one| one.scrub.as_ref().is_some_and(|scrub| scrub.after_damage)).map(|one| one.drive);
+    unverified.map(|id| format!("drive {id} had damage, and its scrub has not ended: wait with `keepstone scrub --drive {id}`")).collect()
 }
 
 /// What recoveries and restores that are not confirmed may have lost. After a restore it prints the outdated keys.
