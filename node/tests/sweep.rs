@@ -11,7 +11,7 @@ fn a_few_seeds_of_smoke_find_nothing_and_the_canary_is_found() {
     // Left by the cargo that runs this test; build scripts would see them change and run again.
     for (name, _) in std::env::vars_os() {
         let name = name.to_string_lossy().into_owned();
-        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST") || name == "CARGO_CRATE_NAME" {
+        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST") || name == "CARGO_CRATE_NAME" || name == "OUT_DIR" {
             cargo.env_remove(name);
         }
     }
