@@ -2,6 +2,7 @@
 
 import json
 import os
+import time
 
 from report import BIN, ENDPOINT, FILES, LARGE, LARGEST, MIDDLE, bytes_of, compare_files, fetch, md5_of, must, run, run_and_compare, size_name, step
 
@@ -81,6 +82,8 @@ def sync():
     for name in ("a", "inner/b", "inner/c d"):
         with open(f"folder/{name}", "w") as file:
             file.write(name)
+        # S3's times are whole seconds, so a file that is uploaded in the second of its writing looks newer than its object.
+        os.utime(f"folder/{name}", (time.time() - 2,) * 2)
     run(*AWS, "s3", "sync", "--quiet", "folder", f"s3://{BUCKET}/sync")
     run(*AWS, "s3", "sync", "--quiet", f"s3://{BUCKET}/sync", "back")
     must(bytes_of("back/inner/c d") == b"inner/c d", "wrong bytes")
