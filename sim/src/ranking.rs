@@ -28,7 +28,9 @@ pub async fn rank_buckets(cluster: Arc<Cluster>) -> Option<Violation> {
 
 /// As an import does that writes nothing: that works with any versioning.
 async fn rank_all(cluster: &Cluster) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let (operator, (_, groups)) = (cluster.operator(), cluster.root_clients()());
+    let operator = cluster.operator();
+    // A partition's leader may be on a node that has joined.
+    let groups = consensus::Client::new(cluster.line(), node::raft_groups::groups(operator.founded()));
     let placement = operator.placement();
     let metadata = metadata::Client::new(groups, placement.open_writer(now() + STEP_WAIT).await?);
     for bucket in operator.buckets(STEP_WAIT).await?.into_iter().rev() {
