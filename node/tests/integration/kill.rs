@@ -2,7 +2,7 @@
 
 use crate::ports;
 use crate::process::Process;
-use crate::server::{Up, folders, keepstone};
+use crate::server::{Up, folders, keepstone, remove_drive};
 use crate::small_clusters::put_with_retries;
 use crate::three_zones::said;
 use jepsen_like::s3::Content;
@@ -104,7 +104,7 @@ fn any_two_of_six_folders_may_be_lost_while_running() {
     let up = Up::start(&data);
     put_all(&up);
     let all = folders(&data);
-    std::fs::remove_dir_all(&all[0]).unwrap();
+    remove_drive(&all[0]);
     std::fs::rename(&all[3], folder.path().join("elsewhere")).unwrap();
     std::thread::sleep(Duration::from_secs(3));
     get_all(&up);

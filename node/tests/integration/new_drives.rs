@@ -4,7 +4,7 @@ use crate::accounts::await_newest_commands;
 use crate::process::Process;
 use crate::released::archive;
 use crate::released::want::ExpectedContent;
-use crate::server::{Up, folders, keepstone};
+use crate::server::{Up, folders, keepstone, remove_drive};
 use crate::three_zones::{Zones, said};
 use jepsen_like::s3::{Client, Content};
 use runtime::process::block_on;
@@ -44,10 +44,7 @@ fn on_disk(data: &Path) -> u64 {
 }
 
 fn empty(folder: &Path) {
-    // A running node may create a file meanwhile.
-    while let Err(error) = fs::remove_dir_all(folder) {
-        assert_eq!(error.kind(), std::io::ErrorKind::DirectoryNotEmpty);
-    }
+    remove_drive(folder);
     fs::create_dir(folder).unwrap();
 }
 

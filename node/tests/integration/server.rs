@@ -76,6 +76,13 @@ pub fn folders(data: &Path) -> Vec<PathBuf> {
     (1..=6).map(|number| data.join(format!("drive-{number}"))).collect()
 }
 
+/// Deletes a drive's folder, also under a running node, which may create files in it until it notices.
+pub fn remove_drive(folder: &Path) {
+    while let Err(error) = std::fs::remove_dir_all(folder) {
+        assert_eq!(error.kind(), std::io::ErrorKind::DirectoryNotEmpty);
+    }
+}
+
 /// Waits until a drive that this process has closed can be opened again. A child process that another test is just starting holds
 /// copies of all our descriptors, and so the drive's lock, until it calls `exec`.
 pub fn wait_until_unlocked(drive: &Path) {

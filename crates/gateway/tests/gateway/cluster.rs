@@ -175,7 +175,10 @@ impl Cluster {
 
     /// Remove a folder under the running node, and wait until the node has noticed.
     pub async fn lose_folder(&self, ordinal: usize) {
-        std::fs::remove_dir_all(self.folder(ordinal)).unwrap();
+        // The node may create a file meanwhile.
+        while let Err(error) = std::fs::remove_dir_all(self.folder(ordinal)) {
+            assert_eq!(error.kind(), std::io::ErrorKind::DirectoryNotEmpty);
+        }
         let drive = DriveId::at_bootstrap(NODE, ordinal as u16);
         for _ in 0..100 {
             if self.server.status().iter().any(|status| status.drive == drive && status.closed.is_some()) {
