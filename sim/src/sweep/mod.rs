@@ -119,7 +119,9 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     // Those that failed were saved elsewhere; what stays behind lies in target/ and is harmless.
     let _ = std::fs::remove_dir_all(&sweep.varied);
     let canary_found = sweep.canaries_found == Canary::value_variants().len();
-    let summary = Summary::of(sweep.findings, sweep.scenarios.len(), canary_found, sweep.progress.elapsed());
+    // A suite also runs the swarm.
+    let scenarios_total = sweep.scenarios.len() + usize::from(arguments.suite.is_some());
+    let summary = Summary::of(sweep.findings, scenarios_total, canary_found, sweep.progress.elapsed());
     summary.print();
     if let Some(path) = &arguments.extent.json {
         summary.save(path)?;
