@@ -72,6 +72,12 @@ impl Losses {
         state.looked < state.sought
     }
 
+    /// Whether [`told`](Self::told) has an object, or a search is pending.
+    pub fn are_known_or_sought(&self) -> bool {
+        let state = self.state();
+        state.looked < state.sought || state.found.values().any(|found| !found.kept.is_empty() || found.more.max(found.more_before) > 0)
+    }
+
     /// The number of orphan blobs that this node's audit has found, if they are too many to delete unasked; else 0. Their records may be lost.
     pub fn held_orphans(&self) -> u64 {
         self.state().held_orphans

@@ -13,6 +13,7 @@ pub mod replacement;
 pub(crate) mod spare_watch;
 
 use crate::notes::founding_note;
+use crate::notes::loss_note::{self, LossNotes};
 use crate::notes::text_notes;
 use drive::{Identity, Inspection};
 use placement::{Bootstrap, DriveHealth};
@@ -134,8 +135,20 @@ pub fn bootstrap(cluster: ClusterId, node: NodeId, drives: &[DriveFolder]) -> Re
 
 /// Mounts the node's drives. The superblock identifies a drive, so the order of the folders does not matter. Blocks.
 pub fn mount(cluster: ClusterId, node: NodeId, drives: Vec<DriveFolder>) -> Result<(Vec<MountedDrive>, Vec<RefusedDrive>), DuplicateDrive> {
-    let mut mounted = Vec::new();
-    let mut refused = Vec::new();
+    mount_with_notes(cluster, node, drives).map(|Mounts { mounted, refused, .. }| (mounted, refused))
+}
+
+/// What a node found in its folders.
+#[derive(Default)]
+pub(crate) struct Mounts {
+    pub mounted: Vec<MountedDrive>,
+    pub refused: Vec<RefusedDrive>,
+    pub loss_notes: LossNotes,
+}
+
+/// As [`mount`].
+pub(crate) fn mount_with_notes(cluster: ClusterId, node: NodeId, drives: Vec<DriveFolder>) -> Result<Mounts, DuplicateDrive> {
+    let Mounts { mut mounted, mut refused, mut loss_notes } = Mounts::default();
     let seats = seats(cluster, node, &drives)?;
     for (disk, drive) in drives.into_iter().zip(seats) {
         let disk = match disk {
@@ -146,8 +159,12 @@ pub fn mount(cluster: ClusterId, node: NodeId, drives: Vec<DriveFolder>) -> Resu
             }
         };
         match mount_one(&disk, cluster, drive) {
-            Ok((identity, founding, has_had_replicas)) => {
-                mounted.push(MountedDrive { identity, disk, founding, has_had_replicas, first_start: false });
+            Ok((identity, founding, files)) => {
+                let has = |name: &str| files.iter().any(|file| file.name == name);
+                if has(loss_note::NOTE) {
+                    loss_notes.add_found(drive);
+                }
+                mounted.push(MountedDrive { identity, disk, founding, has_had_replicas: has(REPLICAS_CREATED), first_start: false });
             }
             Err(error) => {
                 let label = disk.label().to_string();
@@ -156,7 +173,7 @@ pub fn mount(cluster: ClusterId, node: NodeId, drives: Vec<DriveFolder>) -> Resu
             }
         }
     }
-    Ok((mounted, refused))
+    Ok(Mounts { mounted, refused, loss_notes })
 }
 
 /// The drive id of each folder. A superblock of this node decides it. Any other folder gets an unused id, if possible the one that matches
@@ -361,11 +378,11 @@ fn space(disk: &Arc<dyn Disk>) -> (u64, u64) {
     disk.space().map_or((0, 0), |space| (space.free, space.total))
 }
 
-type MountOutcome = (Identity, Option<Bootstrap>, bool);
+type MountOutcome = (Identity, Option<Bootstrap>, Vec<runtime::disk::Entry>);
 
 fn mount_one(disk: &Arc<dyn Disk>, cluster: ClusterId, id: DriveId) -> Result<MountOutcome, drive::Error> {
     let identity = drive::mount(disk, cluster, id)?;
-    Ok((identity, founding_note::read(disk)?, has_had_replicas(disk)?))
+    Ok((identity, founding_note::read(disk)?, disk.list("")?))
 }
 
 /// Refuses drives that the bootstrap record does not list, and reports listed drives of `node` that no folder holds.

@@ -4,6 +4,7 @@ pub mod failover_notes;
 pub mod fence_note;
 pub(crate) mod founding_note;
 pub(crate) mod level_note;
+pub(crate) mod loss_note;
 pub mod map_note;
 pub mod table_note;
 pub(crate) mod text_notes;

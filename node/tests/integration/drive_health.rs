@@ -107,6 +107,7 @@ fn a_restart_does_not_hide_objects_that_rot_has_destroyed() {
 mod slow {
     use super::*;
     use crate::jobs::until_overview;
+    use crate::server::remove_drive;
     use crate::small_clusters::put_with_retries;
     use jepsen_like::s3::{Client, Credentials};
     use node::operator::Operator;
@@ -158,6 +159,38 @@ mod slow {
         let listed = ask(&data, &["lost-objects", "list", "--json"]).stdout;
         let unreadable = (0..24).filter(|number| block_on(up.client().get("bucket", &number.to_string())).is_err()).count();
         assert!(unreadable > 0 && listed.matches(r#""state":"lost""#).count() == unreadable, "{unreadable} GETs fail: {listed}");
+    }
+
+    #[test]
+    fn a_restart_does_not_hide_lost_objects_once_all_drives_are_sound() {
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path().join("data");
+        let (up, drives) = (filled(&data), folders(&data));
+        drives[..3].iter().for_each(|drive| rot(drive));
+        assert!(!ask(&data, &["scrub"]).success);
+        assert!(!ask(&data, &["lost-objects", "list"]).success);
+        for drive in &drives[..3] {
+            remove_drive(drive);
+            fs::create_dir(drive).unwrap();
+            let told = said(&["drive", "replace", drive.to_str().unwrap(), "--wait", "400"]);
+            assert!(told.stderr.contains("objects that cannot be read"), "{told:?}");
+        }
+        // The second start follows a process that had no time to search.
+        up.kill();
+        Up::start(&data).kill();
+        let up = Up::start(&data);
+        let first = status_of(&data, &[]);
+        let lost: Vec<String> =
+            (0..24).map(|key| key.to_string()).filter(|key| block_on(up.client().get("bucket", key)).is_err()).collect();
+        assert!(!lost.is_empty() && !first.success, "{lost:?} cannot be read: {first:?}");
+        let counts_all = |said: &CommandOutput| {
+            assert!(!said.success, "{lost:?} cannot be read: {said:?}");
+            serde_json::from_str::<Value>(&said.stdout).unwrap()["objects_lost"] == lost.len()
+        };
+        until(|| status_of(&data, &["--json"]), counts_all);
+
+        lost.iter().for_each(|key| block_on(up.client().delete("bucket", key)).unwrap());
+        until(|| status_of(&data, &[]), |said| said.success && drives.iter().all(|drive| !drive.join("objects-lost").exists()));
     }
 
     /// Blocks writes while its token lives, as `fsfreeze` does. A failing test drops the token, so that the drive's threads end.

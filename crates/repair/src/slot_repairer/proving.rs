@@ -49,7 +49,7 @@ const APART_HURRIED: Duration = Duration::from_secs(10);
 const FIRST_MAX: Duration = Duration::from_secs(600);
 /// A round divided by this is the pause before a first walk, between two checks, and before repeating an incomplete walk.
 const SHARES: u32 = 8;
-/// Attempts to find the objects that a rebuild left out, while slots do not answer.
+/// While slots do not answer, a search for lost objects gives up after this many attempts, and as many of its longest pauses.
 const SEEKS: u32 = 5;
 /// Buckets that are asked for at a time.
 const BUCKETS: u32 = 1000;
@@ -162,9 +162,10 @@ impl Prover {
         }
     }
 
-    /// A slot was rebuilt without some referenced blobs: find the affected objects.
+    /// If a search is pending, find the lost objects of all partitions.
     async fn seek(&self) {
-        for _ in 0..SEEKS {
+        let (begun, pause_max, mut failures) = (now(), self.share().min(FIRST_MAX), 0);
+        while failures < SEEKS || since(begun) < pause_max * SEEKS {
             let Some(sought) = self.losses.sought() else { return };
             let (mut cover, mut is_whole) = (self.all.cover_in_turn(), true);
             while let Ok(Some(visit)) = cover.next_visit() {
@@ -173,7 +174,9 @@ impl Prover {
             if is_whole && cover.next_visit().is_ok() {
                 self.losses.end_seeking(sought);
             } else {
-                sleep(self.share().min(FIRST_MAX)).await;
+                failures += 1;
+                // The pauses double. After a start, the other nodes are often only seconds behind.
+                sleep(since(begun).max(APART_HURRIED).min(pause_max)).await;
             }
         }
         // Give up. The regular walks of the partition leaders continue.

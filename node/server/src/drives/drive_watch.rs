@@ -1,9 +1,11 @@
-//! Watches each open drive of a node: its path, its space, whether it takes writes, and whether it hangs. Also runs its full scrubs.
+//! Watches each open drive of a node: its path, its space, whether it takes writes, and whether it hangs. Also runs its full scrubs,
+//! and keeps its [note of lost objects](loss_note).
 //!
 //! Always holds: each drive has its own task, and file systems are called on the drive's threads only. So a drive that hangs holds up
 //! neither heartbeats nor reports nor another drive.
 
 use crate::drives::{DriveFolder, DriveTable, OpenFolder, REMOVED, times};
+use crate::notes::loss_note::{self, LossNotes};
 use crate::notes::text_notes;
 use futures::future::join3;
 use protocol::DriveId;
@@ -26,8 +28,8 @@ const HANDOVER_TICKS: u64 = 5;
 /// A drive without a sync for this many seconds gets one, in the file [`PROBE`]. Otherwise an idle drive could hang unnoticed.
 const PROBE_AFTER_S: u64 = 20;
 const PROBE: &str = "probe";
-/// A drive with less free space is not probed: there a sync may fail for want of space, which would close it.
-const PROBE_FREE_BYTES_MIN: u64 = 1 << 20;
+/// A drive with less free space gets no probe and no note: there a sync may fail for want of space, which would close it.
+const SYNC_FREE_BYTES_MIN: u64 = 1 << 20;
 
 /// Gives a timer to each of these drives, and to each that `open` opens later.
 pub(crate) fn with_timers(drives: Vec<DriveFolder>, open: &mut OpenFolder) -> Vec<DriveFolder> {
@@ -37,12 +39,25 @@ pub(crate) fn with_timers(drives: Vec<DriveFolder>, open: &mut OpenFolder) -> Ve
 }
 
 /// Watches the drives that are or come to be in `table`. It never returns.
-pub(crate) async fn run(job: Job, table: Arc<DriveTable>, host: Arc<consensus::Host>, storage: Arc<storage::Server>) {
+pub(crate) async fn run(
+    job: Job,
+    table: Arc<DriveTable>,
+    host: Arc<consensus::Host>,
+    storage: Arc<storage::Server>,
+    loss_notes: Arc<LossNotes>,
+) {
     let parts = job.clone();
     let round = async move |watches: &mut BTreeMap<DriveId, Task<()>>| {
         watches.retain(|_, watch| !watch.is_finished());
         for (id, disk) in table.open_disks() {
-            let watch = || DriveWatch { id, disk, table: table.clone(), host: host.clone(), storage: storage.clone() };
+            let watch = || DriveWatch {
+                id,
+                disk,
+                table: table.clone(),
+                host: host.clone(),
+                storage: storage.clone(),
+                loss_notes: loss_notes.clone(),
+            };
             watches.entry(id).or_insert_with(|| parts.spawn_part(watch().run()));
         }
         Ok(())
@@ -56,6 +71,7 @@ struct DriveWatch {
     table: Arc<DriveTable>,
     host: Arc<consensus::Host>,
     storage: Arc<storage::Server>,
+    loss_notes: Arc<LossNotes>,
 }
 
 impl DriveWatch {
@@ -103,16 +119,30 @@ impl DriveWatch {
         }
     }
 
-    /// Closes the drive if its path shows another one, and keeps its space current.
+    /// Closes the drive if its path shows another one, and keeps its space and its note of lost objects current.
     async fn look(&self) {
         let replaces = self.call(text_notes::replaced_by).await;
         self.table.note(self.id, |facts| facts.replaces = replaces);
+        let mut has_loss_note = Some(self.loss_notes.was_found_on(self.id));
         loop {
             if let Ok(space) = self.call(|disk| disk.verify().and_then(|()| disk.space())).await {
                 self.table.note_space(self.id, space);
+                if space.free >= SYNC_FREE_BYTES_MIN {
+                    self.update_loss_note(&mut has_loss_note).await;
+                }
             }
             sleep(LOOK_EVERY).await;
         }
+    }
+
+    /// `has_note` is `None` after a failure, so that the next call tries again.
+    async fn update_loss_note(&self, has_note: &mut Option<bool>) {
+        let Some(is_wanted) = self.loss_notes.are_wanted().filter(|is_wanted| Some(*is_wanted) != *has_note) else { return };
+        let outcome = self.call(if is_wanted { loss_note::write } else { loss_note::remove }).await;
+        if let (Err(error), Some(_)) = (&outcome, *has_note) {
+            tracing::warn!(%error, "cannot record on a drive whether objects are lost; trying again");
+        }
+        *has_note = outcome.ok().map(|()| is_wanted);
     }
 
     /// Writes to an idle drive, and looks at its metadata.
@@ -160,7 +190,7 @@ fn read_metadata_bytes(disk: &Arc<dyn Disk>) -> disk::Result<u64> {
 fn write_probe(disk: &Arc<dyn Disk>) -> disk::Result<()> {
     // No file must appear in a folder that was just emptied for a replacement.
     disk.verify()?;
-    if disk.space()?.free < PROBE_FREE_BYTES_MIN {
+    if disk.space()?.free < SYNC_FREE_BYTES_MIN {
         return Ok(());
     }
     let file = disk.open(PROBE, Open::OrNew)?;

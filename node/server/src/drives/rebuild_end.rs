@@ -1,6 +1,6 @@
 //! Decides whether the rebuild of a replaced drive is complete, once nothing is left of it.
 //!
-//! Only the node that met a lost object knows of it, and only until it restarts.
+//! Only the node that met a lost object knows of it. A crash may come before it has made a [note](crate::notes::loss_note) of that.
 //!
 //! Always holds: a rebuild is complete only if all nodes say that no object is lost. If one has started since the drive failed, a check of
 //! all records must agree.

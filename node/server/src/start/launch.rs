@@ -72,7 +72,8 @@ impl<'a> Launch<'a> {
         let drive_table = DriveTable::new(take(&mut member.places), &member.mounted, &member.refused, without_replicas);
         // The first heartbeat must know the free space.
         drive_table.health(&BTreeSet::new());
-        tasks.push(task::spawn(drive_watch::run(job("watch-drives"), drive_table.clone(), host.clone(), storage.clone())));
+        let watching = drive_watch::run(job("watch-drives"), drive_table.clone(), host.clone(), storage.clone(), member.loss_notes.clone());
+        tasks.push(task::spawn(watching));
         let (found, missing) = watch::channel(MissingVoters::new());
         tasks.push(job("start").spawn_vital(old_copies::compare(settings.node, host.clone(), placement.clone(), found)));
         tasks.push(placement.heartbeat(pulse(settings.node, drive_table.clone(), host.clone(), missing)));
@@ -120,6 +121,7 @@ impl<'a> Launch<'a> {
         let (node, partitions) = (settings.node, &member.founded.partitions);
         let repairer =
             repair::SlotRepairer::new(node, self.placement(), shards.clone(), storage.clone(), walks.clone(), partitions.clone(), reading);
+        member.loss_notes.follow(repairer.losses());
         let auditor = repair::Auditor {
             node,
             placement: self.placement(),

@@ -7,6 +7,7 @@ use super::recollection::{self, Recollection, introduce, open_rpc, recollect};
 use crate::drives::{DriveFolder, MountedDrive, RefusedDrive, drive_watch};
 use crate::notes::fence_note::Fences;
 use crate::notes::level_note;
+use crate::notes::loss_note::LossNotes;
 use crate::notes::map_note::MapNote;
 use crate::settings::{Bootstrap, ListenPolicy, LocalSettings, Settings};
 use crate::{file_edits, look_alikes};
@@ -31,6 +32,7 @@ pub(super) struct Membership {
     /// The level that the drives have noted.
     pub level: u32,
     pub fences: Fences,
+    pub loss_notes: Arc<LossNotes>,
     /// The disk in each configured folder, if that opened.
     pub places: Vec<Option<Weak<dyn Disk>>>,
     pub mounted: Vec<MountedDrive>,
@@ -47,7 +49,8 @@ impl Membership {
         local.addresses = take(&mut local.addresses).or_from(&settings.configured.map);
         let drives = drive_watch::with_timers(drives, &mut settings.open_folder);
         let places = drives.iter().map(|disk| disk.as_ref().ok().map(Arc::downgrade)).collect();
-        let Recollection { mut mounted, mut refused, pending, standing, note, fences } = recollect(settings, local, drives).await?;
+        let Recollection { mut mounted, mut refused, pending, standing, note, fences, loss_notes } =
+            recollect(settings, local, drives).await?;
         local.addresses = take(&mut local.addresses).or_from(&standing.founding().map);
         let rpc = open_rpc(settings, local, standing.founding(), note.as_ref())?;
         let level = level_note::read(&mounted).await.max(if note.is_some() { placement::level::LEVEL_5 } else { 1 });
@@ -83,6 +86,7 @@ impl Membership {
             map,
             level,
             fences,
+            loss_notes: Arc::new(loss_notes),
             places,
             mounted,
             refused,

@@ -5,10 +5,11 @@
 use super::Error;
 use crate::discovery::{self, Contacts};
 use crate::drives::addition;
-use crate::drives::{self, DriveFolder, MountedDrive, RefusedDrive};
+use crate::drives::{self, DriveFolder, MountedDrive, Mounts, RefusedDrive};
 use crate::look_alikes;
 use crate::notes::fence_note::{self, Fences};
 use crate::notes::founding_note;
+use crate::notes::loss_note::LossNotes;
 use crate::notes::map_note::MapNote;
 use crate::settings::{Bootstrap, LocalSettings, Settings};
 use crate::start::founding::{self, FoundingState};
@@ -33,6 +34,7 @@ pub(super) struct Recollection {
     pub standing: FoundingState,
     pub note: Option<MapNote>,
     pub fences: Fences,
+    pub loss_notes: LossNotes,
 }
 
 /// Mounts `drives`. Fails if the node must not run.
@@ -47,7 +49,7 @@ pub(super) async fn recollect(settings: &Settings, local: &LocalSettings, drives
     for disk in drives.iter().flatten() {
         pending.extend(addition::requested(disk).await.map(|_| disk.label().to_owned()));
     }
-    let (mounted, mut refused) = mount(settings, drives).await.map_err(Error::DuplicateDrive)?;
+    let Mounts { mounted, mut refused, loss_notes } = mount(settings, drives).await.map_err(Error::DuplicateDrive)?;
     refused.retain(|drive| !pending.contains(&drive.label));
     let standing = if mounted.is_empty() { None } else { Some(standing(settings, &mounted, given).await?) };
     let is_new = matches!(standing, Some(FoundingState::New(_) | FoundingState::Noting(_)));
@@ -94,7 +96,7 @@ pub(super) async fn recollect(settings: &Settings, local: &LocalSettings, drives
         }
         (None, _) => return Err(Error::NoDrives(refused)),
     };
-    Ok(Recollection { mounted, refused, pending, standing, note, fences })
+    Ok(Recollection { mounted, refused, pending, standing, note, fences, loss_notes })
 }
 
 /// Drops the drives that were emptied and removed, and reports each drive of `node` that no folder holds.
@@ -174,17 +176,17 @@ async fn standing(settings: &Settings, mounted: &[MountedDrive], given: usize) -
     Ok(FoundingState::New(configured.clone()))
 }
 
-async fn mount(settings: &Settings, drives: Vec<DriveFolder>) -> Result<(Vec<MountedDrive>, Vec<RefusedDrive>), drives::DuplicateDrive> {
+async fn mount(settings: &Settings, drives: Vec<DriveFolder>) -> Result<Mounts, drives::DuplicateDrive> {
     let Some(first) = drives.iter().flatten().next().cloned() else {
-        return Ok((Vec::new(), drives.into_iter().filter_map(Result::err).collect()));
+        return Ok(Mounts { refused: drives.into_iter().filter_map(Result::err).collect(), ..Mounts::default() });
     };
     let (cluster, node) = (settings.configured.map.cluster, settings.node);
-    let (mounted, refused) = runtime::disk::run(&first, move || drives::mount(cluster, node, drives)).await?;
-    for drive in mounted.iter().filter(|drive| drive.identity.drive.is_replacement() && !drive.has_had_replicas) {
+    let mounts = runtime::disk::run(&first, move || drives::mount_with_notes(cluster, node, drives)).await?;
+    for drive in mounts.mounted.iter().filter(|drive| drive.identity.drive.is_replacement() && !drive.has_had_replicas) {
         let disk = drive.disk.clone();
         if let Err(error) = runtime::disk::run(&drive.disk, move || addition::finish(&disk)).await {
             drive.disk.close(&error.to_string());
         }
     }
-    Ok((mounted, refused))
+    Ok(mounts)
 }

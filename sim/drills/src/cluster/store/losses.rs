@@ -13,6 +13,8 @@ use std::time::Duration;
 
 /// A response that cannot be completed ends in this time, and so before its client gives up.
 const CUT_WITHIN: Duration = Duration::from_secs(15);
+/// A node has recorded on its drives by then whether it knows of lost objects.
+const NOTED_WITHIN: Duration = Duration::from_secs(1);
 
 impl Store {
     /// Some objects lose one shard more than they can bear. They fail without a wrong byte and are reported, until they are deleted or
@@ -41,6 +43,10 @@ impl Store {
         }
         let names: BTreeSet<&str> = lost.iter().map(|(object, _)| object.key.as_str()).collect();
         self.await_report(&names, names.len()).await?;
+        if self.random.random() {
+            self.remembers_losses().await?;
+            self.await_report(&names, names.len()).await?;
+        }
         self.reads_as(&scattered.key, scattered.content).await?;
 
         for (gone, (object, _)) in lost.iter().enumerate() {
@@ -54,6 +60,25 @@ impl Store {
         self.await_whole(&[&bruised, &scattered]).await?;
         self.reads_as(&scattered.key, scattered.content).await?;
         self.reads_as(&bruised.key, bruised.content).await
+    }
+
+    /// Power fails everywhere. A node that knew of lost objects starts alone, and says that it searches for them, also after a second cut.
+    async fn remembers_losses(&mut self) -> Verdict {
+        let (cluster, random) = (&self.cluster, &mut self.random);
+        let report = |index: usize| cluster.node(index).map(|node| node.report());
+        let knows = |index: &usize| report(*index).is_some_and(|report| !report.lost.is_empty());
+        let witness = (0..cluster.machines.len()).find(knows).ok_or("no node knows of lost objects")?;
+        time::sleep(NOTED_WITHIN).await;
+        for cut in 1..=2 {
+            cluster.machines.iter().filter(|machine| !machine.is_dead()).for_each(|machine| machine.cut_power(random));
+            cluster.machines[witness].restart();
+            time::sleep(NOTED_WITHIN).await;
+            until(|| Ok(report(witness).is_none().then(|| format!("machine {witness} has not started")))).await?;
+            let seeks = report(witness).is_some_and(|report| report.seeks_lost);
+            demand(seeks, || format!("machine {witness} has forgotten its lost objects in power cut {cut}"))?;
+        }
+        cluster.machines.iter().filter(|machine| machine.is_dead()).for_each(Machine::restart);
+        Ok(())
     }
 
     /// A drive fails for good, and one that could take its slots refuses them. They go to the others.

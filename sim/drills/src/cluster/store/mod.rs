@@ -1,8 +1,8 @@
 //! The drill of a whole store. A small cluster of its own goes through one trial that no run could pass: it loses objects, or it has so few
 //! seats, so little memory or so little time that it must turn clients away.
 //!
-//! - Objects lose more shards than there is parity. They fail without a wrong byte, and are reported until they are deleted. Rot in
-//!   different stripes loses nothing, and is repaired.
+//! - Objects lose more shards than there is parity. They fail without a wrong byte, and are reported until they are deleted, also after
+//!   power cuts. Rot in different stripes loses nothing, and is repaired.
 //! - A drive refuses a rebuilt slot or a spool file, or a node has the wrong store secret.
 //! - Clients take all seats or all memory of a gateway. Of many transfers at mixed paces, only the slow ones may be ended.
 //! - A client closes its sending side, and reads late. Another reads a multipart object slowly while it is re-encoded.

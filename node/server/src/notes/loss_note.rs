@@ -1,0 +1,61 @@
+//! The note `objects-lost`: an empty file on each drive of a node that knows of lost objects, or is searching for them.
+//!
+//! Their names are in memory only, and sound drives show no trace of them. Without the note, all would look well after a restart.
+//!
+//! Always holds: a node that starts with a note is searching before it answers a request for its report, and before it removes a note.
+
+use protocol::DriveId;
+use repair::Losses;
+use runtime::disk::{self, Disk, Open};
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+
+/// The name of the file.
+pub const NOTE: &str = "objects-lost";
+
+/// Says which drives of a node have the note, and whether they should.
+#[derive(Default)]
+pub struct LossNotes {
+    found_on: BTreeSet<DriveId>,
+    losses: OnceLock<Arc<Losses>>,
+}
+
+impl LossNotes {
+    /// The drive had the note when it was mounted.
+    pub fn add_found(&mut self, drive: DriveId) {
+        self.found_on.insert(drive);
+    }
+
+    pub fn was_found_on(&self, drive: DriveId) -> bool {
+        self.found_on.contains(&drive)
+    }
+
+    /// Has `losses` find again what an earlier process knew. From now on they decide whether the notes are wanted.
+    pub fn follow(&self, losses: &Arc<Losses>) {
+        if !self.found_on.is_empty() {
+            runtime::probe!("node: a start resumes the search for lost objects");
+            tracing::warn!("this node knew of or suspected lost objects before it stopped, and searches for them again");
+            losses.seek_now();
+        }
+        self.losses.get_or_init(|| losses.clone());
+    }
+
+    /// `None` before [`follow`](Self::follow).
+    pub fn are_wanted(&self) -> Option<bool> {
+        self.losses.get().map(|losses| losses.are_known_or_sought())
+    }
+}
+
+/// Durable on return. Blocks.
+pub fn write(disk: &Arc<dyn Disk>) -> disk::Result<()> {
+    disk.open(NOTE, Open::OrNew)?.sync()?;
+    disk.sync_dir("")
+}
+
+/// Durable on return. Blocks.
+pub fn remove(disk: &Arc<dyn Disk>) -> disk::Result<()> {
+    match disk.remove(NOTE) {
+        Ok(()) | Err(disk::Error::NotFound { .. }) => disk.sync_dir(""),
+        Err(error) => Err(error),
+    }
+}
