@@ -43,6 +43,8 @@ struct State {
     /// The number of requests to search all partitions, and how many of them were served.
     sought: u64,
     looked: u64,
+    /// The request for what an earlier process knew; 0 if there was none.
+    resumed: u64,
     hurried: Option<Instant>,
     held_orphans: u64,
 }
@@ -66,7 +68,7 @@ impl Losses {
         self.state().found.iter().filter_map(of).collect()
     }
 
-    /// Whether a slot was rebuilt without a referenced blob, and the affected objects are not known yet.
+    /// Whether a search is pending: objects may be lost that are not known yet.
     pub fn is_seeking(&self) -> bool {
         let state = self.state();
         state.looked < state.sought
@@ -89,7 +91,7 @@ impl Losses {
         }
     }
 
-    /// A volume is beyond repair. Such a loss does not pass by itself, so checks need not be far apart.
+    /// A volume is beyond repair, or a loss has outlasted a restart. Such a loss does not pass by itself, so checks need not be far apart.
     pub(crate) fn hurry(&self) {
         self.state().hurried = Some(runtime::time::now());
     }
@@ -107,6 +109,19 @@ impl Losses {
     pub fn seek_now(&self) {
         self.hurry();
         self.seek();
+    }
+
+    /// An earlier process knew of lost objects: request a walk over all partitions, which does not give up while it has found none.
+    pub fn resume_seeking(&self) {
+        let mut state = self.state();
+        state.sought += 1;
+        state.resumed = state.sought;
+    }
+
+    /// Whether the request of [`Losses::resume_seeking`] is pending.
+    pub(crate) fn is_resuming(&self) -> bool {
+        let state = self.state();
+        state.looked < state.resumed
     }
 
     /// The number of the pending search, if any. Pass it to [`Losses::end_seeking`].

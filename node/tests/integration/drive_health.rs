@@ -187,6 +187,12 @@ mod slow {
             assert!(!said.success, "{lost:?} cannot be read: {said:?}");
             serde_json::from_str::<Value>(&said.stdout).unwrap()["objects_lost"] == lost.len()
         };
+        for _ in 0..15 {
+            counts_all(&status_of(&data, &["--json"]));
+            std::thread::sleep(Duration::from_secs(1));
+        }
+        // This cuts short the three minutes between the two checks of a loss.
+        assert!(!ask(&data, &["lost-objects", "list"]).success);
         until(|| status_of(&data, &["--json"]), counts_all);
 
         lost.iter().for_each(|key| block_on(up.client().delete("bucket", key)).unwrap());

@@ -49,7 +49,7 @@ const APART_HURRIED: Duration = Duration::from_secs(10);
 const FIRST_MAX: Duration = Duration::from_secs(600);
 /// A round divided by this is the pause before a first walk, between two checks, and before repeating an incomplete walk.
 const SHARES: u32 = 8;
-/// While slots do not answer, a search for lost objects gives up after this many attempts, and as many of its longest pauses.
+/// Attempts to find the objects that a rebuild left out, while slots do not answer.
 const SEEKS: u32 = 5;
 /// Buckets that are asked for at a time.
 const BUCKETS: u32 = 1000;
@@ -164,23 +164,28 @@ impl Prover {
 
     /// If a search is pending, find the lost objects of all partitions.
     async fn seek(&self) {
-        let (begun, pause_max, mut failures) = (now(), self.share().min(FIRST_MAX), 0);
-        while failures < SEEKS || since(begun) < pause_max * SEEKS {
-            let Some(sought) = self.losses.sought() else { return };
+        let (pause_max, mut failures) = (self.share().min(FIRST_MAX), 0);
+        while let Some(sought) = self.losses.sought() {
             let (mut cover, mut is_whole) = (self.all.cover_in_turn(), true);
             while let Ok(Some(visit)) = cover.next_visit() {
                 is_whole &= self.walk(&visit.walks, visit.partition, || true).await.unwrap_or(false);
             }
             if is_whole && cover.next_visit().is_ok() {
                 self.losses.end_seeking(sought);
+                failures = 0;
+                continue;
+            }
+            failures += 1;
+            if self.losses.is_resuming() && self.losses.told().is_empty() {
+                // Only this search keeps the loss in the status. After a start, the other nodes are often just seconds behind.
+                sleep((APART_HURRIED * failures).min(pause_max)).await;
+            } else if failures < SEEKS {
+                sleep(pause_max).await;
             } else {
-                failures += 1;
-                // The pauses double. After a start, the other nodes are often only seconds behind.
-                sleep(since(begun).max(APART_HURRIED).min(pause_max)).await;
+                // Give up. The regular walks of the partition leaders continue.
+                return self.losses.end_seeking(sought);
             }
         }
-        // Give up. The regular walks of the partition leaders continue.
-        self.losses.sought().iter().for_each(|sought| self.losses.end_seeking(*sought));
     }
 
     /// Walk over a partition while `goes_on` holds. True if everything could be checked.
@@ -198,6 +203,10 @@ impl Prover {
             if !suspects.is_empty() {
                 if !self.losses.is_hurried() {
                     self.pause().await;
+                    if self.losses.is_resuming() {
+                        // The nodes that started with this one have had time to report their stray slots.
+                        self.losses.hurry();
+                    }
                 }
                 is_whole &= self.judge(walks, partition, suspects).await?;
             }

@@ -70,7 +70,7 @@ pub struct Report {
     pub not_in_force: Vec<String>,
     /// Objects that cannot be read, in the partitions where it found some.
     pub lost: Vec<LostObjects>,
-    /// A rebuild or `keepstone lost-objects list` has met unreadable blobs, and the node is still searching for the affected objects.
+    /// It searches for lost objects, as after a rebuild with gaps or a restart, so more may be lost than it names.
     pub seeks_lost: bool,
     /// Orphan blobs that its audit has found, if they are too many to delete unasked.
     pub held_orphans: u64,

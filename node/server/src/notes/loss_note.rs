@@ -35,7 +35,7 @@ impl LossNotes {
         if !self.found_on.is_empty() {
             runtime::probe!("node: a start resumes the search for lost objects");
             tracing::warn!("this node knew of or suspected lost objects before it stopped, and searches for them again");
-            losses.seek_now();
+            losses.resume_seeking();
         }
         self.losses.get_or_init(|| losses.clone());
     }

@@ -15,6 +15,8 @@ use std::time::Duration;
 const CUT_WITHIN: Duration = Duration::from_secs(15);
 /// A node has recorded on its drives by then whether it knows of lost objects.
 const NOTED_WITHIN: Duration = Duration::from_secs(1);
+/// Longer than the attempts of a search that may give up.
+const LONG_OUTAGE: Duration = Duration::from_secs(400);
 
 impl Store {
     /// Some objects lose one shard more than they can bear. They fail without a wrong byte and are reported, until they are deleted or
@@ -69,13 +71,13 @@ impl Store {
         let knows = |index: &usize| report(*index).is_some_and(|report| !report.lost.is_empty());
         let witness = (0..cluster.machines.len()).find(knows).ok_or("no node knows of lost objects")?;
         time::sleep(NOTED_WITHIN).await;
-        for cut in 1..=2 {
+        for alone in [NOTED_WITHIN, LONG_OUTAGE] {
             cluster.machines.iter().filter(|machine| !machine.is_dead()).for_each(|machine| machine.cut_power(random));
             cluster.machines[witness].restart();
-            time::sleep(NOTED_WITHIN).await;
+            time::sleep(alone).await;
             until(|| Ok(report(witness).is_none().then(|| format!("machine {witness} has not started")))).await?;
             let seeks = report(witness).is_some_and(|report| report.seeks_lost);
-            demand(seeks, || format!("machine {witness} has forgotten its lost objects in power cut {cut}"))?;
+            demand(seeks, || format!("machine {witness} has forgotten its lost objects {alone:?} after a power cut"))?;
         }
         cluster.machines.iter().filter(|machine| machine.is_dead()).for_each(Machine::restart);
         Ok(())
