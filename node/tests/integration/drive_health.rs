@@ -168,10 +168,12 @@ mod slow {
         let (up, drives) = (filled(&data), folders(&data));
         drives[..3].iter().for_each(|drive| rot(drive));
         assert!(!ask(&data, &["scrub"]).success);
-        assert!(!ask(&data, &["lost-objects", "list"]).success);
         for drive in &drives[..3] {
+            assert!(!ask(&data, &["lost-objects", "list"]).success);
             remove_drive(drive);
             fs::create_dir(drive).unwrap();
+            // The search that the listing has requested meets the missing drive, and must be repeated.
+            std::thread::sleep(Duration::from_secs(12));
             let told = said(&["drive", "replace", drive.to_str().unwrap(), "--wait", "400"]);
             assert!(told.stderr.contains("objects that cannot be read"), "{told:?}");
         }

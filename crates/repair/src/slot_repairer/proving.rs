@@ -50,7 +50,9 @@ const FIRST_MAX: Duration = Duration::from_secs(600);
 /// A round divided by this is the pause before a first walk, between two checks, and before repeating an incomplete walk.
 const SHARES: u32 = 8;
 /// Attempts to find the objects that a rebuild left out, while slots do not answer.
-const SEEKS: u32 = 5;
+const SEEKS: u32 = 10;
+/// The first pause between them, which doubles. The obstacle is often short: the rebuild itself, or nodes that are still starting.
+const SEEK_PAUSE: Duration = Duration::from_secs(10);
 /// Buckets that are asked for at a time.
 const BUCKETS: u32 = 1000;
 
@@ -176,15 +178,13 @@ impl Prover {
                 continue;
             }
             failures += 1;
-            if self.losses.is_resuming() && self.losses.told().is_empty() {
-                // Only this search keeps the loss in the status. After a start, the other nodes are often just seconds behind.
-                sleep((APART_HURRIED * failures).min(pause_max)).await;
-            } else if failures < SEEKS {
-                sleep(pause_max).await;
-            } else {
+            // Until a resumed search has found an object, nothing else keeps the loss in the status.
+            let must_go_on = self.losses.is_resuming() && self.losses.told().is_empty();
+            if failures >= SEEKS && !must_go_on {
                 // Give up. The regular walks of the partition leaders continue.
                 return self.losses.end_seeking(sought);
             }
+            sleep((SEEK_PAUSE * (1 << (failures.min(SEEKS) - 1))).min(pause_max)).await;
         }
     }
 
