@@ -13,7 +13,7 @@ use crate::workspace::{self, Flavour};
 use crate::{circles, frozen_lists, invariants, links, planted, sources};
 
 /// crate -> those of ours that it may depend on, outside its tests.
-const TABLE: [(&str, &[&str]); 24] = [
+const TABLE: [(&str, &[&str]); 25] = [
     ("protocol", &[]),
     ("erasure", &[]),
     ("access", &[]),
@@ -110,6 +110,29 @@ const TABLE: [(&str, &[&str]); 24] = [
     ),
     ("bench", &["keepstone", "jepsen-like", "placement", "consensus", "erasure", "runtime", "protocol"]),
     ("chaos", &["jepsen-like", "runtime", "protocol"]),
+    (
+        "exports",
+        &[
+            "keepstone",
+            "node-admin",
+            "node-operator",
+            "node-server",
+            "jepsen-like",
+            "gateway",
+            "repair",
+            "placement",
+            "metadata",
+            "storage",
+            "consensus",
+            "drive",
+            "erasure",
+            "access",
+            "select",
+            "remote",
+            "runtime",
+            "protocol",
+        ],
+    ),
     ("properties", &[]),
     ("ci", &[]),
 ];

@@ -10,6 +10,7 @@ mod commit;
 mod console;
 mod coverage;
 mod edges;
+mod exports;
 mod frozen_lists;
 mod invariant_bugs;
 mod invariants;
@@ -71,6 +72,8 @@ Commands:
               --list           run nothing; show each part and its result
               --minutes N      begin no run after so many minutes
               --record FILE    where the results are kept (default: target/ci/release/record.txt)
+  exports CHECKOUT
+            generates the program in ci/exports that uses all that the libraries of a release export
   help      this
 
 Exit code: 0 all passed, 1 something failed, 2 wrong usage.
@@ -88,13 +91,14 @@ fn main() -> ExitCode {
         "judge" => chaos::judge(rest),
         "bench" => bench::run(rest),
         "help" | "--help" | "-h" => Ok(help()),
-        "test" | "edges" | "clients" | "console" | "coverage" | "package" | "release" | "planted" | "invariant-bugs"
+        "test" | "edges" | "exports" | "clients" | "console" | "coverage" | "package" | "release" | "planted" | "invariant-bugs"
             if workspace::wants_help(rest) =>
         {
             Ok(help())
         }
         "test" => test::run(rest),
         "edges" => edges::run(rest),
+        "exports" => exports::run(rest),
         "planted" => planted::run(rest),
         "invariant-bugs" => invariant_bugs::run(rest),
         "coverage" => coverage::run(rest),

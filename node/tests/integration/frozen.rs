@@ -17,3 +17,12 @@ fn a_program_of_an_earlier_release_runs_unchanged() {
     let data = crate::machines::roomy_folder();
     program::main(data.path(), ([127, 0, 0, 1], crate::ports::reserve()).into());
 }
+
+#[test]
+fn the_program_that_uses_all_exports_of_a_release_is_unedited() {
+    let checksum = hex::encode(Sha256::digest(include_bytes!("../../../ci/exports/src/released/2e20483.rs")));
+    assert_eq!(
+        checksum, "786c23650196a7e2899904c8b825f8cd0fe73d23a6909865ab34bb49c097c790",
+        "the program was edited: mend the library instead"
+    );
+}
