@@ -79,7 +79,7 @@ async fn in_parts(calm: &mut Calm, bucket: &str, kind: Checksum) {
     let head = calm.good(object.request("HEAD").header("x-amz-checksum-mode", "ENABLED")).await;
     calm.same(&head, kind.header(), head.header(kind.header()), &value);
     calm.shows_for_good(&object).await;
-    calm.good(Request::object("PUT", bucket, "copy of parts").header("x-amz-copy-source", super::copies::source(&object))).await;
+    calm.good(Request::object("PUT", bucket, "copy of parts").header("x-amz-copy-source", super::object::source(&object))).await;
     let copy = calm.good(Request::object("GET", bucket, "copy of parts")).await;
     calm.holds(&copy, object.contents);
 }

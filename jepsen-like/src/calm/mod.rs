@@ -7,14 +7,11 @@
 mod ask;
 mod buckets;
 mod cases;
-mod conditions;
-mod copies;
 mod crowd;
 mod cut_off;
 mod digests;
 mod drawn;
 mod envelope;
-mod listings;
 mod manner;
 mod object;
 mod objects;
@@ -69,11 +66,8 @@ const OPERATIONS: &[Topic] = &[
 /// The options of operations, and races between them.
 const OPTIONS: &[Topic] = &[
     |calm| Box::pin(buckets::work(calm)),
-    |calm| Box::pin(conditions::work(calm)),
-    |calm| Box::pin(copies::work(calm)),
     |calm| Box::pin(crowd::work(calm)),
     |calm| Box::pin(digests::work(calm)),
-    |calm| Box::pin(listings::work(calm)),
     |calm| Box::pin(objects::work(calm)),
     |calm| Box::pin(refusals::work(calm)),
     |calm| Box::pin(under_way::work(calm)),

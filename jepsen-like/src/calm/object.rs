@@ -72,6 +72,20 @@ impl Object {
     }
 }
 
+/// The source as `x-amz-copy-source` names it.
+pub(super) fn source(object: &Object) -> String {
+    let path = Request::object("GET", &object.bucket, &object.key).path;
+    match &object.version {
+        Some(id) => format!("{path}?versionId={id}"),
+        None => path,
+    }
+}
+
+/// A name as `encoding-type=url` shows it.
+pub(super) fn decoded(text: &str) -> String {
+    percent_encoding::percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned()
+}
+
 /// Bytes `from..from + length` of `contents`, one behind the other.
 pub(super) fn slice(contents: &[Content], from: u64, length: u64) -> Vec<Content> {
     let (mut skip, mut rest) = (from, length);

@@ -1,8 +1,7 @@
 //! The life of a bucket: an object is put, read, copied, listed and deleted, with one request for each operation.
 
 use super::ask::Calm;
-use super::copies::source;
-use super::object::Object;
+use super::object::{Object, source};
 use super::objects::{delete_objects, entry, named};
 use crate::s3::Request;
 

@@ -1,8 +1,7 @@
 //! Uploads in parts: out of order, replaced, copied from elsewhere, listed meanwhile, completed and completed again, given up.
 
 use super::ask::{Answer, Calm};
-use super::copies::source;
-use super::object::{Object, sum};
+use super::object::{Object, source, sum};
 use crate::s3::{Content, Request, complete_upload, part_bytes_min};
 
 /// An upload under way.

@@ -1,8 +1,7 @@
 //! Versions: each is there under its id until that id is deleted, whatever is written, hidden or brought back above it.
 
 use super::ask::Calm;
-use super::listings::decoded;
-use super::object::Object;
+use super::object::{Object, decoded};
 use super::objects::{delete_objects, entry};
 use crate::s3::{Element, Request};
 

@@ -8,7 +8,6 @@ mod attributes;
 mod classes;
 mod cluster;
 mod copier;
-mod cors;
 mod deadlines;
 mod edge;
 mod encryption;

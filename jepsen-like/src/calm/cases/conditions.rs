@@ -1,5 +1,7 @@
 //! Conditions in their rarer spellings, the condition that an error names, and which retries get the outcome of their first try.
 
+use std::time::Duration;
+
 use time::format_description::well_known::Rfc2822;
 
 use super::super::ask::Calm;
@@ -12,6 +14,7 @@ pub(super) async fn work(calm: &mut Calm) {
     calm.cases(etags(&place)).await;
     dates(calm, &place).await;
     uploads(calm, &place).await;
+    repeated(calm, &place.name).await;
     calm.case(place.untouched()).await;
     let gateway = calm.draws.one_of(calm.gateways());
     let other = Place::new(calm, "conditions-other").await;
@@ -101,6 +104,21 @@ async fn uploads(calm: &mut Calm, place: &Place) {
         good(complete("if-match", &with)),
     ];
     calm.cases(cases).await;
+}
+
+/// A client gives up in the midst of a conditional write, and repeats the call as SDKs do: it is not refused for what it made itself.
+async fn repeated(calm: &mut Calm, bucket: &str) {
+    for round in 0..8u32 {
+        let object = calm.object(bucket, &format!("repeated {round}"), 60);
+        let request = calm.put_request(&object).header("if-none-match", "*").header("amz-sdk-invocation-id", format!("call-{round}"));
+        let (gateway, patience) = (round as usize, Duration::from_micros(150 << round));
+        calm.ask_of(gateway, &request.clone().timeout(patience)).await;
+        let answer = calm.good_of(gateway, request.clone()).await;
+        calm.same(&answer, "the ETag", answer.header("etag"), &object.etag);
+        calm.shows(&object).await;
+        let other = calm.put_request(&object).header("if-none-match", "*");
+        calm.refused(other, 412, "PreconditionFailed").await;
+    }
 }
 
 /// A retry is the same call with the same bucket, key and bytes. Only what was applied is remembered.

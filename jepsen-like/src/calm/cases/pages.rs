@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::super::ask::Calm;
-use super::super::listings::decoded;
+use super::super::object::decoded;
 use super::case::{KEY, Place, good};
 use crate::s3::{Element, Request};
 use crate::workload::Draws;
@@ -163,7 +163,8 @@ impl Listing {
         match (self.kind, last) {
             (Kind::First, Some((key, _))) if self.delimiter.is_empty() => vec![("marker", key.clone())],
             (Kind::First, _) => vec![("marker", name("NextMarker"))],
-            (Kind::Second, _) => vec![("continuation-token", text("NextContinuationToken"))],
+            // The paginators of SDKs repeat the first request, and add the token.
+            (Kind::Second, _) => [self.beginning(), vec![("continuation-token", text("NextContinuationToken"))]].concat(),
             (Kind::Versions, _) => vec![("key-marker", name("NextKeyMarker")), ("version-id-marker", text("NextVersionIdMarker"))],
             (Kind::Uploads, _) => vec![("key-marker", name("NextKeyMarker")), ("upload-id-marker", text("NextUploadIdMarker"))],
         }

@@ -159,7 +159,7 @@ impl Document {
         let text = element.text_of(name);
         let escaped =
             matches!(name, "Key" | "Prefix" | "Delimiter" | "Marker" | "NextMarker" | "StartAfter" | "KeyMarker" | "NextKeyMarker");
-        if self.escaped && escaped { super::super::listings::decoded(text) } else { text.to_owned() }
+        if self.escaped && escaped { super::super::object::decoded(text) } else { text.to_owned() }
     }
 
     fn differences(&self, root: &Element, all: &mut Vec<String>) {

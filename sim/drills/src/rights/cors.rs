@@ -1,6 +1,6 @@
 //! Drawn CORS rules, and drawn preflights and requests from other origins.
 
-use jepsen_like::s3::Request;
+use jepsen_like::s3::{Auth, Request, Tamper};
 use sim::cluster::DOMAIN;
 use sim::rights::asker::{Answer, Asker, DENIED, DONE, OK, Signer, UNSUPPORTED};
 use sim::rights::matches;
@@ -33,6 +33,7 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
         (rule("").replace("<AllowedOrigin>*</AllowedOrigin>", ""), "MalformedXML"),
         (rule("").replace("<AllowedMethod>GET</AllowedMethod>", ""), "MalformedXML"),
         (rule("<MaxAgeSeconds>1,000</MaxAgeSeconds>"), "MalformedXML"),
+        (rule("<ExposeHeader>a&#13;&#10;b: c</ExposeHeader>"), "InvalidRequest"),
         (rule("<ExposeHeader>a b</ExposeHeader>"), "InvalidRequest"),
         (rule(&format!("<AllowedOrigin>{}</AllowedOrigin>", "o".repeat(64 << 10))), "MaxMessageLengthExceeded"),
         (rule("").repeat(101), "MalformedXML"),
@@ -43,12 +44,19 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
         (rule("<ExposeHeader>x-*</ExposeHeader>"), "InvalidRequest"),
         (rule(&format!("<ID>{}</ID>", "i".repeat(256))), "InvalidArgument"),
     ];
+    rare(asker, &home).await;
+    asker.expect(&home.root, put(&rule("").repeat(100)), OK).await;
     for (rules, code) in invalid {
         asker.expect(&home.root, put(&rules), (400, code)).await;
     }
-    rare(asker, &home).await;
-    asker.expect(&home.root, put(&rule("").repeat(100)), OK).await;
-    asker.expect(&Signer::Anonymous, preflight(), OK).await;
+    let kept = asker.expect(&home.root, home.setting("GET", "cors"), OK).await;
+    asker.same(&kept, "the number of rules", kept.xml.all("CORSRule").count(), 100);
+    for (origin, outcome) in [(ORIGINS[0], OK), ("null", OK), ("https://a%0D%0Ab: c.a.test", FORBIDDEN)] {
+        let request = home.object("OPTIONS", "key").header("origin", origin).header("access-control-request-method", "GET");
+        asker.expect(&Signer::Anonymous, request, outcome).await;
+    }
+    let missing = asker.expect(&home.root, home.object("GET", "never").header("origin", ORIGINS[0]), (404, "NoSuchKey")).await;
+    asker.same(&missing, "the origin", missing.header("access-control-allow-origin"), "*");
     asker.expect(&home.root, home.setting("DELETE", "cors"), DONE).await;
     asker.expect(&home.root, home.setting("GET", "cors"), (404, "NoSuchCORSConfiguration")).await;
     asker.expect(&Signer::Anonymous, preflight(), FORBIDDEN).await;
@@ -98,12 +106,15 @@ async fn rare(asker: &mut Asker, home: &Tenant) {
     };
     let on_host = Request { path: "/key".to_owned(), ..preflight(2) }.header("host", format!("{}.{DOMAIN}", home.name));
     let put = || home.object("PUT", "other").header("origin", origin);
+    let link = || put().auth(Auth::Query { expires_s: 3600 });
     let cases = [
         (preflight(128), OK, origin),
         (preflight(129), FORBIDDEN, ""),
         (preflight(2).header("access-control-request-headers", "no name"), FORBIDDEN, ""),
         (on_host, OK, origin),
         (put(), OK, origin),
+        (link(), OK, origin),
+        (link().tamper(Tamper { at_ms: Some(1000), ..Tamper::default() }), DENIED, origin),
         (put().header("x-amz-write-offset-bytes", "1"), UNSUPPORTED, origin),
         (home.object("DELETE", "other").header("origin", origin), DONE, ""),
     ];
