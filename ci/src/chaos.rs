@@ -18,7 +18,7 @@ pub fn judge(arguments: &[String]) -> Result<ExitCode, String> {
 /// Build the program, and perhaps `keepstone` beside it. A test is named too: see [`workspace::build_simulator`].
 pub fn build(with_keepstone: bool) -> Command {
     let mut command = workspace::tests(Flavour::Production, "build");
-    command.args(["--bin", "chaos", "--test", "scenario"]);
+    command.args(["--bin", "chaos", "--test", "wire"]);
     if with_keepstone {
         command.args(["--bin", "keepstone"]);
     }

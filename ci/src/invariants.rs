@@ -14,7 +14,7 @@ const CHECKS: &str = "docs/testing/checks.md";
 const DRILLS: &str = "docs/testing/drills.md";
 
 /// (file, number, why): citations that need no row.
-const UNDEFINED: [(&str, &str, &str); 1] = [("jepsen-like/tests/scenario.rs", "I99", "tests that a scenario cannot claim it")];
+const UNDEFINED: [(&str, &str, &str); 1] = [("jepsen-like/tests/jepsen_like/scenario.rs", "I99", "tests that a scenario cannot claim it")];
 
 /// Whether a name stands for something in the tree.
 type Lookup = fn(&Tree, &str) -> bool;

@@ -43,7 +43,7 @@ fn nothing_wrong(release: &Path, wrong: &[String]) {
 #[test]
 fn what_one_killed_process_stored_is_read_back_and_added_to() {
     for release in releases("want.json") {
-        let _remote = features::hold_remote(&release);
+        features::hold_remote(&release);
         let folder = tempfile::tempdir().unwrap();
         archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
         let data = folder.path().join("data");
@@ -103,7 +103,7 @@ fn permissions_and_locks_still_hold_and_encrypted_objects_are_read_back() {
 #[test]
 fn a_backup_is_restored() {
     for release in releases("backups.tar.zst") {
-        let _remote = features::hold_remote(&release);
+        features::hold_remote(&release);
         let mut machines = crate::machines::Machines::new();
         for name in ["one-process-killed.tar.zst", "backups.tar.zst"] {
             archive::unpack(&release.join(name), &machines.path("a1", ""));
@@ -127,7 +127,7 @@ fn a_backup_is_restored() {
 #[test]
 fn what_three_zones_stored_is_read_back() {
     for release in releases("want-zones.json") {
-        let _remote = features::hold_remote(&release);
+        features::hold_remote(&release);
         let folder = tempfile::tempdir().unwrap();
         archive::unpack(&release.join("three-zones-stopped.tar.zst"), folder.path());
         let zones = Zones::new(folder.path());

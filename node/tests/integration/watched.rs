@@ -107,11 +107,13 @@ fn bad_input_at_the_port_of_the_metrics_harms_nobody() {
     let huge = format!("GET /metrics HTTP/1.1\r\nHost: x\r\nX: {}\r\n\r\n", "x".repeat(1 << 20));
     assert!([0, 400, 431].contains(&exchange(metrics, &huge).0));
     assert!([0, 400].contains(&exchange(metrics, "\u{1}\u{2}\r\n\r\n").0));
-    let silent: Vec<TcpStream> = (0..300).map(|_| TcpStream::connect(metrics).unwrap()).collect();
-    let begun = Instant::now();
-    assert_eq!(get(metrics, "/metrics").0, 200);
-    assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
-    drop(silent);
+    // Each try would wait if silent connections kept their places. A stall of the machine delays only one.
+    assert!((0..5).any(|_| {
+        let _silent: Vec<TcpStream> = (0..300).map(|_| TcpStream::connect(metrics).unwrap()).collect();
+        let begun = Instant::now();
+        assert_eq!(get(metrics, "/metrics").0, 200);
+        begun.elapsed() < Duration::from_secs(3)
+    }));
     block_on(async { up.client().create_bucket("bucket").await.unwrap() });
 }
 

@@ -95,7 +95,8 @@ impl Cluster {
             .iter()
             .map(|(drive, disk)| consensus::HostDrive { drive: *drive, disk: disk.clone(), bootstrap: consensus::Bootstrap::First })
             .collect();
-        let settings = consensus::Settings { tick: Duration::from_millis(20), ..consensus::Settings::default() };
+        // The election timeout of the product: a busy machine would exceed a shorter one.
+        let settings = consensus::Settings { tick: Duration::from_millis(20), election_ticks: 50, ..consensus::Settings::default() };
         let changes = placement::Changes::default();
         let fed = changes.clone();
         let (host, failed) = consensus::Host::open_with(settings, rpc.clone(), host_drives, specs.clone(), move |group| {

@@ -6,28 +6,32 @@ use jepsen_like::s3::{Client, Request};
 use runtime::process::block_on;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
+use std::fs::File;
 use std::net::TcpListener;
 use std::path::Path;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::Once;
 
 /// The remote of the stored link.
 const REMOTE: &str = "127.0.0.1:59893";
 
-/// A store verifies even a paused link. While the result lives, that reaches a silent port of the tests, and no other program.
-pub fn hold_remote(release: &Path) -> Option<Arc<TcpListener>> {
-    static HELD: Mutex<Weak<TcpListener>> = Mutex::new(Weak::new());
+/// A store verifies even a paused link. Until this process ends, that reaches a silent port of the tests, and no other program.
+/// Of several test processes, the one with the lock listens, and the others wait in the background to take over.
+pub fn hold_remote(release: &Path) {
+    static HELD: Once = Once::new();
     if !release.join("features.json").exists() {
-        return None;
+        return;
     }
-    let mut held = HELD.lock().unwrap();
-    let mut listener = held.upgrade();
-    if listener.is_none() {
-        eventually(|| {
-            TcpListener::bind(REMOTE).map(|bound| listener = Some(Arc::new(bound))).map_err(|error| format!("{REMOTE}: {error}"))
-        });
-    }
-    *held = Arc::downgrade(listener.as_ref().unwrap());
-    listener
+    HELD.call_once(|| {
+        let lock = File::create(Path::new(env!("CARGO_TARGET_TMPDIR")).join("released-remote")).unwrap();
+        let listen = |lock: File| {
+            eventually(|| TcpListener::bind(REMOTE).map(std::mem::forget).map_err(|error| format!("{REMOTE}: {error}")));
+            std::mem::forget(lock);
+        };
+        match lock.try_lock() {
+            Ok(()) => listen(lock),
+            Err(_) => drop(std::thread::spawn(move || lock.lock().map(|()| listen(lock)))),
+        }
+    });
 }
 
 /// Panics at the first difference. `list` returns what `keepstone NOUN list` prints.

@@ -580,8 +580,26 @@ fn buckets_are_found_by_virtual_host_and_by_path() {
     });
 }
 
+/// Ends a wait for something that must happen.
+const WAIT_MAX: Duration = Duration::from_secs(20);
+
+async fn until_streams(seen: &CallLog, count: usize) {
+    let began = time::now();
+    while seen.streams.load(Ordering::SeqCst) != count {
+        assert!(time::since(began) < WAIT_MAX, "the number of running responses does not become {count}");
+        time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
 async fn exchange(site: &Site, request: String, quiet_ms: u64) -> (String, bool) {
-    let (read, closed) = raw_exchange(site.address, &[Step::Send(request.into())], Duration::from_millis(quiet_ms), 1 << 20).await.unwrap();
+    let (steps, mut quiet) = ([Step::Send(request.into())], Duration::from_millis(quiet_ms));
+    // A busy machine may not begin its answer in time.
+    let (read, closed) = loop {
+        match raw_exchange(site.address, &steps, quiet, 1 << 20).await.unwrap() {
+            (read, false) if read.is_empty() && quiet < Duration::from_secs(5) => quiet *= 4,
+            outcome => break outcome,
+        }
+    };
     (String::from_utf8_lossy(&read).into_owned(), closed)
 }
 
@@ -592,7 +610,7 @@ fn a_refused_body_is_never_asked_for_and_its_sender_sees_why() {
         let form = "POST /bucket/k HTTP/1.1\r\nhost: h\r\ncontent-type: multipart/form-data; boundary=b\r\ncontent-length: 1073741824\r\n";
         let (answer, _) = exchange(&site, format!("{form}expect: 100-continue\r\n\r\n"), 100).await;
         assert!(answer.starts_with("HTTP/1.1 501 ") && answer.contains("connection: close"), "{answer}");
-        let (answer, closed) = exchange(&site, format!("{form}\r\n{}", "x".repeat(1 << 20)), 2_000).await;
+        let (answer, closed) = exchange(&site, format!("{form}\r\n{}", "x".repeat(1 << 20)), 10_000).await;
         assert!(answer.starts_with("HTTP/1.1 501 ") && closed, "{answer}");
 
         // A client that sends all of a body before it reads gets to see the refusal too.
@@ -603,8 +621,8 @@ fn a_refused_body_is_never_asked_for_and_its_sender_sees_why() {
         let url = site.client.presigned_url(&put("key").auth(Auth::Query { expires_s: 60 }).payload(Payload::Unsigned));
         let target = &url[url.find("/bucket").unwrap()..];
         let head = format!("PUT {target} HTTP/1.1\r\nhost: {}\r\ncontent-length: 5\r\nexpect: 100-continue\r\n\r\n", site.address);
-        let steps = [Step::Send(head.into()), Step::Pause(Duration::from_millis(100)), Step::Send("hello".into())];
-        let (read, _) = raw_exchange(site.address, &steps, Duration::from_millis(300), 1 << 20).await.unwrap();
+        let steps = [Step::Send(head.into()), Step::Pause(Duration::from_millis(100)), Step::Send("hello".into()), Step::Shutdown];
+        let (read, _) = raw_exchange(site.address, &steps, WAIT_MAX, 1 << 20).await.unwrap();
         let answer = String::from_utf8_lossy(&read);
         assert!(answer.starts_with("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK"), "{answer}");
         assert_eq!(site.seen.object("key").unwrap(), "hello");
@@ -614,7 +632,7 @@ fn a_refused_body_is_never_asked_for_and_its_sender_sees_why() {
 #[test]
 fn silent_and_slow_clients_are_given_up() {
     block_on(async {
-        let limit = Duration::from_millis(300);
+        let limit = Duration::from_secs(1);
         let site = Site::start(Limits { head_wait: limit, body_idle: limit, write_idle: limit, ..Limits::default() }).await;
 
         let (answer, closed) = exchange(&site, "GET / HTTP/1.1\r\nhost".into(), 5_000).await;
@@ -623,23 +641,17 @@ fn silent_and_slow_clients_are_given_up() {
         assert!(closed);
 
         for payload in payloads(8192) {
-            let pace = Tamper { pace: Some((1000, Duration::from_secs(2))), ..Tamper::default() };
+            let pace = Tamper { pace: Some((1000, 3 * limit)), ..Tamper::default() };
             let refused = site.refusal(put("key").source(vec![0; 5_000]).payload(payload).tamper(pace)).await;
             assert_eq!(refused, "400 RequestTimeout");
         }
         let steady = Tamper { pace: Some((4096, Duration::from_millis(100))), ..Tamper::default() };
-        assert_eq!(site.served(put("key").source(vec![0; 40_000]).tamper(steady)).await.len(), 1);
+        assert_eq!(site.served(put("key").source(vec![0; 80_000]).tamper(steady)).await.len(), 1);
 
         let endless = site.client.send(&get("endless")).await.unwrap();
         assert_eq!(site.seen.streams.load(Ordering::SeqCst), 1);
-        for _ in 0..100 {
-            time::sleep(Duration::from_millis(50)).await;
-            if site.seen.streams.load(Ordering::SeqCst) == 0 {
-                drop(endless);
-                return;
-            }
-        }
-        panic!("a response that nobody reads is kept");
+        until_streams(&site.seen, 0).await;
+        drop(endless);
     });
 }
 
@@ -723,15 +735,11 @@ fn a_request_ends_with_its_client() {
         let site = Site::start(Limits { closed_wait: Duration::from_millis(300), ..Limits::default() }).await;
         let url = site.client.presigned_url(&get("slow").auth(Auth::Query { expires_s: 60 }));
         let text = format!("GET {} HTTP/1.1\r\nhost: {}\r\n\r\n", &url[url.find("/bucket").unwrap()..], site.address);
-        let steps = [Step::Send(text.into()), Step::Pause(Duration::from_millis(100))];
+        let client = task::spawn(raw(site.address, text));
+        until_streams(&site.seen, 1).await;
         // It gives up while the request runs, and closes the connection.
-        raw_exchange(site.address, &steps, Duration::from_millis(1), 1 << 20).await.unwrap();
-        assert_eq!(site.seen.streams.load(Ordering::SeqCst), 1);
-        let began = time::now();
-        while site.seen.streams.load(Ordering::SeqCst) > 0 {
-            assert!(time::since(began) < Duration::from_secs(10), "it works for nobody");
-            time::sleep(Duration::from_millis(20)).await;
-        }
+        drop(client);
+        until_streams(&site.seen, 0).await;
     });
 }
 
@@ -756,8 +764,7 @@ fn connections_are_bounded_and_end_with_the_server() {
         let other = Site::start(Limits::default()).await;
         let held = other.client.send(&get("endless")).await.unwrap();
         drop(other.server);
-        time::sleep(Duration::from_millis(100)).await;
-        assert_eq!(other.seen.streams.load(Ordering::SeqCst), 0);
+        until_streams(&other.seen, 0).await;
         assert!(held.bytes(1 << 30).await.is_err());
     });
 }

@@ -1,0 +1,4 @@
+//! The integration tests, in one binary.
+
+mod in_memory;
+mod ten_million_blobs;
