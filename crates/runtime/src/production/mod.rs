@@ -38,10 +38,9 @@ pub(crate) async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send +
     crate::task::held(tokio::task::spawn_blocking(work)).await
 }
 
-/// The future itself, in production.
-#[inline(always)]
-pub(crate) fn scheduled<F>(future: F) -> F {
-    future
+/// The future in a box, so that tokio's code for a task is compiled once for each type of result, not for each future.
+pub(crate) fn scheduled<F: Future + Send + 'static>(future: F) -> futures::future::BoxFuture<'static, F::Output> {
+    Box::pin(future)
 }
 
 #[inline(always)]
