@@ -27,7 +27,7 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
 
 /// Whether the command can run a drill. A needless yes costs a build; a wrong no would run the drills of an older build.
 fn needs_drills(arguments: &[String]) -> bool {
-    let names_drills = |argument: &String| matches!(argument.split('=').next(), Some("drill" | "--drill" | "all" | "--suite"));
+    let names_drills = |argument: &String| matches!(argument.split('=').next(), Some("drill" | "--drill" | "all" | "--suite" | "test"));
     !workspace::wants_help(arguments) && arguments.iter().any(names_drills)
 }
 
@@ -82,7 +82,10 @@ mod tests {
     #[test]
     fn only_commands_that_can_run_a_drill_build_the_drills() {
         let needs = |line: &str| needs_drills(&line.split(' ').map(str::to_owned).collect::<Vec<_>>());
-        assert_eq!(["drill slot --seed 1", "diff --drill=slot --seed 1", "sweep smoke all", "sweep --suite quick"].map(needs), [true; 4]);
+        assert_eq!(
+            ["drill slot --seed 1", "diff --drill=slot --seed 1", "sweep smoke all", "sweep --suite quick", "test"].map(needs),
+            [true; 5]
+        );
         assert_eq!(["run smoke --seed 1", "swarm --wall 9", "sweep all-power-lost", "drill --help"].map(needs), [false; 4]);
     }
 

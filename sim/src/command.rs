@@ -29,6 +29,8 @@ enum Command {
     Replay(Replay),
     /// Run scenarios and drills under many seeds, one process each
     Sweep(sweep::Arguments),
+    /// Run the quick suite as named tests, as `cargo test -p sim` does; KEEPSTONE_SEED and KEEPSTONE_SEEDS choose other seeds
+    Test(sweep::harness::TestArguments),
     /// Sweep scenarios that the seed draws whole: cluster, features, an operator's steps and minutes of faults
     Swarm(Swarm),
     /// Take phases, faults and operations out of a failing plan while the same check still fails
@@ -107,6 +109,7 @@ pub fn main() -> ExitCode {
         Command::Run(arguments) => run(&arguments),
         Command::Replay(arguments) => replay(&arguments),
         Command::Sweep(arguments) => sweep::run(&arguments),
+        Command::Test(arguments) => sweep::harness::run(arguments),
         Command::Swarm(arguments) => swarm(arguments),
         Command::Shrink(arguments) => shrink::run(&arguments),
         Command::Diff(arguments) => diff::run(&arguments),

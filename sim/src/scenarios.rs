@@ -6,10 +6,12 @@ use clap::ValueEnum;
 use jepsen_like::scenario::{RunsOn, Scenario, Sweep};
 use jepsen_like::swarm;
 
+use crate::canary::Canary;
+use crate::defects::Defects;
 use crate::drill::Drill;
 use crate::narrowed;
 use crate::plan::Plan;
-use crate::processes::Source;
+use crate::processes::{Run, Source};
 use crate::reproduce;
 
 /// Stands for every scenario that the simulator can run, but for those that are only run by name.
@@ -130,9 +132,9 @@ fn listed(file: &str) -> Result<Vec<String>, String> {
     chosen(&lines(&path)?).map_err(|reason| format!("{}: {reason}", path.display()))
 }
 
-/// A short plan that passes, and that fails with each canary.
-pub fn canary_plan() -> PathBuf {
-    folder().join("canary.json")
+/// A run that must fail: `canary` in a short plan that passes without it.
+pub fn canary_run(canary: Canary) -> Run {
+    Run { source: Source::Plan(folder().join("canary.json")), defects: Defects { bugs: Vec::new(), canary: Some(canary) } }
 }
 
 /// The lines of a list, without comments and blank lines.

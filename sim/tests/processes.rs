@@ -125,6 +125,17 @@ fn the_printed_scenario_of_a_swarm_seed_draws_the_same_plan() {
 }
 
 #[test]
+fn a_test_of_the_sweep_that_fails_prints_the_command_that_repeats_it() {
+    let mut test = Command::new(env!("CARGO_BIN_EXE_sim"));
+    test.args(["test", "scenario::smoke::", "--canary", CANARY]).env("KEEPSTONE_SEED", "3").env("KEEPSTONE_SEEDS", "1");
+    let output = test.output().unwrap();
+    let text = printed(&output);
+    assert!(!output.status.success() && text.contains("scenario::smoke::seed_3") && text.contains("0 passed; 1 failed"), "{text}");
+    let (again, _) = text.split_once("again: cargo sim ").unwrap().1.split_once("  #").unwrap();
+    finds(&again.split(' ').collect::<Vec<_>>());
+}
+
+#[test]
 fn what_needs_drills_is_refused_without_their_program() {
     let alone = scratch("sim");
     let _ = std::fs::remove_file(&alone);

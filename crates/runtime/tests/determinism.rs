@@ -41,6 +41,14 @@ mod simulated {
             println!("{:016x} {} events, {served} served", side::event_hash(), side::event_count());
             return;
         }
+        let test = libtest_mimic::Trial::test("the_event_hash_follows_from_the_seed", || {
+            compare_processes();
+            Ok(())
+        });
+        libtest_mimic::run(&libtest_mimic::Arguments::from_args(), vec![test]).exit();
+    }
+
+    fn compare_processes() {
         let outcome = |arguments: &[&str]| {
             let program = std::env::current_exe().expect("this program");
             let output = std::process::Command::new(program).args(arguments).output().expect("a child");

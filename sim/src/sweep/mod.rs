@@ -2,6 +2,8 @@
 //! if a canary is missed, or if it ran no scenario.
 
 mod drill_turns;
+mod failure;
+pub mod harness;
 mod order;
 mod rarity;
 mod schedule;
@@ -10,7 +12,7 @@ mod summary;
 mod vary;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -33,8 +35,6 @@ pub use vary::source;
 
 /// Failed runs that are shown in full; all are saved and named.
 const SHOWN_MAX: usize = 5;
-/// Violations of a run that are shown.
-const VIOLATIONS_SHOWN: usize = 6;
 /// Runs per scenario where neither a number nor a time is given.
 const SEEDS: u64 = 50;
 
@@ -199,63 +199,22 @@ impl Sweep {
     /// Save the plan of a failed run, if it has one, and say what it found.
     fn failed(&mut self, purpose: Purpose, run: &Run, outcome: &Outcome) {
         self.failed += 1;
-        let mut run = run.clone();
-        let saved = match &run.source {
-            Source::Plan(path) if purpose == Purpose::Varied => Some(keep_plan(path)),
-            Source::Plan(path) => Some(Ok(path.clone())),
-            Source::Seed { scenario, seed } => Some(save_plan(scenario, *seed)),
-            Source::Drill { .. } => None,
-        };
-        let saved = saved.and_then(|saved| saved.map_err(|reason| self.progress.say(&reason)).ok());
-        let name = match (purpose, &saved) {
-            (Purpose::Varied, Some(path)) => {
-                run.source = Source::Plan(path.clone());
-                format!("{} varied", outcome.scenario)
-            }
-            _ => format!("{} seed {}", outcome.scenario, outcome.seed),
-        };
-        let checks: Vec<String> = outcome.checks().into_iter().collect();
-        self.progress.say(&format!("FAILED {name}: {}", checks.join("; ")));
-        if self.failed <= SHOWN_MAX {
-            for violation in outcome.violations.iter().take(VIOLATIONS_SHOWN) {
-                self.progress.say(&format!("    {violation}"));
-            }
-            if outcome.violations.len() > VIOLATIONS_SHOWN {
-                self.progress.say(&format!("    and {} more", outcome.violations.len() - VIOLATIONS_SHOWN));
-            }
-            if let Some(saved) = saved {
-                self.progress.say(&format!("    plan:  {}", saved.display()));
-            }
-            self.progress.say(&format!("    again: {}", reproduce::line(&run.command())));
-        }
+        let lines = failure::save_and_describe(purpose, run, outcome);
+        self.progress.say(&if self.failed <= SHOWN_MAX { lines.join("\n") } else { lines[0].clone() });
     }
 
     /// Whether an earlier run of this seed ended with another event hash.
     fn compare(&mut self, source: &Source, outcome: &Outcome) -> bool {
         // Runs that came to no end have said so themselves.
         let Outcome { scenario, seed, hash: Some(hash), .. } = outcome else { return false };
-        let selector = match source {
-            Source::Seed { .. } => scenario.clone(),
-            Source::Drill { drill, .. } => format!("--drill {}", processes::word(drill)),
-            Source::Plan(_) => return false,
-        };
+        if matches!(source, Source::Plan(_)) {
+            return false;
+        }
         let differs = self.hashes.entry((scenario.clone(), *seed)).or_insert_with(|| hash.clone()) != hash;
         if differs {
-            self.progress.say(&format!("NOT DETERMINISTIC {scenario} seed {seed}: two processes end with different event hashes"));
-            self.progress.say(&format!("    see:   {}", reproduce::line(&format!("cargo sim diff {selector} --seed {seed}"))));
+            self.progress.say(&failure::not_deterministic(source, outcome));
         }
         differs
-    }
-
-    /// Only its own check finds a canary. Any other failure, such as a crash, does not count.
-    fn judge_canary(&mut self, canary: Canary, run: &Run, outcome: &Outcome) {
-        let (name, check) = (processes::word(&canary), canary.check());
-        if outcome.checks().contains(check) {
-            self.canaries_found += 1;
-        } else {
-            self.progress.say(&format!("THE CANARY PASSED: the check `{check}` does not find `{name}`: this sweep proves nothing"));
-            self.progress.say(&format!("    again: {}", reproduce::line(&run.command())));
-        }
     }
 }
 
@@ -265,12 +224,11 @@ impl Driver for Sweep {
     fn next(&mut self) -> Option<(Self::Tag, Run)> {
         let over = self.wall.is_some_and(|wall| self.progress.elapsed() >= wall);
         let next = self.schedule.next(over)?;
-        let (source, defects) = match &next {
-            NextRun::Fixed(_, source) => (source.clone(), self.defects.clone()),
-            NextRun::Canary(canary) => (Source::Plan(scenarios::canary_plan()), Defects { bugs: Vec::new(), canary: Some(*canary) }),
-            NextRun::Place(_, turn) => (source(turn, &self.scenarios, &self.varied), self.defects.clone()),
+        let run = match &next {
+            NextRun::Fixed(_, source) => Run { source: source.clone(), defects: self.defects.clone() },
+            NextRun::Canary(canary) => scenarios::canary_run(*canary),
+            NextRun::Place(_, turn) => Run { source: source(turn, &self.scenarios, &self.varied), defects: self.defects.clone() },
         };
-        let run = Run { source, defects };
         Some(((next, run.clone()), run))
     }
 
@@ -278,7 +236,10 @@ impl Driver for Sweep {
         let purpose = next.purpose();
         match next {
             NextRun::Place(place, turn) => self.schedule.order.ended(place, run.source.clone(), &turn.title(), ReachedProbes::by(&outcome)),
-            NextRun::Canary(canary) => self.judge_canary(canary, &run, &outcome),
+            NextRun::Canary(canary) => match failure::missed_canary(canary, &outcome) {
+                None => self.canaries_found += 1,
+                Some(missed) => self.progress.say(&missed),
+            },
             NextRun::Fixed(..) => {}
         }
         if outcome.failed() && !matches!(purpose, Purpose::Canary | Purpose::Again) {
@@ -290,29 +251,4 @@ impl Driver for Sweep {
         let done = self.wall.map_or(done, |wall| done.max(self.progress.elapsed().as_secs_f64() / wall.as_secs_f64()));
         self.progress.show(done, &format!("{} runs, {} failed", self.findings.len(), self.failed));
     }
-}
-
-/// Where plans of failed runs are kept, below the root.
-const FAILURES: &str = "target/simulation/failures";
-
-/// Save the plan of a seed that failed, for `replay`, `shrink` and, once the bug is fixed, `chaos-scenarios/regression`.
-fn save_plan(scenario: &str, seed: u64) -> Result<PathBuf, String> {
-    let plan = scenarios::draw(scenario, seed)?;
-    let path = failure(&format!("{}-{seed}.json", plan.scenario))?;
-    plan.save(&reproduce::root().join(&path)).map_err(|error| format!("{}: {error}", path.display()))?;
-    Ok(path)
-}
-
-/// The same for a varied plan, which nothing but its file tells.
-fn keep_plan(plan: &Path) -> Result<PathBuf, String> {
-    let path = failure(&plan.file_name().unwrap_or_default().to_string_lossy())?;
-    std::fs::copy(plan, reproduce::root().join(&path)).map_err(|error| format!("{}: {error}", path.display()))?;
-    Ok(path)
-}
-
-/// The file `name` for the plan of a failed run.
-fn failure(name: &str) -> Result<PathBuf, String> {
-    let folder = reproduce::root().join(FAILURES);
-    std::fs::create_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
-    Ok(PathBuf::from(FAILURES).join(name))
 }

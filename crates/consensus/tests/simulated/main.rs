@@ -1,6 +1,6 @@
 //! Hosts inside the simulator. `simulated NAME [OPTIONS]` runs one scenario; the head of its file lists the options.
 //!
-//! Without a name all scenarios run, each in its own process: probes, listeners and planted bugs belong to the whole process.
+//! Otherwise each scenario is a test, and runs in its own process: probes, listeners and planted bugs belong to the whole process.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 #[cfg(madsim)]
@@ -43,14 +43,11 @@ fn main() {
     if let Some((_, run)) = SCENARIOS.iter().find(|(name, _)| wanted.as_deref() == Some(*name)) {
         return run();
     }
-    let program = std::env::current_exe().expect("this program");
-    let mut failed = Vec::new();
-    for (name, _) in SCENARIOS {
-        println!("scenario {name}");
-        let status = std::process::Command::new(&program).arg(name).args(std::env::args().skip(1)).status().expect("a process");
-        if !status.success() {
-            failed.push(name);
-        }
-    }
-    assert!(failed.is_empty(), "scenarios failed: {failed:?}");
+    let test = |(name, _): (&'static str, _)| {
+        libtest_mimic::Trial::test(name, move || {
+            let status = std::process::Command::new(std::env::current_exe()?).arg(name).status()?;
+            if status.success() { Ok(()) } else { Err(status.into()) }
+        })
+    };
+    libtest_mimic::run(&libtest_mimic::Arguments::from_args(), SCENARIOS.map(test).into()).exit();
 }

@@ -18,6 +18,7 @@ fn main() {
 
 #[cfg(madsim)]
 mod simulated {
+    use libtest_mimic::{Arguments, Failed, Trial};
     use runtime::io::{AsyncReadExt, AsyncWriteExt};
     use runtime::net::{TcpListener, TcpStream};
     use runtime::side::{self, Machine};
@@ -47,18 +48,25 @@ mod simulated {
             println!("{:016x} {} events", side::event_hash(), side::event_count());
             return;
         }
-        let run = |name: &str| {
-            let program = std::env::current_exe().expect("this program");
-            let output = std::process::Command::new(program).args(["--claim", name]).output().expect("a child");
-            assert!(output.status.success(), "{name}: {}", String::from_utf8_lossy(&output.stderr));
-            String::from_utf8(output.stdout).expect("text")
+        let twice = |&(name, _): &Claim| {
+            Trial::test(name, move || {
+                assert_eq!(run(name), run(name), "{name} in two processes");
+                Ok(())
+            })
         };
-        let wanted = arguments.iter().skip(1).find(|argument| !argument.starts_with('-'));
-        for (name, _) in claims().filter(|(name, _)| wanted.is_none_or(|wanted| name.contains(wanted.as_str()))) {
-            let (first, second) = (run(name), run(name));
-            assert_eq!(first, second, "{name} in two processes");
-            println!("{name}: {}", first.lines().last().unwrap_or_default());
-        }
+        let tests = claims().map(twice).chain([Trial::test("connections-draw-apart", connections_draw_apart)]);
+        libtest_mimic::run(&Arguments::from_args(), tests.collect()).exit();
+    }
+
+    /// What a claim prints in a process of its own.
+    fn run(name: &str) -> String {
+        let program = std::env::current_exe().expect("this program");
+        let output = std::process::Command::new(program).args(["--claim", name]).output().expect("a child");
+        assert!(output.status.success(), "{name}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).expect("text")
+    }
+
+    fn connections_draw_apart() -> Result<(), Failed> {
         let arrivals = |name| -> Vec<i64> {
             let printed = run(name);
             let line = printed.lines().find_map(|line| line.strip_prefix(ARRIVALS)).expect("arrivals");
@@ -67,6 +75,7 @@ mod simulated {
         // Each task that runs takes some nanoseconds.
         let same = arrivals(BESIDE_SILENCE).iter().zip(arrivals(BESIDE_NOISE)).all(|(one, other)| (one - other).abs() < 5);
         assert!(same, "what one connection draws does not shift another: {:?} {:?}", arrivals(BESIDE_SILENCE), arrivals(BESIDE_NOISE));
+        Ok(())
     }
 
     /// A machine that does nothing by itself.
