@@ -19,7 +19,7 @@ struct Lines {
 
 /// `arguments` are those of `cargo sim sweep`.
 pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
-    let (tools, target) = (llvm_tools()?, workspace::root().join("target/coverage"));
+    let (tools, target) = (llvm_tools()?, workspace::target(Flavour::Production).join("coverage"));
     let mut build = workspace::cargo(Flavour::Simulation);
     build.env("CARGO_TARGET_DIR", &target).env("RUSTC_WORKSPACE_WRAPPER", workspace::root().join("ci/instrument.sh"));
     build.args(["build", "--profile", "sim", "--package", "sim", "--package", "drills", "--bins"]);

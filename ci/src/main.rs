@@ -3,6 +3,7 @@
 mod bench;
 mod blank;
 mod chaos;
+mod children;
 mod circles;
 mod clients;
 #[cfg(test)]
@@ -36,12 +37,15 @@ Usage: cargo ci COMMAND [OPTIONS]
 
 Commands:
   test      the tests, under fixed seeds
+              --quick          only the real binary: S3 requests, kills, three zones and released data
               --lints          also the lints: all that must pass before a change lands
-              --full           also the lints, the slow tests, every scenario, new seeds, longer chaos and the planted bugs
+              --full           also the lints, the slow tests, every scenario, new seeds, longer chaos and the planted bugs;
+                               after an interruption, the same command goes on with what has not passed
               --also STEP      also this step (may be repeated)
               --only STEP      just this step (may be repeated); --list names them
               --from STEP      this step and those after it
               --wall SECONDS   also sweep under new seeds for so long (default with --full: 120; 0 for none)
+              --no-nextest     do not use nextest, although it is installed
               --verbose        show the output of passing steps too
   edges     dependencies of crates, import circles, banned names, anchors of planted bugs, references in the docs
   sim ...   the simulator, built for it: `cargo sim` is the same (try `cargo sim --help`)

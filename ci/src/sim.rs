@@ -2,9 +2,13 @@
 //! simulator of the copy that has them.
 
 use std::process::{Command, ExitCode};
+use std::time::{Duration, Instant};
 
 use crate::planted::{PlantedTree, copy};
-use crate::workspace;
+use crate::{children, parallel, workspace};
+
+/// A build says what it is at, this often.
+const PROGRESS_EVERY: Duration = Duration::from_secs(15);
 
 pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     let (bugs, _) = take_values(arguments, "--bug", |_| true);
@@ -17,7 +21,12 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
         }
     }
     let mut build = if needs_drills(arguments) { workspace::build_simulator_and_drills() } else { workspace::build_simulator() };
-    let built = workspace::run(build.arg("--quiet"))?;
+    let started = Instant::now();
+    let show = || {
+        let progress = children::building().unwrap_or_else(|| "waiting for cargo: a download, a build script or another build".to_owned());
+        eprintln!("cargo sim: {:>4} s  {progress}", started.elapsed().as_secs());
+    };
+    let built = parallel::meanwhile(PROGRESS_EVERY, show, || workspace::run(build.arg("--quiet")))?;
     if !built.success() {
         return Ok(workspace::exit_code(built));
     }

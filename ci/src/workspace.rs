@@ -15,11 +15,12 @@ pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("this crate lies one folder below the root")
 }
 
-/// Where `flavour` is built. The flavours never share a folder: each would overwrite the other's binaries.
+/// Where `flavour` is built: in `CARGO_TARGET_DIR`, or else in `target`. The flavours never share a folder:
+/// each would overwrite the other's binaries.
 pub fn target(flavour: Flavour) -> PathBuf {
     match flavour {
         // Not target/sim: the profile is called sim.
-        Flavour::Simulation => root().join("target/simulation"),
+        Flavour::Simulation => target(Flavour::Production).join("simulation"),
         Flavour::Production => match std::env::var_os("CARGO_TARGET_DIR") {
             Some(folder) => std::env::current_dir().map_or_else(|_| PathBuf::from(&folder), |here| here.join(&folder)),
             None => root().join("target"),
@@ -29,31 +30,26 @@ pub fn target(flavour: Flavour) -> PathBuf {
 
 /// The packages that are built together in `flavour`. Features are those of all selected packages together, so another
 /// selection would build most dependencies once more: everything that builds for tests names this one.
-pub fn selection(flavour: Flavour) -> &'static [&'static str] {
-    match flavour {
-        Flavour::Production => &["--workspace", "--exclude", "sim", "--exclude", "drills"],
-        // The libraries of `node/` are there as dependencies of `sim`; their binary and tests have no meaning in a simulation.
-        Flavour::Simulation => &[
-            "--profile=sim",
-            "--workspace",
-            "--exclude=ci",
-            "--exclude=bench",
-            "--exclude=chaos",
-            "--exclude=keepstone",
-            "--exclude=node-*",
-        ],
-    }
+fn selection(flavour: Flavour) -> impl Iterator<Item = String> {
+    let excluded: &[&str] = match flavour {
+        Flavour::Production => &["sim", "drills"],
+        // Tools, and crates with tests that no simulator could change. What `sim` needs of them is built as its dependency.
+        Flavour::Simulation => {
+            &["ci", "bench", "chaos", "exports", "keepstone", "node-*", "remote", "protocol", "erasure", "access", "jepsen-like"]
+        }
+    };
+    std::iter::once("--workspace".to_owned()).chain(excluded.iter().map(|name| format!("--exclude={name}")))
 }
 
-/// Crates without anything that a simulator could change: their tests run in production only.
-pub const NOT_SIMULATED: [&str; 5] = ["remote", "protocol", "erasure", "access", "jepsen-like"];
+/// The verb for [`tests`] that runs them with nextest.
+pub const NEXTEST: &str = "nextest run";
 
 /// `cargo VERB` for the tests of `flavour`.
 pub fn tests(flavour: Flavour, verb: &str) -> Command {
     let mut command = cargo(flavour);
-    command.arg(verb).args(selection(flavour));
+    command.args(verb.split(' ')).args(selection(flavour));
     if flavour == Flavour::Simulation {
-        command.args(NOT_SIMULATED.iter().flat_map(|name| ["--exclude", name]));
+        command.arg(if verb == NEXTEST { "--cargo-profile=sim" } else { "--profile=sim" });
     }
     command
 }
@@ -83,10 +79,13 @@ pub fn simulator() -> PathBuf {
 pub fn cargo(flavour: Flavour) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root()).env("CARGO_TARGET_DIR", target(flavour));
-    // Left by `cargo run` around us; build scripts would see them change and run again.
+    // Left by `cargo run` or `cargo test` around us; build scripts would see them change and run again.
     for (name, _) in std::env::vars_os() {
         let name = name.to_string_lossy();
-        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST") || name == "CARGO_CRATE_NAME" || name == "CARGO_BIN_NAME" {
+        if name.starts_with("CARGO_PKG_")
+            || name.starts_with("CARGO_MANIFEST")
+            || ["CARGO_CRATE_NAME", "CARGO_BIN_NAME", "OUT_DIR"].contains(&&*name)
+        {
             command.env_remove(&*name);
         }
     }

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::tree::Tree;
-use crate::workspace;
+use crate::workspace::{self, Flavour};
 
 fn folder() -> PathBuf {
-    workspace::root().join("target/planted")
+    workspace::target(Flavour::Production).join("planted")
 }
 
 /// Makes the copy equal to the working tree `tree`, with the texts of `edited` in place of their files.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::record::{Entry, NO_DRAW};
-use crate::test::steps;
+use crate::test::{Tier, steps};
 use crate::tree::Tree;
 use crate::workspace::{self, Flavour};
 use crate::{chaos, clients, server};
@@ -51,7 +51,7 @@ pub fn all() -> Result<Vec<Part>, String> {
     let part = |name: &str, need, kind| Part { name: name.to_owned(), need, kind };
     let once = |name: &str, kind| part(name, Need::Runs(1), kind);
     let mut all: Vec<Part> =
-        steps::all(true, None)?.iter().map(|step| once(&format!("test/{}", step.name), Kind::Step(step.name))).collect();
+        steps::all(Tier::Full, None, true)?.iter().map(|step| once(&format!("test/{}", step.name), Kind::Step(step.name))).collect();
     all.extend([once("upgrade", Kind::Upgrade), once("scenarios", Kind::Scenarios), part("swarm", Need::Seconds(2 * 3600), Kind::Swarm)]);
     all.extend([once("package", Kind::Package), part("chaos", Need::Seconds(30 * 60), Kind::Chaos)]);
     all.extend(SEQUENCES.map(|name| once(&format!("operator/{name}"), Kind::Operator(Some(name)))));

@@ -1,12 +1,13 @@
 //! The output of a step: kept in a file and in memory, and shown as it comes or as a line of progress now and then.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::path::Path;
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::Command;
 use std::sync::Mutex;
-use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
+
+use crate::{children, parallel};
 
 /// A step that takes longer says what it is at, this often.
 const PROGRESS_EVERY: Duration = Duration::from_secs(30);
@@ -39,41 +40,32 @@ impl Log {
 
     /// Runs `command` with its output into the log. Returns whether it succeeded.
     pub fn run(&self, command: Command) -> Result<bool, String> {
-        Ok(follow(command, |line| self.append(line))?.success())
+        self.run_within(command, Duration::MAX)
     }
 
-    /// Does `work`, and meanwhile prints the latest line now and then.
+    /// The same, but it is killed after `limit`.
+    pub fn run_within(&self, command: Command, limit: Duration) -> Result<bool, String> {
+        Ok(children::follow(command, limit, |line| self.append(line))?.success())
+    }
+
+    /// Does `work`, and meanwhile prints now and then the latest line, and what is being built.
     pub fn with_progress<T>(&self, work: impl FnOnce() -> T) -> T {
         let started = Instant::now();
-        std::thread::scope(|scope| {
-            // Nothing is sent: the channel closes when the work has ended.
-            let (_working, ended) = mpsc::channel::<()>();
-            scope.spawn(move || {
-                while !self.verbose && ended.recv_timeout(PROGRESS_EVERY) == Err(RecvTimeoutError::Timeout) {
-                    let text = self.text.lock().expect("nothing panics under it");
-                    let line = text.trim_end().lines().next_back().unwrap_or_default().trim();
-                    println!("      {:>4} s  {line:.PROGRESS_CHARACTERS$}", started.elapsed().as_secs());
-                }
-            });
-            work()
-        })
+        let show = || {
+            let building = children::building();
+            let text = self.text.lock().expect("nothing panics under it");
+            let line = text.trim_end().lines().next_back().unwrap_or_default().trim();
+            let is_of_cargo = line.is_empty() || ["Compiling ", "Checking ", "Blocking "].iter().any(|verb| line.starts_with(verb));
+            let progress = match building {
+                Some(building) if is_of_cargo || self.verbose => building,
+                _ => line.to_owned(),
+            };
+            println!("      {:>4} s  {progress:.PROGRESS_CHARACTERS$}", started.elapsed().as_secs());
+        };
+        parallel::meanwhile(PROGRESS_EVERY, show, work)
     }
 
     pub fn into_text(self) -> String {
         self.text.into_inner().expect("nothing panics under it")
     }
-}
-
-/// Runs `command` without input, and passes each line of its output and its errors to `each`, in the order in which it wrote them.
-pub fn follow(mut command: Command, mut each: impl FnMut(&str)) -> Result<ExitStatus, String> {
-    let program = command.get_program().to_string_lossy().into_owned();
-    let run = || {
-        let (reader, writer) = std::io::pipe()?;
-        let mut child = command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).spawn()?;
-        // It holds the pipe open.
-        drop(command);
-        BufReader::new(reader).split(b'\n').map_while(Result::ok).for_each(|line| each(&String::from_utf8_lossy(&line)));
-        child.wait()
-    };
-    run().map_err(|error| format!("cannot run {program}: {error}"))
 }

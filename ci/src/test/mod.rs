@@ -1,31 +1,34 @@
 //! `cargo ci test`: runs the [`steps`] that must pass before a change lands. The first that fails ends the run.
 
-mod binaries;
+mod cases;
 mod early_build;
 pub mod failures;
+mod journal;
 pub mod log;
+mod runner;
 pub mod steps;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::workspace;
+pub use cases::Tier;
 use early_build::EarlyBuild;
+use journal::Journal;
 use log::Log;
+use runner::{SKIPPED_TEST, SLOWEST};
 use steps::Step;
-
-/// A test that cannot run on this machine writes this to stderr, followed by its name and the reason.
-const SKIPPED_TEST: &str = "SKIPPED TEST ";
 
 #[derive(Default)]
 struct Options {
-    full: bool,
+    tier: Tier,
     lints: bool,
     only: Vec<String>,
     also: Vec<String>,
     from: Option<String>,
     wall: Option<u32>,
+    no_nextest: bool,
     verbose: bool,
     list: bool,
 }
@@ -35,7 +38,6 @@ struct Options {
 struct Counts {
     passed: u64,
     failed: u64,
-    ignored: u64,
 }
 
 /// How a step ended.
@@ -51,10 +53,14 @@ enum Outcome {
 
 pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     let options = parse(arguments)?;
-    let all = steps::all(options.full, options.wall)?;
+    let all = steps::all(options.tier, options.wall, !options.no_nextest)?;
     if options.list {
         for step in &all {
-            let flags = [(step.full_only, " (with --full)"), (step.is_lint, " (with --lints)")];
+            let flags = [
+                (step.is_lint, " (with --lints)"),
+                (step.tier == Tier::Full, " (with --full)"),
+                (step.tier > options.tier, " (not with --quick)"),
+            ];
             println!("{:<14}{}{}", step.name, step.what, flags.iter().find(|(applies, _)| *applies).map_or("", |(_, flag)| flag));
         }
         return Ok(ExitCode::SUCCESS);
@@ -70,7 +76,10 @@ fn parse(arguments: &[String]) -> Result<Options, String> {
         match argument.as_str() {
             "--only" => options.only.push(value()?),
             "--also" => options.also.push(value()?),
-            "--full" => options.full = true,
+            "--quick" if options.tier != Tier::Full => options.tier = Tier::Quick,
+            "--full" if options.tier != Tier::Quick => options.tier = Tier::Full,
+            "--quick" | "--full" => return Err("give either --quick or --full".to_owned()),
+            "--no-nextest" => options.no_nextest = true,
             "--lints" => options.lints = true,
             "--from" => options.from = Some(value()?),
             "--wall" => options.wall = Some(value()?.parse().map_err(|_| "--wall takes a number of seconds".to_owned())?),
@@ -89,23 +98,33 @@ fn choose(all: Vec<Step>, options: &Options) -> Result<Vec<Step>, String> {
         return Err(format!("no step \"{unknown}\"; there are: {}", names.join(", ")));
     }
     let is_wanted = |step: &Step| match options.only.as_slice() {
-        [] => options.full || (!step.full_only && (options.lints || !step.is_lint)) || named.contains(&step.name),
+        [] if step.name == "sweep" && options.wall.is_some_and(|wall| wall > 0) => true,
+        [] => step.tier <= options.tier || (options.lints && step.is_lint) || named.contains(&step.name),
         only => only.iter().chain(&options.also).any(|name| name == step.name),
     };
     Ok(all.into_iter().skip_while(|step| options.from.as_ref().is_some_and(|from| from != step.name)).filter(is_wanted).collect())
 }
 
 fn run_steps(steps: Vec<Step>, options: &Options) -> Result<ExitCode, String> {
-    let logs = workspace::root().join("target/ci");
+    let logs = logs();
     std::fs::create_dir_all(&logs).map_err(|error| format!("{}: {error}", logs.display()))?;
+    let mut journal = if options.tier == Tier::Full { Journal::open(&journal_path(options)?)? } else { Journal::default() };
+    if let Some(path) = journal.path().filter(|_| journal.is_resumed()) {
+        println!("going on with an unfinished run on the same sources; to begin anew, delete {}", path.display());
+    }
     let (count, begun) = (steps.len(), Instant::now());
     let (mut builds, mut total, mut skipped) = (Vec::new(), Counts::default(), Vec::new());
     let mut steps = (1..).zip(steps).peekable();
     while let Some((number, step)) = steps.next() {
-        builds.extend(steps.peek().filter(|(_, next)| next.builds_early).and_then(|(_, next)| EarlyBuild::start(next.build.as_ref()?)));
         println!("[{number}/{count}] {}", step.what);
+        if let Some(passed) = journal.of(step.name).finished() {
+            println!("      ok, {passed} passed in the unfinished run");
+            total.passed += passed;
+            continue;
+        }
+        builds.extend(steps.peek().filter(|(_, next)| next.builds_early).and_then(|(_, next)| EarlyBuild::start(next.build.as_ref()?)));
         let (name, log) = (step.name, logs.join(format!("{}.log", step.name)));
-        let (succeeded, output, times) = match run_step(step, &log, options.verbose)? {
+        let (succeeded, output, times) = match run_step(step, &log, &mut journal, options)? {
             Outcome::Ran { succeeded, output, times } => (succeeded, output, times),
             Outcome::Skipped(reason) => {
                 println!("      SKIPPED {name}: {reason}");
@@ -124,21 +143,27 @@ fn run_steps(steps: Vec<Step>, options: &Options) -> Result<ExitCode, String> {
             counts.passed = counts.passed.saturating_sub(1);
         }
         total.passed += counts.passed;
-        total.ignored += counts.ignored;
-        output.lines().filter(|line| line.starts_with("sweep ")).for_each(|summary| println!("      {summary}"));
+        if succeeded && !output.contains("SKIPPED") {
+            journal.of(name).finish(counts.passed);
+        }
+        output
+            .lines()
+            .filter(|line| line.starts_with("sweep ") || line.starts_with(SLOWEST))
+            .for_each(|summary| println!("      {summary}"));
         println!("      {}, {} passed, {times}", if succeeded { "ok" } else { "FAILED" }, counts.passed);
         if !succeeded {
             if !options.verbose {
                 println!("{}", failures::excerpt(&output));
             }
             println!("\nwhole output: {}", log.display());
-            println!("run just this step: cargo ci test{} --only {name}", if options.full { " --full" } else { "" });
+            println!("run just this step: cargo ci test{} --only {name}", options.tier.flag());
             println!("step {number} of {count} failed after {}", seconds(begun.elapsed()));
             println!("{} passed, {} failed", total.passed, counts.failed.max(1));
             return Ok(ExitCode::FAILURE);
         }
     }
-    println!("{count} steps in {}, {} tests ignored", seconds(begun.elapsed()), total.ignored);
+    journal.discard()?;
+    println!("{count} {} in {}", if count == 1 { "step" } else { "steps" }, seconds(begun.elapsed()));
     if skipped.is_empty() {
         println!("{} passed, 0 failed", total.passed);
     } else {
@@ -148,11 +173,30 @@ fn run_steps(steps: Vec<Step>, options: &Options) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn run_step(mut step: Step, log: &Path, verbose: bool) -> Result<Outcome, String> {
+fn logs() -> PathBuf {
+    workspace::root().join("target/ci")
+}
+
+fn journal_path(options: &Options) -> Result<PathBuf, String> {
+    Ok(logs().join(journal::name(workspace::root(), (&options.only, &options.also, &options.from, options.wall))?))
+}
+
+/// What passes after an edit says nothing about the sources that the journal is named after.
+fn discard_if_edited(journal: &mut Journal, options: &Options) -> Result<(), String> {
+    if let Some(path) = journal.path()
+        && path != journal_path(options)?
+    {
+        println!("      the sources have changed during this run, so it cannot be resumed");
+        journal.discard()?;
+    }
+    Ok(())
+}
+
+fn run_step(mut step: Step, log: &Path, journal: &mut Journal, options: &Options) -> Result<Outcome, String> {
     if let Some(reason) = missing(&mut step.needs) {
         return Ok(Outcome::Skipped(reason.to_owned()));
     }
-    let log = Log::create(log, verbose)?;
+    let log = Log::create(log, options.verbose)?;
     let (mut succeeded, mut times) = (true, String::new());
     if let Some(build) = step.build {
         let started = Instant::now();
@@ -161,7 +205,8 @@ fn run_step(mut step: Step, log: &Path, verbose: bool) -> Result<Outcome, String
     }
     let started = Instant::now();
     for action in step.actions {
-        succeeded = succeeded && log.with_progress(|| action(&log))?;
+        discard_if_edited(journal, options)?;
+        succeeded = succeeded && log.with_progress(|| action(&log, &journal.of(step.name)))?;
     }
     let output = log.into_text();
     Ok(match skipped_itself(&output).filter(|_| succeeded) {
@@ -197,14 +242,13 @@ fn seconds(elapsed: Duration) -> String {
 fn counts(output: &str) -> Counts {
     let mut total = Counts::default();
     for line in output.lines() {
-        let Some((_, results)) = line.split_once("test result: ") else { continue };
+        let Some(results) = line.strip_prefix("test result: ") else { continue };
         for part in results.split([';', '.']) {
             let mut words = part.split_whitespace();
             let (Some(Ok(number)), Some(kind)) = (words.next().map(str::parse::<u64>), words.next()) else { continue };
             match kind {
                 "passed" => total.passed += number,
                 "failed" => total.failed += number,
-                "ignored" => total.ignored += number,
                 _ => {}
             }
         }
@@ -220,7 +264,7 @@ mod tests {
     fn results_of_many_test_binaries_add_up() {
         let output = "x\ntest result: ok. 20 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.36s\n\
             test result: FAILED. 3 passed; 2 failed; 0 ignored; 0 measured; 0 filtered out; finished in 1.00s\n";
-        assert_eq!(counts(output), Counts { passed: 23, failed: 2, ignored: 1 });
+        assert_eq!(counts(output), Counts { passed: 23, failed: 2 });
     }
 
     #[test]
@@ -263,18 +307,21 @@ mod tests {
     fn the_long_steps_run_with_full_or_by_name() {
         let chosen = |line: &str| {
             let options = parse(&line.split_whitespace().map(str::to_owned).collect::<Vec<_>>()).unwrap();
-            let steps = choose(steps::all(options.full, options.wall).unwrap(), &options).unwrap();
+            let steps = choose(steps::all(options.tier, options.wall, !options.no_nextest).unwrap(), &options).unwrap();
             steps.iter().map(|step| step.name).collect::<Vec<_>>().join(" ")
         };
+        assert_eq!(chosen("--quick"), "tests");
+        assert_eq!(chosen("--quick --wall 9"), "tests sweep");
         assert_eq!(chosen(""), "tests sweep chaos");
         assert_eq!(chosen("--lints"), "fmt edges scripts licences clippy clippy-sim tests sweep chaos");
-        assert_eq!(chosen("--full"), "fmt edges scripts licences advisories clippy clippy-sim tests tests-sim sweep chaos console bugs");
+        assert_eq!(chosen("--full"), "fmt edges scripts licences clippy clippy-sim advisories tests tests-sim sweep chaos console bugs");
         assert_eq!(chosen("--only tests-sim --only fmt"), "fmt tests-sim");
         assert_eq!(chosen("--from clippy-sim --also bugs"), "clippy-sim tests sweep chaos bugs");
     }
 
     #[test]
     fn unknown_options_and_steps_are_refused() {
+        assert!(run(&["--quick".to_owned(), "--full".to_owned()]).is_err());
         assert!(run(&["--fast".to_owned()]).is_err());
         assert!(run(&["--only".to_owned(), "nothing".to_owned()]).is_err());
         assert!(run(&["--only".to_owned()]).is_err());

@@ -3,12 +3,22 @@
 //! Always holds: without `--full` or `--wall`, no step takes its seeds or its number of runs from the clock or the commit.
 
 use std::process::Command;
+use std::time::Duration;
 
-use super::binaries;
+use super::cases::{self, Tier};
+use super::journal::StepJournal;
 use super::log::Log;
-use crate::chaos;
+use super::runner::Runner;
 use crate::workspace::{self, Flavour};
+use crate::{chaos, parallel};
 
+/// The packages with code under `cfg(madsim)`, which production clippy does not see, and their folders.
+const WITH_SIMULATED_CODE: [(&str, &str); 4] =
+    [("runtime", "crates/runtime/"), ("consensus", "crates/consensus/"), ("sim", "sim/"), ("drills", "sim/drills/")];
+/// Production tests that run at once, beyond one for each processor: many of them wait for timers.
+const EXTRA_JOBS: usize = 3;
+/// With this variable, `ci/properties` draws a new seed for each property.
+const FRESH_SEEDS: &str = "KEEPSTONE_FRESH_SEEDS";
 /// Wall time of the sweep under new seeds.
 const FRESH_SWEEP_SECONDS: u32 = 120;
 /// The seed is fixed and the calm phase is left out, so that the step is red for a change, not for a new plan or a busy machine.
@@ -17,15 +27,15 @@ const CHAOS: [&str; 4] = ["--seed", "1", "--no-calm", "--or-skip"];
 const OPERATOR: [&str; 3] = ["operator", "nodes-added", "--or-skip"];
 
 /// Writes to the log, and returns whether it succeeded.
-pub type Action = Box<dyn FnOnce(&Log) -> Result<bool, String>>;
+pub type Action = Box<dyn FnOnce(&Log, &StepJournal) -> Result<bool, String>>;
 
 #[derive(Default)]
 pub struct Step {
     pub name: &'static str,
     pub what: String,
-    /// It runs only with `--full`, or if it is named.
-    pub full_only: bool,
-    /// It runs only with `--lints` or `--full`, or if it is named.
+    /// The lowest tier that runs it without its being named.
+    pub tier: Tier,
+    /// It runs with `--lints` in every tier.
     pub is_lint: bool,
     /// All must succeed for the step to be possible on this machine; each with what is missing if it does not. Nothing is installed.
     pub needs: Vec<(Command, &'static str)>,
@@ -38,22 +48,31 @@ pub struct Step {
 }
 
 impl Step {
+    /// For commands that compile, or that limit the time of each run themselves.
     pub fn new(name: &'static str, what: &str, commands: impl IntoIterator<Item = Command>) -> Step {
-        let actions = commands.into_iter().map(|command| Box::new(|log: &Log| log.run(command)) as Action).collect();
-        Step { name, what: what.to_owned(), actions, ..Step::default() }
+        Step::within(Duration::MAX, name, what, commands)
+    }
+
+    /// Each of the commands is killed after `limit`.
+    fn within(limit: Duration, name: &'static str, what: &str, commands: impl IntoIterator<Item = Command>) -> Step {
+        let action = |command| -> Action { Box::new(move |log, _| log.run_within(command, limit)) };
+        Step { name, what: what.to_owned(), actions: commands.into_iter().map(action).collect(), ..Step::default() }
     }
 }
 
-/// All steps. `wall` adds a sweep of so many seconds under new seeds.
-pub fn all(full: bool, wall: Option<u32>) -> Result<Vec<Step>, String> {
+/// All steps, as `tier` runs them. `wall` adds a sweep of so many seconds under new seeds.
+pub fn all(tier: Tier, wall: Option<u32>, may_use_nextest: bool) -> Result<Vec<Step>, String> {
+    let full = tier == Tier::Full;
     let this = std::env::current_exe().map_err(|error| format!("where this program lies: {error}"))?;
-    let ci = |arguments: &[&str]| with(Command::new(&this), arguments);
+    let ci = |arguments: &[&str]| {
+        let mut command = with(Command::new(&this), arguments);
+        // The caller's may be relative to another folder.
+        command.env("CARGO_TARGET_DIR", workspace::target(Flavour::Production));
+        command
+    };
     let cargo = |arguments: &[&str]| with(workspace::cargo(Flavour::Production), arguments);
     let has_deny = || (cargo(&["deny", "--version"]), "cargo-deny is not installed (`cargo install --locked cargo-deny`)");
     let has_npm = || (with(Command::new("npm"), &["--version"]), "npm is not installed");
-    let simulated = |argument| with(workspace::tests(Flavour::Simulation, "test"), &[argument]);
-    let mut run_simulated = simulated("--no-fail-fast");
-    run_simulated.envs(full.then_some((binaries::FRESH_SEEDS, "1")));
     let binary = workspace::target(Flavour::Production).join("debug/keepstone");
     let lints = [
         Step::new("fmt", "formatting", [cargo(&["fmt", "--all", "--check"])]),
@@ -63,58 +82,78 @@ pub fn all(full: bool, wall: Option<u32>) -> Result<Vec<Step>, String> {
             needs: vec![has_deny()],
             ..Step::new("licences", "licences of the dependencies, against deny.toml", [cargo(&["deny", "check", "licenses"])])
         },
+        Step::new("clippy", "clippy, production", [clippy(Flavour::Production)]),
+        Step::new("clippy-sim", "clippy, the crates with code for the simulation", [clippy(Flavour::Simulation)]),
+    ];
+    let tests = [
         Step {
-            full_only: true,
+            tier: Tier::Full,
             needs: vec![has_deny(), (cargo(&["deny", "fetch", "db"]), "the list of advisories cannot be fetched")],
             ..Step::new("advisories", "known faults of the dependencies, against deny.toml", [cargo(&["deny", "check", "advisories"])])
         },
-        Step::new("clippy", "clippy, production", [clippy(Flavour::Production, &["--all-features"])]),
-        // Production clippy sees none of the code under `cfg(madsim)`.
-        Step::new("clippy-sim", "clippy, simulation", [clippy(Flavour::Simulation, &[])]),
-    ];
-    let tests = [
-        tests(full),
-        Step {
-            full_only: true,
-            build: Some(simulated("--no-run")),
-            builds_early: true,
-            ..Step::new("tests-sim", "tests inside the simulator", [run_simulated])
-        },
-        sweep(full, wall.or(full.then_some(FRESH_SWEEP_SECONDS)).filter(|seconds| *seconds > 0)),
+        Step { tier: Tier::Quick, ..tests("tests", Flavour::Production, tier, may_use_nextest) },
+        Step { tier: Tier::Full, builds_early: true, ..tests("tests-sim", Flavour::Simulation, tier.max(Tier::Default), may_use_nextest) },
+        sweep(tier, wall.or(full.then_some(FRESH_SWEEP_SECONDS)).filter(|seconds| *seconds > 0)),
         processes(full),
         Step {
-            full_only: true,
+            tier: Tier::Full,
             needs: vec![has_npm(), (with(Command::new("chromium"), &["--version"]), "chromium is not installed")],
             build: Some(chaos::build(true)),
-            ..Step::new("console", "the console in headless Chromium", [ci(&["console", "--binary", &binary.to_string_lossy()])])
+            ..Step::within(
+                cases::SLOW_TIME_MAX,
+                "console",
+                "the console in headless Chromium",
+                [ci(&["console", "--binary", &binary.to_string_lossy()])],
+            )
         },
         Step {
-            full_only: true,
+            tier: Tier::Full,
             build: Some(ci(&["planted", "build", "--bin", "sim", "--bin", "drills", "--test", "processes"])),
             ..Step::new("bugs", "the planted bugs of docs/invariants.md are found", [ci(&["invariant-bugs"])])
         },
     ];
-    Ok(lints.into_iter().map(|step| Step { is_lint: true, ..step }).chain(tests).collect())
+    Ok(lints.into_iter().map(|step| Step { is_lint: true, tier: Tier::Full, ..step }).chain(tests).collect())
 }
 
-fn clippy(flavour: Flavour, features: &[&str]) -> Command {
-    let arguments = [&["clippy"], workspace::selection(flavour), features, &["--all-targets", "--", "--deny", "warnings"]];
-    with(workspace::cargo(flavour), &arguments.concat())
+fn clippy(flavour: Flavour) -> Command {
+    let mut command = with(workspace::cargo(flavour), &["clippy", "--all-targets"]);
+    match flavour {
+        Flavour::Production => command.args(["--workspace", "--all-features"]),
+        Flavour::Simulation => {
+            command.args(["--profile=sim", "--no-deps"]).args(WITH_SIMULATED_CODE.map(|(name, _)| format!("--package={name}")))
+        }
+    };
+    with(command, &["--", "--deny", "warnings"])
 }
 
-fn tests(full: bool) -> Step {
-    let cargo = |argument| with(workspace::tests(Flavour::Production, "test"), &[argument]);
-    let mut step =
-        Step::new("tests", if full { "tests, production" } else { "tests, production, without the slow ones" }, [cargo("--doc")]);
-    step.actions.insert(0, Box::new(move |log| binaries::run(log, full)));
-    Step { build: Some(cargo("--no-run")), ..step }
+fn tests(name: &'static str, flavour: Flavour, tier: Tier, may_use_nextest: bool) -> Step {
+    let what = match (flavour, tier) {
+        (Flavour::Simulation, _) => "tests inside the simulator",
+        (_, Tier::Quick) => "the real binary: S3 requests, kills, three zones and released data",
+        (_, Tier::Default) => "tests, production, without the slow ones",
+        (_, Tier::Full) => "tests, production",
+    };
+    let examples = (tier > Tier::Quick).then(|| with(workspace::tests(flavour, "test"), &["--doc"]));
+    let mut step = Step::within(cases::TIME_MAX, name, what, examples);
+    let run: Action = Box::new(move |log, journal| {
+        let has_nextest = may_use_nextest && workspace::output(workspace::cargo(flavour).args(["nextest", "--version"])).is_ok();
+        let runner = Runner {
+            jobs: parallel::processors() + if flavour == Flavour::Production { EXTRA_JOBS } else { 0 },
+            nextest: has_nextest.then(|| cases::cargo(flavour, tier, workspace::NEXTEST)),
+            environment: if tier == Tier::Full { |command| command.env(FRESH_SEEDS, "1") } else { |command| command },
+        };
+        runner.run(&cases::of_crates(flavour, tier)?, log, journal)
+    });
+    step.actions.insert(0, run);
+    Step { build: Some(with(cases::cargo(flavour, tier, "test"), &["--no-run"])), ..step }
 }
 
-fn sweep(full: bool, wall: Option<u32>) -> Step {
+fn sweep(tier: Tier, wall: Option<u32>) -> Step {
     let sweep = |arguments: &[&str], json| with(Command::new(workspace::simulator()), &[&["sweep"], arguments, &["--json", json]].concat());
-    let (suite, scenarios) = if full { ("full", "every scenario") } else { ("quick", "the listed scenarios") };
-    let mut what = format!("simulation: past failures, canaries, {scenarios}, fixed seeds of the swarm, each drill");
-    let mut commands = vec![sweep(&["--suite", suite], "target/ci/sweep.json")];
+    let full = tier == Tier::Full;
+    let mut what =
+        format!("simulation: {}", if full { "the full suite" } else { "the canaries, a replay, and a third of the quick suite" });
+    let mut commands = Vec::new();
     if let Some(wall) = wall {
         what += &format!("; new seeds for {wall} s");
         commands.push(sweep(&["all", "--commit", "--fresh", "--wall", &wall.to_string()], "target/ci/sweep-fresh.json"));
@@ -123,8 +162,11 @@ fn sweep(full: bool, wall: Option<u32>) -> Step {
         what += "; the swarm for as long";
         commands.push(sweep(&["swarm", "--fresh", "--wall", &wall.to_string()], "target/ci/sweep-swarm.json"));
     }
-    commands.extend(full.then(|| with(workspace::tests(Flavour::Production, "test"), &["--test", binaries::SWEEP])));
-    Step { build: Some(workspace::build_simulator_and_drills()), builds_early: true, ..Step::new("sweep", &what, commands) }
+    let mut step = Step::new("sweep", &what, commands);
+    // Nextest would ask cargo for the simulator before each test.
+    let runner = Runner { jobs: parallel::processors(), nextest: None, environment: cases::with_fixed_seeds };
+    step.actions.insert(0, Box::new(move |log, journal| runner.run(&cases::of_sweep(tier)?, log, journal)));
+    Step { build: Some(workspace::build_simulator_and_drills()), builds_early: true, ..step }
 }
 
 fn processes(full: bool) -> Step {
@@ -135,11 +177,28 @@ fn processes(full: bool) -> Step {
         what += ", one sequence of the operator, the canary, and scenarios for five minutes";
         commands.extend([with(chaos::program(), &OPERATOR), scenarios(&["--minutes", "5", "--canary"])]);
     }
-    Step { build: Some(chaos::build(true)), ..Step::new("chaos", &what, commands) }
+    let limit = if full { cases::SLOW_TIME_MAX } else { cases::TIME_MAX };
+    Step { build: Some(chaos::build(true)), ..Step::within(limit, "chaos", &what, commands) }
 }
 
 /// `command` with more arguments, at the root.
 fn with(mut command: Command, arguments: &[&str]) -> Command {
     command.current_dir(workspace::root()).args(arguments);
     command
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tree::Tree;
+
+    #[test]
+    fn all_code_that_only_the_simulation_has_is_linted() {
+        let is_simulated = |line: &str| line.contains("cfg") && line.replace("not(madsim)", "").contains("madsim");
+        for (path, text) in Tree::read(workspace::root()).unwrap().files() {
+            if path.ends_with(".rs") && !path.starts_with("ci/") && text.lines().any(is_simulated) {
+                assert!(WITH_SIMULATED_CODE.iter().any(|(_, folder)| path.starts_with(folder)), "{path}");
+            }
+        }
+    }
 }
