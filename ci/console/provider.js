@@ -6,7 +6,7 @@ import { createServer } from "node:http";
 import { after } from "node:test";
 import Provider from "oidc-provider";
 
-/** @param {import("oidc-provider").ClientMetadata[]} clients @param {Record<string, string[]>} groups By user. */
+/** @param {import("oidc-provider").ClientMetadata[]} clients @param {Record<string, string[]>} groups By user. Only UserInfo tells them. */
 export async function startProvider(clients, groups) {
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -18,7 +18,10 @@ export async function startProvider(clients, groups) {
     conformIdTokenClaims: false,
     cookies: { keys: ["only for tests"] },
     features: { devInteractions: { enabled: false } },
-    findAccount: (_, id) => ({ accountId: id, claims: () => ({ sub: id, preferred_username: `${id} Ü`, groups: groups[id] }) }),
+    findAccount: (_, id) => ({
+      accountId: id,
+      claims: (use) => ({ sub: id, preferred_username: `${id} Ü`, ...(use === "userinfo" && { groups: groups[id] }) }),
+    }),
     jwks: { keys: [generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey.export({ format: "jwk" })] },
     pkce: { required: () => true },
     ttl: { AccessToken: 600, Grant: 600, IdToken: 600, Interaction: 600, Session: 600 },

@@ -214,7 +214,7 @@ test("an answer counts only with its own state, nonce, verifier, issuer and redi
     [await signOn("Staff", "bob", {}, { issuer: null }), /issuer/],
     [await signOn("Staff", "bob", {}, {}, "Shop"), /another sign-on/],
     [await signOn("Staff", "bob", {}, body), /invalid_grant/],
-    [await signOn("Staff", "eve"), /no role here trusts you/],
+    [await signOn("Staff", "eve"), /no role here trusts you.*claims arrived: .*groups/],
   ])) {
     assert.match(`${status} ${message}`, why);
     assert.equal(status, 403);

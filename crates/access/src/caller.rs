@@ -1,8 +1,10 @@
 //! A principal with the policies that it has at this moment.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::account::{AccountId, CanonicalId};
+use crate::attributes::Attributes;
 use crate::incarnation::Incarnation;
 use crate::policy::Policy;
 use crate::principal::{Principal, Requester, WebIdentity};
@@ -15,7 +17,7 @@ pub struct Caller {
     pub canonical_id: Option<CanonicalId>,
     /// Of the user or role; `None` if it is older than cluster level 3.
     pub incarnation: Option<Incarnation>,
-    /// Attached to the user or role.
+    /// Attached to the user or role. One more, without statements, carries its [path and tags](Caller::with_attributes) if it has any.
     pub policies: Vec<Arc<Policy>>,
     /// Set if the credentials are temporary.
     pub session: Option<Session>,
@@ -42,6 +44,17 @@ impl Caller {
     pub fn new(principal: Principal, cluster: &[u8; 16], policies: Vec<Arc<Policy>>) -> Caller {
         let canonical_id = principal.account().map(|account| CanonicalId::of(cluster, account));
         Caller { principal, canonical_id, incarnation: None, policies, session: None }
+    }
+
+    /// The same user or role with this IAM path, such as `/staff/`, and these tags. An empty path is `/`.
+    pub fn with_attributes(mut self, path: &str, tags: &BTreeMap<String, String>) -> Caller {
+        let path = (path.len() > 1).then(|| path.to_owned());
+        self.policies.retain(|policy| policy.attributes.is_none());
+        if path.is_some() || !tags.is_empty() {
+            let tags = tags.iter().map(|(name, value)| (name.to_lowercase(), value.clone())).collect();
+            self.policies.push(Arc::new(Policy::carrying(Attributes { path, tags })));
+        }
+        self
     }
 
     /// `None` if anonymous.
@@ -71,6 +84,7 @@ impl Caller {
             canonical_id: self.canonical_id.as_ref(),
             token_issued_s: self.session.as_ref().map(|session| session.issued_s),
             web: self.session.as_ref().and_then(|session| session.web.as_ref()),
+            attributes: self.policies.iter().find_map(|policy| policy.attributes.as_ref()),
         }
     }
 }

@@ -16,6 +16,8 @@ use crate::pattern::{Pattern, Syntax};
 
 /// Numbers and seconds are compared exactly, as whole multiples of 10^-9.
 const DECIMALS: usize = 9;
+/// Stands for a client that a proxy has not named. It may be in any network.
+const UNKNOWN_ADDRESS: &str = "0.0.0.0";
 
 #[derive(Clone, Debug)]
 pub(crate) struct Condition {
@@ -96,12 +98,21 @@ impl Condition {
     }
 
     pub(crate) fn holds(&self, inquiry: &Inquiry<'_>) -> Truth {
-        let Operator { quantifier, negated, .. } = self.operator;
+        let Operator { quantifier, family, negated, .. } = self.operator;
         let Some(values) = inquiry.values(&self.key) else { return Truth::Unknown };
-        let fits = |value: &str| Truth::any(self.operands.iter().map(|operand| operand.fits(value, inquiry, negated)));
+        let fits_as_spelt = |value: &str| Truth::any(self.operands.iter().map(|operand| operand.fits(value, inquiry, negated)));
+        let fits = |value: &str| match fits_as_spelt(value) {
+            Truth::Yes => Truth::Yes,
+            _ if self.key == Key::Request(RequestKey::SourceIp) && value == UNKNOWN_ADDRESS && family != Family::Null => Truth::Unknown,
+            plain => inquiry.with_path(&self.key, value).map_or(plain, |arn| plain.max(fits_as_spelt(&arn))),
+        };
         let each = values.iter().map(|value| inquiry.budget.spend(0).map_or(Truth::Unknown, |()| fits(value)).negated_if(negated));
         match quantifier {
-            _ if values.is_empty() => Truth::of(Some(self.holds_without_value())),
+            _ if values.is_empty() => {
+                let absent = Truth::of(Some(self.holds_without_value()));
+                let agree = |unseen: &[&str]| unseen.iter().all(|value| fits(value).negated_if(negated) == absent);
+                if family == Family::Null || inquiry.unseen_values(&self.key).is_some_and(agree) { absent } else { Truth::Unknown }
+            }
             Quantifier::AnyValue => Truth::any(each),
             Quantifier::AllValues => Truth::all(each),
             // A header that is sent twice must not pass by the one value and take effect by the other.
@@ -119,6 +130,13 @@ impl Condition {
                     || self.operands.iter().any(|operand| matches!(operand, Operand::Null(true)))
             }
         }
+    }
+
+    /// Whether it takes a tag of the caller to satisfy it in an Allow, or to escape it in a Deny.
+    pub(crate) fn favours_a_tag(&self, denies: bool) -> bool {
+        let has_variable = self.operands.iter().filter_map(Operand::pattern).any(Pattern::reads_principal_tag);
+        (matches!(self.key, Key::PrincipalTag(_)) && self.holds_without_value() == denies)
+            || (has_variable && (self.operator.negated || !denies))
     }
 
     /// Its own key, and those of its variables.

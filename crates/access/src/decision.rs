@@ -65,7 +65,7 @@ pub enum Reason<'a> {
     Allowed(Citation<'a>),
     /// An ACL grants it.
     Granted(Grant),
-    /// This Deny applies.
+    /// This Deny applies, or the decision takes too much work.
     Denied(Citation<'a>),
     /// No policy of the user or role allows it.
     NotByIdentity,
@@ -145,6 +145,7 @@ pub(crate) fn conclude<'a>(
             _ => Ok(reason),
         }),
     };
+    let verdict = verdict.map_err(|reason| if inquiry.budget.is_used_up() { Reason::Denied(Citation::WORK_LIMIT) } else { reason });
     let (Ok(reason) | Err(reason)) = verdict;
     Decision { allowed: verdict.is_ok(), reason, looked_at_object: inquiry.looked_at_object.get() }
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde_json::Value;
 
 /// The longest policy of a bucket.
 pub const BUCKET_POLICY_BYTES_MAX: usize = 20 << 10;
@@ -61,6 +62,20 @@ impl Kind<'_> {
             Kind::Session => SESSION_POLICY_BYTES_MAX,
             Kind::Trust => TRUST_POLICY_BYTES_MAX,
         }
+    }
+}
+
+/// The stored policy `text` without its Allows: `text` itself if it has none or cannot be read, and `None` if it has nothing else.
+pub fn only_denials(text: &str) -> Option<String> {
+    let Ok(mut document) = serde_json::from_str::<Value>(text) else { return Some(text.to_owned()) };
+    let allows = |statement: &Value| statement["Effect"] == "Allow";
+    match document.get_mut("Statement") {
+        Some(Value::Array(statements)) if statements.iter().any(allows) => {
+            statements.retain(|statement| !allows(statement));
+            (!statements.is_empty()).then(|| document.to_string())
+        }
+        Some(single) if allows(single) => None,
+        _ => Some(text.to_owned()),
     }
 }
 

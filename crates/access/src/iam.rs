@@ -17,9 +17,9 @@ use crate::resource::Resource;
 #[non_exhaustive]
 pub struct IamAsk<'a> {
     pub action: IamAction,
-    /// Such as `arn:aws:iam::000000000001:user/ann`. The operator's policies have `aws` in place of an account.
+    /// Such as `arn:aws:iam::000000000001:user/staff/ann`, with its path. The operator's policies have `aws` in place of an account.
     pub arn: &'a str,
-    /// The value of `iam:PolicyARN`: the policy that is attached or detached.
+    /// The value of `iam:PolicyARN`: the policy that is attached or detached, with its path.
     pub policy_arn: Option<&'a str>,
     pub values: &'a dyn Values,
 }

@@ -34,14 +34,33 @@ iam_actions! {
     ListServiceSpecificCredentials GetLoginProfile DeleteLoginProfile
 }
 
-/// Actions of AWS that are not served, and that policies written for AWS often deny.
+/// Actions of AWS that are not served. Policies written for AWS may deny them; any other name is a mistake.
 const NEVER_ASKED: &str = "
     PassRole ChangePassword CreateLoginProfile UpdateLoginProfile GetAccessKeyLastUsed GetAccountSummary GetAccountAuthorizationDetails
     PutUserPermissionsBoundary DeleteUserPermissionsBoundary PutRolePermissionsBoundary DeleteRolePermissionsBoundary
     CreateServiceLinkedRole DeleteServiceLinkedRole CreateInstanceProfile DeleteInstanceProfile AddRoleToInstanceProfile
     CreateOpenIDConnectProvider DeleteOpenIDConnectProvider CreateSAMLProvider UpdateSAMLProvider DeleteSAMLProvider
     CreateVirtualMFADevice DeleteVirtualMFADevice EnableMFADevice DeactivateMFADevice ResyncMFADevice CreateAccountAlias DeleteAccountAlias
-    GetAccountPasswordPolicy UpdateAccountPasswordPolicy DeleteAccountPasswordPolicy";
+    GetAccountPasswordPolicy UpdateAccountPasswordPolicy DeleteAccountPasswordPolicy
+    AcceptDelegationRequest AddClientIDToOpenIDConnectProvider AssociateDelegationRequest CreateDelegationRequest
+    CreateServiceSpecificCredential DeleteCloudFrontPublicKey DeleteSSHPublicKey DeleteServerCertificate DeleteServiceSpecificCredential
+    DeleteSigningCertificate DisableOrganizationsRootCredentialsManagement DisableOrganizationsRootSessions
+    DisableOutboundWebIdentityFederation EnableOrganizationsRootCredentialsManagement EnableOrganizationsRootSessions
+    EnableOutboundWebIdentityFederation GenerateCredentialReport GenerateOrganizationsAccessReport GenerateServiceLastAccessedDetails
+    GetAccountEmailAddress GetAccountName GetAccountProperties GetCloudFrontPublicKey GetContextKeysForCustomPolicy
+    GetContextKeysForPrincipalPolicy GetCredentialReport GetDelegationRequest GetHumanReadableSummary GetInstanceProfile GetMFADevice
+    GetOrganizationsAccessReport GetOutboundWebIdentityFederationInfo GetRoleTemplateVersion GetSAMLProvider GetSSHPublicKey
+    GetServerCertificate GetServiceLastAccessedDetails GetServiceLastAccessedDetailsWithEntities GetServiceLinkedRoleDeletionStatus
+    ListAccountAliases ListCloudFrontPublicKeys ListDelegationRequests ListInstanceProfileTags ListInstanceProfiles ListMFADeviceTags
+    ListOpenIDConnectProviderTags ListOrganizationsFeatures ListPoliciesGrantingServiceAccess ListSAMLProviderTags ListSAMLProviders
+    ListSTSRegionalEndpointsStatus ListServerCertificateTags ListServerCertificates PutAccountProperties RejectDelegationRequest
+    RemoveClientIDFromOpenIDConnectProvider RemoveRoleFromInstanceProfile ResetServiceSpecificCredential SendDelegationToken
+    SetSTSRegionalEndpointStatus SetSecurityTokenServicePreferences SimulateCustomPolicy SimulatePrincipalPolicy TagInstanceProfile
+    TagMFADevice TagOpenIDConnectProvider TagSAMLProvider TagServerCertificate UntagInstanceProfile UntagMFADevice
+    UntagOpenIDConnectProvider UntagSAMLProvider UntagServerCertificate UpdateAccountEmailAddress UpdateAccountName
+    UpdateCloudFrontPublicKey UpdateOpenIDConnectProviderThumbprint UpdateSSHPublicKey UpdateServerCertificate
+    UpdateServiceSpecificCredential UpdateSigningCertificate UploadCloudFrontPublicKey UploadSSHPublicKey UploadServerCertificate
+    UploadSigningCertificate";
 
 impl IamAction {
     /// The inverse of [`IamAction::name`].

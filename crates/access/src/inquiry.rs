@@ -1,4 +1,4 @@
-//! One decision in progress: the values of its condition keys, and the work that it may still do.
+//! One decision in progress: its resource, and the values of its condition keys.
 
 use std::borrow::Cow;
 use std::cell::{Cell, OnceCell};
@@ -8,15 +8,12 @@ use time::format_description::well_known::Rfc3339;
 
 use crate::account::AccountId;
 use crate::action::Action;
+use crate::attributes::{Reading, without_path};
+use crate::budget::{Budget, STEP_WORK};
 use crate::iam_action::IamAction;
 use crate::key::{Key, RequestKey, Values};
 use crate::principal::{Principal, Requester};
 use crate::resource::Resource;
-
-/// The work of one decision, in bytes looked at. A tenant writes both the patterns and the text, whose product has no useful bound.
-const WORK_MAX: usize = 1 << 19;
-/// What a step costs besides its bytes.
-const STEP_WORK: usize = 16;
 
 /// What a request wants to do.
 #[derive(Clone, Copy)]
@@ -30,7 +27,7 @@ pub struct Ask<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Truth {
     No,
-    /// A value has the wrong type or is ambiguous, or the work is used up.
+    /// A value is not known, has the wrong type or is ambiguous, or the work is used up.
     Unknown,
     Yes,
 }
@@ -64,21 +61,6 @@ impl Truth {
     }
 }
 
-/// What is left of [`WORK_MAX`].
-pub(crate) struct Budget(Cell<usize>);
-
-impl Budget {
-    pub(crate) fn full() -> Budget {
-        Budget(Cell::new(WORK_MAX))
-    }
-
-    /// Pays for one step over `bytes`. `None` from the first step that is too much.
-    pub(crate) fn spend(&self, bytes: usize) -> Option<()> {
-        self.0.set(self.0.get().saturating_sub(bytes + STEP_WORK));
-        (self.0.get() > 0).then_some(())
-    }
-}
-
 /// What a call of the IAM API asks for.
 #[derive(Clone, Copy)]
 pub(crate) struct IamTarget<'a> {
@@ -99,9 +81,13 @@ pub(crate) struct Inquiry<'a> {
     pub is_of_prefix: bool,
     /// If set, it takes the place of the action and the resource in `ask`.
     pub iam: Option<IamTarget<'a>>,
+    pub reading: Cell<Reading>,
+    /// A path or a tag was looked at, so the other reading may give another result.
+    pub looked_at_attributes: Cell<bool>,
     resource_account: Option<AccountId>,
     tags: &'a [(String, String)],
-    path: OnceCell<String>,
+    /// The last part of the resource's ARN, and the same with its IAM path if it has one.
+    path: OnceCell<(String, Option<String>)>,
 }
 
 impl<'a> Inquiry<'a> {
@@ -113,14 +99,51 @@ impl<'a> Inquiry<'a> {
             looked_at_object: Cell::new(false),
             is_of_prefix: false,
             iam: None,
+            reading: Cell::new(Reading::Full),
+            looked_at_attributes: Cell::new(false),
             resource_account,
             tags,
             path: OnceCell::new(),
         }
     }
 
-    pub(crate) fn resource_path(&self) -> &str {
-        self.path.get_or_init(|| self.iam.map_or_else(|| self.ask.resource.path(), |iam| iam.path.to_owned()))
+    /// Each spelling of the last part of the resource's ARN.
+    pub(crate) fn resource_paths(&self) -> impl Iterator<Item = &str> {
+        let (plain, with_path) = self.path.get_or_init(|| {
+            let given = self.iam.map_or_else(|| self.ask.resource.path(), |iam| iam.path.to_owned());
+            let is_of_iam = self.iam.is_some() || matches!(self.ask.resource, Resource::Role(..));
+            match is_of_iam.then(|| without_path(&given)).flatten() {
+                Some(plain) => (plain, Some(given)),
+                None => (given, None),
+            }
+        });
+        [plain.as_str()].into_iter().chain(self.attribute(with_path.as_deref()))
+    }
+
+    /// The other spelling of the `value` of `key`, if that is the ARN of something with a path.
+    pub(crate) fn with_path(&self, key: &Key, value: &str) -> Option<String> {
+        match key {
+            Key::PrincipalArn => self.attribute(self.requester.attributes?.path.as_deref()).map(|path| value.replacen('/', path, 1)),
+            Key::PolicyArn => self.attribute(self.iam?.policy_arn.filter(|given| *given != value)).map(str::to_owned),
+            _ => None,
+        }
+    }
+
+    /// Every path and tag passes through here.
+    fn attribute<'t>(&self, value: Option<&'t str>) -> Option<&'t str> {
+        value.filter(|_| self.reading.get() == Reading::Full).inspect(|_| self.looked_at_attributes.set(true))
+    }
+
+    /// For a key without a value: those that it may have unseen. `None`: any.
+    pub(crate) fn unseen_values(&self, key: &Key) -> Option<&'static [&'static str]> {
+        let has = |key, wanted: &str| self.ask.values.get(&key).iter().any(|value| value == wanted);
+        match key {
+            // A signature of version 2 does not say when it was made.
+            Key::Request(RequestKey::SignatureAgeMs) if has(RequestKey::SignatureVersion, "AWS") => None,
+            // A proxy has ended TLS. It is trusted to accept no older version than a node does.
+            Key::Request(RequestKey::TlsVersion) if has(RequestKey::SecureTransport, "true") => Some(&["1.2", "1.3"]),
+            _ => Some(&[]),
+        }
     }
 
     /// `None` if the work is used up, or the objects of a prefix may differ in it.
@@ -162,8 +185,11 @@ impl<'a> Inquiry<'a> {
                 self.looked_at_object.set(true);
                 self.tags.iter().find(|(name, _)| name == tag).map(|(_, value)| value.into())
             }
-            (Key::PolicyArn, _) => self.iam.and_then(|iam| iam.policy_arn).map(Cow::from),
-            (Key::UserName | Key::PrincipalTag | Key::Claim { .. } | Key::ExistingTag(_) | Key::Origin | Key::Absent, _) => None,
+            (Key::PolicyArn, _) => self.iam.and_then(|iam| iam.policy_arn).map(|arn| without_path(arn).map_or(arn.into(), Cow::from)),
+            (Key::PrincipalTag(name), _) => {
+                self.attribute(self.requester.attributes.and_then(|own| own.tags.get(name)).map(String::as_str)).map(Cow::from)
+            }
+            (Key::UserName | Key::Claim { .. } | Key::ExistingTag(_) | Key::Origin | Key::Absent, _) => None,
         };
         value.into_iter().collect()
     }

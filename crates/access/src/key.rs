@@ -10,7 +10,7 @@ use crate::document::DocumentError;
 /// A fact that only the request can tell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RequestKey {
-    /// The client's address, without a port.
+    /// The client's address, without a port; `0.0.0.0` if it is not known.
     SourceIp,
     /// `true` or `false`.
     SecureTransport,
@@ -86,10 +86,10 @@ pub(crate) enum Key {
         name: String,
     },
     ExistingTag(String),
-    /// `iam:PolicyARN`. Only a policy that may allow IAM actions can name it.
+    /// `iam:PolicyARN`. Only a policy that may allow IAM actions can name it, and a Deny that lists some.
     PolicyArn,
-    /// It never has a value, whatever tags the caller has.
-    PrincipalTag,
+    /// The caller's tag of this name, which is in lower case.
+    PrincipalTag(String),
     /// Says where in AWS a request comes from. It never has a value, and a fixed one makes a policy not public.
     Origin,
     /// Belongs to another feature of AWS that no request here uses.
@@ -165,7 +165,7 @@ impl Key {
             match family.to_ascii_lowercase().as_str() {
                 "s3:existingobjecttag" => return Some(Key::ExistingTag(tag.to_owned())),
                 "s3:requestobjecttag" => return Some(Key::Request(RequestKey::RequestTag(tag.to_owned()))),
-                "aws:principaltag" => return Some(Key::PrincipalTag),
+                "aws:principaltag" => return Some(Key::PrincipalTag(tag.to_lowercase())),
                 _ => {}
             }
         }

@@ -4,8 +4,9 @@
 
 use std::borrow::Cow;
 
+use crate::budget::Budget;
 use crate::document::DocumentError;
-use crate::inquiry::{Budget, Inquiry, Truth};
+use crate::inquiry::{Inquiry, Truth};
 use crate::key::Key;
 
 /// Which characters have a meaning.
@@ -110,6 +111,10 @@ impl Pattern {
         self.0.iter().filter_map(|piece| if let Piece::Variable { key, .. } = piece { Some(key) } else { None })
     }
 
+    pub(crate) fn reads_principal_tag(&self) -> bool {
+        self.keys().any(|key| matches!(key, Key::PrincipalTag(_)))
+    }
+
     /// Fills in the variables and runs `test`.
     ///
     /// A variable without a value matches nothing. If the result will be `negated` it is unknown instead, so that it never allows.
@@ -138,10 +143,6 @@ impl Pattern {
             filled.push(&text, false);
         }
         Truth::of(inquiry.budget.spend(filled.text_bytes()).and_then(|()| test(&filled)))
-    }
-
-    pub(crate) fn slashes(&self) -> usize {
-        self.0.iter().map(|piece| if let Piece::Text(text) = piece { text.matches('/').count() } else { 0 }).sum()
     }
 
     fn text_bytes(&self) -> usize {
@@ -183,6 +184,13 @@ impl Pattern {
         let Some(last) = runs.next_back() else { return Some(rest.is_empty()) };
         let Some(mut rest) = strip(last.iter().rev(), rest, End::Back, budget)? else { return Some(false) };
         for run in runs {
+            for piece in run {
+                if let Piece::Text(word) = piece
+                    && !budget.may_contain(text, word)?
+                {
+                    return Some(false);
+                }
+            }
             let Some(after) = find(run, rest, budget)? else { return Some(false) };
             rest = after;
         }

@@ -5,6 +5,7 @@ use std::fmt;
 
 use crate::account::{AccountId, CanonicalId};
 use crate::acl::PublicAccessBlock;
+use crate::attributes::{Attributes, Reading};
 use crate::document::{DocumentError, Element, Kind, refuse_rest, take_text};
 use crate::inquiry::Inquiry;
 use crate::issuer::OpenTrust;
@@ -18,6 +19,8 @@ pub struct Policy {
     title: String,
     statements: Vec<Statement>,
     is_public: bool,
+    /// Those of its holder. Other programs build a [`Caller`](crate::Caller) from its fields, so that can gain none for them.
+    pub(crate) attributes: Option<Attributes>,
 }
 
 impl Policy {
@@ -58,12 +61,22 @@ impl Policy {
             Kind::Session => "the session policy",
             Kind::Trust => "the trust policy",
         };
-        Ok(Policy { title: title.to_owned(), is_public: statements.iter().any(Statement::is_public), statements })
+        Ok(Policy { title: title.to_owned(), is_public: statements.iter().any(Statement::is_public), statements, attributes: None })
     }
 
     /// Stands in for a policy of any kind that is missing or cannot be read: it may have held a Deny.
     pub fn deny_all() -> Policy {
-        Policy { title: "a policy that cannot be read".to_owned(), statements: vec![Statement::deny_all()], is_public: false }
+        Policy {
+            title: "a policy that cannot be read".to_owned(),
+            statements: vec![Statement::deny_all()],
+            is_public: false,
+            attributes: None,
+        }
+    }
+
+    /// Allows and denies nothing.
+    pub(crate) fn carrying(attributes: Attributes) -> Policy {
+        Policy { title: String::new(), statements: Vec::new(), is_public: false, attributes: Some(attributes) }
     }
 
     /// The same policy, which verdicts call by `name`.
@@ -139,21 +152,31 @@ impl Policy {
 
     /// As [`Policy::denial`], among the statements that guard versions.
     pub(crate) fn denial_of_versions(&self, inquiry: &Inquiry<'_>) -> Option<Citation<'_>> {
-        self.cite(|statement| statement.guards_versions && statement.applies(inquiry, Naming::Account))
+        self.cite(inquiry, true, |statement| statement.guards_versions && statement.applies(inquiry, Naming::Account))
     }
 
     /// The first Deny that applies. One that names an account binds its users and roles.
     pub(crate) fn denial(&self, inquiry: &Inquiry<'_>) -> Option<Citation<'_>> {
-        self.cite(|statement| statement.denies && statement.applies(inquiry, Naming::Account))
+        self.cite(inquiry, true, |statement| statement.applies(inquiry, Naming::Account))
     }
 
     /// The first Allow that applies, and names the caller at least as closely as `naming`.
     pub(crate) fn allowance(&self, inquiry: &Inquiry<'_>, naming: Naming) -> Option<Citation<'_>> {
-        self.cite(|statement| !statement.denies && statement.applies(inquiry, naming))
+        self.cite(inquiry, false, |statement| statement.applies(inquiry, naming))
     }
 
-    fn cite(&self, wanted: impl FnMut(&Statement) -> bool) -> Option<Citation<'_>> {
-        let index = self.statements.iter().position(wanted)?;
+    /// A Deny that `applies` in either reading, or an Allow if one does in each.
+    fn cite(&self, inquiry: &Inquiry<'_>, denies: bool, applies: impl Fn(&Statement) -> bool) -> Option<Citation<'_>> {
+        let find = |reading| {
+            inquiry.reading.set(reading);
+            self.statements.iter().position(|statement| statement.denies == denies && applies(statement))
+        };
+        let full = find(Reading::Full);
+        let index = match inquiry.looked_at_attributes.take() {
+            false => full,
+            true if denies => full.or_else(|| find(Reading::NamesOnly)),
+            true => full.filter(|_| find(Reading::NamesOnly).is_some()),
+        }?;
         Some(Citation { policy: &self.title, number: index + 1, sid: self.statements[index].sid.as_deref() })
     }
 }
@@ -168,14 +191,23 @@ fn repeated_sid(statements: &[Statement]) -> Option<&str> {
 pub struct Citation<'a> {
     /// Such as `the bucket policy` or `policy backup`.
     pub policy: &'a str,
-    /// Counted from 1.
+    /// Counted from 1. It is 0 if the limit on the work of a decision takes the place of a statement.
     pub number: usize,
     pub sid: Option<&'a str>,
+}
+
+impl Citation<'_> {
+    pub(crate) const WORK_LIMIT: Citation<'static> = Citation {
+        policy: "the policies have too many wildcards for this request: the limit on the work of a decision",
+        number: 0,
+        sid: None,
+    };
 }
 
 impl fmt::Display for Citation<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.sid {
+            _ if self.number == 0 => formatter.write_str(self.policy),
             Some(sid) => write!(formatter, "statement {} ({sid:?}) of {}", self.number, self.policy),
             None => write!(formatter, "statement {} of {}", self.number, self.policy),
         }

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::account::{AccountId, CanonicalId, is_valid_name};
+use crate::attributes::{Attributes, without_path};
 use crate::document::{DocumentError, Element, Kind};
 
 /// Who makes a request.
@@ -87,6 +88,7 @@ pub(crate) struct Requester<'a> {
     pub canonical_id: Option<&'a CanonicalId>,
     pub token_issued_s: Option<u64>,
     pub web: Option<&'a WebIdentity>,
+    pub attributes: Option<&'a Attributes>,
 }
 
 /// How closely a statement names a caller.
@@ -141,7 +143,8 @@ pub(crate) enum PrincipalPattern {
 }
 
 impl PrincipalPattern {
-    pub(crate) fn parse_all(kind: Kind<'_>, element: Element) -> Result<Vec<Self>, DocumentError> {
+    /// `are_denied`: an ARN may have a path. It is dropped, so that a user or role does not escape by moving to another.
+    pub(crate) fn parse_all(kind: Kind<'_>, element: Element, are_denied: bool) -> Result<Vec<Self>, DocumentError> {
         let invalid = |text: &str| DocumentError::quoting("Invalid principal in policy", text);
         if let Element::Text(text) = &element {
             return if text == "*" { Ok(vec![Self::Everybody]) } else { Err(invalid(text)) };
@@ -149,7 +152,9 @@ impl PrincipalPattern {
         let mut patterns = Vec::new();
         for (family, names) in element.into_fields("Principal")? {
             for name in names.into_texts(&family)? {
-                patterns.push(Self::parse(kind, &family, &name).ok_or_else(|| invalid(&format!("{family} {name}")))?);
+                let plain = without_path(&name).filter(|_| are_denied && family == "AWS" && !name.contains('*'));
+                patterns
+                    .push(Self::parse(kind, &family, plain.as_ref().unwrap_or(&name)).ok_or_else(|| invalid(&format!("{family} {name}")))?);
             }
         }
         if patterns.is_empty() { Err(invalid("{}")) } else { Ok(patterns) }

@@ -12,6 +12,7 @@ pub enum Resource<'a> {
     Bucket(&'a str),
     /// Bucket and key.
     Object(&'a str, &'a str),
+    /// The name follows the role's path, if it has one: `admin/boss`.
     Role(AccountId, &'a str),
 }
 

@@ -2,10 +2,9 @@
 //!
 //! A name that is misspelt is refused, since a Deny that holds it would never apply.
 
-use std::sync::LazyLock;
-
 use crate::account::{AccountId, CanonicalId};
-use crate::action::{Action, ActionSet, NEVER_ASKED, Target};
+use crate::action::{Action, ActionSet, Target};
+use crate::action_list::ActionList;
 use crate::condition::Condition;
 use crate::document::{DocumentError, Element, Fields, Kind, refuse_rest, take_text};
 use crate::iam_action::IamActionSet;
@@ -15,13 +14,6 @@ use crate::key::Key;
 use crate::pattern::{Pattern, Syntax};
 use crate::principal::{NamedPrincipal, Naming, PrincipalPattern};
 use crate::resource::Resource;
-use crate::suggestion::suggest_action;
-
-/// Every name that a policy may use, in lower case.
-static ACTION_NAMES: LazyLock<Vec<(String, Option<Action>)>> = LazyLock::new(|| {
-    let names = Action::ALL.iter().map(|action| action.name()).chain(NEVER_ASKED.split_ascii_whitespace());
-    names.map(|name| (name.to_ascii_lowercase(), Action::parse(name))).collect()
-});
 
 #[derive(Clone, Debug)]
 pub(crate) struct Statement {
@@ -90,32 +82,36 @@ impl Statement {
             Some(other) => return Err(DocumentError::quoting("Invalid effect", other)),
             None => return Err(DocumentError::new("Missing required field Effect")),
         };
-        // A policy written for AWS may grant rights of other services. It may not seem to take any away.
         let is_personal = matches!(kind, Kind::Identity | Kind::Session);
-        let may_be_foreign = |negated: bool| is_personal && denies == negated;
-
-        let parse_actions = |element: Element, negated: bool| parse_actions(kind, element, is_personal && (negated || !denies), with_iam);
-        let Negatable { listed: (actions, iam_actions), negated } = take(&mut fields, "Action", parse_actions)?;
+        let Negatable { listed: ActionList { actions, iam_actions, other_services }, negated } =
+            take(&mut fields, "Action", |element, negated| ActionList::parse(kind, element, denies, negated))?;
+        let reads_iam = with_iam || (is_personal && denies && !negated && !iam_actions.is_empty());
         let lists = |action| !negated && actions.contains(action);
         let guards_versions = denies && lists(Action::DeleteObjectVersion) && !lists(Action::DeleteObject);
         let (actions, iam_actions) = if negated { (actions.complement(), iam_actions.complement()) } else { (actions, iam_actions) };
         // The Allow of a session policy grants nothing by itself.
         let iam_actions = if denies || with_iam || kind == Kind::Session { iam_actions } else { IamActionSet::default() };
-        let principals =
-            (!is_personal).then(|| take(&mut fields, "Principal", |element, _| PrincipalPattern::parse_all(kind, element))).transpose()?;
+        let principals = (!is_personal)
+            .then(|| take(&mut fields, "Principal", |element, negated| PrincipalPattern::parse_all(kind, element, denies && !negated)))
+            .transpose()?;
+        // A resource that this store cannot have may not seem to take one of its rights away.
+        let may_be_foreign = |arn: &str, negated: bool| {
+            let is_of_other_service = other_services.iter().any(|service| arn.split(':').nth(2) == Some(service.as_str()));
+            is_personal && (denies == negated || is_of_other_service || (actions.is_empty() && iam_actions.is_empty()))
+        };
         let parse_resources = |element: Element, negated| {
             element
                 .into_texts("Resource")?
                 .iter()
-                .map(|arn| ResourcePattern::parse(kind, arn, variables, may_be_foreign(negated)))
+                .map(|arn| ResourcePattern::parse(kind, arn, variables, may_be_foreign(arn, negated)))
                 .collect()
         };
         let resources = (kind != Kind::Trust).then(|| take(&mut fields, "Resource", parse_resources)).transpose()?;
         let conditions =
-            fields.remove("Condition").map(|element| Condition::parse_all(element, variables, &providers(&principals), with_iam));
+            fields.remove("Condition").map(|element| Condition::parse_all(element, variables, &providers(&principals), reads_iam));
         let (actions, iam_actions, conditions) = match conditions.transpose() {
             Ok(conditions) => (actions, iam_actions, conditions.unwrap_or_default()),
-            Err(error) if actions.validated().next().is_some() || (with_iam && !iam_actions.is_empty()) => return Err(error),
+            Err(error) if actions.validated().next().is_some() || (reads_iam && !iam_actions.is_empty()) => return Err(error),
             // A statement about other services alone has their keys. As it cannot be judged, a Deny applies and an Allow does not.
             Err(_) if denies => (actions, iam_actions, Vec::new()),
             Err(_) => (ActionSet::default(), IamActionSet::default(), Vec::new()),
@@ -128,15 +124,14 @@ impl Statement {
         statement.check(kind).map(|()| statement)
     }
 
-    /// Refuses what seems to depend on the tags or the path that the IAM API gives a user or role. Neither takes part in a decision.
+    /// Refuses a right that would follow from a tag, as [none does](crate::attributes). Other kinds of policy were always stored with one.
     fn check_for_iam(&self) -> Result<(), DocumentError> {
-        if self.keys().any(|key| *key == Key::PrincipalTag) {
-            return Err(DocumentError::new("aws:PrincipalTag is not supported: use a group, or aws:username"));
-        }
-        let restricting = self.resources.iter().filter(|resources| resources.negated != self.denies);
-        let has_path = |arn: &ResourcePattern| !arn.names_s3 && arn.role_accounts.is_some() && arn.path.slashes() > 1;
-        if restricting.flat_map(|resources| &resources.listed).any(has_path) {
-            return Err(DocumentError::new("The ARNs of users, groups, roles and policies have no path here: leave it out"));
+        let mut favoured =
+            self.resources.iter().filter(|resources| resources.negated || !self.denies).flat_map(|resources| &resources.listed);
+        if favoured.any(|arn| arn.path.reads_principal_tag())
+            || self.conditions.iter().any(|condition| condition.favours_a_tag(self.denies))
+        {
+            return Err(DocumentError::new("aws:PrincipalTag can only take rights away: to give one, use a group, or aws:username"));
         }
         Ok(())
     }
@@ -266,42 +261,6 @@ fn take<T>(
     Ok(Negatable { listed: parse(element, negated)?, negated })
 }
 
-fn parse_actions(
-    kind: Kind<'_>,
-    element: Element,
-    may_be_foreign: bool,
-    with_iam: bool,
-) -> Result<(ActionSet, IamActionSet), DocumentError> {
-    let (mut actions, mut iam_actions) = (ActionSet::default(), IamActionSet::default());
-    for written in element.into_texts("Action")? {
-        let name = written.to_ascii_lowercase();
-        let iam_pattern = name.strip_prefix("iam:").map(Pattern::glob);
-        if name == "*" {
-            iam_actions = IamActionSet::ALL;
-        } else if iam_pattern.is_some_and(|pattern| iam_actions.insert_matching(|known| pattern.matches_name(known))) && with_iam {
-            continue;
-        }
-        let belongs = match (name.split_once(':'), kind) {
-            (None, _) => name == "*",
-            (Some(("s3", _)), _) => kind != Kind::Trust,
-            (Some(("sts", _)), _) => !matches!(kind, Kind::Bucket(_)),
-            (Some((service, _)), _) if may_be_foreign && service.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') => {
-                continue;
-            }
-            _ => false,
-        };
-        let pattern = Pattern::glob(&name);
-        let mut named = ACTION_NAMES.iter().filter(|(known, _)| pattern.matches_name(known)).peekable();
-        if !belongs || named.peek().is_none() {
-            let error = DocumentError::quoting("Policy has invalid action", &written);
-            let advice = suggest_action(&written).map(|meant| format!(". Did you mean {meant}?")).unwrap_or_default();
-            return Err(DocumentError::new(format!("{error}{advice}")));
-        }
-        named.filter_map(|(_, action)| *action).for_each(|action| actions.insert(action));
-    }
-    Ok((actions, iam_actions))
-}
-
 /// One entry of `Resource` or `NotResource`. The parts of its ARN that are the same for every request are matched once.
 #[derive(Clone, Debug)]
 struct ResourcePattern {
@@ -342,12 +301,10 @@ impl ResourcePattern {
             (None, Resource::Role(account, _)) => is_of(&account.to_string()),
             (None, Resource::All | Resource::Bucket(_) | Resource::Object(..)) => self.names_s3,
         };
-        if is_of_kind && inquiry.is_of_prefix {
-            self.path.judge(inquiry, negated, |path| path.matches_all_with(inquiry.resource_path(), &inquiry.budget))
-        } else if is_of_kind {
-            self.path.judge(inquiry, negated, |path| path.matches(inquiry.resource_path(), &inquiry.budget))
-        } else {
-            Truth::No
+        if !is_of_kind {
+            return Truth::No;
         }
+        let matches = if inquiry.is_of_prefix { Pattern::matches_all_with } else { Pattern::matches };
+        Truth::any(inquiry.resource_paths().map(|text| self.path.judge(inquiry, negated, |path| matches(path, text, &inquiry.budget))))
     }
 }

@@ -46,7 +46,7 @@ use s3s::{Body, HttpResponse, S3, S3ErrorCode};
 
 use crate::access_log::visit::{Recorder, Visit};
 use crate::auth::iam::{self, Iam};
-use crate::auth::sts::{self, ActionName, Circumstances, Sts};
+use crate::auth::sts::{self, CallNotes, Circumstances, Sts};
 use crate::body::{BodyWatch, ChunkRoom, GuardedBody};
 use crate::connection::half_close::HalfClose;
 use crate::connection::handshake;
@@ -343,18 +343,19 @@ impl Edge {
         let (is_of_sts, is_of_control) = (sts::is_call(&head, &self.gate.hosts), gate::control::is_call(&head));
         let source = proxies::source(&self.trusted_proxies, peer.ip(), tls_version.is_some(), &head.headers);
         let mut visit = self.recorder.clone().map(|recorder| Visit::begin(recorder, &head, source.address, begun));
-        let is_empty = incoming.is_end_stream();
+        let (is_empty, mut call) = (incoming.is_end_stream(), None::<Arc<CallNotes>>);
         let cross_origin =
             self.cors.as_ref().and_then(|placement| CrossOrigin::of(&head, &self.gate.hosts, placement, &self.dispatch.screen));
         let admitted = match &cross_origin {
             _ if is_of_sts => {
+                let notes = call.insert(visit.as_mut().map(Visit::called).unwrap_or_default());
                 // Its reader bounds the length.
                 let body = self.guarded(incoming, &Framing::Plain { length: 0 }, &watch);
                 let circumstances = Circumstances { source, tls_version, region: &self.gate.region };
                 if iam::is_signed_for(&head) {
-                    Err(Box::pin(self.iam.answer(&head, body, circumstances, (&self.dispatch.screen, &seat), &request_id)).await)
+                    Err(Box::pin(self.iam.answer(&head, body, circumstances, (&self.dispatch.screen, &seat), notes, &request_id)).await)
                 } else {
-                    Err(Box::pin(self.sts.answer(&head, body, circumstances, &seat, &request_id)).await)
+                    Err(Box::pin(self.sts.answer(&head, body, circumstances, &seat, notes, &request_id)).await)
                 }
             }
             Some(cross_origin) if cross_origin.is_preflight() => Err(cross_origin.preflight().await),
@@ -397,7 +398,7 @@ impl Edge {
         if !read_whole {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
-        let action = response.extensions().get::<ActionName>().map(|action| action.0);
+        let action = call.and_then(|notes| notes.action.get().copied());
         match action {
             Some(action) => self.figures.count(action, response.status(), time::since(begun)),
             None => self.figures.answered(operation, response.status(), time::since(begun)),

@@ -11,6 +11,7 @@ mod entities;
 pub mod iam;
 pub mod imported_keys;
 pub(crate) mod key_ring;
+pub(crate) mod restriction;
 pub mod roles;
 pub mod tenants;
 pub(crate) mod upload_expiry;

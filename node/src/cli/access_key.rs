@@ -45,7 +45,8 @@ pub enum AccessKeyCommand {
         #[command(flatten)]
         owner: OwnerFlags,
     },
-    /// Replace the rights of an access key by these policies. A root key permanently becomes a user's key; the key pair stays the same
+    /// Replace the rights of an access key by these policies, and keep every Deny. A root key permanently becomes a user's key;
+    /// the key pair stays the same
     ///
     /// Role sessions that the key began keep their rights until `access-key end-sessions`
     Restrict {
@@ -139,6 +140,12 @@ pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
             let operator = connect_to_change(&store, &access_key)?;
             operator.restrict_identity(&access_key, user.as_deref(), &policy, soon()).await?;
             println!("{access_key} is restricted to {}: within {IN_FORCE_S} s every node will apply the change", policy.join(", "));
+            // The key is restricted, whether or not this remark can be made.
+            if let Ok(Some(rights)) = operator.key_rights(&access_key, soon()).await {
+                for kept in rights.policies.iter().filter(|entry| !policy.contains(entry)) {
+                    eprintln!("It keeps the Deny in {kept}: `keepstone policy detach` removes it.");
+                }
+            }
             eprintln!("Role sessions that it began keep their rights: `keepstone access-key end-sessions {access_key}` ends them.");
             warn_of_missing_buckets(&operator, &policy).await;
         }

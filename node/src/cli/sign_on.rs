@@ -4,7 +4,7 @@ use crate::cli::list::{ListFlags, Listed};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, IN_FORCE_S, files, soon};
 use gateway::admin::AdminScope;
-use gateway::oidc::OperatorRule;
+use gateway::oidc::{OperatorRule, Provider};
 use node::operator::{ListedSignOn, SignOnSettings};
 use std::path::PathBuf;
 
@@ -49,7 +49,7 @@ pub struct SignOnFlags {
     /// The OAuth scopes to ask for besides openid. Separate them by commas
     #[arg(long, value_name = "SCOPES", value_delimiter = ',', default_value = "profile,email")]
     request_scopes: Vec<String>,
-    /// Users whose ID token has this claim become operators of the scope admin, over ALL accounts. May be repeated. Default: nobody
+    /// Users that have this claim become operators of the scope admin, over ALL accounts. May be repeated. Default: nobody
     #[arg(long, value_name = "CLAIM=VALUE", value_parser = |text: &str| OperatorRule::parse(AdminScope::Admin, text))]
     admin_claim: Vec<OperatorRule>,
     /// The same for the scope view
@@ -79,6 +79,8 @@ async fn put(flags: SignOnFlags) -> Result<(), Failure> {
     let stored = operator.put_sign_on(account, &flags.name, settings, soon()).await?;
     println!("{}", stored.redirect_urls.join("\n"));
     eprintln!("Allow exactly this as the client's redirect address at the provider. Operators: {}.", operators(&stored));
+    let issuer = Provider::name(&stored.issuer);
+    eprintln!("For private folders, use ${{{issuer}:sub}} in policies. Different users of a sign-on can have the same aws:userid.");
     Ok(())
 }
 

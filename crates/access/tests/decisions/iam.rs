@@ -53,6 +53,8 @@ fn a_deny_counts_in_every_policy() {
     let denial = |key: &str, action: &str| document(&[json!({ "Effect": "Deny", key: action, "Resource": "*" })]);
     for (policy, left) in [
         (Policy::deny_all(), 0),
+        (Policy::parse(Kind::Identity, &denial("Action", "iam:*")).unwrap(), 0),
+        (Policy::parse(Kind::Session, &denial("Action", "iam:CreateAccessKey")).unwrap(), IamAction::ALL.len() - 1),
         (Policy::parse(Kind::Identity, &denial("Action", "*")).unwrap(), 0),
         (Policy::parse(Kind::Identity, &denial("NotAction", "iam:GetUser")).unwrap(), 1),
         (Policy::parse(Kind::Identity, &denial("Action", "s3:*")).unwrap(), IamAction::ALL.len()),
@@ -85,12 +87,11 @@ fn a_root_has_its_own_account_and_of_sessions_only_a_roles_has_anything() {
 }
 
 #[test]
-fn a_restriction_that_would_never_apply_is_refused() {
+fn a_restriction_that_would_not_apply_as_written_is_refused() {
     for (statement, named) in [
         (json!({ "Action": "iam:CreateUsr", "Resource": "*" }), "invalid action"),
-        (json!({ "Action": "iam:*", "Resource": "arn:aws:iam::*:user/team/*" }), "no path"),
         (json!({ "Action": "iam:*", "Resource": "*", "Condition": { "Null": { "aws:ResourceTag/a": false } } }), "condition key"),
-        (json!({ "Action": "s3:*", "Resource": "*", "Condition": { "Null": { "aws:PrincipalTag/a": false } } }), "PrincipalTag"),
+        (json!({ "Action": "s3:*", "Resource": "*", "Condition": { "Null": { "aws:PrincipalTag/a": true } } }), "PrincipalTag"),
     ] {
         let mut denial = statement;
         denial["Effect"] = json!("Deny");

@@ -2,9 +2,11 @@
 //!
 //! The tables are model-labelled. Each group names the page of AWS's documentation that has its rule; none was recorded from AWS.
 
+mod attributes;
 mod callers;
 mod iam;
 mod issuers;
+mod keys;
 
 use access::*;
 use quickcheck::quickcheck;
@@ -66,6 +68,45 @@ fn what_cannot_be_judged_denies_and_never_allows() {
     assert_eq!(applies(&json!({ "StringEquals": { "s3:prefix": "a" } }), &[("s3:prefix", "a"), ("s3:prefix", "b")]), (false, true));
     let costly = json!({ "StringNotLike": { "s3:prefix": format!("*{}b*", "a?".repeat(1000)) } });
     assert_eq!(applies(&costly, &[("s3:prefix", &"a".repeat(8000))]), (false, true));
+}
+
+#[test]
+fn thousands_of_patterns_are_judged_on_the_longest_key_and_too_much_work_is_named() {
+    let key = format!("2026/project-49-99/{}", (0..335).map(|number| format!("{number:03}")).collect::<String>());
+    for (middle, reason) in [("/project-@/", "allows it"), ("?~?", "limit on the work")] {
+        let policy = |team| {
+            let arn = |nth| format!("arn:aws:s3:::lake/*{}*", middle.replace('@', &format!("{team}-{nth}")));
+            let text = document(&[json!({ "Effect": "Allow", "Action": "s3:*", "Resource": (0..100).map(arn).collect::<Vec<_>>() })]);
+            Arc::new(Policy::parse(Kind::Identity, &text).unwrap())
+        };
+        let caller =
+            Caller::new(Principal::User { account: AccountId::FIRST, name: "app".into() }, &[0; 16], (0..50).map(policy).collect());
+        let ask = Ask { action: Action::PutObject, resource: Resource::Object("lake", &key), values: &GivenValues::default() };
+        let told = decide(&caller, &ask, &Facts::default()).reason.to_string();
+        assert!(told.contains(reason), "{told}");
+    }
+}
+
+#[test]
+fn a_name_without_effect_is_stored_unless_it_may_be_a_slip_in_a_deny() {
+    for (effect, actions, resource, is_stored) in [
+        ("Allow", "s3:HeadBucket s3:DescribeMultiRegionAccessPointOperation", "*", true),
+        ("Deny", "ec2:* kms:Decrypt s3express:* iam:UploadSSHPublicKey sts:AssumeRoot", "*", true),
+        ("Deny", "ec2:* s3:GetObject", "arn:aws:ec2:*:*:instance/*", true),
+        ("Deny", "s3:CreateAccessPoint", "arn:aws:s3:us-east-1:*:accesspoint/*", true),
+        ("Deny", "ec2:* s3:GetObject", "arn:aws:s3:us-east-1::b/*", false),
+        ("Deny", "s3:HeadBucket", "*", false),
+        ("Deny", "s4:GetObject", "*", false),
+        ("Deny", "s3api:GetObject", "*", false),
+        ("Deny", "iam:CreateUsr", "*", false),
+        ("Deny", "ec2:", "*", false),
+        ("Deny", "*:GetObject", "*", false),
+    ] {
+        let text = document(&[json!({ "Effect": effect, "Action": actions.split(' ').collect::<Vec<_>>(), "Resource": resource })]);
+        for policy in [Policy::parse(Kind::Identity, &text), Policy::parse(Kind::Session, &text), Policy::parse_with_iam(&text)] {
+            assert_eq!(policy.ok().map(|policy| judge(policy, &GivenValues::default())), is_stored.then_some((false, false)), "{text}");
+        }
+    }
 }
 
 #[test]
@@ -159,6 +200,7 @@ fn no_single_edit_of_a_policy_panics() {
 
 fn fits_by_backtracking(pattern: &[char], text: &[char]) -> bool {
     match (pattern, text) {
+        (['*', '*', ..], _) => fits_by_backtracking(&pattern[1..], text),
         (['*', rest @ ..], _) => (0..=text.len()).any(|skipped| fits_by_backtracking(rest, &text[skipped..])),
         ([wanted, rest @ ..], [found, left @ ..]) => (*wanted == '?' || wanted == found) && fits_by_backtracking(rest, left),
         _ => pattern.is_empty() && text.is_empty(),
@@ -170,6 +212,8 @@ quickcheck! {
         let spell = |bits: u32, letters: [char; 4]| (0..bits % 8).map(|at| letters[(bits >> (3 + 2 * at)) as usize % 4]).collect::<Vec<_>>();
         pairs.into_iter().all(|(pattern, text)| {
             let (pattern, text) = (spell(pattern, ['a', 'é', '*', '?']), spell(text, ['a', 'é', 'a', '*']));
+            // A long text is indexed before it is searched.
+            let text = text.repeat(if pattern.len() > 4 && text.len() > 5 { 11 } else { 1 });
             let condition = json!({ "StringLike": { "s3:prefix": String::from_iter(&pattern) } });
             applies(&condition, &[("s3:prefix", &String::from_iter(&text))]).0 == fits_by_backtracking(&pattern, &text)
         })

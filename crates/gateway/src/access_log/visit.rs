@@ -16,6 +16,7 @@ use super::line::Line;
 use super::notes::OtherKey;
 use super::queue::Queue;
 use super::setting::{Log, wall_time};
+use crate::auth::sts::CallNotes;
 use crate::gate::framing::Framing;
 use crate::gate::operation::{Operation, TABLE};
 use crate::gate::signing::Mechanism;
@@ -42,6 +43,7 @@ pub(crate) struct Visit {
     headers: [Option<HeaderValue>; 3],
     path: Option<Arc<S3Path>>,
     facts: Option<RequestFacts>,
+    call: Option<Arc<CallNotes>>,
     reply: Option<Reply>,
     /// Only of a request to the website port: its error code, or empty.
     website_error: Option<String>,
@@ -60,12 +62,29 @@ impl Visit {
     pub fn begin(recorder: Arc<Recorder>, head: &request::Parts, source: IpAddr, begun: Instant) -> Visit {
         let request_line = (head.method.clone(), head.uri.clone(), head.version);
         let headers = [header::REFERER, header::USER_AGENT, header::HOST].map(|name| head.headers.get(name).cloned());
-        Visit { recorder, begun, source, request_line, headers, path: None, facts: None, reply: None, website_error: None, sent_bytes: 0 }
+        Visit {
+            recorder,
+            begun,
+            source,
+            request_line,
+            headers,
+            path: None,
+            facts: None,
+            call: None,
+            reply: None,
+            website_error: None,
+            sent_bytes: 0,
+        }
     }
 
     /// The request is answered without an operation.
     pub fn stopped(&mut self, head: &request::Parts, hosts: &Hosts) {
         self.path = read_target(hosts, &head.uri, &head.headers).ok().map(|target| Arc::new(target.path));
+    }
+
+    /// The request is a call of STS or IAM, which fills in the result.
+    pub fn called(&mut self) -> Arc<CallNotes> {
+        self.call.get_or_insert_default().clone()
     }
 
     /// The request passed the gate.
@@ -99,6 +118,8 @@ impl Visit {
     fn traced(&self) -> TracedRequest {
         let Line { source, requester, request_id, key, method, status, error, sent_bytes, .. } = self.line();
         let operation = self.facts.as_ref().map(|facts| facts.operation.name()).or(self.website_error.as_ref().map(|_| "Website"));
+        let operation = operation.or_else(|| self.call.as_ref()?.action.get().copied());
+        let requester = self.call.as_ref().and_then(|call| call.requester.get().cloned()).unwrap_or(requester);
         // A form announces only the most that its file may have.
         let announcing = self.facts.as_ref().filter(|facts| !matches!(facts.framing, Framing::Form { .. }));
         TracedRequest {

@@ -15,7 +15,7 @@ use super::console::{ConsoleEntry, KeyProof, Proof, RoleProof};
 use super::proxies;
 use crate::auth::admin_token::AdminScope;
 use crate::auth::identity::rights_unknown;
-use crate::auth::oidc::{CodeRequest, Jwt, SignOn, SignOnError};
+use crate::auth::oidc::{CodeRequest, Jwt, ProviderTokens, SignOn, SignOnError};
 use crate::auth::operators::is_vouched;
 use crate::auth::sessions::{Origin, SessionGrant};
 use crate::auth::sts::{self, Circumstances, Sts};
@@ -34,6 +34,8 @@ pub struct SignedOnUser {
     pub scope: Option<AdminScope>,
     /// One for each role that trusts the user, by name; at most 100.
     pub roles: Vec<KeyProof>,
+    /// Which claims have arrived, for people. It has none of their values.
+    pub claim_names: String,
 }
 
 impl ConsoleEntry {
@@ -48,12 +50,34 @@ impl ConsoleEntry {
         client: &AdminClient,
         headers: &HeaderMap,
     ) -> Result<SignedOnUser, SignOnError> {
+        let tokens = ProviderTokens { id_token: id_token.to_owned(), access_token: None };
+        self.sign_on_with(directory, name, request, &tokens, client, headers).await
+    }
+
+    /// As [`Self::sign_on`], and the claims at the provider's UserInfo endpoint count too.
+    #[runtime::boxed]
+    pub async fn sign_on_with(
+        &self,
+        directory: &Directory,
+        name: &str,
+        request: &CodeRequest,
+        tokens: &ProviderTokens,
+        client: &AdminClient,
+        headers: &HeaderMap,
+    ) -> Result<SignedOnUser, SignOnError> {
         let refused = |why: &str| SignOnError::Refused(why.to_owned());
         let found = directory.get::<SignOn>(name).and_then(|row| Some((row.provider(directory)?, row.voucher(name, directory)?, row)));
         let (provider, voucher, sign_on) = found.ok_or_else(|| refused("The sign-on or its provider was removed."))?;
-        let token = Jwt::parse(id_token).map_err(|rejection| refused(&rejection.to_string()))?;
+        let mut token = Jwt::parse(&tokens.id_token).map_err(|rejection| refused(&rejection.to_string()))?;
         self.0.sts.verify_id_token(self.placement(), directory, (&sign_on, &provider), &token).await?;
         sign_on.check_claims(token.claims(), &request.nonce).map_err(refused)?;
+        // The name is part of `aws:userid`, so it must not depend on whether UserInfo answers.
+        let user = sts::user_name(token.claims());
+        if let Some(answer) = tokens.fetch_user_info(&provider).await.transpose()
+            && let Err(error) = token.add_user_info(answer)
+        {
+            tracing::warn!(issuer = sign_on.issuer, %error, "cannot read UserInfo of an OIDC provider, so only the ID token counts");
+        }
         let source = proxies::source(&self.0.trusted_proxies, client.peer.ip(), client.tls_version.is_some(), headers);
         let circumstances = Circumstances { source, tls_version: client.tls_version, region: &self.0.gate.region };
         let prove = |grant: SessionGrant| {
@@ -61,9 +85,11 @@ impl ConsoleEntry {
             let name = format!("{}/{}", role.name, role.session_name);
             KeyProof(Proof::Role(Box::new(RoleProof { name, grant, voucher: voucher.clone() })))
         };
-        let roles = Sts::trusting_roles(directory, (&sign_on, &provider), &token, headers, circumstances).into_iter().map(prove).collect();
+        let roles =
+            Sts::trusting_roles(directory, (&sign_on, &provider), &token, &user, headers, circumstances).into_iter().map(prove).collect();
         let subject = token.claims()["sub"].as_str().unwrap_or_default().to_owned();
-        Ok(SignedOnUser { name: sts::user_name(token.claims()), subject, voucher, scope: sign_on.operator_scope(token.claims()), roles })
+        let (scope, claim_names) = (sign_on.operator_scope(token.claims()), token.claim_names());
+        Ok(SignedOnUser { name: user, subject, voucher, scope, roles, claim_names })
     }
 
     /// `None` once the session has expired, or its role, provider or sign-on has ended it.

@@ -22,8 +22,9 @@ pub(crate) fn source(trusted: &[Network], peer: IpAddr, is_tls: bool, headers: &
     }
     // Each proxy appends its own peer. What stands before the first untrusted one was written by the client.
     for entry in last_first(headers, "x-forwarded-for") {
-        let parsed = entry.parse().or_else(|_| entry.parse().map(|with_port: std::net::SocketAddr| with_port.ip()));
-        // An unknown client must not get the rights of the proxy's address.
+        let bare = entry.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(entry);
+        let parsed = bare.parse().or_else(|_| entry.parse().map(|with_port: std::net::SocketAddr| with_port.ip()));
+        // An unknown client must not get the rights of the proxy's address. Policies take this one to be in any network that they deny.
         address = parsed.unwrap_or(IpAddr::from([0; 4])).to_canonical();
         if !is_trusted(address) {
             break;
@@ -51,6 +52,7 @@ mod tests {
             ("10.0.0.1", &[], "10.0.0.1", true),
             ("::ffff:10.0.0.1", &["198.51.100.1, 192.0.2.1, 10.0.0.2"], "192.0.2.1", true),
             ("10.0.0.1", &["198.51.100.1", "[2001:db8::1]:80"], "2001:db8::1", true),
+            ("10.0.0.1", &["[2001:db8::1], [::ffff:10.0.0.2]"], "2001:db8::1", true),
             ("10.0.0.1", &["198.51.100.1, unknown"], "0.0.0.0", true),
         ] {
             let mut headers = HeaderMap::new();

@@ -7,6 +7,7 @@ use crate::commands::{Command, Reply, applied_somehow};
 use crate::directory::accounts::{Account, FULL, Holder, KeyOwner, StoredPolicy, User};
 use crate::directory::iam::{AccountPolicy, Attachment, Entity, EntityKind, Profile, UserGroup};
 use crate::directory::imported_keys::ImportedKey;
+use crate::directory::restriction::Restriction;
 use crate::directory::roles::{KeyMark, SessionMark};
 use crate::directory::tenants::{Quota, RateLimit};
 use crate::directory::{Directory, Edit, Row};
@@ -109,24 +110,32 @@ impl Client {
         self.edit_by(command, deadline, change).await.map(drop)
     }
 
-    /// Leave a key exactly these policies. It goes to `user`; by default it stays with its user, or a root's key with a new user that is
-    /// named after it. Refused if that would change the rights of another key.
+    /// Leave a key these policies, and every Deny that it had. It goes to `user`; by default it stays with its user, or a root's key with a
+    /// new user that is named after it. Refused if that would change the rights of another key, or if a Deny cannot be kept.
     #[runtime::boxed]
     pub async fn restrict_key(&self, access_key: &str, user: Option<&str>, policies: &[String], deadline: Instant) -> Result<(), Error> {
         self.require_level_for(policies, deadline).await?;
         self.edit(deadline, |directory, edit| {
             let owner = directory.get::<KeyOwner>(access_key).ok_or(Error::NoSuchIdentity)?;
-            let name = user.or(owner.user.as_deref()).unwrap_or(access_key).to_owned();
-            let is_shared = directory.all::<KeyOwner>().iter().any(|(key, other)| key != access_key && *other == owner);
-            if owner.user.is_some() && !is_shared {
-                if owner.user.as_ref() == Some(&name) {
-                    return put_user(directory, edit, owner.account, &name, policies.to_vec());
+            let name = user.or(owner.user.as_deref()).unwrap_or(access_key);
+            check_name(name)?;
+            let (user, keys) = (Entity::new(owner.account, EntityKind::User, name), directory.keys_of_users());
+            let has_other_key = |row: &String| keys.get(row).is_some_and(|keys| keys.iter().any(|key| key != access_key));
+            let mut restriction = Restriction::new(directory, &user, sorted(policies.to_vec()))?;
+            if owner.user.as_deref() != Some(name) {
+                if let Some(former) = &owner.user {
+                    restriction.inherit(&Entity::new(owner.account, EntityKind::User, former))?;
                 }
-                if let Some(row) = owner.row_ending_with(access_key, directory.standing.level) {
+                if let Some(row) = owner.row_ending_with(access_key, directory.standing.level).filter(|row| !has_other_key(row)) {
                     edit.remove_principal::<User>(&row);
                 }
+                edit.put(access_key, &KeyOwner { account: owner.account, user: Some(name.to_owned()) });
             }
-            give_key(directory, edit, access_key, &Holder::User { account: owner.account, name, policies: Some(policies.to_vec()) })
+            match has_other_key(&user.row()) {
+                false => restriction.write(edit),
+                true if restriction.changes_nothing() => Ok(()),
+                true => refuse_shared(name),
+            }
         })
         .await
     }
@@ -269,11 +278,7 @@ fn give_key(directory: &Directory, edit: &mut Edit, access_key: &str, holder: &H
                 (Some(_), Some(policies)) if !directory.keys_of_users().contains_key(&row) => {
                     put_user(directory, edit, *account, name, policies)?
                 }
-                (Some(user), Some(policies)) if user.policies != sorted(policies.clone()) => {
-                    return refuse(format!(
-                        "the user {name} has another key and other policies: name another user, or use `keepstone policy attach` and `detach`"
-                    ));
-                }
+                (Some(user), Some(policies)) if user.policies != sorted(policies.clone()) => return refuse_shared(name),
                 (Some(_), _) => {}
             }
             KeyOwner { account: *account, user: Some(name.clone()) }
@@ -284,8 +289,13 @@ fn give_key(directory: &Directory, edit: &mut Edit, access_key: &str, holder: &H
     Ok(())
 }
 
+fn refuse_shared(user: &str) -> Result<(), Error> {
+    refuse(format!("the user {user} has another key and other policies: name another user, or use `keepstone policy attach` and `detach`"))
+}
+
 fn put_user(directory: &Directory, edit: &mut Edit, account: AccountId, name: &str, policies: Vec<String>) -> Result<(), Error> {
     let (user, policies) = (Entity::new(account, EntityKind::User, name), sorted(policies));
+    directory.check_case(&user)?;
     directory.check_attachments(&user, &policies)?;
     edit.set_attachments(directory, &user, policies)
 }

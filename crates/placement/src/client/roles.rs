@@ -34,6 +34,7 @@ impl Client {
         let holder = Entity::new(account, EntityKind::Role, name);
         self.edit(deadline, |directory, edit| {
             existing(directory, account)?;
+            directory.check_case(&holder)?;
             directory.check_attachments(&holder, &policies)?;
             let compact = |role: &Role| role.trust.replace(char::is_whitespace, "");
             if let Some(open) = trust.open_trust()

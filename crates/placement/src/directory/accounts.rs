@@ -166,8 +166,8 @@ impl Directory {
     /// A user with all its policies; `None` if there is no such user.
     pub fn user_caller(&self, account: AccountId, name: &str) -> Option<Caller> {
         let (row, principal) = (User::row_name(account, name), Principal::User { account, name: name.to_owned() });
-        let policies = self.policies_of(&Entity::new(account, EntityKind::User, name), &self.get::<User>(&row)?.policies);
-        Some(Caller { incarnation: self.incarnation::<User>(&row), ..Caller::new(principal, self.cluster(), policies) })
+        let caller = self.caller_of(principal, &Entity::new(account, EntityKind::User, name), &self.get::<User>(&row)?.policies);
+        Some(Caller { incarnation: self.incarnation::<User>(&row), ..caller })
     }
 
     /// The access keys of each user that has any, by the name of the user's row.

@@ -8,7 +8,7 @@ use crate::directory::binding::TrustBinding;
 use crate::directory::iam::{AccountPolicy, Attachment, Entity, EntityKind, KeyExpiry, Profile, UserGroup};
 use crate::directory::roles::Role;
 use crate::directory::{Directory, Edit, LoadedRow, Row, key};
-use access::{AccountId, Incarnation, Policy};
+use access::{AccountId, Caller, Incarnation, Policy, Principal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -91,8 +91,30 @@ impl Directory {
         Ok(())
     }
 
+    /// [`Error::Refused`] if `entity` is new, and its name differs only in case from another's. Twins that earlier releases made stay usable.
+    pub(crate) fn check_case(&self, entity: &Entity) -> Result<(), Error> {
+        let others = if self.has(entity) { Vec::new() } else { self.entities(entity.account, entity.kind) };
+        match others.iter().find(|other| other.name.eq_ignore_ascii_case(&entity.name)) {
+            Some(twin) => {
+                Err(Error::Refused(format!("the {twin} exists, and names cannot differ only in case: use that name, or another")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// The user or role `holder` with these attachments, its path and its tags.
+    pub(crate) fn caller_of(&self, principal: Principal, holder: &Entity, entries: &[String]) -> Caller {
+        let caller = Caller::new(principal, self.cluster(), self.policies_of(holder, entries));
+        match self.rows.get(&key::<Profile>(&holder.profile_row())).map(|row| row.decode::<Profile>()) {
+            None => caller,
+            Some(Some(profile)) => caller.with_attributes(&profile.path, &profile.tags),
+            // A Deny may select what cannot be read.
+            Some(None) => Caller { policies: vec![Arc::new(Policy::deny_all())], ..caller },
+        }
+    }
+
     /// The compiled policies that `holder` has by these attachments, with those of its groups.
-    pub(crate) fn policies_of(&self, holder: &Entity, entries: &[String]) -> Vec<Arc<Policy>> {
+    fn policies_of(&self, holder: &Entity, entries: &[String]) -> Vec<Arc<Policy>> {
         let mut policies = Vec::new();
         for entry in entries {
             let found = match Attachment::parse(entry) {

@@ -142,7 +142,7 @@ impl Entity {
         Profile::row_name(self.kind.name(), &self.row())
     }
 
-    /// It has no path, so that the name alone decides which policies apply.
+    /// As answers have it: without the path.
     pub fn arn(&self) -> String {
         format!("arn:aws:iam::{}:{}/{}", self.account, self.kind.name(), self.name)
     }
@@ -178,6 +178,9 @@ impl fmt::Display for Attachment<'_> {
 }
 
 impl Profile {
+    /// Most bytes of the inline policies of one holder together.
+    pub const INLINE_BYTES_MAX: usize = 16 << 10;
+
     /// The name of the profile that belongs to the row `ACCOUNT/NAME` of an entity of this `kind`. The root group applies this rule.
     pub(crate) fn row_name(kind: &str, row: &str) -> String {
         row.replacen('/', &format!("/{kind}/"), 1)

@@ -73,8 +73,7 @@ impl Directory {
         let row = self.get::<Role>(&name).filter(|row| row.mark == mark)?;
         let principal = Principal::Role { account, role: role.to_owned(), session: session.to_owned() };
         let mut callers = self.callers.lock().expect("nothing panics under this lock");
-        let policies = || self.policies_of(&Entity::new(account, EntityKind::Role, role), &row.policies);
-        let compile = || Arc::new(Caller::new(principal.clone(), self.cluster(), policies()));
+        let compile = || Arc::new(self.caller_of(principal.clone(), &Entity::new(account, EntityKind::Role, role), &row.policies));
         let known = callers.entry(key::<Role>(&name)).or_insert_with(compile);
         Some(Caller { principal, incarnation: self.incarnation::<Role>(&name), ..Caller::clone(known) })
     }

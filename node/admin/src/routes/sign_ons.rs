@@ -104,7 +104,7 @@ pub async fn finish_sign_on(call: &Call) -> Outcome<OfferedSessions> {
     let source = call.source.to_string();
     call.state.logins.admit(call.source, wall_ms())?;
     let log_failure = |fault: &Fault| audit::log(audit::UNKNOWN, &source, "login", &format!("failed with {}", fault.0.as_u16()));
-    let SignedOnUser { name, subject, voucher, scope, roles, .. } = identify(call).await.inspect_err(log_failure)?;
+    let SignedOnUser { name, subject, voucher, scope, roles, claim_names, .. } = identify(call).await.inspect_err(log_failure)?;
     let (author, mut sessions) = (session::signed_on_author(call.text("sign_on"), &name, &subject), Vec::new());
     if let Some(scope) = scope {
         let login = Credential::Login(Login { name: name.clone(), scope, voucher, subject: Some(subject) });
@@ -115,8 +115,9 @@ pub async fn finish_sign_on(call: &Call) -> Outcome<OfferedSessions> {
         sessions.push(OfferedSession { scope: "user", role, opened: OpenedSession::new(call, Credential::Key(proof), ends_ms) });
     }
     if sessions.is_empty() {
-        audit::log(&author, &source, "login", "failed with 403");
-        return Err(Fault::forbidden(&format!("the provider knows you as {name}, but no role here trusts you. Ask the store's operator")));
+        audit::log(&author, &source, "login", &format!("failed with 403; claims: {claim_names}"));
+        let advice = format!("Ask the store's operator. These claims arrived: {claim_names}");
+        return Err(Fault::forbidden(&format!("the provider knows you as {name}, but no role here trusts you. {advice}")));
     }
     call.state.logins.forgive(call.source);
     let given = sessions.iter().map(|one| one.role.as_ref().map_or_else(|| format!("scope {}", one.scope), |role| format!("role {role}")));
@@ -140,8 +141,8 @@ async fn identify(call: &Call) -> Result<SignedOnUser, Fault> {
         attempt.ok_or_else(|| Fault::forbidden("this attempt has expired, or began with another sign-on: sign in again"))?.request;
     sign_on.check_redirect(&request, call.text("state"), call.optional("issuer"))?;
     let provider = sign_on.provider(&directory).expect("it has a voucher");
-    let id_token = sign_on.fetch_id_token(&provider, call.operator().secret_keys(), &request, call.text("code")).await?;
-    Ok(gateway.sign_on(&directory, call.text("sign_on"), &request, &id_token, &call.client, &call.headers).await?)
+    let tokens = sign_on.fetch_tokens(&provider, call.operator().secret_keys(), &request, call.text("code")).await?;
+    Ok(gateway.sign_on_with(&directory, call.text("sign_on"), &request, &tokens, &call.client, &call.headers).await?)
 }
 
 /// The sign-on that the path names, and its voucher.

@@ -89,8 +89,9 @@ impl Operator {
         self.placement.set_identity_enabled(access_key, enabled, deadline).await
     }
 
-    /// Leaves an identity only these policies, and moves it to `user` if one is given. A root's key becomes a user's for good. Refused if
-    /// that would change the rights of another key. Role sessions that the key began go on: see [`Self::end_identity_sessions`].
+    /// Leaves an identity only these policies and its denials, and moves it to `user` if one is given. A root's key becomes a user's for
+    /// good. Refused if that would change the rights of another key. Role sessions that the key began go on: see
+    /// [`Self::end_identity_sessions`].
     #[runtime::boxed]
     pub async fn restrict_identity(
         &self,

@@ -2,7 +2,8 @@
 
 use super::port::{Port, becomes};
 use super::start;
-use jepsen_like::s3::Credentials;
+use crate::machines::Machines;
+use jepsen_like::s3::{Credentials, Request, Tamper};
 use jepsen_like::tenants::{FULL_USER, Tenant, Tenants};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -57,6 +58,32 @@ fn a_tenant_reaches_the_users_and_the_quota_of_its_own_account_only() {
     admin.ok("DELETE accounts/acme/users/iam-admin/policies/iam-admin", json!({}));
     becomes(403, || keeper.status("GET /admin/v1/accounts/acme"));
     assert_eq!(iam(&keeper, &removal).0, 403);
+}
+
+#[test]
+fn an_iam_change_on_the_s3_port_is_audited_and_traced_with_its_caller() {
+    let mut machines = Machines::new();
+    machines.run("a1", "keepstone init --address a1.example.com:7100 --admin 0 /disks/1");
+    machines.serve("a1", "keepstone node");
+    machines.until("a1", "keepstone operator list", "admin");
+    machines.start("g1", "keepstone trace --data a1/etc/keepstone --account 000000000001");
+    machines.logs("g1", "tracing node 1");
+    let made = runtime::process::block_on(async {
+        let client = machines.client("a1");
+        let call = async |action: &str| {
+            let request = Request::new("POST", "/").query("Action", action).query("UserName", "ann");
+            client.call_whole(&request.tamper(Tamper { service: Some("iam".to_owned()), ..Tamper::default() })).await.unwrap().1
+        };
+        call("CreateUser").await;
+        call("GetUser").await;
+        String::from_utf8(call("CreateAccessKey").await.to_vec()).unwrap()
+    });
+    let [key, secret] = ["<AccessKeyId>", "<SecretAccessKey>"].map(|tag| made.split_once(tag).unwrap().1.split_once('<').unwrap().0);
+    let change = format!(r#"iam:CreateAccessKey {{"UserName":"ann"}} gave {key}"#);
+    machines.logs("a1", &format!(r#" of arn:aws:iam::000000000001:root" source="127.0.0.1" change={change:?} outcome="done""#));
+    machines.logs("g1", "CreateAccessKey");
+    let log = std::fs::read_to_string(machines.path("a1", "log")).unwrap();
+    assert!(log.contains("iam:CreateUser") && !log.contains("GetUser") && !log.contains(secret), "{log}");
 }
 
 mod slow {

@@ -4,7 +4,7 @@ use access::{IamAction, IamAsk, Principal, Values, decide_iam};
 use placement::KeyChange;
 use placement::iam::{Entity, EntityKind};
 
-use super::call::{Answer, Call, OPERATOR, arn, is_change, missing, policy_at};
+use super::call::{Answer, Call, OPERATOR, arn, is_change, missing, path, policy_at};
 use super::{attachments, entities, keys, policies, providers, tags};
 use crate::auth::sts::answer::Fault;
 
@@ -33,7 +33,9 @@ type Verb = fn(&mut Call<'_>, &Entity) -> Answer;
 pub(super) fn run(mut call: Call<'_>, values: &dyn Values) -> Result<(String, Option<KeyChange>), Fault> {
     let (subject, verb) = plan(call.action).ok_or_else(|| Fault::bad("InvalidAction", "The action is not implemented."))?;
     let (entity, resource) = resolve(&mut call, subject)?;
-    authorize(&call, &resource, values)?;
+    for path in paths(&call, subject, &entity) {
+        authorize(&call, &resource, &path, values)?;
+    }
     if entity.account == OPERATOR && is_change(call.action) {
         return Err(Fault::forbidden("AccessDenied", "The operator's policies can be read and attached, but not changed."));
     }
@@ -45,7 +47,7 @@ pub(super) fn run(mut call: Call<'_>, values: &dyn Values) -> Result<(String, Op
     Ok((result, call.key))
 }
 
-/// The entity that the call is about, and the ARN that policies must name.
+/// The entity that the call is about, and its ARN without a path.
 fn resolve(call: &mut Call<'_>, subject: Subject) -> Result<(Entity, String), Fault> {
     let (account, caller) = (call.account, call.caller);
     let unnamed = |resource: String| (Entity::new(account, EntityKind::User, ""), resource);
@@ -66,10 +68,26 @@ fn resolve(call: &mut Call<'_>, subject: Subject) -> Result<(Entity, String), Fa
     Ok((entity, resource))
 }
 
-fn authorize(call: &Call<'_>, resource: &str, values: &dyn Values) -> Result<(), Fault> {
-    // An ARN has one spelling, so a condition sees what takes effect.
-    let mut ask = IamAsk::new(call.action, resource, values);
-    ask.policy_arn = call.given.peek("PolicyArn").filter(|_| ["Attach", "Detach"].iter().any(|verb| call.action.name().starts_with(verb)));
+/// The path that `entity` has, and the one that the call gives it. The action itself refuses one that is not valid.
+fn paths(call: &Call<'_>, subject: Subject, entity: &Entity) -> Vec<String> {
+    let given = |name| call.given.clone().path(name).ok().flatten();
+    match subject {
+        Subject::New(_) => vec![given("Path").unwrap_or_else(|| "/".to_owned())],
+        _ => [path(&call.profile(entity)).to_owned()].into_iter().chain(given("NewPath")).collect(),
+    }
+}
+
+/// A refusal does not show `resource_path`, which the caller may have no right to read.
+fn authorize(call: &Call<'_>, resource: &str, resource_path: &str, values: &dyn Values) -> Result<(), Fault> {
+    // A call can spell an ARN in one way only, so a condition sees what takes effect.
+    let attached = call.given.peek("PolicyArn").filter(|_| ["Attach", "Detach"].iter().any(|verb| call.action.name().starts_with(verb)));
+    let policy_arn = attached.map(|given| match policy_at(given) {
+        Ok(policy) if policy.account == call.account => given.replacen('/', path(&call.profile(&policy)), 1),
+        _ => given.to_owned(),
+    });
+    let with_path = resource.replacen('/', resource_path, 1);
+    let mut ask = IamAsk::new(call.action, &with_path, values);
+    ask.policy_arn = policy_arn.as_deref();
     let (decision, who, action) = (decide_iam(call.caller, &ask), call.caller.principal.arn(), call.action.name());
     tracing::debug!(who, action, resource, allowed = decision.allowed, reason = ?decision.reason.to_string(), "IAM");
     if decision.allowed {

@@ -7,6 +7,7 @@
 
 mod actions;
 mod attachments;
+mod audit;
 mod call;
 mod entities;
 mod keys;
@@ -16,6 +17,7 @@ mod providers;
 mod tags;
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use access::{AccountId, Caller, IamAction, Principal, RequestKey, Values};
 use http::{HeaderMap, StatusCode, header, request};
@@ -29,13 +31,14 @@ use crate::auth::identity::{Identities, rights_unknown};
 use crate::auth::sessions::{self, Origin, SessionGrant};
 use crate::auth::sts::answer::{Fault, group, response};
 use crate::auth::sts::signature::CallSignature;
-use crate::auth::sts::{ActionName, Circumstances, read_form};
+use crate::auth::sts::{CallNotes, Circumstances, read_form};
 use crate::buckets::soon;
 use crate::connection::seats::Seat;
 use crate::gate::query::Query;
 use crate::gate::signing::{Fields, Scope};
 use crate::permission::Screen;
 use crate::tenants::Payer;
+use audit::AuditedCall;
 use call::Call;
 use parameters::Parameters;
 
@@ -85,14 +88,15 @@ impl Iam {
         body: Body,
         circumstances: Circumstances<'_>,
         (screen, seat): (&Screen, &Seat),
+        notes: &CallNotes,
         id: &str,
     ) -> HttpResponse {
         let (received, signature) = match Received::read(head, body, circumstances).await {
             Ok(read) => read,
             Err(fault) => return fault.into_response_in(NAMESPACE, id),
         };
-        let action = received.action.name();
-        let mut answer = match self.serve(&received, &signature, screen, seat).await {
+        let action = *notes.action.get_or_init(|| received.action.name());
+        match self.serve(&received, &signature, screen, seat, notes).await {
             Ok(result) => {
                 // SDKs expect the element exactly where AWS's model has a result.
                 let has_result = !result.is_empty() || received.action == IamAction::UpdateRole;
@@ -101,14 +105,20 @@ impl Iam {
                 response(NAMESPACE, StatusCode::OK, &format!("{action}Response"), &content)
             }
             Err(fault) => fault.into_response_in(NAMESPACE, id),
-        };
-        answer.extensions_mut().insert(ActionName(action));
-        answer
+        }
     }
 
     /// The XML of the result.
-    async fn serve(&self, received: &Received<'_>, signature: &CallSignature<'_>, screen: &Screen, seat: &Seat) -> Result<String, Fault> {
-        let (signer, account) = self.authenticate(signature, received.headers).await?;
+    async fn serve(
+        &self,
+        received: &Received<'_>,
+        signature: &CallSignature<'_>,
+        screen: &Screen,
+        seat: &Seat,
+        notes: &CallNotes,
+    ) -> Result<String, Fault> {
+        let (signer, holder) = self.authenticate(signature, received.headers).await?;
+        let (account, arn) = (holder.account().expect("a signer has an account"), notes.requester.get_or_init(|| holder.principal.arn()));
         seat.keep();
         screen.charge(seat, Payer::Signer(account)).await?;
         let (placement, secret_keys) = self.identities.placement().zip(self.identities.secret_keys()).ok_or_else(no_root_group)?;
@@ -131,21 +141,29 @@ impl Iam {
             return Ok(result);
         }
         let _turn = timeout_at(deadline, self.turn.lock()).await.map_err(|_| of_change(placement::Error::Busy))?;
-        let change = |directory: &Directory, edit: &mut Edit| run(directory, edit, &[]);
-        let (result, identity) = placement.edit_account(account, deadline, change).await.map_err(of_change)??;
-        tracing::info!(%account, key = signature.access_key, action = received.action.name(), about = ?received.parameters.names(), "IAM change");
+        let mut audited = received.audited(format!("access key {} of {arn}{}", signature.access_key, signer.origin()));
+        let change = |directory: &Directory, edit: &mut Edit| {
+            let changed = run(directory, edit, &[]);
+            if let Ok((_, Some(KeyChange::Issue { access_key, .. }))) = &changed {
+                audited.issued_key = Some(access_key.clone());
+            }
+            changed
+        };
+        let outcome = placement.edit_account(account, deadline, change).await.map_err(of_change).flatten();
+        audited.end(outcome.as_ref().map_or_else(|fault| fault.status, |_| StatusCode::OK));
+        let (result, identity) = outcome?;
         Ok(match identity {
             Some(identity) if received.action == IamAction::CreateAccessKey => keys::issued(&result, &identity, &secret_keys.of(&identity)),
             _ => result,
         })
     }
 
-    async fn authenticate<'a>(&self, signature: &CallSignature<'a>, headers: &HeaderMap) -> Result<(Signer<'a>, AccountId), Fault> {
+    async fn authenticate<'a>(&self, signature: &CallSignature<'a>, headers: &HeaderMap) -> Result<(Signer<'a>, Arc<Caller>), Fault> {
         let (access_key, token) = (signature.access_key, sessions::token_of(headers));
         signature.verify(self.identities.signer(access_key).await?.secret_key())?;
-        let account = self.identities.caller(access_key, token).await?.account().expect("a signer has an account");
+        let holder = self.identities.caller(access_key, token).await?;
         let grant = self.identities.sessions().zip(token).and_then(|(sessions, token)| sessions.keys.open(access_key, token));
-        Ok((grant.map_or(Signer::Key(access_key), |grant| Signer::Session(Box::new(grant))), account))
+        Ok((grant.map_or(Signer::Key(access_key), |grant| Signer::Session(Box::new(grant))), holder))
     }
 
     /// The signer with the rights that it has in `directory`, which may be newer than this gateway's copy.
@@ -174,6 +192,18 @@ impl Iam {
     }
 }
 
+impl Signer<'_> {
+    /// What the audit log adds to a temporary key, which is stored nowhere.
+    fn origin(&self) -> String {
+        let Signer::Session(grant) = self else { return String::new() };
+        match &grant.origin {
+            Origin::Key(parent) | Origin::Role(parent, _) => format!(", from access key {}", parent.access_key),
+            Origin::Web(web, ..) => format!(", from subject {} of {}", web.subject, web.provider),
+            Origin::Operator(..) => ", from an operator".to_owned(),
+        }
+    }
+}
+
 impl<'a> Received<'a> {
     async fn read(
         head: &'a request::Parts,
@@ -185,6 +215,11 @@ impl<'a> Received<'a> {
         let signature = CallSignature::of(SERVICE, head, &query, &form, now_ms)?;
         let (action, parameters) = Parameters::parse(head.uri.query().unwrap_or_default(), &form)?;
         Ok((Received { action, parameters, headers: &head.headers, circumstances, now_ms }, signature))
+    }
+
+    fn audited(&self, author: String) -> AuditedCall {
+        let change = format!("iam:{} {}", self.action.name(), self.parameters.to_json());
+        AuditedCall { author, source: self.circumstances.source.address, change, issued_key: None, status: None }
     }
 }
 

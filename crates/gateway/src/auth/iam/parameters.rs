@@ -18,8 +18,6 @@ const PATH_BYTES_MAX: usize = 512;
 const DESCRIPTION_CHARACTERS_MAX: usize = 1000;
 /// Of a group or a policy. No caller is named after those.
 const LONG_NAME_BYTES_MAX: usize = 128;
-/// The parameters that say what a call is about.
-const NAMING: [&str; 6] = ["UserName", "GroupName", "RoleName", "PolicyName", "PolicyArn", "AccessKeyId"];
 
 /// Those that were not taken yet.
 #[derive(Clone)]
@@ -53,9 +51,10 @@ impl Parameters {
         Ok((IamAction::parse(&name).ok_or_else(unknown)?, given))
     }
 
-    /// What the call is about, for the log.
-    pub fn names(&self) -> Vec<&str> {
-        NAMING.iter().filter_map(|name| self.peek(name)).collect()
+    /// For the audit log. A long policy loses its white space, as it does when it is stored.
+    pub fn to_json(&self) -> String {
+        let shown = self.0.iter().map(|(name, value)| (name, access::Kind::Identity.stored_form(value)));
+        serde_json::to_string(&BTreeMap::from_iter(shown)).expect("texts")
     }
 
     pub fn peek(&self, name: &str) -> Option<&str> {

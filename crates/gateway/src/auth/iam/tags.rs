@@ -1,4 +1,4 @@
-//! The tags of users, roles and policies. They are labels: no decision looks at them.
+//! The tags of users, roles and policies. Those of a caller are the values of `aws:PrincipalTag`.
 
 use placement::iam::{Entity, EntityKind, Profile};
 

@@ -1,6 +1,7 @@
 //! The authorization code flow with PKCE (RFC 6749 and 7636), as far as it involves the provider.
 //!
 //! Always holds: a code and the client secret go only to the token endpoint that was stored with the sign-on, over TLS or loopback.
+//! An access token goes only to the UserInfo endpoint that the issuer's discovery document names, in the same way.
 
 use std::io;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use http::{Request, StatusCode, Uri, header};
 use percent_encoding::utf8_percent_encode;
-use runtime::fetch::{Pool, RequestBody, TrustAnchors, Url};
+use runtime::fetch::{Client, Pool, RequestBody, TrustAnchors, Url};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -23,6 +24,7 @@ use crate::auth::secret_keys::SecretKeys;
 use crate::gate::query::SIGNED;
 
 const EXCHANGE_WAIT: Duration = Duration::from_secs(10);
+const USER_INFO_WAIT: Duration = Duration::from_secs(5);
 const ANSWER_BYTES_MAX: usize = 128 << 10;
 
 /// The random values of one attempt to sign in. Only the browser that began it may hold them.
@@ -32,6 +34,13 @@ pub struct CodeRequest {
     state: String,
     pub(crate) nonce: String,
     verifier: String,
+}
+
+/// What a provider has given for a code. It has no `Debug`.
+pub struct ProviderTokens {
+    /// Still to be verified.
+    pub(crate) id_token: String,
+    pub(crate) access_token: Option<String>,
 }
 
 /// Why an attempt gives no session. The texts are for the user, and hold no secret.
@@ -49,17 +58,8 @@ impl ProviderEndpoints {
     /// Reads the provider's discovery document. Fails if that is another issuer's, or does not allow this flow safely.
     #[runtime::boxed]
     pub async fn discover(provider: &Provider) -> io::Result<ProviderEndpoints> {
-        let source = KeySource { url: KeySource::discovery_url(&provider.issuer), trusted: trusted(provider) };
-        let document: Value = serde_json::from_slice(&source.fetch(None).await?).unwrap_or_default();
-        if document["issuer"] != provider.issuer {
-            return Err(io::Error::other("it is not that of this issuer"));
-        }
-        let endpoint = |name: &str| {
-            let text = document[name].as_str().ok_or_else(|| io::Error::other(format!("it has no {name}")))?;
-            let url = Url::parse(text).map_err(|error| io::Error::other(format!("{name}: {error}")))?;
-            let is_safe = url.is_tls() || (url.is_loopback() && !provider.issuer.starts_with("https:"));
-            if is_safe { Ok(text.to_owned()) } else { Err(io::Error::other(format!("its {name} must be https"))) }
-        };
+        let document = fetch_discovery(provider).await?;
+        let endpoint = |name: &str| safe_endpoint(provider, &document, name).map(str::to_owned);
         let offers = |list: &str, word: &str| document[list].as_array().map(|offered| offered.iter().any(|one| *one == word));
         if offers("code_challenge_methods_supported", "S256") == Some(false) {
             return Err(io::Error::other("the provider does not offer PKCE with S256"));
@@ -113,6 +113,18 @@ impl SignOn {
         request: &CodeRequest,
         code: &str,
     ) -> Result<String, SignOnError> {
+        Ok(self.fetch_tokens(provider, keys, request, code).await?.id_token)
+    }
+
+    /// The ID token for `code`, and the access token for UserInfo.
+    #[runtime::boxed]
+    pub async fn fetch_tokens(
+        &self,
+        provider: &Provider,
+        keys: &SecretKeys,
+        request: &CodeRequest,
+        code: &str,
+    ) -> Result<ProviderTokens, SignOnError> {
         let secret = self.secret(keys).map_err(|why| SignOnError::Refused(why.to_owned()))?;
         let mut fields: Vec<(&str, &str)> = vec![("grant_type", "authorization_code"), ("code", code)];
         fields.extend([("redirect_uri", request.redirect_url.as_str()), ("code_verifier", request.verifier.as_str())]);
@@ -130,13 +142,47 @@ impl SignOn {
             SignOnError::Unavailable("The node cannot reach the provider. Its log says why.".to_owned())
         })?;
         match (answer["id_token"].as_str(), answer["error"].as_str()) {
-            (Some(token), _) if status.is_success() => Ok(token.to_owned()),
+            (Some(token), _) if status.is_success() => {
+                Ok(ProviderTokens { id_token: token.to_owned(), access_token: answer["access_token"].as_str().map(str::to_owned) })
+            }
             (_, Some(error)) if status.is_client_error() => {
                 Err(SignOnError::Refused(format!("The provider refused the code: {error:.64}.")))
             }
             _ => Err(SignOnError::Unavailable(format!("The provider answered with status {}, and no ID token.", status.as_u16()))),
         }
     }
+}
+
+impl ProviderTokens {
+    /// What the provider's UserInfo endpoint says. `None` without such an endpoint, or without an access token.
+    pub(crate) async fn fetch_user_info(&self, provider: &Provider) -> io::Result<Option<Value>> {
+        let Some(access_token) = &self.access_token else { return Ok(None) };
+        // A sign-on's row does not hold this endpoint.
+        let of_discovery = |error: io::Error| io::Error::other(format!("the discovery document: {error}"));
+        let document = fetch_discovery(provider).await.map_err(of_discovery)?;
+        if document["userinfo_endpoint"].is_null() {
+            return Ok(None);
+        }
+        let url = Url::parse(safe_endpoint(provider, &document, "userinfo_endpoint").map_err(of_discovery)?)?;
+        let bearer = format!("Bearer {access_token}");
+        let headers = [("authorization", bearer.as_str()), ("accept", "application/json")];
+        let answer = Client::new(url, trusted(provider)).get_with(&headers, ANSWER_BYTES_MAX, USER_INFO_WAIT).await?;
+        serde_json::from_slice(&answer).map(Some).map_err(|_| io::Error::other("it is not JSON: turn off its signing at the provider"))
+    }
+}
+
+async fn fetch_discovery(provider: &Provider) -> io::Result<Value> {
+    let source = KeySource { url: KeySource::discovery_url(&provider.issuer), trusted: trusted(provider) };
+    let document: Value = serde_json::from_slice(&source.fetch(None).await?).unwrap_or_default();
+    if document["issuer"] == provider.issuer { Ok(document) } else { Err(io::Error::other("it is not that of this issuer")) }
+}
+
+/// The URL that a discovery document has under `name`, if secrets may go there.
+fn safe_endpoint<'d>(provider: &Provider, document: &'d Value, name: &str) -> io::Result<&'d str> {
+    let text = document[name].as_str().ok_or_else(|| io::Error::other(format!("it has no {name}")))?;
+    let url = Url::parse(text).map_err(|error| io::Error::other(format!("{name}: {error}")))?;
+    let is_safe = url.is_tls() || (url.is_loopback() && !provider.issuer.starts_with("https:"));
+    if is_safe { Ok(text) } else { Err(io::Error::other(format!("its {name} must be https"))) }
 }
 
 /// The status of the answer, and its JSON or null.

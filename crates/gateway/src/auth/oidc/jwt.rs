@@ -3,6 +3,7 @@
 //! Always holds: before the signature is verified, only the issuer is told, to find the provider. No rejection quotes the token.
 
 use std::borrow::Cow;
+use std::io;
 
 use access::WebIdentity;
 use base64::Engine;
@@ -11,9 +12,9 @@ use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
-use super::CLAIM_BYTES_MAX;
 use super::key_set::ALGORITHMS;
 use super::provider::Provider;
+use super::{CLAIM_BYTES_MAX, claims};
 
 /// How far the provider's clock may be ahead of ours.
 const SKEW_S: f64 = 60.0;
@@ -24,6 +25,8 @@ pub struct Jwt<'a> {
     claims: Claims,
     /// All claims, those above too.
     payload: Value,
+    /// The provider may have more claims, which could not be read.
+    is_partial: bool,
     signed: &'a str,
     signature: Vec<u8>,
 }
@@ -82,7 +85,8 @@ impl<'a> Jwt<'a> {
         if !(1..=CLAIM_BYTES_MAX).contains(&claims.sub.len()) {
             return Err(Rejection::Malformed);
         }
-        Ok(Jwt { header, claims, payload, signed, signature: URL_SAFE_NO_PAD.decode(signature).map_err(|_| Rejection::Malformed)? })
+        let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| Rejection::Malformed)?;
+        Ok(Jwt { header, claims, payload, is_partial: false, signed, signature })
     }
 
     /// As the token claims it.
@@ -112,6 +116,29 @@ impl<'a> Jwt<'a> {
     /// All claims. They count only once the token is verified.
     pub(crate) fn claims(&self) -> &Value {
         &self.payload
+    }
+
+    /// Adds what the provider's UserInfo endpoint has answered. After a failure, every claim that the token lacks is unknown.
+    pub(crate) fn add_user_info(&mut self, answer: io::Result<Value>) -> io::Result<()> {
+        let merged = answer.and_then(|answer| claims::merge(&self.payload, &answer).map_err(io::Error::other));
+        self.is_partial = merged.is_err();
+        self.payload = merged?;
+        Ok(())
+    }
+
+    /// Whether the claim may have a value that could not be read.
+    pub(crate) fn is_unknown(&self, name: &str) -> bool {
+        self.is_partial && self.claim(name).is_empty()
+    }
+
+    /// Whether the claim is an address that the provider marks as unverified.
+    pub(crate) fn is_unverified(&self, name: &str) -> bool {
+        claims::is_verified(&self.payload, name) == Some(false)
+    }
+
+    /// Which claims have arrived, for people.
+    pub(crate) fn claim_names(&self) -> String {
+        claims::names(&self.payload) + if self.is_partial { "; UserInfo could not be read, and the node's log says why" } else { "" }
     }
 
     /// What [`Self::verify`] returns, for a token that has passed it.

@@ -3,6 +3,7 @@
 //! Always holds: keys come only from the operator's file or URL, or from where its discovery document points. Nothing that a token names is
 //! fetched or trusted.
 
+mod claims;
 mod code_flow;
 pub(crate) mod jwt;
 mod key_set;
@@ -11,7 +12,7 @@ mod refresh;
 mod sign_on;
 mod source;
 
-pub use code_flow::{CodeRequest, SignOnError};
+pub use code_flow::{CodeRequest, ProviderTokens, SignOnError};
 pub(crate) use jwt::{Jwt, Rejection};
 pub use key_set::{KEY_SET_BYTES_MAX, KeySet};
 pub use provider::Provider;

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::sync::Arc;
 
+use super::claims::is_verified;
 use super::provider::Provider;
 use crate::auth::admin_token::AdminScope;
 use crate::auth::secret_keys::SecretKeys;
@@ -46,7 +47,7 @@ pub struct ProviderEndpoints {
     pub(super) names_issuer: bool,
 }
 
-/// Makes an operator of each user whose ID token has `value` as, or among, the values of `claim`.
+/// Makes an operator of each user that has `value` as, or among, the values of `claim`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct OperatorRule {
@@ -139,7 +140,7 @@ impl OperatorRule {
 
     fn admits(&self, claims: &Value) -> bool {
         // Many providers let users enter any address.
-        if self.claim == "email" && claims["email_verified"] != true && claims["email_verified"] != "true" {
+        if !is_verified(claims, &self.claim).unwrap_or(self.claim != "email") {
             return false;
         }
         let claim = claims.get(&self.claim).unwrap_or_else(|| self.claim.split('.').fold(claims, |within, name| &within[name]));

@@ -13,7 +13,7 @@ const MESSAGE_BYTES_MAX: usize = 1 << 10;
 /// Why a call is refused.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Fault {
-    status: StatusCode,
+    pub status: StatusCode,
     pub code: &'static str,
     message: String,
 }

@@ -1,6 +1,6 @@
 //! What the ID token of a sign-on gives its user in the console.
 //!
-//! Always holds: a role is given exactly if AssumeRoleWithWebIdentity would give it for this token, with the role's longest duration.
+//! Always holds: a role is given exactly if AssumeRoleWithWebIdentity would give it for these claims, with the role's longest duration.
 
 use access::{Action, Caller, Resource, Session, WebIdentity};
 use http::HeaderMap;
@@ -43,11 +43,12 @@ impl Sts {
         directory: &Directory,
         (sign_on, provider): (&SignOn, &Provider),
         token: &Jwt<'_>,
+        session_name: &str,
         headers: &HeaderMap,
         circumstances: Circumstances<'_>,
     ) -> Vec<SessionGrant> {
         let (account, now_ms) = (sign_on.account, runtime::time::wall_ms());
-        let terms = Terms { session_name: user_name(token.claims()), ..Terms::default() };
+        let terms = Terms { session_name: session_name.to_owned(), ..Terms::default() };
         let identities = token.identities(provider);
         let Some(web) = identities.iter().find(|web| web.audience == sign_on.client_id) else { return Vec::new() };
         let bearer =

@@ -10,12 +10,13 @@ mod call;
 pub(super) mod signature;
 mod trust;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use access::{Action, Caller, Resource, Session, WebIdentity};
 use futures::StreamExt;
 use http::{Method, header, request};
 use placement::Directory;
+use placement::iam::{Entity, EntityKind};
 use placement::roles::{Role, SessionMark};
 use s3s::path::S3Path;
 use s3s::{Body, HttpResponse};
@@ -45,15 +46,20 @@ pub(crate) struct Sts {
     refresher: Refresher,
 }
 
-/// In the extensions of a response: the action that was asked for.
-#[derive(Clone, Copy)]
-pub(crate) struct ActionName(pub &'static str);
+/// What a call of STS or IAM has turned out to be, for the metrics and the trace.
+#[derive(Default)]
+pub(crate) struct CallNotes {
+    pub action: OnceLock<&'static str>,
+    /// The caller's ARN, once its signature is verified.
+    pub requester: OnceLock<String>,
+}
 
 /// A call that was read.
 struct Received<'a> {
     head: &'a request::Parts,
     query: Query,
     form: Vec<u8>,
+    notes: &'a CallNotes,
     circumstances: Circumstances<'a>,
     /// When its last byte came, by this node's clock.
     now_ms: u64,
@@ -86,20 +92,27 @@ impl Sts {
     }
 
     /// The response to a request that [`is_call`].
-    pub async fn answer(&self, head: &request::Parts, body: Body, circumstances: Circumstances<'_>, seat: &Seat, id: &str) -> HttpResponse {
-        let (received, call) = match Received::read(head, body, circumstances).await {
+    pub async fn answer(
+        &self,
+        head: &request::Parts,
+        body: Body,
+        circumstances: Circumstances<'_>,
+        seat: &Seat,
+        notes: &CallNotes,
+        id: &str,
+    ) -> HttpResponse {
+        let (received, call) = match Received::read(head, body, circumstances, notes).await {
             Ok(read) => read,
             Err(fault) => return fault.into_response(id),
         };
-        let mut response = match self.serve(&received, &call).await {
+        notes.action.get_or_init(|| call.name());
+        match self.serve(&received, &call).await {
             Ok(result) => {
                 seat.keep();
                 answer::success(call.name(), &result, id)
             }
             Err(fault) => fault.into_response(id),
-        };
-        response.extensions_mut().insert(ActionName(call.name()));
-        response
+        }
     }
 
     /// The XML of the result.
@@ -182,7 +195,9 @@ impl Sts {
         let signature = CallSignature::of("sts", received.head, &received.query, &received.form, received.now_ms)?;
         let signer = self.identities.signer(signature.access_key).await?;
         signature.verify(signer.secret_key())?;
-        Ok((signer, self.identities.caller(signature.access_key, sessions::token_of(&received.head.headers)).await?))
+        let caller = self.identities.caller(signature.access_key, sessions::token_of(&received.head.headers)).await?;
+        received.notes.requester.get_or_init(|| caller.principal.arn());
+        Ok((signer, caller))
     }
 
     /// The signer, if it may begin a session.
@@ -241,11 +256,16 @@ pub(super) async fn read_form(head: &request::Parts, mut body: Body, bytes_max: 
 }
 
 impl<'a> Received<'a> {
-    async fn read(head: &'a request::Parts, body: Body, circumstances: Circumstances<'a>) -> Result<(Received<'a>, Call), Fault> {
+    async fn read(
+        head: &'a request::Parts,
+        body: Body,
+        circumstances: Circumstances<'a>,
+        notes: &'a CallNotes,
+    ) -> Result<(Received<'a>, Call), Fault> {
         let form = read_form(head, body, PARAMETER_BYTES_MAX).await?;
         let query = Query::parse(head.uri.query())?;
         let call = Call::parse(&query, &Query::parse(Some(&String::from_utf8_lossy(&form)))?)?;
-        Ok((Received { head, query, form, circumstances, now_ms: runtime::time::wall_ms() }, call))
+        Ok((Received { head, query, form, notes, circumstances, now_ms: runtime::time::wall_ms() }, call))
     }
 
     fn grant(&self, origin: Origin, duration_s: u32, terms: &Terms) -> SessionGrant {
@@ -270,7 +290,10 @@ impl<'a> Received<'a> {
         let denied = || Fault::forbidden("AccessDenied", format!("Not authorized to perform {} on {arn}", action(token).name()));
         let role = directory.get::<Role>(&Role::row_name(wish.account, &wish.role)).ok_or_else(denied)?;
         let application = self.application(&wish.terms, token, ROLE_DURATION_S.min(role.duration_s_max));
-        let caller = application.admitted(&role, directory.trust_bound(wish.account, &wish.role), arn, callers).ok_or_else(denied)?;
+        let profile = directory.profile(&Entity::new(wish.account, EntityKind::Role, &wish.role));
+        let with_path = [profile.path.strip_prefix('/').unwrap_or_default(), &wish.role].concat();
+        let bound = directory.trust_bound(wish.account, &wish.role);
+        let caller = application.admitted(&role, bound, Resource::Role(wish.account, &with_path), callers).ok_or_else(denied)?;
         if application.duration_s > role.duration_s_max {
             return Err(Fault::invalid(format!("DurationSeconds exceeds the role's limit of {}.", role.duration_s_max)));
         }

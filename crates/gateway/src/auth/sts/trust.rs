@@ -1,6 +1,10 @@
 //! Whether a caller may assume a role.
+//!
+//! Always holds: an unverified address gives no role that a token without it would not get, and a Deny of it still holds. A claim that
+//! could not be read is not taken for absent.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 
 use access::{Action, Ask, Caller, Facts, Kind, Policy, RequestKey, Resource, Values};
 use http::HeaderMap;
@@ -49,22 +53,35 @@ pub(super) struct Application<'a> {
     pub now_ms: u64,
 }
 
+/// The same without unverified addresses.
+struct ProvenApplication<'a> {
+    whole: &'a Application<'a>,
+    asked_unknown: Cell<bool>,
+}
+
 impl Application<'_> {
     /// The first of `callers` that may assume the role. `None` if none may, or a Deny applies to any: they are the audiences of one token.
     /// `bound` is the revision that the trust policy is bound at.
     pub fn admitted<'c>(&self, role: &Role, bound: u64, arn: Resource<'_>, callers: &'c [Caller]) -> Option<&'c Caller> {
         let trust = Policy::parse(Kind::Trust, &role.trust).ok()?.bound_at(bound);
         let ask = Ask { action: self.action, resource: arn, values: self };
+        let proven = ProvenApplication { whole: self, asked_unknown: Cell::new(false) };
         let mut admitted = None;
         for caller in callers {
-            let decision = access::decide_trust(caller, &ask, &trust);
+            let mut decision = access::decide_trust(caller, &ask, &trust);
+            if self.token.is_some() {
+                let second = access::decide_trust(caller, &Ask { values: &proven, ..ask }, &trust);
+                if decision.allowed || second.is_explicit_deny() {
+                    decision = second;
+                }
+            }
             tracing::debug!(role = %ask.resource, allowed = decision.allowed, reason = ?decision.reason.to_string(), "trust");
             if decision.is_explicit_deny() {
                 return None;
             }
             admitted = admitted.or(decision.allowed.then_some(caller));
         }
-        admitted
+        admitted.filter(|_| !proven.asked_unknown.get())
     }
 
     /// Whether a policy of `caller` denies it the action whatever the role. A session without a role needs no Allow, as it adds no right.
@@ -89,10 +106,74 @@ impl Values for Application<'_> {
     }
 }
 
+impl Values for ProvenApplication<'_> {
+    fn get(&self, key: &RequestKey) -> Vec<Cow<'_, str>> {
+        self.whole.get(key)
+    }
+
+    fn claim(&self, name: &str) -> Vec<Cow<'_, str>> {
+        let Some(token) = self.whole.token.filter(|token| !token.is_unverified(name)) else { return Vec::new() };
+        self.asked_unknown.set(self.asked_unknown.get() || token.is_unknown(name));
+        token.claim(name)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use access::{AccountId, Session, WebIdentity};
+    use base64::Engine;
+    use serde_json::{Value, json};
+
+    /// Whether a role with this condition admits a token with `claims`. A Deny stands beside an Allow for all.
+    fn admits((effect, operator, claim): (&str, &str, &str), mut claims: Value, is_partial: bool) -> bool {
+        let principal = json!({ "Federated": "arn:aws:iam::000000000001:oidc-provider/id.test" });
+        let open = json!({ "Effect": "Allow", "Principal": principal, "Action": "sts:AssumeRoleWithWebIdentity" });
+        let mut tested = open.clone();
+        (tested["Effect"], tested["Condition"]) = (json!(effect), json!({ operator: { format!("id.test:{claim}"): "a" } }));
+        let trust = json!({ "Statement": if effect == "Deny" { vec![open, tested] } else { vec![tested] } }).to_string();
+        Policy::parse(Kind::Trust, &trust).unwrap();
+        (claims["iss"], claims["sub"], claims["exp"]) = (json!("id.test"), json!("1"), json!(1));
+        let parts = [json!({ "alg": "RS256" }), claims].map(|part| base64::prelude::BASE64_URL_SAFE_NO_PAD.encode(part.to_string()));
+        let text = parts.join(".") + ".";
+        let mut token = Jwt::parse(&text).unwrap();
+        if is_partial {
+            token.add_user_info(Ok(Value::Null)).unwrap_err();
+        }
+        let web = WebIdentity { provider: "id.test".into(), subject: "1".into(), audience: "a".into() };
+        let callers = [Caller { session: Some(Session { web: Some(web), ..Session::default() }), ..Caller::anonymous() }];
+        let role = Role { trust, policies: Vec::new(), duration_s_max: 3600, mark: Default::default() };
+        let (action, terms, headers) = (Action::AssumeRoleWithWebIdentity, &Terms::default(), &HeaderMap::new());
+        let circumstances = Circumstances { source: Source { address: [0; 4].into(), is_secure: true }, tls_version: None, region: "r" };
+        let application = Application { action, terms, duration_s: 3600, token: Some(&token), headers, circumstances, now_ms: 0 };
+        application.admitted(&role, 0, Resource::Role(AccountId::FIRST, "r"), &callers).is_some()
+    }
+
+    #[test]
+    fn an_unverified_address_earns_no_allow_and_escapes_no_deny() {
+        for (flag, counts) in
+            [(json!(true), true), (json!("true"), true), (Value::Null, true), (json!(false), false), (json!("false"), false)]
+        {
+            let claims = json!({ "email": "a", "email_verified": flag, "phone_number": "a", "phone_number_verified": flag, "team": "a" });
+            for (condition, expected) in [
+                (("Allow", "StringEquals", "email"), counts),
+                (("Allow", "StringLike", "EMail"), counts),
+                (("Allow", "StringEquals", "phone_number"), counts),
+                (("Deny", "StringNotEquals", "email"), counts),
+                (("Deny", "StringEquals", "email"), false),
+                (("Allow", "StringNotEquals", "email"), false),
+                (("Allow", "StringEquals", "team"), true),
+            ] {
+                assert_eq!(admits(condition, claims.clone(), false), expected, "{condition:?} {flag}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_failure_of_user_info_lifts_no_deny() {
+        let deny = ("Deny", "StringEquals", "team");
+        assert!(admits(deny, json!({}), false) && !admits(deny, json!({}), true) && admits(deny, json!({ "team": "b" }), true));
+    }
 
     #[test]
     fn one_allowed_audience_admits_a_token_unless_another_is_denied() {

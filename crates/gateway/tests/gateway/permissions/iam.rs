@@ -1,5 +1,6 @@
 //! The IAM API: who may call it, what its rights do to requests of S3, and its limits.
 
+mod denials;
 mod every_action;
 
 use super::sessions::{assume, call};
