@@ -27,6 +27,7 @@ use crate::error;
 use crate::gate::canonical::{SignedHead, string_to_sign};
 use crate::gate::query::{Query, SIGNED};
 use crate::gate::signing::{ALGORITHM, format_iso, signature_v4};
+use crate::http::facts::RelayMark;
 use crate::http::proxies;
 
 const PAYLOAD: &str = "UNSIGNED-PAYLOAD";
@@ -302,6 +303,7 @@ impl Signer {
     }
 
     fn sign_head(&self, head: &mut request::Parts) -> S3Result<()> {
+        head.extensions.insert(RelayMark);
         // CORS rules are for the S3 port.
         head.headers.remove(header::ORIGIN);
         head.headers.remove(TOKEN_HEADER);

@@ -41,6 +41,10 @@ pub struct RequestFacts {
     pub(crate) notes: Arc<Notes>,
 }
 
+/// In the extensions of a request that this node has signed for a client of its admin port.
+#[derive(Clone)]
+pub(crate) struct RelayMark;
+
 /// Who signed the form that a PutObject was made of. Only a verified form has one; clients cannot send extensions.
 #[derive(Clone)]
 pub(crate) struct FormSigner {

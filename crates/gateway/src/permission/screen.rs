@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::{AccountId, Caller};
+use access::{AccountId, Caller, Principal};
 use http::{Extensions, HeaderMap, HeaderValue, Uri, header};
 use placement::BucketView;
 use runtime::sync::{Semaphore, SemaphorePermit};
@@ -18,14 +18,14 @@ use super::permit::Permit;
 use super::sender::ReplicaSender;
 use super::values::Head;
 use crate::auth::identity::{Identities, stray_token};
-use crate::auth::sessions;
+use crate::auth::sessions::{self, Origin};
 use crate::buckets::soon;
 use crate::connection::seats::Seat;
 use crate::error;
 use crate::gate::Gate;
 use crate::gate::operation::{Content, Operation};
 use crate::gate::signing::Mechanism;
-use crate::http::facts::{FormSigner, RequestFacts};
+use crate::http::facts::{FormSigner, RelayMark, RequestFacts};
 use crate::tenants::{Excess, Payer, Tenants};
 
 /// Look-ups of uncached buckets that anonymous callers may have under way. Each is a read of the root group.
@@ -53,9 +53,16 @@ impl Screen {
         }
     }
 
+    /// Whether these are [a command's credentials](sessions::operator_credentials). It runs on the node's machine, so it needs no TLS.
+    fn is_command(&self, caller: &Caller, access_key: &str, token: &str) -> bool {
+        let sessions = self.identities.sessions().filter(|_| matches!(caller.principal, Principal::Root { .. }));
+        let grant = sessions.and_then(|sessions| sessions.keys.open(access_key, token));
+        grant.is_some_and(|grant| matches!(grant.origin, Origin::Operator(_, None)))
+    }
+
     /// Put an `Arc<Permit>` into `extensions`, or refuse. `signer` is the access key that s3s verified.
     pub async fn pass(&self, signer: Option<&str>, uri: &Uri, headers: HeaderMap, extensions: &mut Extensions) -> S3Result<()> {
-        let facts = extensions.get::<RequestFacts>().expect("the edge gives them to every request").clone();
+        let mut facts = extensions.get::<RequestFacts>().expect("the edge gives them to every request").clone();
         let form = extensions.get::<FormSigner>();
         let token = sessions::token_of(&headers);
         let caller = match signer.or_else(|| form?.access_key.as_deref()) {
@@ -67,6 +74,10 @@ impl Screen {
                 let caller = self.identities.caller(access_key, token).await?;
                 facts.seat.keep();
                 facts.requester.get_or_init(|| caller.principal.arn());
+                // The console's requests and shared links have an operator's credentials too, but their clients can be anywhere.
+                if !facts.is_secure && facts.mechanism == Mechanism::HeaderV4 && extensions.get::<RelayMark>().is_none() {
+                    facts.is_secure = token.is_some_and(|token| self.is_command(&caller, access_key, token));
+                }
                 caller
             }
             None if token.is_some() => return Err(stray_token()),
