@@ -6,7 +6,7 @@
 use crate::cli::endpoint_rules::{Judgement, Reach, SentFile};
 use crate::cli::{Failure, files, output};
 use bytes::Bytes;
-use http::{Request, Response, StatusCode, header};
+use http::{Request, Response, StatusCode, Uri, header};
 use node::admin::{CommandEvent, CommandRequest};
 use runtime::fetch::{Pool, ResponseBody, TrustAnchors, Url};
 use runtime::time::sleep;
@@ -50,6 +50,8 @@ pub struct EndpointFlags {
 /// A command that is ready to be sent.
 pub struct RemoteCall {
     pool: Pool,
+    /// The path under which a proxy serves the admin port, without a final slash.
+    prefix: String,
     token: String,
     body: Vec<u8>,
     /// It only prints, so it ends with the reader of its output.
@@ -79,21 +81,23 @@ impl EndpointFlags {
         if !matches!(judgement.reach, Reach::Served(_)) {
             return Err(judgement.refusal().into());
         }
-        let url = self.url(endpoint.trim())?;
+        let (url, prefix) = self.url(endpoint.trim())?;
         let (anchors, token) = (self.anchors(&url)?, self.token()?);
         let (pool, is_endless) = (Pool::new(url, anchors, SILENCE_MAX), judgement.subject == "trace");
-        Ok(Some(RemoteCall { pool, token, body: body(judgement)?, is_endless }))
+        Ok(Some(RemoteCall { pool, prefix, token, body: body(judgement)?, is_endless }))
     }
 
-    fn url(&self, text: &str) -> Result<Url, &'static str> {
+    /// The address, and its path.
+    fn url(&self, text: &str) -> Result<(Url, String), &'static str> {
         // The text is not repeated: a console link has a token.
-        let url = Url::parse(text).ok().filter(|url| url.to_string().eq_ignore_ascii_case(text.trim_end_matches('/')));
-        let url =
-            url.ok_or("the endpoint must be https://HOST:PORT or http://HOST:PORT, without a path. The default admin port is 9280")?;
+        let url = Url::parse(text).ok().zip(text.parse::<Uri>().ok()).filter(|(_, uri)| uri.query().is_none());
+        let form = "the endpoint must be https://HOST:PORT or http://HOST:PORT, with or without a path, and have no `?` or `#`. \
+            The default admin port is 9280";
+        let (url, uri) = url.ok_or(form)?;
         if !url.is_tls() && !url.is_loopback() && !self.allow_http {
             return Err("without TLS, the token could be read on the network, so it was not sent. Use https, or add --allow-http");
         }
-        Ok(url)
+        Ok((url, uri.path().trim_end_matches('/').to_owned()))
     }
 
     fn anchors(&self, url: &Url) -> Result<TrustAnchors, Failure> {
@@ -154,7 +158,7 @@ impl RemoteCall {
     /// Fails as the command does.
     pub async fn run(self) -> Result<(), Failure> {
         let url = self.pool.origin();
-        let head = Request::post(CommandRequest::PATH).header(header::CONTENT_TYPE, "application/json");
+        let head = Request::post(self.prefix.clone() + CommandRequest::PATH).header(header::CONTENT_TYPE, "application/json");
         let head = head.header(header::AUTHORIZATION, format!("Bearer {}", self.token)).body(())?;
         let remark = async {
             sleep(REMARK_AFTER).await;
@@ -167,7 +171,7 @@ impl RemoteCall {
         };
         let answer = answer.map_err(|error| unanswered(url, &error.to_string()))?;
         if answer.status() != StatusCode::OK || answer.headers().get(header::CONTENT_TYPE).is_none_or(|given| given != CommandEvent::TYPE) {
-            return Err(refusal(url, answer).await.into());
+            return Err(refusal(url, !self.prefix.is_empty(), answer).await.into());
         }
         let outcome = self.relay(answer.into_body()).await.map_err(|why| {
             format!(
@@ -219,7 +223,7 @@ fn unanswered(url: &Url, error: &str) -> String {
 }
 
 /// What an answer means that is not the output of a command.
-async fn refusal(url: &Url, answer: Response<ResponseBody>) -> String {
+async fn refusal(url: &Url, has_path: bool, answer: Response<ResponseBody>) -> String {
     let (status, mut body, mut bytes) = (answer.status(), answer.into_body(), Vec::new());
     while bytes.len() < ERROR_BYTES_MAX
         && !status.is_redirection()
@@ -237,6 +241,9 @@ async fn refusal(url: &Url, answer: Response<ResponseBody>) -> String {
         }
         (StatusCode::UNAUTHORIZED, Ok(_)) => {
             format!("{url} does not know the token, or it has ended. On a node, `keepstone token create` makes a new one")
+        }
+        (StatusCode::NOT_FOUND, _) if has_path => {
+            format!("{url} runs no commands under this path. Give the console's address: it has a path only behind a proxy that removes it")
         }
         (StatusCode::NOT_FOUND, Ok(_)) => {
             format!("the node at {url} has an older release, which runs no commands. Upgrade it, or run the command there")

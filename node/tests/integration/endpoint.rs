@@ -258,12 +258,13 @@ fn the_node_itself_refuses_what_would_give_a_token_more_and_all_lesser_callers()
     fails(&mut store.remote("", "status"), "needs a token");
 }
 
-/// A server that gives one request this answer.
+/// A server that gives one request this answer, with its first line in place of `REQUEST`.
 fn answering(answer: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || {
         let mut stream = BufReader::new(listener.accept().unwrap().0);
+        let answer = answer.replace("REQUEST", &stream.by_ref().lines().next().unwrap().unwrap());
         stream.read_until(b'}', &mut Vec::new()).unwrap();
         stream.get_mut().write_all(answer.as_bytes()).unwrap();
         stream.get_mut().shutdown(std::net::Shutdown::Write).unwrap();
@@ -294,6 +295,12 @@ fn a_wrong_endpoint_is_explained_and_gets_no_token_by_accident() {
     let exposed = |url: String| url.replace("127.0.0.1", "0.0.0.0");
     fails(&mut status(&exposed(format!("http://{other}"))), "--allow-http");
     fails(&mut status(&format!("http://{other}/#token=secret")), "without a path");
+    fails(&mut status(&format!("http://{other}/?token=secret")), "have no `?`");
+    fails(&mut status(&(answering("HTTP/1.1 404 Not Found\r\n\r\n".to_owned()) + "/wrong")), "under this path");
+    for path in ["/a/Store", "/a/Store/"] {
+        let echo = answering("HTTP/1.1 400 Bad Request\r\n\r\n{\"message\":\"REQUEST\"}".to_owned());
+        fails(&mut status(&(echo + path)), "POST /a/Store/command HTTP");
+    }
     assert!(elsewhere.accept().is_err());
     let done = answering("HTTP/1.1 200 OK\r\ncontent-type: application/x-ndjson\r\n\r\n{\"stdout\":\"well\"}\n\"done\"\n".to_owned());
     assert_eq!(printed(status(&exposed(done)).arg("--allow-http")), (Some(0), "well".to_owned(), String::new()));
