@@ -58,11 +58,11 @@ pub fn read_secret_text(path: &Path) -> Result<String, Error> {
     read(path)
 }
 
-/// A secret that is all of its file but a final line end. Blanks are part of it.
+/// A secret that is all of its file but the blanks and line ends around it.
 pub fn read_secret_line(path: &Path) -> Result<String, Error> {
     check_private(path)?;
     let text = String::from_utf8(read_bytes(path)?).map_err(|_| unusable(path, "it is not UTF-8 text".to_owned()))?;
-    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+    Ok(text.trim_matches(is_blank).to_owned())
 }
 
 /// The keys in a credentials file, and the reason if S3 cannot be served with them.

@@ -90,7 +90,9 @@ fn a_login_has_its_scope_and_its_sessions_and_links_end_with_its_password() {
     commands.fails(&create, "chmod 600");
     fs::set_permissions(&chosen, fs::Permissions::from_mode(0o600)).unwrap();
     commands.fails(&create, "12 to 256 characters");
-    fs::write(&chosen, " süß and long \r\n").unwrap();
+    fs::write(&chosen, "passwordpassword").unwrap();
+    commands.fails(&create, "easy to guess");
+    fs::write(&chosen, " su\u{308}ß and\u{a0}long \r\n \r\n").unwrap();
     assert_eq!(commands.ok(&create), "");
     let keys = link.ok("POST identities", json!({}));
     let [access_key, secret_key] = ["access_key", "secret_key"].map(|name| keys[name].as_str().unwrap());
@@ -109,7 +111,7 @@ fn a_login_has_its_scope_and_its_sessions_and_links_end_with_its_password() {
     for (name, password) in [(access_key, secret_key), (ACCESS_KEY, SECRET_KEY), ("bob", &first)] {
         assert_eq!(link.with("").call("POST session/password", pair(name, password)).status, 403, "{name}");
     }
-    let bob = sign_in(&link, "bob", " süß and long ");
+    let bob = sign_in(&link, "bob", "süß and long");
     assert_eq!((bob.status("GET /admin/v1/operators"), bob.status("DELETE /admin/v1/operators/ann")), (200, 403));
     let rows = commands.rows("operator list");
     assert!(rows.len() == 3 && rows[1].starts_with("ann admin 20") && rows[2].starts_with("bob view 20"), "{rows:?}");
@@ -136,6 +138,22 @@ fn a_login_has_its_scope_and_its_sessions_and_links_end_with_its_password() {
         assert_eq!(link.with("").call("POST session/password", pair("ann", &password)).status, 403);
         password = printed;
     }
+}
+
+#[test]
+fn a_bucket_that_demands_tls_admits_a_command_but_not_an_operators_plain_session_or_link() {
+    let folder = tempfile::tempdir().unwrap();
+    let ((link, _up), commands) = (start(folder.path()), Commands(folder.path()));
+    assert_eq!(link.status("PUT /s3/site"), 200);
+    commands.ok("bucket set site --versioning enabled");
+    assert_eq!(link.send("PUT /s3/site?key=k", &[], "bytes").status, 200);
+    let share = link.ok("POST shares", json!({ "bucket": "site", "key": "k", "expires_s": 600 }));
+    let (resources, plain) = (["arn:aws:s3:::site", "arn:aws:s3:::site/*"], json!({ "Bool": { "aws:SecureTransport": "false" } }));
+    let deny = json!({ "Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": resources, "Condition": plain });
+    assert_eq!(link.send("PUT /s3/site?policy", &[], &json!({ "Statement": deny }).to_string()).status, 204);
+    becomes(403, || link.status("GET /s3/site?key=k"));
+    assert_eq!(link.follow(&share).status, 403);
+    assert!(commands.ok("bucket restore site --time 1971-01-01T00:00:00Z --apply").contains("1 hidden"));
 }
 
 #[test]
