@@ -89,7 +89,7 @@ task("a renamed folder keeps its odd keys, metadata, tags, classes, encryption a
   await put("work", [...names, "old.txt", "older/kept"]);
   await s3("PUT", "work", { key: "old/rich" }, "1,2", RICH);
   await (await sendParts("work", "old/parts", [PART, "end"], RICH))();
-  await (await sendParts("work", "old/composite", [`${PART}+`, "end"], { "x-amz-checksum-algorithm": "SHA256" }))();
+  await (await sendParts("work", "old/composite", [`${PART}+`, ""], { "x-amz-checksum-algorithm": "SHA256" }))();
   const described = (/** @type {string} */ prefix) =>
     Promise.all(["rich", "parts", "composite"].map((name) => attributes("work", prefix + name)));
   const [before, listed] = [await described("old/"), await keys("work", { prefix: "old/" })];
@@ -121,6 +121,19 @@ task("a renamed folder keeps its odd keys, metadata, tags, classes, encryption a
   await choose(tab, "old.txt", "Move", { Path: "older/" });
   await tab.confirm("Move");
   assert.deepEqual(await keys("work", { prefix: "old" }), ["older/kept", "older/old.txt"]);
+});
+
+task("without the right to read tags, a rename leaves only the tagged objects, and says why", link, async (tab) => {
+  await s3("PUT", "blind");
+  await (await sendParts("blind", "old/bare", ["one"]))();
+  await (await sendParts("blind", "old/tagged", ["two"], { "x-amz-tagging": "a=b" }))();
+  const Statement = { Effect: "Deny", Principal: "*", Action: "s3:GetObjectTagging", Resource: "arn:aws:s3:::blind/*" };
+  await s3("PUT", "blind", { policy: "" }, JSON.stringify({ Statement }));
+  await tab.follow("Buckets", "blind");
+  await choose(tab, "old/", "Rename", { "New name": "new" });
+  await tab.confirm("Rename");
+  await tab.see("s3:GetObjectTagging");
+  assert.deepEqual(await keys("blind"), ["new/bare", "old/tagged"]);
 });
 
 task("a move replaces and deletes only what it showed and verified, and names the rest", link, async (tab) => {

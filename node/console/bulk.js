@@ -208,7 +208,7 @@ function report({ past, noun }, total, { done, uncounted, failures, obstacle }) 
       element("strong", {}, `${past} ${number(done)} of ${count(total.count, noun)}.`),
       obstacle && paragraph(prose(obstacle)),
       changed > 0 && paragraph(`Left alone, because of changes since the preview: ${count(changed, noun)}.`),
-      paragraph("Repeat the action to do the rest."),
+      paragraph(`${failures.length ? "Resolve the causes below, then repeat" : "Repeat"} the action to do the rest.`),
     ),
     failures.length > 0 &&
       div(

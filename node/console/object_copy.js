@@ -132,10 +132,17 @@ export async function copyObject(source, target, progress) {
     ? copyParts(wanted, parts, target, from, condition, progress)
     : copyWhole(wanted, target, from, condition, progress);
   // After a lost answer, the retry meets the copy that the first try made.
-  const isRefused = (await copying.catch(tolerate(412))) === null;
+  const isRefused = (await copying.catch(tolerate(412)).catch(explainDenial)) === null;
   const copy = await describe({ bucket: target.bucket, key: target.key }, progress.signal).catch(tolerate(404));
   if (copy && areSame(wanted, copy, !isRefused)) return { ...copy, isWritten: !isRefused };
   throw new Error(isRefused ? "It or its destination changed after it was listed." : "Its copy differs from it, or has changed since.");
+}
+
+/** @param {Refusal} error */
+function explainDenial(error) {
+  const needs = "A copy needs s3:PutObject. If the object has tags, it also needs s3:GetObjectTagging and s3:PutObjectTagging.";
+  if (error.code === "AccessDenied") error.message = `${error.message.replace(/\.$/, "")}. ${needs}`;
+  throw error;
 }
 
 /** Zero unless it is stored in parts. @param {Described} source @param {AbortSignal} signal */
@@ -169,13 +176,23 @@ async function copyWhole({ metadata, storage, bytes }, target, from, condition, 
 }
 
 /**
+ * Fails if the source has tags that the caller may not read. It is not told of those, so a copy in parts would lack them.
+ * @param {Described} source @param {Place} target @param {object} copying The headers of a copy. @param {AbortSignal} signal
+ */
+async function checkTags({ place: { bucket, key, versionId } }, target, copying, signal) {
+  if (await retried(() => s3.request("GET", bucket, { key, versionId, tagging: "" }), signal).catch(tolerate(403))) return;
+  // CopyObject refuses such tags before it judges its condition, which no ETag meets.
+  const headers = { ...copying, "x-amz-copy-source-if-match": '"none"' };
+  await write("PUT", target.bucket, { key: target.key }, { headers }, signal).catch(tolerate(412));
+}
+
+/**
  * @param {Described} wanted @param {number} count @param {Place} target @param {object} from @param {Record<string, string>} condition
  * @param {{signal: AbortSignal, bytes?: number}} progress
  */
 async function copyParts(wanted, count, { bucket, key }, from, condition, progress) {
-  const [{ checksum, place }, { signal }] = [wanted, progress];
-  // A caller that may not read tags is not told of them. The copy would lack them.
-  await retried(() => s3.request("GET", place.bucket, { key: place.key, versionId: place.versionId, tagging: "" }), signal);
+  const [{ checksum }, { signal }] = [wanted, progress];
+  await checkTags(wanted, { bucket, key }, { ...wanted.storage, ...from, ...condition }, signal);
   const headers = {
     ...wanted.metadata,
     ...wanted.storage,
@@ -185,10 +202,14 @@ async function copyParts(wanted, count, { bucket, key }, from, condition, progre
   const upload = { key, uploadId: xml.text(await write("POST", bucket, { key, uploads: "" }, { headers }, signal), "UploadId") };
   try {
     const parts = [];
-    for (let [part, start] = [1, 0]; part <= count && start < wanted.bytes; part++) {
-      const bytes = Number((await headPart(wanted, part, signal)).get("content-length"));
+    for (let [part, start] = [1, 0]; part <= count; part++) {
+      const bytes = start < wanted.bytes ? Number((await headPart(wanted, part, signal)).get("content-length")) : 0;
       const headers = { ...from, "x-amz-copy-source-range": `bytes=${start}-${start + bytes - 1}` };
-      const etag = xml.text(await write("PUT", bucket, { ...upload, partNumber: `${part}` }, { headers }, signal), "ETag");
+      const query = { ...upload, partNumber: `${part}` };
+      // An empty last part counts in the ETag and in a composite checksum, and no range can name it.
+      const etag = bytes
+        ? xml.text(await write("PUT", bucket, query, { headers }, signal), "ETag")
+        : `${(await retried(() => s3.request("PUT", bucket, query), signal)).headers.get("etag")}`;
       parts.push(xml.tag("Part", xml.tag("PartNumber", `${part}`), xml.tag("ETag", etag)));
       start += bytes;
       progress.bytes = (progress.bytes ?? 0) + bytes;
