@@ -125,6 +125,37 @@ task("a root sees its quota, and creates, rotates, expires and removes a user's 
   assert.doesNotMatch(await keepstone("user", "list"), /clerk/);
 });
 
+task("an expired key shows as such and gives way to a rotation, which keeps the lifetime; a tenant changes rights", link, async (tab) => {
+  const [old, brief] = [await userWith("temp", ["iam:GetUser"], "*"), await admin("POST", "identities", { account, user: "temp" })];
+  for (const [{ access_key }, ms] of [
+    [old, -1000],
+    [brief, 3_600_000],
+  ])
+    await iam({
+      Action: "UpdateAccessKey",
+      UserName: "temp",
+      AccessKeyId: access_key,
+      Expiration: new Date(Date.now() + ms).toISOString(),
+    });
+  await tab.follow("Access");
+  await tab.see("Expired", tab.row(old.access_key));
+  await signIn(tab, root);
+  await tab.press("Rotate", row(tab, brief));
+  await tab.see(`The expired key ${old.access_key} is removed first`);
+  assert.equal(await tab.field("New key expires").inputValue(), "1");
+  await tab.confirm("Rotate");
+  const pair = await keyPair(tab);
+  await tab.see(/Expires/, row(tab, pair));
+
+  await tab.press("Change rights", tab.region("temp"));
+  await tab.field("Policy read-only").uncheck();
+  await tab.screenshots("tenant-rights");
+  await tab.confirm("Save", { "Add a policy": "bucket:payroll:read-only" });
+  await becomes(403, pair);
+  assert.equal(await status(pair, "GET", "payroll"), 200);
+  await iam({ Action: "DetachUserPolicy", UserName: "temp", PolicyArn: "arn:aws:iam::aws:policy/bucket:payroll:read-only" });
+});
+
 task("a key for a bucket takes one dialog, and reaches that bucket only", link, async (tab) => {
   for (const rights of ["Read", "Read and write"]) {
     // First as the operator, then as the tenant.

@@ -1,20 +1,21 @@
 // A tenant's view of its account's users and their keys. Every action is offered; a refusal shows the IAM API's reason.
 
 /** @import { Content } from "./dom.js" */
-import { login, Refusal, tolerate } from "./api.js";
+import { get, login, Refusal, tolerate } from "./api.js";
 import { ask } from "./dialogs.js";
 import { policyBadges } from "./directory.js";
 import { div, element, paragraph, small } from "./dom.js";
-import { AT_ONCE, expiryChoice } from "./expiry.js";
+import { AT_ONCE, expiryChoice, expiryLabel, nearestSpan } from "./expiry.js";
 import { date, reason } from "./format.js";
 import * as iam from "./iam.js";
 import { showSecret } from "./keys.js";
 import { paged } from "./loading.js";
 import { redraw } from "./route.js";
+import { changeRights } from "./user_rights.js";
 import { addButton, badge, button, empty, field, iconButton, input, notice, prose, select } from "./widgets.js";
 import * as xml from "./xml.js";
 
-/** @typedef {{user: string, id: string, isActive: boolean, expiration: string}} Key */
+/** @typedef {{user: string, id: string, isActive: boolean, created: string, expiration: string}} Key */
 
 /** Each user takes four more calls. */
 const PAGE_USERS = 10;
@@ -55,14 +56,21 @@ async function userCard(user) {
   const rows = keys instanceof Refusal ? [small(keys.message)] : keys.map((member) => keyRow(readKey(user, member)));
   const remove = rows.length === 0 && iconButton("remove", "Remove user", () => removeUser(user));
   const add = button("Add key", () => addKey(user));
-  const head = div("spread", div("row", element("h3", {}, user), policies), div("row", add, remove));
+  const change = button("Change rights", () => changeRights(user));
+  const head = div("spread", div("row", element("h3", {}, user), policies), div("row", change, add, remove));
   return element("section", { className: "card stack", ariaLabel: user }, head, rows.length ? rows : small("No key"));
 }
 
 /** @param {string} user @param {Element} member @returns {Key} */
 function readKey(user, member) {
   const isActive = xml.text(member, "Status") === "Active";
-  return { user, id: xml.text(member, "AccessKeyId"), isActive, expiration: xml.text(member, "Expiration") };
+  return {
+    user,
+    id: xml.text(member, "AccessKeyId"),
+    isActive,
+    created: xml.text(member, "CreateDate"),
+    expiration: xml.text(member, "Expiration"),
+  };
 }
 
 /** @param {Key} key */
@@ -76,12 +84,7 @@ const remove = (key) => iam.call("DeleteAccessKey", { UserName: key.user, Access
 
 /** @param {Key} key */
 function keyRow(key) {
-  const hasExpired = Date.parse(key.expiration) <= Date.now();
-  const state = [
-    isOwn(key) && badge("accent", "Signed in"),
-    !key.isActive && badge("bad", "Disabled"),
-    hasExpired ? badge("bad", "Expired") : key.expiration && small(`Expires ${date(key.expiration)}`),
-  ];
+  const state = [isOwn(key) && badge("accent", "Signed in"), !key.isActive && badge("bad", "Disabled"), expiryLabel(key.expiration)];
   /** @param {string} verb @param {string} effect @param {() => Promise<unknown>} submit */
   function confirm(verb, effect, submit) {
     const content = [paragraph(effect), isOwn(key) && notice("warn", "You are signed in with this key, and will be signed out.")];
@@ -150,16 +153,26 @@ function setExpiry(key) {
   });
 }
 
+/** The other keys of its user that have expired by the node's clock. @param {Key} key */
+async function expiredBeside({ user, id }) {
+  const [{ now_ms }, members] = await Promise.all([get("session"), iam.ofUser("ListAccessKeys", user)]);
+  return members.map((member) => readKey(user, member)).filter((other) => other.id !== id && Date.parse(other.expiration) <= now_ms);
+}
+
 /** The new key is shown even if the old one cannot be ended: its secret would be lost otherwise. @param {Key} key */
-function rotate(key) {
+async function rotate(key) {
+  const expired = (await expiredBeside(key)).map(({ id }) => id);
+  const lifetime = key.expiration && nearestSpan(Date.parse(key.expiration) - Date.parse(key.created));
   // The end of this session would take the new secret key off the screen.
-  const [grace, expiry] = [expiryChoice(isOwn(key) ? [] : [AT_ONCE], "24"), expiryChoice()];
+  const [grace, expiry] = [expiryChoice(isOwn(key) ? [] : [AT_ONCE], "24"), expiryChoice(undefined, lifetime)];
   async function endOld() {
     if (grace.value === AT_ONCE[0]) return remove(key);
     const endsSooner = Date.parse(key.expiration) <= Date.parse(grace.moment());
     return endsSooner || update(key, { Expiration: grace.moment() });
   }
   async function submit() {
+    // One may have been prolonged while the dialog was open.
+    for (const other of await expiredBeside(key)) if (expired.includes(other.id)) await remove(other);
     const pair = await iam.createKey(key.user, expiry.moment());
     /** @type {Content} */
     const warning = await endOld().then(
@@ -172,6 +185,7 @@ function rotate(key) {
     title: `Rotate key ${key.id}?`,
     content: [
       paragraph(`${key.user} gets a new key with the same rights.`),
+      ...expired.map((id) => notice("warn", `The expired key ${id} is removed first, because a user has at most two keys.`)),
       field("Old key stops", grace, "Leave time to give its applications the new key. End a leaked key at once."),
       field("New key expires", expiry),
     ],

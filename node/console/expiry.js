@@ -1,6 +1,8 @@
-// Fields that choose when an access key stops working.
+// Fields that choose, and labels that show, when an access key stops working.
 
-import { select } from "./widgets.js";
+import { small } from "./dom.js";
+import { date } from "./format.js";
+import { badge, select } from "./widgets.js";
 
 const HOUR_MS = 3_600_000;
 /** @type {[hours: string, label: string][]} */
@@ -16,6 +18,18 @@ const SPANS = [
 export const NEVER = ["", "Never"];
 /** @type {[hours: string, label: string]} */
 export const AT_ONCE = ["0", "At once"];
+
+/** @param {string | number | null | undefined} expiry */
+export function expiryLabel(expiry) {
+  if (!expiry && expiry !== 0) return null;
+  return new Date(expiry).getTime() <= Date.now() ? badge("bad", "Expired") : small(`Expires ${date(expiry)}`);
+}
+
+/** The choice that is nearest to this lifetime. @param {number} lifetimeMs */
+export function nearestSpan(lifetimeMs) {
+  const distance = (/** @type {string} */ hours) => Math.abs(Number(hours) * HOUR_MS - lifetimeMs);
+  return SPANS.map(([hours]) => hours).reduce((best, hours) => (distance(hours) < distance(best) ? hours : best));
+}
 
 /** `moment` gives the choice in ISO 8601; empty for never. @param {[hours: string, label: string][]} first Offered before the spans. */
 export function expiryChoice(first = [NEVER], chosen = "") {

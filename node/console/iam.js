@@ -70,13 +70,23 @@ export async function rightsOf(user) {
   };
 }
 
+/**
+ * The same as one list, each with the call that takes it from the user.
+ * @param {string} UserName @returns {Promise<{label: string, action: string, parameters: Parameters}[]>}
+ */
+export async function grantsOf(UserName) {
+  const { attached, inline, groups } = await rightsOf(UserName);
+  return [
+    ...attached.map(({ name, arn }) => ({ label: `Policy ${name}`, action: "DetachUserPolicy", parameters: { UserName, PolicyArn: arn } })),
+    ...inline.map((name) => ({ label: `Inline policy ${name}`, action: "DeleteUserPolicy", parameters: { UserName, PolicyName: name } })),
+    ...groups.map((name) => ({ label: `Group ${name}`, action: "RemoveUserFromGroup", parameters: { UserName, GroupName: name } })),
+  ];
+}
+
 /** Removes a user that has no key, after its policies and memberships. @param {string} user */
 export async function removeUser(user) {
   // A key that was made meanwhile would gain rights with each Deny that goes.
   if ((await ofUser("ListAccessKeys", user)).length) throw new Error(`${user} has a key by now. Remove that first.`);
-  const { attached, inline, groups } = await rightsOf(user);
-  for (const { arn } of attached) await call("DetachUserPolicy", { UserName: user, PolicyArn: arn });
-  for (const name of inline) await call("DeleteUserPolicy", { UserName: user, PolicyName: name });
-  for (const name of groups) await call("RemoveUserFromGroup", { UserName: user, GroupName: name });
+  for (const { action, parameters } of await grantsOf(user)) await call(action, parameters);
   await call("DeleteUser", { UserName: user });
 }

@@ -6,6 +6,7 @@ import { accountChoice, policyChoice } from "./choices.js";
 import { ask, copyable, openDialog } from "./dialogs.js";
 import { actions, directory, policyBadges, removeButton } from "./directory.js";
 import { div, element, fill, literal, paragraph, small } from "./dom.js";
+import { expiryLabel } from "./expiry.js";
 import { redraw } from "./route.js";
 import { addButton, badge, button, checkbox, facts, field, input, notice } from "./widgets.js";
 
@@ -16,7 +17,13 @@ export function keys() {
     create: addButton("Create key", createKey),
     titles: ["Access key", "Owner", "Policies", ""],
     row: (key, account) => [
-      div("row", element("code", {}, key.access_key), !key.enabled && badge("bad", "Disabled"), small(literal(key.name))),
+      div(
+        "row",
+        element("code", {}, key.access_key),
+        !key.enabled && badge("bad", "Disabled"),
+        expiryLabel(key.expires_ms),
+        small(literal(key.name)),
+      ),
       `${account} / ${key.user ?? "root"}`,
       key.user ? policyBadges(key.policies) : badge("warn", "Whole account"),
       keyActions(key),

@@ -69,6 +69,7 @@ pub(crate) const FILES: &[(&str, &[u8])] = embedded![
     "transfer.js",
     "unfinished.js",
     "uploads.js",
+    "user_rights.js",
     "widgets.css",
     "widgets.js",
     "xml.js",

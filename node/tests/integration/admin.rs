@@ -39,7 +39,6 @@ fn answers_have_the_described_fields_and_no_others() {
     let hook = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     for (line, body) in [
         ("POST tokens", json!({ "name": "view", "scope": "view" })),
-        ("POST identities", json!({ "account": "acme", "user": "ann" })),
         ("PUT policies/reader", json!({ "document": policy(json!({ "Effect": "Allow", "Action": "s3:GetObject", "Resource": "*" })) })),
         ("PUT accounts/acme/roles/reader", json!({ "trust": trust, "policies": ["reader"] })),
         ("PUT accounts/acme/targets/hook", json!({ "url": format!("http://{}/", hook.local_addr().unwrap()) })),
@@ -49,6 +48,10 @@ fn answers_have_the_described_fields_and_no_others() {
     ] {
         admin.ok(line, body);
     }
+    // Only a key that expires has all fields.
+    let pair = admin.ok("POST identities", json!({ "account": "acme", "user": "ann", "policies": ["iam-admin"] }));
+    let expire = format!("UpdateAccessKey&AccessKeyId={}&Expiration=2020-01-01T00:00:00Z", pair["access_key"].as_str().unwrap());
+    assert_eq!(admin.with("").obtain("POST session", pair).status(&format!("POST /iam?Action={expire}")), 200);
     eventually(|| if names(&admin.get("operators")) == ["admin"] { Ok(()) } else { Err("no first operator".to_owned()) });
     let document = admin.get("openapi.json");
     for (path, methods) in document["paths"].as_object().unwrap().iter().filter(|(path, _)| !path.contains('{')) {

@@ -19,6 +19,7 @@ pub const IDENTITY: Fields = &[
     ("account?", Text),
     ("user?", Text),
     ("policies", TEXTS),
+    ("expires_ms?", COUNT),
 ];
 pub const NEW_IDENTITY: Fields = &[("name?", Text), ("account?", Text), ("root?", Flag), ("user?", Text), ("policies?", TEXTS)];
 

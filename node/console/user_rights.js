@@ -1,0 +1,57 @@
+// A tenant changes the rights of one of its users. Always holds: nothing is removed unless the new policy was attached.
+
+import { tolerate } from "./api.js";
+import { ask } from "./dialogs.js";
+import { element, paragraph } from "./dom.js";
+import * as iam from "./iam.js";
+import { redraw } from "./route.js";
+import { checkbox, field, input } from "./widgets.js";
+import * as xml from "./xml.js";
+
+/** @param {string} user */
+export async function changeRights(user) {
+  const [held, listed] = await Promise.all([iam.grantsOf(user), iam.page("ListPolicies", { MaxItems: "1000" }).catch(tolerate(403))]);
+  const known = (listed?.members ?? []).map((policy) => ({ name: xml.text(policy, "PolicyName"), arn: xml.text(policy, "Arn") }));
+  const grants = held.map((grant) => ({ ...grant, box: input({ checked: true }) }));
+  const added = input();
+  added.setAttribute("list", "policies");
+  const adding = field("Add a policy", added, "A name or an ARN, such as `read-write` or `bucket:photos:read-only`.");
+  adding.append(
+    element(
+      "datalist",
+      { id: "policies" },
+      known.map(({ name }) => new Option(name)),
+    ),
+  );
+
+  /** @param {string} name */
+  function arnOf(name) {
+    const arns = known.filter((policy) => policy.name === name).map(({ arn }) => arn);
+    if (arns.length > 1) throw new Error(`Two policies have this name. Enter ${arns.join(" or ")}.`);
+    return arns[0] ?? (name.startsWith("arn:") ? name : `arn:aws:iam::aws:policy/${name}`);
+  }
+  async function submit() {
+    const PolicyArn = added.value.trim() && arnOf(added.value.trim());
+    if (PolicyArn) await iam.call("AttachUserPolicy", { UserName: user, PolicyArn });
+    for (const { box, action, parameters, label } of grants) {
+      if (box.checked || parameters.PolicyArn === PolicyArn) continue;
+      await iam
+        .call(action, parameters)
+        .catch(tolerate(404))
+        .catch((error) => {
+          throw new Error(`${label} may still apply, but the changes before it were made. ${error.message}`);
+        });
+    }
+  }
+  ask({
+    title: `Rights of ${user}`,
+    content: [
+      adding,
+      grants.length > 0 && paragraph("Clear what the user is to lose. Any Deny in it ends too. An inline policy is deleted permanently."),
+      ...grants.map(({ label, box }) => checkbox(label, box)),
+    ],
+    verb: "Save",
+    submit,
+    done: redraw,
+  });
+}
