@@ -1,4 +1,5 @@
 //! Decodes aws-chunked and compares `x-amz-content-sha256` for anonymous requests. s3s does both only under a signature.
+//! It also compares the hash of a signed body without a length, which s3s cannot.
 //!
 //! Always holds: the body ends without an error only if it has the digest that was announced.
 

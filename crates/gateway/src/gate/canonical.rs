@@ -9,6 +9,7 @@ use http::{HeaderMap, HeaderValue, Method, Uri, header, request};
 use percent_encoding::{AsciiSet, percent_decode_str, utf8_percent_encode};
 use sha2::{Digest, Sha256};
 
+use super::coverage::DROPPED;
 use super::query::{Query, SIGNED};
 use super::signing::{ALGORITHM, Fields, Mechanism, redacted, signing_date};
 
@@ -70,7 +71,10 @@ impl SignedHead {
         for name in signed_headers.split(';') {
             seen.insert(name.to_ascii_lowercase()).then_some(())?;
             let tidied = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).split_whitespace().collect::<Vec<_>>().join(" ");
-            let value = self.headers.get_all(name).iter().map(tidied).collect::<Vec<_>>().join(",");
+            let value = match DROPPED.into_iter().find(|(dropped, _)| *dropped == name && !self.headers.contains_key(name)) {
+                Some((_, usual)) => usual.to_owned(),
+                None => self.headers.get_all(name).iter().map(tidied).collect::<Vec<_>>().join(","),
+            };
             lines += &format!("{name}:{}\n", if redacts { shown_header(name, &value) } else { &value });
         }
         let path = percent_decode_str(self.uri.path()).decode_utf8_lossy();

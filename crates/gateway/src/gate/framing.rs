@@ -17,7 +17,8 @@ const UNSIGNED_CHUNKS: &str = "STREAMING-UNSIGNED-PAYLOAD-TRAILER";
 pub enum Framing {
     /// `length` bytes; hyper holds the client to it.
     Plain { length: u64 },
-    /// The file of a POST form, which ends at its boundary. It is empty only if `length_max` is 0.
+    /// No length is announced. Object bytes come so only as the file of a POST form, which ends at its boundary, and is empty only if
+    /// `length_max` is 0. Any other such body comes in HTTP chunks.
     Form { length_max: u64 },
     /// aws-chunked: the chunks hold `length` bytes together.
     Chunked {
@@ -30,7 +31,7 @@ pub enum Framing {
 }
 
 impl Framing {
-    /// Bytes after decoding; for a form, the most that its file can have.
+    /// Bytes after decoding; if no length is announced, the most that may come.
     pub fn length(&self) -> u64 {
         match self {
             Framing::Plain { length } | Framing::Chunked { length, .. } | Framing::Form { length_max: length } => *length,
@@ -65,6 +66,11 @@ pub fn read_framing(headers: &HeaderMap, operation: Operation, content: Content,
     }
     let length = match (content, content_length) {
         (Content::Nothing | Content::Xml, None) if !http_chunked => 0,
+        (Content::Nothing | Content::Xml, None) if decoded_length.is_none() => {
+            check_promised_algorithm(headers, None)?;
+            let most = XML_BYTES_MAX as u64;
+            return Ok(Framing::Form { length_max: if is_lost(operation, most) { 0 } else { most } });
+        }
         (_, None) => return Err(missing_length("Content-Length")),
         (_, Some(length)) => length,
     };
@@ -251,13 +257,13 @@ mod tests {
                 Ok(Framing::Plain { length: 100 }),
             ),
             (Xml, vec![], Ok(Framing::Plain { length: 0 })),
-            (Xml, vec![CHUNKED], Err(MissingContentLength)),
+            (Xml, vec![CHUNKED], Ok(Framing::Form { length_max: 2 << 20 })),
             (Xml, vec![("content-length", "2097152")], Ok(Framing::Plain { length: 2 << 20 })),
             (Xml, vec![("content-length", "2097153")], Err(MaxMessageLengthExceeded)),
             (Xml, vec![SIGNED, ("content-length", "9000000"), decoded], Err(MaxMessageLengthExceeded)),
             (Nothing, vec![], Ok(Framing::Plain { length: 0 })),
             (Nothing, vec![("content-length", "0")], Ok(Framing::Plain { length: 0 })),
-            (Nothing, vec![CHUNKED], Err(MissingContentLength)),
+            (Nothing, vec![CHUNKED], Ok(Framing::Form { length_max: 2 << 20 })),
             (Nothing, vec![length], Ok(Framing::Plain { length: 100 })),
             (Nothing, vec![SIGNED, length, decoded], Ok(chunked(5, true, None))),
             (Nothing, vec![("content-length", "2097153")], Err(MaxMessageLengthExceeded)),

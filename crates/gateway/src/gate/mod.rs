@@ -7,6 +7,7 @@ pub(crate) mod absent;
 pub(crate) mod canonical;
 mod carried;
 pub(crate) mod control;
+pub(crate) mod coverage;
 mod encryption;
 pub mod framing;
 mod meaning;
@@ -33,6 +34,7 @@ use crate::auth::identity::Identities;
 use crate::values::text;
 use absent::AbsentConfiguration;
 use carried::CarriedHeaders;
+use coverage::SignatureCoverage;
 use framing::{Framing, read_framing};
 use meaning::Meaning;
 use operation::{Content, Level, Operation, Row, find_row};
@@ -85,6 +87,7 @@ impl Gate {
         let mut came = take_signed_texts(&mut head.headers);
         let query = Query::parse(head.uri.query())?;
         let mechanism = find_mechanism(&head.headers, &query, self.presigned_v2)?;
+        check_form_type(head, &query, mechanism)?;
         let target = read_target(&self.hosts, &head.uri, &head.headers)?;
 
         let is_source = |name: &str| carried::is_presigned_header(mechanism, name) && name.eq_ignore_ascii_case("x-amz-copy-source");
@@ -114,7 +117,8 @@ impl Gate {
         let check = |head: &request::Parts, headers: &HeaderMap| {
             let (raw_path, host_bucket) = (head.uri.path(), target.host_bucket.as_deref());
             let signed = SignedRequest { method: &head.method, raw_path, host_bucket, headers, query: &query };
-            signing::check(mechanism, &signed, &self.region, now_ms)
+            let guessed = SignatureCoverage::of(mechanism, headers, &query).guessed_region(row.operation);
+            signing::check(mechanism, &signed, guessed.unwrap_or(&self.region), now_ms)
         };
         // Version 4 signs the query, and lists the headers that were sent. Version 2 signs what the query carries as headers.
         let mut claim = if mechanism == Mechanism::QueryV2 { None } else { check(head, &head.headers)? };
@@ -124,6 +128,7 @@ impl Gate {
             }
             head.headers.extend(carried);
             check_head(head)?;
+            check_form_type(head, &query, mechanism)?;
         }
         if mechanism == Mechanism::QueryV2 {
             claim = check(head, &head.headers)?;
@@ -134,6 +139,11 @@ impl Gate {
             let mut all = head.headers.clone();
             all.extend(idle.clone());
             with_idle = check(head, &all)?.map(|claim| Box::new((claim, idle)));
+        }
+        let dropped = SignatureCoverage::of(mechanism, &head.headers, &query).dropped_headers(&head.headers);
+        let is_signed_as_empty = dropped.contains_key(header::CONTENT_LENGTH);
+        if is_signed_as_empty && !head.headers.contains_key(header::TRANSFER_ENCODING) {
+            head.headers.insert(header::CONTENT_LENGTH, HeaderValue::from(0));
         }
         let meant = hide_ignored(row, mechanism, &mut head.headers, &mut restated);
         check_headers(row, &meant, &mut restated)?;
@@ -147,7 +157,19 @@ impl Gate {
         if has_useless_range(row, &meant) {
             restated.header(&header::RANGE, None);
         }
-        let framing = read_framing(&meant, row.operation, row.content, mechanism)?;
+        let framing = match read_framing(&meant, row.operation, row.content, mechanism)? {
+            Framing::Form { .. } if is_signed_as_empty => Framing::Form { length_max: 0 },
+            framing => framing,
+        };
+        head.headers.extend(dropped);
+        let is_unsized = matches!(framing, Framing::Form { .. });
+        restated.drops_body = row.content == Content::Nothing && (is_unsized || framing.length() > 0);
+        if has_form_type(head) {
+            if restated.drops_body && !is_unsized {
+                return Err(misplaced_form());
+            }
+            restated.keep_form_type(&mut head.headers);
+        }
         if mechanism == Mechanism::HeaderV4 {
             signing::restate(&mut head.headers);
             if matches!(framing, Framing::Chunked { trailer: None, .. }) && payload_has_trailers(&head.headers) {
@@ -160,7 +182,6 @@ impl Gate {
         if let Some(query) = head.uri.query().and_then(query::in_signed_order) {
             head.uri = with_query(&head.uri, &query)?;
         }
-        restated.drops_body = row.content == Content::Nothing && framing.length() > 0;
         let (path, restated) = (Arc::new(target.path), Arc::new(restated));
         Ok(AdmittedRequest { operation: row.operation, framing, mechanism, path, restated, claim, with_idle })
     }
@@ -232,13 +253,30 @@ fn check_head(head: &request::Parts) -> Result<(), Refusal> {
             format!("The headers have more than {HEADER_BYTES_MAX} bytes."),
         ));
     }
-    // s3s buffers a whole form before it authenticates the sender.
+    Ok(())
+}
+
+/// s3s buffers a whole form before it authenticates the sender. In a multipart upload that type is the object's, and is hidden from s3s.
+fn check_form_type(head: &request::Parts, query: &Query, mechanism: Mechanism) -> Result<(), Refusal> {
+    if !has_form_type(head) {
+        Ok(())
+    } else if !query.has("uploads") && !query.has("uploadId") {
+        Err(misplaced_form())
+    } else if mechanism == Mechanism::QueryV2 {
+        Err(Refusal::new(S3ErrorCode::NotImplemented, "This Content-Type needs signature version 4. Please use AWS4-HMAC-SHA256."))
+    } else {
+        Ok(())
+    }
+}
+
+fn has_form_type(head: &request::Parts) -> bool {
     const FORM: &[u8] = b"multipart/form-data";
     let is_form = |value: &HeaderValue| value.as_bytes().to_ascii_lowercase().windows(FORM.len()).any(|window| window == FORM);
-    if head.method == Method::POST && head.headers.get_all(header::CONTENT_TYPE).iter().any(is_form) {
-        return Err(Refusal::new(S3ErrorCode::NotImplemented, "A form is implemented only as POST to a bucket, without a subresource."));
-    }
-    Ok(())
+    head.method == Method::POST && head.headers.get_all(header::CONTENT_TYPE).iter().any(is_form)
+}
+
+fn misplaced_form() -> Refusal {
+    Refusal::new(S3ErrorCode::NotImplemented, "A form is implemented only as POST to a bucket, without a subresource.")
 }
 
 fn check_parameters(row: &Row, query: &Query, mechanism: Mechanism, restated: &mut Restatement) -> Result<(), Refusal> {

@@ -112,6 +112,14 @@ impl Restatement {
         }
     }
 
+    /// Keep s3s from taking a POST for a form. Its first pass needs `Content-Type` for the signature, so there the value gets a leading
+    /// blank: version 4 does not sign that, and s3s reads no type behind it.
+    pub(super) fn keep_form_type(&mut self, headers: &mut HeaderMap) {
+        let value = joined(headers.get_all(header::CONTENT_TYPE).iter());
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_bytes(&[b" ", value.as_bytes()].concat()).expect("a blank and a value"));
+        self.kept.entry(header::CONTENT_TYPE).or_insert(value);
+    }
+
     /// Hide conditions from s3s that only the operations understand: some lists, and invalid dates, which are ignored.
     pub fn keep_conditions(&mut self, headers: &HeaderMap) {
         for (name, value) in headers {

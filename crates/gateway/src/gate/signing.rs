@@ -397,7 +397,7 @@ pub(crate) fn check_window(date: &str, date_ms: u64, now_ms: u64) -> Result<(), 
 /// `<access key>/<date>/<region>/<service>/aws4_request`
 pub(crate) struct Scope<'a> {
     pub date: &'a str,
-    region: &'a str,
+    pub region: &'a str,
     pub service: &'a str,
 }
 

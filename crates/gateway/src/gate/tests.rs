@@ -41,6 +41,26 @@ fn admit(method: &str, uri: &str, headers: &[(&str, &str)]) -> Result<Operation,
 }
 
 #[test]
+fn only_the_calls_that_precede_knowing_the_region_may_be_signed_for_another() {
+    let gate = Gate { region: "eu-central-1".into(), ..gate() };
+    for (method, uri, expected) in [
+        ("GET", "/bucket?location", [true, true, false]),
+        ("GET", "/", [true, false, false]),
+        ("PUT", "/bucket", [false; 3]),
+        ("HEAD", "/bucket", [false; 3]),
+        ("GET", "/bucket/key", [false; 3]),
+    ] {
+        let is_admitted = |region| {
+            let mut head = head(method, uri, &[]);
+            let authorization = head.headers["authorization"].to_str().unwrap().replace("us-east-1", region);
+            head.headers.insert("authorization", authorization.parse().unwrap());
+            gate.admit(&mut head, NOW_MS).is_ok()
+        };
+        assert_eq!(["us-east-1", "auto", "US"].map(is_admitted), expected, "{method} {uri}");
+    }
+}
+
+#[test]
 fn served_requests() {
     let length = ("content-length", "5");
     for (method, uri, headers, operation) in [

@@ -35,8 +35,7 @@ use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::{Body, HttpRequest, HttpResponse, S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result, TrailingHeaders};
 use subtle::ConstantTimeEq;
 
-use crate::body::digest;
-use crate::body::{DecodedBody, classify};
+use crate::body::{DecodedBody, classify, digest, unsigned};
 use crate::documents::diagnosis;
 use crate::documents::normal_form;
 use crate::documents::supplement::{BlockedType, Supplement};
@@ -68,6 +67,10 @@ struct VerifiedMark;
 #[derive(Clone)]
 struct SecondPass(Arc<Mutex<Option<HttpRequest>>>);
 
+/// A body in HTTP chunks. s3s demands a length, so it verifies the signature over an empty body, and [`change`] verifies this one's hash.
+#[derive(Clone)]
+struct UnsizedBody(Arc<Mutex<Body>>);
+
 impl Dispatch {
     pub fn new(operations: impl S3, gate: &Gate, tenants: Tenants) -> Dispatch {
         let mut config = S3Config::default();
@@ -90,7 +93,11 @@ impl Dispatch {
     }
 
     /// Serve an admitted request, which carries its [`RequestFacts`].
-    pub async fn call(&self, request: HttpRequest) -> HttpResponse {
+    pub async fn call(&self, mut request: HttpRequest) -> HttpResponse {
+        if request.extensions().get::<RequestFacts>().is_some_and(is_unsized) {
+            let body = std::mem::take(request.body_mut());
+            request.extensions_mut().insert(UnsizedBody(Arc::new(Mutex::new(body))));
+        }
         let asked = request.extensions().get::<RequestFacts>().map(|facts| RequestEcho::of(&request, facts));
         let mut response = self.pass(request).await;
         if let Some(second) = response.extensions_mut().remove::<SecondPass>() {
@@ -236,6 +243,10 @@ fn facts(extensions: &Extensions) -> &RequestFacts {
     extensions.get::<RequestFacts>().expect("the access hook has just found them")
 }
 
+fn is_unsized(facts: &RequestFacts) -> bool {
+    facts.content != Content::Bytes && matches!(facts.framing, Framing::Form { .. })
+}
+
 /// Give the operation the headers that s3s was not to see.
 fn restore<T>(request: &mut S3Request<T>) {
     facts(&request.extensions).restated.restore(&mut request.headers);
@@ -298,6 +309,11 @@ async fn change(screen: &Screen, request: S3Request<Body>) -> S3Result<HttpReque
     let S3Request { input: mut body, method, uri, mut headers, mut extensions, trailing_headers, credentials, .. } = request;
     let facts = facts(&extensions).clone();
     let mut supplement = Supplement::of_head(facts.operation, &uri, &headers);
+    if let Some(UnsizedBody(held)) = extensions.remove() {
+        let held = std::mem::take(&mut *held.lock().expect("no holder panics"));
+        let verified = unsigned::verified(&mut headers, &facts.framing, held, facts.body.clone());
+        body = verified.map_err(|refusal| S3Error::with_message(refusal.code, refusal.message))?;
+    }
     if facts.restated.drops_body {
         read_document(&mut body, &facts).await?;
         headers.remove(header::CONTENT_LENGTH);
@@ -366,9 +382,12 @@ async fn read_document(body: &mut Body, facts: &RequestFacts) -> S3Result<Bytes>
         if document.len() + piece.len() > XML_BYTES_MAX {
             return Err(S3Error::with_message(S3ErrorCode::MaxMessageLengthExceeded, "Your request was too large."));
         }
+        if is_unsized(facts) && facts.framing.length() == 0 && !piece.is_empty() {
+            return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, "This request takes no body."));
+        }
         document.extend_from_slice(&piece);
     }
-    if document.len() as u64 != facts.framing.length() {
+    if !is_unsized(facts) && document.len() as u64 != facts.framing.length() {
         return Err(S3Error::with_message(S3ErrorCode::IncompleteBody, "The body is not as long as announced."));
     }
     Ok(document.freeze())

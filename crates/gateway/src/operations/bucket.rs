@@ -6,14 +6,13 @@ use crate::documents::supplement::Supplement;
 use crate::documents::tags;
 use crate::error;
 use crate::error::details::invalid_argument;
+use crate::gate::coverage::FIRST_REGION;
 use crate::permission::LateValues;
 use access::{Acl, Action, Ownership};
 use placement::BucketAccess;
 use s3s::dto::*;
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 
-/// The region in which S3 keeps its legacy behaviour.
-const FIRST_REGION: &str = "us-east-1";
 /// Pages of the bucket list that one ListBuckets with a prefix may walk.
 const PAGES_MAX: usize = 100;
 /// Most buckets in one answer, as S3 has it.

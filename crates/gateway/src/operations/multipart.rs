@@ -446,7 +446,8 @@ fn named_parts(upload: Option<&CompletedMultipartUpload>) -> S3Result<Vec<NamedP
         if named.last().is_some_and(|last| last.number >= number) {
             return Err(s3_error!(InvalidPartOrder, "The list of parts was not in ascending order. Parts must be ordered by part number."));
         }
-        let etag = part.e_tag.as_ref().ok_or_else(malformed)?.value().to_string();
+        // Some clients quote the ETag that they got, which has quotes already.
+        let etag = part.e_tag.as_ref().ok_or_else(malformed)?.value().trim_matches('"').to_string();
         let checksum = digest::named(checksum_fields!(part), None)?;
         named.push(NamedPart { number, etag, checksum });
     }

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::cluster::{Cluster, noise, secret_keys};
+use crate::cluster::{Cluster, noise, secret_keys, served};
 use bytes::Bytes;
 use gateway::gate::Gate;
 use gateway::gate::target::Hosts;
 use gateway::http::{Edge, Limits};
 use gateway::identity::{Identities, Identity};
-use jepsen_like::s3::{Auth, Checksum, Client, Credentials, Payload, Request, Tamper};
+use jepsen_like::s3::{Auth, Checksum, Client, Credentials, Element, Payload, Request, Tamper};
 use runtime::net::TcpListener;
 use runtime::process::block_on;
 use runtime::task;
@@ -81,6 +81,72 @@ fn trailing_checksums_documents_and_verdicts_pass_all_layers() {
         assert_eq!(code(&client, object("DELETE", "key").query("acl", "")).await, "NotImplemented");
         assert_eq!(code(&client, object("DELETE", "key").auth(Auth::Anonymous)).await, "AccessDenied");
         assert_eq!(code(&client, object("GET", "key")).await, "200");
+    });
+}
+
+#[test]
+fn a_signed_header_that_a_proxy_dropped_counts_with_its_usual_value() {
+    block_on(async {
+        let (client, _server) = served().await;
+        let proxied = Tamper {
+            reword: Some(|_, headers| headers.retain(|(name, _)| name == "host" || name == "authorization" || name.starts_with("x-amz-"))),
+            ..Tamper::default()
+        };
+        for auth in [Auth::Header, Auth::Query { expires_s: 60 }] {
+            let signing = |method, name, value: &str| object(method, "key").auth(auth.clone()).header(name, value).tamper(proxied.clone());
+            assert_eq!(code(&client, object("PUT", "key")).await, "200");
+            for (name, value) in [("content-length", "0"), ("expect", "100-continue"), ("transfer-encoding", "chunked")] {
+                assert_eq!(code(&client, signing("GET", name, value)).await, "200", "{name}");
+                assert_eq!(code(&client, signing("GET", name, "1")).await, "SignatureDoesNotMatch", "{name}");
+            }
+            let longer = signing("PUT", "content-length", "0").source("<Tagging><TagSet/></Tagging>");
+            assert_eq!(code(&client, longer.clone()).await, "MissingContentLength");
+            assert_eq!(code(&client, longer.query("tagging", "")).await, "InvalidRequest");
+        }
+    });
+}
+
+#[test]
+fn a_body_in_http_chunks_is_verified_and_bounded() {
+    block_on(async {
+        let (client, _server) = served().await;
+        let chunked = Tamper { content_length: Some(None), ..Tamper::default() };
+        let tagging = || object("PUT", "key").query("tagging", "").source("<Tagging><TagSet/></Tagging>").tamper(chunked.clone());
+        let copy = || object("PUT", "copy").header("x-amz-copy-source", "bucket/key").header("transfer-encoding", "chunked");
+        for (request, expected) in [
+            (object("PUT", "key"), "200"),
+            (tagging(), "200"),
+            (tagging().payload(Payload::Unsigned), "200"),
+            (tagging().auth(Auth::Query { expires_s: 60 }), "200"),
+            (tagging().auth(Auth::Anonymous), "AccessDenied"),
+            (tagging().tamper(Tamper { signature: true, ..chunked.clone() }), "SignatureDoesNotMatch"),
+            (tagging().tamper(Tamper { payload_hash: Some("0".repeat(64)), ..chunked.clone() }), "XAmzContentSHA256Mismatch"),
+            (tagging().source(vec![b' '; (2 << 20) + 1]), "MaxMessageLengthExceeded"),
+            (copy().tamper(chunked.clone()), "200"),
+            (copy().source("lost").tamper(chunked.clone()), "InvalidRequest"),
+            (object("DELETE", "key").source("ignored").tamper(chunked.clone()), "204"),
+        ] {
+            assert_eq!(code(&client, request.clone()).await, expected, "{:?} {:?}", request.query, request.tamper);
+        }
+    });
+}
+
+#[test]
+fn an_upload_takes_the_type_of_a_form_and_an_etag_in_more_quotes() {
+    const TYPE: &str = "multipart/form-data; boundary=b";
+    block_on(async {
+        let (client, _server) = served().await;
+        for auth in [Auth::Header, Auth::Query { expires_s: 60 }] {
+            let post = |name, value: &str| object("POST", "key").auth(auth.clone()).header("content-type", TYPE).query(name, value);
+            assert_eq!(code(&client, post("uploads", "").source("--b--")).await, "NotImplemented");
+            let created = Element::parse(&client.call_whole(&post("uploads", "")).await.unwrap().1).unwrap();
+            let part = object("PUT", "key").query("uploadId", created.text_of("UploadId")).query("partNumber", "1").source("x");
+            let (headers, _) = client.call_whole(&part).await.unwrap();
+            let named = format!("<Part><PartNumber>1</PartNumber><ETag>\"{}\"</ETag></Part>", headers["etag"].to_str().unwrap());
+            let document = format!("<CompleteMultipartUpload>{named}</CompleteMultipartUpload>");
+            client.call_whole(&post("uploadId", created.text_of("UploadId")).source(document)).await.unwrap();
+            assert_eq!(client.call_whole(&object("GET", "key")).await.unwrap().0["content-type"], TYPE);
+        }
     });
 }
 

@@ -104,7 +104,7 @@ fn pieces(place: &Place) -> Vec<Case> {
         bad_request(naming(Checksum::ALL[1].name())),
         good(tampered(tagging().payload(payload(1)), |tamper| tamper.content_length = Some(None))),
         bad_request(tagging().header("x-amz-sdk-checksum-algorithm", "CRC32")),
-        refused(tampered(tagging(), |tamper| tamper.content_length = Some(None)), 411, "MissingContentLength"),
+        good(tampered(tagging(), |tamper| tamper.content_length = Some(None))),
         // A request that the gateway rewrites keeps its trailer.
         refused(
             tampered(place.put(KEY, "other").payload(payload(1)).header("expires", "never"), |tamper| {
