@@ -14,7 +14,7 @@ use crate::workspace;
 /// What a server may have resident, whatever is asked of it.
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;
 /// The first is no client, but the lines that `keepstone up` prints for two of them. The last is the Helm chart.
-pub const CLIENTS: [&str; 26] = [
+pub const CLIENTS: [&str; 27] = [
     "snippets",
     "awscli",
     "awscli-iam",
@@ -39,6 +39,7 @@ pub const CLIENTS: [&str; 26] = [
     "opentofu",
     "opentofu-iam",
     "nginx",
+    "caddy",
     "website",
     "helm",
 ];
@@ -150,7 +151,7 @@ fn parse(arguments: &[String]) -> Result<Options, String> {
 /// The flags of `keepstone up` that only `client` needs.
 fn server_flags(client: &str) -> &'static [&'static str] {
     match client {
-        "nginx" => &["--domains", DOMAIN, "--trusted-proxies", "127.0.0.1"],
+        "nginx" | "caddy" => &["--domains", DOMAIN, "--trusted-proxies", "127.0.0.1"],
         "website" => &["--website", "127.0.0.1:0", "--website-domains", "sites.test"],
         "opentofu" => &["--domains", DOMAIN],
         _ => &[],
@@ -198,6 +199,7 @@ fn install(client: &str, folder: &Path) -> Result<PathBuf, String> {
             conda_environment(&conda_folder(folder, client), &["minio-server"])?;
         }
         "opentofu" | "opentofu-iam" => conda_environment(&conda_folder(folder, client), &["opentofu", "terraform-provider-aws>=6.23"])?,
+        "caddy" => debian("openssl").and_then(|_| conda_environment(&conda_folder(folder, client), &["caddy"]))?,
         "chromium" | "nginx" => debian("openssl").and_then(|_| debian(client)).map(drop)?,
         "website" => ["openssl", "chromium", "nginx"].into_iter().try_for_each(|program| debian(program).map(drop))?,
         "helm" => {
