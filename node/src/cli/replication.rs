@@ -310,6 +310,11 @@ impl CompareFlags {
         text.extend((verdict.accepted > 0).then(|| format!("; {} accepted", count(verdict.accepted, "gap"))));
         text.extend(resync.then(|| format!("; {queued} queued")));
         self.links.print(link, &verdict, &text);
+        if verdict.older_missing > 0 {
+            let versions = count(verdict.older_missing, "older version");
+            eprintln!("note: {link}: the remote has deleted or lost {versions}. It orders versions by arrival, so no resync sends them.");
+        }
+        let excluded = excluded - verdict.older_missing;
         if excluded > 0 {
             let replicas = if self.replicas { "" } else { " To include those that came by replication, add --replicas." };
             eprintln!("note: {link}: the remote may lack {}, which the rules do not send.{replicas}", count(excluded, "version"));

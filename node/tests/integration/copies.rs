@@ -154,6 +154,19 @@ mod slow {
     }
 
     #[test]
+    fn the_same_bytes_with_other_headers_differ_until_a_resync() {
+        let pair = StorePair::start(false);
+        pair.link("a1", "b1", "--unversioned");
+        let put = || Request::object("PUT", BUCKET, "key").source("bytes");
+        pair.ask("a1", put().header("content-type", "text/html").header("x-amz-meta-city", "Köln"));
+        pair.is_the_same("a1", "");
+        pair.ask("b1", put().header("cache-control", "no-store"));
+        pair.refuses("a1", "replication verify photos", &["differs \"key\"", "cache-control, content-type, x-amz-meta-city"]);
+        pair.run("a1", "replication resync photos");
+        pair.is_the_same("a1", "");
+    }
+
+    #[test]
     fn a_refill_brings_back_locks_and_tags() {
         let mut pair = StorePair::start(true);
         pair.link("a1", "b1", "");

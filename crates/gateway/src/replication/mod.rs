@@ -3,9 +3,12 @@
 
 pub(crate) mod clock;
 pub(crate) mod configuration;
+mod copy_headers;
 mod digests;
 pub mod remotes;
 
 pub use crate::buckets::replication::{SettingError, accept, finish_import, withdraw};
+pub use crate::values::encoded_words::decode as decode_words;
 pub use configuration::rules_of;
+pub use copy_headers::differing_headers;
 pub use digests::DigestReader;

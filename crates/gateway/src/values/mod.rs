@@ -2,6 +2,7 @@
 
 pub(crate) mod class;
 pub(crate) mod conditions;
+pub(crate) mod encoded_words;
 pub(crate) mod lock;
 pub(crate) mod range;
 pub(crate) mod revision;

@@ -2,8 +2,8 @@
 //!
 //! Always holds: a copy is encrypted if its source is, and locked at least as long.
 
-use super::encoded_words;
 use base64::prelude::{BASE64_STANDARD, Engine};
+use gateway::replication::decode_words;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use protocol::limits::USER_METADATA_BYTES_MAX;
 use remote::Element;
@@ -58,9 +58,10 @@ pub(super) fn has_room(answer: &HeaderMap) -> bool {
 /// The same as [`content`], but metadata that is too long as the source sent it is decoded.
 fn fitted(answer: &HeaderMap) -> HeaderMap {
     let mut headers = content(answer);
+    let fits_a_header = |text: &String| !text.is_ascii() && !text.contains(char::is_control) && text.trim() == text;
     if metadata_bytes(&headers) > USER_METADATA_BYTES_MAX {
         for (_, value) in headers.iter_mut().filter(|(name, _)| name.as_str().starts_with(METADATA)) {
-            if let Some(text) = value.to_str().ok().and_then(encoded_words::decode) {
+            if let Some(text) = value.to_str().ok().and_then(decode_words).filter(fits_a_header) {
                 *value = HeaderValue::from_bytes(text.as_bytes()).expect("it has no control characters");
             }
         }

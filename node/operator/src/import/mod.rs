@@ -13,7 +13,6 @@ mod bucket_settings;
 mod compare;
 mod copy;
 mod destination;
-mod encoded_words;
 mod gap;
 mod merge;
 mod obstacle;
@@ -133,7 +132,35 @@ impl Import {
                 break;
             }
         }
+        if outcome.is_ok() && self.buckets.is_empty() {
+            runtime::select! {
+                () = &mut stop => outcome = Err("the import was interrupted"),
+                () = self.name_unlisted_buckets(&buckets, accepted, &mut source_count) => {}
+            }
+        }
         outcome.map_err(|why| Error::Incomplete(format!("{why}. What was copied stays: run the same command again to go on")))
+    }
+
+    /// A store lists only the buckets that the key pair may see. Any other fails a comparison of the whole store.
+    #[runtime::boxed(?Send)]
+    async fn name_unlisted_buckets(&self, listed: &[String], accepted: &AcceptedGaps, source_count: &mut SourceCount) {
+        let compares = self.options.verify || self.options.finish;
+        let unlisted = source_count.fetch_unlisted_buckets(&self.source, listed).await;
+        if compares && !source_count.is_current() {
+            let buckets = count(listed.len() as u64, "bucket");
+            accepted.remark(&format!("The source lists {buckets} for this key pair. Check that it has no others: no count confirms that."));
+        }
+        let reason = "MinIO counts this bucket, but did not list it for this key pair, so it is not imported. \
+                      Allow the key pair s3:Get* and s3:List* on it, or choose buckets with --bucket";
+        for name in unlisted {
+            if compares {
+                let log = PassLog::new(&name, self.observer.clone());
+                log.gap(accepted, ImportGap::Hidden, None, reason);
+                (self.observer)(ImportEvent::Done(&log.report()));
+            } else {
+                accepted.remark(&format!("{}: {reason}", name.escape_debug()));
+            }
+        }
     }
 
     /// Asks without retries, so that a wrong address or key fails at once.
@@ -197,9 +224,7 @@ impl Import {
             accepted,
             transfers,
         });
-        if pass.compares {
-            source_count.begin(&pass).await;
-        }
+        source_count.begin(&pass).await;
         let settings = LateSettings::fetch(&pass, destination.account).await?;
         if view.is_none() && !options.dry_run {
             view = Some(destination.create(name).await?);

@@ -45,12 +45,7 @@ pub(super) struct State {
 impl BucketPass {
     /// Reports a finding, or only remarks on it if the operator has accepted its kind.
     pub fn gap(&self, gap: ImportGap, key: Option<&str>, reason: &str) {
-        if self.accepted.contains(gap) {
-            let (bucket, key) = (self.destination.name().escape_debug(), key.map_or(String::new(), |key| format!(" {key:?}")));
-            return self.accepted.remark(&format!("accepted as {gap}: {bucket}{key}: {reason}"));
-        }
-        let kind = if gap == ImportGap::WrittenHere { FindingKind::LeftOut } else { FindingKind::Failed };
-        self.log.note(kind, key, None, &format!("{reason}. To go on without this check, give --accept {gap}"));
+        self.log.gap(&self.accepted, gap, key, reason);
     }
 
     /// Waits until a transfer of so many bytes may begin.
@@ -92,6 +87,16 @@ impl PassLog {
 
     pub fn note_obstacle(&self, key: Option<&str>, version: Option<&str>, obstacle: &ImportObstacle) {
         self.note(if obstacle.is_permanent() { FindingKind::LeftOut } else { FindingKind::Failed }, key, version, &obstacle.to_string());
+    }
+
+    /// See [`BucketPass::gap`].
+    pub fn gap(&self, accepted: &AcceptedGaps, gap: ImportGap, key: Option<&str>, reason: &str) {
+        if accepted.contains(gap) {
+            let (bucket, key) = (self.report().bucket.escape_debug().to_string(), key.map_or(String::new(), |key| format!(" {key:?}")));
+            return accepted.remark(&format!("accepted as {gap}: {bucket}{key}: {reason}"));
+        }
+        let kind = if gap == ImportGap::WrittenHere { FindingKind::LeftOut } else { FindingKind::Failed };
+        self.note(kind, key, None, &format!("{reason}. To go on without this check, give --accept {gap}"));
     }
 
     /// Reports what is left out of a version, or of the bucket.

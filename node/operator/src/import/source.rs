@@ -39,6 +39,10 @@ impl SourceBucket {
         Ok(source)
     }
 
+    pub fn client(&self) -> &remote::Client {
+        self.bucket.client()
+    }
+
     pub fn listing(&self, prefix: &str) -> Listing {
         let listing = if self.versioning.is_some() { self.bucket.versions(prefix) } else { self.bucket.objects(prefix) };
         if self.sorts_first.load(Ordering::Relaxed) { listing.sorted() } else { listing }

@@ -8,7 +8,7 @@ use super::obstacle::{Attempt, ImportObstacle, retry};
 use super::pass::BucketPass;
 use http::Method;
 use node_server::plural::count;
-use remote::{Error, Request};
+use remote::{Client, Error, Request};
 use runtime::time::{Instant, now, sleep};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -35,6 +35,7 @@ pub(super) struct ListedCounts {
 /// One for all buckets of an import.
 #[derive(Default)]
 pub(super) struct SourceCount {
+    is_minio: bool,
     /// MinIO's time at its first answer about scans. This and the next count milliseconds since 1970.
     begun_ms: Option<u64>,
     /// The ends of the first [`SCANS`] that were seen since.
@@ -70,7 +71,8 @@ struct MinioBucketUsage {
 impl SourceCount {
     /// Call it before the bucket is copied, so that MinIO can renew its count meanwhile.
     pub async fn begin(&mut self, pass: &BucketPass) {
-        if pass.source.is_minio && self.begun_ms.is_none() {
+        self.is_minio |= pass.source.is_minio;
+        if pass.compares && pass.source.is_minio && self.begun_ms.is_none() {
             // `check` asks again, and reports a failure.
             let _ = self.fetch_scans(pass).await;
         }
@@ -104,11 +106,28 @@ impl SourceCount {
         Ok(())
     }
 
+    /// The buckets that the source counts beyond those `listed`. There may be more unless the count [is current](Self::is_current).
+    pub async fn fetch_unlisted_buckets(&mut self, source: &Client, listed: &[String]) -> Vec<String> {
+        if self.is_minio
+            && let Ok(usage) = fetch_usage(source).await
+        {
+            self.latest = usage;
+        }
+        let (listed, mut unlisted) = (BTreeSet::from_iter(listed), Vec::new());
+        for name in self.latest.buckets_usage_info.iter().flat_map(BTreeMap::keys).filter(|name| !listed.contains(name)) {
+            // The count keeps a deleted bucket until the next scan.
+            if !source.send(Request::new(Method::HEAD, name, "")).await.is_err_and(|error| error.status() == Some(404)) {
+                unlisted.push(name.clone());
+            }
+        }
+        unlisted
+    }
+
     /// Returns once the count is current or too high, or MinIO scans too slowly. A pass that has failed anyway does not wait.
     async fn await_usage(&mut self, pass: &BucketPass, listed: u64) -> Attempt<()> {
         loop {
             let scans = self.fetch_scans(pass).await;
-            self.latest = fetch(pass, || Request::new(Method::GET, "minio", "admin/v3/datausageinfo")).await?;
+            self.latest = fetch_usage(pass.source.client()).await?;
             scans?;
             let is_decided = self.is_current() || (!self.scans_ms.is_empty() && self.keys_of(pass) > listed);
             let is_needless = pass.accepted.contains(ImportGap::Uncounted) || pass.log.report().failed > 0;
@@ -128,7 +147,7 @@ impl SourceCount {
 
     async fn fetch_scans(&mut self, pass: &BucketPass) -> Attempt<()> {
         let request = || Request::new(Method::GET, "minio", "admin/v3/metrics").query("n", "1").query("types", "1");
-        let metrics: serde_json::Value = fetch(pass, request).await?;
+        let metrics: serde_json::Value = fetch(pass.source.client(), request).await?;
         let scanner = MinioScanner::deserialize(&metrics["aggregated"]["scanner"]).map_err(|_| unknown_form())?;
         let collected_ms = remote::parse_time(&scanner.collected).ok_or_else(unknown_form)?;
         let ends_ms = Vec::from_iter(scanner.cycle_complete_times.iter().flatten().filter_map(|time| remote::parse_time(time)));
@@ -149,7 +168,7 @@ impl SourceCount {
     }
 
     /// MinIO also renews the time of its count in the middle of a scan, so that alone proves nothing.
-    fn is_current(&self) -> bool {
+    pub fn is_current(&self) -> bool {
         remote::parse_time(&self.latest.last_update).is_some_and(|updated_ms| self.scans_ms.range(..updated_ms).count() >= SCANS)
     }
 
@@ -159,8 +178,14 @@ impl SourceCount {
     }
 }
 
-async fn fetch<T: DeserializeOwned>(pass: &BucketPass, request: impl Fn() -> Request<'static>) -> Attempt<T> {
-    let bytes = retry(|| async { pass.source.send(request()).await?.bytes(ANSWER_BYTES_MAX).await.map_err(ImportObstacle::Source) });
+async fn fetch_usage(source: &Client) -> Attempt<MinioUsage> {
+    fetch(source, || Request::new(Method::GET, "minio", "admin/v3/datausageinfo")).await
+}
+
+async fn fetch<T: DeserializeOwned>(source: &Client, request: impl Fn() -> Request<'static>) -> Attempt<T> {
+    let bytes = retry(|| async {
+        source.send(request()).await.map_err(ImportObstacle::Source)?.bytes(ANSWER_BYTES_MAX).await.map_err(ImportObstacle::Source)
+    });
     serde_json::from_slice(&bytes.await?).map_err(|_| unknown_form())
 }
 

@@ -8,6 +8,7 @@ use super::remote_rules::RemoteRules;
 use gateway::remotes::RemoteKind;
 use metadata::replication::VersionState;
 use metadata::{Lock, LockMode, Retention, VersionSource};
+use protocol::record::Headers;
 use protocol::{RankedId, VersionId};
 use remote::Entry;
 
@@ -56,6 +57,8 @@ pub(super) struct VersionDetails {
     pub tags: Vec<(String, String)>,
     pub lock: Lock,
     pub is_encrypted: bool,
+    /// Only of a version here.
+    pub headers: Headers,
 }
 
 /// How one version stands.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What a verification does beyond comparing versions, tags and locks.
+/// What a verification does beyond comparing versions, headers, tags and locks.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct VerifyOptions {
     /// Read every version on both sides.
@@ -40,6 +40,8 @@ pub struct LinkVerdict {
     pub totals: VerifyTotals,
     /// Versions and keys that one side has expired or deleted by id, and versions whose tags the remote is not to get.
     pub deliberate: u64,
+    /// Those of [`VerifyTotals::excluded`] that a plain remote got and no longer has. They are older ones, which it cannot take again.
+    pub older_missing: u64,
     /// Gaps of the kinds that the caller accepted.
     pub accepted: u64,
     /// The other gaps, except those that a resync has queued. A client sees the same on both sides if there is none.

@@ -8,7 +8,7 @@ use super::gap::GapKind;
 use super::link::ReplicationLink;
 use gateway::encryption::keys::ObjectName;
 use gateway::remotes::RemoteKind;
-use gateway::replication::DigestReader;
+use gateway::replication::{DigestReader, differing_headers};
 use metadata::replication::{ReplicationRules, VersionState};
 use metadata::{Lock, LockMode, Retention};
 use protocol::{Lifecycle, RankedId, Version, VersionId, key_hash};
@@ -254,6 +254,12 @@ impl KeyInspector<'_> {
         } else if head.length().is_some_and(|length| length != copy.size) {
             return Ok(Some(GapKind::Differs));
         }
+        let sent_id = version.remote_id(self.facts.kind).filter(|_| self.facts.kind == RemoteKind::Plain);
+        let is_as_sent = sent_id.is_some() && sent_id.as_deref() == listed_id;
+        let differing = differing_headers(&version.details.headers, &head.headers, is_as_sent);
+        // Under another id, it is a later write of the same bytes.
+        let kind = if sent_id.is_some() && !is_as_sent { GapKind::NotCurrent } else { GapKind::Differs };
+        let by_headers = (!differing.is_empty()).then_some(kind);
         let (mut theirs, mut unread) = (details_in(&head), None);
         let is_untagged = self.facts.kind == RemoteKind::Keepstone && head.header("x-amz-tagging-count").is_none();
         if !self.sends_tags {
@@ -268,7 +274,10 @@ impl KeyInspector<'_> {
             theirs.tags.sort();
         }
         it.is_copy_encrypted = theirs.is_encrypted;
-        let gap = self.facts.compare_details(&version.details, &theirs);
+        let gaps = by_headers.into_iter().chain(self.facts.compare_details(&version.details, &theirs));
+        let gap = gaps.min_by_key(|kind| self.facts.accepted.contains(kind));
+        // Only names: metadata may hold keys.
+        it.reason = by_headers.map(|_| format!("the remote differs in {}", differing.join(", ").escape_debug()));
         unread.filter(|_| gap.is_none_or(|kind| self.facts.accepted.contains(&kind))).map_or(Ok(gap), Err)
     }
 
@@ -347,8 +356,8 @@ impl KeyInspector<'_> {
         let (found, _) = self.metadata.get_seen(&self.link.partitions(), key, id, soon()).await?;
         let Some(version) = found.version else { return Ok(None) };
         let ranked = found.extra.ranked_id(self.link.bucket.id, version.revision());
-        let tags = Version::record(version).map(|record| record.tags).unwrap_or_default();
-        Ok(Some((ranked, VersionDetails { tags, lock: found.extra.lock, is_encrypted: found.extra.encryption.is_some() })))
+        let (tags, headers) = Version::record(version).map(|record| (record.tags, record.headers)).unwrap_or_default();
+        Ok(Some((ranked, VersionDetails { tags, lock: found.extra.lock, is_encrypted: found.extra.encryption.is_some(), headers })))
     }
 
     async fn fetch_key(&self, versions: &[LocalVersion]) -> Result<Vec<Entry>, Error> {
@@ -392,13 +401,13 @@ impl KeyInspector<'_> {
     }
 }
 
-/// Without tags. A store leaves out a lock that the key may not read, so that shows as a weaker one.
+/// Without tags and headers. A store leaves out a lock that the key may not read, so that shows as a weaker one.
 fn details_in(head: &Response) -> VersionDetails {
     let mode = if head.header("x-amz-object-lock-mode") == Some("COMPLIANCE") { LockMode::Compliance } else { LockMode::Governance };
     let until_ms = head.header("x-amz-object-lock-retain-until-date").and_then(remote::parse_time);
     let hold = head.header("x-amz-object-lock-legal-hold").map(|status| status == "ON");
     let lock = Lock { retention: until_ms.map(|until_ms| Retention { mode, until_ms }), hold };
-    VersionDetails { tags: Vec::new(), lock, is_encrypted: head.header("x-amz-server-side-encryption").is_some() }
+    VersionDetails { lock, is_encrypted: head.header("x-amz-server-side-encryption").is_some(), ..VersionDetails::default() }
 }
 
 /// Repeats a read after a passing fault, so that one lost answer does not end a long verification.

@@ -171,6 +171,29 @@ fn only_a_count_after_a_full_scan_confirms_the_listing_of_minio() {
 }
 
 #[test]
+fn an_import_of_a_whole_store_names_the_buckets_that_minio_counts_and_does_not_list() {
+    let site = Site::start();
+    let one = start(|question| match question.path.trim_end_matches('/') {
+        "" => document("<ListAllMyBucketsResult><Buckets><Bucket><Name>moved</Name></Bucket></Buckets></ListAllMyBucketsResult>"),
+        "/minio/admin/v3/datausageinfo" => {
+            let buckets = [BUCKET, "denied", "removed"].map(|name| format!(r#""{name}":{{"objectsCount":1}}"#)).join(",");
+            document(&format!(r#"{{"lastUpdate":"2026-01-02T00:00:00Z","bucketsUsageInfo":{{{buckets}}}}}"#))
+        }
+        "/denied" => (403, String::new(), String::new()),
+        _ => {
+            let (status, headers, body) = usual(question, &["a"], true);
+            (status, headers + "server: MinIO\r\n", body)
+        }
+    });
+    let whole = one.replace(&format!("/{BUCKET}"), "");
+    site.run(&whole, 0, "denied: MinIO counts this bucket");
+    let findings = site.run(&format!("{whole} --verify --accept uncounted"), 1, "failed: denied: MinIO counts this bucket");
+    assert!(!findings.contains("removed"), "{findings}");
+    site.run(&format!("{whole} --verify --accept uncounted --accept hidden"), 0, "Check that it has no others");
+    site.run(&format!("{one} --finish --accept uncounted"), 0, "its import is finished");
+}
+
+#[test]
 fn a_store_that_lists_by_folders_is_imported_whole() {
     const KEYS: [&str; 5] = ["a", "docs/readme", "docs.txt", "e/f", "e-f"];
     let site = Site::start();

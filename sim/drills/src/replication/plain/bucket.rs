@@ -86,6 +86,8 @@ impl PlainBucket {
         }
         let answer = PlainAnswer { body: content.bytes().to_vec(), ..PlainAnswer::empty() }.with("x-amz-version-id", &version.id);
         let answer = answer.with("etag", &version.etag).with(HOLD, if version.is_held { "ON" } else { "OFF" });
+        let answer = answer.with(VALUE, &version.name);
+        let answer = if version.content_type.is_empty() { answer } else { answer.with("content-type", &version.content_type) };
         match version.retained_until.as_str() {
             "" => answer,
             until => answer.with("x-amz-object-lock-mode", "COMPLIANCE").with(RETAINED_UNTIL, until),

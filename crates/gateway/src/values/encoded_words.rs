@@ -2,10 +2,10 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
-/// The text of a header that consists of encoded words in UTF-8. `None` for any other, or if a header could not carry the text.
-pub(super) fn decode(header: &str) -> Option<String> {
+/// The text of a header that consists of encoded words in UTF-8. `None` for any other.
+pub fn decode(header: &str) -> Option<String> {
     let words: Vec<Vec<u8>> = header.split_ascii_whitespace().map(decode_word).collect::<Option<_>>()?;
-    String::from_utf8(words.concat()).ok().filter(|text| !text.is_ascii() && !text.contains(char::is_control) && text.trim() == text)
+    String::from_utf8(words.concat()).ok()
 }
 
 fn decode_word(word: &str) -> Option<Vec<u8>> {
@@ -23,9 +23,9 @@ fn decode_word(word: &str) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn only_words_of_printable_text_are_decoded() {
+    fn only_words_in_utf_8_are_decoded() {
         assert_eq!(super::decode("=?UTF-8?Q?=C3=A4_%41?= =?utf-8?B?w7Y=?=").as_deref(), Some("ä %41ö"));
-        for header in ["", "ä", "=?UTF-8?Q?a?=", "=?UTF-8?Q?=C3=A4=0A?=", "=?ISO-8859-1?Q?=C3=A4?=", "a =?UTF-8?B?w7Y=?="] {
+        for header in ["ä", "=?UTF-8?Q?=E4?=", "=?ISO-8859-1?Q?=C3=A4?=", "a =?UTF-8?B?w7Y=?="] {
             assert_eq!(super::decode(header), None, "{header}");
         }
     }
