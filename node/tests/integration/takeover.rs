@@ -137,6 +137,14 @@ mod slow {
         block_on(ok(client, Request::bucket("GET", bucket).query(setting, "")))
     }
 
+    /// `line` is `ACTION NAME=VALUE ...`.
+    fn iam(client: &Client, line: &str) {
+        let call = Request::new("POST", "/").tamper(Tamper { service: Some("iam".into()), ..Tamper::default() });
+        let line = format!("Action={line}");
+        let pairs = line.split(' ').map(|pair| pair.split_once('=').unwrap());
+        block_on(ok(client, pairs.fold(call, |call, (name, value)| call.query(name, value))));
+    }
+
     fn lifecycle(id: &str, action: &str) -> String {
         format!(
             "<LifecycleConfiguration><Rule><ID>{id}</ID><Status>Enabled</Status><Filter></Filter>{action}</Rule></LifecycleConfiguration>"
@@ -215,10 +223,7 @@ mod slow {
             "AddUserToGroup GroupName=team UserName=expired".to_owned(),
             format!("UpdateAccessKey UserName=expired AccessKeyId={} Expiration=2001-01-01T00:00:00Z", expired.access_key),
         ] {
-            let call = Request::new("POST", "/").tamper(Tamper { service: Some("iam".into()), ..Tamper::default() });
-            let line = format!("Action={line}");
-            let pairs = line.split(' ').map(|pair| pair.split_once('=').unwrap());
-            block_on(ok(&a, pairs.fold(call, |call, (name, value)| call.query(name, value))));
+            iam(&a, &line);
         }
         let users = all.0.run("a1", "keepstone user list") + &all.0.run("a1", "keepstone policy get keepstone/group/team/own");
         assert!(users.contains("group:team, inline:own") && users.contains("s3:GetObject"), "{users}");
@@ -310,6 +315,12 @@ mod slow {
         becomes(&c, &Request::object("GET", "photos", "dog"), 200);
         eventually(|| if hook.next().body.to_string().contains("dog") { Ok(()) } else { Err("another event".into()) });
         all.0.until("b1", "keepstone backup list", "completed");
+
+        // A Deny may select a user by its path or its tags.
+        iam(&b, "UpdateUser UserName=member NewPath=/other/");
+        iam(&b, "TagUser UserName=expired Tags.member.1.Key=team Tags.member.1.Value=red");
+        let plan = all.0.run("b1", &format!("{TAKE_OVER} {RESOLVED}"));
+        assert!(["member", "expired"].iter().all(|user| plan.contains(&format!("CONFLICT user keepstone/{user}"))), "{plan}");
 
         // Another run brings the removed key back, but not into force. The review also shows where the cluster sends data.
         all.0.run("b1", &format!("{TAKE_OVER} {RESOLVED} --apply"));

@@ -19,6 +19,7 @@ impl Planner<'_> {
             policy.versions.values_mut().for_each(|(_, text)| *text = self.translation.policy(text));
             let present = here.get::<AccountPolicy>(&name);
             let is_same = present.map(|present| present.text().zip(policy.text()).is_some_and(|(one, other)| is_same_json(one, other)));
+            let is_same = is_same.map(|is_same| is_same && self.has_same_profile(EntityKind::Policy, &row));
             let write = self.with_profile(RowWrite::new(name, policy, None), EntityKind::Policy, &row);
             if !self.offer(what, is_same, Step::Row(write)) {
                 self.leave_out::<AccountPolicy>(&row);
@@ -34,7 +35,7 @@ impl Planner<'_> {
                 }
             };
             let present = here.get::<UserGroup>(&name);
-            let is_same = present.map(|present| present.policies == group.policies && self.has_same_inline(EntityKind::Group, &row));
+            let is_same = present.map(|present| present.policies == group.policies && self.has_same_profile(EntityKind::Group, &row));
             let write = self.with_profile(RowWrite::new(name, UserGroup::clone(&group), None), EntityKind::Group, &row);
             if !self.offer(what, is_same, Step::Row(write)) {
                 self.leave_out::<UserGroup>(&row);
@@ -65,11 +66,13 @@ impl Planner<'_> {
         write.and(move |edit| edit.put(&entity.profile_row(), &profile))
     }
 
-    /// Whether the namesake here of the backup's entity has the same inline policies.
-    pub fn has_same_inline(&self, kind: EntityKind, saved: &str) -> bool {
+    /// Whether the namesake here of the backup's entity has the same inline policies, path and tags: decisions depend on them.
+    pub fn has_same_profile(&self, kind: EntityKind, saved: &str) -> bool {
         self.profile_here(kind, saved).is_some_and(|(entity, wanted)| {
             let present = self.here.directory.profile(&entity);
-            present.inline.keys().eq(wanted.inline.keys())
+            present.path.trim_end_matches('/') == wanted.path.trim_end_matches('/')
+                && (present.tags == wanted.tags || kind == EntityKind::Policy)
+                && present.inline.keys().eq(wanted.inline.keys())
                 && present.inline.values().zip(wanted.inline.values()).all(|(one, other)| is_same_json(one, other))
         })
     }

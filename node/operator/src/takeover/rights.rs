@@ -123,7 +123,8 @@ impl Planner<'_> {
             // The keys of a mere namesake must not get what policies grant to this user.
             let is_ours = (id.is_some() && here.incarnation::<User>(&name).map(|own| own.id) == id)
                 || own_keys.get(&name).into_iter().flatten().all(|key| saved_keys.get(&row).is_some_and(|keys| keys.contains(key)));
-            let is_same = here.get::<User>(&name).map(|present| present == user && is_ours && self.has_same_inline(EntityKind::User, &row));
+            let is_same =
+                here.get::<User>(&name).map(|present| present == user && is_ours && self.has_same_profile(EntityKind::User, &row));
             let takeover = self.takeover.clone();
             let write = RowWrite::new(name.clone(), User::clone(&user), None).and(move |edit| takeover.incarnate::<User>(edit, &name, id));
             let write = self.with_profile(write, EntityKind::User, &row);
@@ -205,7 +206,7 @@ impl Planner<'_> {
         let here = &self.here.directory;
         let is_same = |present: &Role| {
             (&present.policies, present.duration_s_max) == (&role.policies, role.duration_s_max)
-                && self.has_same_inline(EntityKind::Role, row)
+                && self.has_same_profile(EntityKind::Role, row)
                 && is_same_json(&here.shown_policy(&present.trust, trust_bound(here, &name)), &trust)
         };
         if here.get::<Role>(&name).is_some_and(|present| !is_same(&present)) {
