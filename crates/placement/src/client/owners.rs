@@ -114,7 +114,11 @@ impl Client {
     /// new user that is named after it. Refused if that would change the rights of another key, or if a Deny cannot be kept.
     #[runtime::boxed]
     pub async fn restrict_key(&self, access_key: &str, user: Option<&str>, policies: &[String], deadline: Instant) -> Result<(), Error> {
-        self.require_level_for(policies, deadline).await?;
+        let warn = |error| match error {
+            Error::Refused(why) => Error::Refused(format!("{why}. The key keeps all its rights: `keepstone access-key disable` stops it")),
+            other => other,
+        };
+        self.require_level_for(policies, deadline).await.map_err(warn)?;
         self.edit(deadline, |directory, edit| {
             let owner = directory.get::<KeyOwner>(access_key).ok_or(Error::NoSuchIdentity)?;
             let name = user.or(owner.user.as_deref()).unwrap_or(access_key);
@@ -138,6 +142,7 @@ impl Client {
             }
         })
         .await
+        .map_err(warn)
     }
 
     /// Create a user without a key, and return whether it is new. Refused if it exists with other policies. Requires level 3.

@@ -1,7 +1,7 @@
 //! What a user is left with when a key is restricted: the policies that the operator names, and every Deny that bound the key.
 //!
-//! Always holds: no other Allow stays. An attachment that only denies stays as it is. Of one that also allows, the Deny statements become
-//! an inline policy. If a Deny cannot be kept, the restriction is refused.
+//! Always holds: no other Allow stays. Deny statements are copied into inline policies, since a group or a policy that stayed attached
+//! could gain an Allow later. If a Deny cannot be kept, the restriction is refused.
 
 use crate::Error;
 use crate::commands::LEVEL_8;
@@ -69,8 +69,8 @@ impl<'a> Restriction<'a> {
         for entry in self.directory.attachments(holder).unwrap_or_default() {
             self.keep(holder, &entry).map_err(|why| {
                 Error::Refused(format!(
-                    "a Deny in {entry} of the {holder} cannot be kept: {why}. Attach a policy that only denies in its place, or give the \
-                     Deny up with `keepstone policy detach`"
+                    "a Deny in {entry} of the {holder} cannot be kept: {why}. Name a policy that only denies with --policy, and \
+                     take any other away with `keepstone policy detach`"
                 ))
             })?;
         }
@@ -83,16 +83,10 @@ impl<'a> Restriction<'a> {
             return Ok(());
         }
         let policies = self.policies(holder, entry).ok_or("it cannot be read")?;
-        let only_denies = |policy: &HeldPolicy| only_denials(&policy.text).as_ref() == Some(&policy.text);
-        if !is_inline(entry) && !policies.is_empty() && policies.iter().all(only_denies) {
-            self.entries.insert(entry.to_owned());
-            return Ok(());
-        }
         for policy in policies {
-            let Some(denials) = only_denials(&policy.text) else { continue };
-            if !is_inline(&policy.entry) && (denials == policy.text || self.entries.contains(&policy.entry)) {
-                self.entries.insert(policy.entry);
-            } else if let Attachment::Inline(name) = Attachment::parse(entry) {
+            let is_named = !is_inline(&policy.entry) && self.entries.contains(&policy.entry);
+            let Some(denials) = only_denials(&policy.text).filter(|_| !is_named) else { continue };
+            if let Attachment::Inline(name) = Attachment::parse(entry) {
                 self.add_inline(name, denials)?;
             } else {
                 self.add_inline(&format!("deny-of-{:.50}", entry.replace(':', "-")), denials)?;

@@ -132,7 +132,7 @@ pub(super) const ROUTES: &[Route] = routes! {
     PATCH "/identities/{access_key}" Admin "Enable or disable a key" identities::change_identity(&[("enabled", Flag)]) -> DONE;
     DELETE "/identities/{access_key}" Admin "Remove a key" identities::remove_identity(NONE) -> DONE;
     POST "/identities/{access_key}/rotate" Admin "Replace the secret key" identities::rotate_identity(NONE) -> Object(KEY_PAIR);
-    POST "/identities/{access_key}/restrict" Admin "Leave a key only these policies"
+    POST "/identities/{access_key}/restrict" Admin "Leave a key only these policies, and every Deny that it had"
         identities::restrict_identity(&[("policies", TEXTS), ("user?", Text)]) -> DONE;
     DELETE "/identities/{access_key}/sessions" Admin "End a key's sessions" identities::end_identity_sessions(NONE) -> DONE;
 

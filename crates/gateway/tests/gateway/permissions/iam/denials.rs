@@ -81,19 +81,25 @@ async fn after_a_restriction(site: &Site, guest: &Person, id: &str) {
     ann.does(&format!("PutGroupPolicy GroupName=team PolicyName=one PolicyDocument={}", mixed("b"))).await;
     ann.does(&format!("PutGroupPolicy GroupName=team PolicyName=two PolicyDocument={}", mixed("c"))).await;
     ann.does(&format!("PutUserPolicy UserName=guest PolicyName=own PolicyDocument={}", mixed("d"))).await;
+    let denial = document(&[statement("Deny", "", "GetObject", "bucket/f", "")]);
+    ann.does("CreateGroup GroupName=barred").await;
+    ann.does("AddUserToGroup GroupName=barred UserName=guest").await;
+    ann.does(&format!("PutGroupPolicy GroupName=barred PolicyName=one PolicyDocument={denial}")).await;
     let many: Vec<String> = (0..20).map(|number| format!("bucket:bucket-{number}")).collect();
-    assert!(placement.restrict_key(id, None, &many, later()).await.unwrap_err().to_string().contains("each Deny"));
+    let refusal = placement.restrict_key(id, None, &many, later()).await.unwrap_err().to_string();
+    assert!(["each Deny", "keeps all its rights", "access-key disable"].iter().all(|part| refusal.contains(part)), "{refusal}");
     assert!(placement.restrict_key(id, Some("plain"), &[], later()).await.unwrap_err().to_string().contains("lacks the path"));
     for user in ["guest", "guest", "moved", "guest"] {
         placement.restrict_key(id, Some(user), &["read-only".into()], later()).await.unwrap();
         let left = placement.directory_now(later()).await.unwrap().get::<User>(&User::row_name(account, user)).unwrap();
         assert_eq!(
             left.policies.join(" "),
-            "guard inline:deny-of-group-team inline:deny-of-group-team-2 inline:deny-of-mixed inline:own read-only"
+            "inline:deny-of-group-barred inline:deny-of-group-team inline:deny-of-group-team-2 inline:deny-of-guard \
+             inline:deny-of-mixed inline:own read-only"
         );
         guest.gets(ask("GET /bucket/absent"), 404, "NoSuchKey").await;
         guest.may_not(ask("PUT /bucket/new")).await;
-        for key in ["a", "b", "c", "d", "e"] {
+        for key in ["a", "b", "c", "d", "e", "f"] {
             guest.may_not(ask(&format!("GET /bucket/{key}"))).await;
         }
     }
