@@ -146,10 +146,16 @@ impl<'a> Inquiry<'a> {
         }
     }
 
-    /// `None` if the work is used up, or the objects of a prefix may differ in it.
+    /// `None` if the work is used up, the key is a claim that could not be read, or the objects of a prefix may differ in it.
     pub(crate) fn values(&self, key: &Key) -> Option<Vec<Cow<'a, str>>> {
         self.budget.spend(0)?;
         if self.is_of_prefix && matches!(key, Key::ExistingTag(_) | Key::Request(RequestKey::Query("versionId"))) {
+            return None;
+        }
+        if let Key::Claim { provider, name } = key
+            && self.requester.web.is_some_and(|web| web.provider == *provider)
+            && self.ask.values.is_claim_unknown(name)
+        {
             return None;
         }
         let values = self.look_up(key);

@@ -59,6 +59,11 @@ pub trait Values {
     fn claim(&self, _name: &str) -> Vec<Cow<'_, str>> {
         Vec::new()
     }
+
+    /// Whether the named claim may have values that could not be read. A condition on it then fails in an Allow and holds in a Deny.
+    fn is_claim_unknown(&self, _name: &str) -> bool {
+        false
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

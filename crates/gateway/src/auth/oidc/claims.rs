@@ -1,6 +1,8 @@
 //! What a provider says about a user, in a token and at its UserInfo endpoint. Pure.
 //!
-//! Always holds: UserInfo replaces no claim of the token, except to mark an address as unverified.
+//! Always holds: UserInfo replaces or hides no claim of the token, except to mark an address as unverified.
+
+use std::collections::BTreeSet;
 
 use serde_json::Value;
 
@@ -22,18 +24,32 @@ pub(super) fn is_verified(claims: &Value, name: &str) -> Option<bool> {
 pub(super) fn merge(token: &Value, user_info: &Value) -> Result<Value, &'static str> {
     let added = user_info.as_object().filter(|_| user_info["sub"] == token["sub"]).ok_or("it does not name the ID token's subject")?;
     let mut merged = token.as_object().cloned().unwrap_or_default();
-    for (name, value) in added.iter().filter(|(name, _)| !is_of_tokens(name) && token[name].is_null()) {
+    let own: BTreeSet<String> = merged.iter().filter(|(_, value)| !value.is_null()).map(|(name, _)| path_of(name)).collect();
+    for (name, value) in added.iter().filter(|(name, _)| !is_of_tokens(name) && !overlaps(&own, name)) {
         merged.insert(name.clone(), value.clone());
     }
     for (address, flag) in ADDRESSES {
         // A source confirms only the address that it names itself.
         let verdict = |source: &Value| is_verified(source, address).filter(|is_so| !is_so || source.get(address) == merged.get(address));
         match [token, user_info].into_iter().filter_map(verdict).min() {
+            Some(true) if overlaps(&own, flag) => continue,
             Some(is_so) => merged.insert(flag.to_owned(), is_so.into()),
             None => merged.remove(flag),
         };
     }
     Ok(merged.into())
+}
+
+/// Look-ups ignore case and follow dots. In this form, the name of a claim is a prefix of the names of all within it.
+fn path_of(name: &str) -> String {
+    name.to_ascii_lowercase() + "."
+}
+
+/// Whether one look-up could lead both to the claim `name` and to one of `paths`.
+fn overlaps(paths: &BTreeSet<String>, name: &str) -> bool {
+    let path = path_of(name);
+    path.match_indices('.').any(|(at, _)| paths.contains(&path[..=at]))
+        || paths.range(path.clone()..).next().is_some_and(|next| next.starts_with(&path))
 }
 
 /// A bounded list of the claims about the user, without their values.
@@ -61,6 +77,17 @@ mod tests {
         assert_eq!(merged, Ok(json!({ "sub": "1", "team": "a", "groups": ["g"] })));
         for other in [json!({ "sub": "2" }), json!({}), Value::Null] {
             assert!(merge(&token, &other).is_err());
+        }
+    }
+
+    #[test]
+    fn user_info_hides_no_claim_by_another_spelling() {
+        let token = json!({ "sub": "1", "Team": "a", "realm": { "roles": "a" }, "a.b": { "c": "a" }, "Email_Verified": false });
+        for name in ["team", "Realm", "realm.roles", "REALM.roles", "a", "a.b.c", "email_verified"] {
+            assert_eq!(merge(&token, &json!({ "sub": "1", name: true })).unwrap(), token, "{name}");
+        }
+        for name in ["teams", "real", "a.c"] {
+            assert_eq!(merge(&token, &json!({ "sub": "1", name: "b" })).unwrap()[name], "b");
         }
     }
 

@@ -4,7 +4,6 @@
 //! could not be read is not taken for absent.
 
 use std::borrow::Cow;
-use std::cell::Cell;
 
 use access::{Action, Ask, Caller, Facts, Kind, Policy, RequestKey, Resource, Values};
 use http::HeaderMap;
@@ -56,7 +55,6 @@ pub(super) struct Application<'a> {
 /// The same without unverified addresses.
 struct ProvenApplication<'a> {
     whole: &'a Application<'a>,
-    asked_unknown: Cell<bool>,
 }
 
 impl Application<'_> {
@@ -65,7 +63,7 @@ impl Application<'_> {
     pub fn admitted<'c>(&self, role: &Role, bound: u64, arn: Resource<'_>, callers: &'c [Caller]) -> Option<&'c Caller> {
         let trust = Policy::parse(Kind::Trust, &role.trust).ok()?.bound_at(bound);
         let ask = Ask { action: self.action, resource: arn, values: self };
-        let proven = ProvenApplication { whole: self, asked_unknown: Cell::new(false) };
+        let proven = ProvenApplication { whole: self };
         let mut admitted = None;
         for caller in callers {
             let mut decision = access::decide_trust(caller, &ask, &trust);
@@ -81,7 +79,7 @@ impl Application<'_> {
             }
             admitted = admitted.or(decision.allowed.then_some(caller));
         }
-        admitted.filter(|_| !proven.asked_unknown.get())
+        admitted
     }
 
     /// Whether a policy of `caller` denies it the action whatever the role. A session without a role needs no Allow, as it adds no right.
@@ -104,6 +102,10 @@ impl Values for Application<'_> {
     fn claim(&self, name: &str) -> Vec<Cow<'_, str>> {
         self.token.map(|token| token.claim(name)).unwrap_or_default()
     }
+
+    fn is_claim_unknown(&self, name: &str) -> bool {
+        self.token.is_some_and(|token| token.is_unknown(name))
+    }
 }
 
 impl Values for ProvenApplication<'_> {
@@ -112,9 +114,11 @@ impl Values for ProvenApplication<'_> {
     }
 
     fn claim(&self, name: &str) -> Vec<Cow<'_, str>> {
-        let Some(token) = self.whole.token.filter(|token| !token.is_unverified(name)) else { return Vec::new() };
-        self.asked_unknown.set(self.asked_unknown.get() || token.is_unknown(name));
-        token.claim(name)
+        self.whole.token.filter(|token| !token.is_unverified(name)).map(|token| token.claim(name)).unwrap_or_default()
+    }
+
+    fn is_claim_unknown(&self, name: &str) -> bool {
+        self.whole.is_claim_unknown(name)
     }
 }
 
@@ -126,12 +130,22 @@ mod tests {
     use serde_json::{Value, json};
 
     /// Whether a role with this condition admits a token with `claims`. A Deny stands beside an Allow for all.
-    fn admits((effect, operator, claim): (&str, &str, &str), mut claims: Value, is_partial: bool) -> bool {
+    fn admits(condition: (&str, &str, &str), claims: Value, is_partial: bool) -> bool {
+        admits_by(&[condition], claims, is_partial)
+    }
+
+    /// The same with one statement for each condition.
+    fn admits_by(conditions: &[(&str, &str, &str)], mut claims: Value, is_partial: bool) -> bool {
         let principal = json!({ "Federated": "arn:aws:iam::000000000001:oidc-provider/id.test" });
         let open = json!({ "Effect": "Allow", "Principal": principal, "Action": "sts:AssumeRoleWithWebIdentity" });
-        let mut tested = open.clone();
-        (tested["Effect"], tested["Condition"]) = (json!(effect), json!({ operator: { format!("id.test:{claim}"): "a" } }));
-        let trust = json!({ "Statement": if effect == "Deny" { vec![open, tested] } else { vec![tested] } }).to_string();
+        let mut statements = Vec::new();
+        for &(effect, operator, claim) in conditions {
+            let mut tested = open.clone();
+            (tested["Effect"], tested["Condition"]) = (json!(effect), json!({ operator: { format!("id.test:{claim}"): "a" } }));
+            statements.extend((effect == "Deny").then(|| open.clone()));
+            statements.push(tested);
+        }
+        let trust = json!({ "Statement": statements }).to_string();
         Policy::parse(Kind::Trust, &trust).unwrap();
         (claims["iss"], claims["sub"], claims["exp"]) = (json!("id.test"), json!("1"), json!(1));
         let parts = [json!({ "alg": "RS256" }), claims].map(|part| base64::prelude::BASE64_URL_SAFE_NO_PAD.encode(part.to_string()));
@@ -173,6 +187,15 @@ mod tests {
     fn a_failure_of_user_info_lifts_no_deny() {
         let deny = ("Deny", "StringEquals", "team");
         assert!(admits(deny, json!({}), false) && !admits(deny, json!({}), true) && admits(deny, json!({ "team": "b" }), true));
+    }
+
+    #[test]
+    fn an_unread_claim_fails_only_the_allow_that_tests_it() {
+        let (unread, known) = (("Allow", "StringEquals", "groups"), ("Allow", "StringEquals", "team"));
+        for conditions in [[unread, known], [known, unread]] {
+            assert!(admits_by(&conditions, json!({ "team": "a" }), true));
+        }
+        assert!(!admits(("Allow", "StringNotEquals", "groups"), json!({}), true));
     }
 
     #[test]
