@@ -150,7 +150,9 @@ fn a_bucket_that_demands_tls_admits_a_command_but_not_an_operators_plain_session
     let share = link.ok("POST shares", json!({ "bucket": "site", "key": "k", "expires_s": 600 }));
     let (resources, plain) = (["arn:aws:s3:::site", "arn:aws:s3:::site/*"], json!({ "Bool": { "aws:SecureTransport": "false" } }));
     let deny = json!({ "Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": resources, "Condition": plain });
-    assert_eq!(link.send("PUT /s3/site?policy", &[], &json!({ "Statement": deny }).to_string()).status, 204);
+    let mut by_version = deny.clone();
+    by_version["Condition"] = json!({ "NumericLessThan": { "s3:TlsVersion": "1.3" } });
+    assert_eq!(link.send("PUT /s3/site?policy", &[], &json!({ "Statement": [deny, by_version] }).to_string()).status, 204);
     becomes(403, || link.status("GET /s3/site?key=k"));
     assert_eq!(link.follow(&share).status, 403);
     assert!(commands.ok("bucket restore site --time 1971-01-01T00:00:00Z --apply").contains("1 hidden"));

@@ -77,6 +77,8 @@ impl Screen {
                 // The console's requests and shared links have an operator's credentials too, but their clients can be anywhere.
                 if !facts.is_secure && facts.mechanism == Mechanism::HeaderV4 && extensions.get::<RelayMark>().is_none() {
                     facts.is_secure = token.is_some_and(|token| self.is_command(&caller, access_key, token));
+                    // Without a version, policies would take it for a client of a proxy, which may use an older one.
+                    facts.tls_version = facts.is_secure.then_some("1.3").or(facts.tls_version);
                 }
                 caller
             }
