@@ -17,6 +17,9 @@ static ACTION_NAMES: LazyLock<Vec<(String, Option<Action>)>> = LazyLock::new(|| 
     names.map(|name| (name.to_ascii_lowercase(), Action::parse(name))).collect()
 });
 
+/// Services of AWS whose names resemble `s3`, `iam` or `sts`.
+const SIMILAR_SERVICES: &str = "ram ses sms sns sqs s3-object-lambda s3-outposts s3express s3files s3tables s3vectors";
+
 #[derive(Default)]
 pub(crate) struct ActionList {
     pub actions: ActionSet,
@@ -57,8 +60,7 @@ impl ActionList {
             Some((service, verb)) if is_personal => {
                 self.other_services.push(service.to_owned());
                 let is_word = |text: &str, signs: &[u8]| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || signs.contains(&byte));
-                let may_mean_s3 = matches!(service, "" | "aws" | "s3api" | "s3control") || strsim::osa_distance(service, "s3") == 1;
-                is_word(service, b"-") && (!is_denied || (!may_mean_s3 && !verb.is_empty() && is_word(verb, b"*?-")))
+                is_word(service, b"-") && (!is_denied || (!may_be_misspelt(service) && !verb.is_empty() && is_word(verb, b"*?-")))
             }
             _ => false,
         }
@@ -72,4 +74,11 @@ impl ActionList {
         named.filter_map(|(_, action)| *action).for_each(|action| self.actions.insert(action));
         is_known
     }
+}
+
+/// Whether a service of this store is probably meant.
+fn may_be_misspelt(service: &str) -> bool {
+    let bare = service.trim_start_matches("aws").trim_start_matches("amazon").trim_start_matches('-');
+    let resembles = |own: &str| bare.starts_with(own) || strsim::osa_distance(service, own) == 1;
+    bare.is_empty() || (["s3", "iam", "sts"].into_iter().any(resembles) && !SIMILAR_SERVICES.split(' ').any(|real| real == service))
 }
