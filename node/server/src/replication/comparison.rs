@@ -123,6 +123,11 @@ impl LocalVersion {
         }
     }
 
+    /// Whether a plain remote got it and should have it, but could not take it again.
+    pub fn is_older_and_sent(&self, kind: RemoteKind) -> bool {
+        kind == RemoteKind::Plain && self.remote_id(kind).is_some() && self.is_selected && !self.is_current
+    }
+
     /// Whether it is this cluster's own, and the link has never had a task for it.
     pub fn was_never_queued(&self) -> bool {
         self.state == VersionState::Excluded && matches!(self.source, VersionSource::Client | VersionSource::Import)
@@ -296,6 +301,15 @@ mod tests {
             assert_eq!(version.compare(&listed(theirs), &facts(kind)), expected, "{version:?} {kind:?} {theirs:?}");
         }
         assert_eq!(replica.compare(&[], &LinkFacts { with_replicas: true, ..facts(Keepstone) }), Different(MissingReplica));
+    }
+
+    #[test]
+    fn an_older_version_is_missed_only_at_a_plain_remote_that_got_it() {
+        let older = || LocalVersion { is_current: false, ..sent() };
+        assert_eq!([Plain, Keepstone, Unversioned].map(|kind| older().is_older_and_sent(kind)), [true, false, false]);
+        for other in [sent(), LocalVersion { is_selected: false, ..older() }, LocalVersion { state: VersionState::Dropped, ..older() }] {
+            assert!(!other.is_older_and_sent(Plain), "{other:?}");
+        }
     }
 
     #[test]

@@ -316,9 +316,8 @@ impl VerifyPass<'_> {
         self.verdict.deliberate += u64::from(comparison == Comparison::Expired);
         self.verdict.deliberate +=
             u64::from(comparison == Comparison::Same && !self.inspector.sends_tags && !version.details.tags.is_empty());
-        let was_sent = self.inspector.facts.kind == RemoteKind::Plain && version.remote_id(RemoteKind::Plain).is_some();
         self.verdict.older_missing +=
-            u64::from(comparison == Comparison::Excluded && was_sent && version.is_selected && !version.is_current && copy.is_none());
+            u64::from(comparison == Comparison::Excluded && copy.is_none() && version.is_older_and_sent(self.inspector.facts.kind));
         self.surplus -= i64::from(copy.is_some() && version.is_covered);
         let Comparison::Different(kind) = comparison else { return };
         self.surplus -= i64::from(kind == GapKind::NotCurrent);
