@@ -17,6 +17,8 @@ pub const SKIPPED_TEST: &str = "SKIPPED TEST ";
 /// Begins the lines of the slowest tests.
 pub const SLOWEST: &str = "slowest: ";
 const SLOWEST_SHOWN: usize = 8;
+/// These tests run alone: their clients must keep a pace in real time. `.config/nextest.toml` says the same.
+const ALONE: &str = "slow_clients::";
 
 pub struct Runner {
     /// Tests that run at once.
@@ -54,7 +56,12 @@ impl Runner {
         };
         match self.nextest.take().filter(|_| !open.is_empty()) {
             Some(nextest) => self.run_with(nextest, &open, log, ended)?,
-            None => parallel::map(open.clone(), self.jobs, |case| self.run_one(case).map(ended)).into_iter().collect::<Result<(), _>>()?,
+            None => {
+                let (alone, together): (Vec<&Case>, Vec<&Case>) = open.iter().partition(|case| case.name.contains(ALONE));
+                for (cases, jobs) in [(together, self.jobs), (alone, 1)] {
+                    parallel::map(cases, jobs, |case| self.run_one(case).map(ended)).into_iter().collect::<Result<(), _>>()?;
+                }
+            }
         }
         let results = results.into_inner().expect("nothing panics under it");
         let mut slowest: Vec<(f64, &String)> = results.iter().map(|(title, (_, seconds))| (*seconds, title)).collect();
