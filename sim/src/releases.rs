@@ -9,13 +9,14 @@ use std::sync::Arc;
 pub const KNOWN_LEVEL: Method = Method(0x0304);
 
 /// For the levels from 1 on: the command versions of the root group and of partitions.
-const VERSIONS: [(u32, u32); 7] = [(3, 2), (4, 3), (5, 3), (6, 3), (7, 4), (8, 5), (9, 5)];
+const VERSIONS: [(u32, u32); 8] = [(3, 2), (4, 3), (5, 3), (6, 3), (7, 4), (8, 5), (9, 5), (10, 6)];
 
 type MachineOf = fn(GroupId) -> Arc<dyn StateMachine>;
 
-/// The machines of the release whose level is `level`, from 1 to 7.
+/// The machines of the release whose level is `level`, from 1 to 8.
 pub fn machines(level: u32) -> MachineOf {
-    let all: [MachineOf; 7] = [machine::<0>, machine::<1>, machine::<2>, machine::<3>, machine::<4>, machine::<5>, machine::<6>];
+    let all: [MachineOf; 8] =
+        [machine::<0>, machine::<1>, machine::<2>, machine::<3>, machine::<4>, machine::<5>, machine::<6>, machine::<7>];
     all[level as usize - 1]
 }
 

@@ -32,6 +32,7 @@ mod watching;
 
 use crate::commands::{Answer, Command, Query, Reply, applied, applied_somehow, decoded, unexpected};
 use crate::messages::leader::{HEARTBEAT, LeaderClient, LeaderReply, LeaderRequest, error_of};
+use crate::root_messages::{RootCommand, RootQuery, RootReply};
 use crate::{Bootstrap, Bucket, BucketState, Error, Health, Heartbeat};
 use bytes::Bytes;
 use cache::CacheLookup;
@@ -507,7 +508,15 @@ impl Client {
             Some(id) => Command::InBucket { id, command: wire::encode(&command) },
             None => command,
         };
-        let bytes = Bytes::from(wire::encode(&command));
+        self.propose(wire::encode(&command).into(), deadline).await
+    }
+
+    /// The same for a command of level 9 or later. Below its version it is [`Error::Malformed`].
+    async fn root_command(&self, command: RootCommand, deadline: Instant) -> Result<(u64, RootReply), Error> {
+        self.propose(command.encode().into(), deadline).await
+    }
+
+    async fn propose<R: serde::de::DeserializeOwned>(&self, bytes: Bytes, deadline: Instant) -> Result<(u64, R), Error> {
         loop {
             let turn = self.inner.sessions.begin(async || self.open_writer(deadline).await).await?;
             let answer = self.inner.groups.propose(ROOT, Some(turn.session()), bytes.clone(), deadline).await.map_err(error_of);
@@ -539,10 +548,18 @@ impl Client {
     }
 
     async fn answer(&self, query: Query, deadline: Instant) -> Result<Answer, Error> {
-        let bytes = Bytes::from(wire::encode(&query));
+        wire::decode(&self.read(wire::encode(&query).into(), deadline).await?).map_err(|error| Error::Malformed(error.to_string()))
+    }
+
+    /// A linearizable query of level 9 or later. An older release answers [`Error::Malformed`].
+    async fn root_query(&self, query: RootQuery, deadline: Instant) -> Result<(u64, RootReply), Error> {
+        decoded(&self.read(query.encode().into(), deadline).await?)
+    }
+
+    async fn read(&self, bytes: Bytes, deadline: Instant) -> Result<Bytes, Error> {
         loop {
             match self.inner.groups.read(ROOT, bytes.clone(), deadline).await {
-                Ok(answer) => return wire::decode(&answer).map_err(|error| Error::Malformed(error.to_string())),
+                Ok(answer) => return Ok(answer),
                 Err(error) => pause(deadline, error_of(error)).await?,
             }
         }

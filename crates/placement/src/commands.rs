@@ -1,7 +1,7 @@
 //! The root group's commands, queries and replies.
 //!
-//! They are encoded by [`protocol::wire`]. Variants are only appended, never removed or moved: a log written by an older build must keep
-//! its meaning.
+//! They are encoded by [`protocol::wire`]. These enums are released, and never change. Later messages are in
+//! [`root_messages`](crate::root_messages).
 
 use crate::directory::{ClusterStanding, StoredRow, Writes};
 use crate::live_map::{DriveFacts, Invitation, LiveMap, MapDelta, MapEdit, Newcomer, Resizing};
@@ -18,6 +18,7 @@ use protocol::{
     BucketId, ClassName, DriveId, Epoch, GroupId, Lifecycle, NodeId, ReplicaId, Scheme, SlotPlace, Versioning, Volume, VolumeId, WriterId,
     wire,
 };
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// From this version on there is work on volumes, drives can be replaced, and no volume is made on a lost drive.
@@ -38,6 +39,8 @@ pub const VERSION_8: u32 = 8;
 pub const VERSION_9: u32 = 9;
 /// From this version on the cluster can enter level 8.
 pub const VERSION_10: u32 = 10;
+/// From this version on the cluster can enter level 9.
+pub const VERSION_11: u32 = 11;
 
 /// The level of accounts, permissions, encryption and locks.
 pub const LEVEL_2: u32 = 2;
@@ -53,6 +56,8 @@ pub const LEVEL_6: u32 = 6;
 pub const LEVEL_7: u32 = 7;
 /// The level of version ids that are unique in their bucket.
 pub const LEVEL_8: u32 = 8;
+/// The level of replicated losses and of doubted clocks.
+pub const LEVEL_9: u32 = 9;
 /// The former names of the versions.
 pub use self::{VERSION_2 as SECOND, VERSION_3 as THIRD, VERSION_4 as FOURTH};
 
@@ -431,22 +436,22 @@ pub struct Answer {
 }
 
 /// The revision and the reply of an answer, or its error.
-pub(crate) fn decoded(answer: &[u8]) -> Result<(u64, Reply), Error> {
-    let answer: Answer = wire::decode(answer).map_err(|error| Error::Malformed(error.to_string()))?;
-    Ok((answer.revision, answer.result?))
+pub(crate) fn decoded<R: DeserializeOwned>(answer: &[u8]) -> Result<(u64, R), Error> {
+    let (revision, result): (u64, Result<R, Error>) = wire::decode(answer).map_err(|error| Error::Malformed(error.to_string()))?;
+    Ok((revision, result?))
 }
 
 /// Decode the answer to an applied command. An unreadable answer means an unknown outcome, not a refusal.
-pub(crate) fn applied(answer: &[u8]) -> Result<(u64, Reply), Error> {
-    let answer: Answer = wire::decode(answer).map_err(|error| Error::Unknown(error.to_string()))?;
-    Ok((answer.revision, answer.result?))
+pub(crate) fn applied<R: DeserializeOwned>(answer: &[u8]) -> Result<(u64, R), Error> {
+    let (revision, result): (u64, Result<R, Error>) = wire::decode(answer).map_err(|error| Error::Unknown(error.to_string()))?;
+    Ok((revision, result?))
 }
 
 /// The error for an applied command whose reply has an unexpected kind.
-pub(crate) fn applied_somehow(reply: &Reply) -> Error {
+pub(crate) fn applied_somehow(reply: &dyn std::fmt::Debug) -> Error {
     Error::Unknown(format!("unexpected reply {reply:?}"))
 }
 
-pub(crate) fn unexpected(reply: &Reply) -> Error {
+pub(crate) fn unexpected(reply: &dyn std::fmt::Debug) -> Error {
     Error::Malformed(format!("unexpected reply {reply:?}"))
 }

@@ -10,6 +10,7 @@ mod messages;
 pub mod partitions;
 mod policy;
 pub mod root;
+pub mod root_messages;
 mod rows;
 pub mod service;
 mod soft_state;

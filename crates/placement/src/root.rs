@@ -21,7 +21,8 @@ pub mod time;
 pub mod volumes;
 pub mod writers;
 
-use crate::commands::{Answer, Command, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, Query, Reply, VERSION_9, VERSION_10};
+use crate::commands::{Answer, Command, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, Query, Reply, VERSION_9, VERSION_11};
+use crate::root_messages::{RootCommand, RootQuery, RootReply};
 use crate::{Bootstrap, BucketAccess, Error};
 use buckets::{access_row, settings};
 use bytes::Bytes;
@@ -62,34 +63,39 @@ const COUNTERS: &[u8] = b"counters";
 const SKIPPED: u64 = 1 << 32;
 
 /// The verdict on a command: what to reply, and whether rows were written (then the counters are too).
-pub(crate) enum Verdict {
-    Changed(Reply),
-    Unchanged(Reply),
+pub(crate) enum Verdict<R = Reply> {
+    Changed(R),
+    Unchanged(R),
+}
+
+impl Verdict {
+    /// The same verdict on a [`RootCommand`] that has no result.
+    fn done(self) -> Verdict<RootReply> {
+        match self {
+            Verdict::Changed(_) => Verdict::Changed(RootReply::Done),
+            Verdict::Unchanged(_) => Verdict::Unchanged(RootReply::Done),
+        }
+    }
 }
 
 impl StateMachine for Root {
     fn version(&self) -> u32 {
-        VERSION_10
+        VERSION_11
     }
 
     fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
         let mut counters = counters(rows);
+        if let Some(command) = RootCommand::decode(command).filter(|command| command.since() <= rows.version()) {
+            let verdict = apply_root_command(rows, &mut counters, command);
+            return conclude(rows, counters, verdict);
+        }
         let verdict = match wire::decode::<Command>(command) {
             Ok(command) if command.since() <= rows.version() => apply_command(rows, &mut counters, command),
             // The text is fixed, because replies are replicated state and builds may word decoding errors differently. Until all replicas
             // know a command, all refuse it.
             _ => Err(Error::Malformed("the root group cannot read this command".to_owned())),
         };
-        let result = match verdict {
-            Ok(Verdict::Changed(reply)) => {
-                counters.revision += 1;
-                rows.put(COUNTERS, &wire::encode(&counters));
-                Ok(reply)
-            }
-            Ok(Verdict::Unchanged(reply)) => Ok(reply),
-            Err(error) => Err(error),
-        };
-        wire::encode(&Answer { revision: self::counters(rows).revision, result })
+        conclude(rows, counters, verdict)
     }
 
     fn after_recovery(&self, rows: &mut RowsMut<'_>) {
@@ -120,6 +126,9 @@ impl StateMachine for Root {
 
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8> {
         let counters: Counters = decode_row(rows.get(COUNTERS)).unwrap_or_default();
+        if let Some(query) = RootQuery::decode(query) {
+            return wire::encode(&(counters.revision, answer_root_query(rows, query)));
+        }
         let result = match wire::decode::<Query>(query) {
             Ok(Query::Bootstrap) => Ok(Reply::Bootstrap(decode_row(rows.get(map::BOOTSTRAP)))),
             Ok(Query::Bucket { name }) => buckets::query(rows, &name),
@@ -154,6 +163,26 @@ impl StateMachine for Root {
             Err(error) => Err(Error::Malformed(error.to_string())),
         };
         wire::encode(&Answer { revision: counters.revision, result })
+    }
+}
+
+/// Raise the revision if the command changed something, and encode the answer.
+fn conclude<R: Serialize>(rows: &mut RowsMut<'_>, mut counters: Counters, verdict: Result<Verdict<R>, Error>) -> Vec<u8> {
+    if matches!(verdict, Ok(Verdict::Changed(_))) {
+        counters.revision += 1;
+        rows.put(COUNTERS, &wire::encode(&counters));
+    }
+    let result = verdict.map(|(Verdict::Changed(reply) | Verdict::Unchanged(reply))| reply);
+    wire::encode(&(self::counters(rows).revision, result))
+}
+
+fn answer_root_query(rows: &Rows<'_>, query: RootQuery) -> Result<RootReply, Error> {
+    match query {}
+}
+
+fn apply_root_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: RootCommand) -> Result<Verdict<RootReply>, Error> {
+    match command {
+        RootCommand::EnterNinthLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_9).done()),
     }
 }
 
@@ -276,6 +305,7 @@ pub(crate) mod testing {
     //! A root group in memory and small maps, for the tests of this crate.
 
     use super::*;
+    use crate::root_messages::RootAnswer;
     use consensus::rows::MemoryRows;
     use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node, NodeId};
     use protocol::{Epoch, Generation, SlotPlace, Volume, VolumeId, VolumeState};
@@ -299,6 +329,14 @@ pub(crate) mod testing {
 
         pub fn apply(&mut self, command: Command) -> Answer {
             wire::decode(&Root.apply(&mut self.0.rows_mut(), &wire::encode(&command))).unwrap()
+        }
+
+        pub fn apply_root(&mut self, command: RootCommand) -> RootAnswer {
+            wire::decode(&Root.apply(&mut self.0.rows_mut(), &command.encode())).unwrap()
+        }
+
+        pub fn query_root(&self, query: RootQuery) -> RootAnswer {
+            wire::decode(&Root.query(&self.0.rows(), &query.encode())).unwrap()
         }
 
         pub fn query(&self, query: Query) -> Answer {

@@ -42,6 +42,7 @@ use crate::policy::replicas::locations;
 use crate::policy::scheme_choice::Exclusion;
 use crate::policy::stand_in::StandIns;
 use crate::root::time::agree;
+use crate::root_messages::{RootCommand, RootReply};
 use crate::soft_state::changes::Changes;
 use crate::soft_state::liveness::{CLOSED_MAX, Liveness, SpentReplicas, TICK_MAX};
 use crate::soft_state::open_volumes::OpenVolumes;
@@ -496,6 +497,10 @@ impl RootLeader {
         // Without a session: a command of the leader that is applied late changes nothing or enters a spare volume.
         let answer = self.groups.propose(ROOT, None, Bytes::from(wire::encode(&command)), deadline).await;
         decoded(&answer.map_err(error_of)?)
+    }
+
+    pub async fn propose_root(&self, command: RootCommand, deadline: Instant) -> Result<(u64, RootReply), Error> {
+        decoded(&self.groups.propose(ROOT, None, command.encode().into(), deadline).await.map_err(error_of)?)
     }
 
     pub async fn read(&self, query: Query, deadline: Instant) -> Result<(u64, Reply), Error> {

@@ -11,7 +11,7 @@ use super::fault::Fault;
 use super::text::Time;
 
 /// The levels of earlier releases.
-pub const OLDER_LEVELS: RangeInclusive<u32> = 1..=7;
+pub const OLDER_LEVELS: RangeInclusive<u32> = 1..=8;
 /// The sizes above which simulated partitions can be made to split.
 pub const SPLIT_KIB: [u32; 4] = [16, 32, 64, 128];
 
@@ -97,7 +97,7 @@ pub(super) fn unsound(scenario: &Scenario) -> Option<&'static str> {
             "`restore` cannot be combined with groups-recovered or `failover_every`",
         ),
         (chores.failover_every.is_some() && !is_mirror, "`failover_every` needs one node with two drives, and no changes"),
-        (chores.upgrade.is_some_and(|upgrade| !OLDER_LEVELS.contains(&upgrade.from_level)), "`from_level` is between 1 and 7"),
+        (chores.upgrade.is_some_and(|upgrade| !OLDER_LEVELS.contains(&upgrade.from_level)), "`from_level` is between 1 and 8"),
         (chores.splits.is_some() && !scenario.has_splits(), "`splits` needs the invariant I14"),
         (chores.splits.is_some_and(|splits| !SPLIT_KIB.contains(&splits.above_kib)), "`above_kib` is 16, 32, 64 or 128"),
     ];

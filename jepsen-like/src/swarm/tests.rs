@@ -85,7 +85,7 @@ fn chores_that_cannot_be_done_or_judged_are_refused() {
         (restore.to_owned(), "needs `backup_every`"),
         (format!("{restore}backup_every = \"3s\"\nreplicate = true"), "loses writes"),
         ("failover_every = \"9s\"".to_owned(), "two drives"),
-        ("upgrade = { at = \"9s\", from_level = 8 }".to_owned(), "between 1 and 7"),
+        ("upgrade = { at = \"9s\", from_level = 9 }".to_owned(), "between 1 and 8"),
         ("splits = { above_kib = 16, every = \"9s\" }".to_owned(), "needs the invariant I14"),
     ] {
         assert!(refusal(&chores).is_some_and(|text| text.contains(why)), "{chores}");

@@ -13,6 +13,7 @@ use consensus::StateMachine;
 use consensus::rows::MemoryRows;
 use groups::GroupRows;
 use placement::commands::{Answer, Command, Query, Reply};
+use placement::root_messages::{RootAnswer, RootCommand};
 use placement::{Bootstrap, Error, Root};
 use protocol::{ReplicaId, WriterId, wire};
 use std::collections::BTreeSet;
@@ -108,7 +109,11 @@ impl RootModel {
         if self.is_lost {
             return None;
         }
-        let wrong = self.follow(&wire::decode(command).ok()?, version, answer, rows).err()?;
+        let followed = match RootCommand::decode(command) {
+            Some(command) => self.follow_root(&command, version, answer),
+            None => self.follow(&wire::decode(command).ok()?, version, answer, rows),
+        };
+        let wrong = followed.err()?;
         self.is_lost = true;
         Some(Violation::new("root-as-modelled", wrong))
     }
@@ -169,6 +174,20 @@ impl RootModel {
             None => Ok(()),
         };
         shown.map_err(|wrong| format!("after {}, {wrong}", what()))
+    }
+
+    /// The same for a command of level 9.
+    fn follow_root(&mut self, command: &RootCommand, version: u32, answer: &[u8]) -> Result<(), String> {
+        let (revision, said): RootAnswer = wire::decode(answer).map_err(|error| format!("the answer to {command:?}: {error}"))?;
+        let before = std::mem::replace(&mut self.revision, revision);
+        if version < 11 && !matches!(said, Err(Error::Malformed(_))) {
+            return Err(format!("{command:?} is answered {said:?} at version {version}"));
+        }
+        if revision.checked_sub(before).is_none_or(|step| step > u64::from(said.is_ok())) {
+            return Err(format!("{command:?} takes the revision from {before} to {revision}"));
+        }
+        self.is_at_second_level |= *command == RootCommand::EnterNinthLevel && said.is_ok();
+        Ok(())
     }
 
     /// The reply that is due; `None` for commands about the map, splits, volumes, identities and accounts.

@@ -60,9 +60,13 @@ impl Cluster {
         Cluster::start_with(Arc::new(metadata::Partition)).await
     }
 
-    /// The same with this state machine in all partitions. With one of version 5 the cluster stays at level 7.
+    /// The same with this state machine in all partitions. With one of version 5 or 6 the cluster stays at level 7 or 8.
     pub async fn start_with(partition: Arc<dyn consensus::StateMachine>) -> Cluster {
-        let level = if partition.version() == 5 { placement::level::LEVEL_7 } else { placement::level::LEVEL };
+        let level = match partition.version() {
+            5 => placement::level::LEVEL_7,
+            6 => placement::level::LEVEL_8,
+            _ => placement::level::LEVEL,
+        };
         let folders: Vec<TempDir> = (0..DRIVES).map(|_| TempDir::new().unwrap()).collect();
         let rpc = Rpc::new(runtime::rpc::Settings {
             node: NODE,

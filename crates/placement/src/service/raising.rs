@@ -3,7 +3,8 @@
 use super::{RootLeader, WORK};
 use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
-use crate::level::{AWAY, LEVEL, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, obstacle};
+use crate::level::{AWAY, LEVEL, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, obstacle};
+use crate::root_messages::RootCommand;
 use runtime::rpc::Rpc;
 use runtime::time::{now, sleep};
 use std::sync::Arc;
@@ -48,6 +49,20 @@ impl RootLeader {
         }
     }
 
+    async fn enter(&self, level: u32) -> Result<(), Error> {
+        let command = match level {
+            LEVEL_2 => Command::EnterSecondLevel,
+            LEVEL_3 => Command::EnterThirdLevel,
+            LEVEL_4 => Command::EnterFourthLevel,
+            LEVEL_5 => Command::EnterFifthLevel,
+            LEVEL_6 => Command::EnterSixthLevel,
+            LEVEL_7 => Command::EnterSeventhLevel,
+            LEVEL_8 => Command::EnterEighthLevel,
+            _ => return self.propose_root(RootCommand::EnterNinthLevel, now() + WORK).await.map(drop),
+        };
+        self.propose(command, now() + WORK).await.map(drop)
+    }
+
     async fn try_to_raise(&self, rpc: &Rpc) -> Result<(), Error> {
         let present = match self.read(Query::Standing, now() + WORK).await? {
             (_, Reply::Standing(standing)) if standing.level >= LEVEL => return Ok(()),
@@ -67,16 +82,7 @@ impl RootLeader {
             level += u32::from(found.is_none());
         }
         if level > present {
-            let command = match level {
-                LEVEL_2 => Command::EnterSecondLevel,
-                LEVEL_3 => Command::EnterThirdLevel,
-                LEVEL_4 => Command::EnterFourthLevel,
-                LEVEL_5 => Command::EnterFifthLevel,
-                LEVEL_6 => Command::EnterSixthLevel,
-                LEVEL_7 => Command::EnterSeventhLevel,
-                _ => Command::EnterEighthLevel,
-            };
-            self.propose(command, now() + WORK).await?;
+            self.enter(level).await?;
             tracing::info!(level, "raised the cluster's level: older releases are refused from now on");
         }
         found.map_or(Ok(()), |obstacle| Err(Error::Refused(obstacle.to_string())))

@@ -13,6 +13,7 @@ use crate::live_map::MapEdit;
 use crate::root::groups;
 use crate::root::identities;
 use crate::root::{buckets, counters, map_rows, volumes};
+use crate::root_messages::RootCommand;
 use crate::rows::{Group, Identity};
 use consensus::{Members, Rows, RowsMut, StateMachine};
 use protocol::{DriveId, ROOT, Volume, VolumeId, wire};
@@ -315,6 +316,11 @@ impl StateMachine for WatchedMachine {
 /// row too, and an identity's for the directory.
 fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
     let volume = |id: VolumeId| volumes::find_mut(rows, id).map(Change::Volume);
+    if let Some(command) = RootCommand::decode(command) {
+        return match command {
+            RootCommand::EnterNinthLevel => Some(Change::Standing),
+        };
+    }
     match wire::decode::<Command>(command).ok()? {
         // The map has another drive then.
         Command::Bootstrap(_) | Command::ReplaceDrive { .. } => Some(Change::Bootstrap),

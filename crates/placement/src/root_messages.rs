@@ -1,0 +1,98 @@
+//! The root group's commands, queries and replies from level 9 on. The enums of [`commands`](crate::commands) are released, and stay as
+//! they are; these grow.
+//!
+//! A message is encoded as if it were variant 127 of the released enum of its kind, so an older release refuses it as malformed. Variants
+//! are only appended: a log written by an older build must keep its meaning.
+
+use crate::Error;
+use crate::commands::VERSION_11;
+use protocol::wire;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// The number of a variant that no released enum has.
+const ESCAPE: u8 = 127;
+
+/// What changes the root group's state.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum RootCommand {
+    /// Raise the cluster to level 9. Repeating it changes nothing.
+    EnterNinthLevel,
+}
+
+/// A read of the root group's state.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum RootQuery {}
+
+/// The result of a [`RootCommand`] or a [`RootQuery`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum RootReply {
+    Done,
+}
+
+/// The root group's revision, and the result. A refusal has the same bytes as in an [`Answer`](crate::commands::Answer).
+pub type RootAnswer = (u64, Result<RootReply, Error>);
+
+impl RootCommand {
+    /// The first command version that applies it.
+    pub(crate) fn since(&self) -> u32 {
+        VERSION_11
+    }
+
+    /// Its bytes in the log.
+    pub fn encode(&self) -> Vec<u8> {
+        wire::encode(&(ESCAPE, self))
+    }
+
+    /// `None` for a command of the released enum, or of a later release.
+    pub fn decode(encoded: &[u8]) -> Option<RootCommand> {
+        decode(encoded)
+    }
+}
+
+impl RootQuery {
+    /// Its bytes in a request.
+    pub fn encode(&self) -> Vec<u8> {
+        wire::encode(&(ESCAPE, self))
+    }
+
+    /// `None` for a query of the released enum, or of a later release.
+    pub fn decode(encoded: &[u8]) -> Option<RootQuery> {
+        decode(encoded)
+    }
+}
+
+fn decode<T: DeserializeOwned>(encoded: &[u8]) -> Option<T> {
+    if encoded.get(1) != Some(&ESCAPE) {
+        return None;
+    }
+    wire::decode::<(u8, T)>(encoded).ok().map(|(_, message)| message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::{Command, LEVEL_9, Query, Reply, VERSION_10};
+    use crate::root::{Root, testing::Model};
+    use consensus::StateMachine;
+
+    #[test]
+    fn below_its_version_a_command_is_refused_as_an_older_release_refuses_it() {
+        let encoded = RootCommand::EnterNinthLevel.encode();
+        assert_eq!(encoded, [1, 127, 0]);
+        assert!(wire::decode::<Command>(&encoded).is_err() && wire::decode::<Query>(&encoded).is_err());
+        let mut model = Model::founded(1, 1, 6);
+        model.0.set_version(VERSION_10);
+        let unreadable = Root.apply(&mut model.0.rows_mut(), b"unreadable");
+        assert_eq!(Root.apply(&mut model.0.rows_mut(), &encoded), unreadable);
+        assert!(matches!(model.apply_root(RootCommand::EnterNinthLevel), (1, Err(Error::Malformed(_)))));
+        model.0.set_version(VERSION_11);
+        for _ in 0..2 {
+            assert_eq!(model.apply_root(RootCommand::EnterNinthLevel), (2, Ok(RootReply::Done)));
+        }
+        assert!(matches!(model.query(Query::Standing).result, Ok(Reply::Standing(standing)) if standing.level == LEVEL_9));
+    }
+}
