@@ -54,6 +54,16 @@ pub fn secret_keys() -> SecretKeys {
     SecretKeys::new(&Secret(b"secret".as_slice().into()), CLUSTER)
 }
 
+/// Once a volume is sealed, the root leader holds writers back for up to 3 s until each drive has named its slots with room.
+async fn report_no_room(placement: placement::Client) {
+    loop {
+        let drives = (0..DRIVES).map(|ordinal| placement::DriveRoom { drive: DriveId::at_bootstrap(NODE, ordinal), slots: Vec::new() });
+        // A report that meets an election is followed by the next.
+        let _ = placement.tell_room(drives.collect(), now() + Duration::from_secs(1)).await;
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
 impl Cluster {
     /// Six folders, formatted, with all that lives on them; ready when a bucket can be listed.
     pub async fn start() -> Cluster {
@@ -133,6 +143,7 @@ impl Cluster {
             to_be_replaced: Vec::new(),
             refounded: Vec::new(),
         });
+        let room_reports = runtime::task::spawn(report_no_room(placement.clone()));
         let writer = placement.open_writer(now() + Duration::from_secs(20)).await.unwrap();
         placement.require_level_of(level, now() + Duration::from_secs(60)).await.unwrap();
         let asked = placement.clone();
@@ -170,7 +181,7 @@ impl Cluster {
             parts,
             clock_lag_ms,
             folders,
-            _running: (service, vec![listening, heart]),
+            _running: (service, vec![listening, heart, room_reports]),
         }
     }
 
