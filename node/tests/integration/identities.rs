@@ -60,16 +60,10 @@ pub async fn until(clients: &[Client], credentials: &Credentials, expected: &str
 
 /// Files below `folder` in which `secret` stands.
 pub fn holding(folder: &Path, secret: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    for entry in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap()) {
-        let path = entry.path();
-        if entry.file_type().unwrap().is_dir() {
-            found.extend(holding(&path, secret));
-        } else if std::fs::read(&path).unwrap().windows(secret.len()).any(|window| window == secret.as_bytes()) {
-            found.push(path.display().to_string());
-        }
-    }
-    found
+    // The logs are large, and this crate is not optimised.
+    let found = std::process::Command::new("grep").env("LC_ALL", "C").args(["-rlF", "-e", secret]).arg(folder).output().unwrap();
+    assert!(matches!(found.status.code(), Some(0 | 1)), "{found:?}");
+    String::from_utf8(found.stdout).unwrap().lines().map(str::to_owned).collect()
 }
 
 #[test]
