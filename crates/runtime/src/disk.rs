@@ -51,6 +51,34 @@ pub enum Error {
     Io { drive: String, name: String, offset: u64, reason: String },
 }
 
+/// What the text of an [`Error`] means, where a caller acts on it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Reason {
+    /// See [`IN_USE`].
+    InUse,
+    PermissionDenied,
+    ReadOnly,
+    /// The process or the system has no file descriptor left.
+    NoDescriptors,
+}
+
+impl Reason {
+    /// That of a message which quotes an [`Error`]. The system's errors are known by their numbers, as their words vary.
+    pub fn decode(message: &str) -> Option<Reason> {
+        let number = || message.rsplit_once("(os error ")?.1.split_once(')')?.0.parse::<i32>().ok();
+        if message.contains(IN_USE) {
+            return Some(Reason::InUse);
+        }
+        match number()? {
+            libc::EACCES => Some(Reason::PermissionDenied),
+            libc::EROFS => Some(Reason::ReadOnly),
+            libc::EMFILE | libc::ENFILE => Some(Reason::NoDescriptors),
+            _ => None,
+        }
+    }
+}
+
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// How [`Disk::open`] treats an existing or missing file.

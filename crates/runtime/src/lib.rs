@@ -7,6 +7,7 @@ pub mod http;
 pub mod io;
 pub mod jobs;
 pub mod net;
+pub mod note;
 pub mod probe;
 pub mod process;
 pub mod rpc;

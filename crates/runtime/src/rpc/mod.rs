@@ -104,6 +104,20 @@ pub enum Error {
     Busy { to: NodeId },
 }
 
+/// What the text of an [`Error`] means, where a caller acts on it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Reason {
+    /// The node answered, but lacks the method's service: it is starting, or runs an older release.
+    NoService,
+}
+
+impl Error {
+    pub fn reason(&self) -> Option<Reason> {
+        matches!(self, Error::Unreachable { reason, .. } if reason.contains(services::NO_SERVICE)).then_some(Reason::NoService)
+    }
+}
+
 /// Serves the methods of one service. Must return by the request's deadline.
 pub type Service = Arc<dyn Fn(Request) -> BoxFuture<'static, Reply> + Send + Sync>;
 

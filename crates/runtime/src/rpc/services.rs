@@ -17,6 +17,9 @@ use crate::sync::{OwnedSemaphorePermit, Semaphore, Sender, channel, oneshot};
 use crate::task::TaskSet;
 use crate::time::{Instant, now, timeout_at};
 
+/// Part of the wire format: every release looks for these words in a refusal.
+pub(super) const NO_SERVICE: &str = "has no service";
+
 /// Requests that a node works on, over all connections.
 const RUNNING_MAX: usize = 8192;
 /// Bytes of control requests, meta and body, that a node holds.
@@ -120,7 +123,7 @@ impl Services {
             return Err("this node stops".to_string());
         }
         let service = (method.0 >> 8) as u8;
-        registered.services.get(&service).cloned().ok_or_else(|| format!("node {} has no service {service} (yet)", self.own))
+        registered.services.get(&service).cloned().ok_or_else(|| format!("node {} {NO_SERVICE} {service} (yet)", self.own))
     }
 
     /// Reserve room for `bytes` of a request: control requests at once or not at all, bulk requests until `deadline`.
