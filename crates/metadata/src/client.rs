@@ -30,7 +30,7 @@ use crate::answers::{self, WithExtra};
 use crate::batches::KeyBatches;
 use crate::borders::ListedKeys;
 use crate::commands::{Command, Page, Query};
-use crate::error::UNKNOWN_QUERY;
+use crate::error::Reason;
 use crate::extra::Naming;
 use crate::replies::reply_of;
 use crate::router::{Router, Served};
@@ -237,7 +237,7 @@ impl Client {
         let owner = owner_of(bucket, key)?;
         let get = |version| Query::Get { bucket: bucket.id, key: key.to_string(), version };
         let older = match (self.ask_seen(owner, &get(version), deadline).await, version) {
-            (Err(Error::Malformed(why)), Some(id)) if why == UNKNOWN_QUERY => ranks::for_older_release(id)?,
+            (Err(error), Some(id)) if error.reason() == Some(Reason::UnknownQuery) => ranks::for_older_release(id)?,
             (found, _) => return found,
         };
         self.ask_seen(owner, &get(Some(older)), deadline).await

@@ -93,19 +93,52 @@ pub enum Error {
     ReplicaConflict,
 }
 
+/// What the text of an [`Error`] means, where a caller acts on it. Older releases could not decode further variants of that.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Reason {
+    /// The partition is frozen for a split.
+    Frozen,
+    /// It has not removed the rows that a split has moved.
+    Unpruned,
+    /// It has not got its range of keys yet.
+    AwaitsRange,
+    /// The key is outside its range.
+    NotOwned,
+    /// It runs a release or a command version that lacks the command.
+    UnknownCommand,
+    /// The same for a query.
+    UnknownQuery,
+    /// See [`RESTORE_UNCONFIRMED`].
+    RestoreUnconfirmed,
+}
+
 impl Error {
+    pub fn reason(&self) -> Option<Reason> {
+        match self {
+            Error::Unavailable(why) if why.ends_with(FROZEN) => Some(Reason::Frozen),
+            Error::Unavailable(why) if why.ends_with(UNPRUNED) => Some(Reason::Unpruned),
+            Error::Unavailable(why) if why.ends_with(AWAITS_RANGE) => Some(Reason::AwaitsRange),
+            Error::Unavailable(why) if why.ends_with(NOT_OWNED) => Some(Reason::NotOwned),
+            Error::Malformed(why) if why == UNKNOWN_COMMAND => Some(Reason::UnknownCommand),
+            Error::Malformed(why) if why == UNKNOWN_QUERY => Some(Reason::UnknownQuery),
+            Error::Malformed(why) if why == RESTORE_UNCONFIRMED => Some(Reason::RestoreUnconfirmed),
+            _ => None,
+        }
+    }
+
     /// Whether the partition only waits for a split to go on: it is frozen, or has not removed its foreign rows yet. That passes by itself.
     pub fn awaits_split(&self) -> bool {
-        matches!(self, Error::Unavailable(why) if why.ends_with(FROZEN) || why.ends_with(UNPRUNED))
+        matches!(self.reason(), Some(Reason::Frozen | Reason::Unpruned))
     }
 
     /// Whether the partition has answered, but did not serve the request because a split or a recovery is changing its range of keys.
     pub fn is_range_changing(&self) -> bool {
-        self.awaits_split() || matches!(self, Error::Unavailable(why) if why.ends_with(AWAITS_RANGE) || why.ends_with(NOT_OWNED))
+        matches!(self.reason(), Some(Reason::Frozen | Reason::Unpruned | Reason::AwaitsRange | Reason::NotOwned))
     }
 }
 
-/// How the texts end that [`Error::awaits_split`] and [`Error::is_range_changing`] look for.
+/// How the texts of the four states of a split end.
 pub(crate) const FROZEN: &str = "is being split";
 pub(crate) const UNPRUNED: &str = "still removes the rows that a split has moved";
 pub(crate) const AWAITS_RANGE: &str = "waits for its range of keys";
@@ -123,4 +156,26 @@ pub(crate) fn malformed(why: &str) -> Error {
 pub(crate) fn stale<T>() -> Result<T, Error> {
     probe!("bucket-command-of-a-stale-attempt");
     Err(Error::StaleAttempt)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_released_texts_keep_their_reasons() {
+        let unavailable = |end: &str| Error::Unavailable(format!("partition 3 {end}"));
+        for (error, reason) in [
+            (unavailable("is being split"), Reason::Frozen),
+            (unavailable("still removes the rows that a split has moved"), Reason::Unpruned),
+            (unavailable("waits for its range of keys"), Reason::AwaitsRange),
+            (unavailable("does not own the key"), Reason::NotOwned),
+            (malformed("the command does not decode"), Reason::UnknownCommand),
+            (malformed("the query does not decode"), Reason::UnknownQuery),
+            (malformed("a restore is not confirmed"), Reason::RestoreUnconfirmed),
+        ] {
+            assert_eq!(error.reason(), Some(reason));
+        }
+        assert_eq!(Error::Unknown(FROZEN.into()).reason(), None);
+    }
 }

@@ -67,7 +67,7 @@ pub use client::{Client, Wait};
 pub use commands::Rebind;
 pub use completion::CompletedUpload;
 pub use coverage::{ActiveChild, Extent};
-pub use error::Error;
+pub use error::{Error, Reason};
 pub use extra::{Extra, Guard, Initiator, RankFacts, Replica, Terms, VersionSource};
 pub use lifecycle::Walks;
 pub use lock::{BucketLock, DefaultRetention, Lock, LockChange, LockMode, Period, Retention, Time};

@@ -71,7 +71,7 @@ impl Steps {
                 waypoint("bucket-deletion-uploads-discarded").await;
                 Ok(true)
             }
-            Err(metadata::Error::Malformed(why)) if why == metadata::restoring::RESTORE_UNCONFIRMED => {
+            Err(error) if error.reason() == Some(metadata::Reason::RestoreUnconfirmed) => {
                 self.reopen(bucket, soon()).await?;
                 Err(s3_error!(
                     BucketNotEmpty,

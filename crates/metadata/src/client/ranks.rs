@@ -9,7 +9,7 @@ use runtime::time::Instant;
 use super::{Client, CommandOutcome, capped, check_partitions, enough};
 use crate::borders::ListedKeys;
 use crate::commands::{Command, Page, Query};
-use crate::error::UNKNOWN_QUERY;
+use crate::error::Reason;
 use crate::{BucketRef, Error, ListedVersion, Lock, Partitions, Range, TaggedVersion, VersionPage, VersionQuery, Visit, merge};
 
 impl Client {
@@ -89,7 +89,7 @@ impl Client {
             Some(VersionId::Ranked(after)) => {
                 let ranked = Query::ListVersionsAfter { bucket: bucket.id, query: query.clone(), after };
                 match self.fetch_lines(bucket, index, first.clone(), ranked, deadline).await {
-                    Err(Error::Malformed(why)) if why == UNKNOWN_QUERY => Some(Revision(0)),
+                    Err(error) if error.reason() == Some(Reason::UnknownQuery) => Some(Revision(0)),
                     page => return page,
                 }
             }

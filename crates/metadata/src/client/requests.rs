@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::{Client, CommandOutcome, Wait, ranks};
 use crate::answers::{self, WithExtra};
 use crate::commands::{self, Command, Query, Reply, VERSION_3};
-use crate::error::UNKNOWN_COMMAND;
+use crate::error::Reason;
 use crate::replies::{answer_of, reply_of};
 use crate::router::{ASK_PAUSE, Delivery, Served};
 use crate::routes::Target;
@@ -52,7 +52,7 @@ impl Client {
         let until = wait.deadline.min(runtime::time::now() + RAISE_WAIT);
         loop {
             match self.send(target, &encoded, wait).await? {
-                (Reply { result: Err(Error::Malformed(why)), .. }, _) if why == UNKNOWN_COMMAND => {}
+                (Reply { result: Err(error), .. }, _) if error.reason() == Some(Reason::UnknownCommand) => {}
                 reply => return Ok(reply),
             }
             let mut older = command.clone();

@@ -13,7 +13,7 @@ use super::rows::{LinkRef, Queue, VersionPlace};
 use super::rules::ReplicationRules;
 use crate::client::{batches_of, owner_of};
 use crate::commands::{Command, Query};
-use crate::error::{UNKNOWN_COMMAND, UNKNOWN_QUERY};
+use crate::error::Reason;
 use crate::{BucketRef, Client, Error, Partitions, Range, Visit, Walks};
 
 impl Client {
@@ -111,7 +111,7 @@ impl Walks {
                 let batch: Vec<_> = indexes.iter().map(|index| versions[*index].clone()).collect();
                 let command = ReplicationCommand::EnqueueChanges { bucket: bucket.id, remote: remote.to_owned(), versions: batch.clone() };
                 let (count, range) = match self.tell_owner(owner, &Command::Replication(command), deadline).await {
-                    Err(Error::Malformed(why)) if why == UNKNOWN_COMMAND => {
+                    Err(error) if error.reason() == Some(Reason::UnknownCommand) => {
                         (self.enqueue_versions(bucket, remote, &batch, true, deadline).await?, Range::WHOLE)
                     }
                     answer => answer?,
@@ -258,7 +258,7 @@ impl Walks {
 
 fn if_known<T>(answer: Result<T, Error>) -> Result<Option<T>, Error> {
     match answer {
-        Err(Error::Malformed(why)) if why == UNKNOWN_QUERY => Ok(None),
+        Err(error) if error.reason() == Some(Reason::UnknownQuery) => Ok(None),
         answer => answer.map(Some),
     }
 }
