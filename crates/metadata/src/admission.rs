@@ -29,7 +29,7 @@ enum Scope<'a> {
     Partition,
 }
 
-/// `command` is `None` if this release does not know it.
+/// `command` is `None` if this release does not know it, or if it is a [`crate::PartitionCommand`].
 pub(crate) fn of_command(state: &SplitState, head: Option<&RequestHead>, command: Option<&Command>) -> Admission {
     let served = admit(state, head, command.map_or(Scope::Partition, scope_of_command), state.awaits_range)?;
     // A backfill must not count foreign versions as done, as the range may widen again. A confirmation would queue foreign garbage.

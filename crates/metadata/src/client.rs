@@ -6,6 +6,7 @@
 mod amend;
 mod events;
 mod holds;
+mod losses;
 mod naming;
 mod ranks;
 mod requests;

@@ -16,7 +16,7 @@ use crate::{
     Terms, Upload, UploadQuery, VersionQuery, prefixed,
 };
 
-pub(crate) use crate::command_versions::{VERSION_2, VERSION_3, VERSION_4, VERSION_5, VERSION_6};
+pub(crate) use crate::command_versions::{VERSION_2, VERSION_3, VERSION_4, VERSION_5, VERSION_6, VERSION_7};
 
 /// Everything that changes a partition. The comments name the reply.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -27,6 +27,7 @@ use FamilyRule::*;
 
 /// Every family. Those of one rule are pruned in this order: a version takes its tier with it, and no bucket is seeded without its row.
 pub(crate) const RULES: &[(u8, FamilyRule)] = &[
+    (LOSSES, ByPosition),
     (OBJECTS, ByPosition),
     (UPLOADS, ByPosition),
     (ALIASES, ByPosition),
@@ -70,6 +71,7 @@ pub(crate) const RULES: &[(u8, FamilyRule)] = &[
     (RESTORE_MARK, Kept),
     (TRANSITIONS, Kept),
     (RANGE, Kept),
+    (LOSS_SEARCH, Kept),
 ];
 
 /// The families of `rule`.

@@ -95,6 +95,10 @@ pub const OUTCOMES: u8 = b'J';
 pub const LINK_NOTES: u8 = b'Q';
 /// Hashes of versions that a plain remote got and that were removed since, by link and slot.
 pub const LINK_REMOVALS: u8 = b'V';
+/// Versions and uploads that cannot be read, keyed as in their own family, whose byte follows.
+pub const LOSSES: u8 = b'O';
+/// One row: the search for them.
+pub const LOSS_SEARCH: u8 = b'S';
 
 const END: [u8; 2] = [0, 0];
 /// Behind every row of a key, and before every row of the next one.

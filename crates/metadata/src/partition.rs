@@ -17,13 +17,14 @@ use serde::Serialize;
 
 use crate::admission::{self, Admission};
 use crate::answers::{self, WithExtra};
-use crate::commands::{self, Command, Query, Reply, VERSION_6};
+use crate::commands::{self, Command, Query, Reply, VERSION_6, VERSION_7};
 use crate::envelope::{self, RequestHead};
 use crate::error::{UNKNOWN_COMMAND, UNKNOWN_QUERY, malformed};
 use crate::events::{self, EventKind};
 use crate::extra::Naming;
 use crate::owned::OwnedRows;
 use crate::ownership::{SplitPhase, SplitState};
+use crate::partition_messages::{self, PartitionCommand};
 use crate::replica::ReplicaWrite;
 use crate::replication::{self, Assignment, LinkRef, ReplicationCommand, ReplicationQuery, VersionPlace};
 use crate::rows::{Read, skip_revisions};
@@ -32,7 +33,8 @@ use crate::usage::UsageRow;
 use crate::usage::weight::WeightRow;
 use crate::{
     Completion, Deletion, Error, Part, Replica, Terms, Upload, VersionSource, ages, amend, blob, bucket, garbage, guard, lifecycle,
-    listing, naming, object, overdue, protection, ranks, rebind, recovery, restore, rewrap, stored, tags, tiers, upload, usage, versions,
+    listing, naming, object, overdue, partition_requests, protection, ranks, rebind, recovery, restore, rewrap, stored, tags, tiers,
+    upload, usage, versions,
 };
 
 /// One partition. Its whole state is in its rows.
@@ -41,7 +43,7 @@ pub struct Partition;
 
 impl StateMachine for Partition {
     fn version(&self) -> u32 {
-        VERSION_6
+        VERSION_7
     }
 
     fn apply(&self, rows: &mut RowsMut<'_>, request: &[u8]) -> Vec<u8> {
@@ -54,11 +56,12 @@ impl StateMachine for Partition {
             (Ok(None), Some((prefix, command))) | (_, Some((prefix, command @ Command::Split(_)))) if head.is_none() => {
                 return Partition::carry_out(rows, prefix, command);
             }
+            (Ok(None), None) if head.is_none() => return apply_partition_command(rows, encoded),
             (Ok(None), _) => return unknown(rows),
             (Ok(Some(state)), known) => (state, known),
         };
         enveloped(admission::of_command(&state, head.as_ref(), known.as_ref().map(|(_, command)| command)), || {
-            let Some((prefix, mut command)) = known else { return unknown(rows) };
+            let Some((prefix, mut command)) = known else { return apply_partition_command(rows, encoded) };
             match admission::confine(&state.ownership.range, &mut command) {
                 Ok(()) => Partition::carry_out(rows, prefix, command),
                 Err(error) => applied::<()>(rows, Err(error)),
@@ -86,17 +89,20 @@ impl StateMachine for Partition {
     fn query(&self, rows: &Rows<'_>, request: &[u8]) -> Vec<u8> {
         let unknown = || answered::<()>(rows, Err(malformed(UNKNOWN_QUERY)));
         let Some((head, encoded)) = envelope::open::<RequestHead>(request) else { return unknown() };
+        let serve = |state: Option<&SplitState>, known| match (known, partition_messages::decode(encoded)) {
+            (Some(query), _) => Partition::answer(&OwnedRows::new(rows, state), query),
+            (None, Some(query)) => answered(rows, partition_requests::answer(&OwnedRows::new(rows, state), query)),
+            (None, None) => unknown(),
+        };
         let (state, known) = match (SplitState::find(rows), wire::decode::<Query>(encoded).ok()) {
             (Err(error), _) => return answered::<()>(rows, Err(error)),
-            (Ok(state @ None), Some(query)) | (Ok(state), Some(query @ Query::Split(_))) if head.is_none() => {
-                return Partition::answer(&OwnedRows::new(rows, state.as_ref()), query);
+            (Ok(state @ None), known) | (Ok(state), known @ Some(Query::Split(_))) if head.is_none() => {
+                return serve(state.as_ref(), known);
             }
             (Ok(None), _) => return unknown(),
             (Ok(Some(state)), known) => (state, known),
         };
-        enveloped(admission::of_query(&state, head.as_ref(), known.as_ref()), || {
-            known.map_or_else(unknown, |query| Partition::answer(&OwnedRows::new(rows, Some(&state)), query))
-        })
+        enveloped(admission::of_query(&state, head.as_ref(), known.as_ref()), || serve(Some(&state), known))
     }
 }
 
@@ -367,6 +373,13 @@ fn enveloped(admission: Admission, serve: impl FnOnce() -> Vec<u8>) -> Vec<u8> {
         Ok(Some(head)) => envelope::wrap(&head, &serve()),
         Err(refusal) => envelope::wrap(&refusal, &[]),
     }
+}
+
+fn apply_partition_command(rows: &mut RowsMut<'_>, encoded: &[u8]) -> Vec<u8> {
+    let known = partition_messages::decode::<PartitionCommand>(encoded).filter(|command| command.version() <= rows.version());
+    let Some(command) = known else { return unknown(rows) };
+    let result = partition_requests::apply(rows, command);
+    applied(rows, result)
 }
 
 fn apply_split(rows: &mut RowsMut<'_>, command: SplitCommand) -> Vec<u8> {

@@ -26,8 +26,8 @@ use crate::rows::{
 };
 use crate::usage::weight::{self, WEIGHT_MIN};
 use crate::{
-    CompletedUpload, Completion, Error, Extra, NamedPart, Part, Time, Upload, blob, blobs_of, bucket, garbage, keys, object, protection,
-    ranks, tags, usage, versions,
+    CompletedUpload, Completion, Error, Extra, NamedPart, Part, Time, Upload, blob, blobs_of, bucket, garbage, keys, loss_row, object,
+    protection, ranks, tags, usage, versions,
 };
 
 /// Results of completed uploads that a partition keeps; the oldest, by revision, goes first.
@@ -82,6 +82,7 @@ pub(crate) fn put_part(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, uplo
     weight::add_to_upload(rows, bucket, key, upload, if old.is_some() { 0 } else { WEIGHT_MIN })?;
     if let Some(old) = old {
         probe!("part-uploaded-again");
+        loss_row::forget_part(rows, &keys::upload(bucket, key, upload), part.number)?;
         if let Body::Blobs(blobs) = old.part.body
             && !blobs.is_empty()
         {
@@ -175,6 +176,7 @@ pub(crate) fn finish(
 ) -> Result<(), Error> {
     rows.remove(&keys::upload(bucket, key, upload));
     row.uploads = row.uploads.saturating_sub(1);
+    loss_row::complete(rows, &keys::upload(bucket, key, upload))?;
     if !unnamed.is_empty() {
         probe!("completed-without-some-parts");
         write(rows, &keys::unnamed(upload), &unnamed);
@@ -237,6 +239,7 @@ fn give_up(rows: &mut RowsMut<'_>, bucket: BucketId, key: &str, upload: UploadId
     let revision = next_revision(rows)?;
     rows.remove(&keys::upload(bucket, key, upload));
     row.uploads = row.uploads.saturating_sub(1);
+    loss_row::forget(rows, &keys::upload(bucket, key, upload));
     let part_bytes = rows.row(&keys::upload_bytes(upload))?;
     crate::hold::count(rows, part_bytes.unwrap_or(0));
     usage::end_upload(rows, bucket, key, upload)?;

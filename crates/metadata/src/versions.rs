@@ -19,7 +19,7 @@ use crate::replication::{VersionChange, note as update_tasks};
 use crate::rows::{BucketRow, GarbageContent, Read, decode, decode_with, write, write_with};
 use crate::usage::weight::{self, WEIGHT_MIN};
 use crate::usage::{self, Sign};
-use crate::{Error, Extra, VersionSource, garbage, keys, naming, ranks, tiers};
+use crate::{Error, Extra, VersionSource, garbage, keys, loss_row, naming, ranks, tiers};
 
 /// The newest version of a key, a marker or not.
 pub(crate) fn newest(rows: &impl Read, bucket: BucketId, key: &str) -> Result<Option<Version>, Error> {
@@ -172,6 +172,7 @@ pub(crate) fn remove(
     let id = extra.ranked_id(bucket, version.revision());
     let own = keys::version(bucket, key, id);
     rows.remove(&own);
+    loss_row::forget(rows, &own);
     usage::count_version(rows, (bucket, key), row, &version, &extra, Sign::Minus)?;
     weight::change(rows, bucket, &own, weight::of_version(key, &version, &extra), WEIGHT_MIN)?;
     update_tasks(rows, bucket, &own, VersionChange::Removed)?;

@@ -13,7 +13,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::commands::{Command, Query, Reply, encode_named};
 use crate::coverage::Tally;
+use crate::error::UNKNOWN_COMMAND;
 use crate::extra::Naming;
+use crate::partition_messages::{self, PartitionCommand, PartitionQuery, PartitionReply};
 use crate::range::Range;
 use crate::replies::{answer_of, reply_of};
 use crate::router::{Delivery, Router, Served};
@@ -271,6 +273,31 @@ impl Walks {
     #[runtime::boxed]
     pub async fn rewrap(&self, partition: GroupId, changes: Vec<Rewrap>, deadline: Instant) -> Result<u32, Error> {
         self.command(partition, &Command::Rewrap { changes }, deadline).await
+    }
+
+    /// Needs level 9. [`Error::OlderRelease`] until the partition has raised its command version, which takes a few seconds more.
+    pub(crate) async fn partition_command(
+        &self,
+        partition: GroupId,
+        command: PartitionCommand,
+        deadline: Instant,
+    ) -> Result<PartitionReply, Error> {
+        let encoded = Bytes::from(partition_messages::encode(&command));
+        match answer_of(&self.call(partition, Delivery::Command, &encoded, deadline).await?)?.result {
+            Err(Error::Malformed(why)) if why == UNKNOWN_COMMAND => Err(Error::OlderRelease),
+            result => result,
+        }
+    }
+
+    /// Linearizable. Needs level 9.
+    pub(crate) async fn partition_query(
+        &self,
+        partition: GroupId,
+        query: PartitionQuery,
+        deadline: Instant,
+    ) -> Result<PartitionReply, Error> {
+        let encoded = Bytes::from(partition_messages::encode(&query));
+        reply_of(&self.call(partition, Delivery::Query, &encoded, deadline).await?, wire::decode)?.result
     }
 
     /// The same client for one visit.

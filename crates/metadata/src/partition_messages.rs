@@ -1,0 +1,58 @@
+//! The requests of a partition from command version 7 on. Unlike [`Command`](crate::commands::Command), these enums can grow.
+//!
+//! Always holds:
+//! - Variants are only appended: their order, and that of their fields, is a format.
+//! - A request is in format version 4: the byte 4, then postcard. No older release decodes that, so it replies that the request is unknown.
+//!   Below the command's version, this release gives the same reply.
+//! - Each request is about whatever its partition owns, and each command is safe to repeat.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::command_versions::VERSION_7;
+use crate::losses::{LossCommand, LossPage};
+
+const FORMAT_VERSION: u8 = 4;
+
+/// What changes a partition.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum PartitionCommand {
+    /// [`PartitionReply::Changed`]
+    Loss(LossCommand),
+}
+
+/// What can be asked.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum PartitionQuery {
+    /// At most `max` lost objects, from the cursor `from` on. [`PartitionReply::Losses`]
+    Losses { from: Vec<u8>, max: u32 },
+}
+
+/// The result in the [`Reply`](crate::commands::Reply) to either.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum PartitionReply {
+    Done,
+    /// Whether the command had the effect that it names.
+    Changed(bool),
+    Losses(LossPage),
+}
+
+impl PartitionCommand {
+    /// The first command version that knows it.
+    pub(crate) fn version(&self) -> u32 {
+        VERSION_7
+    }
+}
+
+pub(crate) fn encode(request: &impl Serialize) -> Vec<u8> {
+    postcard::to_extend(request, vec![FORMAT_VERSION]).expect("plain data always encodes into memory")
+}
+
+/// `None` if `encoded` is in another format, or unknown to this release.
+pub(crate) fn decode<T: DeserializeOwned>(encoded: &[u8]) -> Option<T> {
+    let (request, rest) = postcard::take_from_bytes(encoded.strip_prefix(&[FORMAT_VERSION])?).ok()?;
+    rest.is_empty().then_some(request)
+}

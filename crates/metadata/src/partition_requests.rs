@@ -1,0 +1,21 @@
+//! Routes each [`PartitionCommand`] and [`PartitionQuery`] to the file that implements it.
+//!
+//! The partition's phase has admitted the request. A command that reads keys must do so through [`OwnedRows`].
+
+use consensus::{Rows, RowsMut};
+
+use crate::owned::OwnedRows;
+use crate::partition_messages::{PartitionCommand, PartitionQuery, PartitionReply};
+use crate::{Error, losses};
+
+pub(crate) fn apply(rows: &mut RowsMut<'_>, command: PartitionCommand) -> Result<PartitionReply, Error> {
+    match command {
+        PartitionCommand::Loss(command) => losses::apply(rows, command, losses::ROWS_MAX).map(PartitionReply::Changed),
+    }
+}
+
+pub(crate) fn answer(rows: &OwnedRows<'_, Rows<'_>>, query: PartitionQuery) -> Result<PartitionReply, Error> {
+    match query {
+        PartitionQuery::Losses { from, max } => losses::page(rows, &from, max, losses::ROWS_MAX).map(PartitionReply::Losses),
+    }
+}
