@@ -9,6 +9,7 @@ mod bucket_settings;
 mod bucket_views;
 pub(crate) mod cache;
 mod caches;
+mod clock;
 mod dated;
 mod drive_index;
 mod groups;
@@ -188,8 +189,8 @@ impl Client {
         }
     }
 
-    /// Cluster time in milliseconds since 1970, which decides expiry. It never goes back, so an answer remains a lower bound for ever. No
-    /// single clock can move it. It is 0 during the cluster's first seconds.
+    /// Cluster time in milliseconds since 1970. No single clock can move it, but wrong first clocks may have left it ahead: remove
+    /// nothing before the own clock agrees. It goes back only by an acceptance, and is 0 during the cluster's first seconds.
     #[runtime::boxed]
     pub async fn cluster_time_ms(&self, deadline: Instant) -> Result<u64, Error> {
         match self.query(Query::Time, deadline).await? {

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 pub mod client;
+pub mod clock;
 pub mod commands;
 pub mod directory;
 mod error;

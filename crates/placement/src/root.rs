@@ -4,6 +4,7 @@
 //! `revision` by one.
 
 pub mod buckets;
+mod clock;
 pub mod drives;
 pub mod groups;
 pub mod identities;
@@ -177,12 +178,15 @@ fn conclude<R: Serialize>(rows: &mut RowsMut<'_>, mut counters: Counters, verdic
 }
 
 fn answer_root_query(rows: &Rows<'_>, query: RootQuery) -> Result<RootReply, Error> {
-    match query {}
+    match query {
+        RootQuery::Clock { clocks_ms } => Ok(RootReply::Clock(clock::query(rows, clocks_ms))),
+    }
 }
 
 fn apply_root_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: RootCommand) -> Result<Verdict<RootReply>, Error> {
     match command {
         RootCommand::EnterNinthLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_9).done()),
+        RootCommand::AcceptClock { cluster_ms, clocks_ms } => clock::accept(rows, counters, cluster_ms, clocks_ms),
     }
 }
 
@@ -205,7 +209,7 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::SealVolume { volume, epoch } => volumes::seal(rows, counters, volume, epoch),
         Command::BeginSetVersioning { name, versioning } => buckets::begin_set_versioning(rows, counters, &name, versioning),
         Command::FinishSetVersioning { name, attempt } => buckets::finish_set_versioning(rows, &name, attempt),
-        Command::MarkTime { clocks } => time::mark(rows, &clocks),
+        Command::MarkTime { clocks } => time::mark(rows, &clocks, clock::has_deadlines),
         Command::BeginReplace { group, leaves, node, drive } => groups::begin_replace(rows, counters, group, leaves, node, drive),
         Command::FinishReplace { group, attempt } => groups::finish_replace(rows, group, attempt),
         Command::AbandonReplace { group, attempt } => groups::abandon_replace(rows, group, attempt),

@@ -5,6 +5,7 @@
 //! are only appended: a log written by an older build must keep its meaning.
 
 use crate::Error;
+use crate::clock::ClockStatus;
 use crate::commands::VERSION_11;
 use protocol::wire;
 use serde::de::DeserializeOwned;
@@ -19,18 +20,24 @@ const ESCAPE: u8 = 127;
 pub enum RootCommand {
     /// Raise the cluster to level 9. Repeating it changes nothing.
     EnterNinthLevel,
+    /// Accept that the clocks, which show `clocks_ms`, are right. Refused unless cluster time stands in doubt at `cluster_ms`.
+    AcceptClock { cluster_ms: u64, clocks_ms: u64 },
 }
 
 /// A read of the root group's state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum RootQuery {}
+pub enum RootQuery {
+    /// How cluster time stands to clocks that show `clocks_ms`. [`RootReply::Clock`]
+    Clock { clocks_ms: Option<u64> },
+}
 
 /// The result of a [`RootCommand`] or a [`RootQuery`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum RootReply {
     Done,
+    Clock(ClockStatus),
 }
 
 /// The root group's revision, and the result. A refusal has the same bytes as in an [`Answer`](crate::commands::Answer).

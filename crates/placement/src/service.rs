@@ -35,13 +35,14 @@ mod vacuum;
 
 pub use healing::{COMING_TO_DRIVE_MAX, COMING_TO_NODE_MAX};
 
+use crate::clock::FLOOR_MS;
 use crate::commands::{Command, Query, Reply, decoded};
 use crate::messages::leader::{LeaderClient, Refusal, SERVICE, WATCH, error_of};
 use crate::partitions::SplitDesk;
 use crate::policy::replicas::locations;
 use crate::policy::scheme_choice::Exclusion;
 use crate::policy::stand_in::StandIns;
-use crate::root::time::agree;
+use crate::root::time::agreed_ms;
 use crate::root_messages::{RootCommand, RootReply};
 use crate::soft_state::changes::Changes;
 use crate::soft_state::liveness::{CLOSED_MAX, Liveness, SpentReplicas, TICK_MAX};
@@ -361,7 +362,8 @@ impl RootLeader {
     /// Advance cluster time from the voters' clocks. Readings are not corrected for their age: that would rely on this node's clock.
     async fn mark_time(&self) {
         let Some(clocks) = self.voters_clocks() else { return };
-        let held = !agree(&clocks.iter().map(|(_, shown)| *shown).collect::<Vec<_>>());
+        let agreed_ms = agreed_ms(&clocks);
+        let held = agreed_ms.is_none();
         if held && !std::mem::replace(&mut self.state().time_held, held) {
             tracing::error!(
                 ?clocks,
@@ -369,6 +371,10 @@ impl RootLeader {
             );
         }
         self.state().time_held = held;
+        // The state machine knows the floor only from version 11, and a new cluster's first mark may come before that.
+        if agreed_ms.is_some_and(|agreed_ms| agreed_ms < FLOOR_MS) {
+            return;
+        }
         if let Err(error) = self.propose(Command::MarkTime { clocks }, now() + WORK).await {
             tracing::debug!(%error, "cluster time was not brought forward");
         }
@@ -376,8 +382,7 @@ impl RootLeader {
 
     /// Give a new cluster its time as soon as most clocks agree: a default retention cannot begin before. Returns whether it had one.
     async fn start_time(&self) -> bool {
-        let agreed = self.voters_clocks().is_some_and(|clocks| agree(&clocks.iter().map(|(_, shown)| *shown).collect::<Vec<_>>()));
-        if !agreed {
+        if self.agreed_clock_ms() < Some(FLOOR_MS) {
             return false;
         }
         let Ok((_, Reply::Time { now_ms })) = self.read(Query::Time, now() + WORK).await else { return false };
@@ -385,6 +390,10 @@ impl RootLeader {
             self.mark_time().await;
         }
         now_ms > 0
+    }
+
+    fn agreed_clock_ms(&self) -> Option<u64> {
+        agreed_ms(&self.voters_clocks()?)
     }
 
     /// The latest reading of each root voter's clock, in milliseconds; `None` for one that was not heard.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-const NAME: &str = "catalog";
+pub(crate) const NAME: &str = "catalog";
 /// The most backups that one destination keeps, that have a hold, and that the catalog lists.
 pub const KEEP_MAX: u32 = 48;
 const HELD_MAX: usize = 64;

@@ -184,6 +184,8 @@ pub(crate) enum LeaderRequest {
     TableOffered {
         recovery_number: u64,
     },
+    /// Like `MajorityClock`, but 0 unless most clocks agree.
+    AgreedClock,
 }
 
 /// A slot whose file is worth rewriting without its deleted shards. Ordered by the cost of that.

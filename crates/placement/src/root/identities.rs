@@ -28,7 +28,7 @@ pub(super) fn create(rows: &mut RowsMut<'_>, access_key: String, name: String, s
     if !ACCESS_KEY_BYTES.contains(&access_key.len()) || !access_key.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         return Err(Error::Malformed("the access key of an identity has 16 to 32 letters and digits".into()));
     }
-    let created_ms = time::now_ms(rows.get(time::row()));
+    let created_ms = time::present_ms(|row| rows.get(row));
     insert(rows, Identity { access_key, name, generation: 1, salt, enabled: true, created_ms })
 }
 
@@ -43,7 +43,14 @@ pub(super) fn imported(
     if !imported_keys::is_access_key(&access_key) {
         return Err(Error::Malformed(imported_keys::ACCESS_KEY_RULE.into()));
     }
-    Ok(Identity { access_key, name, generation: imported_keys::GENERATION, salt, enabled, created_ms: time::now_ms(rows.get(time::row())) })
+    Ok(Identity {
+        access_key,
+        name,
+        generation: imported_keys::GENERATION,
+        salt,
+        enabled,
+        created_ms: time::present_ms(|row| rows.get(row)),
+    })
 }
 
 /// Store a new identity. Idempotent.

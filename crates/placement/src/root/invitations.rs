@@ -21,7 +21,7 @@ pub(super) fn invite(rows: &mut RowsMut<'_>, hash: &[u8; 32], invitation: &Invit
     if rows.get(&key(hash)).is_some() {
         return Ok(Verdict::Unchanged(Reply::Done));
     }
-    let now_ms = time::now_ms(rows.get(time::row()));
+    let now_ms = time::present_ms(|row| rows.get(row));
     let (expired, valid): (Vec<_>, Vec<_>) = all(rows).into_iter().partition(|(_, known)| known.expires_ms <= now_ms);
     if valid.len() >= INVITATIONS_MAX {
         return Err(Error::Refused(format!("{INVITATIONS_MAX} invitations exist, which is the limit: wait until some expire")));
@@ -37,7 +37,7 @@ pub(super) fn join(rows: &mut RowsMut<'_>, hash: Option<[u8; 32]>, newcomer: New
     let after = before.joined(newcomer, map_rows::limits(rows)).map_err(Error::Refused)?;
     if let Some(key) = hash.as_ref().map(key) {
         let refused = |why: &str| Error::Refused(format!("the invitation {why}: make another with `keepstone node invite`"));
-        let now_ms = now_ms.max(time::now_ms(rows.get(time::row())));
+        let now_ms = now_ms.max(time::present_ms(|row| rows.get(row)));
         let valid = decode_row::<Invitation>(rows.get(&key)).filter(|invitation| now_ms < invitation.expires_ms);
         let mut invitation = valid.ok_or_else(|| refused("is unknown or has expired"))?;
         if let Some(only) = invitation.zone.as_ref().filter(|only| **only != zone) {
@@ -51,13 +51,13 @@ pub(super) fn join(rows: &mut RowsMut<'_>, hash: Option<[u8; 32]>, newcomer: New
     Ok(map_rows::store(rows, &before, after))
 }
 
-/// End all invitations after a recovery of the root group: lost commands may have used them.
+/// End all invitations, as after a recovery of the root group: lost commands may have used them.
 pub(super) fn end_all(rows: &mut RowsMut<'_>) {
     all(rows).iter().for_each(|(key, _)| rows.remove(key));
 }
 
 pub(super) fn query(rows: &Rows<'_>, hash: &[u8; 32]) -> Reply {
-    let now_ms = time::now_ms(rows.get(time::row()));
+    let now_ms = time::present_ms(|row| rows.get(row));
     Reply::Invitation(decode_row::<Invitation>(rows.get(&key(hash))).filter(|invitation| now_ms < invitation.expires_ms))
 }
 

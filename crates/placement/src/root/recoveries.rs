@@ -29,6 +29,14 @@ pub(super) fn confirm(rows: &mut RowsMut<'_>, numbers: RecoveryNumbers, orphans:
     Ok(Verdict::Changed(Reply::Done))
 }
 
+/// Cluster time goes back. The confirmation keeps its age, as one in the future would let audits delete orphans until then.
+pub(super) fn set_back(rows: &mut RowsMut<'_>, from_ms: u64, to_ms: u64) {
+    if let Some(mut row) = decode_row::<ConfirmedRecoveries>(rows.get(ROW)) {
+        row.at_ms = to_ms.saturating_sub(from_ms.saturating_sub(row.at_ms));
+        rows.put(ROW, &wire::encode(&row));
+    }
+}
+
 pub(super) fn query(rows: &Rows<'_>) -> Reply {
     Reply::Recoveries(decode_row(rows.get(ROW)).unwrap_or_default())
 }

@@ -47,8 +47,16 @@ pub(super) fn write(rows: &mut RowsMut<'_>, counters: &Counters, name: &str, val
 
 /// A row. Clients encode rows, so one that does not decode is absent, and stops no replica.
 pub(super) fn find<R: Row>(rows: &RowsMut<'_>, name: &str) -> Option<R> {
-    let stored: StoredRow = decode_row(rows.get(&key(&directory::key::<R>(name))))?;
-    wire::decode(&stored.value.0).ok()
+    decode_named(rows.get(&key(&directory::key::<R>(name))))
+}
+
+/// [`find`] within a query.
+pub(super) fn find_in<R: Row>(rows: &Rows<'_>, name: &str) -> Option<R> {
+    decode_named(rows.get(&key(&directory::key::<R>(name))))
+}
+
+fn decode_named<R: Row>(row: Option<Bytes>) -> Option<R> {
+    wire::decode(&decode_row::<StoredRow>(row)?.value.0).ok()
 }
 
 /// The revision that wrote the row with this key of the directory.

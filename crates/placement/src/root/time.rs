@@ -3,7 +3,8 @@
 //!
 //! Always holds:
 //!
-//! - Cluster time never goes back. Each mark but the first advances it by at most [`STEP_MS_MAX`].
+//! - Cluster time goes back only by an operator's acceptance. Each mark but the first advances it by at most [`STEP_MS_MAX`].
+//! - **Doubt stops time.** From version 11 it stands still while there is a [`ClockDoubt`].
 //! - It moves only while a majority of the voters report clocks within [`AGREE_MS`] of each other, and never past all of those.
 //! - So a minority of wrong or silent clocks can neither speed it up nor slow it down. If more are wrong, it stops unless they agree.
 //!
@@ -11,14 +12,18 @@
 
 use super::{Verdict, decode_row};
 use crate::Error;
-use crate::commands::Reply;
+use crate::clock::{ClockAcceptance, ClockDoubt, ClockStatus};
+use crate::commands::{Reply, VERSION_11};
+use bytes::Bytes;
 use consensus::RowsMut;
 use protocol::limits::SUSPECT_AFTER;
 use protocol::{ReplicaId, wire};
 use runtime::probe;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 const TIME: &[u8] = b"time";
+const CLOCK: &[u8] = b"clock";
 
 /// Largest advance of one mark: thirty times [`crate::service::MARK_EVERY`]. It limits the harm when most clocks are wrong together. After
 /// a month of downtime, cluster time catches up in a day.
@@ -30,8 +35,20 @@ pub const AGREE_MS: u64 = 60_000 + SUSPECT_AFTER.as_millis() as u64;
 /// Most voters that a mark may name.
 const VOTERS_MAX: usize = 64;
 
+/// What is known of the clocks beside cluster time. The order of fields is a disk format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(super) struct ClockRow {
+    /// Below cluster time: the median, while cluster time is ahead of it. Above: the accepted clocks, until cluster time has caught up.
+    pub clocks_ms: Option<u64>,
+    pub acceptance: Option<ClockAcceptance>,
+}
+
 /// Take in what the voters' clocks showed; `None` for one that was not heard.
-pub(super) fn mark(rows: &mut RowsMut<'_>, clocks: &[(ReplicaId, Option<u64>)]) -> Result<Verdict, Error> {
+pub(super) fn mark(
+    rows: &mut RowsMut<'_>,
+    clocks: &[(ReplicaId, Option<u64>)],
+    has_deadlines: fn(&RowsMut<'_>) -> bool,
+) -> Result<Verdict, Error> {
     let voters: BTreeSet<ReplicaId> = clocks.iter().map(|(voter, _)| *voter).collect();
     if clocks.is_empty() || clocks.len() > VOTERS_MAX || voters.len() != clocks.len() {
         return Err(Error::Malformed("a mark of time names each voter once, and at most 64".into()));
@@ -44,16 +61,67 @@ pub(super) fn mark(rows: &mut RowsMut<'_>, clocks: &[(ReplicaId, Option<u64>)]) 
     }
     // The median is among the agreeing clocks: any majority of adjacent values includes the middle one.
     let shown = median(shown.into_iter().map(Option::unwrap_or_default).collect());
+    let mut held = Verdict::Unchanged(Reply::Time { now_ms: known });
+    if rows.version() >= VERSION_11 {
+        let status = status(|key| rows.get(key), Some(shown)).judged(|| has_deadlines(rows));
+        if follow_clocks(rows, &status, shown) {
+            held = Verdict::Changed(Reply::Time { now_ms: known });
+        }
+        if status.doubt.is_some() {
+            return Ok(held);
+        }
+    }
     let next = if known == 0 { shown } else { shown.min(known.saturating_add(STEP_MS_MAX)) };
     if next < shown {
         probe!("placement: cluster time catches up in steps");
     }
     if next <= known {
         probe!("placement: cluster time was held");
-        return Ok(Verdict::Unchanged(Reply::Time { now_ms: known }));
+        return Ok(held);
     }
     rows.put(TIME, &wire::encode(&next));
     Ok(Verdict::Changed(Reply::Time { now_ms: next }))
+}
+
+/// Bring [`ClockRow::clocks_ms`] up to date. Returns whether it changed.
+fn follow_clocks(rows: &mut RowsMut<'_>, status: &ClockStatus, shown: u64) -> bool {
+    let step = |from_ms: u64| shown.min(from_ms.saturating_add(STEP_MS_MAX));
+    let clocks_ms = match status.doubt {
+        Some(ClockDoubt::Ahead) => Some(shown),
+        Some(_) => status.accepted_ms,
+        // In steps like cluster time, so that an acceptance covers no later jump. It falls with the clocks, and then covers less.
+        None => status.accepted_ms.map(step).filter(|accepted_ms| *accepted_ms > step(status.cluster_ms)),
+    };
+    let row = ClockRow { clocks_ms, acceptance: status.acceptance };
+    let is_changed = row != decode_row(rows.get(CLOCK)).unwrap_or_default();
+    if is_changed {
+        rows.put(CLOCK, &wire::encode(&row));
+    }
+    is_changed
+}
+
+/// What the rows say, beside `clocks_ms`. It is not judged yet.
+pub(super) fn status(get: impl Fn(&[u8]) -> Option<Bytes>, clocks_ms: Option<u64>) -> ClockStatus {
+    let (cluster_ms, row) = (now_ms(get(TIME)), decode_row::<ClockRow>(get(CLOCK)).unwrap_or_default());
+    let accepted_ms = row.clocks_ms.filter(|accepted_ms| *accepted_ms > cluster_ms);
+    ClockStatus { cluster_ms, clocks_ms, doubt: None, accepted_ms, acceptance: row.acceptance }
+}
+
+/// The best guess at the present, for what removes no data: cluster time, unless that is ahead of the clocks or behind accepted ones.
+pub(super) fn present_ms(get: impl Fn(&[u8]) -> Option<Bytes>) -> u64 {
+    decode_row::<ClockRow>(get(CLOCK)).and_then(|row| row.clocks_ms).unwrap_or_else(|| now_ms(get(TIME)))
+}
+
+/// Store the result of an acceptance.
+pub(super) fn set(rows: &mut RowsMut<'_>, now_ms: u64, row: &ClockRow) {
+    rows.put(TIME, &wire::encode(&now_ms));
+    rows.put(CLOCK, &wire::encode(row));
+}
+
+/// The median of the voters' clocks, if a majority of them agrees.
+pub(crate) fn agreed_ms(clocks: &[(ReplicaId, Option<u64>)]) -> Option<u64> {
+    let shown: Vec<Option<u64>> = clocks.iter().map(|(_, shown)| *shown).collect();
+    agree(&shown).then(|| median(shown.into_iter().map(Option::unwrap_or_default).collect()))
 }
 
 /// Whether what a majority of the voters' clocks showed lies within [`AGREE_MS`]; `None` for one that was not heard.
@@ -65,7 +133,7 @@ pub fn agree(shown: &[Option<u64>]) -> bool {
 }
 
 /// Cluster time in this row; 0 before the first mark.
-pub(super) fn now_ms(row: Option<bytes::Bytes>) -> u64 {
+pub(super) fn now_ms(row: Option<Bytes>) -> u64 {
     decode_row(row).unwrap_or(0)
 }
 

@@ -129,6 +129,7 @@ impl RootLeader {
                 let clocks = self.voters_clocks().map(|clocks| clocks.into_iter().map(|(_, shown)| shown.unwrap_or(0)).collect());
                 Ok(LeaderReply::MajorityClock(clocks.map_or(0, crate::root::time::median)))
             }
+            LeaderRequest::AgreedClock => Ok(LeaderReply::MajorityClock(self.agreed_clock_ms().unwrap_or(0))),
             LeaderRequest::Tally(request) => self.tally(&request, deadline).await.map(LeaderReply::Tally),
             LeaderRequest::Movement => self.movement(deadline).await.map(LeaderReply::Movement),
             LeaderRequest::Reachability => Ok(LeaderReply::Reachability(self.state().liveness.reachability(self.rpc.node()))),

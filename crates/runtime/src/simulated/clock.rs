@@ -28,6 +28,9 @@ pub struct Clock {
 /// Most that a clock drifts, in millionths.
 pub const DRIFT_PPM_MAX: i32 = 500;
 
+/// Four years. The executor draws a date in 2022, and the product trusts no clock before 2025.
+const EPOCH_SHIFT_MS: u64 = 1461 * 24 * 3600 * 1000;
+
 struct RunningClock {
     clock: Clock,
     /// At true time `since`, monotonic time was `local`.
@@ -91,7 +94,7 @@ impl RunningClock {
 
 fn true_wall_ms() -> u64 {
     let Some(now) = present::time(TimeHandle::now_time) else { return 0 };
-    now.duration_since(UNIX_EPOCH).map_or(0, |elapsed| elapsed.as_millis() as u64)
+    now.duration_since(UNIX_EPOCH).map_or(0, |elapsed| elapsed.as_millis() as u64 + EPOCH_SHIFT_MS)
 }
 
 /// Set the clock of a machine from now on. What it has drifted so far stays.

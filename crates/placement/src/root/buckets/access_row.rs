@@ -15,7 +15,7 @@ use access::AccountId;
 use consensus::{Rows, RowsMut};
 use protocol::{BucketId, Versioning, wire};
 
-const PREFIX: &[u8] = b"bucket-access/";
+pub(crate) const PREFIX: &[u8] = b"bucket-access/";
 const WEBSITE_PREFIX: &[u8] = b"bucket-website/";
 /// Longest encoded part, and longest row of a new bucket.
 const PART_BYTES_MAX: usize = (65 << 10) + 16;
@@ -114,6 +114,11 @@ pub(crate) fn find(rows: &RowsMut<'_>, name: &str) -> BucketAccess {
 /// [`find`] within a query.
 pub(super) fn find_in(rows: &Rows<'_>, name: &str) -> BucketAccess {
     assemble(name, |key| rows.get(key))
+}
+
+/// Whether the bucket of this row has object lock.
+pub(crate) fn has_lock(row: &[u8]) -> bool {
+    wire::decode::<BucketAccess>(row).expect("rows of the root group are written by this state machine").lock.is_some()
 }
 
 fn assemble(name: &str, get: impl Fn(&[u8]) -> Option<bytes::Bytes>) -> BucketAccess {

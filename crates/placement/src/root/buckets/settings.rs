@@ -14,7 +14,7 @@ use protocol::{BucketId, Lifecycle, wire};
 use serde::{Deserialize, Serialize};
 
 const TAGS: &[u8] = b"bucket-tags/";
-const LIFECYCLE: &[u8] = b"bucket-lifecycle/";
+pub(crate) const LIFECYCLE: &[u8] = b"bucket-lifecycle/";
 
 /// Replace the tags of a live bucket.
 pub(crate) fn set_tags(rows: &mut RowsMut<'_>, name: &str, tags: &Tags) -> Result<Verdict, Error> {

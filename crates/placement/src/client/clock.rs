@@ -1,0 +1,48 @@
+//! Client calls about [cluster time and the clocks](crate::clock).
+
+use super::Client;
+use crate::Error;
+use crate::clock::ClockStatus;
+use crate::commands::LEVEL_9;
+use crate::messages::leader::{LeaderReply, LeaderRequest};
+use crate::root_messages::{RootCommand, RootQuery, RootReply};
+use runtime::time::Instant;
+
+impl Client {
+    /// Cluster time beside the clocks as the root leader last heard them. A leader below level 6 answers [`Error::Malformed`].
+    #[runtime::boxed]
+    pub async fn clock_status(&self, deadline: Instant) -> Result<ClockStatus, Error> {
+        let clocks_ms = match self.inner.leader.ask(&LeaderRequest::AgreedClock, deadline).await {
+            Ok(LeaderReply::MajorityClock(clocks_ms)) => clocks_ms,
+            Ok(_) | Err(Error::Malformed(_)) => self.majority_clock_ms(deadline).await?,
+            Err(error) => return Err(error),
+        };
+        self.fetch_clock_status((clocks_ms > 0).then_some(clocks_ms), deadline).await
+    }
+
+    /// The same without the clocks, and so without a doubt. Linearizable.
+    #[runtime::boxed]
+    pub async fn stored_clock_status(&self, deadline: Instant) -> Result<ClockStatus, Error> {
+        self.fetch_clock_status(None, deadline).await
+    }
+
+    /// Accept the gap that `status` shows. Needs level 9. [`Error::Refused`] if it shows none that can be accepted, or is outdated.
+    #[runtime::boxed]
+    pub async fn accept_clock(&self, status: &ClockStatus, deadline: Instant) -> Result<(), Error> {
+        self.require_level_of(LEVEL_9, deadline).await?;
+        let command = RootCommand::AcceptClock { cluster_ms: status.cluster_ms, clocks_ms: status.clocks_ms.unwrap_or(0) };
+        self.root_command(command, deadline).await.map(drop)
+    }
+
+    async fn fetch_clock_status(&self, clocks_ms: Option<u64>, deadline: Instant) -> Result<ClockStatus, Error> {
+        match self.root_query(RootQuery::Clock { clocks_ms }, deadline).await {
+            Ok((_, RootReply::Clock(status))) => Ok(status),
+            Ok((_, other)) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
+            // An older release has accepted nothing, and catches up across any gap.
+            Err(Error::Malformed(_)) => {
+                Ok(ClockStatus { cluster_ms: self.cluster_time_ms(deadline).await?, clocks_ms, ..ClockStatus::default() }.judged(|| false))
+            }
+            Err(error) => Err(error),
+        }
+    }
+}

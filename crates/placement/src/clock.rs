@@ -1,0 +1,86 @@
+//! How cluster time stands to the clocks, and what an operator has accepted. `docs/internals/time-and-expiry.md` has the rules.
+
+use protocol::lifecycle::DAY_MS;
+use serde::{Deserialize, Serialize};
+
+/// 1 January 2025. No right clock shows less.
+pub const FLOOR_MS: u64 = 1_735_689_600_000;
+/// Clocks that are further ahead of cluster time are not taken for downtime.
+pub(crate) const BEHIND_MS_MAX: u64 = 30 * DAY_MS;
+/// Cluster time that is further ahead of the clocks came from other clocks than these.
+pub(crate) const AHEAD_MS_MAX: u64 = 2 * 60_000;
+
+/// Why cluster time stands still although most clocks agree.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum ClockDoubt {
+    /// The clocks are before [`FLOOR_MS`]. This cannot be accepted.
+    BeforeFloor,
+    /// Cluster time is over two minutes ahead of the clocks.
+    Ahead,
+    /// Cluster time is over 30 days behind the clocks, and catching up could end locks or holds, or expire objects.
+    Behind,
+}
+
+/// Cluster time beside the clocks. All times are in milliseconds since 1970.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ClockStatus {
+    /// 0 before the first mark.
+    pub cluster_ms: u64,
+    /// The median of the root voters' clocks, if most of them agree. Without it there is no `doubt`.
+    pub clocks_ms: Option<u64>,
+    pub doubt: Option<ClockDoubt>,
+    /// The time by the accepted clocks, while cluster time catches up with them. It may begin a retention, but ends nothing.
+    pub accepted_ms: Option<u64>,
+    /// The last one.
+    pub acceptance: Option<ClockAcceptance>,
+}
+
+/// An operator's statement that the clocks are right. The order of fields is a disk format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ClockAcceptance {
+    /// The root group's revision then. Unlike a count, it rises across recoveries.
+    pub number: u64,
+    /// The number of the acceptance before, or 0.
+    previous: u64,
+    /// Where cluster time went back to, or 0 if it was behind.
+    back_to_ms: u64,
+}
+
+impl ClockAcceptance {
+    pub(crate) fn new(number: u64, previous: Option<ClockAcceptance>, back_to_ms: u64) -> ClockAcceptance {
+        ClockAcceptance { number, previous: previous.map_or(0, |previous| previous.number), back_to_ms }
+    }
+
+    /// The latest age mark that a partition may keep, if it last followed the acceptance `followed`. One that missed another keeps none.
+    pub fn kept_ms_max(&self, followed: u64) -> u64 {
+        if followed == self.previous { self.back_to_ms } else { 0 }
+    }
+}
+
+impl ClockStatus {
+    /// With the doubt that the times raise. `has_deadlines` is asked only if it matters.
+    pub(crate) fn judged(self, has_deadlines: impl FnOnce() -> bool) -> ClockStatus {
+        let trusted_ms = self.accepted_ms.unwrap_or(self.cluster_ms);
+        let doubt = match self.clocks_ms {
+            Some(..FLOOR_MS) => Some(ClockDoubt::BeforeFloor),
+            Some(shown) if self.cluster_ms.saturating_sub(shown) > AHEAD_MS_MAX => Some(ClockDoubt::Ahead),
+            Some(shown) if trusted_ms > 0 && shown.saturating_sub(trusted_ms) > BEHIND_MS_MAX => {
+                has_deadlines().then_some(ClockDoubt::Behind)
+            }
+            _ => None,
+        };
+        ClockStatus { doubt, ..self }
+    }
+
+    /// Cluster time right after an acceptance. `None` if there is nothing that can be accepted.
+    pub fn after_acceptance_ms(&self) -> Option<u64> {
+        match self.doubt? {
+            ClockDoubt::BeforeFloor => None,
+            ClockDoubt::Ahead => self.clocks_ms,
+            ClockDoubt::Behind => Some(self.cluster_ms.max(FLOOR_MS)),
+        }
+    }
+}
