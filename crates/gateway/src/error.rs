@@ -69,7 +69,8 @@ pub fn of_metadata(error: metadata::Error) -> S3Error {
         NeedsTime => s3_error!(ServiceUnavailable, "Object lock needs the cluster's time, which cannot be read now. Please try again."),
         TimeInDoubt => s3_error!(
             ServiceUnavailable,
-            "Cannot apply the default retention: cluster time is unset or over a day off this node's clock. Nothing was stored."
+            "Cannot apply the default retention: cluster time is unset or over a day off this node's clock. Nothing was stored. \
+             The operator should check the clocks with `keepstone clock accept`."
         ),
         MustEncrypt => {
             s3_error!(ServiceUnavailable, "The bucket's default encryption has just changed; nothing was stored. Please try again.")

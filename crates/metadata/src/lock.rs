@@ -1,7 +1,7 @@
 //! The rules of object lock. Pure.
 //!
-//! Always holds: **Locks end by cluster time.** That is a lower bound of real time, so a delayed command frees a version too late, never
-//! too early. A gateway's clock can only lengthen a default retention, by a day at most.
+//! Always holds: **Locks end by the lesser of cluster time and the sender's clock**, which the sender puts first in [`Time`]. A delayed
+//! command frees a version too late, never too early. A gateway's clock can only lengthen a default retention, by a day at most.
 //!
 //! The order of fields and variants is a disk format and never changes.
 
@@ -68,14 +68,14 @@ pub enum LockChange {
 /// When a command was sent, in milliseconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Time {
-    /// As read from the root group; 0 before its first mark.
+    /// What locks end by: cluster time, or the sender's clock if that is earlier. 0 before the root group's first mark.
     pub cluster_ms: u64,
-    /// The sender's own clock.
+    /// The other of the two.
     pub clock_ms: u64,
 }
 
 impl Time {
-    /// For a sender whose clock has no say.
+    /// For a sender that brings only the lesser time.
     pub(crate) fn of_cluster(cluster_ms: u64) -> Time {
         Time { cluster_ms, clock_ms: cluster_ms }
     }

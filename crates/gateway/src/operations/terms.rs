@@ -23,13 +23,19 @@ impl Operations {
         F: Fn(Client) -> Fut + Send,
         Fut: Future<Output = Result<T, Error>> + Send,
     {
-        let (mut time, mut origin) = (None, self.expected_origin());
+        let (mut time, mut origin, mut was_in_doubt) = (None, self.expected_origin(), false);
         loop {
             let terms = Terms { time: time.or(terms.time), origin: origin.clone(), replica: self.replica_terms(), ..terms.clone() };
             match send(self.client_with(terms)).await {
                 Err(Error::NeedsTime) if time.is_none() => {}
                 Err(Error::NeedsOrigin) if origin.is_none() => {
                     origin = Some(Box::new(self.origin()));
+                    continue;
+                }
+                // Only a command that begins a default retention gets this, and that ends no lock.
+                Err(Error::TimeInDoubt) if !was_in_doubt => {
+                    let status = self.cluster.placement.stored_clock_status(deadline).await.map_err(|_| Error::NeedsTime)?;
+                    (time, was_in_doubt) = (Some(beside_own_clock(status.accepted_ms.ok_or(Error::TimeInDoubt)?)), true);
                     continue;
                 }
                 result => return result,
@@ -56,7 +62,7 @@ impl Operations {
                 Error::NeedsTime
             })?;
             if cluster_ms > 0 || time::now() + 5 * TIME_PAUSE >= deadline {
-                return Ok(Time { cluster_ms, clock_ms: time::wall_ms() });
+                return Ok(beside_own_clock(cluster_ms));
             }
             time::sleep(TIME_PAUSE).await;
         }
@@ -132,4 +138,12 @@ impl Operations {
         let id = self.fetch_shown_id(&bucket, key, id).await?;
         Err(revision::with_headers(not_on_a_marker(marker_error(marker, Some(&id), named)), witness.headers()))
     }
+}
+
+/// A partition ends locks by the first time, and begins default retentions at the later of both. So with the lesser time first, a lock
+/// needs both to end, in partitions of every release, and a slow clock shortens no retention. A time before the floor is none.
+fn beside_own_clock(cluster_ms: u64) -> Time {
+    let clock_ms = time::wall_ms();
+    let (lesser_ms, greater_ms) = (cluster_ms.min(clock_ms), cluster_ms.max(clock_ms));
+    Time { cluster_ms: if lesser_ms < placement::clock::FLOOR_MS { 0 } else { lesser_ms }, clock_ms: greater_ms }
 }

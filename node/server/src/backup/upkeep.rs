@@ -1,7 +1,7 @@
 //! Keeps the holds in partitions and the catalog in line with each other.
 //!
-//! Always holds: a hold is released only after the catalog has ended it, or at its own end. While a recovery is unconfirmed, only an operator
-//! ends one.
+//! Always holds: a hold is released only after the catalog has ended it, or when both cluster time and this node's clock have reached its
+//! end. While a recovery is unconfirmed, only an operator ends one.
 
 use super::{BackupClient, BackupId, Error, soon};
 use crate::table_follower::position;
@@ -9,7 +9,7 @@ use metadata::hold::{HoldChange, Holds};
 use metadata::{ActiveChild, Partitions, Visit, Walks};
 use placement::backups::{BackupCatalog, BackupState};
 use protocol::GroupId;
-use runtime::time::{Instant, now, since, sleep};
+use runtime::time::{Instant, now, since, sleep, wall_ms};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -63,7 +63,7 @@ impl BackupClient {
     pub(super) async fn reconcile(&self, heard: &mut Heartbeats) -> Result<bool, Error> {
         // Before the holds, so that a backup that is past running here has placed all of its own.
         let before = BackupCatalog::of(&*self.placement.directory_now(soon()).await?);
-        let (answers, now_ms) = (self.fetch_holds().await?, self.placement.cluster_time_ms(soon()).await?);
+        let (answers, now_ms) = (self.fetch_holds().await?, self.placement.cluster_time_ms(soon()).await?.min(wall_ms()));
         self.check_confirmed(answers.keys().copied().collect()).await?;
         heard.retain(|number, (state, _)| before.entries.get(number).is_some_and(|entry| entry.state == *state));
         let mut ended = BTreeMap::new();
