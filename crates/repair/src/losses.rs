@@ -2,6 +2,9 @@
 //!
 //! Always holds: memory is bounded, however much is lost. An object is recorded only after its loss was proved. It stays until it is
 //! deleted or readable again.
+//!
+//! From level 9 on, the partitions [record](metadata::losses) losses and searches. Then only those stay here that could not be recorded yet,
+//! beside a copy of what the partitions say that this node leads.
 
 use metadata::StoredPosition;
 use protocol::{DriveId, GroupId};
@@ -11,9 +14,13 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 /// Objects, or parts of such, that are known by name in each partition.
-const KEPT_MAX: usize = 64;
+const KEPT_MAX: u32 = 64;
 /// How long checks stay frequent after a volume beyond repair was last seen.
 const HURRY: Duration = Duration::from_secs(300);
+
+pub(crate) fn names_max() -> u32 {
+    runtime::shrinkable("named-losses", KEPT_MAX, 1)
+}
 
 /// An object of which more shards are lost than there is parity.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,6 +47,8 @@ pub struct Losses(Mutex<State>);
 #[derive(Default)]
 struct State {
     found: BTreeMap<GroupId, LossTally>,
+    /// Of each partition that this node leads: its rows, and whether it owes a search.
+    recorded: BTreeMap<GroupId, (Option<PartitionLosses>, bool)>,
     /// The number of requests to search all partitions, and how many of them were served.
     sought: u64,
     looked: u64,
@@ -65,16 +74,21 @@ impl Losses {
             let objects = rows.len() as u64 + found.more.max(found.more_before);
             (objects > 0).then(|| PartitionLosses { partition: *partition, objects, some: found.kept.values().cloned().collect() })
         };
-        self.state().found.iter().filter_map(of).collect()
+        let state = self.state();
+        let recorded = state.recorded.values().filter_map(|(losses, _)| losses.clone());
+        let mut all: Vec<PartitionLosses> = state.found.iter().filter_map(of).chain(recorded).collect();
+        all.sort_by_key(|losses| (losses.partition, std::cmp::Reverse(losses.objects)));
+        all.dedup_by_key(|losses| losses.partition);
+        all
     }
 
     /// Whether a search is pending: objects may be lost that are not known yet.
     pub fn is_seeking(&self) -> bool {
         let state = self.state();
-        state.looked < state.sought
+        state.looked < state.sought || state.recorded.values().any(|(_, is_owed)| *is_owed)
     }
 
-    /// Whether [`told`](Self::told) has an object, or a search is pending.
+    /// Whether a loss or a pending search is known that no partition has recorded.
     pub fn are_known_or_sought(&self) -> bool {
         let state = self.state();
         state.looked < state.sought || state.found.values().any(|found| !found.kept.is_empty() || found.more.max(found.more_before) > 0)
@@ -136,6 +150,25 @@ impl Losses {
         state.looked = state.looked.max(sought);
     }
 
+    /// All partitions owe a search for request `sought`. It will find the objects that are only counted here.
+    pub(crate) fn hand_over(&self, sought: u64) {
+        let mut state = self.state();
+        state.looked = state.looked.max(sought);
+        state.found.values_mut().for_each(|found| (found.more, found.more_before) = (0, 0));
+    }
+
+    pub(crate) fn note_recorded(&self, partition: GroupId, losses: Option<PartitionLosses>, owes_search: bool) {
+        self.state().recorded.insert(partition, (losses, owes_search));
+    }
+
+    pub(crate) fn retain_recorded(&self, led: &[GroupId]) {
+        self.state().recorded.retain(|partition, _| led.contains(partition));
+    }
+
+    pub(crate) fn has_recorded(&self, partition: GroupId) -> bool {
+        self.state().recorded.get(&partition).is_some_and(|(losses, _)| losses.is_some())
+    }
+
     /// A walk over the partition begins.
     pub(crate) fn begin_walk(&self, partition: GroupId) {
         if let Some(found) = self.state().found.get_mut(&partition) {
@@ -159,7 +192,7 @@ impl Losses {
             *known = object;
             return false;
         }
-        match found.kept.len() < runtime::shrinkable("named-losses", KEPT_MAX, 1) {
+        match found.kept.len() < names_max() as usize {
             true => _ = found.kept.insert(at, object),
             false => found.more += 1,
         }
@@ -210,7 +243,7 @@ mod tests {
         (1..=100).for_each(|row| _ = losses.enter(partition, at(row, 0), object("more")));
         losses.end_walk(partition);
         let told = losses.told();
-        assert_eq!((told[0].objects, told[0].some.len()), (101, KEPT_MAX));
+        assert_eq!((told[0].objects, told[0].some.len()), (101, KEPT_MAX as usize));
         losses.begin_walk(partition);
         assert_eq!(losses.told()[0].objects, 101, "until the next walk knows better");
         losses.end_walk(partition);

@@ -6,6 +6,7 @@
 
 use super::SlotRepairer;
 use super::shard::{RebuildOutcome, agreed, shard_bytes};
+use crate::loss_survey::{request_searches, uses_rows};
 use crate::sources::{ListedBlob, Sources, reported_copies};
 use futures::stream::{StreamExt, iter};
 use placement::{FillFailure, Plan, Work};
@@ -238,7 +239,7 @@ impl SlotRepairer {
         }
         if may_lack {
             runtime::probe!("repair: a slot came back without all that its volume had");
-            self.report_gaps(volume, &named, "object data cannot be read or rebuilt; bring the offline drives back").await;
+            self.report_gaps(volume, &named, "object data cannot be read or rebuilt; bring the offline drives back").await?;
             return Ok(named);
         }
         let lost = self.placement.lost_drives(now() + ANSWER_WAIT).await.map_err(stuck)?;
@@ -250,20 +251,24 @@ impl SlotRepairer {
             return Err(stuck(format!("{} blobs of it {why}: bring drive {drive} back, or declare it lost", named.len())));
         }
         runtime::probe!("repair: a rebuilt slot lacks what is lost");
-        self.report_gaps(volume, &named, "object data is lost: more shards are missing than parity can restore").await;
+        self.report_gaps(volume, &named, "object data is lost: more shards are missing than parity can restore").await?;
         Ok(BTreeSet::new())
     }
 
     /// Have the objects of these referenced gaps sought. Foreign rows may reference what its owner has deleted, so until they are pruned
-    /// only that search can tell a loss. The fill does not wait for it.
-    async fn report_gaps(&self, volume: &Volume, named: &BTreeSet<BlobId>, loss: &str) {
-        self.losses.seek();
+    /// only that search can tell a loss. The fill does not wait for it, but from level 9 on it ends only once the search is owed.
+    async fn report_gaps(&self, volume: &Volume, named: &BTreeSet<BlobId>, loss: &str) -> Result<(), FillError> {
+        match uses_rows(&self.placement) {
+            true => request_searches(&self.partitions(), &mut BTreeSet::new(), now() + ANSWER_WAIT).await.map_err(stuck)?,
+            false => self.losses.seek(),
+        }
         let (volume, blobs, first) = (volume.id, named.len(), named.first());
         if self.partitions().are_pruned(ANSWER_WAIT).await == Ok(true) {
             tracing::error!(%volume, blobs, ?first, "{loss}");
         } else {
             tracing::warn!(%volume, blobs, ?first, "some blobs cannot be rebuilt; `keepstone lost-objects list` shows whether objects need them");
         }
+        Ok(())
     }
 
     /// Whether the root leader counts as gone all drives that the move waits for: the silent ones, and the slot's current drive. That one

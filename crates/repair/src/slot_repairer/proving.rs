@@ -12,19 +12,22 @@
 //! drives can complete does, because nothing knows of those slots. Telling a slot that it lacks a blob needs the same proof.
 
 pub(super) mod listing;
+mod recording;
 
 use super::SlotRepairer;
 use crate::inventory::slots;
+use crate::loss_survey::{BucketNames, uses_rows};
 use crate::losses::{Losses, LostObject};
 use crate::sources::reported_copies;
 use erasure::Code;
 use futures::StreamExt;
-use futures::future::{join, join_all};
+use futures::future::{join_all, join3};
 use futures::stream::iter;
+use metadata::losses::LossCommand;
 use metadata::{Partitions, StoredEntry, StoredPosition, Walks};
 use protocol::layout::{ShardAddress, SlotAddress};
 use protocol::limits::SHARD_BLOCK_BYTES;
-use protocol::{BlobId, BlobRef, BucketId, DriveId, GroupId, SlotPlace, Volume, VolumeId};
+use protocol::{BlobId, BlobRef, DriveId, GroupId, SlotPlace, Volume, VolumeId};
 use runtime::jobs::Job;
 use runtime::probe;
 use runtime::task::{Task, spawn};
@@ -53,10 +56,9 @@ const SHARES: u32 = 8;
 const SEEKS: u32 = 10;
 /// The first pause between them, which doubles. The obstacle is often short: the rebuild itself, or nodes that are still starting.
 const SEEK_PAUSE: Duration = Duration::from_secs(10);
-/// Buckets that are asked for at a time.
-const BUCKETS: u32 = 1000;
 
 /// Walks over the partitions that this node leads.
+#[derive(Clone)]
 struct Prover {
     placement: placement::Client,
     storage: storage::Client,
@@ -76,7 +78,8 @@ impl SlotRepairer {
         let prover = Prover { placement, storage, walks, all: self.partitions(), round, losses: losses.clone() };
         spawn(async move {
             let job = prover.placement.job("check-records");
-            join(job.clone().keep(|| prover.walk_on(&job, &led)), job.clone().keep(|| prover.look_again())).await;
+            let keeping = job.clone().keep(|| prover.keep_rows(&job, &led));
+            join3(job.clone().keep(|| prover.walk_on(&job, &led)), job.clone().keep(|| prover.look_again()), keeping).await;
         })
     }
 }
@@ -101,6 +104,8 @@ struct BlobFindings {
     lost: BTreeMap<BlobId, BTreeSet<DriveId>>,
     /// Blobs that cannot be read now, each with the silent drives or those with stray slots that may complete it.
     away: BTreeMap<BlobId, BTreeSet<DriveId>>,
+    /// Blobs that every slot holds, without known damage.
+    whole: BTreeSet<BlobId>,
     /// Slots that lack readable blobs.
     lacking: BTreeMap<SlotAddress, (SlotPlace, Vec<BlobId>)>,
     /// Slots did not answer, or layouts changed.
@@ -111,6 +116,7 @@ impl BlobFindings {
     fn take(&mut self, other: BlobFindings) {
         self.lost.extend(other.lost);
         self.away.extend(other.away);
+        self.whole.extend(other.whole);
         self.lacking.extend(other.lacking);
         self.is_partial |= other.is_partial;
     }
@@ -151,7 +157,7 @@ impl Prover {
                 if now() < *due.entry(partition).or_insert(first) {
                     continue;
                 }
-                let walked = self.walk(&self.walks, partition, || led().contains(&partition) && self.losses.sought().is_none()).await;
+                let walked = self.walk(&self.walks, partition, || led().contains(&partition) && self.own_search().is_none()).await;
                 job.note(walked.as_ref().map(drop).map_err(|error| format!("partition {partition}: {error}")));
                 let pause = match walked {
                     Ok(true) => self.round,
@@ -164,10 +170,15 @@ impl Prover {
         }
     }
 
+    /// The number of the pending search, unless the partitions' leaders carry it out.
+    fn own_search(&self) -> Option<u64> {
+        self.losses.sought().filter(|_| !uses_rows(&self.placement))
+    }
+
     /// If a search is pending, find the lost objects of all partitions.
     async fn seek(&self) {
         let (pause_max, mut failures) = (self.share().min(FIRST_MAX), 0);
-        while let Some(sought) = self.losses.sought() {
+        while let Some(sought) = self.own_search() {
             let (mut cover, mut is_whole) = (self.all.cover_in_turn(), true);
             while let Ok(Some(visit)) = cover.next_visit() {
                 is_whole &= self.walk(&visit.walks, visit.partition, || true).await.unwrap_or(false);
@@ -208,7 +219,7 @@ impl Prover {
                         self.losses.hurry();
                     }
                 }
-                is_whole &= self.judge(walks, partition, suspects).await?;
+                is_whole &= self.judge(walks, partition, suspects, CheckDepth::Exact).await?;
             }
             let Some(next) = page.next else {
                 self.losses.end_walk(partition);
@@ -220,9 +231,9 @@ impl Prover {
     }
 
     /// Check the suspects again, and report confirmed losses. True if all could be checked.
-    async fn judge(&self, walks: &Walks, partition: GroupId, suspects: Vec<StoredEntry>) -> Result<bool, String> {
-        let mut seen = self.look(&suspects, CheckDepth::Exact).await?;
-        let mut named = BTreeSet::new();
+    async fn judge(&self, walks: &Walks, partition: GroupId, suspects: Vec<StoredEntry>, care: CheckDepth) -> Result<bool, String> {
+        let mut seen = self.look(&suspects, care).await?;
+        let (mut named, mut buckets) = (BTreeSet::new(), BucketNames::default());
         for stored in suspects {
             // What was deleted before the slots answered is not missed.
             if !seen.concerns(&stored) {
@@ -230,11 +241,11 @@ impl Prover {
             }
             let stored = Self::still_referenced(walks, partition, stored).await?;
             named.extend(stored.blobs.iter().map(|named| named.blob));
-            let lost: Vec<BlobId> = stored.blobs.iter().map(|named| named.blob).filter(|blob| seen.lost.contains_key(blob)).collect();
-            if let Some(first) = lost.first() {
-                let drives = lost.iter().filter_map(|blob| seen.lost.get(blob)).flatten().copied().collect();
-                probe::tell("repair-tells-a-loss", &[first.writer.0, first.counter]);
-                self.tell(partition, &stored, drives).await;
+            if let Some(first) = stored.blobs.iter().find(|named| seen.lost.contains_key(&named.blob)) {
+                let drives = stored.blobs.iter().filter_map(|named| seen.lost.get(&named.blob)).flatten().copied().collect();
+                probe::tell("repair-tells-a-loss", &[first.blob.writer.0, first.blob.counter]);
+                let bucket = buckets.fetch(&self.placement, stored.bucket, soon()).await;
+                self.tell(partition, &stored.at, *first, LostObject { bucket, key: stored.key.clone(), drives }).await?;
             }
         }
         for (at, (place, mut blobs)) in std::mem::take(&mut seen.lacking) {
@@ -250,17 +261,26 @@ impl Prover {
         Ok(!seen.is_partial)
     }
 
-    async fn tell(&self, partition: GroupId, stored: &StoredEntry, drives: BTreeSet<DriveId>) {
-        let bucket = self.bucket(stored.bucket).await;
-        let object = LostObject { bucket: bucket.clone(), key: stored.key.clone(), drives };
-        if self.losses.enter(partition, stored.at.clone(), object) {
-            probe!("repair: an object is lost");
-            let (key, blobs) = (&stored.key, &stored.blobs);
-            tracing::error!(bucket, key, %partition, first = ?blobs.first(), "an object cannot be read: too few of its shards are on the drives in use; do not wipe any offline drive");
+    /// Fails if the partition should record the loss and does not. This node then remembers it.
+    async fn tell(&self, partition: GroupId, at: &StoredPosition, blob: BlobRef, object: LostObject) -> Result<(), String> {
+        let (LostObject { bucket, key, drives }, mut recorded) = (object.clone(), Ok(None));
+        if uses_rows(&self.placement) {
+            recorded = self.walks.change_losses(partition, LossCommand::Record { at: at.clone(), blob, drives }, soon()).await.map(Some);
         }
+        let is_news = if let Ok(Some(is_news)) = recorded {
+            self.losses.forget(partition, at);
+            is_news
+        } else {
+            self.losses.enter(partition, at.clone(), object)
+        };
+        if is_news {
+            probe!("repair: an object is lost");
+            tracing::error!(bucket, key, %partition, first = ?blob, "an object cannot be read: too few of its shards are on the drives in use; do not wipe any offline drive");
+        }
+        recorded.map(drop).map_err(|error| format!("a lost object could not be recorded: {error}"))
     }
 
-    /// Look again and again at what is known to be lost.
+    /// Look again and again at the losses that only this node knows of. From level 9 on, record them.
     async fn look_again(&self) {
         loop {
             self.pause().await;
@@ -283,9 +303,17 @@ impl Prover {
             }
             return Ok(false);
         };
-        // A node forgets known rot when it restarts, so read the shards before calling an object readable again.
+        let is_lost = self.is_unreadable(&stored).await?;
+        if is_lost && uses_rows(&self.placement) {
+            self.judge(&self.walks, partition, vec![stored], CheckDepth::Reading).await?;
+        }
+        Ok(is_lost)
+    }
+
+    /// A node forgets known rot when it restarts, so this reads the shards before it calls an object readable again.
+    async fn is_unreadable(&self, stored: &StoredEntry) -> Result<bool, String> {
         for care in [CheckDepth::Exact, CheckDepth::Reading] {
-            let seen = self.look(std::slice::from_ref(&stored), care).await?;
+            let seen = self.look(std::slice::from_ref(stored), care).await?;
             if !seen.lost.is_empty() {
                 return Ok(true);
             }
@@ -314,19 +342,6 @@ impl Prover {
         let present = Self::still(walks, partition, &stored.at).await?.map(|present| present.blobs).unwrap_or_default();
         stored.blobs.retain(|blob| present.contains(blob));
         Ok(stored)
-    }
-
-    /// The name of a bucket; its number if it has none any more.
-    async fn bucket(&self, id: BucketId) -> String {
-        let mut after = String::new();
-        while let Ok(page) = self.placement.list_buckets(&after, BUCKETS, soon()).await {
-            let Some(last) = page.last() else { break };
-            after.clone_from(&last.name);
-            if let Some(found) = page.into_iter().find(|bucket| bucket.id == id) {
-                return found.name;
-            }
-        }
-        format!("bucket {id}")
     }
 
     /// Ask the slots of all volumes concerned.
@@ -400,6 +415,7 @@ impl Prover {
             if is_doubted && !self.can_be_read(volume, named, &holders).await? {
                 sound = 0;
             }
+            seen.whole.extend((sound == volume.slots.len()).then_some(named.blob));
             if sound >= needed {
                 for (at, place, ..) in answered.iter().filter(|(_, _, intact, absent)| *intact && absent.contains(&named.blob)) {
                     seen.lacking.entry(*at).or_insert((*place, Vec::new())).1.push(named.blob);

@@ -4,6 +4,7 @@
 
 use super::{BLOBS, BlobFindings, CheckDepth, Prover, VOLUMES_AT_ONCE};
 use crate::inventory::{Inventory, soon};
+use crate::loss_survey::uses_rows;
 use crate::references::is_unconfirmed;
 use futures::StreamExt;
 use futures::stream::iter;
@@ -44,7 +45,7 @@ pub enum LossFinding {
 
 impl Inventory {
     /// Gives each finding to `found` as soon as it is certain. Shards are read only in slots with known damage, and of blobs that some
-    /// slot lacks. Other rot is found only if a read or a scrub has met it.
+    /// slot lacks or whose loss is recorded. Other rot is found only if a read or a scrub has met it.
     pub async fn list_losses(&self, mut found: impl FnMut(LossFinding)) {
         let silent = match self.silent_drives().await {
             Ok(silent) => silent,
@@ -94,6 +95,12 @@ impl Inventory {
     }
 }
 
+impl BlobFindings {
+    fn misses(&self, named: &BlobRef) -> bool {
+        self.lost.contains_key(&named.blob) || self.away.contains_key(&named.blob)
+    }
+}
+
 impl Prover {
     /// `last` is the latest object with its row. It is held back, because more of its parts may follow.
     async fn list(
@@ -103,15 +110,22 @@ impl Prover {
         found: &mut impl FnMut(LossFinding),
     ) -> Result<(), Failure> {
         let (partition, mut next) = (visit.partition, Some(StoredPosition::default()));
+        let recorded = self.recorded_rows(visit).await?;
         while let Some(at) = next {
             let page = visit.walks.stored(partition, at, runtime::shrinkable("record-page", BLOBS, 16), soon()).await?;
-            let mut seen = self.check_page(&page.entries, found).await?;
+            let mut seen = self.check_page(&page.entries, CheckDepth::ReadingIncomplete, found).await?;
+            let is_unexplained =
+                |stored: &&StoredEntry| recorded.contains(&stored.at.row) && !stored.blobs.iter().any(|named| seen.misses(named));
+            let doubted: Vec<StoredEntry> = page.entries.iter().filter(is_unexplained).cloned().collect();
+            if !doubted.is_empty() {
+                seen.take(self.check_page(&doubted, CheckDepth::Reading, found).await?);
+            }
             if !seen.lost.is_empty() && is_unconfirmed(&self.placement, &self.walks, partition).await? {
                 // The partition may have forgotten that they moved.
                 seen.away.append(&mut seen.lost);
             }
             for stored in page.entries {
-                let is_missed = |named: &BlobRef| seen.lost.contains_key(&named.blob) || seen.away.contains_key(&named.blob);
+                let is_missed = |named: &BlobRef| seen.misses(named);
                 if !stored.blobs.iter().any(is_missed) {
                     continue;
                 }
@@ -139,11 +153,27 @@ impl Prover {
         Ok(())
     }
 
-    async fn check_page(&self, entries: &[StoredEntry], found: &mut impl FnMut(LossFinding)) -> Result<BlobFindings, Failure> {
+    /// The versions and uploads that the partition has recorded as lost.
+    async fn recorded_rows(&self, visit: &Visit) -> Result<BTreeSet<Vec<u8>>, Failure> {
+        let (mut rows, mut next) = (BTreeSet::new(), uses_rows(&self.placement).then(Vec::new));
+        while let Some(from) = next {
+            let page = visit.walks.losses(visit.partition, from, u32::MAX, soon()).await?;
+            rows.extend(page.entries.into_iter().map(|loss| loss.at.row));
+            next = page.next;
+        }
+        Ok(rows)
+    }
+
+    pub(super) async fn check_page(
+        &self,
+        entries: &[StoredEntry],
+        care: CheckDepth,
+        found: &mut impl FnMut(LossFinding),
+    ) -> Result<BlobFindings, Failure> {
         let mut volumes: BTreeMap<VolumeId, Vec<BlobRef>> = BTreeMap::new();
         entries.iter().flat_map(|stored| &stored.blobs).for_each(|named| volumes.entry(named.volume).or_default().push(*named));
         let (gone, mut all) = (self.placement.lost_drives(soon()).await?, BlobFindings::default());
-        let checks = iter(volumes).map(async |(id, blobs)| (id, self.check_volume(id, &blobs, &gone).await));
+        let checks = iter(volumes).map(async |(id, blobs)| (id, self.check_volume(id, &blobs, &gone, care).await));
         for (id, seen) in checks.buffered(VOLUMES_AT_ONCE).collect::<Vec<_>>().await {
             match seen {
                 Ok(seen) => all.take(seen),
@@ -153,7 +183,7 @@ impl Prover {
         Ok(all)
     }
 
-    async fn check_volume(&self, id: VolumeId, blobs: &[BlobRef], gone: &[DriveId]) -> Result<BlobFindings, Failure> {
+    async fn check_volume(&self, id: VolumeId, blobs: &[BlobRef], gone: &[DriveId], care: CheckDepth) -> Result<BlobFindings, Failure> {
         let mut seen = BlobFindings::default();
         for _ in 0..TRIES {
             let volume = match self.placement.volume_and_work(id, soon()).await {
@@ -166,7 +196,7 @@ impl Prover {
                 answer => answer?.0,
             };
             for blobs in blobs.chunks(runtime::shrinkable("lookup-batch", storage::SOUGHT_MAX, 5)) {
-                self.ask(&volume, blobs, gone, CheckDepth::ReadingIncomplete, &mut seen).await?;
+                self.ask(&volume, blobs, gone, care, &mut seen).await?;
             }
             if self.placement.volume_and_work(id, soon()).await?.0.epoch == volume.epoch {
                 return Ok(seen);

@@ -1,0 +1,138 @@
+//! What the partitions have recorded of lost objects, and whether that is all. Needs level 9.
+//!
+//! Always holds: **declaring a drive lost owes a search in every partition.** A partition stores the [cause](fetch_cause) of its last
+//! search, which stands for the root group's rows of lost drives. So the one command that adds such a row also makes the debt, and no crash
+//! can come between them.
+
+use crate::losses::{LostObject, PartitionLosses, names_max};
+use metadata::losses::{LossCommand, LossPage, RecordedLoss};
+use metadata::{Partitions, Visit, Walks};
+use protocol::{BucketId, DriveId, GroupId, ROOT};
+use runtime::time::Instant;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Buckets that are asked for at a time.
+const BUCKETS: u32 = 1000;
+
+/// The answers of all partitions, each linearizable. The default says that nothing is lost.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+#[non_exhaustive]
+pub struct LossSurvey {
+    pub lost: Vec<PartitionLosses>,
+    /// Partitions with more lost objects than they can record.
+    pub overflowed: Vec<GroupId>,
+    /// Partitions that owe a search: more may be lost in them.
+    pub owing: Vec<GroupId>,
+    /// Groups that did not answer, and why.
+    pub unanswered: Vec<(GroupId, String)>,
+}
+
+impl LossSurvey {
+    /// `lineages` are the founding partitions of the cluster.
+    #[runtime::boxed]
+    pub async fn fetch(placement: &placement::Client, walks: &Walks, lineages: &[GroupId], deadline: Instant) -> LossSurvey {
+        let (mut survey, mut names) = (LossSurvey::default(), BucketNames::default());
+        let cause = match fetch_cause(placement, walks, deadline).await {
+            Ok(cause) => cause,
+            Err(error) => return LossSurvey { unanswered: vec![(ROOT, error.to_string())], ..survey },
+        };
+        let ask = |visit: Visit| async move { visit.walks.losses(visit.partition, Vec::new(), names_max(), deadline).await };
+        for outcome in Partitions::new(walks, lineages).cover(ask).await {
+            match outcome.result {
+                Ok(page) => {
+                    survey.overflowed.extend(page.has_overflowed.then_some(outcome.partition));
+                    survey.owing.extend(page.owes_search(cause).then_some(outcome.partition));
+                    survey.lost.extend(names.describe(placement, outcome.partition, &page, deadline).await);
+                }
+                Err(error) => survey.unanswered.push((outcome.partition, error.to_string())),
+            }
+        }
+        survey
+    }
+}
+
+/// Whether the partitions record the losses. Otherwise only the nodes' memories do.
+pub(crate) fn uses_rows(placement: &placement::Client) -> bool {
+    placement.level() >= placement::level::LEVEL_9
+}
+
+/// A number that changes whenever a drive is declared lost or the root group is recovered. A counter would go back with a restore.
+pub(crate) async fn fetch_cause(placement: &placement::Client, walks: &Walks, deadline: Instant) -> Result<u64, placement::Error> {
+    let lost = placement.lost_drives(deadline).await?;
+    Ok(cause(walks.recoveries(&[]).remove(&ROOT).unwrap_or(0), &lost))
+}
+
+/// Partitions store the result, so all releases must compute the same.
+fn cause(root_recovery_number: u64, lost: &[DriveId]) -> u64 {
+    let numbers = std::iter::once(root_recovery_number).chain(lost.iter().map(|drive| drive.0));
+    numbers.fold(0, |hash: u64, number| (hash ^ number).wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(29))
+}
+
+/// Have all `partitions` owe a search. Those in `asked` have got this request before, and the others are added.
+#[runtime::boxed]
+pub(crate) async fn request_searches(
+    partitions: &Partitions,
+    asked: &mut BTreeSet<GroupId>,
+    deadline: Instant,
+) -> Result<(), metadata::Error> {
+    let request = |visit: Visit| {
+        let was_asked = asked.contains(&visit.partition);
+        async move {
+            match was_asked {
+                // Only a reply names the partition that follows.
+                true => visit.walks.losses(visit.partition, Vec::new(), 0, deadline).await.map(drop),
+                false => visit.walks.change_losses(visit.partition, LossCommand::RequestSearch, deadline).await.map(drop),
+            }
+        }
+    };
+    let outcomes = partitions.cover(request).await;
+    asked.extend(outcomes.iter().filter(|outcome| outcome.result.is_ok()).map(|outcome| outcome.partition));
+    outcomes.into_iter().try_for_each(|outcome| outcome.result)
+}
+
+/// The names of the buckets that had lost objects.
+#[derive(Default)]
+pub(crate) struct BucketNames(BTreeMap<BucketId, String>);
+
+impl BucketNames {
+    /// Its number if it has no name any more.
+    pub async fn fetch(&mut self, placement: &placement::Client, id: BucketId, deadline: Instant) -> String {
+        let mut after = String::new();
+        while !self.0.contains_key(&id)
+            && let Ok(page) = placement.list_buckets(&after, BUCKETS, deadline).await
+            && let Some(last) = page.last()
+        {
+            after.clone_from(&last.name);
+            self.0.extend(page.iter().find(|bucket| bucket.id == id).map(|bucket| (id, bucket.name.clone())));
+        }
+        self.0.get(&id).cloned().unwrap_or_else(|| format!("bucket {id}"))
+    }
+
+    /// `None` if the partition has recorded no loss.
+    pub async fn describe(
+        &mut self,
+        placement: &placement::Client,
+        partition: GroupId,
+        page: &LossPage,
+        deadline: Instant,
+    ) -> Option<PartitionLosses> {
+        let mut some = Vec::new();
+        for RecordedLoss { bucket, key, drives, .. } in &page.entries {
+            some.push(LostObject { bucket: self.fetch(placement, *bucket, deadline).await, key: key.clone(), drives: drives.clone() });
+        }
+        (page.objects > 0).then_some(PartitionLosses { partition, objects: page.objects, some })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn causes_stay_as_partitions_have_stored_them() {
+        assert_eq!(
+            [cause(0, &[]), cause(0, &[DriveId(7)]), cause(5, &[DriveId(7), DriveId(9)])],
+            [0, 0x4F61_2C92_6A70_8A82, 0x4F8A_F0F1_F481_5F38]
+        );
+    }
+}

@@ -1,0 +1,206 @@
+//! Keeps the [loss rows](metadata::losses) of the partitions that this node leads, from level 9 on.
+//!
+//! Always holds:
+//! - A search moves its cursor only behind the losses that it has recorded. So any leader can go on from there.
+//! - A row is cleared only after the shards were read.
+//! - What this node suspects stays in [`Losses`](crate::Losses) until every partition owes a search for it.
+
+use super::{APART_HURRIED, APART_MAX, BLOBS, CheckDepth, Prover, REST, soon};
+use crate::loss_survey::{BucketNames, fetch_cause, request_searches, uses_rows};
+use crate::losses::names_max;
+use futures::future::{join, join3};
+use metadata::losses::{LossCommand, LossPage, RecordedLoss};
+use metadata::{StoredEntry, StoredPosition};
+use protocol::GroupId;
+use runtime::jobs::Job;
+use runtime::probe;
+use runtime::sync::{Semaphore, watch};
+use runtime::task::Task;
+use runtime::time::{Backoff, now, since, sleep, timeout};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The interval between looks at this node's leaderships and suspicions.
+const TICK: Duration = Duration::from_secs(1);
+/// How often the root group is asked for lost drives, and a partition with losses for its rows.
+const ASK_EVERY: Duration = Duration::from_secs(2);
+/// The same for a partition without losses. Another node may have requested a search.
+const ASK_IDLE_EVERY: Duration = Duration::from_secs(10);
+/// Pauses after failures, and between searches that follow one another.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(20));
+/// Pages that a node searches at a time, and the longest rest after one. A page that has waited for a dead drive has cost nothing.
+const PAGES_AT_ONCE: usize = 4;
+const REST_MAX: Duration = Duration::from_secs(5);
+/// Recorded losses are checked again after their age divided by this.
+const AGE_SHARES: u32 = 16;
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// The work for one partition, while this node leads it.
+struct LossKeeper {
+    prover: Prover,
+    partition: GroupId,
+    pages: Arc<Semaphore>,
+}
+
+impl Prover {
+    pub(super) async fn keep_rows(&self, job: &Job, led: &(dyn Fn() -> Vec<GroupId> + Sync)) {
+        while !uses_rows(&self.placement) {
+            sleep(TICK).await;
+        }
+        let cause = watch::channel(None).0;
+        join3(self.follow_cause(&cause, led), self.hand_over_requests(&cause), self.follow_leaderships(job, &cause, led)).await;
+    }
+
+    async fn follow_cause(&self, cause: &watch::Sender<Option<u64>>, led: &(dyn Fn() -> Vec<GroupId> + Sync)) {
+        loop {
+            let present = if led().is_empty() { None } else { fetch_cause(&self.placement, &self.walks, soon()).await.ok() };
+            cause.send_if_modified(|known| std::mem::replace(known, present) != present);
+            sleep(ASK_EVERY).await;
+        }
+    }
+
+    /// Turn this node's requests for a search into debts of the partitions.
+    async fn hand_over_requests(&self, cause: &watch::Sender<Option<u64>>) {
+        loop {
+            if let Some(sought) = self.losses.sought() {
+                let (mut asked, mut backoff) = (BTreeSet::new(), BACKOFF);
+                while let Err(error) = request_searches(&self.all, &mut asked, soon()).await {
+                    tracing::debug!(%error, "not all partitions have taken the request to search for lost objects");
+                    sleep(backoff.next_pause()).await;
+                }
+                self.losses.hand_over(sought);
+                cause.send_modify(|_| {});
+            }
+            sleep(TICK).await;
+        }
+    }
+
+    async fn follow_leaderships(&self, job: &Job, cause: &watch::Sender<Option<u64>>, led: &(dyn Fn() -> Vec<GroupId> + Sync)) {
+        let (mut keepers, pages) = (BTreeMap::<GroupId, Task<()>>::new(), Arc::new(Semaphore::new(PAGES_AT_ONCE)));
+        loop {
+            let leads = led();
+            keepers.retain(|partition, task| leads.contains(partition) && !task.is_finished());
+            self.losses.retain_recorded(&leads);
+            for partition in leads {
+                let keeper = || LossKeeper { prover: self.clone(), partition, pages: pages.clone() };
+                keepers.entry(partition).or_insert_with(|| job.spawn_part(keeper().run(cause.subscribe())));
+            }
+            sleep(TICK).await;
+        }
+    }
+}
+
+impl LossKeeper {
+    async fn run(self, cause: watch::Receiver<Option<u64>>) {
+        join(self.search(cause), self.check_again()).await;
+    }
+
+    /// Keep this node's report current, and search whenever that is owed.
+    async fn search(&self, mut causes: watch::Receiver<Option<u64>>) {
+        let LossKeeper { prover: Prover { placement, walks, losses, .. }, partition, .. } = self;
+        let (mut names, mut backoff, mut is_first, mut has_paused) = (BucketNames::default(), BACKOFF, true, false);
+        loop {
+            let cause = *causes.borrow_and_update();
+            let Ok(page) = walks.losses(*partition, Vec::new(), names_max(), soon()).await else {
+                sleep(ASK_EVERY).await;
+                continue;
+            };
+            let owed = cause.filter(|cause| page.owes_search(*cause));
+            losses.note_recorded(*partition, names.describe(placement, *partition, &page, soon()).await, owed.is_some());
+            let Some(cause) = owed else {
+                (backoff, is_first, has_paused) = (BACKOFF, true, false);
+                let _ = timeout(if page.objects > 0 { ASK_EVERY } else { ASK_IDLE_EVERY }, causes.changed()).await;
+                continue;
+            };
+            if !std::mem::take(&mut is_first) && page.search_cursor(cause).is_none() {
+                sleep(backoff.next_pause()).await;
+            }
+            if let Err(error) = self.take_step(&page, cause, &mut has_paused).await {
+                tracing::debug!(%partition, %error, "the search for lost objects has to wait");
+                sleep(ASK_EVERY).await;
+            }
+        }
+    }
+
+    /// Begin the search, or check the page at its cursor.
+    async fn take_step(&self, state: &LossPage, cause: u64, has_paused: &mut bool) -> Result<(), Failure> {
+        let (LossKeeper { prover, partition, .. }, step) = (self, state.step);
+        let Some(at) = state.search_cursor(cause) else {
+            prover.walks.change_losses(*partition, LossCommand::BeginSearch { step, cause }, soon()).await?;
+            return Ok(());
+        };
+        let (suspects, next, mut is_partial) = self.find_suspects(at.clone()).await?;
+        if !suspects.is_empty() {
+            if !std::mem::replace(has_paused, true) && !prover.losses.is_hurried() {
+                // Nodes that have just started must have time to report their stray slots.
+                sleep(prover.share().min(APART_HURRIED)).await;
+            }
+            is_partial |= !prover.judge(&prover.walks, *partition, suspects, CheckDepth::ReadingIncomplete).await?;
+        }
+        prover.walks.change_losses(*partition, LossCommand::AdvanceSearch { step, next, is_partial }, soon()).await?;
+        Ok(())
+    }
+
+    /// The entries of one page that look lost, the next page, and whether some entry could not be checked.
+    async fn find_suspects(&self, at: StoredPosition) -> Result<(Vec<StoredEntry>, Option<StoredPosition>, bool), Failure> {
+        let (_turn, begun, prover) = (self.pages.acquire().await.expect("never closed"), now(), &self.prover);
+        let page = prover.walks.classed(self.partition, at, runtime::shrinkable("record-page", BLOBS, 16), soon()).await?;
+        let mut entries: Vec<StoredEntry> = page.entries.into_iter().map(|(stored, _)| stored).collect();
+        // This spares the root group most questions. A cached layout may be outdated, so it vouches only for blobs with all their shards.
+        let whole = prover.look(&entries, CheckDepth::Quick).await?.whole;
+        entries.retain(|stored| !stored.blobs.iter().all(|named| whole.contains(&named.blob)));
+        let mut is_partial = false;
+        if !entries.is_empty() {
+            let seen = prover.check_page(&entries, CheckDepth::ReadingIncomplete, &mut |_| is_partial = true).await?;
+            is_partial |= !seen.away.is_empty();
+            entries.retain(|stored| stored.blobs.iter().any(|named| seen.lost.contains_key(&named.blob)));
+        }
+        if page.next.is_some() {
+            sleep((since(begun) * REST).min(REST_MAX)).await;
+        }
+        Ok((entries, page.next, is_partial))
+    }
+
+    /// Read the lost objects again and again, and ever more seldom. A drive may have returned.
+    async fn check_again(&self) {
+        let (LossKeeper { prover, partition, .. }, mut none_at) = (self, now());
+        loop {
+            let pause_max = prover.share().min(if prover.losses.is_hurried() { APART_HURRIED } else { APART_MAX });
+            sleep((since(none_at) / AGE_SHARES).min(pause_max).max(ASK_EVERY)).await;
+            if !prover.losses.has_recorded(*partition) {
+                none_at = now();
+            } else if let Err(error) = self.check_all().await {
+                tracing::debug!(%partition, %error, "whether objects are still lost is not known");
+            }
+        }
+    }
+
+    async fn check_all(&self) -> Result<(), Failure> {
+        let mut next = Some(Vec::new());
+        while let Some(from) = next {
+            let page = self.prover.walks.losses(self.partition, from.clone(), u32::MAX, soon()).await?;
+            let mut has_cleared = false;
+            for loss in page.entries {
+                let (_turn, begun) = (self.pages.acquire().await.expect("never closed"), now());
+                has_cleared |= self.clear_if_readable(loss).await?;
+                sleep((since(begun) * REST).min(REST_MAX)).await;
+            }
+            // Such an object may have more lost parts.
+            next = if has_cleared { Some(from) } else { page.next };
+        }
+        Ok(())
+    }
+
+    async fn clear_if_readable(&self, RecordedLoss { at, proof, .. }: RecordedLoss) -> Result<bool, Failure> {
+        let LossKeeper { prover, partition, .. } = self;
+        // Otherwise the row has just gone with its object.
+        let Some(stored) = Prover::still(&prover.walks, *partition, &at).await? else { return Ok(false) };
+        if prover.is_unreadable(&stored).await != Ok(false) {
+            return Ok(false);
+        }
+        probe!("repair: a lost object is readable again");
+        Ok(prover.walks.change_losses(*partition, LossCommand::Clear { at, proof }, soon()).await?)
+    }
+}
