@@ -10,6 +10,7 @@ pub mod intercept;
 pub mod timed;
 
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -107,6 +108,30 @@ pub struct Space {
     pub free: u64,
 }
 
+/// What a folder is stored on. Its numbers and names compare only within one machine, and only until that restarts.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Backing {
+    /// Folders with the same number share their free space, as subvolumes do. Two partitions share only a disk.
+    pub space: u64,
+    /// The kernel's names of the disks below it. Never empty.
+    pub disks: BTreeSet<String>,
+    /// If false, one of `disks` is a pool, a device or a file system whose own disks the kernel does not show.
+    pub is_complete: bool,
+}
+
+impl Backing {
+    /// `None` if `path` does not exist, and in a simulation. Blocks.
+    pub fn of(path: &std::path::Path) -> Option<Backing> {
+        crate::side::backing_of(path)
+    }
+
+    /// Whether the two are known to have a disk in common.
+    pub fn shares_a_disk(&self, other: &Backing) -> bool {
+        !self.disks.is_disjoint(&other.disks)
+    }
+}
+
 /// The type of a drive's file system.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -168,8 +193,12 @@ pub trait Disk: Send + Sync + 'static {
     fn file_system(&self) -> Option<FileSystem> {
         None
     }
-    /// The device number of its file system, if it has a real one. Drives of one machine with the same number share their space.
+    /// The number of its file system or pool, if it has a real one. Drives of one machine with the same number share their space.
     fn device(&self) -> Option<u64> {
+        None
+    }
+    /// What it was stored on when it was opened, if it is a real folder. Does no I/O.
+    fn backing(&self) -> Option<&Backing> {
         None
     }
     /// The timer of its calls, if [`timed::wrap`] made it.

@@ -2,7 +2,7 @@
 //!
 //! Always holds: the age of a call is counted in ticks, never as a difference of two times. So a paused process finds no drive hung.
 
-use super::{Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space};
+use super::{Backing, Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space};
 use crate::time::{now, since};
 use bytes::Bytes;
 use std::ops::Range;
@@ -160,6 +160,10 @@ impl Disk for TimedDisk {
 
     fn device(&self) -> Option<u64> {
         self.disk.device()
+    }
+
+    fn backing(&self) -> Option<&Backing> {
+        self.disk.backing()
     }
 
     fn timer(&self) -> Option<&CallTimer> {

@@ -7,13 +7,15 @@
 //! - A removed, replaced or unmounted folder closes the drive: [`Disk::verify`] compares the watched superblock with the file at its path.
 //!   The superblock is held open, so its inode number cannot be reused.
 
+mod backing;
 mod descriptors;
 mod direct;
 mod file;
 
+pub(crate) use backing::backing_of;
 pub(crate) use descriptors::files_left;
 
-use crate::disk::{Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space, is_sound_name};
+use crate::disk::{Backing, Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space, is_sound_name};
 use descriptors::{DRIVES, DescriptorTable};
 use file::FolderFile;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags};
@@ -69,6 +71,7 @@ impl FolderDisk {
         DRIVES.fetch_add(1, Ordering::Relaxed);
         let state = Arc::new(State {
             label,
+            backing: backing::trace(Path::new("/"), &absolute, metadata.dev()),
             path: absolute,
             identity: (metadata.dev(), metadata.ino()),
             file_system,
@@ -115,6 +118,7 @@ struct State {
     /// Device and inode of the folder when it was opened.
     identity: (u64, u64),
     file_system: FileSystem,
+    backing: Backing,
     closed: AtomicBool,
     reason: Mutex<Option<String>>,
     table: Mutex<DescriptorTable>,
@@ -352,7 +356,11 @@ impl Disk for FolderDisk {
     }
 
     fn device(&self) -> Option<u64> {
-        Some(self.state.identity.0)
+        Some(self.state.backing.space)
+    }
+
+    fn backing(&self) -> Option<&Backing> {
+        Some(&self.state.backing)
     }
 
     fn watch(&self, name: &str) -> Result<()> {

@@ -10,7 +10,7 @@ pub(crate) mod tls;
 mod trusted;
 mod x509;
 
-pub(crate) use disk::{files_left, open_folder, syncs};
+pub(crate) use disk::{backing_of, files_left, open_folder, syncs};
 pub(crate) use net::{TcpListener, TcpStream};
 pub(crate) use tokio::time::{sleep, sleep_until, timeout};
 

@@ -70,6 +70,11 @@ pub(crate) fn open_folder(path: &std::path::Path) -> crate::disk::Result<std::sy
     Err(crate::disk::Error::Closed { drive: path.display().to_string(), reason: "a simulation has no folders".to_string() })
 }
 
+/// A simulation has no folders.
+pub(crate) fn backing_of(_path: &std::path::Path) -> Option<crate::disk::Backing> {
+    None
+}
+
 /// Syncs are counted per drive in a simulation.
 pub(crate) fn syncs() -> u64 {
     0
