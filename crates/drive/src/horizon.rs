@@ -9,52 +9,40 @@
 use crate::{crc32c, slot_file};
 use protocol::VolumeId;
 use protocol::layout::SlotAddress;
-use runtime::disk::{self, Disk, Open};
+use runtime::disk::{self, Disk};
+use runtime::note::{self, Note, Reading};
 use std::sync::Arc;
 
 /// At the root of the drive: a volume's number and the CRC-32C of that text.
-const NOTE: &str = "slots-removed";
-const UNFINISHED: &str = "slots-removed.new";
-const NOTE_BYTES_MAX: u64 = 64;
+const NOTE: Note<VolumeId> = Note::text("slots-removed", parse, print, note::first).renamed();
 
 /// Read the horizon. If the note is damaged, the newest volume among `slots` is the horizon.
 pub(crate) fn read(disk: &Arc<dyn Disk>, slots: impl Iterator<Item = SlotAddress>) -> disk::Result<VolumeId> {
-    let file = match disk.open(NOTE, Open::Existing) {
-        Ok(file) => file,
-        Err(disk::Error::NotFound { .. }) => return Ok(VolumeId(0)),
-        Err(error) => return Err(error),
-    };
-    let mut text = vec![0; usize::try_from(file.len()?.min(NOTE_BYTES_MAX)).expect("a few bytes")];
-    let read = file.read_at(0, &mut text);
-    Ok(read.ok().and_then(|()| parse(&text)).unwrap_or_else(|| {
-        let newest = slots.map(|at| at.volume).max().unwrap_or(VolumeId(0));
-        tracing::error!(drive = disk.label(), file = NOTE, volume = %newest, "damaged file; only newer volumes get new slots here");
-        newest
-    }))
+    Ok(match NOTE.try_read_blocking(disk)? {
+        Reading::Present(horizon) => horizon,
+        Reading::Absent => VolumeId(0),
+        Reading::Damaged(_) => {
+            let newest = slots.map(|at| at.volume).max().unwrap_or(VolumeId(0));
+            tracing::error!(drive = disk.label(), file = NOTE.name(), volume = %newest, "only newer volumes get new slots here");
+            newest
+        }
+    })
 }
 
 /// Durable when this returns.
 pub(crate) fn write(disk: &Arc<dyn Disk>, horizon: VolumeId) -> disk::Result<()> {
-    match disk.remove(UNFINISHED) {
-        Ok(()) | Err(disk::Error::NotFound { .. }) => {}
-        Err(error) => return Err(error),
-    }
-    let file = disk.open(UNFINISHED, Open::New)?;
-    file.write_at(0, print(horizon).as_bytes())?;
-    file.sync()?;
-    disk.rename(UNFINISHED, NOTE)?;
-    disk.sync_dir("")
+    NOTE.keep_blocking(disk, &horizon)
 }
 
-fn print(horizon: VolumeId) -> String {
+fn print(horizon: &VolumeId) -> String {
     let number = horizon.0.to_string();
     format!("{number} {:08x}\n", crc32c(number.as_bytes()))
 }
 
-fn parse(text: &[u8]) -> Option<VolumeId> {
-    let (number, _) = std::str::from_utf8(text).ok()?.split_once(' ')?;
+fn parse(text: &str) -> Option<VolumeId> {
+    let (number, _) = text.split_once(' ')?;
     let horizon = VolumeId(number.parse().ok()?);
-    (print(horizon).as_bytes() == text).then_some(horizon)
+    (print(&horizon) == text).then_some(horizon)
 }
 
 /// Why a slot is not made.
@@ -69,11 +57,11 @@ mod tests {
     #[test]
     fn a_note_comes_back_and_a_damaged_one_is_none() {
         for horizon in [0, 7, u64::MAX].map(VolumeId) {
-            assert_eq!(parse(print(horizon).as_bytes()), Some(horizon));
+            assert_eq!(parse(&print(&horizon)), Some(horizon));
         }
-        assert_eq!(print(VolumeId(12)), "12 7355c460\n");
+        assert_eq!(print(&VolumeId(12)), "12 7355c460\n");
         for damaged in ["", "12", "13 7355c460\n", "12 7355c460", "012 7355c460\n", "12 7355c460\n\n"] {
-            assert_eq!(parse(damaged.as_bytes()), None, "{damaged:?}");
+            assert_eq!(parse(damaged), None, "{damaged:?}");
         }
     }
 }

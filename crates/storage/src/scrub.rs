@@ -8,6 +8,7 @@ use drive::{Drive, Refusal, SECTOR_BYTES, ScrubStep};
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, DriveId, Generation, SlotIndex, VolumeId, WriterId};
 use runtime::disk::{self, Open};
+use runtime::note::{self, Note};
 use runtime::task::{Task, spawn};
 use runtime::time::{Instant, now, since, sleep};
 use std::collections::BTreeMap;
@@ -24,7 +25,7 @@ const REST_MAX: Duration = Duration::from_secs(60);
 /// Shortest interval between two writes of the position.
 const NOTE_EVERY: Duration = Duration::from_secs(60);
 /// On each drive: volume, generation, slot, writer and counter of the last shard that was read, as numbers.
-const NOTE: &str = "scrubbed";
+const NOTE: Note<ScrubCursor> = Note::text("scrubbed", parse, |place| print(*place), note::first);
 
 /// The last shard that was read. It has no blob once the slot is finished.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,7 +57,8 @@ pub fn scrub(server: Arc<Server>, round: Duration, rounds: Arc<Rounds>) -> Task<
 
 /// Ends when the drive is closed, so that its handles are released.
 async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Arc<Rounds>, server: Arc<Server>) {
-    let mut place = read_note(&drive).await;
+    // After damage the round begins again.
+    let mut place = NOTE.read(drive.disk()).await.intact();
     let mut noted = now();
     let (mut has_skipped, job) = (false, server.jobs.job("scrub"));
     while drive.disk().closed().is_none() {
@@ -111,27 +113,16 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
     }
 }
 
-async fn read_note(drive: &Arc<Drive>) -> Option<ScrubCursor> {
-    let disk = drive.disk().clone();
-    disk::run(drive.disk(), move || {
-        let file = disk.open(NOTE, Open::Existing).ok()?;
-        let mut text = vec![0; usize::try_from(file.len().ok()?.min(256)).ok()?];
-        file.read_at(0, &mut text).ok()?;
-        parse(std::str::from_utf8(&text).ok()?)
-    })
-    .await
-}
-
 /// Not durable: at worst a part of a round comes twice.
 async fn write_note(drive: &Arc<Drive>, place: Option<ScrubCursor>) -> Instant {
     let disk = drive.disk().clone();
     let written = disk::run(drive.disk(), move || match place {
         None => Ok(()),
         Some(place) => {
-            let text = print(place);
-            let file = disk.open(NOTE, Open::OrNew)?;
+            let text = NOTE.encode(&place);
+            let file = disk.open(NOTE.name(), Open::OrNew)?;
             file.set_len(text.len() as u64)?;
-            file.write_at(0, text.as_bytes())
+            file.write_at(0, &text)
         }
     });
     let _: disk::Result<()> = written.await;

@@ -2,10 +2,11 @@
 //!
 //! Always holds: the note has a fixed length within one sector, so a write replaces it wholly or not at all.
 
-use runtime::disk::{self, Disk, Open};
+use runtime::disk::{self, Disk};
+use runtime::note::{self, Note, Reading};
 use std::sync::Arc;
 
-const NAME: &str = "full-scrub";
+const NOTE: Note<ScrubNote> = Note::text("full-scrub", ScrubNote::decode, |note| note.encode(), note::first);
 const NOTE_BYTES: usize = 64;
 
 /// Why a full scrub runs.
@@ -26,31 +27,17 @@ pub(crate) struct ScrubNote {
 impl ScrubNote {
     /// A note that cannot be read may have hidden damage, so it asks for a scrub.
     pub async fn read(disk: &Arc<dyn Disk>) -> ScrubNote {
-        let opened = disk.clone();
-        let read = disk::run(disk, move || {
-            let file = opened.open(NAME, Open::Existing)?;
-            file.read_new(0, if file.is_empty()? { 0 } else { NOTE_BYTES })
-        });
-        let note = match read.await {
-            Ok(bytes) if !bytes.is_empty() => ScrubNote::decode(&String::from_utf8_lossy(&bytes)),
-            Ok(_) | Err(disk::Error::NotFound { .. }) => Some(ScrubNote::default()),
-            Err(_) => None,
-        };
-        note.unwrap_or(ScrubNote { ended_ms: 0, pending: Some((ScrubCause::Damage, 0)) })
+        match NOTE.read(disk).await {
+            Reading::Present(note) => note,
+            Reading::Absent => ScrubNote::default(),
+            Reading::Damaged(_) => ScrubNote { ended_ms: 0, pending: Some((ScrubCause::Damage, 0)) },
+        }
     }
 
     /// Durable on return.
     pub async fn write(self, disk: &Arc<dyn Disk>) -> disk::Result<()> {
         let opened = disk.clone();
-        let written = disk::run(disk, move || {
-            opened.verify()?;
-            let file = opened.open(NAME, Open::OrNew)?;
-            let is_new = file.is_empty()?;
-            file.write_at(0, self.encode().as_bytes())?;
-            file.sync()?;
-            if is_new { opened.sync_dir("") } else { Ok(()) }
-        });
-        written.await
+        disk::run(disk, move || opened.verify().and_then(|()| NOTE.keep_blocking(&opened, &self))).await
     }
 
     fn encode(self) -> String {
@@ -65,6 +52,9 @@ impl ScrubNote {
     fn decode(text: &str) -> Option<ScrubNote> {
         let words: Vec<&str> = text.split_whitespace().collect();
         let pending = match words[..] {
+            // The first write was interrupted.
+            [] if text.is_empty() => return Some(ScrubNote::default()),
+            _ if text.len() != NOTE_BYTES => return None,
             [_] => None,
             [_, "request", volume] => Some((ScrubCause::Request, volume.parse().ok()?)),
             [_, "damage", volume] => Some((ScrubCause::Damage, volume.parse().ok()?)),
@@ -86,6 +76,7 @@ mod tests {
             assert_eq!(note.encode(), format!("{text:<63}\n"));
             assert_eq!(ScrubNote::decode(&note.encode()), Some(note));
         }
-        assert_eq!(["", "x", "5 damage", "5 other 1"].map(ScrubNote::decode), [None; 4]);
+        assert_eq!(["", "x", "5 damage", "5 other 1"].map(|text| ScrubNote::decode(&format!("{text:<63}\n"))), [None; 4]);
+        assert_eq!(ScrubNote::decode("5"), None, "cut short");
     }
 }

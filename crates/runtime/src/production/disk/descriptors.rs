@@ -7,9 +7,8 @@
 //! - A drive evicts only its own descriptors, so one that hangs blocks no other. The table's lock is never held during I/O.
 
 use super::{Root, State, lock};
-use crate::disk::{Error, Result};
+use crate::disk::{Error, Reason, Result};
 use rustix::fs::{AtFlags, OFlags};
-use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -107,8 +106,7 @@ fn inode_of(file: &File) -> io::Result<(u64, Option<SystemTime>)> {
 
 /// Whether the process or the system has no descriptor left.
 fn is_shortage(error: &Error) -> bool {
-    let says = |reason: &str| [Errno::MFILE, Errno::NFILE].iter().any(|errno| io::Error::from(*errno).to_string() == reason);
-    matches!(error, Error::Io { reason, .. } if says(reason))
+    matches!(error, Error::Io { reason, .. } if Reason::decode(reason) == Some(Reason::NoDescriptors))
 }
 
 impl State {

@@ -148,7 +148,8 @@ async fn oversize_is_refused_before_it_is_sent_and_unknown_services_say_so() {
     let error = call(&client, 2, ECHO, vec![huge, Bytes::from_static(b"x")], 3000).await.unwrap_err();
     assert!(matches!(error, Error::Unreachable { .. }), "{error}");
     let error = call(&client, 2, Method(0x0901), vec![Bytes::from(vec![0; 100_000])], 3000).await.unwrap_err();
-    assert!(matches!(&error, Error::Unreachable { reason, .. } if reason.contains("no service 9")), "{error}");
+    assert!(matches!(&error, Error::Unreachable { reason, .. } if reason.ends_with(" has no service 9 (yet)")), "{error}");
+    assert_eq!(error.reason(), Some(runtime::rpc::Reason::NoService));
     call(&client, 2, ECHO, vec![], 3000).await.unwrap();
 }
 
