@@ -69,6 +69,11 @@ pub(crate) async fn obstacle(
     join_all(all.map(|group| of_group(groups, group, level, until))).await.into_iter().flatten().min()
 }
 
+/// Whether `node` answers, and shows that its release knows no levels.
+pub async fn predates_levels(rpc: &Rpc, node: NodeId, until: Instant) -> bool {
+    of_node(rpc, node, LEVEL_2, until).await == Some(Obstacle::Older(node))
+}
+
 async fn of_node(rpc: &Rpc, node: NodeId, level: u32, until: Instant) -> Option<Obstacle> {
     let Ok(received) = rpc.call(node, Class::Control, KNOWN_LEVEL, 0, Bytes::new(), Vec::new(), until).await else {
         return Some(Obstacle::Silent(node));

@@ -1,5 +1,7 @@
 //! What a node says of itself and of the cluster: its report, the status, the metrics, and the watches that feed them.
 
+pub mod check;
+pub mod facts;
 pub(crate) mod metrics;
 pub(crate) mod mirror;
 pub mod missed_restores;

@@ -20,8 +20,8 @@ const WAIT: Duration = Duration::from_secs(10);
 /// A node that came back with replicas from before a restore. Displayed as one sentence without a full stop.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MissedRestore {
-    node: NodeId,
-    fences: Fences,
+    pub(super) node: NodeId,
+    pub(super) fences: Fences,
 }
 
 /// A disk format. The row's name is the node's id.

@@ -1,25 +1,33 @@
 //! The health of a cluster, combined from the reports of all nodes and from the root group.
 //!
-//! Always holds: the cluster is well only if no problem is listed, and each problem comes with advice. A part that does not answer is a
-//! problem too, and hides no other.
+//! Always holds: the cluster is well only if every required check in `table.rs` has passed. What could not be fetched is recorded as
+//! missing, never as a default.
 
 mod backups;
 mod capacity;
 mod classes;
+mod clock_checks;
 mod comparisons;
 mod counting;
+mod drive_checks;
 mod drive_list;
+mod gathering;
+mod group_checks;
 mod growth;
 mod jobs;
 mod json;
+mod judging;
+mod loss_checks;
 mod metrics;
+mod node_checks;
 mod reach;
 mod replication;
 mod spares;
 mod splits;
 mod stopping;
+mod table;
 mod text;
-mod trouble;
+mod volume_checks;
 
 pub use classes::reencoding_line;
 pub use drive_list::{DriveCondition, ListedDrive};
@@ -27,36 +35,24 @@ pub(crate) use metrics::Labels;
 pub use stopping::StopMargin;
 pub use text::{lasting, size};
 
-use crate::backup::{BackupList, BackupSummary};
+use crate::backup::BackupSummary;
+use crate::health::facts::NodeFacts;
 use crate::health::missed_restores::MissedRestore;
-use crate::health::partition_list::unlisted_owners;
 use crate::health::report::{self, LostObject, Report, ReportAnswer, StoppedReplica};
 use crate::health::survival::Survival;
 use crate::health::tolerance::Layout;
 use consensus::ReplicaPlace;
-use futures::future::try_join_all;
 use placement::directory::ClusterStanding;
 use placement::durability::{Domain, ToleratedLosses};
-use placement::level::{LEVEL, Obstacle};
+use placement::level::Obstacle;
 use placement::scheme_choice::Exclusion;
 use placement::stand_in::StandIns;
 use placement::{Error, Health};
-use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ReplicaId, Scheme, SlotIndex, VolumeId};
+use protocol::{ClusterMap, DriveId, GroupId, NodeId, ReplicaId, Scheme, SlotIndex, VolumeId};
 use runtime::rpc::Rpc;
-use runtime::time::{Instant, now};
 use spares::Spares;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// The longest wait for the partitions. It leaves time for an election.
-const DELETED_WAIT: Duration = Duration::from_secs(3);
-/// The most entries read from a partition's garbage queue. A longer queue is reported as "or more".
-const DELETED_MAX: u32 = 256;
-/// With more nodes than this, some node is often away. Those that the root leader suspects then get only a short wait.
-const FEW_NODES_MAX: usize = 64;
-const SUSPECT_WAIT: Duration = Duration::from_millis(500);
-/// Drives that the root leader is asked about at a time.
-const DRIVES_AT_ONCE: usize = 256;
 
 /// The clients that an operator's command or a node needs to build an overview.
 #[derive(Clone)]
@@ -78,6 +74,9 @@ pub struct Overview {
     addresses: BTreeMap<NodeId, String>,
     nodes: BTreeMap<NodeId, ReportAnswer>,
     addenda: report::Addenda,
+    facts: BTreeMap<NodeId, NodeFacts>,
+    /// The silent nodes that answered, but with no report.
+    unreported: BTreeMap<NodeId, report::NoReport>,
     /// The root group's answer, or why there is none.
     root: Result<Root, String>,
     /// `None` if some partition does not answer.
@@ -156,190 +155,6 @@ struct Availability {
     full: BTreeMap<DriveId, u64>,
 }
 
-impl ClusterView {
-    /// Builds an overview from the layouts of all volumes. It may overrun `deadline` by a few seconds.
-    #[runtime::boxed]
-    pub async fn overview(&self, deadline: Instant) -> Overview {
-        self.look(None, deadline).await
-    }
-
-    /// The same overview without fetching the volumes: the root leader counts them. [`Overview::ok_to_stop`] can then judge only the
-    /// nodes `stopping`, and refuses others.
-    #[runtime::boxed]
-    pub async fn brief_overview(&self, stopping: &[NodeId], deadline: Instant) -> Overview {
-        self.look(Some(stopping), deadline).await
-    }
-
-    async fn look(&self, stopping: Option<&[NodeId]>, deadline: Instant) -> Overview {
-        let (mut nodes, mut addenda) = self.ask_nodes(deadline).await;
-        self.await_comparisons(&mut nodes, &mut addenda, deadline).await;
-        let (mut map, root) = match self.root(&mut nodes, &mut addenda, stopping, deadline).await {
-            Ok((map, root)) => (map, Ok(root)),
-            Err(error) => (self.last_map(), Err(error.to_string())),
-        };
-        map.nodes.iter_mut().for_each(|node| node.drives.retain(|drive| drive.state == DriveState::In));
-        // Only the root group knows where the partitions are. They get their own time limit, even if it used up the deadline.
-        let (deleted, silent) = if root.is_ok() { self.deleted(now() + DELETED_WAIT).await } else { (None, Vec::new()) };
-        let links = if root.is_ok() { self.links(now() + DELETED_WAIT).await } else { None };
-        let mut overview = Overview {
-            addresses: self.addresses(&map),
-            map,
-            nodes,
-            addenda,
-            root,
-            deleted,
-            objects: None,
-            links,
-            added_troubles: Vec::new(),
-            silent,
-            not_in_force: BTreeMap::new(),
-        };
-        let said: Vec<(NodeId, Vec<String>)> = overview.reports().map(|(node, report, _)| (node, report.not_in_force.clone())).collect();
-        said.into_iter().for_each(|(node, said)| overview.add_not_in_force(node, said));
-        overview
-    }
-
-    /// A warning if some volumes or groups survive no further loss. They are counted as for an overview.
-    pub(crate) async fn spare_warning(&self, deadline: Instant) -> Result<Option<String>, Error> {
-        let (mut nodes, mut addenda) = self.ask_nodes(deadline).await;
-        let (_, root) = self.root(&mut nodes, &mut addenda, Some(&[]), deadline).await?;
-        match spares::warning(&root.volumes, &root.groups, root.uncounted) {
-            None if root.uncounted => Err(Error::Unavailable("the volumes could not all be counted in time".into())),
-            warning => Ok(warning),
-        }
-    }
-
-    fn last_map(&self) -> ClusterMap {
-        self.placement.known_map().map_or_else(|| self.map.clone(), |live| self.in_service(&live))
-    }
-
-    /// A founder may have its address only in the cluster file.
-    fn in_service(&self, live: &placement::LiveMap) -> ClusterMap {
-        let mut map = live.in_service();
-        for node in map.nodes.iter_mut().filter(|node| live.nodes[&node.id].address.is_none()) {
-            node.address = self.map.node(node.id).map_or(node.address, |known| known.address);
-        }
-        map
-    }
-
-    async fn ask_nodes(&self, deadline: Instant) -> (BTreeMap<NodeId, ReportAnswer>, report::Addenda) {
-        let all: Vec<NodeId> = self.last_map().nodes.iter().map(|node| node.id).collect();
-        let soon = || deadline.min(now() + SUSPECT_WAIT);
-        let health =
-            if all.len() > runtime::shrinkable("many-nodes", FEW_NODES_MAX, 1) { self.placement.health(soon()).await.ok() } else { None };
-        let (suspects, others): (Vec<NodeId>, Vec<NodeId>) =
-            all.into_iter().partition(|node| health.as_ref().is_some_and(|health| health.suspected_nodes.contains(node)));
-        let (suspects, others) =
-            futures::join!(report::ask_with_addenda(&self.rpc, &suspects, soon()), report::ask_with_addenda(&self.rpc, &others, deadline));
-        (suspects.0.into_iter().chain(others.0).collect(), suspects.1.into_iter().chain(others.1).collect())
-    }
-
-    async fn root(
-        &self,
-        nodes: &mut BTreeMap<NodeId, ReportAnswer>,
-        addenda: &mut report::Addenda,
-        stopping: Option<&[NodeId]>,
-        deadline: Instant,
-    ) -> Result<(ClusterMap, Root), Error> {
-        let mut health = self.placement.health(deadline).await?;
-        let live = self.placement.live_map_now(deadline).await?;
-        let mut map = self.in_service(&live);
-        nodes.retain(|node, _| map.node(*node).is_some());
-        let joined: Vec<NodeId> = live.members().map(|node| node.id).filter(|node| !nodes.contains_key(node)).collect();
-        let (answers, their_addenda) = report::ask_with_addenda(&self.rpc, &joined, deadline).await;
-        nodes.extend(answers);
-        addenda.extend(their_addenda);
-        let mut reach = self.placement.reachability(deadline).await?;
-        reach::discount_one_way_nodes(&mut reach, nodes);
-        let lost = self.placement.lost_drives(deadline).await?;
-        let growth = growth::Growth::new(&live);
-        let present = Availability::new(&map, nodes, &health, &lost);
-        let layout = present.layout(&map, live.head.class.scheme, nodes, &lost).writing_to(&live);
-        let is_silent = |node: NodeId| !matches!(nodes.get(&node), Some(ReportAnswer::Said(..)));
-        let is_given_up = |node: &protocol::Node| {
-            is_silent(node.id) && !node.drives.is_empty() && node.drives.iter().all(|drive| lost.contains(&drive.id))
-        };
-        map.nodes.retain(|node| !is_given_up(node));
-        let (groups, table) = self.learn_groups(stopping != Some(&[]), deadline).await?;
-        // A drive that was declared lost or removed is not expected back.
-        health.closed_drives.retain(|(drive, _)| !lost.contains(drive) && !growth::is_removed(&live, *drive));
-        let away = health.closed_drives.iter().map(|(drive, _)| *drive);
-        let is_of_member = |drive: &DriveId| live.drives.get(drive).is_none_or(|drive| !live.nodes[&drive.node].removed);
-        let leaving = self.leaving(lost.iter().copied().filter(is_of_member).chain(away).collect(), &groups, deadline).await?;
-        let rebuilding = self.placement.rebuilds(deadline).await?.len();
-        let standing = self.placement.standing(deadline).await?;
-        let obstacle = if standing.level < LEVEL { self.placement.level_obstacle(deadline).await? } else { None };
-        let can_confirm = standing.level >= placement::level::LEVEL_4;
-        let directory = self.placement.directory(deadline).await?;
-        let mut root = Root {
-            missed_restores: MissedRestore::unconfirmed(&directory),
-            recovered: if can_confirm { self.placement.unconfirmed_recoveries(deadline).await? } else { Vec::new() },
-            standing,
-            obstacle,
-            health,
-            reach,
-            leaving,
-            rebuilding,
-            short: groups.iter().filter(|group| group.is_short()).count(),
-            groups: Spares::default(),
-            stopped: BTreeSet::new(),
-            running: BTreeSet::new(),
-            volumes: Spares::default(),
-            damaged: BTreeMap::new(),
-            declared_lost: lost.clone(),
-            keys_of_lost_secrets: directory.keys_of_lost_secrets(),
-            waits: BTreeMap::new(),
-            uncounted: false,
-            voters_move: groups.iter().any(|group| group.replacing.is_some() || group.doubtful),
-            layout,
-            growth: growth.with_groups(&live, &groups, obstacle),
-            classes: classes::ClassSurvey::fetch(&self.placement, &live, deadline).await?,
-            backups: BackupSummary::default(),
-            splits: self.survey_partitions(&groups, &table, nodes, deadline).await?,
-        };
-        groups.iter().for_each(|group| root.add_group(group.group, &group.voters, &present));
-        unlisted_owners(&groups, &table).iter().for_each(|row| root.add_group(row.child, &row.learners, &present));
-        let unreliable =
-            stopping.map(|stopping| stopping::unreliable_drives(&map, nodes, addenda, &[stopping, &root.health.suspected_nodes].concat()));
-        root.uncounted = !self.count_volumes(&present, unreliable, &mut root, deadline).await?;
-        root.backups = BackupList::fetch(&self.placement, &self.groups, &self.partitions, now() + DELETED_WAIT).await?.summary;
-        Ok((map, root))
-    }
-
-    /// [`Root::leaving`] for these drives.
-    async fn leaving(
-        &self,
-        drives: Vec<DriveId>,
-        groups: &[placement::Group],
-        deadline: Instant,
-    ) -> Result<BTreeMap<DriveId, (Option<u64>, usize)>, Error> {
-        let mut volumes = Vec::new();
-        for batch in drives.chunks(DRIVES_AT_ONCE) {
-            volumes.extend(try_join_all(batch.iter().map(|drive| self.placement.left_on(*drive, deadline))).await?);
-        }
-        let replicas = |drive| groups.iter().filter(|group| group.voters.iter().any(|voter| voter.drive == drive)).count();
-        let left = drives.into_iter().zip(volumes).map(|(drive, volumes)| (drive, (volumes, replicas(drive))));
-        Ok(left.filter(|(_, left)| *left != (Some(0), 0)).collect())
-    }
-
-    /// The pending garbage of all partitions, and the partitions that do not answer.
-    async fn deleted(&self, deadline: Instant) -> (Option<PendingGarbage>, Vec<GroupId>) {
-        let walks = metadata::Walks::new(self.groups.clone());
-        let ask = |visit: metadata::Visit| async move { visit.walks.garbage(visit.partition, None, DELETED_MAX, deadline).await };
-        let outcomes = metadata::Partitions::new(&walks, &self.partitions).cover(ask).await;
-        let (mut deleted, mut silent) = (PendingGarbage::default(), Vec::new());
-        for outcome in outcomes {
-            let Ok(queued) = outcome.result else {
-                silent.push(outcome.partition);
-                continue;
-            };
-            deleted.more |= queued.len() >= DELETED_MAX as usize || queued.iter().any(|entry| entry.more);
-            deleted.bytes += queued.iter().flat_map(|entry| &entry.blobs).map(|blob| u64::from(blob.bytes)).sum::<u64>();
-        }
-        (silent.is_empty().then_some(deleted), silent)
-    }
-}
-
 impl Availability {
     fn new(map: &ClusterMap, nodes: &BTreeMap<NodeId, ReportAnswer>, health: &Health, lost: &[DriveId]) -> Availability {
         let mut present = Availability::default();
@@ -352,7 +167,7 @@ impl Availability {
                     for drive in &report.drives {
                         let id = DriveId(drive.drive);
                         present.unopenable.extend(drive.unopenable.iter().map(|(volume, slot)| (id, *volume, *slot)));
-                        present.full.extend(trouble::is_full(drive).then_some((id, drive.free_bytes)));
+                        present.full.extend(drive_checks::is_full(drive).then_some((id, drive.free_bytes)));
                     }
                     present.damaged.extend(&report.damaged_slots);
                     present.stopped.extend(report.stopped_replicas.iter().map(StoppedReplica::id));
@@ -390,11 +205,6 @@ fn strictest<'a>(nodes: impl Iterator<Item = &'a ReportAnswer>) -> Option<StandI
 }
 
 impl Overview {
-    /// Nothing is missing, away, or being rebuilt.
-    pub fn is_well(&self) -> bool {
-        self.troubles().is_empty()
-    }
-
     /// Adds a problem that the cluster cannot know of, as one line with its effect and advice.
     pub fn add_trouble(&mut self, line: String) {
         self.added_troubles.push(line);
@@ -439,7 +249,8 @@ impl Overview {
 
     /// Nodes that do not answer here, or that the root's leader does not hear.
     fn away(&self) -> BTreeSet<NodeId> {
-        let silent = self.nodes.iter().filter(|(_, heard)| matches!(heard, ReportAnswer::Silent(_))).map(|(node, _)| *node);
+        let silent =
+            self.map.nodes.iter().map(|node| node.id).filter(|node| matches!(self.nodes.get(node), Some(ReportAnswer::Silent(_)) | None));
         let suspected = self.root.iter().flat_map(|root| root.health.suspected_nodes.iter().copied());
         // The map omits a silent node whose drives were all declared lost.
         silent.chain(suspected).filter(|node| self.map.node(*node).is_some()).collect()

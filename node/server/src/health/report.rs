@@ -2,13 +2,18 @@
 //!
 //! It is sent as JSON, so that releases with different fields understand each other. It is built from memory and waits for nothing.
 
+mod asking;
+
+pub(crate) use asking::NoReport;
+pub use asking::{NodeSurvey, ask, ask_with_addenda, start_loss_search, start_scrubs, survey};
+
 use crate::drives::{DriveTable, times};
+use crate::health::facts::NodeFacts;
 use bytes::Bytes;
-use futures::StreamExt;
 use placement::stand_in::StandIns;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId};
 use runtime::jobs::{JobPace, JobStatus};
-use runtime::rpc::{Class, Method, Reply, Request, Rpc};
+use runtime::rpc::{Method, Reply, Request, Rpc};
 use runtime::task::{Task, spawn};
 use runtime::time::{self, Instant};
 use serde::{Deserialize, Serialize};
@@ -26,10 +31,6 @@ const SCRUB: Method = Method(0x0502);
 const SEEK_LOSSES: Method = Method(0x0503);
 /// A drive that has stalled for this many seconds makes PUTs fail.
 const STALLED_S: u64 = protocol::limits::PUT_WAIT.as_secs();
-/// The longest wait for one node.
-const ATTEMPT: Duration = Duration::from_secs(3);
-/// Nodes that are asked at a time. With fewer, a silent zone uses up the time of the others. With more, handshakes time out.
-const ASKED_AT_ONCE: usize = 256;
 /// The longest reason given for a stopped replica.
 const REASON_CHARS_MAX: usize = 200;
 /// Most unopenable slots, and most damaged ones, that are listed for one drive.
@@ -80,13 +81,15 @@ pub struct Report {
     pub stand_ins: Option<StandIns>,
 }
 
-/// What a node sends: the fields of its report, and beside them those of its addendum.
+/// What a node sends: the fields of its report, beside them those of its addendum, and its facts.
 #[derive(Default, Serialize, Deserialize)]
 struct SentReport {
     #[serde(flatten)]
     report: Report,
     #[serde(flatten)]
     addendum: Addendum,
+    #[serde(default)]
+    facts: NodeFacts,
 }
 
 /// What a node reports beyond the fields of [`Report`].
@@ -212,8 +215,9 @@ impl DriveReport {
 pub enum ReportAnswer {
     /// The report, and how many milliseconds the node's clock is ahead of ours.
     Said(Box<Report>, i64),
-    /// The node runs a release without reports.
+    /// The node is proven to run a release without reports.
     Older,
+    /// Why there is no report. The node may also be starting, or have sent one that cannot be read.
     Silent(String),
 }
 
@@ -226,7 +230,8 @@ pub struct Reporter {
     repairer: Weak<repair::SlotRepairer>,
     rounds: Arc<storage::Rounds>,
     not_in_force: Mutex<Vec<String>>,
-    wrong_store_secret: Mutex<Option<String>>,
+    /// `None` until the secret was compared.
+    store_secret: Mutex<Option<Result<(), String>>>,
     stand_ins: OnceLock<StandIns>,
     since: Instant,
     /// How much was rebuilt by when.
@@ -250,7 +255,7 @@ impl Reporter {
             repairer,
             rounds,
             not_in_force: Mutex::new(not_in_force),
-            wrong_store_secret: Mutex::default(),
+            store_secret: Mutex::default(),
             stand_ins: OnceLock::new(),
             since: time::now(),
             rebuilt: Mutex::default(),
@@ -267,9 +272,10 @@ impl Reporter {
         rpc.register(
             SERVICE,
             Arc::new(move |request| {
-                let (report, comparisons) = asked.upgrade().map(|reporter| reporter.answer(&request)).unwrap_or_default();
+                // A node that is stopping sends a report without a version.
+                let (facts, report, comparisons) = asked.upgrade().map(|reporter| reporter.answer(&request)).unwrap_or_default();
                 let addendum = Addendum { jobs: jobs.statuses(), comparisons, commit: COMMIT.get().map(|commit| (*commit).to_owned()) };
-                let meta = Bytes::from(serde_json::to_vec(&SentReport { report, addendum }).expect("text and numbers"));
+                let meta = Bytes::from(serde_json::to_vec(&SentReport { report, addendum, facts }).expect("text and numbers"));
                 Box::pin(std::future::ready(Reply { meta, body: Vec::new() }))
             }),
         );
@@ -280,7 +286,7 @@ impl Reporter {
         }))
     }
 
-    fn answer(&self, request: &Request) -> (Report, Vec<DriveComparison>) {
+    fn answer(&self, request: &Request) -> (NodeFacts, Report, Vec<DriveComparison>) {
         if request.method == SCRUB
             && let (Some(storage), Ok(only)) = (self.storage.upgrade(), serde_json::from_slice::<Option<DriveId>>(&request.meta))
         {
@@ -295,12 +301,16 @@ impl Reporter {
         }
         // In this order, the report shows all that a finished comparison has found.
         let comparisons = self.repairer.upgrade().map(|repairer| comparisons(&repairer)).unwrap_or_default();
-        (self.report(), comparisons)
+        (self.facts(), self.report(), comparisons)
+    }
+
+    fn facts(&self) -> NodeFacts {
+        NodeFacts { is_secret_compared: Some(self.store_secret.lock().expect("nothing panics under this lock").is_some()) }
     }
 
     /// Sets [`Report::wrong_store_secret`].
     pub(crate) fn note_wrong_store_secret(&self, complaint: Option<String>) {
-        *self.wrong_store_secret.lock().expect("nothing panics under this lock") = complaint;
+        *self.store_secret.lock().expect("nothing panics under this lock") = Some(complaint.map_or(Ok(()), Err));
     }
 
     /// Sets [`Report::stand_ins`], once.
@@ -326,7 +336,7 @@ impl Reporter {
             given_back_bytes,
             scrubbed_bytes,
             found_damaged,
-            wrong_store_secret: self.wrong_store_secret.lock().expect("nothing panics under this lock").clone(),
+            wrong_store_secret: self.store_secret.lock().expect("nothing panics under this lock").clone().and_then(Result::err),
             stand_ins: self.stand_ins.get().copied(),
             not_in_force: self.not_in_force.lock().expect("nothing panics under this lock").clone(),
             lost: repairer.as_ref().map(|repairer| lost(repairer.losses())).unwrap_or_default(),
@@ -434,57 +444,6 @@ fn stopped(host: &consensus::Host, open: &BTreeSet<DriveId>) -> Vec<StoppedRepli
     stopped.collect()
 }
 
-/// Asks `nodes` for their reports, with `until` as the deadline.
-pub async fn ask(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> BTreeMap<NodeId, ReportAnswer> {
-    ask_with_addenda(rpc, nodes, until).await.0
-}
-
-/// As [`ask`], and also returns the nodes' addenda.
-pub async fn ask_with_addenda(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> (BTreeMap<NodeId, ReportAnswer>, Addenda) {
-    call(rpc, nodes, REPORT, Bytes::new(), until).await
-}
-
-/// Has `nodes` start a full scrub of `drive`, or of all their drives. A release without such scrubs just reports.
-pub async fn start_scrubs(rpc: &Rpc, nodes: &[NodeId], drive: Option<DriveId>) -> (BTreeMap<NodeId, ReportAnswer>, Addenda) {
-    call(rpc, nodes, SCRUB, serde_json::to_vec(&drive).expect("a number").into(), time::now() + 2 * ATTEMPT).await
-}
-
-/// Asks one node after the other to search for lost objects, until one does. A release without that method just reports.
-pub async fn start_loss_search(rpc: &Rpc, until: Instant) -> bool {
-    for node in rpc.known_peers() {
-        let answer = call(rpc, &[node], SEEK_LOSSES, Bytes::new(), until).await.0.remove(&node);
-        if matches!(answer, Some(ReportAnswer::Said(report, _)) if report.seeks_lost) {
-            return true;
-        }
-    }
-    false
-}
-
-async fn call(rpc: &Rpc, nodes: &[NodeId], method: Method, meta: Bytes, until: Instant) -> (BTreeMap<NodeId, ReportAnswer>, Addenda) {
-    let ask = async |node: NodeId| {
-        let asked = time::wall_ms();
-        let until = until.min(time::now() + ATTEMPT);
-        let received = rpc.call(node, Class::Control, method, 0, meta.clone(), Vec::new(), until).await;
-        // Its clock was read about half-way.
-        let here = asked.midpoint(time::wall_ms());
-        let mut of_node = Addendum::default();
-        let heard = match received {
-            Ok(received) => match serde_json::from_slice::<SentReport>(&received.meta) {
-                Ok(SentReport { report, addendum }) => {
-                    of_node = addendum;
-                    let ahead = i64::try_from(i128::from(report.clock_ms) - i128::from(here)).unwrap_or(i64::MAX);
-                    ReportAnswer::Said(Box::new(report), ahead)
-                }
-                Err(_) => ReportAnswer::Older,
-            },
-            Err(error) if error.to_string().contains("has no service") => ReportAnswer::Older,
-            Err(error) => ReportAnswer::Silent(error.to_string()),
-        };
-        ((node, heard), (node, of_node))
-    };
-    futures::stream::iter(nodes.iter().copied()).map(ask).buffer_unordered(ASKED_AT_ONCE).unzip().await
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -501,7 +460,8 @@ mod tests {
         assert_eq!(serde_json::from_str::<SentReport>(&text).unwrap().report, report);
         let addendum =
             Addendum { jobs: vec![JobStatus::default()], comparisons: vec![DriveComparison::default()], commit: Some("abc".into()) };
-        let text = serde_json::to_string(&SentReport { report: report.clone(), addendum: addendum.clone() }).unwrap();
+        let text =
+            serde_json::to_string(&SentReport { report: report.clone(), addendum: addendum.clone(), ..SentReport::default() }).unwrap();
         assert_eq!(serde_json::from_str::<SentReport>(&text).unwrap().addendum, addendum);
         assert_eq!(serde_json::from_str::<Report>(&text).unwrap(), report);
     }

@@ -1,6 +1,9 @@
 //! What an overview says about backups. A cluster without any is well; a schedule that does not deliver is not.
 
+use super::drive_checks::is_full;
+use super::judging::Finding;
 use super::text::{lasting, size};
+use super::{Overview, Root};
 use crate::backup::BackupSummary;
 use std::time::Duration;
 
@@ -11,34 +14,50 @@ fn seconds(seconds: u64) -> String {
     lasting(Duration::from_secs(seconds))
 }
 
+impl Overview {
+    pub(super) fn failing_backups(&self, root: &Root) -> Vec<Finding> {
+        Finding::of_cluster(root.backups.troubles(false))
+    }
+
+    pub(super) fn crowding_backups(&self, root: &Root) -> Vec<Finding> {
+        Finding::of_cluster(root.backups.crowding().filter(|_| self.open_drives().any(is_full)))
+    }
+
+    pub(super) fn ending_hold(&self, root: &Root) -> Vec<Finding> {
+        Finding::of_cluster(root.backups.warning())
+    }
+}
+
 impl BackupSummary {
     /// The last backup and the schedule, with warnings. Empty if there is neither, and nothing is held.
     pub fn lines(&self) -> Vec<String> {
+        self.line().into_iter().chain(self.warning().map(|warning| format!("warning: {warning}"))).collect()
+    }
+
+    pub(super) fn line(&self) -> Option<String> {
         let mut parts = Vec::from_iter(self.last.iter().zip(self.age_s).map(|(id, age)| format!("{id}, {} old", seconds(age))));
         parts.extend(self.hold_ends_in_s.map(|left| format!("its hold ends in {}", seconds(left))));
         parts.extend(self.held().map(|held| format!("{held} of deleted or moved data are held")));
         parts.extend(self.remote.iter().zip(self.every_s).map(|(remote, every)| format!("scheduled every {} to {remote}", seconds(every))));
-        let warning = match (self.age_s, self.hold_ends_in_s) {
-            (Some(_), None) => Some("has ended, so"),
-            (Some(age), Some(left)) if left < age / 3 => Some("ends soon; after that"),
-            _ => None,
+        (!parts.is_empty()).then(|| format!("metadata backup: {}", parts.join("; ")))
+    }
+
+    fn warning(&self) -> Option<String> {
+        let when = match (self.age_s?, self.hold_ends_in_s) {
+            (_, None) => "has ended, so",
+            (age, Some(left)) if left < age / 3 => "ends soon; after that",
+            _ => return None,
         };
-        let warning = warning.map(|when| {
-            format!("warning: the last backup's hold {when} a restore loses the objects that were replaced since: take a new backup")
-        });
-        (!parts.is_empty()).then(|| format!("metadata backup: {}", parts.join("; "))).into_iter().chain(warning).collect()
+        Some(format!("the last backup's hold {when} a restore loses the objects that were replaced since: take a new backup"))
     }
 
     /// The problems of the schedule. `is_short_of_space` adds what is held.
     pub fn troubles(&self, is_short_of_space: bool) -> Vec<String> {
         let late = self.due_for_s.filter(|due| self.every_s.is_some_and(|every| *due > every.max(LATE_S_MIN)));
-        let held = self.held().filter(|_| is_short_of_space);
         let lines = [
             self.failure.as_ref().map(|why| format!("the scheduled backup failed, and will be retried: {why}")),
             late.map(|late| format!("the scheduled backup is {} late: see `keepstone backup list`", seconds(late))),
-            held.map(|held| {
-                format!("backups hold {held} of deleted or moved data, and deleting frees nothing: see `keepstone backup release`")
-            }),
+            self.crowding().filter(|_| is_short_of_space),
         ];
         lines.into_iter().flatten().collect()
     }
@@ -52,6 +71,10 @@ impl BackupSummary {
             ("cluster_backup_held_bytes", "Deleted or moved object bytes that backups hold", self.held_bytes),
             ("cluster_backup_failing", "1 if the scheduled backup failed or is late", Some((!self.troubles(false).is_empty()).into())),
         ]
+    }
+
+    fn crowding(&self) -> Option<String> {
+        Some(format!("backups hold {} of deleted or moved data, and deleting frees nothing: see `keepstone backup release`", self.held()?))
     }
 
     fn held(&self) -> Option<String> {

@@ -1,6 +1,6 @@
 //! How many objects a cluster holds, and how much more fits.
 
-use super::trouble::is_full;
+use super::drive_checks::is_full;
 use super::{ClusterView, Overview};
 use crate::health::report::{DriveReport, Report};
 use futures::StreamExt;

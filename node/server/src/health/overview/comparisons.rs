@@ -1,12 +1,12 @@
 //! Drives that were not compared with the others since their mount. Such a drive may be an old copy of itself, with valid files that lack
 //! the latest shards. So nothing relies on it.
 
+use super::judging::Finding;
 use super::{ClusterView, Overview};
-use crate::health::report::{self, Addenda, DriveComparison, ReportAnswer};
+use crate::health::report::{self, Addenda, DriveComparison, NodeSurvey, ReportAnswer};
 use crate::plural::count;
 use protocol::{DriveId, NodeId};
 use runtime::time::{Instant, now, sleep};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The longest wait for comparisons to end, and the pause between questions. Those of a small drive take a moment.
@@ -21,33 +21,32 @@ pub(super) fn doubted(addenda: &Addenda) -> impl Iterator<Item = (NodeId, &Drive
 
 impl ClusterView {
     /// Asks the nodes with doubted drives again for a while, unless that cannot make the cluster well.
-    pub(super) async fn await_comparisons(&self, nodes: &mut BTreeMap<NodeId, ReportAnswer>, addenda: &mut Addenda, deadline: Instant) {
+    pub(super) async fn await_comparisons(&self, survey: &mut NodeSurvey, deadline: Instant) {
         let end = now() + COMPARISON_WAIT.min(deadline.saturating_duration_since(now()) / 3);
-        while now() < end && !nodes.values().any(|heard| matches!(heard, ReportAnswer::Silent(_))) {
-            let mut awaited: Vec<NodeId> = doubted(addenda).filter(|(_, one)| one.obstacle.is_none()).map(|(node, _)| node).collect();
+        while now() < end && !survey.answers.values().any(|heard| matches!(heard, ReportAnswer::Silent(_))) {
+            let mut awaited: Vec<NodeId> =
+                doubted(&survey.addenda).filter(|(_, one)| one.obstacle.is_none()).map(|(node, _)| node).collect();
             awaited.dedup();
             if awaited.is_empty() {
                 return;
             }
             sleep(PAUSE).await;
-            let (answers, added) = report::ask_with_addenda(&self.rpc, &awaited, deadline).await;
-            nodes.extend(answers);
-            addenda.extend(added);
+            survey.update(report::survey(&self.rpc, &awaited, deadline).await);
         }
     }
 }
 
 impl Overview {
-    /// A line for each doubted drive, except those of the nodes `without`.
-    pub(super) fn uncompared(&self, without: &[NodeId]) -> Vec<String> {
+    pub(super) fn uncompared(&self) -> Vec<Finding> {
         let is_heard = |node: &NodeId| matches!(self.nodes.get(node), Some(ReportAnswer::Said(..)));
-        let line = |(_, comparison): (NodeId, &DriveComparison)| {
+        let finding = |(_, comparison): (NodeId, &DriveComparison)| {
             let (name, slots) = (self.name(DriveId(comparison.drive)), count(comparison.slots_left, "slot"));
             let obstacle = comparison.obstacle.as_ref().map(|why| format!(" (held up: {why})")).unwrap_or_default();
-            format!(
+            let text = format!(
                 "{name} has {slots} still to be compared with the other drives{obstacle}, and may lack shards: wait before you stop another node"
-            )
+            );
+            Finding::unknown(DriveId(comparison.drive), text)
         };
-        doubted(&self.addenda).filter(|(node, _)| is_heard(node) && !without.contains(node)).map(line).collect()
+        doubted(&self.addenda).filter(|(node, _)| is_heard(node)).map(finding).collect()
     }
 }

@@ -1,7 +1,7 @@
 //! The drives of an overview, each with its state and figures.
 
 use super::Overview;
-use super::trouble::is_full;
+use super::drive_checks::is_full;
 use crate::drives::HANGS;
 use crate::health::report::{DriveReport, ReportAnswer};
 use placement::Membership;

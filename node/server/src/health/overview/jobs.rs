@@ -1,37 +1,50 @@
-//! The problems of the nodes' background jobs.
+//! The checks of the nodes' background jobs.
 
-use super::Overview;
+use super::judging::Finding;
 use super::text::lasting;
+use super::{Overview, Root};
 use crate::health::mirror;
 use placement::level::Obstacle;
+use protocol::NodeId;
+use runtime::jobs::JobStatus;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 impl Overview {
     /// What the nodes of a mirror that has stopped advise.
-    pub(super) fn mirror_troubles(&self) -> BTreeSet<String> {
-        let failing =
-            self.addenda.values().flat_map(|addendum| &addendum.jobs).filter(|job| job.name == mirror::JOB && job.failing_s.is_some());
-        failing.filter_map(|job| job.last_error.clone()).collect()
+    pub(super) fn mirror_troubles(&self) -> Vec<Finding> {
+        let failing = self.jobs().filter(|(_, job)| job.name == mirror::JOB && job.failing_s.is_some());
+        Finding::of_cluster(failing.map(|(_, job)| last_error(job)).collect::<BTreeSet<_>>())
     }
 
-    /// Panics first. Failures are left out where they are expected: without the root group, and in an upgrade.
-    pub(super) fn job_troubles(&self) -> Vec<String> {
-        let jobs = || self.addenda.iter().flat_map(|(node, addendum)| addendum.jobs.iter().map(move |job| (node, &job.name, job)));
-        let panics = jobs().filter_map(|(node, name, job)| {
-            let message = job.recent_panic.as_ref()?;
-            Some(format!(
-                "the job {name} of node {node} panicked ({message}) and was started again, so its work may be delayed: report this bug with the node's log. \
-                 This line goes after a day without another panic, or when the node restarts"
-            ))
+    pub(super) fn panicked_jobs(&self) -> Vec<Finding> {
+        let panics = self.jobs().filter_map(|(node, job)| {
+            let (name, message) = (&job.name, job.recent_panic.as_ref()?);
+            let text = format!(
+                "the job {name} of node {node} panicked ({message}) and was started again, so its work may be delayed: \
+                 report this bug with the node's log. This line goes after a day without another panic, or when the node restarts"
+            );
+            Some(Finding::failed(node, text))
         });
-        let should_work = self.root.as_ref().is_ok_and(|root| !matches!(root.obstacle, Some(Obstacle::Older(_))));
-        let failing = jobs().filter(|(_, name, _)| should_work && *name != mirror::JOB).filter_map(|(node, name, job)| {
-            let (lasted, error) = (lasting(Duration::from_secs(job.failing_s?)), job.last_error.as_ref()?);
-            Some(format!(
-                "the job {name} of node {node} has been failing for {lasted} ({error}), so its work is not done: fix the other problems first, then see the node's log with `--log debug`"
-            ))
-        });
-        panics.chain(failing).collect()
+        panics.collect()
     }
+
+    /// Failures are expected in an upgrade, which waits for the status.
+    pub(super) fn failing_jobs(&self, root: &Root) -> Vec<Finding> {
+        let should_work = !matches!(root.obstacle, Some(Obstacle::Older(_)));
+        let failing = self.jobs().filter(|(_, job)| should_work && job.name != mirror::JOB).filter_map(|(node, job)| {
+            let (name, lasted, error) = (&job.name, lasting(Duration::from_secs(job.failing_s?)), last_error(job));
+            let effect = "so its work is not done: fix the other problems first, then see the node's log with `--log debug`";
+            Some(Finding::failed(node, format!("the job {name} of node {node} has been failing for {lasted} ({error}), {effect}")))
+        });
+        failing.collect()
+    }
+
+    fn jobs(&self) -> impl Iterator<Item = (NodeId, &JobStatus)> {
+        self.addenda.iter().flat_map(|(node, addendum)| addendum.jobs.iter().map(move |job| (*node, job)))
+    }
+}
+
+fn last_error(job: &JobStatus) -> &str {
+    job.last_error.as_deref().unwrap_or("no reason was reported")
 }

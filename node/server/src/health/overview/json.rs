@@ -2,11 +2,12 @@
 //! their wording may change.
 
 use super::capacity::ObjectCount;
+use super::drive_checks::is_full;
 use super::spares::Spares;
 use super::splits::PartitionAnswer;
-use super::trouble::is_full;
 use super::{Overview, Root};
 use crate::backup::BackupSummary;
+use crate::health::check::{CheckRow, Severity};
 use crate::health::report::{DriveComparison, DriveReport, LostObject, ReportAnswer, StoppedReplica};
 use crate::health::survival::{Survival, reported_shared_disks};
 use crate::replication::LinkSummary;
@@ -21,6 +22,7 @@ use storage::ScrubStatus;
 #[derive(Serialize)]
 struct StatusAnswer<'a> {
     well: bool,
+    checks: Vec<CheckRow>,
     troubles: Vec<String>,
     warnings: Vec<String>,
     metadata_answers: bool,
@@ -152,8 +154,9 @@ impl Overview {
         let (tolerance, survival) = (root.map(|root| root.layout.tolerance()), root.and_then(Root::survival));
         StatusAnswer {
             well: self.is_well(),
+            checks: self.checks(),
             troubles: self.troubles(),
-            warnings: crate::look_alikes::warning(&self.map).into_iter().collect(),
+            warnings: self.judged(|severity| severity == Severity::Warning).flat_map(|judged| judged.lines()).collect(),
             metadata_answers: root.is_some(),
             level: root.map(|root| root.standing.level),
             level_waits_for: root.and_then(|root| root.obstacle).map(|obstacle| obstacle.to_string()),

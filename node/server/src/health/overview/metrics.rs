@@ -1,6 +1,7 @@
 //! An overview as metrics, served by the node that leads the root group.
 
 use super::{Overview, spares::Spares};
+use crate::health::check::CheckResult;
 
 /// The labels of one sample.
 pub(crate) type Labels = Vec<(&'static str, String)>;
@@ -11,8 +12,17 @@ pub(super) type Gauge = (&'static str, &'static str, Vec<(Labels, f64)>);
 impl Overview {
     pub(crate) fn gauges(&self) -> Vec<Gauge> {
         let one = |value: f64| vec![(Vec::new(), value)];
+        let checks = self.judged(|_| true).map(|judged| {
+            let value = match judged.result() {
+                CheckResult::Passed => 1.0,
+                CheckResult::Failed => 0.0,
+                CheckResult::Unknown => -1.0,
+            };
+            (vec![("code", judged.check.code.to_owned()), ("severity", judged.check.severity.to_string())], value)
+        });
         let mut gauges = vec![
             ("cluster_well", "1 if `keepstone status` says that all is well", one(f64::from(self.is_well()))),
+            ("cluster_check", "The result of each health check: 1 passed, 0 failed, -1 unknown", checks.collect()),
             ("cluster_nodes_away", "Nodes that do not answer", one(self.away().len() as f64)),
             ("cluster_objects_lost", "Objects that cannot be read any more, as far as is known", one(self.lost().0 as f64)),
         ];

@@ -1,6 +1,7 @@
 //! The addresses of nodes, and the problems of connections that fail in one direction.
 
-use super::{ClusterView, Overview};
+use super::judging::Finding;
+use super::{ClusterView, Overview, Root};
 use crate::health::report::ReportAnswer;
 use placement::Reachability;
 use protocol::{ClusterMap, Node, NodeId};
@@ -52,15 +53,14 @@ impl Overview {
         inbound.chain(outbound).collect()
     }
 
-    /// A line for each node that cannot connect to another, although that one does not count as away.
-    pub(super) fn broken_links(&self) -> Vec<String> {
-        let line = |(from, to, why): &(NodeId, NodeId, String)| {
-            let (from, port, to) = (self.node_name(*from), self.port(*to), self.node_name(*to));
-            format!(
-                "{from} cannot connect to {to} ({why}), so its requests may fail: allow outbound TCP from its machine to port {port} there"
-            )
+    /// Each node that cannot connect to another, although that one does not count as away.
+    pub(super) fn broken_links(&self, root: &Root) -> Vec<Finding> {
+        let finding = |(node, to, why): &(NodeId, NodeId, String)| {
+            let advice = format!("allow outbound TCP from its machine to port {} there", self.port(*to));
+            let (from, to) = (self.node_name(*node), self.node_name(*to));
+            Finding::failed(*node, format!("{from} cannot connect to {to} ({why}), so its requests may fail: {advice}"))
         };
-        self.root.iter().flat_map(|root| &root.reach.broken_links).map(line).collect()
+        root.reach.broken_links.iter().map(finding).collect()
     }
 
     fn port(&self, node: NodeId) -> &str {

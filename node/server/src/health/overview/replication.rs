@@ -1,8 +1,10 @@
 //! What an overview says about bucket replication.
 
+use super::judging::Finding;
 use super::metrics::Gauge;
 use super::text::{lasting, size};
 use super::{ClusterView, Overview};
+use crate::health::check::{CheckResult, Subject};
 use crate::plural::count;
 use crate::replication::verifier::LinkVerifier;
 use crate::replication::{LinkSummary, ReplicationLink, stranded};
@@ -15,6 +17,15 @@ const LAG_S_MAX: u64 = 3600;
 /// The same while the remote fails. It leaves time for a restart there.
 const STALLED_S_MAX: u64 = 300;
 const UNVERIFIED_S_MAX: u64 = 3 * 86_400;
+
+/// What can be wrong with a link. Each has a check.
+#[derive(Clone, Copy, PartialEq)]
+enum LinkFault {
+    Unread,
+    Late,
+    Failing,
+    Unverified,
+}
 
 impl ClusterView {
     #[doc(hidden)]
@@ -36,11 +47,31 @@ impl ClusterView {
 }
 
 impl Overview {
-    pub(super) fn link_troubles(&self) -> Vec<String> {
-        match &self.links {
-            None if self.root.is_ok() => vec!["the state of replication could not be read in time: run the command again".to_owned()],
-            links => links.iter().flatten().flat_map(LinkSummary::troubles).collect(),
+    pub(super) fn unread_links(&self) -> Vec<Finding> {
+        if self.links.is_none() && self.root.is_ok() {
+            return vec![Finding::unknown(Subject::Cluster, "the state of replication could not be read in time: run the command again")];
         }
+        self.links_with(LinkFault::Unread).into_iter().map(|finding| Finding { result: CheckResult::Unknown, ..finding }).collect()
+    }
+
+    pub(super) fn late_links(&self) -> Vec<Finding> {
+        self.links_with(LinkFault::Late)
+    }
+
+    pub(super) fn failing_links(&self) -> Vec<Finding> {
+        self.links_with(LinkFault::Failing)
+    }
+
+    pub(super) fn unverified_links(&self) -> Vec<Finding> {
+        self.links_with(LinkFault::Unverified)
+    }
+
+    fn links_with(&self, wanted: LinkFault) -> Vec<Finding> {
+        let findings = self.links.iter().flatten().flat_map(|link| {
+            let faults = link.faults().into_iter().filter(move |(fault, _)| *fault == wanted);
+            faults.map(|(_, line)| Finding::failed(Subject::Bucket(link.bucket.clone()), line))
+        });
+        findings.collect()
     }
 
     /// `None` without links.
@@ -104,8 +135,12 @@ impl LinkSummary {
 
     /// What needs the operator, with advice: one line each.
     pub fn troubles(&self) -> Vec<String> {
+        self.faults().into_iter().map(|(_, line)| line).collect()
+    }
+
+    fn faults(&self) -> Vec<(LinkFault, String)> {
         if let Some(problem) = self.problem.as_ref().filter(|_| self.is_stranded()) {
-            return vec![format!("replication of {} to {} {problem}", self.bucket, self.remote)];
+            return vec![(LinkFault::Late, format!("replication of {} to {} {problem}", self.bucket, self.remote))];
         }
         let command = |verb: &str| format!("`keepstone replication {verb} {}`", self.bucket);
         let (lag, resume) = (lasting(Duration::from_secs(self.lag_s)), command("resume"));
@@ -119,15 +154,18 @@ impl LinkSummary {
             None => (self.lag_s > LAG_S_MAX).then(|| format!("is {lag} behind: check the network and the rate in `keepstone remote list`")),
         };
         let unverified = self.unverified_s.filter(|age_s| *age_s > UNVERIFIED_S_MAX).map(Duration::from_secs);
-        let differing = self.differing_keys.filter(|keys| *keys > 0);
+        let differing = self.differing_keys.filter(|keys| *keys > 0).map(|keys| count(keys, "key"));
+        let failed = (self.failed_versions > 0).then(|| count(self.failed_versions, "version"));
+        let unread = "was not reported by all partitions, so it may be behind: run the command again";
         let lines = [
-            (!self.all_counted).then(|| "was not reported by all partitions, so it may be behind: run the command again".to_owned()),
-            delay,
-            (self.failed_versions > 0).then(|| format!("failed for {}: see {}", count(self.failed_versions, "version"), command("failed"))),
-            differing.map(|keys| format!("has {} that the remote lacks or serves differently: see {verify}", count(keys, "key"))),
-            unverified.map(|age| format!("has not been verified for {}: run {verify}", lasting(age))),
+            (LinkFault::Unread, (!self.all_counted).then(|| unread.to_owned())),
+            (LinkFault::Late, delay),
+            (LinkFault::Failing, failed.map(|versions| format!("failed for {versions}: see {}", command("failed")))),
+            (LinkFault::Unverified, differing.map(|keys| format!("has {keys} that the remote lacks or serves differently: see {verify}"))),
+            (LinkFault::Unverified, unverified.map(|age| format!("has not been verified for {}: run {verify}", lasting(age)))),
         ];
-        lines.into_iter().flatten().map(|line| format!("replication of {} to {} {line}", self.bucket, self.remote)).collect()
+        let link = format!("replication of {} to {}", self.bucket, self.remote);
+        lines.into_iter().filter_map(|(fault, line)| Some((fault, format!("{link} {}", line?)))).collect()
     }
 }
 

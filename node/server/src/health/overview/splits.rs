@@ -2,17 +2,18 @@
 //!
 //! Always holds: an overview of a small store that never split asks nothing about them, so the metrics of an idle store cost no request.
 
+use super::judging::{Finding, some};
 use super::metrics::Gauge;
 use super::text::size;
-use super::trouble::some;
-use super::{ClusterView, Overview};
+use super::{ClusterView, Overview, Root};
+use crate::health::check::Subject;
 use crate::health::partition_list::{PartitionRow, SplitProgress};
 use crate::health::report::ReportAnswer;
 use crate::plural::count;
 use crate::raft_groups::presume;
 use placement::partitions::measured_from_bytes;
 use placement::{Error, Group, PartitionTable};
-use protocol::{GroupId, NodeId, ROOT};
+use protocol::{NodeId, ROOT};
 use runtime::time::{Instant, now, wall_ms};
 use serde::Serialize;
 use std::cmp::Reverse;
@@ -33,7 +34,7 @@ pub(super) struct PartitionSurvey {
     /// The root leader has told sizes and waits.
     is_sized: bool,
     /// Why it did not answer, although a split may be waiting.
-    failure: Option<String>,
+    pub failure: Option<String>,
 }
 
 /// The key `partitions` of the JSON.
@@ -103,18 +104,15 @@ impl ClusterView {
     }
 }
 
-impl PartitionSurvey {
-    fn splits(&self) -> impl Iterator<Item = (&PartitionRow, &SplitProgress)> {
-        self.rows.iter().filter_map(|row| Some((row, row.split.as_ref()?)))
+impl Overview {
+    pub(super) fn unread_splits(&self, root: &Root) -> Vec<Finding> {
+        let text = "the state of splits could not be read in time: run the command again";
+        root.splits.failure.iter().map(|why| Finding::unknown(Subject::Cluster, format!("{text} ({why})"))).collect()
     }
 
-    fn largest_bytes(&self) -> Option<u64> {
-        self.rows.iter().filter_map(|row| row.bytes).max()
-    }
-
-    /// `silent` are the partitions that do not answer.
-    pub fn troubles(&self, silent: &[GroupId]) -> Vec<String> {
-        let trouble = |(row, split): (&PartitionRow, &SplitProgress)| {
+    pub(super) fn stuck_splits(&self, root: &Root) -> Vec<Finding> {
+        let silent = &self.silent;
+        let trouble = |row: &PartitionRow, split: &SplitProgress| {
             let (partition, text) = (row.partition, &split.text);
             if let Some(child) =
                 split.child.filter(|child| split.state == "forking" && (silent.contains(&partition) || silent.contains(child)))
@@ -130,9 +128,17 @@ impl PartitionSurvey {
                 )
             })
         };
-        let unknown =
-            self.failure.iter().map(|why| format!("the state of splits could not be read in time: run the command again ({why})"));
-        unknown.chain(some(self.splits().filter_map(trouble).collect(), "such split")).collect()
+        root.splits.splits().filter_map(|(row, split)| Some(Finding::failed(row.partition, trouble(row, split)?))).collect()
+    }
+}
+
+impl PartitionSurvey {
+    fn splits(&self) -> impl Iterator<Item = (&PartitionRow, &SplitProgress)> {
+        self.rows.iter().filter_map(|row| Some((row, row.split.as_ref()?)))
+    }
+
+    fn largest_bytes(&self) -> Option<u64> {
+        self.rows.iter().filter_map(|row| row.bytes).max()
     }
 
     /// The summary. A stuck split is among the troubles instead.

@@ -2,9 +2,11 @@
 //!
 //! Always holds: what is unknown counts against stopping. The answer reserves nothing.
 
-use super::trouble::some;
+use super::judging::{Finding, some};
+use super::table::CHECKS;
 use super::{Overview, Root, comparisons, strictest};
-use crate::health::report::{Addenda, DriveReport, ReportAnswer};
+use crate::health::check::Subject;
+use crate::health::report::{Addenda, ReportAnswer};
 use crate::plural::count;
 use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ReplicaId, Scheme};
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +40,8 @@ impl Overview {
     pub fn ok_to_stop(&self, nodes: &[NodeId]) -> Result<StopMargin, Vec<String>> {
         let root =
             self.root.as_ref().map_err(|why| vec![format!("the metadata has no majority online: see `keepstone status` ({why})")])?;
-        let mut reasons = self.unknowns(root, nodes);
+        let mut reasons = self.lagging(root, nodes);
+        reasons.extend(self.objections(nodes));
         let (mut stopped, mut absent) = (BTreeSet::new(), Vec::new());
         for node in nodes.iter().chain(&self.away()) {
             absent.push(*node);
@@ -57,7 +60,8 @@ impl Overview {
         if drives.is_some_and(i64::is_negative) {
             reasons
                 .push("some objects could not be read: too few of their shards are on other drives that are known to be sound".to_owned());
-            reasons.extend(some(self.uncompared(nodes), "such drive"));
+            let uncompared = self.uncompared().into_iter().filter(|finding| self.stays(finding, nodes));
+            reasons.extend(some(uncompared.map(|finding| finding.text).collect(), "such drive"));
         }
         if voters < 0 {
             reasons.push("a metadata group would have no majority, so its objects could not be read or written".to_owned());
@@ -83,8 +87,7 @@ impl Overview {
         Err(reasons)
     }
 
-    /// Why the layout is not known well enough to judge by.
-    fn unknowns(&self, root: &Root, nodes: &[NodeId]) -> Vec<String> {
+    fn lagging(&self, root: &Root, nodes: &[NodeId]) -> Vec<String> {
         let staying = || self.reports().filter(|(node, ..)| !nodes.contains(node)).map(|(node, report, _)| (node, report));
         let is_voter = |(group, replica, _): &&(GroupId, ReplicaId, u64)| root.running.contains(&(*group, *replica));
         let mut newest: BTreeMap<GroupId, u64> = BTreeMap::new();
@@ -94,27 +97,32 @@ impl Overview {
         let lagging = staying()
             .filter(|(_, report)| report.applied.iter().filter(is_voter).any(|(group, _, index)| newest[group] - index > LAG_MAX))
             .map(|(node, _)| format!("a metadata replica on {} is still catching up: ask again", self.node_name(node)));
-        let drives = |applies: fn(&DriveReport) -> bool, what: &str| {
-            let chosen = staying().flat_map(|(_, report)| &report.drives).filter(|drive| applies(drive));
-            some(chosen.map(|drive| format!("{} {what}: see `keepstone status`", self.name(DriveId(drive.drive)))).collect(), "such drive")
-        };
-        let mut named = some(lagging.collect(), "such node");
-        named.extend(drives(
-            |drive| drive.closed.is_none() && drive.unread > 0,
-            "has slots that it has not opened, and writes may need them",
-        ));
-        named.extend(drives(DriveReport::is_failing, "takes no writes"));
-        let unknowns = [
-            (root.uncounted, "the volumes could not all be counted in time: ask again"),
-            (!self.silent.is_empty(), "a metadata group does not answer: see `keepstone status`"),
-            (
-                root.rebuilding > 0,
-                "slots are being rebuilt or moved: wait until that has ended. `keepstone balance pause` stops optional moves",
-            ),
-            (root.voters_move, "the voters of a metadata group are changing: wait until that has ended"),
-        ];
-        named.extend(unknowns.into_iter().filter(|(applies, _)| *applies).map(|(_, reason)| reason.to_owned()));
-        named
+        some(lagging.collect(), "such node")
+    }
+
+    /// What the checks that forbid stopping have found. A node or drive without a report has no findings, and is not relied on.
+    fn objections(&self, nodes: &[NodeId]) -> Vec<String> {
+        let mut reasons = Vec::new();
+        for (words, judged) in CHECKS.iter().filter_map(|check| Some((check.against_stopping?, check.run(self)))) {
+            let line = |finding: &Finding| match finding.subject {
+                Subject::Node(node) => format!("{} {words}", self.node_name(node)),
+                Subject::Drive(drive) => format!("{} {words}", self.name(drive)),
+                _ => words.to_owned(),
+            };
+            let mut lines: Vec<String> = judged.findings.iter().filter(|finding| self.stays(finding, nodes)).map(line).collect();
+            lines.dedup();
+            reasons.extend(judged.shortened(lines));
+        }
+        reasons
+    }
+
+    /// Whether the subject of `finding` goes on running while `nodes` are stopped.
+    fn stays(&self, finding: &Finding, nodes: &[NodeId]) -> bool {
+        match finding.subject {
+            Subject::Node(node) => !nodes.contains(&node),
+            Subject::Drive(drive) => self.reported(drive).is_none_or(|(node, _)| !nodes.contains(&node)),
+            _ => true,
+        }
     }
 }
 

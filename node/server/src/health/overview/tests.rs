@@ -1,6 +1,6 @@
 use super::*;
 use crate::health::report::DriveReport;
-use protocol::{ClusterId, Drive, Node};
+use protocol::{ClusterId, Drive, DriveState, Node};
 use std::net::SocketAddr;
 
 const GIB: u64 = 1 << 30;
@@ -79,6 +79,8 @@ fn well(nodes: u64) -> Overview {
         map,
         nodes,
         addenda: BTreeMap::new(),
+        facts: BTreeMap::new(),
+        unreported: BTreeMap::new(),
         root: Ok(root),
         deleted: Some(PendingGarbage::default()),
         objects: None,

@@ -1,7 +1,7 @@
 //! An overview as text: the verdict, the problems, then a summary. It stays short however large the cluster is.
 
 use super::{Overview, Root};
-use crate::health::report::ReportAnswer;
+use crate::health::check::Severity;
 use crate::health::survival::reported_shared_disks;
 use crate::plural::count;
 use protocol::{NodeId, Scheme};
@@ -14,19 +14,18 @@ const NAMED_MAX: usize = 8;
 
 impl fmt::Display for Overview {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let troubles = self.troubles();
         let is_repairing = self.root.as_ref().is_ok_and(|root| root.rebuilding > 0);
         writeln!(
             f,
             "{}",
-            match (troubles.is_empty(), is_repairing) {
+            match (self.is_well(), is_repairing) {
                 (true, _) => "all is well",
                 (false, _) if self.root.is_err() => "unavailable",
                 (false, false) => "degraded",
                 (false, true) => "degraded, and repair is in progress",
             }
         )?;
-        troubles.iter().try_for_each(|trouble| writeln!(f, "- {trouble}"))?;
+        self.troubles().iter().try_for_each(|trouble| writeln!(f, "- {trouble}"))?;
         writeln!(f, "{}", self.extent())?;
         if let Ok(root) = &self.root {
             let uncounted = if root.uncounted { " (and more, which were not counted in time)" } else { "" };
@@ -42,7 +41,7 @@ impl fmt::Display for Overview {
             self.stand_ins(root, f)?;
             root.classes.notices(root.layout.class).try_for_each(|line| writeln!(f, "{line}"))?;
             root.splits.lines().iter().try_for_each(|line| writeln!(f, "{line}"))?;
-            root.backups.lines().iter().try_for_each(|line| writeln!(f, "{line}"))?;
+            root.backups.line().iter().try_for_each(|line| writeln!(f, "{line}"))?;
         }
         self.capacity(f)?;
         self.bytes(f)?;
@@ -62,16 +61,9 @@ impl fmt::Display for Overview {
             let waits = root.obstacle.map(|obstacle| format!(", so {lack}: {obstacle}"));
             writeln!(f, "level {}{}", root.standing.level, waits.unwrap_or_default())?;
         }
-        let older: BTreeSet<NodeId> =
-            self.nodes.iter().filter(|(_, heard)| **heard == ReportAnswer::Older).map(|(node, _)| *node).collect();
-        if !older.is_empty() {
-            writeln!(f, "{}: an older release, which does not report on its drives", named(&older))?;
-        }
-        if let Some(warning) = crate::look_alikes::warning(&self.map) {
-            writeln!(f, "warning: {warning}")?;
-        }
-        for (what, nodes) in &self.not_in_force {
-            writeln!(f, "ignored in the configuration of {}: {what}", named(nodes))?;
+        for judged in self.judged(|severity| !severity.is_required()) {
+            let prefix = if judged.check.severity == Severity::Warning { "warning: " } else { "" };
+            judged.lines().iter().try_for_each(|line| writeln!(f, "{prefix}{line}"))?;
         }
         Ok(())
     }
@@ -205,7 +197,7 @@ pub fn lasting(time: Duration) -> String {
     }
 }
 
-fn named(nodes: &BTreeSet<NodeId>) -> String {
+pub(super) fn named(nodes: &BTreeSet<NodeId>) -> String {
     let some: Vec<String> = nodes.iter().take(NAMED_MAX).map(ToString::to_string).collect();
     let more = if nodes.len() > NAMED_MAX { format!(" and {} more", nodes.len() - NAMED_MAX) } else { String::new() };
     format!("node{} {}{more}", if nodes.len() == 1 { "" } else { "s" }, some.join(", "))

@@ -1,0 +1,25 @@
+//! The checks of clocks.
+
+use super::judging::Finding;
+use super::text::lasting;
+use super::{Overview, Root};
+use std::time::Duration;
+
+/// A clock further than this from the median is reported. At 15 minutes, its gateway refuses all clients.
+const CLOCK_MS_MAX: u64 = 60_000;
+
+impl Overview {
+    pub(super) fn held_time(&self, root: &Root) -> Vec<Finding> {
+        let text = "the clocks of the nodes disagree, so expiry is paused: synchronize them";
+        Finding::of_cluster(root.health.cluster_time_held.then_some(text))
+    }
+
+    pub(super) fn wild_clocks(&self) -> Vec<Finding> {
+        let wild = self.clocks().into_iter().filter(|(_, ahead)| ahead.unsigned_abs() > CLOCK_MS_MAX).map(|(node, ahead)| {
+            let (off, way) = (lasting(Duration::from_millis(ahead.unsigned_abs())), if ahead > 0 { "ahead" } else { "behind" });
+            let advice = "synchronize it; at 15 minutes the node rejects signed requests";
+            Finding::failed(node, format!("the clock of {} is {off} {way}: {advice}", self.node_name(node)))
+        });
+        wild.collect()
+    }
+}

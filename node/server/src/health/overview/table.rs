@@ -1,0 +1,226 @@
+//! The table of health checks. The verdict, the status text and JSON, the metrics, `ok-to-stop` and the reference page derive from it.
+//!
+//! Always holds: a released code stays, and keeps its meaning. The order is that of the status text.
+
+use super::Overview;
+use super::judging::Input::{Drives, Links, Nodes, Partitions, RootGroup, Splits, Volumes};
+use super::judging::Judge::{EachNode, EachOpenDrive, Whole, WithRoot};
+use super::judging::{Check, JudgedCheck};
+use crate::health::check::Severity::{self, Critical, Notice, Problem, Warning};
+use crate::health::check::{CheckResult, CheckRow};
+
+pub(super) static CHECKS: &[Check] = &[
+    Check::new("mirror-runs", Critical, Whole(Overview::mirror_troubles))
+        .needs(&[Nodes])
+        .says("no mirror of two drives has stopped", "bring the missing drive back, or run `keepstone drive failover`"),
+    Check::new("root-answers", Critical, Whole(Overview::silent_root))
+        .says("the root group has a majority", "bring back the nodes and drives that are away"),
+    Check::new("objects-readable", Critical, Whole(Overview::lost_objects)).needs(&[Nodes]).says(
+        "no object is known to be unreadable, and no search for such objects is open",
+        "wipe no drive, bring lost drives back, and see `keepstone lost-objects list`",
+    ),
+    Check::new("recovery-confirmed", Problem, WithRoot(Overview::unconfirmed_recoveries))
+        .says("no recovery of a metadata group waits for confirmation", "run `keepstone metadata-group confirm`"),
+    Check::new("orphans-few", Problem, EachNode(Overview::held_orphans)).counts("such node").says(
+        "no node has found many blobs that no object references",
+        "check that no metadata is lost, then run `keepstone metadata-group confirm`",
+    ),
+    Check::new("restore-reached-all", Critical, WithRoot(Overview::missed_restores))
+        .counts("such node")
+        .says("no node has missed a restore", "run `keepstone lost-objects salvage`, then `keepstone metadata-group confirm`"),
+    Check::new("raft-log-present", Problem, EachOpenDrive(Overview::lost_log)).counts("such drive").says(
+        "no metadata group lacks a replica because a drive lost its Raft log",
+        "put the folder raft/ back, or wait until the replicas are replaced",
+    ),
+    Check::new("permissions-confirmed", Critical, WithRoot(Overview::unconfirmed_permissions))
+        .says("no recovered permissions wait for confirmation", "review them, then run `keepstone policy confirm`"),
+    Check::new("store-secret-matches", Critical, EachNode(Overview::wrong_store_secret))
+        .counts("such node")
+        .says("every node has the store's secret", "copy the store secret from another node, and restart the node"),
+    Check::new("keys-have-secret", Critical, WithRoot(Overview::keys_of_lost_secrets))
+        .counts("such key")
+        .says("no encryption key has objects under a lost store secret", "delete the objects that `keepstone encryption-key retire` lists"),
+    Check::new("caller-satisfied", Problem, Whole(Overview::callers_troubles))
+        .says("the program that asked has added no problem, such as a missing secret file", "follow the advice in the line"),
+    Check::new("store-writable", Critical, WithRoot(Overview::refused_writes))
+        .says("a scheme fits the drives that are online and have space", "bring drives back, add some, or free space"),
+    Check::new("node-answers", Problem, Whole(Overview::silent_nodes)).needs(&[RootGroup]).counts("such outage").says(
+        "every node answers, and is connected to the root leader both ways",
+        "start the node, or check its machine, the network and the firewall",
+    ),
+    Check::new("node-reports", Problem, Whole(Overview::unreported_nodes))
+        .needs(&[Nodes])
+        .counts("such node")
+        .says("every node sends a report that can be read", "wait until the node has started, or see its log"),
+    Check::new("nodes-connected", Problem, WithRoot(Overview::broken_links))
+        .counts("such link")
+        .says("no node fails to connect to another", "allow TCP between the nodes"),
+    Check::new("drive-reported", Problem, Whole(Overview::unreported_drives))
+        .needs(&[Nodes])
+        .counts("such drive")
+        .says("every drive in use is in its node's report", "check the node's list of drives, and see its log"),
+    Check::new("drive-online", Problem, Whole(Overview::offline_drives))
+        .needs(&[RootGroup, Drives])
+        .counts("offline drive")
+        .says("no drive is closed or hangs", "fix the cause and restart the node, or swap the disk and run `keepstone drive replace`"),
+    Check::new("replica-runs", Problem, Whole(Overview::stopped_replicas))
+        .needs(&[Nodes])
+        .counts("such replica")
+        .says("no voter on an open drive has stopped", "keep all other drives and nodes online until it is replaced"),
+    Check::new("drive-writes", Problem, EachOpenDrive(Overview::failing))
+        .counts("failing drive")
+        .forbids_stopping("takes no writes: see `keepstone status`")
+        .says("every open drive answers and takes writes", "check the disk and the kernel's log"),
+    Check::new("drive-scrubbed", Problem, EachOpenDrive(Overview::scrubbing))
+        .counts("such drive")
+        .says("no drive is being scrubbed because it had damage", "wait, and follow it with `keepstone scrub`"),
+    Check::new("slots-opened", Problem, EachOpenDrive(Overview::unread))
+        .counts("such drive")
+        .forbids_stopping("has slots that it has not opened, and writes may need them: see `keepstone status`")
+        .says("every drive has opened all its slots", "wait after a start; otherwise check the files' owner and the open-file limit"),
+    Check::new("drive-compared", Problem, Whole(Overview::uncompared))
+        .needs(&[Drives])
+        .counts("such drive")
+        .says("every drive was compared with the others since it was mounted", "wait before you stop another node"),
+    Check::new("volumes-whole", Problem, WithRoot(Overview::lacking_volumes))
+        .needs(&[Volumes, Drives])
+        .says("every volume has all its slots", "bring drives back, or wait for the rebuild"),
+    Check::new("groups-whole", Problem, WithRoot(Overview::lacking_groups))
+        .needs(&[Drives])
+        .says("all voters of every metadata group run", "bring drives back, or wait until the voters are replaced"),
+    Check::new("voters-spread", Problem, WithRoot(Overview::crowded_voters)).needs(&[Drives]).says(
+        "no group depends on one failure domain, where that can be avoided",
+        "keep that domain online, and see `keepstone metadata-group status`",
+    ),
+    Check::new("partition-answers", Critical, WithRoot(Overview::silent_partitions))
+        .counts("such group")
+        .forbids_stopping("a metadata group does not answer: see `keepstone status`")
+        .says("every partition answers", "bring back the nodes and drives that are away"),
+    Check::new("splits-read", Problem, WithRoot(Overview::unread_splits))
+        .says("the state of splits was read, if a partition may be due for one", "run the command again"),
+    Check::new("split-advances", Problem, WithRoot(Overview::stuck_splits))
+        .needs(&[Splits])
+        .counts("such split")
+        .says("no split is stuck", "see `keepstone partition list`, and the log of the partition's leader"),
+    Check::new("volumes-counted", Problem, WithRoot(Overview::uncounted_volumes))
+        .forbids_stopping("the volumes could not all be counted in time: ask again")
+        .says("all volumes were counted", "run the command again"),
+    Check::new("drive-rebuilt", Problem, WithRoot(Overview::leaving_drives))
+        .counts("such drive")
+        .says("all that lost and offline drives held is on other drives", "wait for the rebuild, or bring the drive back"),
+    Check::new("slots-settled", Problem, WithRoot(Overview::running_rebuilds))
+        .forbids_stopping("slots are being rebuilt or moved: wait until that has ended. `keepstone balance pause` stops optional moves")
+        .says("no slot is being rebuilt or moved", "wait"),
+    Check::new("rebuilds-unblocked", Problem, WithRoot(Overview::waiting_rebuilds))
+        .needs(&[Volumes])
+        .counts("such reason")
+        .says("no rebuild waits", "remove the obstacle that the line names"),
+    Check::new("slots-sound", Problem, WithRoot(Overview::damaged_slots))
+        .needs(&[Volumes, Drives])
+        .counts("damaged drive")
+        .says("no slot of a volume is known to be damaged", "wait for the rebuild"),
+    Check::new("drive-sound", Problem, EachOpenDrive(Overview::damaged))
+        .counts("damaged drive")
+        .says("no drive has known damage", "wait for the rebuild, and replace the disk if damage recurs"),
+    Check::new("drive-has-space", Problem, EachOpenDrive(Overview::full))
+        .counts("full drive")
+        .says("no drive is known to be full", "delete objects, free space on the disk, or add drives"),
+    Check::new("volumes-spread", Problem, WithRoot(Overview::volumes_at_risk))
+        .says("no volume has too many slots in one zone or node", "bring drives back, or add some"),
+    Check::new("drives-admitted", Problem, WithRoot(Overview::waiting_drives))
+        .says("no new drive waits to be used", "add the drives or machines that the line names"),
+    Check::new("moved-node-checked", Problem, WithRoot(Overview::moved_nodes))
+        .counts("such node")
+        .says("every node with a new address has checked its volumes", "start the node there, and wait"),
+    Check::new("promise-kept", Problem, WithRoot(Overview::broken_promise))
+        .says("the drives suffice for what each class promises", "add machines or drives"),
+    Check::new("spread-checked", Problem, WithRoot(Overview::unchecked_spread))
+        .says("all volumes were checked since the cluster last changed", "wait"),
+    Check::new("drains-ended", Problem, WithRoot(Overview::draining_drives))
+        .says("no drive is draining", "see `keepstone node list`, and finish with `remove` or `drain --cancel`"),
+    Check::new("voter-count-settled", Problem, WithRoot(Overview::resized_groups))
+        .says("the number of voters is not about to change", "keep all drives online, and wait"),
+    Check::new("backup-on-schedule", Problem, WithRoot(Overview::failing_backups))
+        .says("no scheduled backup has failed or is late", "see `keepstone backup list`, and check the remote"),
+    Check::new("backup-leaves-space", Problem, WithRoot(Overview::crowding_backups))
+        .needs(&[Partitions, Drives])
+        .says("backups hold no deleted data while a drive is full", "see `keepstone backup release`"),
+    Check::new("objects-in-class", Problem, WithRoot(Overview::weak_objects))
+        .needs(&[Volumes, Drives])
+        .says("no object waits to be re-encoded to the safety of its class", "keep all drives online, and wait"),
+    Check::new("class-writable", Critical, WithRoot(Overview::unwritable_classes))
+        .says("every further storage class takes writes", "bring that class's drives back, add some, or free space"),
+    Check::new("voters-enough", Problem, WithRoot(Overview::short_groups))
+        .says("every metadata group has its number of voters", "see `keepstone metadata-group status`"),
+    Check::new("clocks-agree", Problem, WithRoot(Overview::held_time))
+        .says("enough clocks agree for cluster time to advance", "synchronize the clocks"),
+    Check::new("stand-ins-agree", Problem, Whole(Overview::differing_stand_ins))
+        .needs(&[Nodes])
+        .says("all nodes have the same `stand_ins`", "give all nodes the same cluster file, and restart them"),
+    Check::new("clock-near-median", Problem, Whole(Overview::wild_clocks))
+        .needs(&[Nodes])
+        .counts("such clock")
+        .says("every node's clock is within a minute of the median", "synchronize that clock"),
+    Check::new("replication-read", Problem, Whole(Overview::unread_links))
+        .needs(&[RootGroup])
+        .counts("replication problem")
+        .says("all partitions have reported on all replication links", "run the command again"),
+    Check::new("replication-current", Problem, Whole(Overview::late_links)).needs(&[Links]).counts("replication problem").says(
+        "no link is stranded, stalled, an hour behind, or paused by a recovery",
+        "check the remote and the network, or run `keepstone replication resume`",
+    ),
+    Check::new("replication-complete", Problem, Whole(Overview::failing_links))
+        .needs(&[Links])
+        .counts("replication problem")
+        .says("no version has failed to replicate", "see `keepstone replication failed`"),
+    Check::new("replication-verified", Problem, Whole(Overview::unverified_links))
+        .needs(&[Links])
+        .counts("replication problem")
+        .says("no link has a known difference or an overdue verification", "run `keepstone replication verify`"),
+    Check::new("job-stable", Problem, Whole(Overview::panicked_jobs))
+        .needs(&[Nodes])
+        .counts("such job")
+        .says("no background job has panicked in the last day", "report the bug with the node's log"),
+    Check::new("job-succeeds", Problem, WithRoot(Overview::failing_jobs))
+        .needs(&[Nodes])
+        .counts("such job")
+        .says("no background job keeps failing, except during an upgrade", "fix the other problems first, then see the node's log"),
+    Check::new("voters-settled", Notice, WithRoot(Overview::moving_voters))
+        .forbids_stopping("the voters of a metadata group are changing: wait until that has ended")
+        .says("no voter is being replaced or moved", "wait before you stop a node"),
+    Check::new("release-reports", Notice, Whole(Overview::older_nodes))
+        .needs(&[Nodes])
+        .says("no node runs the first release, of which only heartbeats are checked", "upgrade the node"),
+    Check::new("drive-size-known", Warning, EachOpenDrive(Overview::sizeless))
+        .counts("such drive")
+        .says("every open drive tells its size and free space", "watch the free space of its disk by other means"),
+    Check::new("backup-held", Warning, WithRoot(Overview::ending_hold))
+        .says("the last backup's hold, if there is a backup, is not near its end", "take a new backup"),
+    Check::new("names-distinct", Warning, Whole(Overview::look_alikes))
+        .says("no two zones or racks have similar names", "if they are one place, correct one with `keepstone node set`"),
+    Check::new("configuration-in-force", Notice, Whole(Overview::ignored_settings))
+        .needs(&[Nodes])
+        .counts("ignored value")
+        .says("no value in a configuration file is ignored", "bring the file into line with the cluster"),
+];
+
+impl Overview {
+    /// Every required check has passed.
+    pub fn is_well(&self) -> bool {
+        self.judged(Severity::is_required).all(|judged| judged.result() == CheckResult::Passed)
+    }
+
+    /// The results of all checks.
+    pub fn checks(&self) -> Vec<CheckRow> {
+        self.judged(|_| true).flat_map(|judged| judged.rows()).collect()
+    }
+
+    /// The lines of the required checks.
+    pub(super) fn troubles(&self) -> Vec<String> {
+        self.judged(Severity::is_required).flat_map(|judged| judged.lines()).collect()
+    }
+
+    pub(super) fn judged(&self, is_wanted: fn(Severity) -> bool) -> impl Iterator<Item = JudgedCheck> {
+        CHECKS.iter().filter(move |check| is_wanted(check.severity)).map(|check| check.run(self))
+    }
+}
