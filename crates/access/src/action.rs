@@ -63,6 +63,9 @@ pub(crate) const NEVER_ASKED: &str = "
     s3:GetAccessPointPolicy s3:PutAccessPointPolicy s3:DeleteAccessPointPolicy s3:GetAccessPointPolicyStatus
     s3:CreateJob s3:DescribeJob s3:ListJobs s3:UpdateJobPriority s3:UpdateJobStatus s3:GetJobTagging s3:PutJobTagging s3:DeleteJobTagging
     s3:GetStorageLensConfiguration s3:PutStorageLensConfiguration s3:DeleteStorageLensConfiguration s3:ListStorageLensConfigurations
+    sts:GetSessionToken sts:GetCallerIdentity sts:GetFederationToken sts:AssumeRoleWithSAML sts:TagSession sts:SetSourceIdentity";
+/// More of them, which releases before cluster level 9 refuse.
+pub(crate) const NEVER_ASKED_LATER: &str = "
     s3:AllowVendedLogDeliveryForResource s3:AssociateAccessGrantsIdentityCenter s3:CreateAccessGrant s3:CreateAccessGrantsInstance
     s3:CreateAccessGrantsLocation s3:CreateAccessPointForObjectLambda s3:CreateBucketMetadataTableConfiguration
     s3:CreateMultiRegionAccessPoint s3:CreateStorageLensGroup s3:DeleteAccessGrant s3:DeleteAccessGrantsInstance
@@ -84,8 +87,7 @@ pub(crate) const NEVER_ASKED: &str = "
     s3:UpdateBucketMetadataAnnotationTableConfiguration s3:UpdateBucketMetadataInventoryTableConfiguration
     s3:UpdateBucketMetadataJournalTableConfiguration s3:UpdateObjectEncryption s3:UpdateStorageLensGroup
     sts:GetServiceBearerToken sts:SetContext sts:TagGetWebIdentityToken sts:AssumeRoot sts:DecodeAuthorizationMessage sts:GetAccessKeyInfo
-    sts:GetDelegatedAccessToken sts:GetWebIdentityToken
-    sts:GetSessionToken sts:GetCallerIdentity sts:GetFederationToken sts:AssumeRoleWithSAML sts:TagSession sts:SetSourceIdentity";
+    sts:GetDelegatedAccessToken sts:GetWebIdentityToken";
 
 impl Action {
     /// The inverse of [`Action::name`], in any case of letters.

@@ -5,20 +5,21 @@
 
 use std::sync::LazyLock;
 
-use crate::action::{Action, ActionSet, NEVER_ASKED};
+use crate::action::{self, Action, ActionSet, NEVER_ASKED};
 use crate::document::{DocumentError, Element, Kind};
-use crate::iam_action::IamActionSet;
+use crate::iam_action::{self, IamActionSet};
 use crate::pattern::Pattern;
 use crate::suggestion::suggest_action;
 
-/// Every name of S3 and STS that a policy may use, in lower case.
+/// The names of S3 and STS that a policy may use at any cluster level, in lower case.
 static ACTION_NAMES: LazyLock<Vec<(String, Option<Action>)>> = LazyLock::new(|| {
     let names = Action::ALL.iter().map(|action| action.name()).chain(NEVER_ASKED.split_ascii_whitespace());
     names.map(|name| (name.to_ascii_lowercase(), Action::parse(name))).collect()
 });
 
 /// Services of AWS whose names resemble `s3`, `iam` or `sts`.
-const SIMILAR_SERVICES: &str = "ram ses sms sns sqs s3-object-lambda s3-outposts s3express s3files s3tables s3vectors";
+const SIMILAR_SERVICES: &str =
+    "iam-toolbox oam ram ses sms sns sqs ts wam s3-object-lambda s3-outposts s3express s3files s3tables s3vectors";
 
 #[derive(Default)]
 pub(crate) struct ActionList {
@@ -26,43 +27,60 @@ pub(crate) struct ActionList {
     pub iam_actions: IamActionSet,
     /// Such as `ec2`.
     pub other_services: Vec<String>,
+    /// Releases before cluster level 9 refuse one of the names.
+    pub is_new: bool,
+    /// One of the names is an action of S3 or STS.
+    has_own_name: bool,
 }
 
 impl ActionList {
-    pub(crate) fn parse(kind: Kind<'_>, element: Element, denies: bool, negated: bool) -> Result<ActionList, DocumentError> {
-        let mut list = ActionList::default();
-        for written in element.into_texts("Action")? {
-            if !list.insert(kind, &written.to_ascii_lowercase(), denies, negated) {
-                let error = DocumentError::quoting("Policy has invalid action", &written);
-                let advice = suggest_action(&written).map(|meant| format!(". Did you mean {meant}?")).unwrap_or_default();
-                return Err(DocumentError::new(format!("{error}{advice}")));
-            }
-        }
-        Ok(list)
+    pub(crate) fn parse(
+        kind: Kind<'_>,
+        element: Element,
+        denies: bool,
+        negated: bool,
+        with_iam: bool,
+    ) -> Result<ActionList, DocumentError> {
+        let (mut list, names) = (ActionList::default(), element.into_texts("Action")?);
+        let refused = names.iter().find(|written| !list.insert(kind, &written.to_ascii_lowercase(), denies, negated, with_iam));
+        // AWS has no foreign name in a bucket or trust policy. So a statement there with nothing else is a mistake.
+        let is_foreign = !list.has_own_name && matches!(kind, Kind::Bucket(_) | Kind::Trust);
+        let Some(written) = refused.or(names.first().filter(|_| is_foreign)) else { return Ok(list) };
+        let error = DocumentError::quoting("Policy has invalid action", written);
+        let advice = suggest_action(written).map(|meant| format!(". Did you mean {meant}?")).unwrap_or_default();
+        Err(DocumentError::new(format!("{error}{advice}")))
     }
 
     /// False if `name` is refused.
-    fn insert(&mut self, kind: Kind<'_>, name: &str, denies: bool, negated: bool) -> bool {
+    fn insert(&mut self, kind: Kind<'_>, name: &str, denies: bool, negated: bool, with_iam: bool) -> bool {
         let (is_personal, is_denied) = (matches!(kind, Kind::Identity | Kind::Session), denies && !negated);
         match name.split_once(':') {
             None if name == "*" => {
                 self.iam_actions = IamActionSet::ALL;
                 self.insert_matching(name)
             }
+            None => false,
             // It is no action, but vendors publish policies that allow it.
-            Some(("s3", "headbucket")) => is_personal && denies == negated,
+            Some(("s3", "headbucket")) => {
+                self.is_new = true;
+                kind != Kind::Trust && denies == negated
+            }
             Some(("s3", _)) => kind != Kind::Trust && self.insert_matching(name),
             Some(("sts", _)) => !matches!(kind, Kind::Bucket(_)) && self.insert_matching(name),
-            Some(("iam", verb)) if is_personal => {
+            Some(("iam", verb)) => {
                 let pattern = Pattern::glob(verb);
-                self.iam_actions.insert_matching(|known| pattern.matches_name(known)) || !is_denied
+                let is_known = self.iam_actions.insert_matching(|known| pattern.matches_name(known));
+                self.is_new |= is_denied && !(is_known && with_iam);
+                is_personal && (is_known || !is_denied || matches_any(&pattern, iam_action::NEVER_ASKED_LATER))
             }
-            Some((service, verb)) if is_personal => {
+            Some((service, verb)) => {
                 self.other_services.push(service.to_owned());
+                // Elsewhere, earlier releases have stored any name.
+                let is_checked = is_denied || !is_personal;
+                self.is_new |= is_checked;
                 let is_word = |text: &str, signs: &[u8]| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || signs.contains(&byte));
-                is_word(service, b"-") && (!is_denied || (!may_be_misspelt(service) && !verb.is_empty() && is_word(verb, b"*?-")))
+                is_word(service, b"-") && (!is_checked || (!may_be_misspelt(service) && !verb.is_empty() && is_word(verb, b"*?-")))
             }
-            _ => false,
         }
     }
 
@@ -72,8 +90,14 @@ impl ActionList {
         let mut named = ACTION_NAMES.iter().filter(|(known, _)| pattern.matches_name(known)).peekable();
         let is_known = named.peek().is_some();
         named.filter_map(|(_, action)| *action).for_each(|action| self.actions.insert(action));
-        is_known
+        self.has_own_name = true;
+        self.is_new |= !is_known;
+        is_known || matches_any(&pattern, action::NEVER_ASKED_LATER)
     }
+}
+
+fn matches_any(pattern: &Pattern, names: &str) -> bool {
+    names.to_ascii_lowercase().split_ascii_whitespace().any(|name| pattern.matches_name(name))
 }
 
 /// Whether a service of this store is probably meant.

@@ -1,8 +1,8 @@
 //! The path and the tags that the IAM API gives a user or role, and the two ways to read a policy that names them.
 //!
-//! Always holds: a path or a tag gives no right. Releases up to 0.2.0 stored policies and read them without either. Whatever may set a
-//! path or a tag must not gain rights by an upgrade, and nothing records when a policy was put. So a policy allows only what both
-//! [readings](Reading) allow, and denies what either denies. `Policy::cite` alone applies this rule.
+//! Always holds: no caller gains a right by an upgrade. Releases up to 0.2.0 read policies without paths and tags. So a policy allows only
+//! what both [readings](Reading) allow, and denies what either denies, until it is put again and gets the [mark](crate::mark).
+//! `Policy::cite` alone applies this rule.
 
 use std::collections::BTreeMap;
 

@@ -132,13 +132,6 @@ impl Condition {
         }
     }
 
-    /// Whether it takes a tag of the caller to satisfy it in an Allow, or to escape it in a Deny.
-    pub(crate) fn favours_a_tag(&self, denies: bool) -> bool {
-        let has_variable = self.operands.iter().filter_map(Operand::pattern).any(Pattern::reads_principal_tag);
-        (matches!(self.key, Key::PrincipalTag(_)) && self.holds_without_value() == denies)
-            || (has_variable && (self.operator.negated || !denies))
-    }
-
     /// Its own key, and those of its variables.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
         self.operands.iter().filter_map(Operand::pattern).flat_map(Pattern::keys).chain([&self.key])

@@ -10,6 +10,8 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 
+use crate::mark::{is_marked, marked_if, unmarked};
+
 /// The longest policy of a bucket.
 pub const BUCKET_POLICY_BYTES_MAX: usize = 20 << 10;
 /// The longest policy of a user or role.
@@ -23,7 +25,6 @@ pub const POLICY_TEXT_BYTES_MAX: usize = 2 << 20;
 
 /// How much of one text of a document an error repeats, once it is escaped.
 const QUOTED_BYTES_MAX: usize = 160;
-const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// What a policy is attached to, which decides the elements that it has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +43,7 @@ impl Kind<'_> {
     /// The form in which a policy is stored, and whose length counts: `text` without a byte order mark and, if it is too long
     /// otherwise, without white space between its tokens. Earlier releases count every stored byte. Parse `text` itself, not this form.
     pub fn stored_form(self, text: &str) -> Cow<'_, str> {
-        let text = text.trim_start_matches(BYTE_ORDER_MARK);
+        let text = unmarked(text);
         if text.len() <= self.bytes_max() {
             return text.into();
         }
@@ -67,12 +68,12 @@ impl Kind<'_> {
 
 /// The stored policy `text` without its Allows: `text` itself if it has none or cannot be read, and `None` if it has nothing else.
 pub fn only_denials(text: &str) -> Option<String> {
-    let Ok(mut document) = serde_json::from_str::<Value>(text) else { return Some(text.to_owned()) };
+    let Ok(mut document) = serde_json::from_str::<Value>(unmarked(text)) else { return Some(text.to_owned()) };
     let allows = |statement: &Value| statement["Effect"] == "Allow";
     match document.get_mut("Statement") {
         Some(Value::Array(statements)) if statements.iter().any(allows) => {
             statements.retain(|statement| !allows(statement));
-            (!statements.is_empty()).then(|| document.to_string())
+            (!statements.is_empty()).then(|| marked_if(is_marked(text), &document.to_string()))
         }
         Some(single) if allows(single) => None,
         _ => Some(text.to_owned()),
@@ -125,8 +126,7 @@ impl Element {
                 "Policy exceeds the maximum allowed size of {bytes_max} bytes: it has {bytes} without white space"
             )));
         }
-        serde_json::from_str(text.trim_start_matches(BYTE_ORDER_MARK))
-            .map_err(|error| DocumentError(format!("Policies must be valid JSON: {error}")))
+        serde_json::from_str(unmarked(text)).map_err(|error| DocumentError(format!("Policies must be valid JSON: {error}")))
     }
 
     pub(crate) fn into_text(self, name: &str) -> Result<String, DocumentError> {

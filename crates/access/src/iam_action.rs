@@ -41,7 +41,9 @@ const NEVER_ASKED: &str = "
     CreateServiceLinkedRole DeleteServiceLinkedRole CreateInstanceProfile DeleteInstanceProfile AddRoleToInstanceProfile
     CreateOpenIDConnectProvider DeleteOpenIDConnectProvider CreateSAMLProvider UpdateSAMLProvider DeleteSAMLProvider
     CreateVirtualMFADevice DeleteVirtualMFADevice EnableMFADevice DeactivateMFADevice ResyncMFADevice CreateAccountAlias DeleteAccountAlias
-    GetAccountPasswordPolicy UpdateAccountPasswordPolicy DeleteAccountPasswordPolicy
+    GetAccountPasswordPolicy UpdateAccountPasswordPolicy DeleteAccountPasswordPolicy";
+/// More of them, which releases before cluster level 9 refuse.
+pub(crate) const NEVER_ASKED_LATER: &str = "
     AcceptDelegationRequest AddClientIDToOpenIDConnectProvider AssociateDelegationRequest CreateDelegationRequest
     CreateServiceSpecificCredential DeleteCloudFrontPublicKey DeleteSSHPublicKey DeleteServerCertificate DeleteServiceSpecificCredential
     DeleteSigningCertificate DisableOrganizationsRootCredentialsManagement DisableOrganizationsRootSessions
@@ -78,7 +80,7 @@ const _: () = assert!(IamAction::ALL.len() < u128::BITS as usize);
 impl IamActionSet {
     pub(crate) const ALL: IamActionSet = IamActionSet((1 << IamAction::ALL.len()) - 1);
 
-    /// Adds the actions whose names, in lower case and without `iam:`, are `wanted`. False if no known name is.
+    /// Adds the actions whose names, in lower case and without `iam:`, are `wanted`. False unless one is, or one of [`NEVER_ASKED`].
     pub(crate) fn insert_matching(&mut self, wanted: impl Fn(&str) -> bool) -> bool {
         let matches = |name: &str| wanted(&name.to_ascii_lowercase());
         let found = IamAction::ALL.iter().filter(|action| matches(action.name())).fold(0, |bits, action| bits | (1u128 << *action as u32));

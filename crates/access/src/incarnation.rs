@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::document::Kind;
+use crate::mark::{is_marked, marked_if, unmarked};
 use crate::principal::{NamedPrincipal, PrincipalPattern};
 
 /// Stands before the ARN of a user or role whose name has gone to another.
@@ -24,8 +25,8 @@ pub struct Incarnation {
 /// The policy `text`, with `removed:` before each principal that it favours and that `is_replaced`. Such a text cannot be put. So a tool
 /// that reads, edits and writes a policy does not pass a right on to a namesake. Without such a principal the text is unchanged.
 pub fn mark_removed(text: &str, is_replaced: impl Fn(NamedPrincipal<'_>) -> bool) -> String {
-    let Ok(mut document) = serde_json::from_str::<Value>(text) else { return text.to_owned() };
-    let mut is_marked = false;
+    let Ok(mut document) = serde_json::from_str::<Value>(unmarked(text)) else { return text.to_owned() };
+    let mut is_changed = false;
     for statement in entries(document.get_mut("Statement")) {
         let favoured = if statement["Effect"] == "Allow" { "/Principal/AWS" } else { "/NotPrincipal/AWS" };
         for entry in entries(statement.pointer_mut(favoured)) {
@@ -33,11 +34,11 @@ pub fn mark_removed(text: &str, is_replaced: impl Fn(NamedPrincipal<'_>) -> bool
                 && PrincipalPattern::parse(Kind::Trust, "AWS", arn).is_some_and(|pattern| pattern.named().is_some_and(&is_replaced))
             {
                 arn.insert_str(0, REMOVED);
-                is_marked = true;
+                is_changed = true;
             }
         }
     }
-    if is_marked { document.to_string() } else { text.to_owned() }
+    if is_changed { marked_if(is_marked(text), &document.to_string()) } else { text.to_owned() }
 }
 
 /// The brackets around a single entry are optional.

@@ -9,8 +9,12 @@ use crate::attributes::{Attributes, Reading};
 use crate::document::{DocumentError, Element, Kind, refuse_rest, take_text};
 use crate::inquiry::Inquiry;
 use crate::issuer::OpenTrust;
+use crate::mark::{is_marked, marked_if};
 use crate::principal::{NamedPrincipal, Naming};
 use crate::statement::Statement;
+
+/// From this cluster level on, every node knows the mark, and reads all that this parser does.
+const LEVEL: u32 = 9;
 
 /// A valid document, ready to be asked. Only its text is ever stored.
 #[derive(Clone, Debug)]
@@ -19,6 +23,7 @@ pub struct Policy {
     title: String,
     statements: Vec<Statement>,
     is_public: bool,
+    is_marked: bool,
     /// Those of its holder. Other programs build a [`Caller`](crate::Caller) from its fields, so that can gain none for them.
     pub(crate) attributes: Option<Attributes>,
 }
@@ -61,7 +66,13 @@ impl Policy {
             Kind::Session => "the session policy",
             Kind::Trust => "the trust policy",
         };
-        Ok(Policy { title: title.to_owned(), is_public: statements.iter().any(Statement::is_public), statements, attributes: None })
+        Ok(Policy {
+            title: title.to_owned(),
+            is_public: statements.iter().any(Statement::is_public),
+            is_marked: false,
+            statements,
+            attributes: None,
+        })
     }
 
     /// Stands in for a policy of any kind that is missing or cannot be read: it may have held a Deny.
@@ -70,18 +81,41 @@ impl Policy {
             title: "a policy that cannot be read".to_owned(),
             statements: vec![Statement::deny_all()],
             is_public: false,
+            is_marked: false,
             attributes: None,
         }
     }
 
     /// Allows and denies nothing.
     pub(crate) fn carrying(attributes: Attributes) -> Policy {
-        Policy { title: String::new(), statements: Vec::new(), is_public: false, attributes: Some(attributes) }
+        Policy { title: String::new(), statements: Vec::new(), is_public: false, is_marked: false, attributes: Some(attributes) }
     }
 
     /// The same policy, which verdicts call by `name`.
     pub fn named(self, name: &str) -> Policy {
         Policy { title: format!("policy {name}"), ..self }
+    }
+
+    /// What a cluster at `level` stores for this policy, whose [stored form](Kind::stored_form) is `text`. Fails while a node may be unable
+    /// to read it: that node would deny everything.
+    pub fn text_to_store(&self, text: &str, level: u32) -> Result<String, DocumentError> {
+        match self.statements.iter().zip(1..).find(|(statement, _)| statement.is_new && level < LEVEL) {
+            Some((statement, number)) => {
+                let message = format!("Earlier releases cannot read this policy, so it needs cluster level {LEVEL}: upgrade every node");
+                Err(DocumentError::new(message).in_statement(number, statement.sid.as_deref()))
+            }
+            None => Ok(marked_if(level >= LEVEL && self.statements.iter().any(Statement::reads_attributes), text)),
+        }
+    }
+
+    /// The same policy, read from `stored`. If [`Policy::text_to_store`] has marked that, paths and tags can give rights.
+    pub fn stored_as(self, stored: &str) -> Policy {
+        Policy { is_marked: is_marked(stored), ..self }
+    }
+
+    /// Whether it was [stored](Self::stored_as) with the mark.
+    pub fn is_marked(&self) -> bool {
+        self.is_marked
     }
 
     /// The same policy, as put at this revision of the directory; at first it is 0. Its principals give no right to a user or role whose
@@ -165,14 +199,14 @@ impl Policy {
         self.cite(inquiry, false, |statement| statement.applies(inquiry, naming))
     }
 
-    /// A Deny that `applies` in either reading, or an Allow if one does in each.
+    /// The first statement that `applies`. Without the mark: a Deny that does in either reading, or an Allow if one does in each.
     fn cite(&self, inquiry: &Inquiry<'_>, denies: bool, applies: impl Fn(&Statement) -> bool) -> Option<Citation<'_>> {
         let find = |reading| {
             inquiry.reading.set(reading);
             self.statements.iter().position(|statement| statement.denies == denies && applies(statement))
         };
         let full = find(Reading::Full);
-        let index = match inquiry.looked_at_attributes.take() {
+        let index = match inquiry.looked_at_attributes.take() && !self.is_marked {
             false => full,
             true if denies => full.or_else(|| find(Reading::NamesOnly)),
             true => full.filter(|_| find(Reading::NamesOnly).is_some()),

@@ -137,13 +137,15 @@ pub(crate) enum PrincipalPattern {
     Exactly(Principal),
     /// Every session of a role.
     Role(AccountId, String),
+    /// A user or role whose ARN has a path, which it must have. `None`: it may have any.
+    WithPath(Option<String>, Box<PrincipalPattern>),
     Provider(String),
     /// A service of AWS, which no caller is.
     Service,
 }
 
 impl PrincipalPattern {
-    /// `are_denied`: an ARN may have a path. It is dropped, so that a user or role does not escape by moving to another.
+    /// `are_denied`: the path of an ARN is dropped, so that a user or role does not escape by moving to another.
     pub(crate) fn parse_all(kind: Kind<'_>, element: Element, are_denied: bool) -> Result<Vec<Self>, DocumentError> {
         let invalid = |text: &str| DocumentError::quoting("Invalid principal in policy", text);
         if let Element::Text(text) = &element {
@@ -152,15 +154,20 @@ impl PrincipalPattern {
         let mut patterns = Vec::new();
         for (family, names) in element.into_fields("Principal")? {
             for name in names.into_texts(&family)? {
-                let plain = without_path(&name).filter(|_| are_denied && family == "AWS" && !name.contains('*'));
-                patterns
-                    .push(Self::parse(kind, &family, plain.as_ref().unwrap_or(&name)).ok_or_else(|| invalid(&format!("{family} {name}")))?);
+                patterns.push(match Self::parse(kind, &family, &name).ok_or_else(|| invalid(&format!("{family} {name}")))? {
+                    Self::WithPath(_, named) if are_denied => Self::WithPath(None, named),
+                    pattern => pattern,
+                });
             }
         }
         if patterns.is_empty() { Err(invalid("{}")) } else { Ok(patterns) }
     }
 
     pub(crate) fn parse(kind: Kind<'_>, family: &str, name: &str) -> Option<Self> {
+        if let Some(plain) = without_path(name).filter(|_| family == "AWS" && !name.contains('*')) {
+            let path = &name[name.find('/')?..=name.rfind('/')?];
+            return Some(Self::WithPath(Some(path.to_owned()), Box::new(Self::parse(kind, family, &plain)?)));
+        }
         let in_account = name.strip_prefix("arn:aws:iam::").and_then(|rest| rest.split_once(':'));
         match (family, in_account.and_then(|(account, path)| Some((AccountId::parse(account)?, path)))) {
             ("AWS", _) if name == "*" => Some(Self::Everybody),
@@ -186,6 +193,7 @@ impl PrincipalPattern {
             Self::Canonical(id) => Some(NamedPrincipal::Canonical(id)),
             Self::Exactly(Principal::User { account, name }) => Some(NamedPrincipal::User(*account, name)),
             Self::Role(account, role) | Self::Exactly(Principal::Role { account, role, .. }) => Some(NamedPrincipal::Role(*account, role)),
+            Self::WithPath(_, named) => named.named(),
             Self::Everybody | Self::Exactly(Principal::Anonymous) | Self::Provider(_) | Self::Service => None,
         }
     }
@@ -199,6 +207,9 @@ impl PrincipalPattern {
             Self::Exactly(named) => named == principal,
             Self::Role(owner, name) => matches!(principal, Principal::Role { account, role, .. } if account == owner && role == name),
             Self::Provider(provider) => *principal == Principal::Anonymous && requester.web.is_some_and(|web| web.provider == *provider),
+            Self::WithPath(path, named) => {
+                named.naming(requester) == Naming::Directly && (path.is_none() || requester.attributes.is_some_and(|own| own.path == *path))
+            }
             Self::Service => false,
         };
         match (self, principal) {

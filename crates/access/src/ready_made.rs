@@ -5,8 +5,20 @@ use serde_json::{Value, json};
 /// The ready-made policies that came with the IAM API, at cluster level 8. They are compiled
 /// [with its actions](crate::Policy::parse_with_iam). A stored policy may have one of these names, and then takes precedence.
 pub const IAM_READY_MADE: [&str; 4] = ["AmazonS3FullAccess", "AmazonS3ReadOnlyAccess", "IAMFullAccess", "iam-admin"];
+/// More of them, from level 9 on. They allow nothing outside their holder's account.
+const WITHIN_ACCOUNT: [&str; 3] = ["AdministratorAccess", "IAMReadOnlyAccess", "ReadOnlyAccess"];
 
-/// The document of `full`, `read-write`, `read-only`, one of [`IAM_READY_MADE`], or `bucket:NAME`, which may end in `:read-write`,
+/// [`IAM_READY_MADE`], and those of later levels, for which the same holds.
+pub fn iam_ready_made() -> impl Iterator<Item = &'static str> {
+    IAM_READY_MADE.into_iter().chain(WITHIN_ACCOUNT)
+}
+
+/// The cluster level that `name` came with, if it is one of [`iam_ready_made`].
+pub fn level_of_ready_made(name: &str) -> Option<u32> {
+    IAM_READY_MADE.contains(&name).then_some(8).or(WITHIN_ACCOUNT.contains(&name).then_some(9))
+}
+
+/// The document of `full`, `read-write`, `read-only`, one of [`iam_ready_made`], or `bucket:NAME`, which may end in `:read-write`,
 /// `:read-only` or `:replica`; else `None`.
 pub fn ready_made(name: &str) -> Option<String> {
     let allow = |actions: &[&str], resources: Value| json!({ "Effect": "Allow", "Action": actions, "Resource": resources });
@@ -18,9 +30,18 @@ pub fn ready_made(name: &str) -> Option<String> {
         statement["Condition"] = json!({ "StringEquals": { "s3:x-amz-acl": ["private", "bucket-owner-full-control"] } });
         statement
     };
+    let read_iam = ["iam:Get*", "iam:List*"];
+    let within_account = |actions: &[&str]| {
+        let mut statement = allow(actions, json!("*"));
+        statement["Condition"] = json!({ "StringEquals": { "aws:ResourceAccount": "${aws:PrincipalAccount}" } });
+        statement
+    };
     let statements = match name.split(':').collect::<Vec<_>>()[..] {
         ["full"] => vec![allow(&["*"], json!("*"))],
         ["iam-admin" | "IAMFullAccess"] => vec![allow(&["iam:*"], json!("*"))],
+        ["AdministratorAccess"] => vec![within_account(&["*"])],
+        ["ReadOnlyAccess"] => vec![within_account(&[read, read_iam].concat())],
+        ["IAMReadOnlyAccess"] => vec![allow(&read_iam, json!("*"))],
         ["AmazonS3FullAccess"] => vec![allow(&["s3:*"], json!("*"))],
         ["read-only" | "AmazonS3ReadOnlyAccess"] => vec![allow(&read, json!("*"))],
         ["read-write"] => {

@@ -109,6 +109,11 @@ impl Directory {
         &self.cluster
     }
 
+    /// The cluster's [level](crate::level) at that moment.
+    pub fn level(&self) -> u32 {
+        self.standing.level
+    }
+
     /// [`Error::Unavailable`] while no right may be derived from these rows, because a group recovery may have lost its withdrawal.
     pub fn trusted(&self) -> Result<(), Error> {
         if self.standing.unconfirmed {

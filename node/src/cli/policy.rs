@@ -80,6 +80,7 @@ pub async fn run(command: PolicyCommand) -> Result<(), Failure> {
             eprintln!(
                 "ready-made: full, read-write, read-only, iam-admin, bucket:NAME, bucket:NAME:read-write, bucket:NAME:read-only, bucket:NAME:replica"
             );
+            eprintln!("with AWS's names: {}", Vec::from_iter(access::iam_ready_made().filter(|name| *name != "iam-admin")).join(", "));
         }
         PolicyCommand::Remove { store, name } => {
             let operator = store.connect()?;

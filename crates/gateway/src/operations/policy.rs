@@ -22,6 +22,9 @@ impl Operations {
             self.require_third_level().await?;
         }
         let text = Kind::Bucket(&input.bucket).stored_form(&input.policy).into_owned();
+        if policy.text_to_store(&text, self.cluster.placement.level()).is_err() {
+            self.cluster.placement.require_level_of(placement::level::LEVEL_9, soon()).await.map_err(error::of_level)?;
+        }
         self.set_access(&view, AccessPart::Policy(Some(text))).await.map(|()| S3Response::new(Default::default()))
     }
 

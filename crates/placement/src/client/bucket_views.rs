@@ -140,10 +140,10 @@ impl Client {
 
     /// Check the principals of a policy, and turn its text into what is stored. A text that does not parse denies everything anyway.
     async fn bind_policy(&self, bucket: &str, text: &mut String, deadline: Instant) -> Result<(), Error> {
-        let naming = Policy::parse(Kind::Bucket(bucket), text).ok().filter(|policy| policy.named_principals().next().is_some());
-        if let Some(policy) = naming
-            && let Some(bound) = self.directory_now(deadline).await?.bind(&policy)?
-        {
+        let Ok(policy) = Policy::parse(Kind::Bucket(bucket), text) else { return Ok(()) };
+        *text = self.policy_to_store(&policy, text, deadline).await?;
+        let has_names = policy.named_principals().next().is_some();
+        if has_names && let Some(bound) = self.directory_now(deadline).await?.bind(&policy)? {
             *text = bound_text(bound, text);
         }
         Ok(())

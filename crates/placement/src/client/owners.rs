@@ -203,23 +203,34 @@ impl Client {
         .await
     }
 
-    /// Create or replace a policy for users and roles. It can take the name of one of [`access::IAM_READY_MADE`] that is not in use.
+    /// Create or replace a policy for users and roles. It can take the name of one of [`access::iam_ready_made`] that is not in use.
     #[runtime::boxed]
     pub async fn put_policy(&self, name: &str, text: &str, deadline: Instant) -> Result<(), Error> {
-        let may_be_replaced = access::IAM_READY_MADE.contains(&name);
+        let may_be_replaced = access::level_of_ready_made(name).is_some();
         if access::ready_made(name).is_some() && !may_be_replaced {
             return refuse(format!("{name} is a ready-made policy: choose another name"));
         }
         check_name(name)?;
-        Policy::parse(Kind::Identity, text).map_err(|error| Error::Refused(error.to_string()))?;
+        let refused = |error: access::DocumentError| Error::Refused(error.to_string());
+        let policy = Policy::parse(Kind::Identity, text).map_err(refused)?;
         self.edit(deadline, |directory, edit| {
             if may_be_replaced && directory.get::<StoredPolicy>(name).is_none() && !directory.holders_of_policy(name).is_empty() {
                 return refuse(format!("{name} is a ready-made policy that is in use: choose another name"));
             }
-            edit.put(name, &StoredPolicy { text: Kind::Identity.stored_form(text).into_owned() });
+            let text = policy.text_to_store(&Kind::Identity.stored_form(text), directory.level()).map_err(refused)?;
+            edit.put(name, &StoredPolicy { text });
             Ok(())
         })
         .await
+    }
+
+    /// [`Policy::text_to_store`] at the present level. Asks the root group only if a rise that this client has missed would matter.
+    #[runtime::boxed]
+    pub async fn policy_to_store(&self, policy: &Policy, text: &str, deadline: Instant) -> Result<String, Error> {
+        if policy.text_to_store(text, self.level()) != policy.text_to_store(text, crate::level::LEVEL) {
+            self.standing(deadline).await?;
+        }
+        policy.text_to_store(text, self.level()).map_err(|error| Error::Refused(error.to_string()))
     }
 
     /// Remove a policy that no role or group has, and no user with a key. Users without a key lose it. If it has a Deny they lose all their
@@ -252,13 +263,14 @@ impl Client {
         .await
     }
 
-    /// `bucket:NAME:read-write` and [`access::IAM_READY_MADE`] require level 8: an older gateway would deny their holders everything.
+    /// `bucket:NAME:read-write` and [`access::iam_ready_made`] require their level: an older gateway would deny their holders everything.
     pub(super) async fn require_level_for(&self, policies: &[String], deadline: Instant) -> Result<(), Error> {
         let is_new = |name: &String| matches!(name.split(':').collect::<Vec<_>>()[..], ["bucket", _, "read-write"]);
         for name in policies {
-            let may_be_new = self.level() < LEVEL_8 && access::IAM_READY_MADE.contains(&name.as_str());
-            if may_be_new && self.directory_now(deadline).await?.get::<StoredPolicy>(name).is_none() {
-                self.require_level_of(LEVEL_8, deadline).await?;
+            if let Some(level) = access::level_of_ready_made(name).filter(|level| self.level() < *level)
+                && self.directory_now(deadline).await?.get::<StoredPolicy>(name).is_none()
+            {
+                self.require_level_of(level, deadline).await?;
             }
         }
         if policies.iter().any(is_new) { self.require_level_of(LEVEL_8, deadline).await } else { Ok(()) }

@@ -36,23 +36,22 @@ impl Client {
             existing(directory, account)?;
             directory.check_case(&holder)?;
             directory.check_attachments(&holder, &policies)?;
-            let compact = |role: &Role| role.trust.replace(char::is_whitespace, "");
+            let compact = |role: &Role| access::unmarked(&role.trust).replace(char::is_whitespace, "");
             if let Some(open) = trust.open_trust()
                 && directory.get::<Role>(&row).is_none_or(|present| compact(&present) != compact(role))
             {
                 return refuse(open.to_string());
             }
             let mark = directory.get::<Role>(&row).map_or_else(SessionMark::draw, |present| present.mark);
-            // A put that only changes the role's rights must not hand it to a namesake, nor fail because a trusted user is gone.
-            let changes_only_rights = directory.get::<Role>(&row).is_some_and(|present| {
-                present.trust == role.trust && (present.policies != policies || present.duration_s_max != role.duration_s_max)
+            // A put that only changes the role's rights must not widen its trust, as to a namesake, nor fail because a trusted user is gone.
+            let trusting_alike = directory.get::<Role>(&row).filter(|present| {
+                access::unmarked(&present.trust) == role.trust
+                    && (present.policies != policies || present.duration_s_max != role.duration_s_max)
             });
             edit.keep_inline(directory, &holder, &policies);
             let role = Role { policies: policies.clone(), mark, ..role.clone() };
-            if !changes_only_rights {
-                return edit.put_trusting_role(directory, &row, &role, &trust);
-            }
-            edit.put(&row, &role);
+            let Some(present) = trusting_alike else { return edit.put_trusting_role(directory, &row, &role, &trust) };
+            edit.put(&row, &Role { trust: present.trust.clone(), ..role });
             Ok(())
         })
         .await

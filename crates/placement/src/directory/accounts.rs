@@ -49,7 +49,7 @@ pub struct KeyOwner {
 /// A policy for users and roles of any account. The row's name is the policy's.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StoredPolicy {
-    /// The JSON document, in its [stored form](Kind::stored_form).
+    /// The JSON document, in its [stored form](Kind::stored_form). It may be [marked](access::unmarked).
     pub text: String,
 }
 
@@ -184,20 +184,28 @@ impl Directory {
     /// The stored or ready-made policies of these names, compiled. No stored one allows an IAM action, whatever its name.
     pub fn policies(&self, names: &[String]) -> Vec<Arc<Policy>> {
         let compile = |name: &str, with_iam: bool| {
-            let parse = |text: String| if with_iam { Policy::parse_with_iam(&text) } else { Policy::parse(Kind::Identity, &text) };
-            let policy = self.policy_text(name).and_then(|text| parse(text).ok());
+            let parse = |text: &str| if with_iam { Policy::parse_with_iam(text) } else { Policy::parse(Kind::Identity, text) };
+            let policy = self.marked_policy_text(name).and_then(|text| Some(parse(&text).ok()?.stored_as(&text)));
             Arc::new(policy.unwrap_or_else(Policy::deny_all).named(name))
         };
         let policy = |name: &String| match self.rows.get(&key::<StoredPolicy>(name)) {
             Some(row) => row.compiled.get_or_init(|| compile(name, false)).clone(),
-            None => compile(name, access::IAM_READY_MADE.contains(&name.as_str())),
+            None => compile(name, access::level_of_ready_made(name).is_some()),
         };
         names.iter().map(policy).collect()
     }
 
     /// The document of a stored or ready-made policy.
     pub fn policy_text(&self, name: &str) -> Option<String> {
-        self.get::<StoredPolicy>(name).map(|policy| policy.text.clone()).or_else(|| access::ready_made(name))
+        self.marked_policy_text(name).map(|text| access::unmarked(&text).to_owned())
+    }
+
+    /// A stored policy that cannot be read still hides the ready-made one of its name.
+    pub(crate) fn marked_policy_text(&self, name: &str) -> Option<String> {
+        match self.rows.get(&key::<StoredPolicy>(name)) {
+            Some(row) => row.decode::<StoredPolicy>().map(|policy| policy.text.clone()),
+            None => access::ready_made(name),
+        }
     }
 
     /// [`Error::Refused`] unless all these policies exist, and are at most [`ATTACHED_MAX`].

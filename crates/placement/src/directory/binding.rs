@@ -48,7 +48,7 @@ impl Directory {
 
     /// What a reader gets of the policy `text`, which is bound at the revision `bound`. See [`access::mark_removed`].
     pub fn shown_policy(&self, text: &str, bound: u64) -> String {
-        access::mark_removed(text, |named| self.since(named).is_some_and(|since| since > bound))
+        access::mark_removed(access::unmarked(text), |named| self.since(named).is_some_and(|since| since > bound))
     }
 
     /// The incarnation of the user or role in this row.

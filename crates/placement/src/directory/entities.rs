@@ -140,7 +140,7 @@ impl Directory {
     fn account_policy(&self, policy: &Entity) -> Option<Arc<Policy>> {
         let row: &LoadedRow = self.rows.get(&key::<AccountPolicy>(&policy.row()))?;
         let stored = row.decode::<AccountPolicy>()?;
-        let text = stored.text()?;
+        let text = stored.marked_text()?;
         Some(row.compiled.get_or_init(|| compile(text, &Attachment::Account(&policy.name).to_string())).clone())
     }
 
@@ -153,7 +153,7 @@ impl Directory {
 }
 
 fn compile(text: &str, title: &str) -> Arc<Policy> {
-    Arc::new(Policy::parse_with_iam(text).unwrap_or_else(|_| Policy::deny_all()).named(title))
+    Arc::new(Policy::parse_with_iam(text).unwrap_or_else(|_| Policy::deny_all()).stored_as(text).named(title))
 }
 
 fn check_count(entries: &[String]) -> Result<(), Error> {
@@ -215,13 +215,14 @@ impl Edit {
     }
 
     /// Create or replace the role in `row`, whose compiled trust policy is `trust`. [`Error::Refused`] if that names a principal that does
-    /// not exist.
+    /// not exist, or needs a higher level.
     pub fn put_trusting_role(&mut self, directory: &Directory, row: &str, role: &Role, trust: &Policy) -> Result<(), Error> {
+        let text = trust.text_to_store(&role.trust, directory.level()).map_err(|error| Error::Refused(error.to_string()))?;
         match directory.bind(trust)? {
             Some(bound) => self.put(row, &TrustBinding(bound)),
             None => self.remove::<TrustBinding>(row),
         }
-        self.put_principal(directory, row, role);
+        self.put_principal(directory, row, &Role { trust: text, ..role.clone() });
         Ok(())
     }
 

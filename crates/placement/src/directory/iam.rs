@@ -52,7 +52,7 @@ pub struct Profile {
     pub created_ms: u64,
     pub description: String,
     pub tags: BTreeMap<String, String>,
-    /// Documents by name: exactly those that the entity has as [`Attachment::Inline`].
+    /// Documents by name: exactly those that the entity has as [`Attachment::Inline`]. They may be [marked](access::unmarked).
     pub inline: BTreeMap<String, String>,
 }
 
@@ -76,7 +76,7 @@ pub struct AccountPolicy {
     pub default: u64,
     /// The highest number that a version has had.
     pub latest: u64,
-    /// By number: when it was made, in milliseconds since 1970, and its document.
+    /// By number: when it was made, in milliseconds since 1970, and its document, which may be [marked](access::unmarked).
     pub versions: BTreeMap<u64, (u64, String)>,
 }
 
@@ -190,6 +190,11 @@ impl Profile {
 impl AccountPolicy {
     /// The document that is in force.
     pub fn text(&self) -> Option<&str> {
+        self.marked_text().map(access::unmarked)
+    }
+
+    /// The same as it is stored.
+    pub fn marked_text(&self) -> Option<&str> {
         self.versions.get(&self.default).map(|(_, text)| text.as_str())
     }
 }

@@ -99,8 +99,8 @@ impl<'a> Restriction<'a> {
     fn policies(&self, holder: &Entity, entry: &str) -> Option<Vec<HeldPolicy>> {
         let (directory, entity) = (self.directory, |kind, name| Entity::new(holder.account, kind, name));
         let text = match Attachment::parse(entry) {
-            Attachment::Operator(name) => directory.policy_text(name)?,
-            Attachment::Account(name) => directory.get::<AccountPolicy>(&entity(EntityKind::Policy, name).row())?.text()?.to_owned(),
+            Attachment::Operator(name) => directory.marked_policy_text(name)?,
+            Attachment::Account(name) => directory.get::<AccountPolicy>(&entity(EntityKind::Policy, name).row())?.marked_text()?.to_owned(),
             Attachment::Inline(name) => directory.profile(holder).inline.get(name)?.clone(),
             Attachment::Group(name) => {
                 let group = (holder.kind == EntityKind::User).then(|| entity(EntityKind::Group, name))?;
@@ -116,13 +116,16 @@ impl<'a> Restriction<'a> {
         if self.directory.standing.level < LEVEL_8 {
             return Err("an inline policy needs cluster level 8".to_owned());
         }
-        Policy::parse_with_iam(&text).map_err(|error| format!("it is not valid as an inline policy ({error})"))?;
+        // The copy keeps the reading of its original: a new mark could lift a Deny.
+        Policy::parse_with_iam(&text)
+            .and_then(|policy| policy.text_to_store(&text, self.directory.level()))
+            .map_err(|error| format!("it is not valid as an inline policy ({error})"))?;
         let inline = &mut self.profile.inline;
         let mut names = [name.to_owned()].into_iter().chain((2..).map(|number| format!("{name:.60}-{number}")));
         let name = names.find(|name| inline.get(name).is_none_or(|present| *present == text)).expect("the numbers never end");
         self.entries.insert(Attachment::Inline(&name).to_string());
         inline.insert(name, text);
-        if inline.values().map(String::len).sum::<usize>() > Profile::INLINE_BYTES_MAX {
+        if inline.values().map(|text| access::unmarked(text).len()).sum::<usize>() > Profile::INLINE_BYTES_MAX {
             return Err(format!("the inline policies of a user have at most {} bytes together", Profile::INLINE_BYTES_MAX));
         }
         Ok(())

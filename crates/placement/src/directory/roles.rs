@@ -20,7 +20,7 @@ pub struct SessionMark([u8; 8]);
 /// Rights that a caller can take on for a while. See [`Role::row_name`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Role {
-    /// The JSON document that says which callers may assume it.
+    /// The JSON document that says which callers may assume it. In the directory it may be [marked](access::unmarked).
     pub trust: String,
     /// Names of stored or ready-made policies, and from level 8 on other [attachments](crate::iam::Attachment).
     pub policies: Vec<String>,

@@ -27,7 +27,7 @@ pub mod refusals {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct BucketAccess {
     /// The bucket policy, in its [stored form](access::Kind::stored_form).
-    /// Within the root group, the revision that it is bound at may stand before it.
+    /// Within the root group, the revision that it is bound at and its [mark](access::unmarked) may stand before it.
     pub policy: Option<String>,
     /// `None` after the ownership controls were deleted.
     pub ownership: Option<Ownership>,
@@ -142,7 +142,8 @@ impl BucketView {
                 Policy::deny_all()
             })
         };
-        let policy = settings.policy.as_deref().map(|text| Arc::new(compile(text).bound_at(bound)));
+        let policy = settings.policy.as_deref().map(|text| Arc::new(compile(text).stored_as(text).bound_at(bound)));
+        settings.policy = settings.policy.map(|text| access::unmarked(&text).to_owned());
         BucketView { bucket: Arc::new(bucket), access: Arc::new(settings), policy, outdated, expired: false }
     }
 

@@ -22,10 +22,11 @@ impl Operator {
         let text = match name.split('/').collect::<Vec<_>>()[..] {
             [account, own] => entity(account, EntityKind::Policy, own)
                 .and_then(|policy| Some(directory.get::<AccountPolicy>(&policy.row())?.text()?.to_owned())),
-            [account, kind, holder, own] => [EntityKind::User, EntityKind::Group, EntityKind::Role]
-                .into_iter()
-                .find(|known| known.name() == kind)
-                .and_then(|kind| directory.profile(&entity(account, kind, holder)?).inline.get(own).cloned()),
+            [account, kind, holder, own] => {
+                [EntityKind::User, EntityKind::Group, EntityKind::Role].into_iter().find(|known| known.name() == kind).and_then(|kind| {
+                    directory.profile(&entity(account, kind, holder)?).inline.get(own).map(|text| access::unmarked(text).to_owned())
+                })
+            }
             _ => directory.policy_text(name),
         };
         text.ok_or_else(|| Error::NotFound(format!("there is no policy {name:?}: see `keepstone policy list`")))

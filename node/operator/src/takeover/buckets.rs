@@ -1,6 +1,6 @@
 //! Plans buckets and their settings, except lifecycles, notifications and replication rules. A setting that has its default counts as not set.
 
-use super::plan::{DIFFERS, NO_ACCOUNT, Planner, RowWrite, Step, is_same_json};
+use super::plan::{DIFFERS, NO_ACCOUNT, Planner, RowWrite, Step};
 use access::{AccountId, Acl, Grantee, PublicAccessBlock};
 use gateway::remotes::Remote;
 use gateway::takeover::{BucketChange, LogSetting};
@@ -192,12 +192,12 @@ impl<'a> Planner<'a> {
             let setting = if acl.is_public() { "PUBLIC ACL" } else { "ACL" };
             self.offer_setting(pair, setting, [&Acl::default(), &acl, &here.acl], BucketChange::Access(AccessPart::Acl(acl.clone())));
         }
-        let Some((text, policy)) = saved.access.policy.as_ref().zip(saved.policy.as_ref()) else { return };
+        let Some((text, policy)) = marked_policy(saved) else { return };
         let (what, wanted) =
-            (pair.what(if policy.is_public() { "PUBLIC policy" } else { "policy" }), self.bound_policy(text, policy.bound()));
+            (pair.what(if policy.is_public() { "PUBLIC policy" } else { "policy" }), self.bound_policy(&text, policy.bound()));
         let denials = if policy.has_denial() { ". Without it, its DENIALS do not restrict the keys that are taken over" } else { "" };
-        let bound = pair.here.and_then(|here| here.view.policy.as_ref()).map_or(0, |own| own.bound());
-        match here.policy.as_ref().map(|own| is_same_json(&self.here.directory.shown_policy(own, bound), &wanted)) {
+        let present = pair.here.and_then(|here| marked_policy(&here.view));
+        match present.map(|(text, own)| self.is_same_policy(&text, own.bound(), &wanted)) {
             None if policy.is_public() && !may_be_public => self.conflict(what, &format!("{BLOCKED}{denials}")),
             Some(false) => self.conflict(what, &format!("{DIFFERS}{denials}")),
             is_same => _ = self.offer(what, is_same, pair.step(BucketChange::Access(self.takeover.bound_policy(&wanted)))),
@@ -222,4 +222,10 @@ mod tests {
     fn the_bytes_of_a_mark_stay_as_documented() {
         assert_eq!(protocol::wire::encode(&super::TakenBucket([7; 16])), [&[1][..], &[7; 16]].concat());
     }
+}
+
+/// The text of a bucket's policy with its mark, and the policy.
+fn marked_policy(view: &placement::BucketView) -> Option<(String, &access::Policy)> {
+    let (text, policy) = view.access.policy.as_ref().zip(view.policy.as_deref())?;
+    Some((access::marked_if(policy.is_marked(), text), policy))
 }

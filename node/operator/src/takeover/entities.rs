@@ -18,7 +18,8 @@ impl Planner<'_> {
             let mut policy = AccountPolicy::clone(&policy);
             policy.versions.values_mut().for_each(|(_, text)| *text = self.translation.policy(text));
             let present = here.get::<AccountPolicy>(&name);
-            let is_same = present.map(|present| present.text().zip(policy.text()).is_some_and(|(one, other)| is_same_json(one, other)));
+            let is_same =
+                present.map(|present| present.marked_text().zip(policy.marked_text()).is_some_and(|(one, other)| is_same_json(one, other)));
             let is_same = is_same.map(|is_same| is_same && self.has_same_profile(EntityKind::Policy, &row));
             let write = self.with_profile(RowWrite::new(name, policy, None), EntityKind::Policy, &row);
             if !self.offer(what, is_same, Step::Row(write)) {

@@ -169,6 +169,11 @@ impl<'a> Planner<'a> {
         self.translation.policy(&access::mark_removed(text, is_gone))
     }
 
+    /// Whether a bucket or trust policy here, which is bound at `bound`, is the same as `wanted`.
+    pub fn is_same_policy(&self, stored: &str, bound: u64, wanted: &str) -> bool {
+        is_same_json(&access::marked_if(access::is_marked(stored), &self.here.directory.shown_policy(stored, bound)), wanted)
+    }
+
     fn is_gone<R: Row>(&self, row: &str, bound: u64) -> bool {
         let directory = &self.saved.directory;
         directory.get::<R>(row).is_none()
@@ -177,8 +182,9 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// Whether two documents differ in layout at most.
+/// Whether two policies differ in layout at most. One with the mark may allow more than one without.
 pub(super) fn is_same_json(one: &str, other: &str) -> bool {
-    let parse = |text: &str| serde_json::from_str::<serde_json::Value>(text).ok();
+    let parse =
+        |text: &str| serde_json::from_str::<serde_json::Value>(access::unmarked(text)).ok().map(|json| (access::is_marked(text), json));
     one == other || parse(one).is_some_and(|one| Some(one) == parse(other))
 }

@@ -78,7 +78,7 @@ impl Planner<'_> {
     /// All of the directory but accounts and access keys.
     pub fn plan_rights(&mut self) {
         // A name that is stored in one cluster and ready-made in the other must not change its meaning for a holder.
-        for name in access::IAM_READY_MADE {
+        for name in access::iam_ready_made() {
             let (saved, here) = (&*self.saved.directory, &*self.here.directory);
             let is_stored = |directory: &Directory| directory.get::<StoredPolicy>(name).is_some();
             if [(saved, here), (here, saved)]
@@ -207,7 +207,7 @@ impl Planner<'_> {
         let is_same = |present: &Role| {
             (&present.policies, present.duration_s_max) == (&role.policies, role.duration_s_max)
                 && self.has_same_profile(EntityKind::Role, row)
-                && is_same_json(&here.shown_policy(&present.trust, trust_bound(here, &name)), &trust)
+                && self.is_same_policy(&present.trust, trust_bound(here, &name), &trust)
         };
         if here.get::<Role>(&name).is_some_and(|present| !is_same(&present)) {
             return Err(DIFFERS.into());

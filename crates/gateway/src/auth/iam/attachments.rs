@@ -1,5 +1,6 @@
 //! What gives a user, group or role its rights: attached policies, inline policies, and the groups of a user.
 
+use access::unmarked;
 use placement::iam::{Attachment, Entity, EntityKind, Profile};
 
 use super::call::{Answer, Call, OPERATOR, arn, encoded, entry_of, missing, over_limit, policy_at};
@@ -45,8 +46,8 @@ pub(super) fn list_attached(call: &mut Call<'_>, holder: &Entity) -> Answer {
 
 pub(super) fn put_inline(call: &mut Call<'_>, holder: &Entity) -> Answer {
     let (name, text) = (call.given.name(EntityKind::Policy)?, call.policy_document()?);
-    let others: usize = call.profile(holder).inline.iter().filter(|(own, _)| **own != name).map(|(_, text)| text.len()).sum();
-    if others + text.len() > Profile::INLINE_BYTES_MAX {
+    let others: usize = call.profile(holder).inline.iter().filter(|(own, _)| **own != name).map(|(_, text)| unmarked(text).len()).sum();
+    if others + unmarked(&text).len() > Profile::INLINE_BYTES_MAX {
         return Err(over_limit(&format!("the inline policies of the {holder} have at most {} bytes together", Profile::INLINE_BYTES_MAX)));
     }
     add(call, holder, Attachment::Inline(&name).to_string())?;

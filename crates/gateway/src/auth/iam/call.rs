@@ -59,7 +59,7 @@ impl Call<'_> {
     pub fn is_offered(&self, name: &str, holders: &Holders) -> bool {
         match self.directory.get::<StoredPolicy>(name) {
             Some(_) => self.account == AccountId::FIRST || holders.contains_key(name),
-            None => access::ready_made(name).is_some(),
+            None => access::ready_made(name).is_some() && access::level_of_ready_made(name) <= Some(self.directory.level()),
         }
     }
 
@@ -94,8 +94,8 @@ impl Call<'_> {
     pub fn policy_document(&mut self) -> Result<String, Fault> {
         let text = self.given.required("PolicyDocument")?;
         let stored = Kind::Identity.stored_form(&text).into_owned();
-        Policy::parse_with_iam(&text).map_err(|error| malformed(&error, stored.len() > access::IDENTITY_POLICY_BYTES_MAX))?;
-        Ok(stored)
+        let checked = Policy::parse_with_iam(&text).and_then(|policy| policy.text_to_store(&stored, self.directory.level()));
+        checked.map_err(|error| malformed(&error, stored.len() > access::IDENTITY_POLICY_BYTES_MAX))
     }
 
     /// The items that `Marker` and `MaxItems` ask for, in the order of their keys, and the elements that say how to go on. A marker is
@@ -153,7 +153,7 @@ pub(super) fn path(profile: &Profile) -> &str {
 
 /// A document as answers have it.
 pub(super) fn encoded(text: &str) -> String {
-    utf8_percent_encode(text, SIGNED).to_string()
+    utf8_percent_encode(access::unmarked(text), SIGNED).to_string()
 }
 
 /// The element `name` around `xml`.

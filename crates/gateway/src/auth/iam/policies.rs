@@ -14,7 +14,7 @@ use crate::auth::sts::answer::{Fault, elements};
 use crate::gate::signing::format_iso;
 
 const VERSIONS_MAX: usize = 5;
-/// With [`access::IAM_READY_MADE`], the ready-made policies that are listed even if nothing has them.
+/// With [`access::iam_ready_made`], the ready-made policies that are listed even if nothing has them.
 const READY_MADE: [&str; 3] = ["full", "read-only", "read-write"];
 const USAGES: [&str; 2] = ["PermissionsPolicy", "PermissionsBoundary"];
 
@@ -36,7 +36,7 @@ pub(super) fn list(call: &mut Call<'_>, _: &Entity) -> Answer {
     let mut all = if scope == Some("AWS") { Vec::new() } else { call.directory.entities(call.account, EntityKind::Policy) };
     if scope != Some("Local") {
         let mut names: BTreeSet<String> = call.directory.all::<StoredPolicy>().into_iter().map(|(name, _)| name).collect();
-        names.extend(READY_MADE.iter().chain(&access::IAM_READY_MADE).map(|name| (*name).to_owned()));
+        names.extend(READY_MADE.into_iter().chain(access::iam_ready_made()).map(str::to_owned));
         names.extend(holders.keys().filter(|entry| access::ready_made(entry).is_some()).cloned());
         names.retain(|name| call.is_offered(name, &holders));
         all.extend(names.iter().map(|name| Entity::new(OPERATOR, EntityKind::Policy, name)));

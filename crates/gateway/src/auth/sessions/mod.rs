@@ -62,7 +62,7 @@ impl Sessions {
         if let Some(policy) = lock().get(text) {
             return policy.clone();
         }
-        let policy = Arc::new(Policy::parse(Kind::Session, text).unwrap_or_else(|_| Policy::deny_all()));
+        let policy = Arc::new(Policy::parse(Kind::Session, text).unwrap_or_else(|_| Policy::deny_all()).stored_as(text));
         let mut compiled = lock();
         if compiled.len() >= runtime::shrinkable("session-policies", COMPILED_MAX, 1) {
             compiled.clear();

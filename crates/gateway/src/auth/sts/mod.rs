@@ -12,7 +12,7 @@ mod trust;
 
 use std::sync::{Arc, OnceLock};
 
-use access::{Action, Caller, Resource, Session, WebIdentity};
+use access::{Action, Caller, Kind, Policy, Resource, Session, WebIdentity};
 use futures::StreamExt;
 use http::{Method, header, request};
 use placement::Directory;
@@ -127,7 +127,7 @@ impl Sts {
                 let (Applicant { parent, session: None, .. }, _) = self.applicant(received).await? else {
                     return Err(Fault::forbidden("AccessDenied", "Temporary credentials cannot call GetSessionToken."));
                 };
-                self.issue(received.grant(Origin::Key(parent), *duration_s, &Terms::default()), None)
+                self.issue(received.grant(Origin::Key(parent), *duration_s, &Terms::default()), None).await
             }
             Call::AssumeSelf(terms) => self.assume_self(received, self.applicant(received).await?.0, terms).await,
             Call::AssumeRole(wish) => {
@@ -138,7 +138,7 @@ impl Sts {
                 let Applicant { parent, caller, session } = applicant;
                 let (role, duration_s, _) = received.assume(&directory, wish, None, std::slice::from_ref(&*caller))?;
                 Ok(role_user(&directory, &role)
-                    + &self.issue(received.grant(Origin::Role(parent, role), duration_s, &wish.terms), session)?)
+                    + &self.issue(received.grant(Origin::Role(parent, role), duration_s, &wish.terms), session).await?)
             }
             Call::AssumeRoleWithWebIdentity { wish, token } => self.assume_with_web_identity(received, wish, token).await,
         }
@@ -153,7 +153,7 @@ impl Sts {
         self.root()?.0.require_level_of(placement::level::LEVEL_3, soon()).await.map_err(error::of_level)?;
         let grant = received.grant(Origin::Key(parent), application.duration_s, terms);
         let user = group("AssumedRoleUser", &[("Arn", &caller.principal.arn()), ("AssumedRoleId", &caller.user_id())]);
-        Ok(user + &self.issue(grant, session)?)
+        Ok(user + &self.issue(grant, session).await?)
     }
 
     /// The provider's token is the only proof. A signature, which some SDKs add, is not looked at.
@@ -167,7 +167,7 @@ impl Sts {
         let told = elements(&[("SubjectFromWebIdentityToken", &web.subject), ("Audience", &web.audience), ("Provider", token.issuer())]);
         Ok(told
             + &role_user(&directory, &role)
-            + &self.issue(received.grant(Origin::Web(web, mark, role), duration_s, &wish.terms), None)?)
+            + &self.issue(received.grant(Origin::Web(web, mark, role), duration_s, &wish.terms), None).await?)
     }
 
     /// What the token proves, and its provider's mark.
@@ -218,7 +218,14 @@ impl Sts {
     }
 
     /// The XML of new credentials. They do not outlast the session that asked for them.
-    fn issue(&self, mut grant: SessionGrant, asking: Option<SessionGrant>) -> Result<String, Fault> {
+    async fn issue(&self, mut grant: SessionGrant, asking: Option<SessionGrant>) -> Result<String, Fault> {
+        if let Some(text) = &mut grant.policy {
+            let policy = Policy::parse(Kind::Session, text).expect("the call has checked it");
+            *text = self.root()?.0.policy_to_store(&policy, text, soon()).await.map_err(|error| match error {
+                placement::Error::Refused(why) => Fault::bad("MalformedPolicyDocument", why),
+                other => Fault::from(rights_unknown(other)),
+            })?;
+        }
         if let Some(asking) = asking {
             // With a new time of issue, a session could shed a Deny on `aws:TokenIssueTime`.
             (grant.issued_s, grant.expires_s) = (asking.issued_s, grant.expires_s.min(asking.expires_s));

@@ -61,7 +61,7 @@ impl Application<'_> {
     /// The first of `callers` that may assume the role. `None` if none may, or a Deny applies to any: they are the audiences of one token.
     /// `bound` is the revision that the trust policy is bound at.
     pub fn admitted<'c>(&self, role: &Role, bound: u64, arn: Resource<'_>, callers: &'c [Caller]) -> Option<&'c Caller> {
-        let trust = Policy::parse(Kind::Trust, &role.trust).ok()?.bound_at(bound);
+        let trust = Policy::parse(Kind::Trust, &role.trust).ok()?.stored_as(&role.trust).bound_at(bound);
         let ask = Ask { action: self.action, resource: arn, values: self };
         let proven = ProvenApplication { whole: self };
         let mut admitted = None;
