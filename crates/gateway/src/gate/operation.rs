@@ -290,6 +290,7 @@ pub static TABLE: [Row; 87] = [
         selectors: &["uploads"],
         headers: &[ACL, STORAGE_CLASS, TAGGING, REDIRECT, LOCK[0], LOCK[1], LOCK[2], CHECKSUM_ALGORITHM, CHECKSUM_TYPE],
         metadata: true,
+        conditions: WRITE_CONDITIONS,
         presigned_v2: true,
         ..row(Operation::CreateMultipartUpload, "POST", Level::Object)
     },

@@ -80,11 +80,16 @@ impl Operations {
         let content = content_headers!(input, &headers).into_record()?;
         let content = self.with_redirect(content, input.website_redirect_location.take()).await?;
         let tags = &tags::of_header(input.tagging.as_deref())?;
+        let conditions = conditions::to_keep(&headers)?;
+        if !conditions.is_empty() {
+            // An older gateway would complete the upload without them.
+            self.cluster.placement.require_level_of(placement::level::LEVEL_9, soon()).await.map_err(error::of_level)?;
+        }
         let mut terms = self.terms_of_new(&input.bucket, &headers).await?;
         let encryption = self.encrypt_object(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &mut terms.extra).await?;
         // Below this level all callers are one owner, and partitions keep no initiator.
         if self.cluster.placement.level() >= 2 {
-            terms.extra.initiator = self.permit.initiator(&self.bucket_access(&input.bucket, soon()).await?);
+            terms.extra.initiator = self.permit.initiator(&self.bucket_access(&input.bucket, soon()).await?, conditions);
         }
         let deadline = soon();
         let weight = metadata::usage::weight::of(&input.key, &content, tags, &terms.extra);
@@ -167,7 +172,7 @@ impl Operations {
         let S3Request { input, headers, extensions, .. } = req;
         check_key(&input.key)?;
         let id = upload_id(&input.upload_id)?;
-        let conditions = &conditions::of_write(&headers)?;
+        let mut conditions = conditions::of_write(&headers)?;
         if extensions.get::<Supplement>().is_some_and(|supplement| supplement.has_no_document) {
             self.upload(&input.bucket, &input.key, id).await?;
             return Err(s3_error!(InvalidRequest, "You must specify at least one part"));
@@ -181,6 +186,7 @@ impl Operations {
             Some((upload, uploaded)) => {
                 self.check_upload_encryption(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &upload.extra)?;
                 told = Some(self.told_encryption(&upload.extra, &headers));
+                conditions = conditions::with_kept(conditions, &upload)?;
                 check_size(input.mpu_object_size, &parts, &uploaded)?;
                 sizes.extend(uploaded.iter().map(|(number, part)| (*number, part.bytes)));
                 if let (Some((_, full)), Some(stated)) = (upload.checksum, &input.checksum_type)
@@ -209,7 +215,7 @@ impl Operations {
             None => None,
         };
         let (terms, key, checksum, parts) = (&Terms::default(), input.key.as_str(), &checksum, &parts);
-        let witness = &Witness::default();
+        let (witness, conditions) = (&Witness::default(), &conditions);
         waypoint("upload-before-complete").await;
         let modified_ms = runtime::time::wall_ms();
         self.check_own_time(&input.bucket, modified_ms).await?;

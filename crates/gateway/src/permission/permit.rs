@@ -176,9 +176,10 @@ impl Permit {
         self.learn(LateValues { headers, tags: upload.tags, location: None });
     }
 
-    /// What a new upload keeps of this request. `None`: the root of the bucket's account, with nothing to keep.
-    pub fn initiator(&self, view: &BucketView) -> Option<Box<Initiator>> {
+    /// What a new upload keeps of this request, with its `conditions`. `None`: the root of the bucket's account, with nothing to keep.
+    pub fn initiator(&self, view: &BucketView, conditions: Vec<(String, String)>) -> Option<Box<Initiator>> {
         let mut headers = self.client()?.head.of_upload();
+        headers.extend(conditions);
         headers.extend(self.initiator_id().map(|id| (INITIATOR_ID.to_owned(), id)));
         let account = self.account().unwrap_or(view.owner());
         let is_plain = headers.is_empty() && self.is_root_of(view.owner());

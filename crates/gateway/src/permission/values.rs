@@ -16,7 +16,7 @@ use crate::gate::operation::Operation;
 use crate::gate::query::Query;
 use crate::gate::signing::{Mechanism, parse_amz_date};
 use crate::http::facts::RequestFacts;
-use crate::values::lock;
+use crate::values::{conditions, lock};
 
 const LOCK_MODE: &str = "x-amz-object-lock-mode";
 const RETAIN_UNTIL: &str = "x-amz-object-lock-retain-until-date";
@@ -149,6 +149,7 @@ impl RequestValues<'_> {
     fn header(&self, name: &str) -> Option<&str> {
         let is_late = match self.head.facts.operation {
             Operation::PutObjectRetention | Operation::PutObjectLegalHold => [LOCK_MODE, RETAIN_UNTIL, LEGAL_HOLD].contains(&name),
+            _ if conditions::OF_UPLOADS.contains(&name) => self.head.continues_upload() && self.head.header(name).is_none(),
             _ => self.head.continues_upload() && OF_UPLOADS.contains(&name),
         };
         if !is_late {

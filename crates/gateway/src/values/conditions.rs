@@ -1,10 +1,15 @@
 //! Conditional requests: parses their headers and evaluates them against a version. Pure.
 
 use crate::error::details::invalid_argument;
-use http::{HeaderMap, HeaderName};
-use metadata::{Etags, Preconditions};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use metadata::{Etags, Preconditions, Upload};
 use s3s::S3Result;
 use s3s::dto::{Timestamp, TimestampFormat};
+
+/// The conditions that CreateMultipartUpload can state for its Complete, as MinIO's clients do.
+pub(crate) const OF_UPLOADS: [&str; 2] = ["if-match", "if-none-match"];
+/// Of their names and values together.
+const KEPT_BYTES_MAX: usize = 1024;
 
 /// The conditions of a read.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -67,6 +72,54 @@ pub fn of_write(headers: &HeaderMap) -> S3Result<Preconditions> {
     })
 }
 
+/// The conditions that a new upload keeps among the headers of its initiator.
+pub(crate) fn to_keep(headers: &HeaderMap) -> S3Result<Vec<(String, String)>> {
+    of_write(headers)?;
+    let (mut kept, mut bytes) = (Vec::new(), 0);
+    for name in OF_UPLOADS {
+        for value in headers.get_all(name).iter().filter_map(|value| value.to_str().ok()) {
+            bytes += name.len() + value.len();
+            if bytes > KEPT_BYTES_MAX {
+                return Err(invalid_argument(name, value, format!("The conditions of an upload have at most {KEPT_BYTES_MAX} bytes")));
+            }
+            kept.push((name.to_owned(), value.to_owned()));
+        }
+    }
+    Ok(kept)
+}
+
+/// The conditions that hold exactly if those of a Complete and those that its upload has kept do.
+pub(crate) fn with_kept(own: Preconditions, upload: &Upload) -> S3Result<Preconditions> {
+    let mut headers = HeaderMap::new();
+    for (name, value) in upload.extra.initiator.iter().flat_map(|initiator| &initiator.headers) {
+        if let Some(name) = OF_UPLOADS.into_iter().find(|known| known == name) {
+            headers.append(name, HeaderValue::from_str(value).map_err(s3s::S3Error::internal_error)?);
+        }
+    }
+    let kept = of_write(&headers)?;
+    Ok(Preconditions {
+        if_match: own.if_match.into_iter().chain(kept.if_match).reduce(intersection),
+        if_none_match: own.if_none_match.into_iter().chain(kept.if_none_match).reduce(union),
+    })
+}
+
+fn intersection(one: Etags, other: Etags) -> Etags {
+    match one {
+        Etags::Any => other,
+        Etags::Of(etags) => Etags::Of(etags.into_iter().filter(|etag| names(&other, etag)).collect()),
+    }
+}
+
+fn union(one: Etags, other: Etags) -> Etags {
+    match (one, other) {
+        (Etags::Of(mut first), Etags::Of(second)) => {
+            first.extend(second);
+            Etags::Of(first)
+        }
+        _ => Etags::Any,
+    }
+}
+
 /// Whether a range holds under `If-Range`: with an ETag or date that no longer fits, the whole object is sent.
 pub fn range_holds(headers: &HeaderMap, etag: &str, modified_ms: u64) -> bool {
     let Some(text) = headers.get("if-range") else { return true };
@@ -98,14 +151,7 @@ fn etags(headers: &HeaderMap, name: &str, comparison: Comparison) -> S3Result<Op
         let parsed = text.to_str().ok().and_then(|text| parse_etags(text, comparison));
         let value = || String::from_utf8_lossy(text.as_bytes()).into_owned();
         let parsed = parsed.ok_or_else(|| invalid_argument(name, &value(), format!("The {name} header is not a list of ETags")))?;
-        all = Some(match (all, parsed) {
-            (Some(Etags::Of(mut first)), Etags::Of(second)) => {
-                first.extend(second);
-                Etags::Of(first)
-            }
-            (None, parsed) => parsed,
-            (Some(_), _) => Etags::Any,
-        });
+        all = all.into_iter().chain([parsed]).reduce(union);
     }
     Ok(all)
 }
