@@ -1,6 +1,7 @@
 //! What a node's admin port needs of the gateway.
 
 pub use crate::auth::admin_token::{AdminScope, AdminToken};
+pub use crate::auth::identity::IMPORT_KEY_LABEL;
 pub use crate::auth::operators::{OperatorLogin, PasswordHash, is_vouched};
 pub use crate::auth::sessions::operator_credentials;
 pub use crate::http::admin_port::{AdminClient, Responder, serve};

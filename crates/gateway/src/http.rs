@@ -20,11 +20,11 @@ pub(crate) mod stopping;
 mod website;
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base64::Engine;
@@ -142,6 +142,8 @@ pub struct Edge {
     websites: Arc<WebsitePort>,
     /// Identifies this run of the gateway in responses.
     host_id: String,
+    /// The address that it listens on.
+    address: OnceLock<Option<IpAddr>>,
 }
 
 impl Edge {
@@ -166,6 +168,7 @@ impl Edge {
             figures,
             websites: Arc::default(),
             host_id,
+            address: OnceLock::new(),
         }
     }
 
@@ -211,6 +214,7 @@ impl Edge {
 
     /// Serve connections until the gateway has [stopped](OrderlyStop), or until dropped; that ends all of them.
     pub async fn serve(self: Arc<Edge>, listener: TcpListener) {
+        self.address.get_or_init(|| listener.local_addr().ok().map(|address| address.ip()));
         let mut connections: FuturesUnordered<Task<()>> = FuturesUnordered::new();
         let mut seats = Seats::new(self.limits.connections);
         let mut reporting = pin!(self.reports.tell_late());
@@ -480,6 +484,7 @@ impl Edge {
             tls_version,
             source: source.address,
             is_secure: source.is_secure,
+            is_local: peer.ip().to_canonical().is_loopback() || self.address.get() == Some(&Some(peer.ip())),
             requester: Arc::default(),
             notes: Arc::default(),
             body,

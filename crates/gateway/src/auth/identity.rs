@@ -20,6 +20,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// How the label of the root key begins that `keepstone import` makes for one pass.
+pub const IMPORT_KEY_LABEL: &str = "keepstone import (temporary)";
 /// The longest that a request waits for the root group to look up its access key.
 const WAIT: Duration = Duration::from_secs(5);
 /// S3's message for an unknown access key.
@@ -130,6 +132,17 @@ impl Identities {
     /// Whether `access_key` counts only with a session token.
     pub(crate) fn is_temporary(&self, access_key: &str) -> bool {
         sessions::is_temporary(access_key) && access_key != self.own.access_key()
+    }
+
+    /// Whether these credentials of a root are [a command's](sessions::operator_credentials), or an import's. Only an operator makes either.
+    pub(crate) async fn is_of_command(&self, access_key: &str, token: Option<&str>) -> S3Result<bool> {
+        let Some(root) = self.of_the_root.as_ref().filter(|_| access_key != self.own_key()) else { return Ok(false) };
+        if let Some(token) = token {
+            let grant = root.sessions.keys.open(access_key, token);
+            return Ok(grant.is_some_and(|grant| matches!(grant.origin, sessions::Origin::Operator(_, None))));
+        }
+        let row = root.placement.identity(access_key, now() + WAIT).await.map_err(rights_unknown)?;
+        Ok(row.is_some_and(|row| row.name.starts_with(IMPORT_KEY_LABEL)))
     }
 
     /// Who holds the access key of a verified signature, which came with `token`. 403 if it is nobody's; 503 if that is not known.

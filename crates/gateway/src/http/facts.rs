@@ -32,6 +32,8 @@ pub struct RequestFacts {
     pub requester: Arc<OnceLock<String>>,
     /// The verdict on the body. When an operation fails while this has a failure, the failure becomes the response.
     pub body: Arc<BodyWatch>,
+    /// Whether `peer` is this machine.
+    pub(crate) is_local: bool,
     pub(crate) content: Content,
     pub(crate) framing: Framing,
     pub(crate) mechanism: Mechanism,

@@ -18,7 +18,7 @@ use super::permit::Permit;
 use super::sender::ReplicaSender;
 use super::values::Head;
 use crate::auth::identity::{Identities, stray_token};
-use crate::auth::sessions::{self, Origin};
+use crate::auth::sessions;
 use crate::buckets::soon;
 use crate::connection::seats::Seat;
 use crate::error;
@@ -53,13 +53,6 @@ impl Screen {
         }
     }
 
-    /// Whether these are [a command's credentials](sessions::operator_credentials). It runs on the node's machine, so it needs no TLS.
-    fn is_command(&self, caller: &Caller, access_key: &str, token: &str) -> bool {
-        let sessions = self.identities.sessions().filter(|_| matches!(caller.principal, Principal::Root { .. }));
-        let grant = sessions.and_then(|sessions| sessions.keys.open(access_key, token));
-        grant.is_some_and(|grant| matches!(grant.origin, Origin::Operator(_, None)))
-    }
-
     /// Put an `Arc<Permit>` into `extensions`, or refuse. `signer` is the access key that s3s verified.
     pub async fn pass(&self, signer: Option<&str>, uri: &Uri, headers: HeaderMap, extensions: &mut Extensions) -> S3Result<()> {
         let mut facts = extensions.get::<RequestFacts>().expect("the edge gives them to every request").clone();
@@ -74,11 +67,16 @@ impl Screen {
                 let caller = self.identities.caller(access_key, token).await?;
                 facts.seat.keep();
                 facts.requester.get_or_init(|| caller.principal.arn());
-                // The console's requests and shared links have an operator's credentials too, but their clients can be anywhere.
-                if !facts.is_secure && facts.mechanism == Mechanism::HeaderV4 && extensions.get::<RelayMark>().is_none() {
-                    facts.is_secure = token.is_some_and(|token| self.is_command(&caller, access_key, token));
+                // A command on this machine needs no TLS. The clients of a proxy, of the console and of shared links can be anywhere.
+                let is_relayed = headers.contains_key("x-forwarded-for") || extensions.get::<RelayMark>().is_some();
+                let is_direct = facts.is_local && !is_relayed && facts.mechanism == Mechanism::HeaderV4;
+                if !facts.is_secure
+                    && is_direct
+                    && matches!(caller.principal, Principal::Root { .. })
+                    && self.identities.is_of_command(access_key, token).await?
+                {
                     // Without a version, policies would take it for a client of a proxy, which may use an older one.
-                    facts.tls_version = facts.is_secure.then_some("1.3").or(facts.tls_version);
+                    (facts.is_secure, facts.tls_version) = (true, Some("1.3"));
                 }
                 caller
             }

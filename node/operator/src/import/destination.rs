@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 use std::time::Duration;
 
 /// The label of a key goes on with its bucket. Those of earlier releases end here.
-const LABEL: &str = "keepstone import (temporary)";
+const LABEL: &str = gateway::admin::IMPORT_KEY_LABEL;
 const LABEL_BYTES_MAX: usize = 64;
 const WAIT: Duration = Duration::from_secs(30);
 
