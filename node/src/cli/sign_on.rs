@@ -4,7 +4,7 @@ use crate::cli::list::{ListFlags, Listed};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, IN_FORCE_S, files, soon};
 use gateway::admin::AdminScope;
-use gateway::oidc::{OperatorRule, Provider};
+use gateway::oidc::{OperatorRule, Provider, SessionNames};
 use node::operator::{ListedSignOn, SignOnSettings};
 use std::path::PathBuf;
 
@@ -55,12 +55,19 @@ pub struct SignOnFlags {
     /// The same for the scope view
     #[arg(long, value_name = "CLAIM=VALUE", value_parser = |text: &str| OperatorRule::parse(AdminScope::View, text))]
     view_claim: Vec<OperatorRule>,
+    /// What session names, and so aws:userid, derive from. Users can share a user name. Default: sub, but an existing sign-on keeps its rule
+    #[arg(long, value_name = "RULE", value_parser = ["sub", "user-name"])]
+    session_names: Option<String>,
 }
 
 pub async fn run(command: SignOnCommand) -> Result<(), Failure> {
     match command {
         SignOnCommand::Put(flags) => put(*flags).await?,
-        SignOnCommand::List(flags) => flags.print(&flags.store.connect()?.sign_ons(soon()).await?),
+        SignOnCommand::List(flags) => {
+            let sign_ons = flags.store.connect()?.sign_ons(soon()).await?;
+            flags.print(&sign_ons);
+            sign_ons.iter().for_each(warn);
+        }
         SignOnCommand::Remove { store, name } => {
             store.connect()?.remove_sign_on(&name, soon()).await?;
             println!("sign-on {name} is removed: within {IN_FORCE_S} s every node will refuse its sessions");
@@ -75,13 +82,21 @@ async fn put(flags: SignOnFlags) -> Result<(), Failure> {
     (settings.issuer, settings.client_id, settings.consoles) = (flags.issuer, flags.client_id, flags.console_url);
     settings.scopes = flags.request_scopes.into_iter().filter(|scope| !scope.is_empty() && scope != "openid").collect();
     settings.operators = [flags.admin_claim, flags.view_claim].concat();
+    settings.session_names = flags.session_names.map(|rule| if rule == "sub" { SessionNames::Sub } else { SessionNames::UserName });
     let (operator, account) = flags.store.connect_to_account(flags.account.as_deref()).await?;
     let stored = operator.put_sign_on(account, &flags.name, settings, soon()).await?;
     println!("{}", stored.redirect_urls.join("\n"));
     eprintln!("Allow exactly this as the client's redirect address at the provider. Operators: {}.", operators(&stored));
     let issuer = Provider::name(&stored.issuer);
-    eprintln!("For private folders, use ${{{issuer}:sub}} in policies. Different users of a sign-on can have the same aws:userid.");
+    eprintln!("For private folders, use ${{{issuer}:sub}} in policies.");
+    warn(&stored);
     Ok(())
+}
+
+fn warn(sign_on: &ListedSignOn) {
+    if let Some(warning) = sign_on.session_names.warning(&sign_on.name) {
+        eprintln!("warning: {warning}");
+    }
 }
 
 impl Listed for ListedSignOn {

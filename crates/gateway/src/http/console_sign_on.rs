@@ -15,10 +15,10 @@ use super::console::{ConsoleEntry, KeyProof, Proof, RoleProof};
 use super::proxies;
 use crate::auth::admin_token::AdminScope;
 use crate::auth::identity::rights_unknown;
-use crate::auth::oidc::{CodeRequest, Jwt, ProviderTokens, SignOn, SignOnError};
+use crate::auth::oidc::{CodeRequest, Jwt, ProviderTokens, SessionNames, SignOn, SignOnError};
 use crate::auth::operators::is_vouched;
 use crate::auth::sessions::{Origin, SessionGrant};
-use crate::auth::sts::{self, Circumstances, Sts};
+use crate::auth::sts::{Circumstances, Sts};
 use crate::buckets::soon;
 
 /// A user whose ID token was verified.
@@ -71,8 +71,8 @@ impl ConsoleEntry {
         let mut token = Jwt::parse(&tokens.id_token).map_err(|rejection| refused(&rejection.to_string()))?;
         self.0.sts.verify_id_token(self.placement(), directory, (&sign_on, &provider), &token).await?;
         sign_on.check_claims(token.claims(), &request.nonce).map_err(refused)?;
-        // The name is part of `aws:userid`, so it must not depend on whether UserInfo answers.
-        let user = sts::user_name(token.claims());
+        // The session name is part of `aws:userid`, so it must not depend on whether UserInfo answers.
+        let [user, session] = [SessionNames::UserName, SessionNames::of(directory, name)].map(|rule| rule.name(token.claims()));
         if let Some(answer) = tokens.fetch_user_info(&provider).await.transpose()
             && let Err(error) = token.add_user_info(answer)
         {
@@ -85,8 +85,10 @@ impl ConsoleEntry {
             let name = format!("{}/{}", role.name, role.session_name);
             KeyProof(Proof::Role(Box::new(RoleProof { name, grant, voucher: voucher.clone() })))
         };
-        let roles =
-            Sts::trusting_roles(directory, (&sign_on, &provider), &token, &user, headers, circumstances).into_iter().map(prove).collect();
+        let roles = Sts::trusting_roles(directory, (&sign_on, &provider), &token, &session, headers, circumstances)
+            .into_iter()
+            .map(prove)
+            .collect();
         let subject = token.claims()["sub"].as_str().unwrap_or_default().to_owned();
         let (scope, claim_names) = (sign_on.operator_scope(token.claims()), token.claim_names());
         Ok(SignedOnUser { name: user, subject, voucher, scope, roles, claim_names })

@@ -39,6 +39,7 @@ pub const SIGN_ON: Fields = &[
     ("scopes", TEXTS),
     ("operators", List(&Object(&[SCOPE, ("claim", Text), ("value", Text)]))),
     ("usable", Flag),
+    ("session_names", OneOf(&["sub", "user-name"])),
 ];
 
 #[derive(Serialize, Deserialize)]

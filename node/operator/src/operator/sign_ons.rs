@@ -2,7 +2,8 @@
 
 use super::{Error, Operator};
 use access::AccountId;
-use gateway::oidc::{OperatorRule, Provider, ProviderEndpoints, SignOn};
+use gateway::oidc::{OperatorRule, Provider, ProviderEndpoints, SessionNames, SignOn};
+use placement::level::{LEVEL_8, LEVEL_9};
 use placement::{Directory, Edit};
 use runtime::fetch::Url;
 use runtime::time::Instant;
@@ -28,6 +29,8 @@ pub struct SignOnSettings {
     /// OAuth scopes besides `openid`.
     pub scopes: Vec<String>,
     pub operators: Vec<OperatorRule>,
+    /// `None`: an existing sign-on keeps its rule, and a new one gets [`SessionNames::Sub`] from level 9 on, which that rule needs.
+    pub session_names: Option<SessionNames>,
 }
 
 /// What may be shown of a sign-on.
@@ -45,6 +48,7 @@ pub struct ListedSignOn {
     pub operators: Vec<OperatorRule>,
     /// False if its provider was removed, or no longer lists the client as an audience.
     pub usable: bool,
+    pub session_names: SessionNames,
 }
 
 impl Operator {
@@ -59,8 +63,9 @@ impl Operator {
         deadline: Instant,
     ) -> Result<ListedSignOn, Error> {
         settings.check(name).map_err(Error::Invalid)?;
-        let SignOnSettings { issuer, client_id, client_secret, consoles, scopes, operators } = settings;
-        self.placement.require_level_of(placement::level::LEVEL_8, deadline).await?;
+        let SignOnSettings { issuer, client_id, client_secret, consoles, scopes, operators, session_names } = settings;
+        let level = if session_names == Some(SessionNames::Sub) { LEVEL_9 } else { LEVEL_8 };
+        self.placement.require_level_of(level, deadline).await?;
         let provider = self.placement.directory_now(deadline).await?.get::<Provider>(&Provider::row_name(account, &issuer));
         let Some(provider) = provider.filter(|provider| provider.issuer == issuer && provider.audiences.contains(&client_id)) else {
             let first = format!("keepstone oidc put {issuer} --account {account} --audience {client_id}");
@@ -75,7 +80,10 @@ impl Operator {
         }
         let put = |directory: &Directory, edit: &mut Edit| {
             edit.put(name, &sign_on);
-            Ok(ListedSignOn::of(name, &sign_on, directory))
+            let is_new = directory.get::<SignOn>(name).is_none() && directory.level() >= LEVEL_9;
+            let session_names = session_names.unwrap_or(if is_new { SessionNames::Sub } else { SessionNames::of(directory, name) });
+            edit.put_unless_default(directory, name, &session_names);
+            Ok(ListedSignOn { session_names, ..ListedSignOn::of(name, &sign_on, directory) })
         };
         Ok(self.placement.edit(deadline, put).await?)
     }
@@ -94,6 +102,7 @@ impl Operator {
         let remove = |directory: &Directory, edit: &mut Edit| {
             directory.get::<SignOn>(name).ok_or_else(missing)?;
             edit.remove::<SignOn>(name);
+            edit.put_unless_default(directory, name, &SessionNames::default());
             Ok(())
         };
         self.placement.edit(deadline, remove).await
@@ -135,6 +144,7 @@ impl ListedSignOn {
             scopes: sign_on.scopes.clone(),
             operators: sign_on.operators.clone(),
             usable: sign_on.provider(directory).is_some(),
+            session_names: SessionNames::of(directory, name),
         }
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod jwt;
 mod key_set;
 mod provider;
 mod refresh;
+mod session_names;
 mod sign_on;
 mod source;
 
@@ -17,6 +18,7 @@ pub(crate) use jwt::{Jwt, Rejection};
 pub use key_set::{KEY_SET_BYTES_MAX, KeySet};
 pub use provider::Provider;
 pub(crate) use refresh::{Refresher, refresh_all};
+pub use session_names::SessionNames;
 pub use sign_on::{OperatorRule, ProviderEndpoints, SignOn};
 pub use source::{KeySource, TokenFile};
 

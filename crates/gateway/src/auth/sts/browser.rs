@@ -6,7 +6,6 @@ use access::{Action, Caller, Resource, Session, WebIdentity};
 use http::HeaderMap;
 use placement::roles::Role;
 use placement::{Client, Directory};
-use serde_json::Value;
 
 use super::Sts;
 use super::call::Terms;
@@ -68,11 +67,4 @@ impl Sts {
         }
         grants
     }
-}
-
-/// What to call the user of a token, as a valid name of a role's session. Users can often choose it, so it proves nothing.
-pub(crate) fn user_name(claims: &Value) -> String {
-    let given = ["preferred_username", "email", "sub"].into_iter().find_map(|claim| claims[claim].as_str().filter(|name| !name.is_empty()));
-    let valid = |character: char| if access::is_valid_name(character.encode_utf8(&mut [0; 4])) { character } else { '_' };
-    format!("{:_<2}", given.unwrap_or_default().chars().take(64).map(valid).collect::<String>())
 }

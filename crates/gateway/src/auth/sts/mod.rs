@@ -31,7 +31,6 @@ use crate::gate::query::Query;
 use crate::gate::signing::format_iso;
 use crate::gate::target::{Hosts, read_target};
 use answer::{Fault, elements, group};
-pub(crate) use browser::user_name;
 use call::{Call, ROLE_DURATION_S, RoleWish, Terms};
 use signature::CallSignature;
 use trust::Application;
