@@ -34,9 +34,11 @@ pub(super) fn query(rows: &Rows<'_>, clocks_ms: Option<u64>) -> ClockStatus {
     time::status(|key| rows.get(key), clocks_ms).judged(|| tables::query_standing(rows).level >= LEVEL_9 && has_deadlines())
 }
 
-/// Whether the store has a bucket with object lock, a lifecycle, or a backup with a hold.
+/// Whether the store has a bucket with object lock, a lifecycle, or a backup with a hold. Below level 9 none counts, as
+/// nothing can be accepted.
 pub(super) fn has_deadlines(rows: &RowsMut<'_>) -> bool {
-    find_deadline(tables::find(rows, backups::NAME), |from, to, visit| rows.scan(from, to, visit))
+    tables::standing(rows).level >= LEVEL_9
+        && find_deadline(tables::find(rows, backups::NAME), |from, to, visit| rows.scan(from, to, visit))
 }
 
 fn find_deadline(catalog: Option<BackupCatalog>, scan: impl Fn(&[u8], &[u8], &mut dyn FnMut(&[u8], &[u8]) -> bool)) -> bool {
