@@ -1,8 +1,8 @@
 //! The age of a partition's rows, in cluster time.
 //!
 //! A mark (revision, time) states that every revision up to this one was made no later than this cluster time. The sender reads the
-//! revision first, linearizably, and cluster time afterwards. Cluster time never goes back. So a mark stays true for ever, even if it
-//! arrives late or twice, and needs no fencing. No other clock is involved.
+//! revision first, linearizably, and cluster time afterwards. So a mark stays true even if it arrives late or twice, until
+//! an operator's acceptance of the clocks declares cluster time wrong. The partition then forgets marks, and ignores those still under way.
 //!
 //! A row takes its age from the first mark that covers it. Until then it has no age.
 //!
@@ -15,7 +15,7 @@ use protocol::lifecycle::DAY_MS;
 use runtime::probe;
 
 use crate::error::malformed;
-use crate::rows::{Ages, Read, write};
+use crate::rows::{Ages, Read, next_revision, write};
 use crate::{Error, keys};
 
 /// The newest marks are all kept: three weeks of hourly ones. Of those before, one for each day.
@@ -29,12 +29,26 @@ pub(crate) fn mark(rows: &mut RowsMut<'_>, revision: Revision, now_ms: u64) -> R
         return Err(malformed("a mark of revisions that were not made yet"));
     }
     let mut ages = of(rows)?;
-    if ages.take(revision, now_ms) {
+    if revision >= acceptance(rows)?.1 && ages.take(revision, now_ms) {
         write(rows, &keys::ages(), &ages);
     } else {
         probe!("mark-of-ages-told-nothing-new");
     }
     Ok(())
+}
+
+/// Follow the acceptance `number`: forget the marks after `kept_ms_max`. Only a sender that has read the new revision marks again.
+pub(crate) fn forget(rows: &mut RowsMut<'_>, number: u64, kept_ms_max: u64) -> Result<(), Error> {
+    let (mut ages, revision) = (of(rows)?, next_revision(rows)?);
+    ages.marks.retain(|(_, at_ms)| *at_ms <= kept_ms_max);
+    write(rows, &keys::ages(), &ages);
+    write(rows, &[keys::ACCEPTANCE], &(number, revision));
+    Ok(())
+}
+
+/// The number of the last acceptance that was followed, and the revision that this took. Both are 0 at first.
+pub(crate) fn acceptance(rows: &impl Read) -> Result<(u64, Revision), Error> {
+    Ok(rows.row(&[keys::ACCEPTANCE])?.unwrap_or((0, Revision(0))))
 }
 
 /// As the rows say.

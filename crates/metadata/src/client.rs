@@ -3,6 +3,7 @@
 //! Always holds: each command has its own number, and is never sent again once its future has finished or been dropped. The outcome of a
 //! write is uncertain only after [`Error::Unknown`] or a dropped future.
 
+mod acceptance;
 mod amend;
 mod events;
 mod holds;

@@ -66,6 +66,7 @@ pub(crate) const RULES: &[(u8, FamilyRule)] = &[
     (HOLDS, Kept),
     (COUNTERS, Kept),
     (AGES, Kept),
+    (ACCEPTANCE, Kept),
     (FLOORS, Kept),
     (RECOVERY, Kept),
     (RESTORE_MARK, Kept),

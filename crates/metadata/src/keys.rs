@@ -45,6 +45,8 @@ pub const COUNTERS: u8 = b'r';
 pub const UNNAMED: u8 = b's';
 /// The row of ages.
 pub const AGES: u8 = b't';
+/// One row: the last acceptance of the clocks that the ages have followed.
+pub(crate) const ACCEPTANCE: u8 = b'A';
 /// Uploads under way, by key and id.
 pub const UPLOADS: u8 = b'u';
 /// Restored versions, keyed as in [`OBJECTS`], with the end of each restore.

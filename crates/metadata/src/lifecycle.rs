@@ -1,7 +1,7 @@
 //! Bucket lifecycles: the commands that expire versions and uploads, and change the class of versions.
 //!
 //! Always holds: **Expiry is decided in the command.** The step that removes something decides by this partition's lifecycle row, the
-//! version's present state, and cluster time. The walker only says where to look, and no clock of a gateway or walker counts. Once every
+//! version's present state, and cluster time. The walker only says where to look, and its own clock can only delay. Once every
 //! partition has a new lifecycle, or none, the old one expires nothing.
 //!
 //! A step acts as Delete and Abort would. The current object of a versioned bucket gets a delete marker, and a version is removed by its
@@ -60,6 +60,31 @@ pub(crate) fn forget(rows: &mut RowsMut<'_>, bucket: BucketId) {
     if rows.get(&key).is_some() {
         rows.remove(&key);
     }
+}
+
+/// One step of following the acceptance `number`: the walks of a page of buckets behind `after` forget their times, and after the last
+/// page the ages forget theirs. Returns where the next step begins.
+pub(crate) fn forget_times(
+    rows: &mut RowsMut<'_>,
+    number: u64,
+    kept_ms_max: u64,
+    after: Option<BucketId>,
+) -> Result<Option<BucketId>, Error> {
+    if ages::acceptance(rows)?.0 >= number {
+        return Ok(None);
+    }
+    let mut last = None;
+    for (bucket, cursor) in list(rows, after)? {
+        let row = rows.row::<LifecycleRow>(&keys::lifecycle(bucket))?.expect("it was listed");
+        // A new walk, so that no step with a former time applies.
+        let cursor = Cursor { walk: cursor.walk + 1, at: Vec::new(), ..cursor };
+        write(rows, &keys::lifecycle(bucket), &LifecycleRow { cursor, walked_ms: 0, ..row });
+        last = Some(bucket);
+    }
+    if last.is_none() {
+        ages::forget(rows, number, kept_ms_max)?;
+    }
+    Ok(last)
 }
 
 /// Remove what is due at `now_ms` of cluster time among the rows from `at` on, in the walk that is at `from`. Transitions are made

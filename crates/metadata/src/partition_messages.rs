@@ -6,6 +6,7 @@
 //!   Below the command's version, this release gives the same reply.
 //! - Each request is about whatever its partition owns, and each command is safe to repeat.
 
+use protocol::BucketId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +21,8 @@ const FORMAT_VERSION: u8 = 4;
 pub enum PartitionCommand {
     /// [`PartitionReply::Changed`]
     Loss(LossCommand),
+    /// A step of following an acceptance of the clocks, from the bucket behind `after` on. [`PartitionReply::LastBucket`]
+    ForgetTimes { acceptance: u64, kept_ms_max: u64, after: Option<BucketId> },
 }
 
 /// What can be asked.
@@ -28,6 +31,8 @@ pub enum PartitionCommand {
 pub enum PartitionQuery {
     /// At most `max` lost objects, from the cursor `from` on. [`PartitionReply::Losses`]
     Losses { from: Vec<u8>, max: u32 },
+    /// [`PartitionReply::Acceptance`]
+    Acceptance,
 }
 
 /// The result in the [`Reply`](crate::commands::Reply) to either.
@@ -38,6 +43,10 @@ pub enum PartitionReply {
     /// Whether the command had the effect that it names.
     Changed(bool),
     Losses(LossPage),
+    /// Behind which the next step begins, if one is needed.
+    LastBucket(Option<BucketId>),
+    /// The number of the last acceptance of the clocks that the partition has followed, or 0.
+    Acceptance(u64),
 }
 
 impl PartitionCommand {

@@ -6,16 +6,20 @@ use consensus::{Rows, RowsMut};
 
 use crate::owned::OwnedRows;
 use crate::partition_messages::{PartitionCommand, PartitionQuery, PartitionReply};
-use crate::{Error, losses};
+use crate::{Error, ages, lifecycle, losses};
 
 pub(crate) fn apply(rows: &mut RowsMut<'_>, command: PartitionCommand) -> Result<PartitionReply, Error> {
     match command {
         PartitionCommand::Loss(command) => losses::apply(rows, command, losses::ROWS_MAX).map(PartitionReply::Changed),
+        PartitionCommand::ForgetTimes { acceptance, kept_ms_max, after } => {
+            lifecycle::forget_times(rows, acceptance, kept_ms_max, after).map(PartitionReply::LastBucket)
+        }
     }
 }
 
 pub(crate) fn answer(rows: &OwnedRows<'_, Rows<'_>>, query: PartitionQuery) -> Result<PartitionReply, Error> {
     match query {
         PartitionQuery::Losses { from, max } => losses::page(rows, &from, max, losses::ROWS_MAX).map(PartitionReply::Losses),
+        PartitionQuery::Acceptance => Ok(PartitionReply::Acceptance(ages::acceptance(rows)?.0)),
     }
 }

@@ -1,7 +1,9 @@
 //! Walks over partitions to carry out bucket lifecycles, to end restores and abandoned uploads, and to cool unread versions.
 //!
-//! Always holds: the partition decides what expires, in the command that removes it. A walk only says where to look and supplies cluster
-//! time. This node's clock sets how often it walks, never what expires.
+//! Always holds:
+//! - The partition decides what expires, in the command that removes it. A walk only says where to look, and supplies the lesser of cluster
+//!   time and this node's clock.
+//! - After an acceptance of the clocks, no partition is walked before it has forgotten its wrong times. That covers restored rows too.
 
 use metadata::tiers::{TierClock, TierRules};
 use metadata::{Cursor, Cutoff, Error, ExpiredItem, Walks};
@@ -11,7 +13,7 @@ use runtime::jobs::{JobPace, RoundFailure};
 use runtime::probe;
 use runtime::sync;
 use runtime::task::Task;
-use runtime::time::{Instant, now, since, sleep, timeout};
+use runtime::time::{Instant, now, since, sleep, timeout, wall_ms};
 use std::time::Duration;
 
 /// The longest wait for one answer.
@@ -26,6 +28,14 @@ const REST_MIN: Duration = Duration::from_millis(1);
 /// Reports that wait for their reader, and how long a walk waits for room among them.
 const REPORTS_MAX: usize = 64;
 const REPORT_WAIT: Duration = Duration::from_secs(1);
+
+/// Rounds whose marks wait for this node's clock.
+const PENDING_MAX: usize = 64;
+/// A node whose clock is further behind cluster time changes no tiers. Their days must not begin by a slow clock.
+const TIER_LAG_MS_MAX: u64 = 15 * 60_000;
+
+/// The marks of some rounds, oldest first: a cluster time, and the revisions that partitions had made by then.
+type PendingMarks = Vec<(u64, Vec<(GroupId, Revision)>)>;
 
 /// What each step of a walk has expired, and in which bucket. A step is missing if its answer was lost, or if the reader is 64 steps behind.
 pub type Expiries = sync::Receiver<(BucketId, Vec<ExpiredItem>)>;
@@ -60,9 +70,9 @@ pub fn carry_out_lifecycles_and_tiers(
 ) -> (Task<()>, Expiries) {
     let (reports, expiries) = sync::channel(REPORTS_MAX);
     let (job, walker) = (placement.job("lifecycles"), Walker { placement, walks, day_ms, reports });
-    let task = runtime::task::spawn(job.repeat(JobPace::every(every), async move |(): &mut ()| {
+    let task = runtime::task::spawn(job.repeat(JobPace::every(every), async move |pending: &mut PendingMarks| {
         let partitions = led();
-        if partitions.is_empty() { Ok(()) } else { walker.round(partitions).await }
+        if partitions.is_empty() { Ok(()) } else { walker.round(partitions, pending).await }
     }));
     (task, expiries)
 }
@@ -76,7 +86,7 @@ struct Walker {
 
 impl Walker {
     /// A partition that fails holds up no other. The last failure is returned.
-    async fn round(&self, partitions: Vec<GroupId>) -> Result<(), RoundFailure> {
+    async fn round(&self, partitions: Vec<GroupId>, pending: &mut PendingMarks) -> Result<(), RoundFailure> {
         let mut outcome = Ok(());
         // Read revisions first: every row up to them then exists before the time is read.
         let mut seen: Vec<(GroupId, Revision)> = Vec::new();
@@ -87,15 +97,29 @@ impl Walker {
             }
         }
         let (now_ms, settled) = self.read_time().await?;
+        // After the time, so that an accepted time never comes without its acceptance.
+        let acceptance = self.placement.stored_clock_status(soon()).await?.acceptance;
+        pending.retain(|(at_ms, _)| *at_ms <= now_ms);
+        if settled && pending.len() < PENDING_MAX {
+            pending.push((now_ms, seen.clone()));
+        }
         // All of them before the first walk, which may take long.
-        for (partition, revision) in seen.iter().filter(|_| settled) {
-            if let Err(error) = self.walks.mark_age(*partition, *revision, now_ms, soon()).await
+        for (partition, revision, at_ms) in take_reached(pending, wall_ms()) {
+            if let Err(error) = self.walks.mark_age(partition, revision, at_ms, soon()).await
                 && !error.awaits_split()
             {
                 outcome = Err(format!("partition {partition} took no age mark: {error}"));
             }
         }
         for (partition, _) in seen.into_iter().filter(|_| now_ms > 0) {
+            if let Some(it) = acceptance
+                && let Err(error) = self.walks.follow_acceptance(partition, it.number, move |followed| it.kept_ms_max(followed), soon).await
+            {
+                if !error.awaits_split() {
+                    outcome = Err(format!("partition {partition} has not followed the acceptance of the clocks: {error}"));
+                }
+                continue;
+            }
             if self.placement.level() >= LEVEL_5
                 && let Err(error) = self.end_overdue(partition, now_ms).await
                 && !error.awaits_split()
@@ -178,7 +202,7 @@ impl Walker {
         let mut at = cursor.at.clone();
         loop {
             let (walks, begun) = (self.for_step().await?, now());
-            let ahead = walks.ahead(partition, bucket, at, now_ms, soon()).await?;
+            let ahead = walks.ahead(partition, bucket, at, now_ms.min(wall_ms()), soon()).await?;
             rest(begun).await;
             if !ahead.due && !ahead.end {
                 at = ahead.at;
@@ -192,7 +216,7 @@ impl Walker {
                 return Ok(());
             }
             let (begun, walk) = (now(), cursor.walk);
-            let expired = walks.expire(partition, bucket, cursor, ahead.at, now_ms, soon()).await?;
+            let expired = walks.expire(partition, bucket, cursor, ahead.at, now_ms.min(wall_ms()), soon()).await?;
             rest(begun).await;
             *removed += expired.gone.len();
             self.report(partition, bucket, expired.gone).await;
@@ -219,7 +243,7 @@ impl Walker {
         while let Some(from) = next {
             // Read for each page, so that an operator can stop it.
             let upload_ms_max = self.placement.upload_expiry(soon()).await.map_err(unavailable)?.after_ms;
-            let (cutoff, begun) = (Cutoff { now_ms, upload_ms_max }, now());
+            let (cutoff, begun) = (Cutoff { now_ms: now_ms.min(wall_ms()), upload_ms_max }, now());
             let page = self.walks.overdue(partition, from, cutoff, soon()).await?;
             if !page.rows.is_empty() && self.is_trusted(partition).await {
                 runtime::probe::waypoint("expiry-rows-found").await;
@@ -242,6 +266,9 @@ impl Walker {
         while let Some(from) = next {
             // Read for each page: a walk may take hours, and meets versions that were written meanwhile.
             let now_ms = self.placement.cluster_time_ms(soon()).await.map_err(unavailable)?;
+            if now_ms.saturating_sub(wall_ms()) > TIER_LAG_MS_MAX {
+                break;
+            }
             let map = self.placement.live_map(soon()).await.map_err(unavailable)?;
             let (rules, begun) = (TierRules::new(TierClock::new(now_ms, self.day_ms), map.cold_tiers(), map.weaker_classes()), now());
             let page = self.walks.tiers_due(partition, from, rules.clone(), soon()).await?;
@@ -265,6 +292,13 @@ impl Walker {
             tracing::warn!(%partition, "expiries are in no access log: the gateway does not take them");
         }
     }
+}
+
+/// The marks whose time this node's clock has reached. A partition refuses steps that are earlier than its last mark, so with the others
+/// a node whose clock is a little slow would never expire anything.
+fn take_reached(pending: &mut PendingMarks, clock_ms: u64) -> Vec<(GroupId, Revision, u64)> {
+    let reached = pending.extract_if(.., |(at_ms, _)| *at_ms <= clock_ms);
+    reached.flat_map(|(at_ms, seen)| seen.into_iter().map(move |(partition, revision)| (partition, revision, at_ms))).collect()
 }
 
 fn unavailable(error: placement::Error) -> Error {
