@@ -155,10 +155,10 @@ impl FailoverSurvey<'_> {
                  those writes. If you know that it has not, and never will, add --unchecked"
             ));
         }
-        self.cluster.check_clock(lost, &RestoreRequest::default(), now_ms)?;
+        let at_s = self.cluster.check_clock(lost, &RestoreRequest::default(), now_ms)?;
         let newest =
             Members { last: lost.last.max(source.members.last), machine: lost.machine.max(source.members.machine), ..lost.clone() };
-        let members = newest.recovered(place.node, place.drive, now_ms / 1000, random).ok_or("ids or versions are exhausted")?;
+        let members = newest.recovered(place.node, place.drive, at_s, random).ok_or("ids or versions are exhausted")?;
         let former = source.members.with_vote().map(|voter| voter.replica).collect();
         let failover =
             Failover { number: members.recovery_number(), source_number, former_fence: fence, former, is_checked: doubt.is_none() };

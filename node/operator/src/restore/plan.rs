@@ -7,8 +7,10 @@ use consensus::{Members, ReplicaPlace};
 use metadata::staging::SurvivingRange;
 use node_server::notes::map_note::MapNote;
 use node_server::restore::messages::NodeSurvey;
+use placement::clock::FLOOR_MS;
 use placement::partitions::ChildState;
 use placement::{MapDrive, Membership, PartitionTable};
+use protocol::lifecycle::DAY_MS;
 use protocol::{DriveId, GroupId, NodeId, ROOT, ReplicaId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,10 +98,13 @@ impl ClusterSurvey {
     /// One plan for each of the `lost` groups, or why none is restored. `random` keeps the new replica ids apart from all others.
     pub fn plan(&self, lost: &[Members], request: &RestoreRequest<'_>, now_ms: u64, random: u64) -> Result<Vec<GroupPlan>, String> {
         let (mut plans, copies) = (Vec::new(), self.copies(request));
+        let (mut at_s, unchanged) = (0, |why: String| format!("nothing was changed: {why}"));
         for members in lost {
-            let checked = self.check_absent(request.absent).and_then(|()| self.check_clock(members, request, now_ms));
-            let plan = checked.and_then(|()| self.plan_group(members, request, &copies, &plans, now_ms / 1000, random));
-            plans.push(plan.map_err(|why| format!("nothing was changed: {why}"))?);
+            self.check_absent(request.absent).map_err(unchanged)?;
+            at_s = self.check_clock(members, request, now_ms).map_err(unchanged)?.max(at_s);
+        }
+        for members in lost {
+            plans.push(self.plan_group(members, request, &copies, &plans, at_s, random).map_err(unchanged)?);
         }
         Ok(plans)
     }
@@ -218,8 +223,11 @@ impl ClusterSurvey {
         Err(format!("{absent}. Start their nodes and mount their disks. Only if they are gone for good, add {flag}"))
     }
 
-    /// All ids restart from the time of the restore.
-    pub fn check_clock(&self, lost: &Members, request: &RestoreRequest<'_>, now_ms: u64) -> Result<(), String> {
+    /// All ids restart from the time of the restore, which this returns in seconds.
+    ///
+    /// Clocks that were ahead leave times in the future, and only the root group, which may be lost, knows whether today's were accepted.
+    /// So the restore counts past those: by a day for the ids that were used since, and by more the later it runs.
+    pub fn check_clock(&self, lost: &Members, request: &RestoreRequest<'_>, now_ms: u64) -> Result<u64, String> {
         let mut clocks: Vec<_> = self.nodes.values().map(|node| node.clock_ms).collect();
         clocks.sort_unstable();
         if clocks.get(clocks.len() / 2).is_some_and(|median| median.abs_diff(now_ms) > CLOCK_MS_MAX) {
@@ -231,10 +239,13 @@ impl ClusterSurvey {
             past_s.extend(manifest.groups.iter().map(|file| file.head.members.recovery_number()).chain([manifest.started_ms / 1000]));
         }
         match past_s.into_iter().max().and_then(|past_s| past_s.checked_sub(now_ms / 1000)) {
+            Some(behind_s) if behind_s > CLOCK_MS_MAX / 1000 && now_ms >= FLOOR_MS => {
+                Ok(behind_s + (now_ms + DAY_MS + (now_ms - FLOOR_MS) / 60) / 1000)
+            }
             Some(behind_s) => {
                 Err(format!("this machine's clock is {behind_s} s behind the backup, or an earlier restore or failover: set it, or wait"))
             }
-            None => Ok(()),
+            None => Ok(now_ms / 1000),
         }
     }
 
@@ -480,5 +491,17 @@ mod tests {
         refuses(|node| node.drives.clear(), "--allow-absent");
         refuses(|node| node.last_restore = NOW_MS / 1000, "an earlier restore");
         refuses(|node| node.clock_ms = 0, "synchronize");
+    }
+
+    #[test]
+    fn a_restore_counts_past_one_of_clocks_that_were_ahead_and_the_later_of_two_wins() {
+        const FUTURE_S: u64 = NOW_MS / 1000 + 300_000_000;
+        let [unset, first, second] = [FLOOR_MS - 1, NOW_MS, NOW_MS + 60_000].map(|clock_ms| {
+            let node = NodeSurvey { drives: [(DRIVE, 1)].into(), clock_ms, last_restore: FUTURE_S, ..NodeSurvey::default() };
+            let survey = ClusterSurvey::new(crate::tests::note(), [(NodeId(1), node)].into());
+            let plans = survey.plan(&[members()], &RestoreRequest { empty: [ROOT].into(), ..RestoreRequest::default() }, clock_ms, 7);
+            plans.ok().map(|plans| plans[0].members.recovery_number())
+        });
+        assert!(unset.is_none() && Some(FUTURE_S + DAY_MS / 1000) < first && first < second);
     }
 }
