@@ -21,6 +21,10 @@ impl StateMachine for Next {
         self.0.version() + 1
     }
 
+    fn keeps_history(&self, version: u32) -> bool {
+        self.0.keeps_history(version)
+    }
+
     fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
         if rows.version() >= self.version() {
             let count = rows.get(COUNT).and_then(|count| count.first_chunk().copied()).map_or(0, u64::from_le_bytes);

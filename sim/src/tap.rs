@@ -42,6 +42,10 @@ impl StateMachine for TappedMachine {
         self.machine.version()
     }
 
+    fn keeps_history(&self, version: u32) -> bool {
+        self.machine.keeps_history(version)
+    }
+
     fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
         let is_open = matches!(taps().get(&self.group), Some(None));
         if is_open {

@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::input::Input;
 use crate::log::Key;
 use crate::opening::{DriveOpener, FoundLog, OpenedDrive};
-use crate::place::{Bootstrap, GroupSpec, HostDrive};
+use crate::place::{Bootstrap, GroupSpec, HostDrive, ReplicaPlace};
 use crate::settings::Settings;
 use crate::status::ReplicaStatus;
 use crate::switchboard::Switchboard;
@@ -311,6 +311,22 @@ impl Host {
             return spent;
         }
         from_anywhere(&spent, max, runtime::entropy::u64())
+    }
+
+    /// For each group that a replica of this node leads: its term, and the voters that do not follow it. Those have not answered for some
+    /// seconds, or lack entries that were committed that long ago.
+    pub fn lagging_voters(&self) -> Vec<(GroupId, u64, Vec<ReplicaId>)> {
+        let (lagging, statuses) = (self.shared.lagging(), self.shared.statuses());
+        let term = |key: Key| statuses.get(&key).filter(|(_, leads)| *leads).map(|(status, _)| status.term);
+        lagging.into_iter().filter_map(|(key, voters)| Some((key.group, term(key)?, voters))).collect()
+    }
+
+    /// The replicas that are durably set aside, because they may hold acknowledged commands that their groups lack. They are
+    /// [to be replaced](Self::to_be_replaced), and keep their files until they are [removed](Self::remove_diverged).
+    pub fn diverged_replicas(&self) -> Vec<(GroupId, ReplicaPlace)> {
+        let (keys, node) = (self.shared.diverged().clone(), self.shared.node);
+        let place = |key: Key| Some((key.group, ReplicaPlace { replica: key.replica, node, drive: self.shared.drive_of(key)? }));
+        keys.into_iter().filter_map(place).collect()
     }
 
     /// The recovered groups that have a running replica here, each with its [`crate::Members::recovery_number`]; at most `max`.

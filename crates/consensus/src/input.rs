@@ -84,6 +84,11 @@ pub(crate) enum Input {
         key: Key,
         waiter: Waiter,
     },
+    /// Remove a replica that was set aside because it has diverged.
+    RemoveDiverged {
+        key: Key,
+        waiter: Waiter,
+    },
     /// Hand leadership to the voter `to`, or else to the one with the longest log.
     Transfer {
         key: Key,

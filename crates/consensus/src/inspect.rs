@@ -26,7 +26,7 @@ pub struct Session {
     pub lowest_unfinished: u64,
 }
 
-/// Take an entry's data apart into session and command; `None` for a new leader's first entry, which is empty, and for
+/// Take an entry's data apart into session and command; `None` for a new leader's first entry, which is empty or signed, and for
 /// what does not decode.
 pub fn decode_command(data: &[u8]) -> Option<(Option<Session>, &[u8])> {
     let (word, command) = wire::decode_command(data)?;

@@ -16,6 +16,7 @@ mod driver;
 mod error;
 mod failover;
 mod floors;
+mod history;
 mod host;
 mod input;
 mod log;
@@ -90,6 +91,12 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Whether even an idle group gets this command all the time, and a recovery from a state without its log can do without it. Such
     /// commands wait ten times as long for a checkpoint. The log has them durably, like all others.
     fn is_routine(&self, _command: &[u8]) -> bool {
+        false
+    }
+
+    /// Whether a group that applies commands at `version` keeps a history of its leaders, by which it finds
+    /// [diverged replicas](Host::diverged_replicas). That changes its log and state, so it must begin with a new version.
+    fn keeps_history(&self, _version: u32) -> bool {
         false
     }
 

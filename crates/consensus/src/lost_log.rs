@@ -45,7 +45,7 @@ pub(crate) fn reset(
     members: &BTreeSet<Key>,
     founders: &BTreeSet<Key>,
 ) -> Result<(), Error> {
-    for pattern in [".manifest", ".seg"] {
+    for pattern in [".manifest", manifest::DIVERGED_MARK, ".seg"] {
         for entry in disk.list(FOLDER)?.iter().filter(|entry| entry.name.contains(pattern) || entry.name.ends_with(".redb")) {
             disk.remove(&format!("{FOLDER}/{}", entry.name))?;
             blocking_waypoint("consensus-lost-log-file-removed");

@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 /// What the name of a prepared manifest ends in.
 const PREPARED: &str = ".refounded";
+/// What the name of the empty file ends in that marks a replica as diverged.
+pub(crate) const DIVERGED_MARK: &str = "-diverged";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Manifest {
@@ -49,6 +51,17 @@ fn prepared_name(key: Key) -> String {
 /// The replicas that a drive has a manifest of.
 pub(crate) fn list(disk: &dyn Disk) -> Result<Vec<Key>, disk::Error> {
     list_of(disk, ".manifest")
+}
+
+/// The replicas that are marked as diverged.
+pub(crate) fn list_diverged(disk: &dyn Disk) -> Result<Vec<Key>, disk::Error> {
+    list_of(disk, DIVERGED_MARK)
+}
+
+/// Durably mark a replica as diverged. [`remove_files`] removes the mark.
+pub(crate) fn mark_diverged(disk: &dyn Disk, key: Key) -> Result<(), disk::Error> {
+    disk.open(&format!("{FOLDER}/g{}-r{}{DIVERGED_MARK}", key.group, key.replica), Open::OrNew)?.sync()?;
+    disk.sync_dir(FOLDER)
 }
 
 fn list_of(disk: &dyn Disk, suffix: &str) -> Result<Vec<Key>, disk::Error> {

@@ -4,7 +4,7 @@
 //! group is removed. A missing replica is created only at the first start of its drive, and only for a founding group.
 
 use crate::children::ChildGroup;
-use crate::driver::{Driver, Remedy, StoppedReplica};
+use crate::driver::{DIVERGED, Driver, Remedy, StoppedReplica};
 use crate::error::Error;
 use crate::floors::LogEnd;
 use crate::input::Input;
@@ -52,6 +52,8 @@ pub(crate) struct OpenedDrive {
     stopped: Vec<(Key, bool, LeftOutReplica)>,
     /// Replicas that left their groups.
     gone: BTreeSet<Key>,
+    /// Those of `stopped` that are marked as diverged.
+    diverged: Vec<Key>,
 }
 
 struct SoundReplica {
@@ -109,6 +111,11 @@ impl DriveOpener {
         if !gone.is_empty() {
             self.disk.sync_dir(FOLDER)?;
         }
+        let diverged = manifest::list_diverged(self.disk.as_ref())?;
+        for (key, one) in recovered.iter_mut().filter(|(key, one)| diverged.contains(key) && !one.damaged) {
+            one.damaged = true;
+            resets.push(Record { key: *key, damaged: true, ..Record::default() });
+        }
         let count = keys.iter().filter(|key| !gone.contains(key)).count();
         if count > self.founders.len() {
             self.settings = self.settings.with_caches_in(self.cache_bytes, count);
@@ -132,7 +139,7 @@ impl DriveOpener {
         }
         let held = log.write_what_fits(resets)?;
         blocking_waypoint("consensus-drive-opened");
-        Ok(OpenedDrive { log, reserve, held, replicas, stopped, gone })
+        Ok(OpenedDrive { log, reserve, held, replicas, stopped, gone, diverged })
     }
 
     /// Remove the learner of an interrupted conversion, and then its mark: the state of a child's first voter that the log does not know.
@@ -380,8 +387,12 @@ impl OpenedDrive {
         let mut stopped = BTreeMap::new();
         for (key, named, left) in self.stopped {
             let LeftOutReplica { log, voted, damaged, to_be_replaced, newer, full, reason, state, members, file } = left;
+            let is_diverged = self.diverged.contains(&key);
+            let reason = if is_diverged { DIVERGED.to_owned() } else { reason };
+            shared.diverged().extend(is_diverged.then_some(key));
             tracing::error!(replica = %key, %drive, reason, "cannot open a replica; its group continues without it");
             let remedy = match (to_be_replaced, newer) {
+                _ if is_diverged => Remedy::Confirmation,
                 (true, _) => Remedy::Replacement,
                 (false, true) => Remedy::NewerProgram,
                 (false, false) if full => Remedy::Reopen(Weak::new()),

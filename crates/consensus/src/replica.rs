@@ -5,8 +5,10 @@
 
 mod backlog;
 mod batching;
+mod branch;
 pub(crate) mod compaction;
 mod fanout;
+mod followers;
 mod handover;
 mod intake;
 mod marks;
@@ -17,6 +19,7 @@ mod snapshots;
 mod versions;
 
 pub(crate) use backlog::Backlog;
+pub(crate) use branch::HeldStep;
 pub(crate) use reads::Query;
 pub(crate) use snapshots::{FetchedSnapshot, SnapshotSwitch};
 
@@ -136,6 +139,8 @@ pub(crate) struct Replica {
     pub proposals: Proposals,
     pub reads: Reads,
     pub agreement: Agreement,
+    pub screening: branch::Screening,
+    followers: followers::FollowerWatch,
     fanout: Fanout,
     handover: Handover,
     /// The damage that it was healed of since its node started.
@@ -163,7 +168,8 @@ impl Replica {
         let meta = state.meta();
         // The commit index is written lazily; what was applied had been committed.
         hard.commit = hard.commit.max(meta.applied);
-        let store = Store::new(hard, meta.members.to_raft(), start, entries, meta.applied, budget.share());
+        let mut store = Store::new(hard, meta.members.to_raft(), start, entries, meta.applied, budget.share());
+        store.continue_history(state.history().clone());
         let config = Config {
             id: key.replica.0,
             election_tick: settings.election_ticks,
@@ -203,6 +209,8 @@ impl Replica {
             proposals: Proposals::default(),
             reads: Reads::new(key, incarnation),
             agreement: Agreement::at(meta.applied),
+            screening: branch::Screening::default(),
+            followers: followers::FollowerWatch::default(),
             fanout: Fanout::default(),
             handover: Handover::default(),
             healed: None,
@@ -263,6 +271,7 @@ impl Replica {
             return false;
         }
         self.flush_fanout();
+        self.watch_followers();
         let leaves = self.leave_slow_drive(now);
         self.raw.tick() || leaves || applies
     }
@@ -294,6 +303,7 @@ impl Replica {
 
     /// Whether Raft has work, once waiting queries are issued. A ready that confirms reads makes room for them, and no input may follow it.
     pub(crate) fn poll_ready(&mut self) -> bool {
+        self.sign_term();
         self.issue_reads();
         self.raw.has_ready()
     }

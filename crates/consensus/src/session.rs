@@ -4,7 +4,10 @@
 //! kept (8), little endian; number and command (8, big endian) -> the reply, behind one byte: 1 kept, 2 too large to
 //! be kept. They are replicated state: part of the hash and of snapshots. Nothing here looks at a clock: a session
 //! ends only by what its writer says.
+//!
+//! The table also holds the [history](crate::history), which travels with the sessions and ends with them.
 
+use crate::history::History;
 use crate::rows::{StateHash, StorageFailure, decode_value, encode_value};
 use crate::wire::{Answer, SessionStamp};
 use bytes::Bytes;
@@ -15,6 +18,8 @@ use std::panic::resume_unwind;
 pub(crate) const WINDOW: u64 = 1024;
 /// Largest reply that is kept for a retry.
 const REPLY_BYTES_MAX: usize = 64 << 10;
+/// No key of a writer has this length.
+const HISTORY: &[u8] = b"history";
 const KEPT: u8 = 1;
 const NOT_KEPT: u8 = 2;
 
@@ -104,6 +109,15 @@ pub(crate) fn finish(table: &mut Table<'_>, hash: &mut StateHash, session: Sessi
     put_bounds(table, hash, session.writer, lowest, kept + 1);
 }
 
+pub(crate) fn read_history(table: &impl ReadableTable<&'static [u8], &'static [u8]>) -> Result<History, redb::StorageError> {
+    let Some(stored) = table.get(HISTORY)? else { return Ok(History::default()) };
+    protocol::wire::decode(decode_value(HISTORY, stored.value())?).map_err(|error| redb::StorageError::Corrupted(error.to_string()))
+}
+
+pub(crate) fn put_history(table: &mut Table<'_>, hash: &mut StateHash, history: &History) {
+    put(table, hash, HISTORY, &protocol::wire::encode(history));
+}
+
 /// What in the sessions contradicts itself: no reply is kept below its writer's lowest unfinished command, and each writer's
 /// bound counts the replies that are there.
 pub(crate) fn contradiction(table: &impl ReadableTable<&'static [u8], &'static [u8]>) -> Result<Option<String>, redb::StorageError> {
@@ -114,6 +128,7 @@ pub(crate) fn contradiction(table: &impl ReadableTable<&'static [u8], &'static [
         let (key, stored) = row?;
         let (key, row) = (key.value(), decode_value(key.value(), stored.value())?);
         match key.len() {
+            _ if key == HISTORY => {}
             8 if missing != 0 => break,
             8 if row.len() == 16 => {
                 let word = |bytes: &[u8]| u64::from_le_bytes(bytes.try_into().expect("eight bytes"));

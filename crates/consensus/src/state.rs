@@ -18,6 +18,7 @@ pub(crate) use error::{Error, catching};
 
 use crate::StateMachine;
 use crate::backend::Backend;
+use crate::history::{History, Signature};
 use crate::log::{Key, Start, kind_of};
 use crate::members::{Change, ChangeRefusal, Members};
 use crate::rows::{ROWS, Rows, RowsMut, SESSIONS, StateHash, decode_value, encode_value};
@@ -31,7 +32,7 @@ use redb::{Durability, ReadableTable, ReadableTableMetadata, TableDefinition};
 use runtime::disk::{Disk, DiskFile, Open};
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 const META: TableDefinition<'static, &'static str, &'static [u8]> = TableDefinition::new("meta");
 const META_KEY: &str = "replica";
@@ -57,6 +58,8 @@ pub(crate) struct State {
     file: Arc<dyn DiskFile>,
     /// As of the last commit.
     meta: Mutex<Meta>,
+    /// A copy of the stored one, for the driver, which must not block.
+    history: Mutex<History>,
     mark_interval: u64,
 }
 
@@ -81,6 +84,10 @@ fn read_meta(database: &Database) -> Result<Meta, Error> {
         return Err(Error::new(format!("it is of {}, and has a malformed configuration: {:?}", meta.key, meta.members)));
     }
     Ok(meta)
+}
+
+fn read_history(database: &Database) -> Result<History, Error> {
+    catching(|| Ok(session::read_history(&database.begin_read()?.open_table(SESSIONS)?)?))
 }
 
 fn write_meta(transaction: &redb::WriteTransaction, meta: &Meta) -> Result<(), Error> {
@@ -124,7 +131,7 @@ impl State {
             write_meta(&transaction, &meta)?;
             transaction.commit()?;
             disk.sync_dir(crate::log::FOLDER)?;
-            Ok(State { database, file, meta: Mutex::new(meta), mark_interval })
+            Ok(State { database, file, meta: Mutex::new(meta), history: Mutex::default(), mark_interval })
         })
     }
 
@@ -152,12 +159,16 @@ impl State {
         if meta.members.machine > known {
             return Err(Error::newer(meta.members.machine, known));
         }
-        Ok(State { database, file, meta: Mutex::new(meta), mark_interval })
+        Ok(State { history: Mutex::new(read_history(&database)?), database, file, meta: Mutex::new(meta), mark_interval })
     }
 
     /// What was applied, as of the last commit.
     pub(crate) fn meta(&self) -> Meta {
         self.meta.lock().expect("no holder panics").clone()
+    }
+
+    pub(crate) fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().expect("no holder panics")
     }
 
     /// Apply consecutive committed entries, without syncing.
@@ -186,6 +197,11 @@ impl State {
                     }
                     let told = outcome.map(|_| &meta.members);
                     answers.push((entry.index, entry.term, Answer::Reply, encode(&told).into()));
+                } else if let Some(signature) = Signature::of(entry) {
+                    let mut history = session::read_history(&sessions)?;
+                    history.push(signature);
+                    session::put_history(&mut sessions, rows.hash(), &history);
+                    *self.history() = history;
                 } else if !entry.data.is_empty() {
                     // A new leader's first entry is empty.
                     let (answer, reply) = apply_one(&mut rows, &mut sessions, machine, &entry.data);
@@ -301,6 +317,8 @@ impl State {
             )));
         }
         *self.meta.lock().expect("no holder panics") = meta;
+        let history = read_history(&self.database)?;
+        *self.history() = history;
         catching(|| self.checkpoint())?;
         Ok(())
     }

@@ -4,6 +4,7 @@
 //! persist only afterwards. What they take is bounded: see [`crate::budget`], and `Settings::log_memory_bytes` for what checkpoints cut.
 
 use crate::budget::Share;
+use crate::history::{History, Signature};
 use crate::log::{Hard, Start};
 use crate::wire::SnapshotOffer;
 use protocol::ReplicaId;
@@ -18,6 +19,8 @@ pub(crate) struct Store {
     conf: ConfState,
     pub start: Start,
     entries: VecDeque<Entry>,
+    /// Of the state and of all entries here.
+    pub history: History,
     bytes: usize,
     /// Entries up to here are applied.
     applied: u64,
@@ -54,10 +57,33 @@ impl Store {
         share: Share,
     ) -> Store {
         let (queue, wanted) = (VecDeque::new(), AtomicBool::new(false));
-        let mut store =
-            Store { hard, conf, start, entries: queue, bytes: 0, applied, unapplied: 0, coming: 0, tail: 0, share, offer: None, wanted };
+        let mut store = Store {
+            hard,
+            conf,
+            start,
+            entries: queue,
+            history: History::default(),
+            bytes: 0,
+            applied,
+            unapplied: 0,
+            coming: 0,
+            tail: 0,
+            share,
+            offer: None,
+            wanted,
+        };
         store.append(&entries.into_iter().collect::<Vec<_>>());
         store
+    }
+
+    /// Continue the history of the state with the entries that it has not applied.
+    pub(crate) fn continue_history(&mut self, mut history: History) {
+        self.entries
+            .iter()
+            .filter(|entry| entry.index > self.applied)
+            .filter_map(Signature::of)
+            .for_each(|signature| history.push(signature));
+        self.history = history;
     }
 
     pub(crate) fn last(&self) -> u64 {
@@ -154,6 +180,8 @@ impl Store {
             let dropped = self.entries.pop_back().expect("last() counts it");
             self.lose(&dropped);
         }
+        self.history.truncate(first.index);
+        entries.iter().filter_map(Signature::of).for_each(|signature| self.history.push(signature));
         for entry in entries {
             self.coming = self.coming.saturating_sub(weight(entry));
             self.gain(entry);

@@ -17,7 +17,7 @@ use crate::snapshot::Offers;
 use crate::status::ReplicaStatus;
 use crate::store::weight;
 use crate::wire::MembersReply;
-use protocol::{DriveId, GroupId, NodeId};
+use protocol::{DriveId, GroupId, NodeId, ReplicaId};
 use raft::eraftpb::{Message, MessageType};
 use runtime::rpc::Rpc;
 use runtime::sync::{Receiver, Sender, TrySendError, channel};
@@ -59,6 +59,9 @@ pub(crate) struct Switchboard {
     /// The drive on which each replica is, is being created, or was until it left.
     homes: Mutex<BTreeMap<Key, DriveId>>,
     status: Mutex<BTreeMap<Key, (ReplicaStatus, bool)>>,
+    /// For each replica that led when it last ran, the voters that did not follow it.
+    lagging: Mutex<BTreeMap<Key, Vec<ReplicaId>>>,
+    diverged: Mutex<BTreeSet<Key>>,
     /// Drives whose drivers panicked.
     failed: Mutex<BTreeSet<DriveId>>,
     pub states: States,
@@ -94,6 +97,8 @@ impl Switchboard {
             routes: Mutex::default(),
             homes: Mutex::default(),
             status: Mutex::default(),
+            lagging: Mutex::default(),
+            diverged: Mutex::default(),
             failed: Mutex::default(),
             states: States::default(),
         }
@@ -126,6 +131,24 @@ impl Switchboard {
     /// The last status that each replica published, and whether it leads.
     pub(crate) fn statuses(&self) -> MutexGuard<'_, BTreeMap<Key, (ReplicaStatus, bool)>> {
         self.status.lock().expect("no holder panics")
+    }
+
+    /// The replicas that are marked as diverged.
+    pub(crate) fn diverged(&self) -> MutexGuard<'_, BTreeSet<Key>> {
+        self.diverged.lock().expect("no holder panics")
+    }
+
+    /// `None` if the replica does not lead.
+    pub(crate) fn note_lagging(&self, key: Key, voters: Option<Vec<ReplicaId>>) {
+        let mut lagging = self.lagging.lock().expect("no holder panics");
+        match voters {
+            Some(voters) => lagging.insert(key, voters),
+            None => lagging.remove(&key),
+        };
+    }
+
+    pub(crate) fn lagging(&self) -> BTreeMap<Key, Vec<ReplicaId>> {
+        self.lagging.lock().expect("no holder panics").clone()
     }
 
     /// Drives whose drivers panicked.
@@ -181,6 +204,8 @@ impl Switchboard {
     pub(crate) fn disconnect(&self, key: Key) {
         self.routes.lock().expect("no holder panics").remove(&key);
         self.statuses().remove(&key);
+        self.diverged().remove(&key);
+        self.note_lagging(key, None);
     }
 
     /// The drive of this node on which a replica is, running or not.

@@ -4,6 +4,7 @@
 //! of entries, gaps) are refused here, before Raft sees them.
 
 use crate::children::ChildPhase;
+use crate::history::{Comparison, LogPosition};
 use crate::log::{Key, Run, kind_of, type_of};
 use crate::members::{Change, Members};
 use bytes::Bytes;
@@ -69,6 +70,7 @@ pub(crate) struct Message {
     pub reject: bool,
     pub reject_hint: u64,
     pub context: Vec<u8>,
+    /// No replica has a priority. A leader or candidate shows the id of its last [signature](crate::history) here.
     pub priority: i64,
 }
 
@@ -164,6 +166,11 @@ pub(crate) enum Note {
     SnapshotBusy { group: GroupId, to: ReplicaId, from: ReplicaId },
     /// The program of `from` knows commands up to this version, which is newer than that of the group.
     Knows { group: GroupId, to: ReplicaId, from: ReplicaId, version: u32 },
+    /// `from` asks whether the log of `to`, which has shown the signature `id`, contains its position. An older release would drop the
+    /// whole frame, so only a peer that keeps a history is asked.
+    Compare { group: GroupId, to: ReplicaId, from: ReplicaId, id: u64, position: Box<LogPosition> },
+    /// The answer.
+    Compared { group: GroupId, to: ReplicaId, from: ReplicaId, id: u64, comparison: Comparison },
 }
 
 impl Note {
@@ -174,6 +181,8 @@ impl Note {
             | Note::Gone { group, to, .. }
             | Note::AmIGone { group, to, .. }
             | Note::SnapshotBusy { group, to, .. }
+            | Note::Compare { group, to, .. }
+            | Note::Compared { group, to, .. }
             | Note::Knows { group, to, .. } => Key { group: *group, replica: *to },
         }
     }
@@ -185,6 +194,8 @@ impl Note {
             | Note::Gone { from, .. }
             | Note::AmIGone { from, .. }
             | Note::SnapshotBusy { from, .. }
+            | Note::Compare { from, .. }
+            | Note::Compared { from, .. }
             | Note::Knows { from, .. } => *from,
         }
     }

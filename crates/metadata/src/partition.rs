@@ -46,6 +46,10 @@ impl StateMachine for Partition {
         VERSION_7
     }
 
+    fn keeps_history(&self, version: u32) -> bool {
+        version >= VERSION_7
+    }
+
     fn apply(&self, rows: &mut RowsMut<'_>, request: &[u8]) -> Vec<u8> {
         // The text is fixed: replies are part of what replicas must agree on.
         let Some((head, encoded)) = envelope::open::<RequestHead>(request) else { return unknown(rows) };

@@ -112,6 +112,10 @@ impl StateMachine for MaybeSplitPartition {
         Partition.version()
     }
 
+    fn keeps_history(&self, version: u32) -> bool {
+        Partition.keeps_history(version)
+    }
+
     fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
         Partition.apply(rows, command)
     }

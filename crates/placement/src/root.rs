@@ -84,6 +84,10 @@ impl StateMachine for Root {
         VERSION_11
     }
 
+    fn keeps_history(&self, version: u32) -> bool {
+        version >= VERSION_11
+    }
+
     fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
         let mut counters = counters(rows);
         if let Some(command) = RootCommand::decode(command).filter(|command| command.since() <= rows.version()) {

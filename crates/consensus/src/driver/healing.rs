@@ -78,7 +78,7 @@ impl Driver {
                     self.dirty.insert(key);
                 }
             }
-        } else if let Some(stopped) = self.stopped.get(&key).filter(|stopped| stopped.voted) {
+        } else if let Some(stopped) = self.stopped.get(&key).filter(|stopped| stopped.voted && !stopped.is_diverged()) {
             runtime::probe!("consensus-entries-served-by-a-crippled-replica");
             let log = &stopped.log;
             wanted.filter_map(|index| log.entries.get(&index)).for_each(&mut take);
@@ -112,7 +112,8 @@ impl Driver {
                 continue;
             }
             match &stopped.remedy {
-                Remedy::Replacement | Remedy::NewerProgram => {}
+                Remedy::Replacement | Remedy::NewerProgram | Remedy::Confirmation => {}
+                Remedy::Mark => self.mark_diverged(key),
                 Remedy::Reopen(open) if open.strong_count() > 0 => stopped.retry.later(),
                 Remedy::Reopen(_) => self.reopen(key),
                 Remedy::Fetch if stopped.log.lost.is_empty() && stopped.state.is_some() => self.wake(key),

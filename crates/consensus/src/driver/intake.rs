@@ -89,6 +89,10 @@ impl Driver {
                 self.remove_former(key, waiter);
                 0
             }
+            Input::RemoveDiverged { key, waiter } => {
+                self.remove_diverged(key, waiter);
+                0
+            }
             Input::Propose { key, data, queued, waiter } => {
                 drop(queued);
                 let bytes = data.len();
@@ -160,12 +164,16 @@ impl Driver {
     }
 
     /// Let Raft see a message, unless it would trip over it.
-    fn message(&mut self, key: Key, from: NodeId, mut message: Message) {
+    pub(super) fn message(&mut self, key: Key, from: NodeId, message: Message) {
         if message.to != key.replica.0 || !self.may_speak(key, ReplicaId(message.from), from) {
             return;
         }
         let room = self.room_of(key);
         let Some(replica) = self.replicas.get_mut(&key) else { return };
+        let mut message = match replica.screen(message) {
+            Ok(message) => message,
+            Err(question) => return self.send_note(from, *question),
+        };
         let log = &replica.raw.raft.raft_log;
         match message.get_msg_type() {
             MessageType::MsgHeartbeat if message.term >= replica.raw.raft.term && message.commit > log.last_index() => {
@@ -214,13 +222,19 @@ impl Driver {
         if let Note::Gone { from: by, members, .. } = &note {
             return self.told_gone(key, *by, from, members);
         }
+        // A replica that has left is answered too: it asks before it deletes itself.
+        if let Note::Compare { group, to, from: asker, id, position } = note {
+            let Some(comparison) = self.replicas.get(&key).and_then(|replica| replica.compare_with(id, &position)) else { return };
+            return self.send_note(from, Note::Compared { group, to: asker, from: to, id, comparison });
+        }
         if !self.may_speak(key, note.from(), from) {
             return;
         }
         let Some(replica) = self.replicas.get_mut(&key) else { return };
         match note {
             // If the sender had left, `may_speak` would have told it.
-            Note::Gone { .. } | Note::AmIGone { .. } => {}
+            Note::Gone { .. } | Note::AmIGone { .. } | Note::Compare { .. } => {}
+            Note::Compared { from: peer, id, comparison, .. } => self.compared(key, (peer, from), id, comparison),
             Note::Knows { from, version, .. } => replica.note_known(from, version),
             Note::Hash { from, index, hash, .. } => {
                 replica.note_hash(from, index, hash);
@@ -240,8 +254,14 @@ impl Driver {
     }
 
     pub(super) fn compare(&mut self, key: Key) {
-        if self.replicas.get_mut(&key).is_some_and(Replica::compare) {
-            self.stop(key, "its state differs from that of a majority of its group", StopCause::Damaged);
+        const REASON: &str = "its state differs from that of a majority of its group";
+        if !self.replicas.get_mut(&key).is_some_and(Replica::compare) {
+            return;
+        }
+        if self.replicas[&key].keeps_history() {
+            self.stop_diverged(key, REASON);
+        } else {
+            self.stop(key, REASON, StopCause::Damaged);
         }
     }
 

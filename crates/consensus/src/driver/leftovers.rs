@@ -7,7 +7,7 @@
 use super::upkeep::StopCause;
 use super::{Driver, FinishedJob, StoppedReplica};
 use crate::children::ChildPhase;
-use crate::log::{Key, kind_of};
+use crate::log::{Key, is_command};
 use crate::replica::{Ending, Replica};
 use crate::state::{CHILD_START, Error, State, catching};
 use runtime::disk;
@@ -36,7 +36,7 @@ fn has_nothing_to_keep(stopped: &StoppedReplica) -> bool {
     let is_whole = stopped.voted && !stopped.damaged && log.lost.is_empty() && log.start == CHILD_START;
     // A drive that cannot be listed also shows no state file.
     let has_no_state = stopped.next_file == 1 && !stopped.voted && stopped.members().is_none();
-    has_no_state || (is_whole && log.entries.values().all(|entry| kind_of(entry) != 0 || entry.data.is_empty()))
+    has_no_state || (is_whole && !log.entries.values().any(is_command))
 }
 
 impl Driver {

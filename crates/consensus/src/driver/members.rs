@@ -173,7 +173,7 @@ impl Driver {
     /// What a restore can copy of the replica; `None` if it must never run again.
     pub(super) fn remains(&self, key: Key) -> Option<ReplicaRemains> {
         let Some(replica) = self.replicas.get(&key) else {
-            let stopped = self.stopped.get(&key).filter(|stopped| !stopped.damaged)?;
+            let stopped = self.stopped.get(&key).filter(|stopped| !stopped.damaged && !stopped.is_diverged())?;
             return Some(ReplicaRemains { state: None, log: stopped.log.clone(), is_intact: stopped.is_superseded });
         };
         let store = replica.raw.store();
@@ -329,7 +329,10 @@ impl Driver {
             runtime::probe!("consensus-replica-set-aside");
             self.stop(key, REASON, StopCause::Damaged);
         } else if let Some(stopped) = self.stopped.get_mut(&key) {
-            if !stopped.is_idle() {
+            if matches!(stopped.remedy, Remedy::Confirmation) {
+                return done(waiter);
+            }
+            if !stopped.is_idle() || stopped.is_diverged() {
                 let _ = waiter.send((Answer::Busy, Bytes::new()));
                 return;
             }
@@ -344,8 +347,11 @@ impl Driver {
         self.turnover.aside.push(SetAsideReplica { key, batch: self.batch.number, waiter });
     }
 
-    /// The replica left its group: it stops at once, and goes when the log says so durably.
+    /// The replica left its group: it stops at once, and goes when the log says so durably. One that has diverged stays.
     pub(super) fn remove(&mut self, key: Key, waiter: Option<Waiter>) {
+        if self.is_diverged(key) {
+            return waiter.into_iter().for_each(done);
+        }
         let mut state = None;
         let start = match (self.replicas.remove(&key), self.stopped.remove(&key)) {
             (Some(replica), _) => {
@@ -459,7 +465,7 @@ impl Driver {
     pub(super) fn told_gone(&mut self, key: Key, by: ReplicaId, node: NodeId, members: &Members) {
         // Only the root group's leader sets a replica aside, because it waits until that is durable.
         if self.may_speak(key, by, node) && self.believes_gone(key, members) == Departure::Left {
-            self.remove(key, None);
+            self.leave_unless_diverged(key, (by, node), members.machine);
         }
     }
 

@@ -16,6 +16,7 @@
 mod batch;
 mod compacting;
 mod conversion;
+mod divergence;
 mod healing;
 mod install;
 mod intake;
@@ -29,6 +30,7 @@ mod room;
 mod stopped;
 mod upkeep;
 
+pub(crate) use divergence::DIVERGED;
 pub(crate) use stopped::{Remedy, StoppedReplica};
 
 use crate::input::Input;
@@ -67,6 +69,7 @@ enum FinishedJob {
     Proved { key: Key, frozen: OfferedSnapshot, result: Result<(u64, u64), Error> },
     Fetched { key: Key, message: Box<Message>, file: u64, in_use: InUse, result: Result<State, Error> },
     Switched { key: Key, result: Result<(), runtime::disk::Error> },
+    Marked { key: Key, result: Result<(), runtime::disk::Error> },
     Queried { key: Key, result: Result<(), Error> },
     Healing { key: Key, step: HealingStep },
     Created { key: Key, result: Result<State, Error> },
@@ -265,6 +268,7 @@ impl Driver {
                     self.stop_of(key, &error);
                 }
             }
+            FinishedJob::Marked { key, result } => self.marked(key, result),
             FinishedJob::Healing { key, step } => self.healing(key, step),
             FinishedJob::Created { key, result } => self.created(key, result),
             FinishedJob::Converted(converted) => self.converted(*converted),

@@ -57,13 +57,14 @@ impl Driver {
                 let start = Start { index: metadata.index, term: metadata.term };
                 store.reset(start);
                 store.append(&entries);
+                let fetched = replica.incoming.fetched.take().expect("Raft sees an offer only after its rows were fetched");
+                store.continue_history(fetched.state.history().clone());
                 let offer: SnapshotOffer = wire::decode(&ready.snapshot().data).expect("it was decoded when it was fetched");
                 replica.members = offer.members;
                 replica.raw.advance_append_async(ready);
-                let fetched = replica.incoming.fetched.take();
-                assert!(fetched.is_some(), "Raft sees an offer only after its rows were fetched");
                 replica.backlog = Backlog::default();
-                replica.incoming.switching = Some(SnapshotSwitch { number, start, hard, entries, messages: persisted, fetched });
+                replica.incoming.switching =
+                    Some(SnapshotSwitch { number, start, hard, entries, messages: persisted, fetched: Some(fetched) });
                 break;
             }
             store.append(&entries);
@@ -86,6 +87,9 @@ impl Driver {
         }
         if replica.incoming.switching.is_none() {
             replica.raw.mut_store().nothing_comes();
+        }
+        if replica.may_repeat_its_term() {
+            messages.clear();
         }
         replica.limit_fanout(&mut messages);
         self.send(key, messages);

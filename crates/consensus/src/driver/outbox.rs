@@ -59,6 +59,7 @@ impl Driver {
             let Some(replica) = self.replicas.get_mut(&key) else { return };
             let Some(node) = replica.node_of(ReplicaId(message.to)) else { continue };
             replica.align_append(&mut message);
+            replica.show_signature(&mut message);
             if message.get_msg_type() == MessageType::MsgSnapshot {
                 let now = time::now();
                 replica.offers.offered.insert(message.to, now);
@@ -108,6 +109,7 @@ impl Driver {
         if let Some(replica) = self.replicas.get(&key) {
             let status = replica.status(self.drive);
             self.shared.states.show(key, self.drive, &self.disk, &replica.state);
+            self.shared.note_lagging(key, replica.lagging_voters());
             self.shared.publish(key, status);
         }
     }

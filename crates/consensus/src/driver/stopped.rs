@@ -24,6 +24,10 @@ const RELAPSE: Duration = Duration::from_secs(60);
 pub(crate) enum Remedy {
     /// Another replica must replace it.
     Replacement,
+    /// It has diverged, and its drive is to record that.
+    Mark,
+    /// It is marked as diverged. Another replica must replace it, and its files wait for an operator.
+    Confirmation,
     /// What it lost can be fetched.
     Fetch,
     /// It is intact, but needs a newer program.
@@ -128,7 +132,7 @@ impl StoppedReplica {
                 Some(progress) => format!("{}; {progress}", self.reason),
                 None => self.reason.clone(),
             }),
-            to_be_replaced: matches!(self.remedy, Remedy::Replacement),
+            to_be_replaced: matches!(self.remedy, Remedy::Replacement | Remedy::Confirmation),
             program_too_old: matches!(self.remedy, Remedy::NewerProgram),
             healed: None,
         }
@@ -137,6 +141,10 @@ impl StoppedReplica {
     /// A job for it is under way yet.
     pub(super) fn hold(&mut self) {
         self.healing.busy = true;
+    }
+
+    pub(super) fn is_diverged(&self) -> bool {
+        matches!(self.remedy, Remedy::Mark | Remedy::Confirmation)
     }
 
     pub(super) fn is_waking(&self) -> bool {

@@ -52,6 +52,8 @@ pub(super) enum StopCause {
     Damaged,
     /// A restore has replaced its group. Another restore may still copy it.
     Superseded,
+    /// It must not run again, and its files must stay.
+    Diverged,
     /// Its state is lost.
     State,
     /// There was no room for its state.
@@ -201,6 +203,7 @@ impl Driver {
         let remedy = match why {
             StopCause::Damaged | StopCause::Superseded => Remedy::Replacement,
             StopCause::State => Remedy::Fetch,
+            StopCause::Diverged => Remedy::Mark,
             StopCause::Newer => Remedy::NewerProgram,
             StopCause::Full | StopCause::Log => Remedy::Reopen(Arc::downgrade(&replica.state)),
         };
@@ -219,7 +222,9 @@ impl Driver {
         {
             // A manifest is being written, for a state or a log that are not switched to: another one is fetched after it.
             stopped.hold();
-            stopped.remedy = Remedy::Fetch;
+            if !stopped.is_diverged() {
+                stopped.remedy = Remedy::Fetch;
+            }
         }
         if damaged {
             self.batch.record_of(key).damaged = true;

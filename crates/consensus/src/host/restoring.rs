@@ -199,6 +199,15 @@ impl Host {
         }
     }
 
+    /// Deletes a [diverged replica](Self::diverged_replicas) for good. It is then no longer reported, so it must have been replaced.
+    #[runtime::boxed]
+    pub async fn remove_diverged(&self, group: GroupId, place: ReplicaPlace) -> Result<(), String> {
+        match self.ask_driver(place.drive, |waiter| Input::RemoveDiverged { key: Key { group, replica: place.replica }, waiter }).await? {
+            (Answer::Reply, _) => Ok(()),
+            (_, reason) => Err(String::from_utf8_lossy(&reason).into_owned()),
+        }
+    }
+
     /// Lets the replica run. The caller keeps no clone of it. After an error it may still run from the node's next start on.
     #[runtime::boxed]
     pub async fn start_staged(&self, staged: StagedReplica) -> Result<(), String> {

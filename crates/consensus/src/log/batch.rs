@@ -9,6 +9,7 @@
 
 use super::sector::{self, BATCH_SECTORS_MAX, Header, Kind, PAYLOAD_BYTES, SECTOR_BYTES, SectorCondition};
 use super::{Hard, Key, Start};
+use crate::history::Signature;
 use bytes::Bytes;
 use protocol::{DriveId, wire};
 use raft::eraftpb::{Entry, EntryType};
@@ -43,7 +44,7 @@ pub struct Record {
 impl Record {
     /// Whether it has entries of a kind that there may be any number of: not only a new leader's first one, and changes of members.
     pub(super) fn has_commands(&self) -> bool {
-        self.entries.iter().any(|entry| kind_of(entry) == 0 && !entry.data.is_empty())
+        self.entries.iter().any(is_command)
     }
 
     /// Bytes of its entries, about.
@@ -139,6 +140,11 @@ pub(crate) fn kind_of(entry: &Entry) -> u8 {
         EntryType::EntryNormal => 0,
         EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => 1,
     }
+}
+
+/// Whether it is neither a change of members nor a leader's empty or signed entry.
+pub(crate) fn is_command(entry: &Entry) -> bool {
+    kind_of(entry) == 0 && !entry.data.is_empty() && Signature::of(entry).is_none()
 }
 
 /// The kind that was written so; `None` if there is no such kind.

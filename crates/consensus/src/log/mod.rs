@@ -17,7 +17,7 @@ mod spares;
 mod view;
 
 pub use batch::{Record, Run};
-pub(crate) use batch::{kind_of, runs, type_of};
+pub(crate) use batch::{is_command, kind_of, runs, type_of};
 pub use key::{Hard, Key, Start};
 pub use places::{EntrySector, entry_sectors};
 pub use recovery::ReplayedReplica;

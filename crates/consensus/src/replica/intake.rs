@@ -1,7 +1,7 @@
 //! Admission of entries: a replica accepts commands and appends only as far as memory and drive space allow.
 
 use super::{DISPUTED, Replica, UNCOMMITTED_BYTES_MAX, Waiter};
-use crate::log::kind_of;
+use crate::log::is_command;
 use crate::store::{weight, weight_of};
 use crate::wire::Answer;
 use bytes::Bytes;
@@ -85,7 +85,7 @@ impl Replica {
     pub(crate) fn shorten_to(&mut self, message: &mut Message, mut room: usize) {
         let last = self.raw.raft.raft_log.last_index();
         let fits = message.entries.iter().take_while(|entry| {
-            let needs = if entry.index <= last || kind_of(entry) != 0 || entry.data.is_empty() { 0 } else { weight(entry) };
+            let needs = if entry.index <= last || !is_command(entry) { 0 } else { weight(entry) };
             let fits = needs <= room;
             room = room.saturating_sub(needs);
             fits

@@ -38,6 +38,7 @@ impl State {
         write_meta(&transaction, &meta)?;
         transaction.commit()?;
         *self.meta.lock().expect("no holder panics") = meta;
+        *self.history() = Default::default();
         Ok(true)
     }
 

@@ -11,7 +11,13 @@ impl State {
     pub(crate) fn of_copy(disk: &dyn Disk, name: &str, copy: impl redb::StorageBackend) -> Result<State, Error> {
         catching(|| {
             let database = Database::new(copy, 1 << 20)?;
-            Ok(State { meta: Mutex::new(read_meta(&database)?), database, file: disk.open(name, Open::Existing)?, mark_interval: u64::MAX })
+            Ok(State {
+                meta: Mutex::new(read_meta(&database)?),
+                history: Mutex::default(),
+                database,
+                file: disk.open(name, Open::Existing)?,
+                mark_interval: u64::MAX,
+            })
         })
     }
 

@@ -284,6 +284,10 @@ impl StateMachine for WatchedMachine {
         self.machine.version()
     }
 
+    fn keeps_history(&self, version: u32) -> bool {
+        self.machine.keeps_history(version)
+    }
+
     fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
         let before = counters(rows).revision;
         let reply = self.machine.apply(rows, command);

@@ -1,0 +1,149 @@
+//! A replica's part in keeping its group on one [branch](crate::history): it signs its terms, and screens leaders and candidates.
+//!
+//! Their messages carry the id of their last signature. Nearly always that shows the same branch, and costs no round trip. Otherwise the
+//! replica holds the message back, and asks the sender to compare their logs.
+//!
+//! Always holds: a replica neither follows nor votes for a peer with a history that lacks its last committed entry.
+
+use super::Replica;
+use crate::history::{Comparison, History, LogPosition, Signature, UNSIGNED};
+use crate::members::MEMBERS_MAX;
+use crate::wire::Note;
+use bytes::Bytes;
+use protocol::ReplicaId;
+use raft::Storage;
+use raft::eraftpb::MessageType::{MsgAppend, MsgHeartbeat, MsgRequestPreVote, MsgRequestVote, MsgSnapshot};
+use raft::eraftpb::{Entry, Message};
+use std::collections::BTreeMap;
+
+/// What waits for a peer's comparison.
+pub(crate) enum HeldStep {
+    Follow(Box<Message>),
+    Vote(Box<Message>),
+    /// The peer says that this replica has left the group.
+    Leave,
+}
+
+#[derive(Default)]
+pub(crate) struct Screening {
+    /// The last term that this replica signed.
+    signed_term: u64,
+    /// The signature of the last leader that passed.
+    pub passed_id: u64,
+    /// For each peer that was asked: the signature that it showed, and its latest step.
+    held: BTreeMap<ReplicaId, (u64, HeldStep)>,
+    /// A candidate of another branch was logged.
+    pub has_warned: bool,
+}
+
+impl Screening {
+    pub(crate) fn release(&mut self, peer: ReplicaId, id: u64) -> Option<HeldStep> {
+        self.held.get(&peer).filter(|(shown, _)| *shown == id)?;
+        self.held.remove(&peer).map(|(_, step)| step)
+    }
+}
+
+fn is_of_leader(message: &Message) -> bool {
+    matches!(message.get_msg_type(), MsgAppend | MsgHeartbeat | MsgSnapshot)
+}
+
+fn is_of_candidate(message: &Message) -> bool {
+    matches!(message.get_msg_type(), MsgRequestPreVote | MsgRequestVote)
+}
+
+impl Replica {
+    fn history(&self) -> &History {
+        &self.raw.store().history
+    }
+
+    /// The log may show that before the state does.
+    pub(crate) fn keeps_history(&self) -> bool {
+        self.history().last_id() != UNSIGNED || self.machine.keeps_history(self.members.machine)
+    }
+
+    /// A new leader signs the empty entry that Raft has appended, before it is stored or sent. So an election takes no further sync. If
+    /// the history begins within its term, it appends an entry.
+    pub(super) fn sign_term(&mut self) {
+        let term = self.raw.raft.term;
+        if !self.leads() || self.screening.signed_term == term || !self.keeps_history() {
+            return;
+        }
+        let data = Bytes::from(Signature::encode(runtime::entropy::u64()));
+        let is_first = |entry: &&mut Entry| entry.term == term && entry.data.is_empty();
+        let raft = &mut self.raw.raft;
+        if let Some(first) = raft.raft_log.unstable.entries.iter_mut().find(is_first) {
+            first.data = data.clone();
+            raft.raft_log.unstable.entries_size += data.len();
+            raft.msgs.iter_mut().flat_map(|message| message.entries.iter_mut()).filter(is_first).for_each(|sent| sent.data = data.clone());
+        } else if self.raw.propose(Vec::new(), data.to_vec()).is_err() {
+            return;
+        }
+        self.screening.signed_term = term;
+    }
+
+    /// An only voter leads before its term is durable. After a crash it leads in that term again, so no learner may have its entries.
+    pub(crate) fn may_repeat_its_term(&self) -> bool {
+        self.leads() && self.votes_alone() && !self.raw.raft.commit_to_current_term()
+    }
+
+    /// Show the last signature in an outgoing message. An append that begins before it also shows the one that it follows.
+    pub(crate) fn show_signature(&self, message: &mut Message) {
+        if is_of_leader(message) || is_of_candidate(message) {
+            let (last, followed) = (self.history().last_id(), self.history().id_at(message.index));
+            message.priority = last.cast_signed();
+            if message.get_msg_type() == MsgAppend && followed != last {
+                message.context = Bytes::copy_from_slice(&followed.to_le_bytes());
+            }
+        }
+    }
+
+    /// Return the message if Raft may see it now. Otherwise hold it back, and return the question for its sender.
+    pub(crate) fn screen(&mut self, mut message: Message) -> Result<Message, Box<Note>> {
+        let (id, own) = (std::mem::take(&mut message.priority).cast_unsigned(), self.history().last_id());
+        let (log, from) = (&self.raw.raft.raft_log, ReplicaId(message.from));
+        let raft_refuses =
+            message.term < self.raw.raft.term || (is_of_candidate(&message) && !log.is_up_to_date(message.index, message.log_term));
+        if id == UNSIGNED || id == own || raft_refuses || log.last_index() == 0 {
+            return Ok(message);
+        }
+        if !is_of_leader(&message) {
+            return Err(Box::new(self.hold(from, id, HeldStep::Vote(Box::new(message)))));
+        }
+        let continues = message.get_msg_type() == MsgAppend && message.index >= log.committed && message.context[..] == own.to_le_bytes();
+        if continues || id == self.screening.passed_id {
+            self.screening.passed_id = id;
+            return Ok(message);
+        }
+        // No budget counts them here. The leader sends them again.
+        drop(message.take_entries());
+        Err(Box::new(self.hold(from, id, HeldStep::Follow(Box::new(message)))))
+    }
+
+    /// Hold `step` back, and return the question for `peer`. If the question or its answer is lost, the peer repeats the step.
+    pub(crate) fn hold(&mut self, peer: ReplicaId, id: u64, step: HeldStep) -> Note {
+        runtime::probe!("consensus-histories-compared");
+        if self.screening.held.len() >= MEMBERS_MAX {
+            self.screening.held.pop_first();
+        }
+        self.screening.held.insert(peer, (id, step));
+        Note::Compare { group: self.key.group, to: peer, from: self.key.replica, id, position: Box::new(self.position()) }
+    }
+
+    /// `None` if the question is about a signature that is no longer the last one here.
+    pub(crate) fn compare_with(&self, id: u64, peer: &LogPosition) -> Option<Comparison> {
+        let history = self.history();
+        (id == UNSIGNED || id == history.last_id()).then(|| history.compare(&self.position(), self.raw.store().last(), peer))
+    }
+
+    /// By the store alone: Raft's commit index may refer to entries that have not reached it.
+    fn position(&self) -> LogPosition {
+        let store = self.raw.store();
+        let index = store.hard.commit.clamp(store.start.index, store.last());
+        store.history.position(store.term(index).expect("the index is within the log"), index)
+    }
+
+    /// Whether it leads, or has just heard a leader other than `peer`.
+    pub(crate) fn has_leader_besides(&self, peer: ReplicaId) -> bool {
+        self.leader().is_some_and(|leader| leader != peer) && self.raw.raft.election_elapsed < self.raw.raft.election_timeout()
+    }
+}
