@@ -126,16 +126,14 @@ impl Sources {
         whole.iter().any(|source| source.intact) || whole.len() + absent > self.parity
     }
 
-    /// Whether all slots of the layout but `slot` gave their whole list, or are on drives that are `lost` for good: nothing more is to be
-    /// had from them.
+    /// Whether nothing more is to be had from the slots of the layout but `slot`: those that are silent are on drives `lost` for good.
     pub fn all_answered_but(&self, slot: SlotIndex, lost: &[DriveId]) -> bool {
-        self.layout().all(|source| source.at_end || source.slot == slot || lost.contains(&source.place.drive))
+        self.layout().all(|source| !source.is_silent() || source.slot == slot || lost.contains(&source.place.drive))
     }
 
-    /// Drives of the layout that did not give the whole list of their slot, and may give more later. One with no usable file will not.
+    /// Drives of the layout that did not give the whole list of their slot, and may give more later.
     pub fn silent_drives(&self) -> Vec<DriveId> {
-        let has_no_file = |source: &Source| matches!(source.failed, Some(storage::Error::NotFound | storage::Error::Corrupt { .. }));
-        self.layout().filter(|source| !source.at_end && !has_no_file(source)).map(|source| source.place.drive).collect()
+        self.layout().filter(|source| source.is_silent()).map(|source| source.place.drive).collect()
     }
 
     /// Why slots gave no list, for people.
@@ -186,6 +184,11 @@ impl Sources {
 }
 
 impl Source {
+    /// A slot with no usable file has answered.
+    fn is_silent(&self) -> bool {
+        !self.at_end && !matches!(self.failed, Some(storage::Error::NotFound | storage::Error::Corrupt { .. }))
+    }
+
     fn lacks_page(&self) -> bool {
         self.page.is_empty() && !self.at_end && self.failed.is_none()
     }

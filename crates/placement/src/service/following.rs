@@ -108,6 +108,9 @@ impl RootLeader {
             cluster.new_drives = new;
         }
         let mut state = self.state();
+        if lost.iter().any(|drive| !state.lost.contains(drive)) {
+            state.healing.try_all_again();
+        }
         (state.lost, state.followed_in) = (lost.into_iter().collect(), term);
         if let Some(cluster) = changed {
             state.liveness.follow(&cluster.in_service);

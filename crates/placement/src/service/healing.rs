@@ -386,6 +386,11 @@ impl RebuildState {
         self.pauses.remove(&volume);
     }
 
+    /// A drive was declared lost. The rebuilds that have waited for it, with pauses of up to an hour, may succeed now.
+    pub(super) fn try_all_again(&mut self) {
+        self.pauses.values_mut().for_each(|backoff| (backoff.failures, backoff.until) = (0, now()));
+    }
+
     pub fn note_wait(&mut self, volume: VolumeId, why: &str) {
         if self.waits.len() < REMEMBERED_MAX || self.waits.contains_key(&volume) {
             self.waits.insert(volume, why.to_owned());

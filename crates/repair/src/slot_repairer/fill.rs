@@ -116,7 +116,7 @@ impl SlotRepairer {
         }
         let may_lack = saves && self.are_gone(&volume, slot, to, &sources, &missing).await?;
         if !sources.are_complete() && !may_lack && !is_written_off {
-            return Err(stuck(format!("too few slots gave a complete list of their blobs: {}", sources.failures())));
+            self.check_lists(&volume, slot, to, &sources).await?;
         }
         for _ in 0..LATER_TRIES {
             if later.is_empty() {
@@ -212,6 +212,27 @@ impl SlotRepairer {
         Ok(later)
     }
 
+    /// Decide whether the slot may do with lists that can lack blobs. It may if no better list can come: its drive and all silent ones were
+    /// declared lost. Waiting would leave the listed blobs without redundancy for good. Only the records show what else there was.
+    async fn check_lists(&self, volume: &Volume, slot: SlotIndex, to: SlotPlace, sources: &Sources) -> Result<(), FillError> {
+        let (drive, lost) =
+            (volume.slots[usize::from(slot.0)].drive, self.placement.lost_drives(now() + ANSWER_WAIT).await.map_err(stuck)?);
+        if drive == to.drive || !lost.contains(&drive) || !sources.all_answered_but(slot, &lost) {
+            return Err(stuck(format!("too few slots gave a complete list of their blobs: {}", sources.failures())));
+        }
+        runtime::probe!("repair: a slot was rebuilt from incomplete lists");
+        self.request_search().await
+    }
+
+    /// From level 9 on, the search for lost objects is durably owed before the slot counts.
+    async fn request_search(&self) -> Result<(), FillError> {
+        if uses_rows(&self.placement) {
+            return request_searches(&self.partitions(), &mut BTreeSet::new(), now() + ANSWER_WAIT).await.map_err(stuck);
+        }
+        self.losses.seek();
+        Ok(())
+    }
+
     /// Decide whether the slot may lack the `gaps`: blobs with too few shards to rebuild.
     ///
     /// Broken and hedged writes leave unreferenced gaps in every volume; those are ignored. A referenced gap waits for silent slots. It is
@@ -256,12 +277,9 @@ impl SlotRepairer {
     }
 
     /// Have the objects of these referenced gaps sought. Foreign rows may reference what its owner has deleted, so until they are pruned
-    /// only that search can tell a loss. The fill does not wait for it, but from level 9 on it ends only once the search is owed.
+    /// only that search can tell a loss. The fill does not wait for it.
     async fn report_gaps(&self, volume: &Volume, named: &BTreeSet<BlobId>, loss: &str) -> Result<(), FillError> {
-        match uses_rows(&self.placement) {
-            true => request_searches(&self.partitions(), &mut BTreeSet::new(), now() + ANSWER_WAIT).await.map_err(stuck)?,
-            false => self.losses.seek(),
-        }
+        self.request_search().await?;
         let (volume, blobs, first) = (volume.id, named.len(), named.first());
         if self.partitions().are_pruned(ANSWER_WAIT).await == Ok(true) {
             tracing::error!(%volume, blobs, ?first, "{loss}");

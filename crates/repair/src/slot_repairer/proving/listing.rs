@@ -47,6 +47,10 @@ impl Inventory {
     /// Gives each finding to `found` as soon as it is certain. Shards are read only in slots with known damage, and of blobs that some
     /// slot lacks or whose loss is recorded. Other rot is found only if a read or a scrub has met it.
     pub async fn list_losses(&self, mut found: impl FnMut(LossFinding)) {
+        // A command's client may not know the level yet.
+        if let Err(error) = self.placement.standing(soon()).await {
+            return found(LossFinding::Unchecked(format!("the root group: {error}")));
+        }
         let silent = match self.silent_drives().await {
             Ok(silent) => silent,
             Err(error) => return found(LossFinding::Unchecked(format!("the drives: {error}"))),
