@@ -35,6 +35,7 @@ chmodSync(file("secret", `${SECRET}\n`), 0o600);
 const put = (/** @type {string} */ line) =>
   keepstone("sign-on", "put", ...line.split(" "), "--issuer", provider.issuer, "--console-url", PAGE);
 const STAFF = "Staff --client-id ops --client-secret-file secret --admin-claim groups=storage";
+await put("Shop --client-id shop --account shop --session-names user-name");
 assert.equal(await put("Shop --client-id shop --account shop"), `${origin}/sign-on/Shop`);
 await put(STAFF);
 
@@ -232,12 +233,15 @@ test("a session has only its role's rights, and ends with its role, its sign-on 
   assert.ok((await fetch(share.url)).ok && share.expires_ms <= Date.now() + 3_600_000);
   await keepstone("role", "end-sessions", "clerks", "--account", "shop");
   await hasEnded(clerk);
+  await put("Shop --client-id shop --account shop --session-names sub");
   const next = await session();
+  assert.match((await call("GET session", next)).name, /^clerks\/ann-[0-9a-f]{32}$/);
   await keepstone("sign-on", "remove", "Shop");
   await hasEnded(next);
   for (const end of [() => put(STAFF), () => keepstone("oidc", "remove", provider.issuer)]) {
     const operator = await session("Staff", "bob");
-    assert.equal((await call("GET sign-ons", operator)).items[0].operators[0].value, "storage");
+    const [staff] = (await call("GET sign-ons", operator)).items;
+    assert.deepEqual([staff.operators[0].value, staff.session_names], ["storage", "sub"]);
     await end();
     await hasEnded(operator);
   }

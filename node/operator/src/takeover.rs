@@ -175,7 +175,8 @@ impl TakeoverRun<'_> {
     ) -> Result<(), Error> {
         let (placement, has_rights) = (&self.client.placement, self.request.enable.is_empty());
         if !steps.is_empty() {
-            placement.require_level_of(placement::level::LEVEL_8, soon()).await?;
+            // Every node must understand the backup's policies.
+            placement.require_level_of(self.saved.directory.level().max(placement::level::LEVEL_8), soon()).await?;
             if has_rights {
                 placement.begin_takeover(takeover, soon()).await?;
                 // Until now, owners could still change their buckets.

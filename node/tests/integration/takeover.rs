@@ -189,7 +189,11 @@ mod slow {
         let users = ["ann", "bob", "eve"].map(|user| format!("{FIRST}:user/{user}"));
         let principals = json!({ "AWS": users, "CanonicalUser": canonical });
         let allow = json!({ "Effect": "Allow", "Principal": principals, "Action": "s3:GetObject", "Resource": "arn:aws:s3:::photos/*" });
-        set(&a, "photos", "policy", &json!({ "Statement": [allow] }).to_string());
+        // Ann passes this only while the policy keeps its mark.
+        iam(&a, "TagUser UserName=ann Tags.member.1.Key=team Tags.member.1.Value=blue");
+        let untagged = json!({ "StringEquals": { "aws:username": "ann" }, "Null": { "aws:PrincipalTag/team": true } });
+        let deny = json!({ "Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": "*", "Condition": untagged });
+        set(&a, "photos", "policy", &json!({ "Statement": [allow, deny] }).to_string());
         all.write(
             "trust",
             &json!({ "Statement": { "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "AWS": format!("{FIRST}:user/ann") } } })

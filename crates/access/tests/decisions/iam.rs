@@ -91,7 +91,6 @@ fn a_restriction_that_would_not_apply_as_written_is_refused() {
     for (statement, named) in [
         (json!({ "Action": "iam:CreateUsr", "Resource": "*" }), "invalid action"),
         (json!({ "Action": "iam:*", "Resource": "*", "Condition": { "Null": { "aws:ResourceTag/a": false } } }), "condition key"),
-        (json!({ "Action": "s3:*", "Resource": "*", "Condition": { "Null": { "aws:PrincipalTag/a": true } } }), "PrincipalTag"),
     ] {
         let mut denial = statement;
         denial["Effect"] = json!("Deny");

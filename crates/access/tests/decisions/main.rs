@@ -96,7 +96,7 @@ fn a_name_without_effect_is_stored_unless_it_may_be_a_slip_in_a_deny() {
         ("Deny", "s3:CreateAccessPoint", "arn:aws:s3:us-east-1:*:accesspoint/*", true),
         ("Deny", "ec2:* s3:GetObject", "arn:aws:s3:us-east-1::b/*", false),
         ("Deny", "s3:HeadBucket", "*", false),
-        ("Deny", "sqs:* sns:* ses:* ssm:* ram:* s3-object-lambda:GetObject s3-outposts:* s3tables:* aws-portal:*", "*", true),
+        ("Deny", "sqs:* sns:* ses:* ssm:* ram:* oam:* ts:* s3-object-lambda:GetObject s3-outposts:* s3tables:* aws-portal:*", "*", true),
         ("Deny", "aim:CreateAccessKey", "*", false),
         ("Deny", "sst:AssumeRole", "*", false),
         ("Deny", "s3object:DeleteObject", "*", false),
@@ -110,6 +110,46 @@ fn a_name_without_effect_is_stored_unless_it_may_be_a_slip_in_a_deny() {
         let text = document(&[json!({ "Effect": effect, "Action": actions.split(' ').collect::<Vec<_>>(), "Resource": resource })]);
         for policy in [Policy::parse(Kind::Identity, &text), Policy::parse(Kind::Session, &text), Policy::parse_with_iam(&text)] {
             assert_eq!(policy.ok().map(|policy| judge(policy, &GivenValues::default())), is_stored.then_some((false, false)), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_bucket_policy_takes_a_name_without_effect_beside_an_action_of_s3() {
+    for (effect, name, actions, is_stored) in [
+        ("Allow", "Action", "s3:PutObject s3:HeadBucket kms:Decrypt", true),
+        ("Deny", "Action", "s3:PutObject ec2:*", true),
+        ("Deny", "Action", "s3:PutObject s3:HeadBucket", false),
+        ("Deny", "Action", "s3:PutObject iam:*", false),
+        ("Allow", "NotAction", "s3:PutObject s4:DeleteObject", false),
+        ("Allow", "NotAction", "ec2:*", false),
+    ] {
+        let text = document(&[json!({ "Effect": effect, "Principal": "*", name: Vec::from_iter(actions.split(' ')), "Resource": "*" })]);
+        let policy = Policy::parse(Kind::Bucket("b"), &text).ok();
+        assert!(policy.iter().all(|policy| policy.text_to_store(&text, 8).is_err()), "{text}");
+        assert_eq!(policy.map(|policy| judge(policy, &GivenValues::default())), is_stored.then_some((false, false)), "{text}");
+    }
+}
+
+#[test]
+fn what_earlier_releases_refuse_waits_for_level_9() {
+    // Whether it waits as the operator's policy, and as one of the IAM API.
+    for (effect, action, resource, waits) in [
+        ("Allow", "ec2:*", "arn:aws:ec2:*:*:instance/*", [false, false]),
+        ("Allow", "s3:HeadBucket", "*", [true, true]),
+        ("Allow", "s3:GetAccessGrant*", "*", [true, true]),
+        ("Allow", "s3:Get*", "arn:aws:s3:::b/${aws:PrincipalTag/a}", [false, true]),
+        ("Allow", "iam:UploadSSHPublicKey", "arn:aws:iam::*:user/a/*", [false, false]),
+        ("Deny", "ec2:*", "*", [true, true]),
+        ("Deny", "iam:*", "*", [true, false]),
+        ("Deny", "iam:UploadSSHPublicKey", "*", [true, true]),
+        ("Deny", "sts:*", "arn:aws:iam::*:role/a/*", [false, true]),
+        ("Deny", "s3:CreateAccessPoint", "arn:aws:s3:us-east-1:*:accesspoint/*", [true, true]),
+    ] {
+        let text = document(&[json!({ "Effect": effect, "Action": action, "Resource": resource })]);
+        for (policy, waits) in [Policy::parse(Kind::Identity, &text).unwrap(), Policy::parse_with_iam(&text).unwrap()].iter().zip(waits) {
+            assert_eq!(policy.text_to_store(&text, 8).ok(), (!waits).then(|| text.clone()), "{text}");
+            assert_eq!(access::unmarked(&policy.text_to_store(&text, 9).unwrap()), text);
         }
     }
 }

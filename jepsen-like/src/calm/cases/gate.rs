@@ -96,7 +96,7 @@ fn headers(place: &Place) -> Vec<Case> {
         (delete(), "x-amz-mfa", "1 2"),
         (delete(), "x-amz-if-match-size", "3"),
         (delete().query("tagging", ""), "if-match", ETAG),
-        (place.object("POST", KEY).query("uploads", ""), "if-unmodified-since", "Sat, 01 Jan 2000 00:00:00 GMT"),
+        (place.object("POST", KEY).query("uploads", ""), "if-unmodified-since", LONG_AGO),
         (get(), "x-amz-checksum-mode", "DISABLED"),
     ];
     let mut cases: Vec<Case> = refusals.map(|(request, name, value)| unsupported(request.header(name, value)).text("Header", name)).into();

@@ -8,6 +8,7 @@ mod cors;
 mod documents;
 mod fields;
 mod forms;
+pub mod levels;
 mod races;
 mod sessions;
 mod settings;

@@ -22,6 +22,7 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
     }
     sources(asker, &home).await;
     initiators(asker, &home).await;
+    kept_conditions(asker, &home).await;
     Some(())
 }
 
@@ -119,5 +120,39 @@ async fn initiators(asker: &mut Asker, home: &Tenant) {
         asker.same(&parts, "initiator and owner", names.map(|name| parts.text(&[name, "ID"])), [initiator, owner]);
         asker.same(&uploads, "initiator and owner", names.map(|name| uploads.text(&["Upload", name, "ID"])), [initiator, owner]);
         asker.expect(signer, of_upload("DELETE", &upload), DONE).await;
+    }
+}
+
+/// The conditions of CreateMultipartUpload hold for Complete beside its own, at any gateway, and satisfy a policy that demands one.
+async fn kept_conditions(asker: &mut Asker, home: &Tenant) {
+    let etag = asker.expect(&home.root, home.object("HEAD", "key"), OK).await.header("etag").to_owned();
+    let only_new = with(statement("Allow", "s3:PutObject", "*"), "Condition", json!({ "Null": { "s3:if-none-match": false } }));
+    let (session, root, failed) = (&home.confined(asker, &[only_new]).await, &home.root, (412, "PreconditionFailed"));
+    let (absent, same, other) = (("if-none-match", "*"), ("if-match", etag.as_str()), ("if-match", "other"));
+    for value in ["\"open".to_owned(), "x".repeat(1024)] {
+        asker.expect(root, object("POST").query("uploads", "").header("if-match", value), (400, "InvalidArgument")).await;
+    }
+    let cases = [
+        (session, false, absent, None, OK),
+        (session, true, absent, None, failed),
+        (root, true, absent, Some(("if-none-match", "other")), failed),
+        (root, false, same, None, (404, "NoSuchKey")),
+        (root, true, same, Some(("if-match", "*")), OK),
+        (root, true, same, Some(other), failed),
+        (root, true, other, Some(same), failed),
+    ];
+    for (row, (signer, is_written, (name, value), own, outcome)) in cases.into_iter().enumerate() {
+        let object = |method| home.object(method, &format!("conditional-{row}"));
+        let upload = begin(asker, signer, object("POST").header(name, value)).await;
+        let part = asker.expect(signer, object("PUT").query("uploadId", &upload).query("partNumber", "1").source("part"), OK).await;
+        if is_written {
+            asker.expect(root, object("PUT").source("content"), OK).await;
+        }
+        let complete = object("POST").query("uploadId", &upload).source(complete_upload(&[(1, part.header("etag").to_owned())]));
+        let complete = own.into_iter().fold(complete, |request, (name, value)| request.header(name, value));
+        let answer = asker.expect(signer, complete.clone(), outcome).await;
+        if outcome != OK {
+            asker.lasts(signer, complete, &answer);
+        }
     }
 }

@@ -112,6 +112,7 @@ fn what_a_tenant_gives_and_takes_counts_within_its_limits() {
         a_right_reaches_only_as_far_as_its_policy(&site).await;
         the_operator_sees_and_overrides_what_a_tenant_made(&site).await;
         a_stored_policy_with_a_ready_made_name_keeps_its_meaning(&site).await;
+        the_policies_of_aws_end_at_the_account(&site).await;
         nothing_is_left_for_a_namesake(&site).await;
         bad_input_changes_nothing(&site).await;
         lists_come_in_pages_and_limits_hold(&site).await;
@@ -249,6 +250,25 @@ async fn a_stored_policy_with_a_ready_made_name_keeps_its_meaning(site: &Site) {
     holder.may(ask(GET)).await;
     holder.fails("ListUsers", 403, "AccessDenied").await;
     site.placement.put_policy("AmazonS3ReadOnlyAccess", READ, later()).await.unwrap_err();
+}
+
+async fn the_policies_of_aws_end_at_the_account(site: &Site) {
+    let other = site.placement.create_account("invited", None, later()).await.unwrap().id;
+    site.set_policy("bucket", &[allow(&other.to_string(), "GetObject", "bucket/*")]).await;
+    site.holder_of(other, "invited", "read-only").await.may(ask(GET)).await;
+    for (name, policy, statuses) in [
+        ("chief", "AdministratorAccess", [200, 200, 200, 200, 200]),
+        ("viewer", "ReadOnlyAccess", [200, 200, 200, 403, 403]),
+        ("auditor", "IAMReadOnlyAccess", [200, 403, 403, 403, 403]),
+    ] {
+        let holder = site.holder_of(site.ann.account, name, policy).await;
+        let show = iam(&format!("GetPolicy PolicyArn={OPERATOR}/{policy}"));
+        let requests = [show, ask("GET /"), ask(GET), ask("PUT /bucket/new"), iam(&format!("UpdateUser UserName={name}"))];
+        for (request, status) in requests.into_iter().zip(statuses) {
+            holder.gets(request, status, "").await;
+        }
+        site.holder_of(other, &format!("other{name}"), policy).await.may_not(ask(GET)).await;
+    }
 }
 
 async fn nothing_is_left_for_a_namesake(site: &Site) {

@@ -21,6 +21,7 @@ fn a_deny_holds() {
         by_the_path_of_the_resource(&site, &guest).await;
         after_a_restriction(&site, &guest, &id).await;
         after_a_slip_in_case(&site, &id).await;
+        of_plain_connections_unless_an_import_is_local(&site).await;
     });
 }
 
@@ -117,4 +118,16 @@ async fn after_a_slip_in_case(site: &Site, id: &str) {
     ] {
         assert!(outcome.unwrap_err().to_string().contains("only in case"));
     }
+}
+
+async fn of_plain_connections_unless_an_import_is_local(site: &Site) {
+    let account = site.ann.account;
+    site.set_policy("bucket", &[statement("Deny", "*", "GetObject", "bucket/*", r#""Bool":{"aws:SecureTransport":"false"}"#)]).await;
+    site.ann.may_not(ask(GET)).await;
+    let (key, label) = ("I".repeat(20), gateway::admin::IMPORT_KEY_LABEL);
+    let identity = site.placement.issue_key(&key, label, Default::default(), &Holder::Root(account), later()).await.unwrap();
+    let client = site.ann.client.with_credentials(Credentials::new(key, crate::cluster::secret_keys().of(&identity)));
+    let import = Person { client, auth: Auth::Header, account, canonical_id: String::new() };
+    import.comes_to(ask(GET), 200, "").await;
+    import.may_not(ask(GET).header("x-forwarded-for", "192.0.2.1")).await;
 }
