@@ -161,7 +161,7 @@ pub(crate) fn mount_with_notes(cluster: ClusterId, node: NodeId, drives: Vec<Dri
         match mount_one(&disk, cluster, drive) {
             Ok((identity, founding, files)) => {
                 let has = |name: &str| files.iter().any(|file| file.name == name);
-                if has(loss_note::NOTE) {
+                if has(loss_note::NOTE.name()) {
                     loss_notes.add_found(drive);
                 }
                 mounted.push(MountedDrive { identity, disk, founding, has_had_replicas: has(REPLICAS_CREATED), first_start: false });

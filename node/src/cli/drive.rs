@@ -5,7 +5,7 @@ use crate::cli::node_folders::{NodeFolders, resolved};
 use crate::cli::waiting::RequestWatch;
 use crate::cli::{duration, files, up};
 use clap::Subcommand;
-use node::replacement::{LEFT, LOST, REFUSED, print};
+use node::replacement::{LEFT, LOST, REFUSED, is_begun, print};
 use protocol::DriveId;
 use runtime::time::{now, sleep};
 use std::fs;
@@ -16,6 +16,9 @@ use std::time::Duration;
 
 /// How often the folder is looked at.
 const LOOK: Duration = Duration::from_millis(500);
+/// A node that has begun a replacement waits 10 s for the root group, and then formats the folder.
+const BEGUN_WAIT: Duration = Duration::from_secs(15);
+const CONTINUES: &str = "the drive is replaced, but the rebuild is not complete; it continues in the background";
 /// Created by the file system; it does not count as content.
 const LOST_AND_FOUND: &str = "lost+found";
 
@@ -137,10 +140,26 @@ async fn wait_for(folder: &Path, device: u64, wait: Duration) -> Result<(), Stri
         }
         sleep(LOOK).await;
     }
-    Err(match silent {
-        true => format!("{}: no node accepted the replacement request, so it was withdrawn", folder.display()),
-        false => "the drive is replaced, but the rebuild is not complete; it continues in the background".to_owned(),
-    })
+    Err(if silent { withdraw(folder).await } else { CONTINUES.to_owned() })
+}
+
+/// Removes the request, and says what has become of it. The node's mark is read after the removal, so none can follow unseen.
+async fn withdraw(folder: &Path) -> String {
+    let request = folder.join(drive::REQUEST);
+    let text = fs::File::open(&request).and_then(|file| fs::remove_file(&request).and_then(|()| std::io::read_to_string(file)));
+    let until = now() + if text.as_deref().is_ok_and(is_begun) { BEGUN_WAIT } else { Duration::ZERO };
+    while !has_superblock(folder) && now() < until {
+        sleep(LOOK).await;
+    }
+    let what = match &text {
+        _ if has_superblock(folder) => return CONTINUES.to_owned(),
+        Err(error) => return format!("{}. The state of the request is unknown: see `keepstone status`", told(&request, error)),
+        Ok(text) if is_begun(text) => {
+            "the request was withdrawn after the node had begun it. The old drive may count as lost already: see `keepstone status`, and repeat this command"
+        }
+        Ok(text) => text.strip_prefix(REFUSED).unwrap_or("no node accepted the replacement request, so it was withdrawn"),
+    };
+    format!("{}: {}", folder.display(), what.trim())
 }
 
 impl Progress {

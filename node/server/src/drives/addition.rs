@@ -91,6 +91,10 @@ pub(crate) async fn add(follower: &MapFollower, place: usize, disk: &Arc<dyn Dis
         return Err(Error::Refused(format!("{missing} should be in this folder. {advice}")));
     }
     let bytes = follower.share_of(disk).await.ok_or_else(|| Error::Unavailable("its file system does not answer".to_owned()))?;
+    // The root group may have taken long.
+    if requested(disk).await.as_ref() != Some(request) {
+        return Err(Error::Unavailable("the request was withdrawn".to_owned()));
+    }
     let map = follower.placement.edit_map(None, request.edit(node, label.to_owned(), bytes), now() + ANSWER_WAIT).await?;
     let added = map.drive_by_uuid(request.uuid).filter(|drive| drive.state != Membership::Removed && label.starts_with(&drive.label));
     let added = added.filter(|drive| drive.node == node && !open.contains(&drive.id));

@@ -138,7 +138,10 @@ impl DriveWatch {
     /// `has_note` is `None` after a failure, so that the next call tries again.
     async fn update_loss_note(&self, has_note: &mut Option<bool>) {
         let Some(is_wanted) = self.loss_notes.are_wanted().filter(|is_wanted| Some(*is_wanted) != *has_note) else { return };
-        let outcome = self.call(if is_wanted { loss_note::write } else { loss_note::remove }).await;
+        let outcome = match is_wanted {
+            true => self.call(|disk| loss_note::NOTE.keep_blocking(disk, &())).await,
+            false => self.call(|disk| loss_note::NOTE.remove_blocking(disk)).await,
+        };
         if let (Err(error), Some(_)) = (&outcome, *has_note) {
             tracing::warn!(%error, "cannot record on a drive whether objects are lost; trying again");
         }

@@ -1,16 +1,16 @@
 //! Decides whether the rebuild of a replaced drive is complete, once nothing is left of it.
 //!
-//! Only the node that met a lost object knows of it. A crash may come before it has made a [note](crate::notes::loss_note) of that.
+//! Always holds: a rebuild is complete only if no partition records a lost object or owes a search, and no node knows of one.
 //!
-//! Always holds: a rebuild is complete only if all nodes say that no object is lost. If one has started since the drive failed, a check of
-//! all records must agree.
+//! Below level 9, only the node that met a lost object knows of it, and may crash before it has made a [note](crate::notes::loss_note). So
+//! there all nodes must answer. If one has started since the drive failed, a check of all records must agree.
 
 use crate::health::report::{Report, ReportAnswer};
 use futures::FutureExt;
 use futures::future::Shared;
 use placement::LiveMap;
 use protocol::NodeId;
-use repair::{LossFinding, SlotRepairer};
+use repair::{LossFinding, LossSurvey, SlotRepairer};
 use runtime::task::{Task, spawn};
 use runtime::time::{Instant, now, since, sleep};
 use std::collections::BTreeMap;
@@ -24,6 +24,10 @@ pub const LOST: &str = "lost: ";
 const RECHECK_WAIT: Duration = Duration::from_secs(60);
 /// The pause after a check of all records that did not pass.
 const RECHECK_PAUSE: Duration = Duration::from_secs(10);
+/// The longest wait for the partitions.
+const SURVEY_WAIT: Duration = Duration::from_secs(4);
+const SEARCHING: &str = "it is being found out which objects are lost\n";
+const UNREADABLE: &str = "objects that cannot be read, see `keepstone status`\n";
 
 /// A rebuild of which nothing is left.
 pub(super) struct RebuildEnd {
@@ -42,12 +46,12 @@ impl RebuildEnd {
     }
 
     /// The text of the drive's progress note, given what the nodes have just answered. `None` if the rebuild is complete.
-    pub fn note(&mut self, map: &LiveMap, heard: &BTreeMap<NodeId, ReportAnswer>, repairer: &Arc<SlotRepairer>) -> Option<String> {
-        let reports = heard.values().filter_map(|heard| match heard {
-            ReportAnswer::Said(report, _) => Some(&**report),
-            ReportAnswer::Older | ReportAnswer::Silent(_) => None,
-        });
-        let reports: Vec<&Report> = reports.collect();
+    pub async fn note(&mut self, map: &LiveMap, heard: &BTreeMap<NodeId, ReportAnswer>, repairer: &Arc<SlotRepairer>) -> Option<String> {
+        let (reports, repair::Inventory { placement, walks, partitions, .. }) = (reports_in(heard), repairer.inventory());
+        if placement.level() >= placement::level::LEVEL_9 {
+            let survey = LossSurvey::fetch(&placement, &walks, &partitions, now() + SURVEY_WAIT).await;
+            return recorded_losses(&survey).or_else(|| losses_after_rebuild(&reports, since(self.at), None));
+        }
         // No answer is expected of a node whose drives were all given up.
         let mut in_use = map.members().map(|node| node.id).filter(|node| map.drives_of(*node).any(|drive| !drive.lost));
         let unheard = in_use.find(|node| !matches!(heard.get(node), Some(ReportAnswer::Said(..))));
@@ -61,6 +65,23 @@ impl RebuildEnd {
         let check = self.check.get_or_insert_with(|| spawn(check_records(repairer.clone())).shared());
         let waiting = || Some("nothing, but a node has started meanwhile, so all objects are being checked\n".to_owned());
         check.clone().now_or_never().unwrap_or_else(waiting)
+    }
+}
+
+fn reports_in(heard: &BTreeMap<NodeId, ReportAnswer>) -> Vec<&Report> {
+    let reports = heard.values().filter_map(|heard| match heard {
+        ReportAnswer::Said(report, _) => Some(&**report),
+        ReportAnswer::Older | ReportAnswer::Silent(_) => None,
+    });
+    reports.collect()
+}
+
+/// The text of the progress note, unless the partitions rule out a loss.
+fn recorded_losses(survey: &LossSurvey) -> Option<String> {
+    match survey.unanswered.first() {
+        Some((group, _)) => Some(format!("nothing, but metadata group {group} has not yet said whether objects are lost\n")),
+        None if !survey.owing.is_empty() => Some(SEARCHING.to_owned()),
+        None => (!survey.lost.is_empty()).then(|| format!("{LOST}{UNREADABLE}")),
     }
 }
 
@@ -97,10 +118,10 @@ async fn check_records(repairer: Arc<SlotRepairer>) -> Option<String> {
 fn losses_after_rebuild(reports: &[&Report], ended_for: Duration, unheard: Option<(NodeId, Duration)>) -> Option<String> {
     let has_lost = reports.iter().any(|report| !report.lost.is_empty());
     if reports.iter().any(|report| report.seeks_lost) || (has_lost && ended_for < RECHECK_WAIT) {
-        return Some("it is being found out which objects are lost\n".to_owned());
+        return Some(SEARCHING.to_owned());
     }
     if has_lost {
-        return Some(format!("{LOST}objects that cannot be read, see `keepstone status`\n"));
+        return Some(format!("{LOST}{UNREADABLE}"));
     }
     let (node, unheard_for) = unheard?;
     Some(match unheard_for < RECHECK_WAIT {

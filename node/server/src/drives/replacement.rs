@@ -9,20 +9,24 @@
 //!
 //! Always holds: no folder is formatted without a request or while it holds data, and no working drive is replaced. The new drive has its
 //! own id, so the old one can never be mistaken for it. Every step can be interrupted and repeated.
+//!
+//! A request is withdrawn by removing it. Before step 3 the node marks it, and then checks that it is still there. So a request that was
+//! removed without the [mark](is_begun) has no effect. After step 3 the node goes on, with or without the request.
 
 use crate::drives::addition::{self, AdditionRequest};
 use crate::drives::rebuild_end::RebuildEnd;
 use crate::drives::spare_watch::SpareWatch;
-use crate::drives::{DriveFolder, DriveTable, OpenFolder, mark_replicas_created};
+use crate::drives::{DriveFolder, DriveTable, OpenFolder, mark_replicas_created, times};
 use crate::health::report;
 use crate::map_follower::MapFollower;
 use crate::notes::founding_note;
-use crate::notes::text_notes::{REPLACES, read, replaced_by, write};
+use crate::notes::text_notes::{PROGRESS, REPLACES};
 use crate::notes::waiting_note::{Causes, WaitingNote, unusable};
 use drive::{Inspection, REQUEST};
 use placement::{Bootstrap, NewDrive};
 use protocol::{DriveId, NodeId};
 use runtime::disk::{self, Disk, Open};
+use runtime::note::{self, Note, Reading};
 use runtime::rpc::Rpc;
 use runtime::time::{Instant, now, sleep, timeout};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,8 +49,10 @@ pub const REFUSED: &str = "refused: ";
 pub const NO_REQUEST: &str = "it holds no request";
 /// How the cause begins while a request waits for a quorum.
 const NO_ROOT_GROUP: &str = "the root group does not answer";
-/// A further line of a request, which the node adds before it gives up the named drive.
+/// A further line of a request, which the node adds before it gives up a drive.
 const BEGUN: &str = "begun";
+/// Any text counts: a crash while the mark is added may leave other bytes behind a request.
+const REQUEST_TEXT: Note<String> = Note::text(REQUEST, |text| Some(text.to_owned()), String::clone, note::first);
 /// A request expires after this time.
 const REQUEST_LASTS: Duration = Duration::from_secs(86_400);
 
@@ -55,12 +61,18 @@ const REQUEST_LASTS: Duration = Duration::from_secs(86_400);
 pub(crate) struct Request {
     /// The folder's position in the node file.
     pub place: usize,
+    asked_ms: u64,
     replaces: Option<DriveId>,
     /// An earlier attempt may have put a successor of the named drive into the map.
     is_begun: bool,
 }
 
 impl Request {
+    /// Whether the folder still holds this very request.
+    async fn stands(self, disk: &Arc<dyn Disk>) -> bool {
+        request(self.place, disk).await.is_some_and(|present| Request { is_begun: self.is_begun, ..present } == self)
+    }
+
     /// The drive to replace, if one is named. An interrupted attempt leaves a successor without a disk, and that is missing now. No
     /// other request follows a succession: its number may be an old one, and the successor may hold data.
     fn named(&self, known: &[NewDrive]) -> Option<DriveId> {
@@ -158,8 +170,7 @@ impl DriveReplacer {
             },
             Err(placement::Error::Refused(why)) => {
                 tracing::error!(drive = disk.label(), why, "the drive was not added");
-                let told = disk.clone();
-                let _ = disk::run(disk, move || write(&told, REQUEST, &format!("{REFUSED}{why}\n"))).await;
+                let _ = REQUEST_TEXT.keep(disk, format!("{REFUSED}{why}\n")).await;
             }
             Err(why) => return Some(why.to_string()),
         }
@@ -183,19 +194,25 @@ impl DriveReplacer {
 
     /// Updates [`LEFT`] on each new drive whose rebuild is not complete.
     async fn say_what_is_left(&self, rebuilds: &mut Rebuilds) {
-        for disk in self.drive_table.disks() {
+        for (id, disk) in self.drive_table.open_disks() {
+            if times(&disk).is_hung() {
+                continue;
+            }
             // One drive that hangs holds up no other.
-            let _ = timeout(ANSWER_WAIT, self.say_what_is_left_of(&disk, rebuilds)).await;
+            let _ = timeout(ANSWER_WAIT, self.say_what_is_left_of(id, &disk, rebuilds)).await;
         }
     }
 
-    async fn say_what_is_left_of(&self, disk: &Arc<dyn Disk>, rebuilds: &mut Rebuilds) {
-        let looked = disk.clone();
-        let former = disk::run(disk, move || unfinished(&looked)).await;
-        if former.is_empty() {
+    async fn say_what_is_left_of(&self, id: DriveId, disk: &Arc<dyn Disk>, rebuilds: &mut Rebuilds) {
+        let Ok(said) = PROGRESS.try_read(disk).await else { return };
+        if said == Reading::Absent || matches!(&said, Reading::Present(left) if left.starts_with(LOST)) {
             rebuilds.whole_at.extend(disk.closed().is_none().then(|| (disk.label().to_owned(), now())));
             return;
         }
+        // The request was carried out; a crash may have left the file behind.
+        let tidied = disk.clone();
+        let _ = disk::run(disk, move || tidied.remove(REQUEST)).await;
+        let Some(former) = self.former_drives(id, disk).await else { return };
         // Asked first, so that the count runs while the root leader still counts what is left.
         let warning = self.spares.warning().map_or(String::new(), |warning| format!("{warning}\n"));
         let until = now() + ANSWER_WAIT;
@@ -214,16 +231,26 @@ impl DriveReplacer {
                 let Ok(map) = self.placement.live_map_now(until).await else { return };
                 let end = rebuilds.ended.entry(former).or_insert_with(|| RebuildEnd::new(rebuilds.whole_at.get(disk.label()).copied()));
                 let nodes: Vec<NodeId> = self.rpc.known_peers().into_iter().chain([self.node]).collect();
-                end.note(&map, &report::ask(&self.rpc, &nodes, now() + ANSWER_WAIT).await, &self.repairer)
+                end.note(&map, &report::ask(&self.rpc, &nodes, now() + ANSWER_WAIT).await, &self.repairer).await
             }
             _ => Some(format!("{volumes} volumes, {replicas} replicas\n{warning}")),
         };
         let written = disk.clone();
         let _ = disk::run(disk, move || match left {
-            None => written.remove(LEFT),
-            Some(left) => write(&written, LEFT, &left),
+            None => PROGRESS.remove_blocking(&written),
+            Some(left) if said.intact().as_ref() == Some(&left) => Ok(()),
+            Some(left) => PROGRESS.keep_blocking(&written, &left),
         })
         .await;
+    }
+
+    /// The drives that this one replaces. The root group knows them too.
+    async fn former_drives(&self, id: DriveId, disk: &Arc<dyn Disk>) -> Option<Vec<DriveId>> {
+        if let Some(noted) = REPLACES.read(disk).await.intact() {
+            return Some(noted);
+        }
+        let known = self.placement.new_drives(now() + ANSWER_WAIT).await.ok()?;
+        Some(with_predecessors(id, &known).split_off(1)).filter(|former| !former.is_empty())
     }
 }
 
@@ -249,11 +276,16 @@ pub(crate) async fn replace(
             return ready;
         }
     };
+    // The root group may have taken long.
+    let mut standing = Vec::new();
+    for (disk, request) in asked {
+        standing.extend(request.stands(&disk).await.then_some((disk, request)));
+    }
     let mut missing: Vec<_> =
         map.drives_of(node).filter(|drive| !taken.contains(&drive.id)).map(|drive| (drive.id, drive.label.clone())).collect();
     // Where all that are missing are replaced, any folder can take any. But an added drive's role belongs to its folder.
-    let is_clear = asked.len() >= missing.len();
-    for (disk, request) in asked {
+    let is_clear = standing.len() >= missing.len();
+    for (disk, request) in standing {
         let (place, replaces) = (request.place, request.named(&known));
         let found = match replaces {
             Some(drive) => missing.iter().position(|(missing, _)| *missing == drive),
@@ -266,7 +298,8 @@ pub(crate) async fn replace(
             Some(at) => {
                 let (former, _) = missing.remove(at);
                 match mark_begun(&disk, request).await {
-                    Ok(()) => make(&disk, founding, placement, former, &known).await,
+                    Ok(true) => make(&disk, founding, placement, former, &known).await,
+                    Ok(false) | Err(disk::Error::NotFound { .. }) => continue,
                     Err(error) => Err(ReplacementFailure::Passing(unusable(&error.to_string()))),
                 }
             }
@@ -278,19 +311,18 @@ pub(crate) async fn replace(
             Err(ReplacementFailure::Passing(why)) => _ = causes.insert(place, why),
             Err(ReplacementFailure::Refused(why)) => {
                 tracing::warn!(drive = disk.label(), why, "drive replacement refused");
-                let told = disk.clone();
-                let _ = disk::run(&disk, move || write(&told, REQUEST, &format!("{REFUSED}{why}\n"))).await;
+                let _ = REQUEST_TEXT.keep(&disk, format!("{REFUSED}{why}\n")).await;
             }
         }
     }
     ready
 }
 
-/// Adds [`BEGUN`] to a request that names its drive. Appends, so that a crash cannot destroy the request, and none that was withdrawn
-/// comes back.
-async fn mark_begun(disk: &Arc<dyn Disk>, request: Request) -> disk::Result<()> {
-    if request.replaces.is_none() {
-        return Ok(());
+/// Adds [`BEGUN`] to a request, and returns whether it stands afterwards. Appends, so that a crash cannot destroy the request, and none
+/// that was withdrawn comes back.
+async fn mark_begun(disk: &Arc<dyn Disk>, request: Request) -> disk::Result<bool> {
+    if !request.stands(disk).await {
+        return Ok(false);
     }
     let marked = disk.clone();
     disk::run(disk, move || {
@@ -300,7 +332,13 @@ async fn mark_begun(disk: &Arc<dyn Disk>, request: Request) -> disk::Result<()> 
         }
         file.sync()
     })
-    .await
+    .await?;
+    Ok(request.stands(disk).await)
+}
+
+/// Whether a node has begun to carry out the request with this text. Removing it may then be too late.
+pub fn is_begun(text: &str) -> bool {
+    text.lines().any(|line| line == BEGUN)
 }
 
 /// A new drive in this folder, in the place of `former`.
@@ -316,23 +354,17 @@ async fn make(
         error => ReplacementFailure::Passing(error.to_string()),
     })?;
     runtime::probe::waypoint("new-drive-mapped").await;
-    let mut replaces = vec![former];
-    while let Some(earlier) = known.iter().find(|known| Some(&known.drive.id) == replaces.last()) {
-        replaces.push(earlier.replaces);
-    }
-    let id = new.drive.id;
+    let (id, replaces) = (new.drive.id, with_predecessors(former, known));
     let (formatted, cluster, note) = (disk.clone(), founding.map.cluster, founding.clone());
     let made = disk::run(disk, move || {
         // Write the notes first, so that a formatted drive has them even after a crash.
-        let lines = replaces.iter().fold(String::new(), |lines, drive| format!("{lines}{drive}\n"));
         let noted = founding_note::keep(&formatted, &note)
-            .and_then(|()| write(&formatted, REPLACES, &lines))
-            .and_then(|()| write(&formatted, LEFT, "not counted yet\n"))
-            .and_then(|()| formatted.sync_dir(""));
+            .and_then(|()| REPLACES.keep_blocking(&formatted, &replaces))
+            .and_then(|()| PROGRESS.keep_blocking(&formatted, &"not counted yet\n".to_owned()));
         noted.map_err(|error| error.to_string())?;
         drive::format(&formatted, cluster, id).map_err(|error| error.to_string())?;
         runtime::probe::blocking_waypoint("new-drive-formatted");
-        formatted.remove(REQUEST).map_err(|error| error.to_string())
+        REQUEST_TEXT.remove_blocking(&formatted).map_err(|error| error.to_string())
     });
     made.await.map(|()| id).map_err(ReplacementFailure::Refused)
 }
@@ -355,12 +387,12 @@ fn unclear(said: Option<DriveId>, missing: &[(DriveId, String)]) -> String {
 async fn request(place: usize, disk: &Arc<dyn Disk>) -> Option<Request> {
     let looked = disk.clone();
     disk::run(disk, move || {
-        let text = read(&looked, REQUEST)?;
+        let text = REQUEST_TEXT.read_blocking(&looked).intact()?;
         let is_empty = matches!(drive::inspect(&looked), Ok(Inspection::Empty));
         let (asked_ms, replaces) = parse(&text)?;
         // A forgotten request may lie hidden under a mounted disk. It must not take effect when that mount fails one day.
         let is_old = runtime::time::wall_ms().abs_diff(asked_ms) > u64::try_from(REQUEST_LASTS.as_millis()).expect("less than a year");
-        (is_empty && !is_old).then_some(Request { place, replaces, is_begun: text.lines().any(|line| line == BEGUN) })
+        (is_empty && !is_old).then_some(Request { place, asked_ms, replaces, is_begun: is_begun(&text) })
     })
     .await
 }
@@ -408,14 +440,9 @@ pub(crate) async fn requests(slots: &[DriveFolder]) -> Vec<(Arc<dyn Disk>, Reque
     found
 }
 
-/// The drives that this one replaces, while their rebuild is not complete.
-fn unfinished(disk: &Arc<dyn Disk>) -> Vec<DriveId> {
-    if read(disk, LEFT).is_none_or(|left| left.starts_with(LOST)) {
-        return Vec::new();
-    }
-    // The request was carried out; a crash may have left the file behind.
-    let _ = disk.remove(REQUEST);
-    replaced_by(disk)
+/// `drive`, then the one that it replaces, and so on.
+fn with_predecessors(drive: DriveId, known: &[NewDrive]) -> Vec<DriveId> {
+    std::iter::successors(Some(drive), |drive| known.iter().find(|new| new.drive.id == *drive).map(|new| new.replaces)).collect()
 }
 
 #[cfg(test)]

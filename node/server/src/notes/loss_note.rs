@@ -1,17 +1,17 @@
 //! The note `objects-lost`: an empty file on each drive of a node that knows of lost objects, or is searching for them.
 //!
 //! Their names are in memory only, and sound drives show no trace of them. Without the note, all would look well after a restart.
+//! From level 9 on, it stands only for what no partition has recorded yet, and goes once all of them owe a search.
 //!
 //! Always holds: a node that starts with a note is searching before it answers a request for its report, and before it removes a note.
 
 use protocol::DriveId;
 use repair::Losses;
-use runtime::disk::{self, Disk, Open};
+use runtime::note::Note;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-/// The name of the file.
-pub const NOTE: &str = "objects-lost";
+pub const NOTE: Note<()> = Note::mark("objects-lost");
 
 /// Says which drives of a node have the note, and whether they should.
 #[derive(Default)]
@@ -43,19 +43,5 @@ impl LossNotes {
     /// `None` before [`follow`](Self::follow).
     pub fn are_wanted(&self) -> Option<bool> {
         self.losses.get().map(|losses| losses.are_known_or_sought())
-    }
-}
-
-/// Durable on return. Blocks.
-pub fn write(disk: &Arc<dyn Disk>) -> disk::Result<()> {
-    disk.open(NOTE, Open::OrNew)?.sync()?;
-    disk.sync_dir("")
-}
-
-/// Durable on return. Blocks.
-pub fn remove(disk: &Arc<dyn Disk>) -> disk::Result<()> {
-    match disk.remove(NOTE) {
-        Ok(()) | Err(disk::Error::NotFound { .. }) => disk.sync_dir(""),
-        Err(error) => Err(error),
     }
 }
