@@ -8,11 +8,14 @@ use crate::losses::{LostObject, PartitionLosses, names_max};
 use metadata::losses::{LossCommand, LossPage, RecordedLoss};
 use metadata::{Partitions, Visit, Walks};
 use protocol::{BucketId, DriveId, GroupId, ROOT};
-use runtime::time::Instant;
+use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// Buckets that are asked for at a time.
 const BUCKETS: u32 = 1000;
+/// The least time for the names of buckets.
+const NAMES_WAIT: Duration = Duration::from_secs(1);
 
 /// The answers of all partitions, each linearizable. The default says that nothing is lost.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -37,7 +40,10 @@ impl LossSurvey {
             Err(error) => return LossSurvey { unanswered: vec![(ROOT, error.to_string())], ..survey },
         };
         let ask = |visit: Visit| async move { visit.walks.losses(visit.partition, Vec::new(), names_max(), deadline).await };
-        for outcome in Partitions::new(walks, lineages).cover(ask).await {
+        let outcomes = Partitions::new(walks, lineages).cover(ask).await;
+        // A silent partition has used up the time.
+        let deadline = deadline.max(now() + NAMES_WAIT);
+        for outcome in outcomes {
             match outcome.result {
                 Ok(page) => {
                     survey.overflowed.extend(page.has_overflowed.then_some(outcome.partition));

@@ -38,7 +38,7 @@ pub use text::{lasting, size};
 use crate::backup::BackupSummary;
 use crate::health::facts::NodeFacts;
 use crate::health::missed_restores::MissedRestore;
-use crate::health::report::{self, LostObject, Report, ReportAnswer, StoppedReplica};
+use crate::health::report::{self, Report, ReportAnswer, StoppedReplica};
 use crate::health::survival::Survival;
 use crate::health::tolerance::Layout;
 use consensus::ReplicaPlace;
@@ -85,6 +85,8 @@ pub struct Overview {
     objects: Option<capacity::ObjectCount>,
     /// `None` if the root group does not answer.
     links: Option<Vec<crate::replication::LinkSummary>>,
+    /// `None` below level 9, and if the root group does not answer.
+    losses: Option<repair::LossSurvey>,
     /// Problems that the caller found.
     added_troubles: Vec<String>,
     /// Partitions that do not answer, while the root group does.
@@ -223,17 +225,6 @@ impl Overview {
             ReportAnswer::Said(report, ahead) => Some((*node, &**report, *ahead)),
             ReportAnswer::Older | ReportAnswer::Silent(_) => None,
         })
-    }
-
-    /// Objects that cannot be read: how many, as far as is known, and some of them. Several nodes may have found the same ones.
-    fn lost(&self) -> (u64, BTreeSet<&LostObject>) {
-        let (mut numbers, mut some): (BTreeMap<u64, u64>, BTreeSet<&LostObject>) = Default::default();
-        for lost in self.reports().flat_map(|(_, report, _)| &report.lost) {
-            let most = numbers.entry(lost.partition).or_default();
-            *most = lost.objects.max(*most);
-            some.extend(&lost.some);
-        }
-        (numbers.values().sum(), some)
     }
 
     /// Shard bytes in stand-in schemes that are not being re-encoded yet, by the scheme's name.

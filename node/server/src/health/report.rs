@@ -339,7 +339,7 @@ impl Reporter {
             wrong_store_secret: self.store_secret.lock().expect("nothing panics under this lock").clone().and_then(Result::err),
             stand_ins: self.stand_ins.get().copied(),
             not_in_force: self.not_in_force.lock().expect("nothing panics under this lock").clone(),
-            lost: repairer.as_ref().map(|repairer| lost(repairer.losses())).unwrap_or_default(),
+            lost: repairer.as_ref().map(|repairer| lost(repairer.losses().told())).unwrap_or_default(),
             held_orphans: repairer.as_ref().map_or(0, |repairer| repairer.losses().held_orphans()),
             seeks_lost: repairer.is_some_and(|repairer| repairer.losses().is_seeking()),
         }
@@ -418,7 +418,7 @@ fn comparisons(repairer: &repair::SlotRepairer) -> Vec<DriveComparison> {
     repairer.comparisons().into_iter().map(sent).collect()
 }
 
-fn lost(losses: &repair::Losses) -> Vec<LostObjects> {
+pub(crate) fn lost(losses: Vec<repair::PartitionLosses>) -> Vec<LostObjects> {
     let object =
         |repair::LostObject { bucket, key, drives }| LostObject { bucket, key, drives: drives.iter().map(|drive| drive.0).collect() };
     let of = |repair::PartitionLosses { partition, objects, some }| LostObjects {
@@ -426,7 +426,7 @@ fn lost(losses: &repair::Losses) -> Vec<LostObjects> {
         objects,
         some: some.into_iter().map(object).collect(),
     };
-    losses.told().into_iter().map(of).collect()
+    losses.into_iter().map(of).collect()
 }
 
 fn damaged(storage: &storage::Server) -> Vec<(DriveId, VolumeId, SlotIndex)> {

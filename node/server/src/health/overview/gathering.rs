@@ -47,7 +47,10 @@ impl ClusterView {
         };
         map.nodes.iter_mut().for_each(|node| node.drives.retain(|drive| drive.state == DriveState::In));
         // Only the root group knows where the partitions are. They get their own time limit, even if it used up the deadline.
-        let (deleted, silent) = if root.is_ok() { self.deleted(now() + DELETED_WAIT).await } else { (None, Vec::new()) };
+        let ((deleted, silent), losses) = match &root {
+            Ok(root) => futures::join!(self.deleted(now() + DELETED_WAIT), self.losses(root.standing.level, now() + DELETED_WAIT)),
+            Err(_) => ((None, Vec::new()), None),
+        };
         let links = if root.is_ok() { self.links(now() + DELETED_WAIT).await } else { None };
         let mut overview = Overview {
             addresses: self.addresses(&map),
@@ -60,6 +63,7 @@ impl ClusterView {
             deleted,
             objects: None,
             links,
+            losses,
             added_troubles: Vec::new(),
             silent,
             not_in_force: BTreeMap::new(),
@@ -184,6 +188,12 @@ impl ClusterView {
         let replicas = |drive| groups.iter().filter(|group| group.voters.iter().any(|voter| voter.drive == drive)).count();
         let left = drives.into_iter().zip(volumes).map(|(drive, volumes)| (drive, (volumes, replicas(drive))));
         Ok(left.filter(|(_, left)| *left != (Some(0), 0)).collect())
+    }
+
+    /// Asked after the nodes and the root group: a node forgets a loss, and a rebuild ends, only once the partitions know.
+    async fn losses(&self, level: u32, deadline: Instant) -> Option<repair::LossSurvey> {
+        let walks = (level >= placement::level::LEVEL_9).then(|| metadata::Walks::new(self.groups.clone()))?;
+        Some(repair::LossSurvey::fetch(&self.placement, &walks, &self.partitions, deadline).await)
     }
 
     /// The pending garbage of all partitions, and the partitions that do not answer.

@@ -64,7 +64,7 @@ struct StatusAnswer<'a> {
     deleted_bytes: Option<u64>,
     given_back_bytes: u64,
     objects_lost: u64,
-    some_lost: BTreeSet<&'a LostObject>,
+    some_lost: BTreeSet<LostObject>,
     found_damaged: u64,
     zones: BTreeSet<&'a str>,
     nodes: Vec<NodeAnswer<'a>>,

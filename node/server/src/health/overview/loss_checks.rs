@@ -3,18 +3,28 @@
 use super::Overview;
 use super::judging::{Finding, NAMED_MAX};
 use crate::health::check::Subject;
+use crate::health::report::{self, LostObject};
 use crate::plural::count;
 use protocol::DriveId;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Overview {
+    /// Objects that cannot be read: how many, as far as is known, and some of them. A partition and several nodes may know the same ones.
+    pub(super) fn lost(&self) -> (u64, BTreeSet<LostObject>) {
+        let (mut numbers, mut some): (BTreeMap<u64, u64>, BTreeSet<LostObject>) = Default::default();
+        let recorded = self.losses.iter().flat_map(|survey| report::lost(survey.lost.clone()));
+        for lost in self.reports().flat_map(|(_, report, _)| report.lost.clone()).chain(recorded) {
+            let most = numbers.entry(lost.partition).or_default();
+            *most = lost.objects.max(*most);
+            some.extend(lost.some);
+        }
+        (numbers.values().sum(), some)
+    }
+
     pub(super) fn lost_objects(&self) -> Vec<Finding> {
         let (number, some) = self.lost();
         if number == 0 {
-            let Some((node, ..)) = self.reports().find(|(_, report, _)| report.seeks_lost) else { return Vec::new() };
-            let text =
-                format!("objects may be unreadable, and node {node} is searching for them: `keepstone lost-objects list` lists them now");
-            return vec![Finding::unknown(Subject::Cluster, text)];
+            return self.doubt_of_losses().into_iter().collect();
         }
         let is_final = self.root.as_ref().is_ok_and(|root| root.recovered.is_empty() && root.missed_restores.is_empty());
         let last = match is_final {
@@ -31,12 +41,30 @@ impl Overview {
         let drives: Vec<String> = drives.into_iter().take(NAMED_MAX).map(|id| self.name(DriveId(id))).collect();
         let first = if drives.is_empty() { String::new() } else { format!(", first {}", drives.join(", ")) };
         // Only drives of the present layouts are known by name. A former one may have kept shards that a move had to go without.
+        let bound = if self.losses.iter().any(|survey| !survey.overflowed.is_empty()) { "at least " } else { "" };
         let text = format!(
-            "{} cannot be read, as too few shards are on the drives in use: {named}{more}. Do not wipe a drive that is offline or was declared lost: \
+            "{bound}{} cannot be read, as too few shards are on the drives in use: {named}{more}. Do not wipe a drive that is offline or was declared lost: \
              it may hold the rest. Bring such drives back{first}. {last}: \
              `keepstone lost-objects list` lists them all",
             count(number, "object")
         );
         Finding::of_cluster([text])
+    }
+
+    /// Why objects may be lost, although none is known to be.
+    fn doubt_of_losses(&self) -> Option<Finding> {
+        let searcher = match self.losses.as_ref().map_or(0, |survey| survey.owing.len()) {
+            0 => self.reports().find(|(_, report, _)| report.seeks_lost).map(|(node, ..)| format!("node {node} is")),
+            1 => Some("1 partition is".to_owned()),
+            owing => Some(format!("{owing} partitions are")),
+        };
+        if let Some(searcher) = searcher {
+            let text =
+                format!("objects may be unreadable, and {searcher} searching for them: `keepstone lost-objects list` lists them now");
+            return Some(Finding::unknown(Subject::Cluster, text));
+        }
+        // A silent partition is a missing input, and has a line of its own.
+        let (group, why) = self.losses.as_ref()?.unanswered.iter().find(|(group, _)| !self.silent.contains(group))?;
+        Some(Finding::unknown(*group, format!("metadata group {group} did not say whether objects are lost ({why}): ask again")))
     }
 }

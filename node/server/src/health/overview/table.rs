@@ -15,8 +15,8 @@ pub(super) static CHECKS: &[Check] = &[
         .says("no mirror of two drives has stopped", "bring the missing drive back, or run `keepstone drive failover`"),
     Check::new("root-answers", Critical, Whole(Overview::silent_root))
         .says("the root group has a majority", "bring back the nodes and drives that are away"),
-    Check::new("objects-readable", Critical, Whole(Overview::lost_objects)).needs(&[Nodes]).says(
-        "no object is known to be unreadable, and no search for such objects is open",
+    Check::new("objects-readable", Critical, Whole(Overview::lost_objects)).needs(&[Nodes, Partitions]).says(
+        "no object is known to be unreadable, and no search for such objects is owed",
         "wipe no drive, bring lost drives back, and see `keepstone lost-objects list`",
     ),
     Check::new("recovery-confirmed", Problem, WithRoot(Overview::unconfirmed_recoveries))

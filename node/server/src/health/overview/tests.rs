@@ -85,6 +85,7 @@ fn well(nodes: u64) -> Overview {
         deleted: Some(PendingGarbage::default()),
         objects: None,
         links: Some(Vec::new()),
+        losses: Some(repair::LossSurvey::default()),
         added_troubles: Vec::new(),
         silent: Vec::new(),
         not_in_force: BTreeMap::new(),
