@@ -8,7 +8,7 @@ pub use crate::node::Node;
 pub use crate::settings::Settings;
 pub use node_operator::{answers, bucket_restore, import, recover, restore, sizing, survey, takeover};
 pub use node_server::drives::{addition, replacement};
-pub use node_server::health::{missed_restores, overview};
+pub use node_server::health::{check, missed_restores, overview};
 pub use node_server::notes::{map_note, waiting_note};
 pub use node_server::start::serving::HeldBytes;
 pub use node_server::start::{founding, joining};

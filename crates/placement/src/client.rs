@@ -456,7 +456,8 @@ impl Client {
     pub async fn reachability(&self, deadline: Instant) -> Result<crate::Reachability, Error> {
         match self.inner.leader.ask(&LeaderRequest::Reachability, deadline).await {
             Ok(LeaderReply::Reachability(found)) => Ok(found),
-            Ok(_) | Err(Error::Malformed(_)) => Ok(crate::Reachability::default()),
+            Ok(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
+            Err(Error::Malformed(_)) if self.level() < crate::level::LEVEL_8 => Ok(crate::Reachability::default()),
             Err(error) => Err(error),
         }
     }

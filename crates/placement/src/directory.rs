@@ -132,6 +132,12 @@ impl Directory {
         self.table(R::TABLE).filter_map(|(name, row)| Some((name.to_owned(), row.decode()?))).collect()
     }
 
+    /// The tables in which a reader has met a row that cannot be decoded, and took it for absent.
+    pub fn undecodable_tables(&self) -> std::collections::BTreeSet<String> {
+        let failed = self.rows.iter().filter(|(_, row)| matches!(row.decoded.get(), Some(None)));
+        failed.filter_map(|(key, _)| Some(key.split_once('/')?.0.to_owned())).collect()
+    }
+
     /// `table` may go on with `/ACCOUNT`, for the rows of that account.
     fn table<'a>(&'a self, table: &str) -> impl Iterator<Item = (&'a str, &'a LoadedRow)> + use<'a> {
         let start = table.len() + 1;

@@ -6,8 +6,8 @@ use crate::cli::node_folders::{NodeFolders, resolved};
 use crate::cli::served;
 use node::discovery::Contacts;
 use node::operator::Operator;
-use node::report::{self, ReportAnswer};
 use node::waiting_note;
+use node_server::health::report::{self, ReportAnswer};
 use runtime::time::{Instant, now, since, sleep, wall_ms};
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
@@ -51,11 +51,12 @@ pub async fn watch_root_group(contacts: Contacts) -> Infallible {
 async fn silent_nodes(contacts: &Contacts) -> String {
     let rpc = contacts.connect();
     let nodes: Vec<_> = rpc.known_peers().into_iter().take(NODES_MAX).collect();
-    let line = |answer| match answer {
-        ReportAnswer::Silent(why) => Some(format!("\n  {why}")),
-        ReportAnswer::Said(..) | ReportAnswer::Older => None,
-    };
-    let lines: String = report::ask(&rpc, &nodes, now() + PAUSE).await.into_values().filter_map(line).collect();
+    let survey = report::survey(&rpc, &nodes, now() + PAUSE).await;
+    let lines = survey.answers.iter().filter_map(|(node, answer)| match answer {
+        ReportAnswer::Silent(why) if !survey.has_reached(*node) => Some(format!("\n  {why}")),
+        _ => None,
+    });
+    let lines: String = lines.collect();
     let advice =
         "\n  Start these nodes. If an address has changed, give the new one under `[rpc]` in the node's file: peers.ID = \"HOST:PORT\"";
     if lines.is_empty() { lines } else { lines + advice }

@@ -189,7 +189,7 @@ impl Client {
             Ok(LeaderReply::Waits(waits)) => Ok(waits.into_iter().collect()),
             Ok(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
             // A leader of an older program does not tell.
-            Err(Error::Malformed(_)) => Ok(BTreeMap::new()),
+            Err(Error::Malformed(_)) if self.level() < crate::level::LEVEL_8 => Ok(BTreeMap::new()),
             Err(error) => Err(error),
         }
     }

@@ -100,7 +100,7 @@ impl Client {
         match self.inner.leader.ask(&LeaderRequest::PartitionStatuses, deadline).await {
             Ok(LeaderReply::PartitionStatuses(statuses)) => Ok(statuses),
             Ok(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
-            Err(Error::Malformed(_)) => Ok(Vec::new()),
+            Err(Error::Malformed(_)) if self.level() < crate::level::LEVEL_8 => Ok(Vec::new()),
             Err(error) => Err(error),
         }
     }

@@ -6,7 +6,7 @@
 use super::{Error, Operator};
 use node_server::discovery::is_loopback;
 use node_server::health::overview::size;
-use node_server::health::report::{self, ReportAnswer};
+use node_server::health::report;
 use node_server::health::survival::Survival;
 use node_server::look_alikes;
 use node_server::plural::count;
@@ -178,8 +178,7 @@ impl Operator {
     async fn check_stopped(&self, node: NodeId, deadline: Instant) -> Result<(), Error> {
         let until = deadline.min(now() + 3 * SILENCE_MIN);
         while now() < until {
-            let answers = report::ask(&self.view.rpc, &[node], until.min(now() + SILENCE_MIN)).await;
-            if answers.values().any(|answer| !matches!(answer, ReportAnswer::Silent(_))) {
+            if report::survey(&self.view.rpc, &[node], until.min(now() + SILENCE_MIN)).await.has_reached(node) {
                 break;
             }
             if self.placement.silence(node, deadline).await? >= SILENCE_MIN {

@@ -72,12 +72,24 @@ impl BackupList {
         partitions: &[GroupId],
         deadline: Instant,
     ) -> Result<BackupList, placement::Error> {
-        let (catalog, walks) = (BackupCatalog::of(&*placement.directory_now(deadline).await?), metadata::Walks::new(groups.clone()));
+        let directory = placement.directory_now(deadline).await?;
+        Ok(BackupList::fetch_holds(&directory, placement, groups, partitions, deadline).await)
+    }
+
+    /// The backups of `directory`, with what the partitions hold for them.
+    pub(crate) async fn fetch_holds(
+        directory: &placement::Directory,
+        placement: &placement::Client,
+        groups: &consensus::Client,
+        partitions: &[GroupId],
+        deadline: Instant,
+    ) -> BackupList {
+        let (catalog, walks) = (BackupCatalog::of(directory), metadata::Walks::new(groups.clone()));
         let asks = placement.level() >= placement::level::LEVEL_6 && may_have_holds(&catalog, groups);
         let ask = |visit: Visit| async move { visit.walks.holds(visit.partition, deadline).await };
         let answers = if asks { Partitions::new(&walks, partitions).cover(ask).await } else { Vec::new() };
         let holds: Vec<_> = answers.into_iter().map(|outcome| outcome.result.ok()).collect();
-        Ok(BackupList::new(&catalog, &holds, wall_ms()))
+        BackupList::new(&catalog, &holds, wall_ms())
     }
 
     fn new(catalog: &BackupCatalog, holds: &[Option<Holds>], now_ms: u64) -> BackupList {

@@ -21,6 +21,7 @@ mod loss_checks;
 mod metrics;
 mod node_checks;
 mod reach;
+mod reference;
 mod replication;
 mod spares;
 mod splits;
@@ -32,6 +33,7 @@ mod volume_checks;
 pub use classes::reencoding_line;
 pub use drive_list::{DriveCondition, ListedDrive};
 pub(crate) use metrics::Labels;
+pub use reference::{check_codes, check_reference};
 pub use stopping::StopMargin;
 pub use text::{lasting, size};
 
@@ -87,6 +89,8 @@ pub struct Overview {
     links: Option<Vec<crate::replication::LinkSummary>>,
     /// `None` below level 9, and if the root group does not answer.
     losses: Option<repair::LossSurvey>,
+    /// Tables of the root group with a row that could not be decoded.
+    undecodable: BTreeSet<String>,
     /// Problems that the caller found.
     added_troubles: Vec<String>,
     /// Partitions that do not answer, while the root group does.

@@ -62,6 +62,7 @@ impl ClusterView {
             root,
             deleted,
             objects: None,
+            undecodable: self.placement.last_directory().iter().flat_map(|directory| directory.undecodable_tables()).collect(),
             links,
             losses,
             added_troubles: Vec::new(),
@@ -117,6 +118,8 @@ impl ClusterView {
         let joined: Vec<NodeId> = live.members().map(|node| node.id).filter(|node| !survey.answers.contains_key(node)).collect();
         survey.update(report::survey(&self.rpc, &joined, deadline).await);
         let NodeSurvey { answers: nodes, addenda, .. } = survey;
+        // The level tells whether a leader that refuses a question can be an older release.
+        let standing = self.placement.standing(deadline).await?;
         let mut reach = self.placement.reachability(deadline).await?;
         reach::discount_one_way_nodes(&mut reach, nodes);
         let lost = self.placement.lost_drives(deadline).await?;
@@ -135,10 +138,9 @@ impl ClusterView {
         let is_of_member = |drive: &DriveId| live.drives.get(drive).is_none_or(|drive| !live.nodes[&drive.node].removed);
         let leaving = self.leaving(lost.iter().copied().filter(is_of_member).chain(away).collect(), &groups, deadline).await?;
         let rebuilding = self.placement.rebuilds(deadline).await?.len();
-        let standing = self.placement.standing(deadline).await?;
         let obstacle = if standing.level < LEVEL { self.placement.level_obstacle(deadline).await? } else { None };
         let can_confirm = standing.level >= placement::level::LEVEL_4;
-        let directory = self.placement.directory(deadline).await?;
+        let directory = self.placement.directory_now(deadline).await?;
         let mut root = Root {
             missed_restores: MissedRestore::unconfirmed(&directory),
             recovered: if can_confirm { self.placement.unconfirmed_recoveries(deadline).await? } else { Vec::new() },
@@ -170,7 +172,8 @@ impl ClusterView {
         let unreliable =
             stopping.map(|stopping| stopping::unreliable_drives(&map, nodes, addenda, &[stopping, &root.health.suspected_nodes].concat()));
         root.uncounted = !self.count_volumes(&present, unreliable, &mut root, deadline).await?;
-        root.backups = BackupList::fetch(&self.placement, &self.groups, &self.partitions, now() + DELETED_WAIT).await?.summary;
+        root.backups =
+            BackupList::fetch_holds(&directory, &self.placement, &self.groups, &self.partitions, now() + DELETED_WAIT).await.summary;
         Ok((map, root))
     }
 

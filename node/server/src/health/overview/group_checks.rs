@@ -18,6 +18,12 @@ impl Overview {
         vec![Finding::failed(ROOT, format!("the metadata has no majority online, so writes and many reads fail: {advice} ({why})"))]
     }
 
+    pub(super) fn undecodable_rows(&self, _: &Root) -> Vec<Finding> {
+        let effect = "so problems may be missing here: use the cluster's release, or report this bug";
+        let line = |table| format!("a row of the root group's table {table} cannot be decoded, {effect}");
+        self.undecodable.iter().map(|table| Finding::unknown(Subject::Cluster, line(table))).collect()
+    }
+
     pub(super) fn silent_partitions(&self, _: &Root) -> Vec<Finding> {
         let effect = "so its objects cannot be read or written: bring back the nodes and drives listed here";
         self.silent.iter().map(|group| Finding::failed(*group, format!("metadata group {group} does not answer, {effect}"))).collect()

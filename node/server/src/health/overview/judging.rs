@@ -18,6 +18,7 @@ const ROWS_MAX: usize = 100;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Input {
     RootGroup,
+    Rows,
     Nodes,
     Drives,
     Partitions,
@@ -31,6 +32,7 @@ impl Input {
     pub fn name(self) -> &'static str {
         match self {
             Input::RootGroup => "the root group",
+            Input::Rows => "the root group's rows",
             Input::Nodes => "all nodes",
             Input::Drives => "all drives",
             Input::Partitions => "all partitions",
@@ -51,9 +53,11 @@ impl Input {
             (Input::Drives, _) => Input::Nodes.gap(seen).or_else(|| (!seen.unreported_drives().is_empty()).then_some("drive-reported")),
             (_, Err(_)) => Some("root-answers"),
             (Input::RootGroup, Ok(_)) => None,
+            (Input::Rows, Ok(_)) => (!seen.undecodable.is_empty()).then_some("rows-decoded"),
             (Input::Partitions, Ok(_)) => (!seen.silent.is_empty()).then_some("partition-answers"),
             (Input::Volumes, Ok(root)) => root.uncounted.then_some("volumes-counted"),
             (Input::Splits, Ok(root)) => root.splits.failure.is_some().then_some("splits-read"),
+            (Input::Links, Ok(_)) if seen.links.iter().flatten().any(|link| link.is_stranded()) => Some("replication-current"),
             (Input::Links, Ok(_)) => (!seen.unread_links().is_empty()).then_some("replication-read"),
         }
     }
@@ -102,6 +106,8 @@ pub(super) struct Check {
     /// What holds if it passes.
     pub claim: &'static str,
     pub remedy: &'static str,
+    /// The page of the manual that says more, from `docs/operating/`.
+    pub page: Option<&'static str>,
     noun: &'static str,
     /// If set, `ok-to-stop` refuses with these words, after the name of a node or drive. Findings on the nodes to be stopped do not count.
     pub against_stopping: Option<&'static str>,
@@ -109,11 +115,15 @@ pub(super) struct Check {
 
 impl Check {
     pub const fn new(code: &'static str, severity: Severity, judge: Judge) -> Check {
-        Check { code, severity, judge, needs: &[], claim: "", remedy: "", noun: "such line", against_stopping: None }
+        Check { code, severity, judge, needs: &[], claim: "", remedy: "", page: None, noun: "such line", against_stopping: None }
     }
 
     pub const fn says(self, claim: &'static str, remedy: &'static str) -> Check {
         Check { claim, remedy, ..self }
+    }
+
+    pub const fn see(self, page: &'static str) -> Check {
+        Check { page: Some(page), ..self }
     }
 
     /// The inputs that its judge reads, beyond the one that it is handed.

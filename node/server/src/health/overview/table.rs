@@ -3,7 +3,7 @@
 //! Always holds: a released code stays, and keeps its meaning. The order is that of the status text.
 
 use super::Overview;
-use super::judging::Input::{Drives, Links, Nodes, Partitions, RootGroup, Splits, Volumes};
+use super::judging::Input::{Drives, Links, Nodes, Partitions, RootGroup, Rows, Splits, Volumes};
 use super::judging::Judge::{EachNode, EachOpenDrive, Whole, WithRoot};
 use super::judging::{Check, JudgedCheck};
 use crate::health::check::Severity::{self, Critical, Notice, Problem, Warning};
@@ -12,34 +12,51 @@ use crate::health::check::{CheckResult, CheckRow};
 pub(super) static CHECKS: &[Check] = &[
     Check::new("mirror-runs", Critical, Whole(Overview::mirror_troubles))
         .needs(&[Nodes])
-        .says("no mirror of two drives has stopped", "bring the missing drive back, or run `keepstone drive failover`"),
+        .says("no mirror of two drives has stopped", "bring the missing drive back, or run `keepstone drive failover`")
+        .see("two-drives.md"),
     Check::new("root-answers", Critical, Whole(Overview::silent_root))
-        .says("the root group has a majority", "bring back the nodes and drives that are away"),
-    Check::new("objects-readable", Critical, Whole(Overview::lost_objects)).needs(&[Nodes, Partitions]).says(
-        "no object is known to be unreadable, and no search for such objects is owed",
-        "wipe no drive, bring lost drives back, and see `keepstone lost-objects list`",
-    ),
+        .says("the root group has a majority", "bring back the nodes and drives that are away")
+        .see("recover.md#a-group-has-no-quorum"),
+    Check::new("objects-readable", Critical, Whole(Overview::lost_objects))
+        .needs(&[Nodes, Partitions])
+        .says(
+            "no object is known to be unreadable, and no search for such objects is owed",
+            "wipe no drive, bring lost drives back, and see `keepstone lost-objects list`",
+        )
+        .see("recover.md#objects-cannot-be-read"),
     Check::new("recovery-confirmed", Problem, WithRoot(Overview::unconfirmed_recoveries))
-        .says("no recovery of a metadata group waits for confirmation", "run `keepstone metadata-group confirm`"),
-    Check::new("orphans-few", Problem, EachNode(Overview::held_orphans)).counts("such node").says(
-        "no node has found many blobs that no object references",
-        "check that no metadata is lost, then run `keepstone metadata-group confirm`",
-    ),
+        .says("no recovery of a metadata group waits for confirmation", "run `keepstone metadata-group confirm`")
+        .see("confirm.md"),
+    Check::new("orphans-few", Problem, EachNode(Overview::held_orphans))
+        .counts("such node")
+        .says(
+            "no node has found many blobs that no object references",
+            "check that no metadata is lost, then run `keepstone metadata-group confirm`",
+        )
+        .see("confirm.md"),
     Check::new("restore-reached-all", Critical, WithRoot(Overview::missed_restores))
         .counts("such node")
-        .says("no node has missed a restore", "run `keepstone lost-objects salvage`, then `keepstone metadata-group confirm`"),
-    Check::new("raft-log-present", Problem, EachOpenDrive(Overview::lost_log)).counts("such drive").says(
-        "no metadata group lacks a replica because a drive lost its Raft log",
-        "put the folder raft/ back, or wait until the replicas are replaced",
-    ),
+        .needs(&[Rows])
+        .says("no node has missed a restore", "run `keepstone lost-objects salvage`, then `keepstone metadata-group confirm`")
+        .see("restore.md#former-replicas"),
+    Check::new("raft-log-present", Problem, EachOpenDrive(Overview::lost_log))
+        .counts("such drive")
+        .says(
+            "no metadata group lacks a replica because a drive lost its Raft log",
+            "put the folder raft/ back, or wait until the replicas are replaced",
+        )
+        .see("recover.md#a-raft-log-is-lost"),
     Check::new("permissions-confirmed", Critical, WithRoot(Overview::unconfirmed_permissions))
-        .says("no recovered permissions wait for confirmation", "review them, then run `keepstone policy confirm`"),
+        .says("no recovered permissions wait for confirmation", "review them, then run `keepstone policy confirm`")
+        .see("confirm.md#permissions-after-a-recovery-of-the-root-group"),
     Check::new("store-secret-matches", Critical, EachNode(Overview::wrong_store_secret))
         .counts("such node")
         .says("every node has the store's secret", "copy the store secret from another node, and restart the node"),
     Check::new("keys-have-secret", Critical, WithRoot(Overview::keys_of_lost_secrets))
         .counts("such key")
-        .says("no encryption key has objects under a lost store secret", "delete the objects that `keepstone encryption-key retire` lists"),
+        .needs(&[Rows])
+        .says("no encryption key has objects under a lost store secret", "delete the objects that `keepstone encryption-key retire` lists")
+        .see("../s3/encryption.md#commands"),
     Check::new("caller-satisfied", Problem, Whole(Overview::callers_troubles))
         .says("the program that asked has added no problem, such as a missing secret file", "follow the advice in the line"),
     Check::new("store-writable", Critical, WithRoot(Overview::refused_writes))
@@ -56,13 +73,14 @@ pub(super) static CHECKS: &[Check] = &[
         .counts("such link")
         .says("no node fails to connect to another", "allow TCP between the nodes"),
     Check::new("drive-reported", Problem, Whole(Overview::unreported_drives))
-        .needs(&[Nodes])
+        .needs(&[RootGroup, Nodes])
         .counts("such drive")
         .says("every drive in use is in its node's report", "check the node's list of drives, and see its log"),
     Check::new("drive-online", Problem, Whole(Overview::offline_drives))
         .needs(&[RootGroup, Drives])
         .counts("offline drive")
-        .says("no drive is closed or hangs", "fix the cause and restart the node, or swap the disk and run `keepstone drive replace`"),
+        .says("no drive is closed or hangs", "fix the cause and restart the node, or swap the disk and run `keepstone drive replace`")
+        .see("replace.md"),
     Check::new("replica-runs", Problem, Whole(Overview::stopped_replicas))
         .needs(&[Nodes])
         .counts("such replica")
@@ -70,14 +88,17 @@ pub(super) static CHECKS: &[Check] = &[
     Check::new("drive-writes", Problem, EachOpenDrive(Overview::failing))
         .counts("failing drive")
         .forbids_stopping("takes no writes: see `keepstone status`")
-        .says("every open drive answers and takes writes", "check the disk and the kernel's log"),
+        .says("every open drive answers and takes writes", "check the disk and the kernel's log")
+        .see("drives.md#drives-that-hang"),
     Check::new("drive-scrubbed", Problem, EachOpenDrive(Overview::scrubbing))
         .counts("such drive")
-        .says("no drive is being scrubbed because it had damage", "wait, and follow it with `keepstone scrub`"),
+        .says("no drive is being scrubbed because it had damage", "wait, and follow it with `keepstone scrub`")
+        .see("drives.md#scrub"),
     Check::new("slots-opened", Problem, EachOpenDrive(Overview::unread))
         .counts("such drive")
         .forbids_stopping("has slots that it has not opened, and writes may need them: see `keepstone status`")
-        .says("every drive has opened all its slots", "wait after a start; otherwise check the files' owner and the open-file limit"),
+        .says("every drive has opened all its slots", "wait after a start; otherwise check the files' owner and the open-file limit")
+        .see("production.md#open-files"),
     Check::new("drive-compared", Problem, Whole(Overview::uncompared))
         .needs(&[Drives])
         .counts("such drive")
@@ -95,13 +116,17 @@ pub(super) static CHECKS: &[Check] = &[
     Check::new("partition-answers", Critical, WithRoot(Overview::silent_partitions))
         .counts("such group")
         .forbids_stopping("a metadata group does not answer: see `keepstone status`")
-        .says("every partition answers", "bring back the nodes and drives that are away"),
+        .says("every partition answers", "bring back the nodes and drives that are away")
+        .see("recover.md#a-group-has-no-quorum"),
+    Check::new("rows-decoded", Problem, WithRoot(Overview::undecodable_rows))
+        .says("every row that was read from the root group could be decoded", "use the cluster's release, or report the bug"),
     Check::new("splits-read", Problem, WithRoot(Overview::unread_splits))
         .says("the state of splits was read, if a partition may be due for one", "run the command again"),
     Check::new("split-advances", Problem, WithRoot(Overview::stuck_splits))
         .needs(&[Splits])
         .counts("such split")
-        .says("no split is stuck", "see `keepstone partition list`, and the log of the partition's leader"),
+        .says("no split is stuck", "see `keepstone partition list`, and the log of the partition's leader")
+        .see("partitions.md"),
     Check::new("volumes-counted", Problem, WithRoot(Overview::uncounted_volumes))
         .forbids_stopping("the volumes could not all be counted in time: ask again")
         .says("all volumes were counted", "run the command again"),
@@ -128,7 +153,8 @@ pub(super) static CHECKS: &[Check] = &[
     Check::new("volumes-spread", Problem, WithRoot(Overview::volumes_at_risk))
         .says("no volume has too many slots in one zone or node", "bring drives back, or add some"),
     Check::new("drives-admitted", Problem, WithRoot(Overview::waiting_drives))
-        .says("no new drive waits to be used", "add the drives or machines that the line names"),
+        .says("no new drive waits to be used", "add the drives or machines that the line names")
+        .see("grow.md"),
     Check::new("moved-node-checked", Problem, WithRoot(Overview::moved_nodes))
         .counts("such node")
         .says("every node with a new address has checked its volumes", "start the node there, and wait"),
@@ -139,11 +165,14 @@ pub(super) static CHECKS: &[Check] = &[
     Check::new("drains-ended", Problem, WithRoot(Overview::draining_drives))
         .says("no drive is draining", "see `keepstone node list`, and finish with `remove` or `drain --cancel`"),
     Check::new("voter-count-settled", Problem, WithRoot(Overview::resized_groups))
-        .says("the number of voters is not about to change", "keep all drives online, and wait"),
+        .says("the number of voters is not about to change", "keep all drives online, and wait")
+        .see("grow.md#voters"),
     Check::new("backup-on-schedule", Problem, WithRoot(Overview::failing_backups))
-        .says("no scheduled backup has failed or is late", "see `keepstone backup list`, and check the remote"),
+        .needs(&[Rows])
+        .says("no scheduled backup has failed or is late", "see `keepstone backup list`, and check the remote")
+        .see("backup.md#watch-backups"),
     Check::new("backup-leaves-space", Problem, WithRoot(Overview::crowding_backups))
-        .needs(&[Partitions, Drives])
+        .needs(&[Rows, Partitions, Drives])
         .says("backups hold no deleted data while a drive is full", "see `keepstone backup release`"),
     Check::new("objects-in-class", Problem, WithRoot(Overview::weak_objects))
         .needs(&[Volumes, Drives])
@@ -165,16 +194,20 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[RootGroup])
         .counts("replication problem")
         .says("all partitions have reported on all replication links", "run the command again"),
-    Check::new("replication-current", Problem, Whole(Overview::late_links)).needs(&[Links]).counts("replication problem").says(
-        "no link is stranded, stalled, an hour behind, or paused by a recovery",
-        "check the remote and the network, or run `keepstone replication resume`",
-    ),
+    Check::new("replication-current", Problem, Whole(Overview::late_links))
+        .needs(&[Links])
+        .counts("replication problem")
+        .says(
+            "no link is stranded, stalled, an hour behind, or paused by a recovery",
+            "check the remote and the network, or run `keepstone replication resume`",
+        )
+        .see("replication-checks.md#watch"),
     Check::new("replication-complete", Problem, Whole(Overview::failing_links))
         .needs(&[Links])
         .counts("replication problem")
         .says("no version has failed to replicate", "see `keepstone replication failed`"),
     Check::new("replication-verified", Problem, Whole(Overview::unverified_links))
-        .needs(&[Links])
+        .needs(&[Rows, Links])
         .counts("replication problem")
         .says("no link has a known difference or an overdue verification", "run `keepstone replication verify`"),
     Check::new("job-stable", Problem, Whole(Overview::panicked_jobs))
@@ -184,7 +217,8 @@ pub(super) static CHECKS: &[Check] = &[
     Check::new("job-succeeds", Problem, WithRoot(Overview::failing_jobs))
         .needs(&[Nodes])
         .counts("such job")
-        .says("no background job keeps failing, except during an upgrade", "fix the other problems first, then see the node's log"),
+        .says("no background job keeps failing, except during an upgrade", "fix the other problems first, then see the node's log")
+        .see("status.md#background-jobs"),
     Check::new("voters-settled", Notice, WithRoot(Overview::moving_voters))
         .forbids_stopping("the voters of a metadata group are changing: wait until that has ended")
         .says("no voter is being replaced or moved", "wait before you stop a node"),
@@ -195,13 +229,17 @@ pub(super) static CHECKS: &[Check] = &[
         .counts("such drive")
         .says("every open drive tells its size and free space", "watch the free space of its disk by other means"),
     Check::new("backup-held", Warning, WithRoot(Overview::ending_hold))
-        .says("the last backup's hold, if there is a backup, is not near its end", "take a new backup"),
+        .needs(&[Rows])
+        .says("the last backup's hold, if there is a backup, is not near its end", "take a new backup")
+        .see("backup.md#watch-backups"),
     Check::new("names-distinct", Warning, Whole(Overview::look_alikes))
-        .says("no two zones or racks have similar names", "if they are one place, correct one with `keepstone node set`"),
+        .says("no two zones or racks have similar names", "if they are one place, correct one with `keepstone node set`")
+        .see("configuration.md#names-of-zones-and-racks"),
     Check::new("configuration-in-force", Notice, Whole(Overview::ignored_settings))
         .needs(&[Nodes])
         .counts("ignored value")
-        .says("no value in a configuration file is ignored", "bring the file into line with the cluster"),
+        .says("no value in a configuration file is ignored", "bring the file into line with the cluster")
+        .see("configuration.md#editing-the-files-later"),
 ];
 
 impl Overview {

@@ -1,3 +1,5 @@
+mod withholding;
+
 use super::*;
 use crate::health::report::DriveReport;
 use protocol::{ClusterId, Drive, DriveState, Node};
@@ -84,6 +86,7 @@ fn well(nodes: u64) -> Overview {
         root: Ok(root),
         deleted: Some(PendingGarbage::default()),
         objects: None,
+        undecodable: BTreeSet::new(),
         links: Some(Vec::new()),
         losses: Some(repair::LossSurvey::default()),
         added_troubles: Vec::new(),
@@ -231,7 +234,7 @@ fn a_zone_that_is_away_is_one_line_and_many_troubles_are_few() {
     let closed = (100..200).flat_map(|node| [node * 10, node * 10 + 1]);
     root(&mut broken).health.closed_drives = closed.map(|drive| (DriveId(drive), "pulled".into())).collect();
     let text = broken.to_string();
-    assert!(text.contains("- and 193 more offline drives\n") && text.lines().count() < 23, "{text}");
+    assert!(text.contains("- and 193 more offline drives\n") && text.lines().count() < 24, "{text}");
 }
 
 #[test]

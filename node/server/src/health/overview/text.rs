@@ -1,7 +1,7 @@
 //! An overview as text: the verdict, the problems, then a summary. It stays short however large the cluster is.
 
 use super::{Overview, Root};
-use crate::health::check::Severity;
+use crate::health::check::{CheckResult, Severity};
 use crate::health::survival::reported_shared_disks;
 use crate::plural::count;
 use protocol::{NodeId, Scheme};
@@ -25,7 +25,7 @@ impl fmt::Display for Overview {
                 (false, true) => "degraded, and repair is in progress",
             }
         )?;
-        self.troubles().iter().try_for_each(|trouble| writeln!(f, "- {trouble}"))?;
+        self.problems(f)?;
         writeln!(f, "{}", self.extent())?;
         if let Ok(root) = &self.root {
             let uncounted = if root.uncounted { " (and more, which were not counted in time)" } else { "" };
@@ -70,6 +70,16 @@ impl fmt::Display for Overview {
 }
 
 impl Overview {
+    /// The lines of the required checks, and then their codes.
+    fn problems(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut codes = Vec::new();
+        for judged in self.judged(Severity::is_required).filter(|judged| !judged.findings.is_empty()) {
+            judged.lines().iter().try_for_each(|line| writeln!(f, "- {line}"))?;
+            codes.push(judged.check.code.to_owned() + if judged.result() == CheckResult::Unknown { " (unknown)" } else { "" });
+        }
+        if codes.is_empty() { Ok(()) } else { writeln!(f, "checks that did not pass: {}", codes.join(", ")) }
+    }
+
     /// `3 zones, 6 nodes, 12 drives: 41 % full, the fullest 44 %`
     fn extent(&self) -> String {
         let zones: BTreeSet<&str> = self.map.nodes.iter().map(|node| node.zone.as_str()).collect();
