@@ -2,7 +2,7 @@
 //!
 //! Always holds: a count asks all nodes, so it runs only on demand, with pauses, and no caller waits for it.
 
-use crate::health::overview::ClusterView;
+use futures::future::BoxFuture;
 use runtime::sync::Notify;
 use runtime::time::{Instant, now, since, sleep};
 use std::sync::{Mutex, MutexGuard};
@@ -17,16 +17,20 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// An older warning may stem from an earlier rebuild. This is longer than a count and its pause.
 const WARNING_AGE_MAX: Duration = Duration::from_secs(45);
 
+/// A count under way. It yields a warning if spares are missing.
+type Count = BoxFuture<'static, Result<Option<String>, placement::Error>>;
+
 /// The latest warning about missing spares, and the loop that renews it.
 pub(crate) struct SpareWatch {
-    view: ClusterView,
+    /// Starts a count with a deadline.
+    count: Box<dyn Fn(Instant) -> Count + Send + Sync>,
     wanted: Notify,
     latest: Mutex<Option<(Instant, String)>>,
 }
 
 impl SpareWatch {
-    pub fn new(view: ClusterView) -> SpareWatch {
-        SpareWatch { view, wanted: Notify::new(), latest: Mutex::default() }
+    pub fn new(count: impl Fn(Instant) -> Count + Send + Sync + 'static) -> SpareWatch {
+        SpareWatch { count: Box::new(count), wanted: Notify::new(), latest: Mutex::default() }
     }
 
     /// Counts whenever [`warning`](Self::warning) was called since the last count. It never returns.
@@ -35,7 +39,7 @@ impl SpareWatch {
             self.wanted.notified().await;
             let began = now();
             // A failed count leaves the last warning in place.
-            if let Ok(warning) = self.view.spare_warning(began + COUNT_WAIT).await {
+            if let Ok(warning) = (self.count)(began + COUNT_WAIT).await {
                 *self.latest() = warning.map(|warning| (now(), warning));
             }
             sleep((since(began) * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;

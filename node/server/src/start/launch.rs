@@ -189,6 +189,7 @@ impl<'a> Launch<'a> {
 
     /// Carries out the requests in drive folders.
     pub fn replace_drives(&mut self, view: &ClusterView, repairer: &Arc<repair::SlotRepairer>) {
+        let view = view.clone();
         let replacer = DriveReplacer {
             node: self.settings.node,
             founding: self.follower.founding.clone(),
@@ -199,7 +200,7 @@ impl<'a> Launch<'a> {
             host: self.stores.host.clone(),
             rpc: self.follower.rpc.clone(),
             follower: self.follower.clone(),
-            spares: SpareWatch::new(view.clone()),
+            spares: SpareWatch::new(move |deadline| Box::pin(view.clone().spare_warning(deadline))),
             repairer: repairer.clone(),
         };
         self.tasks.push(self.job("replace-drives").spawn_vital(replacer.run()));

@@ -75,7 +75,7 @@ impl ClusterView {
     }
 
     /// A warning if some volumes or groups survive no further loss. They are counted as for an overview.
-    pub(crate) async fn spare_warning(&self, deadline: Instant) -> Result<Option<String>, Error> {
+    pub(crate) async fn spare_warning(self, deadline: Instant) -> Result<Option<String>, Error> {
         let mut survey = self.ask_nodes(deadline).await;
         let (_, root) = self.root(&mut survey, Some(&[]), deadline).await?;
         match spares::warning(&root.volumes, &root.groups, root.uncounted) {
