@@ -16,7 +16,8 @@
  *   disabled: boolean}} Link
  * @typedef {{partition: number, parent: Maybe<number>, leader_node: Maybe<number>, bytes: Maybe<number>,
  *   split: Maybe<{state: string, stuck: boolean, text: string}>}} Partition
- * @typedef {{well: boolean, troubles: string[], warnings: string[], metadata_answers: boolean, zones: string[], nodes: ClusterNode[],
+ * @typedef {{code: string, severity: string, result: string, text: string, waits_for: Maybe<string>}} Check
+ * @typedef {{well: boolean, checks: Check[], metadata_answers: boolean, zones: string[], nodes: ClusterNode[],
  *   volumes: Maybe<{by_spare: Record<string, number>, unreadable: number, all_counted: boolean}>,
  *   groups: Maybe<{by_spare: Record<string, number>, without_majority: number}>,
  *   reads_survive: Maybe<string>, writes_survive: Maybe<string>, write_scheme: Maybe<string>,

@@ -13,11 +13,13 @@ import { bar, card, heading, notice, prose, table } from "./widgets.js";
 
 const NO_QUORUM = "The metadata does not answer";
 const LINKS_MAX = 10;
+/** Lines of one check. */
+const FINDINGS_MAX = 8;
 
 export function overview() {
   const health = polled(async () => {
     const status = await get("status");
-    const warnings = status.warnings.map((warning) => notice("warn", paragraph(prose(capitalized(warning)))));
+    const warnings = findings(status, ["warning"]).map((line) => notice("warn", paragraph(line)));
     const figures = div("figures", margin(status), ...space(status), nodes(status));
     return [verdict(status), ...warnings, figures, copies(status), versions(status)];
   });
@@ -35,8 +37,20 @@ export function verdict(status) {
   );
   if (status.well) return notice("good", element("h2", {}, "All is well"), ...statements, paragraph(survives));
   const title = status.slots_being_rebuilt ? "Needs attention: repair is in progress" : "Needs attention";
-  const troubles = status.troubles.map((trouble) => element("li", {}, prose(capitalized(trouble))));
-  return notice("bad", element("h2", {}, title), element("ul", {}, troubles));
+  const troubles = findings(status, ["critical", "problem"]).map((line) => element("li", {}, line));
+  const waiting = status.checks.filter((check) => check.waits_for).length;
+  const unknown = waiting > 0 && small(`${count(waiting, "more check")} cannot be made until then.`);
+  return notice("bad", element("h2", {}, title), element("ul", {}, troubles), unknown);
+}
+
+/** What the checks of these severities found, each line with its code. @param {Status} status @param {string[]} severities */
+function findings({ checks }, severities) {
+  const found = checks.filter((check) => check.result !== "passed" && !check.waits_for && severities.includes(check.severity));
+  return found.flatMap(({ code, result, text }, at) => {
+    const rank = at - found.findIndex((first) => first.code === code);
+    const line = rank < FINDINGS_MAX ? capitalized(text) : "And more of this kind";
+    return rank > FINDINGS_MAX ? [] : [element("span", {}, prose(line), " ", small(`(${code}: ${result})`))];
+  });
 }
 
 /** @param {string} title @param {string} value @param {Content[]} notes */

@@ -23,6 +23,10 @@ pub(crate) enum Schema {
     Page(Fields),
     /// An object that the manual describes. The text says where.
     Described(&'static str),
+    /// The same, with some of its fields.
+    Partly(&'static str, Fields),
+    /// One of these words. Later releases add more.
+    Code(fn() -> Vec<&'static str>),
 }
 
 /// Any count, size, id or time.
@@ -42,6 +46,8 @@ impl Schema {
                 return items.iter().try_for_each(|value| item.check(&format!("each of {name}"), value, strict));
             }
             (Schema::Object(fields), Value::Object(object)) => return check_fields(fields, object, strict),
+            (Schema::Partly(_, fields), Value::Object(object)) => return check_values(fields, object, strict),
+            (Schema::Code(codes), Value::String(code)) if codes().contains(&code.as_str()) => return Ok(()),
             (Schema::Page(fields), _) if value["items"].is_array() => {
                 return value["items"]
                     .as_array()
@@ -55,7 +61,8 @@ impl Schema {
             (Schema::Text | Schema::Secret, _) => "a string".to_owned(),
             (Schema::OneOf(words), _) => words.join(" or "),
             (Schema::List(_), _) => format!("an array of at most {ITEMS_MAX} items"),
-            (Schema::Object(_) | Schema::Page(_) | Schema::Described(_), _) => "an object".to_owned(),
+            (Schema::Object(_) | Schema::Page(_) | Schema::Described(_) | Schema::Partly(..), _) => "an object".to_owned(),
+            (Schema::Code(_), _) => "a known code".to_owned(),
         };
         Err(format!("{name} must be {expected}"))
     }
@@ -87,6 +94,12 @@ impl Schema {
                 page
             }
             Schema::Described(place) => json!({ "type": "object", "description": place }),
+            Schema::Partly(place, fields) => {
+                let mut object = Schema::Object(fields).json(false);
+                object["description"] = json!(place);
+                object
+            }
+            Schema::Code(codes) => json!({ "type": "string", "examples": codes() }),
         }
     }
 }
@@ -104,6 +117,10 @@ fn check_fields(fields: Fields, object: &Map<String, Value>, strict: bool) -> Re
         let known: Vec<&str> = fields.iter().map(|(name, _)| name.trim_end_matches('?')).collect();
         return Err(format!("`{unknown:.64}` is not one of this request's fields: [{}]", known.join(", ")));
     }
+    check_values(fields, object, strict)
+}
+
+fn check_values(fields: Fields, object: &Map<String, Value>, strict: bool) -> Result<(), String> {
     fields.iter().try_for_each(|(marked, schema)| {
         let name = marked.trim_end_matches('?');
         match object.get(name).unwrap_or(&Value::Null) {

@@ -32,6 +32,12 @@ fn the_page_of_commands_is_what_the_binary_generates() {
     assert!(is_fresh, "the page is stale. Run: cargo run -p keepstone -- manual --markdown > docs/reference/commands.md");
 }
 
+#[test]
+fn the_page_of_health_checks_is_what_the_binary_generates() {
+    let is_fresh = said(&["manual", "--checks"]).stdout == read("../docs/reference/checks.md");
+    assert!(is_fresh, "the page is stale. Run: cargo run -p keepstone -- manual --checks > docs/reference/checks.md");
+}
+
 /// The keys that a file of type `T` takes below the line `table`, as the error for an unknown key lists them.
 fn keys_below<T: DeserializeOwned>(table: &str) -> Vec<String> {
     let error = toml::from_str::<T>(&format!("{table}\nunheard_of = 1")).err().unwrap();
@@ -66,8 +72,7 @@ fn the_page_of_configuration_keys_names_exactly_those_of_the_files() {
 fn the_page_of_status_lines_names_each_line_and_no_other() {
     let page = read("../docs/reference/status.md");
     let phrases = first_cells(page.split("## JSON").next().unwrap()).concat();
-    let lines = ["backups", "classes", "comparisons", "growth", "jobs", "reach", "splits", "text", "trouble"];
-    let lines: Vec<String> = lines.iter().flat_map(|file| strings(&format!("overview/{file}"))).collect();
+    let lines = strings("overview/text");
     // Advice follows a line, and begins with a capital or a sign.
     let is_line = |text: &&String| {
         text.split(' ').filter(|word| !word.contains('{')).count() >= LINE_WORDS_MIN
@@ -76,9 +81,10 @@ fn the_page_of_status_lines_names_each_line_and_no_other() {
     for line in lines.iter().filter(is_line) {
         assert!(phrases.iter().any(|phrase| line.contains(phrase)), "give this line a row in docs/reference/status.md: {line}");
     }
-    let mut others =
-        ["overview/replication", "overview/spares", "survival", "tolerance", "missed_restores", "mirror"].map(strings).concat();
-    others.push(read("../crates/placement/src/live_map/waiting.rs"));
+    let others =
+        ["overview/backups", "overview/classes", "overview/replication", "overview/spares", "overview/splits", "survival", "tolerance"]
+            .map(strings)
+            .concat();
     for phrase in phrases {
         assert!(lines.iter().chain(&others).any(|line| line.contains(phrase)), "no status line says {phrase:?} any more");
     }

@@ -2,19 +2,29 @@
 
 use crate::call::{Call, Done, Outcome, Page, done};
 use crate::fault::Fault;
-use crate::schema::Schema::{Described, Flag, List, Number, Object, Text};
+use crate::schema::Schema::{Code, Described, Flag, List, Number, Object, OneOf, Partly, Text};
 use crate::schema::{COUNT, Fields, Schema, TEXTS};
 use crate::state::{ANSWER_WAIT, BRIEF_WAIT, STEP_MS, soon};
 use node_operator::answers::{DrainEffect, EncryptionKeyRow, GroupRow, NodeRow};
 use node_operator::operator::{DriveScrub, Hardware};
 use node_server::backup::BackupList;
-use node_server::health::overview::ListedDrive;
+use node_server::health::overview::{ListedDrive, check_codes};
 use placement::MapEdit;
 use placement::movement::{DriveLoad, Movement};
 use protocol::{DriveId, NodeId};
 use runtime::time::now;
 use serde::Serialize;
 
+const CHECK: Schema = Object(&[
+    ("code", Code(check_codes)),
+    ("subject", Text),
+    ("severity", OneOf(&["critical", "problem", "warning", "notice"])),
+    ("result", OneOf(&["passed", "failed", "unknown"])),
+    ("text", Text),
+    ("remedy", Text),
+    ("waits_for?", Text),
+]);
+pub const STATUS: Schema = Partly("As `keepstone status --json`", &[("well", Flag), ("checks", List(&CHECK))]);
 const LOAD: Schema = Object(&[
     ("drive", COUNT),
     ("slots", COUNT),

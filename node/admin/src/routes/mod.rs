@@ -87,7 +87,7 @@ pub(super) const ROUTES: &[Route] = routes! {
         sessions::create_token(sessions::NEW_TOKEN) -> Object(&[("token", Secret)]);
     DELETE "/tokens/{token}" Admin "Remove the token of this name" sessions::remove_token(NONE) -> DONE;
 
-    GET "/status" View "The health of the cluster" cluster::get_status(NONE) -> Described("As `keepstone status --json`");
+    GET "/status" View "The health of the cluster" cluster::get_status(NONE) -> cluster::STATUS;
     GET "/hardware" View "All drives, and what moves between them" cluster::get_hardware(NONE) -> cluster::HARDWARE;
     GET "/traffic" View "Requests, bytes and latency in the last hour" cluster::get_traffic(NONE) -> cluster::TRAFFIC;
     GET "/nodes" View "List the nodes" cluster::list_nodes(PAGED) -> Page(cluster::NODE);
