@@ -158,11 +158,14 @@ enum Command {
     /// Write the man pages of all commands
     Manual {
         /// An existing folder, such as /usr/local/share/man/man1
-        #[arg(value_name = "DIR", required_unless_present = "markdown")]
+        #[arg(value_name = "DIR", required_unless_present_any = ["markdown", "checks"])]
         folder: Option<PathBuf>,
         /// Print all commands as one page of Markdown instead
         #[arg(long, conflicts_with = "folder")]
         markdown: bool,
+        /// Print the health checks of `status` as one page of Markdown instead
+        #[arg(long, conflicts_with_all = ["folder", "markdown"])]
+        checks: bool,
     },
 }
 
@@ -251,6 +254,10 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Trace(flags) => cli::trace::run(flags).await,
         Command::Completions { shell } => cli::reference::completions(Cli::command(), shell),
         Command::Manual { folder: Some(folder), .. } => cli::reference::manual(Cli::command(), &folder),
+        Command::Manual { checks: true, .. } => {
+            print!("{}", node::overview::check_reference());
+            Ok(())
+        }
         Command::Manual { folder: None, .. } => cli::markdown::run(Cli::command()),
         Command::Secret => cli::secret::run(),
         Command::Status { store, json } => cli::status::run(&store, json).await,

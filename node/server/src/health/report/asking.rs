@@ -129,3 +129,43 @@ async fn call(rpc: &Rpc, nodes: &[NodeId], method: Method, meta: Bytes, until: I
     each.into_iter().for_each(|one| all.update(one));
     all
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use runtime::rpc::{Reply, Secret, Settings};
+    use std::sync::Arc;
+
+    const NODE: NodeId = NodeId(1);
+
+    /// What is heard of a node that has only these services, each with one answer to all requests.
+    async fn heard(services: &[(u8, &'static str)]) -> (ReportAnswer, Option<NoReport>) {
+        let (cluster, listen) = (protocol::ClusterId(1), "127.0.0.1:0".parse().unwrap());
+        let open = |node, peers| Rpc::new(Settings { node, cluster, secret: Secret::new(&[7; 32]).unwrap(), listen, peers });
+        let node = open(NODE, BTreeMap::new());
+        for &(service, answer) in services {
+            node.register(service, Arc::new(move |_| Box::pin(std::future::ready(Reply { meta: answer.into(), body: Vec::new() }))));
+        }
+        let _listening = node.listen().await.unwrap();
+        let caller = open(NodeId(2), [(NODE, node.address().unwrap())].into());
+        for _ in 0..20 {
+            let mut survey = survey(&caller, &[NODE], time::now() + ATTEMPT).await;
+            if survey.has_reached(NODE) {
+                return (survey.answers.remove(&NODE).unwrap(), survey.unreported.remove(&NODE));
+            }
+            time::sleep(Duration::from_millis(500)).await;
+        }
+        panic!("the node never answers");
+    }
+
+    #[test]
+    fn only_a_node_that_shows_that_it_knows_no_levels_is_an_older_release() {
+        let (placement, reports) = (3, super::super::SERVICE);
+        runtime::process::block_on(async {
+            assert!(matches!(heard(&[]).await, (ReportAnswer::Silent(_), Some(NoReport::Starting))));
+            assert!(matches!(heard(&[(reports, "[")]).await, (ReportAnswer::Silent(_), Some(NoReport::Unreadable))));
+            assert!(matches!(heard(&[(reports, r#"{"version":"0.1.0"}"#)]).await, (ReportAnswer::Said(..), None)));
+            assert_eq!(heard(&[(placement, "no such method")]).await, (ReportAnswer::Older, None));
+        });
+    }
+}

@@ -7,6 +7,7 @@ use crate::health::partition_list::PartitionRow;
 use crate::health::report::{DriveComparison, LostObjects, NodeSurvey};
 use crate::replication::LinkSummary;
 use placement::partitions::{Border, ChildRow};
+use protocol::ClassName;
 use runtime::jobs::JobStatus;
 
 type Change = fn(&mut Overview);
@@ -153,7 +154,7 @@ fn leave_no_target(seen: &mut Overview) {
     let scheme = root(seen).layout.class;
     let founding = placement::Bootstrap { map: map(6), partitions: Vec::new(), scheme, best_effort: true, region: String::new() };
     let mut live = placement::LiveMap::founded(&founding, &[], &[]);
-    live.head.classes.insert("GLACIER".parse().unwrap(), live.head.class.clone());
+    live.head.classes.insert(ClassName::Glacier, live.class(ClassName::Standard));
     root(seen).layout = Availability::default().layout(&seen.map, scheme, &seen.nodes, &[]).writing_to(&live);
 }
 
