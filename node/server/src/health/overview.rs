@@ -127,6 +127,8 @@ struct Root {
     declared_lost: Vec<DriveId>,
     /// Encryption keys that may have objects under a lost store secret.
     keys_of_lost_secrets: Vec<String>,
+    /// The rule of each sign-on, by its name.
+    session_names: Vec<(String, gateway::oidc::SessionNames)>,
     /// The number of volumes that wait for a rebuild, by reason.
     waits: BTreeMap<String, u64>,
     /// There are more volumes than could be counted in time.

@@ -7,6 +7,7 @@ use crate::health::missed_restores::MissedRestore;
 use crate::health::partition_list::unlisted_owners;
 use crate::health::report::{self, NodeSurvey, ReportAnswer};
 use futures::future::try_join_all;
+use gateway::oidc::{SessionNames, SignOn};
 use placement::Error;
 use placement::level::LEVEL;
 use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId};
@@ -158,6 +159,7 @@ impl ClusterView {
             damaged: BTreeMap::new(),
             declared_lost: lost.clone(),
             keys_of_lost_secrets: directory.keys_of_lost_secrets(),
+            session_names: directory.all::<SignOn>().iter().map(|(name, _)| (name.clone(), SessionNames::of(&directory, name))).collect(),
             waits: BTreeMap::new(),
             uncounted: false,
             voters_move: groups.iter().any(|group| group.replacing.is_some() || group.doubtful),

@@ -232,6 +232,11 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[Rows])
         .says("the last backup's hold, if there is a backup, is not near its end", "take a new backup")
         .see("backup.md#watch-backups"),
+    Check::new("session-names-unique", Warning, WithRoot(Overview::shared_session_names))
+        .needs(&[Rows])
+        .counts("such sign-on")
+        .says("every sign-on derives session names from `sub`", "repeat its `keepstone sign-on put` with `--session-names sub`")
+        .see("sign-in.md#private-folders"),
     Check::new("names-distinct", Warning, Whole(Overview::look_alikes))
         .says("no two zones or racks have similar names", "if they are one place, correct one with `keepstone node set`")
         .see("configuration.md#names-of-zones-and-racks"),

@@ -92,6 +92,7 @@ const FAULTS: &[(&str, Change)] = &[
     ("release-reports", |seen| drop(seen.nodes.insert(NODE, ReportAnswer::Older))),
     ("drive-size-known", |seen| drive(seen).total_bytes = 0),
     ("backup-held", |seen| root(seen).backups.age_s = Some(1)),
+    ("session-names-unique", |seen| root(seen).session_names.push((why(), Default::default()))),
     ("names-distinct", |seen| seen.map.nodes[0].zone = "Z1".into()),
     ("configuration-in-force", |seen| seen.add_not_in_force(NODE, vec![why()])),
 ];
@@ -114,6 +115,7 @@ const GAPS: &[(&str, Change)] = &[
     ("rows-decoded", |seen| {
         seen.undecodable.insert(why());
         seen.links.iter_mut().flatten().for_each(|link| link.differing_keys = None);
+        seen.root.iter_mut().for_each(|root| root.session_names.clear());
         seen.root.iter_mut().for_each(|root| (root.missed_restores, root.keys_of_lost_secrets, root.backups) = Default::default());
     }),
     ("partition-answers", |seen| {
