@@ -254,10 +254,7 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Trace(flags) => cli::trace::run(flags).await,
         Command::Completions { shell } => cli::reference::completions(Cli::command(), shell),
         Command::Manual { folder: Some(folder), .. } => cli::reference::manual(Cli::command(), &folder),
-        Command::Manual { checks: true, .. } => {
-            print!("{}", node::overview::check_reference());
-            Ok(())
-        }
+        Command::Manual { checks: true, .. } => cli::reference::checks(),
         Command::Manual { folder: None, .. } => cli::markdown::run(Cli::command()),
         Command::Secret => cli::secret::run(),
         Command::Status { store, json } => cli::status::run(&store, json).await,

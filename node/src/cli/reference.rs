@@ -16,6 +16,12 @@ pub fn completions(command: clap::Command, shell: clap_complete::Shell) -> Resul
     Ok(())
 }
 
+/// Prints the page of health checks.
+pub fn checks() -> Result<(), Failure> {
+    print!("{}", node::overview::check_reference());
+    Ok(())
+}
+
 /// Writes a man page for `command` and each of its subcommands into `folder`.
 pub fn manual(command: clap::Command, folder: &Path) -> Result<(), Failure> {
     clap_mangen::generate_to(command, folder).map_err(|error| {

@@ -73,7 +73,8 @@ impl BackupList {
         deadline: Instant,
     ) -> Result<BackupList, placement::Error> {
         let directory = placement.directory_now(deadline).await?;
-        Ok(BackupList::fetch_holds(&directory, placement, groups, partitions, deadline).await)
+        let partitions = Partitions::new(&metadata::Walks::new(groups.clone()), partitions);
+        Ok(BackupList::fetch_holds(&directory, placement, groups, &partitions, deadline).await)
     }
 
     /// The backups of `directory`, with what the partitions hold for them.
@@ -81,13 +82,13 @@ impl BackupList {
         directory: &placement::Directory,
         placement: &placement::Client,
         groups: &consensus::Client,
-        partitions: &[GroupId],
+        partitions: &Partitions,
         deadline: Instant,
     ) -> BackupList {
-        let (catalog, walks) = (BackupCatalog::of(directory), metadata::Walks::new(groups.clone()));
+        let catalog = BackupCatalog::of(directory);
         let asks = placement.level() >= placement::level::LEVEL_6 && may_have_holds(&catalog, groups);
         let ask = |visit: Visit| async move { visit.walks.holds(visit.partition, deadline).await };
-        let answers = if asks { Partitions::new(&walks, partitions).cover(ask).await } else { Vec::new() };
+        let answers = if asks { partitions.cover(ask).await } else { Vec::new() };
         let holds: Vec<_> = answers.into_iter().map(|outcome| outcome.result.ok()).collect();
         BackupList::new(&catalog, &holds, wall_ms())
     }

@@ -141,7 +141,7 @@ mod tests {
     /// What is heard of a node that has only these services, each with one answer to all requests.
     async fn heard(services: &[(u8, &'static str)]) -> (ReportAnswer, Option<NoReport>) {
         let (cluster, listen) = (protocol::ClusterId(1), "127.0.0.1:0".parse().unwrap());
-        let open = |node, peers| Rpc::new(Settings { node, cluster, secret: Secret::new(&[7; 32]).unwrap(), listen, peers });
+        let open = |node, peers| Rpc::new(Settings { node, cluster, secret: Secret(b"secret".as_slice().into()), listen, peers });
         let node = open(NODE, BTreeMap::new());
         for &(service, answer) in services {
             node.register(service, Arc::new(move |_| Box::pin(std::future::ready(Reply { meta: answer.into(), body: Vec::new() }))));
