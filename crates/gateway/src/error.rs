@@ -113,8 +113,8 @@ pub fn of_placement(error: placement::Error) -> S3Error {
             tracing::error!("an object cannot be read: its volume is unknown to the root group");
             s3_error!(InternalError, "The object refers to a volume that does not exist.")
         }
-        Refused(detail) if detail == placement::refusals::LOCK_NEEDS_VERSIONING => of_metadata(metadata::Error::LockNeedsVersioning),
-        Refused(detail) if detail == placement::refusals::REPLICATION_NEEDS_VERSIONING => s3_error!(
+        refused if refused.reason() == Some(placement::Reason::LockNeedsVersioning) => of_metadata(metadata::Error::LockNeedsVersioning),
+        refused if refused.reason() == Some(placement::Reason::ReplicationNeedsVersioning) => s3_error!(
             InvalidBucketState,
             "Versioning must stay enabled while a replication configuration is present on this bucket, or it accepts replicas."
         ),

@@ -226,7 +226,7 @@ fn apply_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: Comma
         Command::ChangeBucketTags { name, id, added, removed } => settings::change_tags(rows, &name, id, added, &removed),
         Command::BeginSetLifecycle { name, lifecycle } => settings::begin_set_lifecycle(rows, counters, &name, lifecycle),
         Command::FinishSetLifecycle { name, attempt } => settings::finish_set_lifecycle(rows, &name, attempt),
-        Command::CreateIdentity { .. } if tables::check_level(rows).is_ok() => Err(Error::Refused(owners::NEEDS_AN_OWNER.into())),
+        Command::CreateIdentity { .. } if tables::check_level(rows).is_ok() => Err(Error::Refused(crate::reason::NEEDS_AN_OWNER.into())),
         Command::CreateIdentity { access_key, name, salt } => identities::create(rows, access_key, name, salt),
         Command::RotateIdentity { access_key, salt } => owners::rotate_key(rows, counters, &access_key, salt),
         Command::SetIdentityEnabled { access_key, enabled } => identities::set_enabled(rows, &access_key, enabled),

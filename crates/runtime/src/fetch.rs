@@ -114,6 +114,24 @@ impl fmt::Debug for Url {
     }
 }
 
+/// Why a request got no answer, where the advice to the operator depends on it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Reason {
+    /// The server's certificate is not trusted.
+    Certificate,
+    /// Nothing listens at the address.
+    Refused,
+}
+
+impl Reason {
+    /// That of a message which quotes the error of the system or of the TLS library.
+    pub fn decode(message: &str) -> Option<Reason> {
+        let known = [("certificate", Reason::Certificate), ("refused", Reason::Refused)];
+        known.into_iter().find_map(|(word, reason)| message.contains(word).then_some(reason))
+    }
+}
+
 /// Sends requests to one address, one at a time, and keeps the connection between them. A request may arrive twice: it is repeated once if
 /// the kept connection turns out to be closed.
 pub struct Client {

@@ -224,7 +224,7 @@ fn write(disk: &Arc<dyn Disk>, name: &str, content: &[u8], is_renamed: bool) -> 
     let written = if is_renamed { format!("{name}.new") } else { name.to_owned() };
     let file = disk.open(&written, Open::OrNew)?;
     // A note of a fixed length keeps its sector: it is replaced as a whole, also on a full drive.
-    if ![0, content.len() as u64].contains(&file.len()?) {
+    if is_renamed || ![0, content.len() as u64].contains(&file.len()?) {
         file.set_len(0)?;
     }
     if !content.is_empty() {

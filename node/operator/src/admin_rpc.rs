@@ -74,7 +74,9 @@ impl AdminQuestion {
         let body = vec![Bytes::from(serde_json::to_vec(self).expect("text and numbers"))];
         match rpc.call(node, class, ASK, 0, Bytes::new(), body, deadline).await {
             Ok(reply) => serde_json::from_slice(&reply.body).map_err(|_| format!("node {node} is stopping, or runs another release")),
-            Err(error) if error.to_string().contains("has no service") => Err(format!("node {node} is starting, or runs an older release")),
+            Err(error) if error.reason() == Some(runtime::rpc::Reason::NoService) => {
+                Err(format!("node {node} is starting, or runs an older release"))
+            }
             Err(error) => Err(error.to_string()),
         }
     }

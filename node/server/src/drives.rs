@@ -32,6 +32,25 @@ pub const HANGS: &str = "it hangs";
 /// Why a drive that has left the cluster is closed.
 pub(crate) const REMOVED: &str = "it was removed from the cluster";
 
+/// What the text means with which a drive is closed. Reports carry only the text, so its words stay.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ClosedReason {
+    Hangs,
+    Removed,
+    /// The text itself tells the operator to restart the node.
+    NeedsRestart,
+}
+
+impl ClosedReason {
+    pub fn decode(why: &str) -> Option<ClosedReason> {
+        match why {
+            HANGS => Some(ClosedReason::Hangs),
+            _ if why.contains(REMOVED) => Some(ClosedReason::Removed),
+            _ => why.contains("start again").then_some(ClosedReason::NeedsRestart),
+        }
+    }
+}
+
 /// A drive that is not used, and why.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RefusedDrive {
@@ -460,6 +479,12 @@ mod tests {
         drop(mounted);
         let refused = bootstrap(CLUSTER, NODE, &slots(folder.path(), &["a", "b", "c", "d"]));
         assert!(matches!(refused, Err(Error::InUse { .. })), "{refused:?}");
+    }
+
+    #[test]
+    fn the_released_texts_keep_their_reasons() {
+        let reasons = ["it hangs", "it was removed from the cluster", "Bring it back and start again"].map(ClosedReason::decode);
+        assert_eq!(reasons, [ClosedReason::Hangs, ClosedReason::Removed, ClosedReason::NeedsRestart].map(Some));
     }
 
     #[test]

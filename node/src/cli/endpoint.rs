@@ -210,11 +210,11 @@ impl RemoteCall {
 }
 
 fn unanswered(url: &Url, error: &str) -> String {
-    let advice = match error {
-        _ if error.contains("certificate") => {
+    let advice = match runtime::fetch::Reason::decode(error) {
+        Some(runtime::fetch::Reason::Certificate) => {
             "Name the node as its certificate does. For a private CA or a self-signed certificate, give --admin-ca-file"
         }
-        _ if error.contains("refused") => {
+        Some(runtime::fetch::Reason::Refused) => {
             "Start the node, or name another. By default its admin port is 127.0.0.1:9280, which only its machine reaches: see `[admin] listen`"
         }
         _ => "Check the address, and whether the port serves http or https. If the request has arrived, the command may have taken effect",

@@ -1,6 +1,7 @@
 //! What surrounds every command: logging, the limits of the process, and the exit code.
 
 use crate::cli::{Failure, output};
+use runtime::disk::Reason;
 use std::process::ExitCode;
 use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::layer::SubscriberExt;
@@ -22,7 +23,7 @@ pub fn run(log: &str, command: impl Future<Output = Result<(), Failure>>) -> Exi
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
             eprintln!("keepstone: {reason}");
-            if reason.to_string().contains(runtime::disk::IN_USE) {
+            if Reason::decode(&reason.to_string()) == Some(Reason::InUse) {
                 eprintln!("Keepstone may be running already on this folder: use that one, or stop it first");
             }
             ExitCode::FAILURE

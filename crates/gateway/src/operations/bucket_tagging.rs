@@ -57,7 +57,7 @@ impl Operations {
         self.require_third_level().await?;
         let changed = self.cluster.placement.change_bucket_tags(name, bucket.id, added, call.tag_keys.clone(), soon()).await;
         changed.map_err(|error| match error {
-            placement::Error::Refused(why) if why == placement::refusals::TOO_MANY_TAGS => tags::too_many("Bucket", BUCKET_TAGS_MAX),
+            refused if refused.reason() == Some(placement::Reason::TooManyTags) => tags::too_many("Bucket", BUCKET_TAGS_MAX),
             other => error::of_placement(other),
         })
     }

@@ -145,8 +145,8 @@ impl Operations {
         self.require_level().await?;
         let conflict = if matches!(part, AccessPart::Acl(_)) { error::acls_disabled } else { error::acl_against_ownership };
         match self.cluster.placement.set_bucket_access(&view.bucket.name, view.bucket.id, part, soon()).await {
-            Err(placement::Error::Refused(why)) if why == placement::refusals::ACLS_DISABLED => Err(conflict()),
-            Err(placement::Error::Refused(why)) if why.starts_with(placement::refusals::INVALID_PRINCIPAL) => {
+            Err(refused) if refused.reason() == Some(placement::Reason::AclsDisabled) => Err(conflict()),
+            Err(ref refused @ placement::Error::Refused(ref why)) if refused.reason() == Some(placement::Reason::InvalidPrincipal) => {
                 Err(s3_error!(MalformedPolicy, "{why}."))
             }
             set => set.map(|_| ()).map_err(error::of_placement),

@@ -5,7 +5,7 @@ use crate::Error;
 use crate::client::cache::CacheLookup;
 use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
 use crate::directory::accounts::Holder;
-use crate::root::owners::NEEDS_AN_OWNER;
+use crate::reason::Reason;
 use crate::rows::{Identity, SALT_BYTES};
 use access::AccountId;
 use runtime::sync::Mutex;
@@ -28,7 +28,7 @@ impl Client {
         if self.level() < 2 {
             let command = Command::CreateIdentity { access_key: access_key.to_owned(), name: name.to_owned(), salt };
             match self.command(command, deadline).await {
-                Err(Error::Refused(why)) if why == NEEDS_AN_OWNER => {}
+                Err(error) if error.reason() == Some(Reason::NeedsAnOwner) => {}
                 answer => return identity_of(answer?.1),
             }
         }

@@ -14,9 +14,6 @@ use crate::rows::{Identity, SALT_BYTES};
 use access::Incarnation;
 use consensus::RowsMut;
 
-/// Why `CreateIdentity` is refused at level 2.
-pub(crate) const NEEDS_AN_OWNER: &str = "an identity needs an owner now: use the `keepstone` of the release that the nodes run";
-
 /// Enter level 2. The identities that exist become roots of the first account, so that they may still do everything.
 pub(super) fn enter_second_level(rows: &mut RowsMut<'_>, counters: &Counters) -> Verdict {
     if tables::check_level(rows).is_ok() {
@@ -223,7 +220,7 @@ mod tests {
         let raised = model.apply(Command::EnterSecondLevel).revision;
         assert_eq!(model.0.rows().get(b"level").unwrap()[..], [1, 2, 3, 0]);
         assert_eq!(model.0.rows().get(b"named/key-owner/KSAAAAAAAAAAAAAAAA").unwrap()[..], [1, 3, 3, 1, 1, 0]);
-        assert_eq!(model.apply(create(KEYS[1])).result, Err(Error::Refused(NEEDS_AN_OWNER.into())));
+        assert_eq!(model.apply(create(KEYS[1])).result, Err(Error::Refused(crate::reason::NEEDS_AN_OWNER.into())));
         model.apply(issue(raised, KEYS[1])).result.unwrap();
         let before = model.0.state_hash();
         model.apply(Command::EnterSecondLevel).result.unwrap();

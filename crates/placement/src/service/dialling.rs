@@ -65,7 +65,7 @@ pub(super) async fn dial(rpc: &Rpc, mut nodes: Vec<NodeId>) -> Vec<(NodeId, Resu
         };
         match call(fresh, Class::Control).await {
             // A slow or busy node, or one without this service, has accepted the connection.
-            Err(rpc::Error::Unreachable { reason, .. }) if !reason.contains("has no service") => {
+            Err(rpc::Error::Unreachable { reason, .. }) if rpc::Reason::decode(&reason) != Some(rpc::Reason::NoService) => {
                 return (node, Err(reason.chars().take(REASON_CHARS_MAX).collect()));
             }
             // A link remembers its last failure until it is used again.

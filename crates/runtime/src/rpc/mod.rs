@@ -112,9 +112,16 @@ pub enum Reason {
     NoService,
 }
 
+impl Reason {
+    /// That of a message which quotes an [`Error`].
+    pub fn decode(message: &str) -> Option<Reason> {
+        message.contains(services::NO_SERVICE).then_some(Reason::NoService)
+    }
+}
+
 impl Error {
     pub fn reason(&self) -> Option<Reason> {
-        matches!(self, Error::Unreachable { reason, .. } if reason.contains(services::NO_SERVICE)).then_some(Reason::NoService)
+        if let Error::Unreachable { reason, .. } = self { Reason::decode(reason) } else { None }
     }
 }
 

@@ -272,8 +272,8 @@ impl Operator {
         let own_cluster = self.placement.directory(deadline).await.map(|directory| u128::from_be_bytes(*directory.cluster()))?;
         let probed = timeout_at(deadline, fetch_traits(&bucket)).await.map_err(|_| invalid("the remote did not answer in time"))?;
         let (is_versioned, peer) = probed.map_err(|error| {
-            let advice =
-                if error.to_string().contains("certificate") { "the URL and --ca-file" } else { "the URL, the keys and their rights" };
+            let is_untrusted = runtime::fetch::Reason::decode(&error.to_string()) == Some(runtime::fetch::Reason::Certificate);
+            let advice = if is_untrusted { "the URL and --ca-file" } else { "the URL, the keys and their rights" };
             invalid(format!("cannot read the versioning of the bucket {name}: {error}. Check {advice}"))
         })?;
         let kind = match (owner, peer) {

@@ -57,7 +57,7 @@ impl Leases {
                     Ok(_) => {
                         obstacle = Some(format!("another `keepstone metadata-group restore` is using node {node}: wait until it has ended"))
                     }
-                    Err(error) if error.to_string().contains("has no service") => {
+                    Err(error) if error.reason() == Some(rpc::Reason::NoService) => {
                         obstacle = Some(format!("node {node} is still starting, or must be upgraded to this release"));
                     }
                     Err(_) => leases.nodes.retain(|other| other != node),

@@ -4,7 +4,7 @@
 //! Always holds: each drive has its own task, and file systems are called on the drive's threads only. So a drive that hangs holds up
 //! neither heartbeats nor reports nor another drive.
 
-use crate::drives::{DriveFolder, DriveTable, OpenFolder, REMOVED, times};
+use crate::drives::{ClosedReason, DriveFolder, DriveTable, OpenFolder, times};
 use crate::notes::loss_note::{self, LossNotes};
 use crate::notes::text_notes;
 use futures::future::join3;
@@ -82,7 +82,7 @@ impl DriveWatch {
             _ = join3(self.look(), self.probe(), self.scrub()) => {}
         }
         let (drive, reason) = (self.disk.label(), self.disk.closed());
-        if reason.as_ref().is_some_and(|reason| reason.contains(REMOVED)) {
+        if reason.as_deref().and_then(ClosedReason::decode) == Some(ClosedReason::Removed) {
             return tracing::info!(drive, "the drive was removed from the cluster, and is no longer used");
         }
         tracing::error!(

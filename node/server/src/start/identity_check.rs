@@ -282,7 +282,7 @@ async fn call_back(rpc: &Rpc, node: NodeId, challenge: Bytes, deadline: Instant)
 }
 
 fn lacks_the_service(error: &rpc::Error) -> bool {
-    matches!(error, rpc::Error::Unreachable { reason, .. } if reason.contains("has no service"))
+    error.reason() == Some(rpc::Reason::NoService)
 }
 
 #[cfg(test)]

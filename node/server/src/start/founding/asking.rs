@@ -7,7 +7,7 @@ use bytes::Bytes;
 use placement::Bootstrap;
 use protocol::{NodeId, wire};
 use runtime::probe::waypoint;
-use runtime::rpc::{Class, Method, Reply, Request, Rpc};
+use runtime::rpc::{Class, Method, Reason, Reply, Request, Rpc};
 use runtime::time::{self, Backoff, Instant};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -175,7 +175,7 @@ pub async fn permit(rpc: &Rpc, node: NodeId, file: &Bootstrap) -> Result<(), Str
 
 /// Asks the root group for the record, if some node runs a release without this service.
 async fn by_root_group(rpc: &Rpc, file: &Bootstrap, heard: &BTreeMap<NodeId, FoundingAnswer>) -> Option<Bootstrap> {
-    let older = |heard: &FoundingAnswer| matches!(heard, FoundingAnswer::Silent(reason) if reason.contains("has no service"));
+    let older = |heard: &FoundingAnswer| matches!(heard, FoundingAnswer::Silent(why) if Reason::decode(why) == Some(Reason::NoService));
     if !heard.values().any(older) {
         return None;
     }
