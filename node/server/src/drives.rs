@@ -12,20 +12,21 @@ mod rebuild_end;
 pub mod replacement;
 pub(crate) mod spare_watch;
 
-use crate::notes::founding_note;
+use crate::notes::founding_note::FOUNDING;
 use crate::notes::loss_note::{self, LossNotes};
 use crate::notes::text_notes;
 use drive::{Identity, Inspection};
 use placement::{Bootstrap, DriveHealth};
 use protocol::{ClusterId, DriveId, NodeId};
 use runtime::disk::timed::CallTimes;
-use runtime::disk::{Disk, Open, Space};
+use runtime::disk::{Disk, Space};
+use runtime::note::{Note, Reading};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 /// Written durably after a drive's first replicas exist; before it, missing replicas may be created.
-const REPLICAS_CREATED: &str = "replicas-created";
+const REPLICAS_CREATED: Note<()> = Note::mark("replicas-created");
 
 /// What heartbeats and reports give as the reason why a hung drive is closed. Unlike other closed drives, it comes back by itself.
 pub const HANGS: &str = "it hangs";
@@ -108,7 +109,7 @@ pub fn without_label<'a>(label: &str, reason: &'a str) -> &'a str {
 
 /// Whether a formatted drive has neither replicas nor a bootstrap record.
 fn is_unused(disk: &Arc<dyn Disk>) -> bool {
-    matches!(has_had_replicas(disk), Ok(false)) && matches!(founding_note::read(disk), Ok(None))
+    matches!(has_had_replicas(disk), Ok(false)) && FOUNDING.read_blocking(disk) == Reading::Absent
 }
 
 /// Whether [`bootstrap`] would format anything: no drive was ever used, and at least one is empty.
@@ -183,7 +184,7 @@ pub(crate) fn mount_with_notes(cluster: ClusterId, node: NodeId, drives: Vec<Dri
                 if has(loss_note::NOTE.name()) {
                     loss_notes.add_found(drive);
                 }
-                mounted.push(MountedDrive { identity, disk, founding, has_had_replicas: has(REPLICAS_CREATED), first_start: false });
+                mounted.push(MountedDrive { identity, disk, founding, has_had_replicas: has(REPLICAS_CREATED.name()), first_start: false });
             }
             Err(error) => {
                 let label = disk.label().to_string();
@@ -401,7 +402,7 @@ type MountOutcome = (Identity, Option<Bootstrap>, Vec<runtime::disk::Entry>);
 
 fn mount_one(disk: &Arc<dyn Disk>, cluster: ClusterId, id: DriveId) -> Result<MountOutcome, drive::Error> {
     let identity = drive::mount(disk, cluster, id)?;
-    Ok((identity, founding_note::read(disk)?, disk.list("")?))
+    Ok((identity, FOUNDING.try_read_blocking(disk)?.intact(), disk.list("")?))
 }
 
 /// Refuses drives that the bootstrap record does not list, and reports listed drives of `node` that no folder holds.
@@ -430,14 +431,13 @@ pub fn judge_by(founding: &Bootstrap, node: NodeId, mounted: &mut Vec<MountedDri
 
 /// Whether the drive's first replicas exist, or did.
 pub fn has_had_replicas(disk: &Arc<dyn Disk>) -> runtime::disk::Result<bool> {
-    Ok(disk.list("")?.iter().any(|entry| entry.name == REPLICAS_CREATED))
+    Ok(disk.list("")?.iter().any(|entry| entry.name == REPLICAS_CREATED.name()))
 }
 
 /// Note durably that the drive's first replicas exist: from now on a missing one is a loss, never created again,
 /// as it may have voted.
 pub fn mark_replicas_created(disk: &Arc<dyn Disk>) -> runtime::disk::Result<()> {
-    disk.open(REPLICAS_CREATED, Open::OrNew)?.sync()?;
-    disk.sync_dir("")
+    REPLICAS_CREATED.keep_blocking(disk, &())
 }
 
 /// The drive ids of a node, by the ordinal of its folders.

@@ -6,7 +6,7 @@
 
 use crate::discovery::{self, AddressBook, Caller, NoteReply};
 use crate::drives::{DriveTable, REMOVED, times};
-use crate::notes::fence_note::{self, Fences};
+use crate::notes::fence_note::{FENCES, Fences};
 use crate::notes::map_note::MapNote;
 use crate::notes::versioned_writes::VersionedWrites;
 use crate::settings::LocalSettings;
@@ -115,7 +115,7 @@ impl MapFollower {
         let mut due = self.drive_table.open();
         // A drive that hangs counts as absent. It gets the fences once it answers.
         due.retain(|(id, disk)| !all.is_empty() && written.get(id) != Some(&all) && !times(disk).is_hung());
-        let outcomes = join_all(due.iter().map(|(_, disk)| timeout(FENCE_WAIT, fence_note::keep(disk, all.clone())))).await;
+        let outcomes = join_all(due.iter().map(|(_, disk)| timeout(FENCE_WAIT, FENCES.keep(disk, all.clone())))).await;
         for ((id, disk), outcome) in due.iter().zip(outcomes) {
             match outcome {
                 Ok(Ok(())) => _ = written.insert(*id, all.clone()),
@@ -305,7 +305,10 @@ impl MapFollower {
         let (bytes, device) = self.file_system(disk).await?;
         let others: Vec<_> = self.drive_table.disks().into_iter().filter(|other| device.is_some() && !Arc::ptr_eq(other, disk)).collect();
         let found = join_all(others.iter().map(|other| self.file_system(other))).await;
-        Some(bytes / (1 + found.into_iter().flatten().filter(|(_, other)| *other == device).count() as u64))
+        // Subvolumes and datasets have devices of their own, but one pool.
+        let is_in_pool = |other: &Arc<dyn Disk>| disk.device().is_some() && other.device() == disk.device();
+        let sharing = others.iter().zip(found).filter(|(other, found)| found.is_some_and(|(_, its)| its == device || is_in_pool(other)));
+        Some(bytes / (1 + sharing.count() as u64))
     }
 
     /// Its bytes, and its device if that is known. `None` if it does not answer.

@@ -6,20 +6,22 @@ use crate::cli::files::{self, Error, NodeConfig};
 use crate::cli::startup;
 use node::discovery::{AddressBook, Contacts};
 use node::drives::{OpenFolder, RefusedDrive};
-use node::map_note::{self, MapNote};
+use node::map_note::{self, MAP, MapNote};
 use node::replacement::NO_REQUEST;
 use node::settings::{self, LocalSettings};
 use node::survival::shared_disks;
 use protocol::{ClusterId, DriveId, NodeId};
 use runtime::disk::Disk;
+use runtime::note::{self, Note, Reading};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The folders of `drive add`, one absolute path on each line.
-const ADDED: &str = "added-drives";
+/// The folders of `drive add`, one absolute path on each line. Damage costs only the lines that it touches, and the node reports
+/// their drives as missing.
+const ADDED: Note<String> = Note::text("added-drives", |text| Some(text.to_owned()), String::clone, note::first);
 
 #[derive(Clone)]
 pub struct NodeFolders {
@@ -54,7 +56,7 @@ impl NodeFolders {
     /// Those of the node file, and then the added ones.
     pub fn drives(&self) -> Vec<PathBuf> {
         let mut drives = self.listed.clone();
-        let added = fs::read_to_string(self.state.join(ADDED)).unwrap_or_default();
+        let added = ADDED.decode_file(fs::read(self.state.join(ADDED.name()))).intact().unwrap_or_default();
         for path in added.lines().map(PathBuf::from).filter(|path| path.is_absolute()) {
             if !drives.iter().any(|drive| std::path::absolute(drive).is_ok_and(|drive| drive == path)) {
                 drives.push(path);
@@ -87,7 +89,7 @@ impl NodeFolders {
 
     /// Adds an absolute path without line breaks to the list, durably.
     pub fn remember(&self, folder: &Path) -> Result<(), Error> {
-        let path = self.state.join(ADDED);
+        let path = self.state.join(ADDED.name());
         let append = || {
             let mut file = OpenOptions::new().append(true).create(true).open(&path)?;
             // The first line break ends a line that a crash has cut.
@@ -100,20 +102,38 @@ impl NodeFolders {
 
     /// The note of `cluster`. Drives are read only if the state folder has none, because one of them may hang.
     pub fn read_note(&self, cluster: ClusterId) -> Option<MapNote> {
-        let read = |folder: &PathBuf| {
-            MapNote::decode(&fs::read(folder.join(map_note::NOTE)).ok()?).filter(|note| note.map.head.cluster == cluster)
-        };
-        read(&self.state).or_else(|| self.drives().iter().find_map(read))
+        self.read_copies(cluster).find_map(Reading::intact)
     }
 
-    /// Fails if `cluster` has grown, and must not be founded again.
+    /// Fails if `cluster` has grown, or may have, and must not be founded again.
     pub fn permit_founding(&self, cluster: ClusterId) -> Result<(), String> {
-        self.read_note(cluster).map_or(Ok(()), |note| note.permit_founding()).map_err(|why| format!("nothing was formatted: {why}"))
+        let permitted = match MAP.merge(self.read_copies(cluster)) {
+            Reading::Present(note) => note.permit_founding(),
+            Reading::Absent => Ok(()),
+            Reading::Damaged(why) => {
+                Err(format!("{why}. A store may have run here: mount its drives. To found a new one, delete that file"))
+            }
+        };
+        permitted.map_err(|why| format!("nothing was formatted: {why}"))
+    }
+
+    fn read_copies(&self, cluster: ClusterId) -> impl Iterator<Item = Reading<MapNote>> {
+        let read = move |folder: PathBuf| {
+            let path = folder.join(MAP.name());
+            match MAP.decode_file(fs::read(&path)) {
+                Reading::Present(note) if note.map.head.cluster != cluster => Reading::Absent,
+                // A node runs without a state folder that it may not enter.
+                Reading::Damaged(_) if !path.exists() => Reading::Absent,
+                Reading::Damaged(why) => Reading::Damaged(format!("{}: {why}", folder.display())),
+                copy => copy,
+            }
+        };
+        [self.state.clone()].into_iter().chain(self.drives()).map(read)
     }
 
     /// Forgets a former node of this machine.
     pub fn clear_state(&self) -> Result<(), Error> {
-        for path in [ADDED, map_note::NOTE, node::joining::NONCE_NOTE].map(|name| self.state.join(name)) {
+        for path in [ADDED.name(), map_note::NOTE, node::joining::NONCE_NOTE].map(|name| self.state.join(name)) {
             match fs::remove_file(&path).and_then(|()| File::open(&self.state)?.sync_all()) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(Error::Write { path, reason: error.to_string() }),
                 _ => {}

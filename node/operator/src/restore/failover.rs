@@ -140,6 +140,15 @@ impl FailoverSurvey<'_> {
         })?;
         let (place, source_number, fence) = (source.place, source.members.recovery_number(), self.fence(group));
         if !is_current(source) {
+            let is_damaged = self.mirrors.get(&place.node).is_some_and(|mirror| !mirror.failovers.contains_key(&place.drive));
+            if is_damaged && source_number >= lost.recovery_number() {
+                return Err(format!(
+                    "the file `failovers` of drive {} is damaged, so nothing shows whether group {group} went on from it or from the other \
+                     drive. Bring that back, and restart its node. If the store stays stopped, `keepstone metadata-group restore` is the \
+                     last resort, and may lose writes",
+                    place.drive
+                ));
+            }
             let at = remote::format_time(fence.max(lost.recovery_number()) * 1000);
             return Err(format!(
                 "drive {} was left behind: group {group} went on without its replica at {at}, so it lacks all writes since. Bring the \
@@ -213,7 +222,8 @@ mod tests {
         let place = |id, node| ReplicaPlace { replica: ReplicaId(id), node, drive: DriveId(id) };
         let members = Members::founding(&GroupSpec { group: ROOT, voters: vec![place(1, NODE), place(2, NodeId(other_node))] });
         let complete = vec![Survivor { place: members.voters[0], members: members.clone(), whole_to: (1, 9) }];
-        let mut mirror = MirrorSurvey { complete, failovers: BTreeMap::new(), recoveries: Some(SeenRecoveries::default()) };
+        let mut mirror =
+            MirrorSurvey { complete, failovers: [(DriveId(1), Failovers::new())].into(), recoveries: Some(SeenRecoveries::default()) };
         let mut node = NodeSurvey { clock_ms: NOW_MS, ..NodeSurvey::default() };
         change(&mut node, &mut mirror);
         let cluster = ClusterSurvey::new(crate::tests::note(), [(NODE, node)].into());
@@ -243,6 +253,12 @@ mod tests {
         for (number, former_fence) in [(FENCE, 0), (FENCE + 1, FENCE)] {
             assert_eq!(plan(1, false, |_, mirror| interrupt(mirror, 1, number, former_fence)).unwrap().failover.former_fence, FENCE);
         }
+        let with_a_damaged_note = |_: &mut NodeSurvey, mirror: &mut MirrorSurvey| {
+            interrupt(mirror, 1, FENCE, 0);
+            mirror.failovers.clear();
+        };
+        refuses(plan(1, true, with_a_damaged_note), "`failovers` of drive 1 is damaged");
+        assert!(plan(1, false, |_, mirror| mirror.failovers.clear()).is_ok(), "without a fence there is nothing to explain");
         let beside_a_longer_log = |_: &mut NodeSurvey, mirror: &mut MirrorSurvey| {
             interrupt(mirror, 1, FENCE, 0);
             let members = mirror.complete[0].members.clone();

@@ -5,17 +5,19 @@
 
 use crate::map_follower::MapFollower;
 use crate::notes::founding_note;
-use crate::notes::map_note::MapNote;
-use crate::notes::text_notes::{read, write};
+use crate::notes::map_note::{MAP, MapNote};
 use drive::{Inspection, REQUEST};
 use placement::{Error, Holds, LiveMap, MapEdit, Membership};
 use protocol::DriveId;
 use runtime::disk::{self, Disk};
+use runtime::note::Note;
 use runtime::time::{now, wall_ms};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// A damaged request is not carried out.
+pub(crate) const REQUEST_NOTE: Note<String> = Note::plain(REQUEST);
 /// A forgotten request may lie hidden under a mounted disk. It must not take effect when that mount fails one day.
 const LASTS_MS: u64 = 86_400_000;
 /// The longest wait for the root group.
@@ -55,15 +57,14 @@ impl AdditionRequest {
 
 /// Writes `request` durably into a folder that no running node lists yet. Blocks.
 pub fn request(disk: &Arc<dyn Disk>, request: &AdditionRequest) -> disk::Result<()> {
-    write(disk, REQUEST, &request.encode())?;
-    disk.sync_dir("")
+    REQUEST_NOTE.keep_blocking(disk, &request.encode())
 }
 
 /// The unexpired request in a folder that holds nothing else.
 pub(crate) async fn requested(disk: &Arc<dyn Disk>) -> Option<AdditionRequest> {
     let looked = disk.clone();
     disk::run(disk, move || {
-        let request = AdditionRequest::decode(&read(&looked, REQUEST)?)?;
+        let request = AdditionRequest::decode(&REQUEST_NOTE.read_blocking(&looked).intact()?)?;
         (matches!(drive::inspect(&looked), Ok(Inspection::Empty)) && wall_ms().abs_diff(request.asked_ms) <= LASTS_MS).then_some(request)
     })
     .await
@@ -105,7 +106,7 @@ pub(crate) async fn add(follower: &MapFollower, place: usize, disk: &Arc<dyn Dis
     let made = disk::run(disk, move || -> Result<(), drive::Error> {
         founding_note::keep(&formatted, &note.founding)?;
         drive::format(&formatted, note.map.head.cluster, id)?;
-        founding_note::keep_named(&formatted, crate::notes::map_note::NOTE, &note)?;
+        MAP.keep_blocking(&formatted, &note)?;
         runtime::probe::blocking_waypoint("new-drive-formatted");
         Ok(finish(&formatted)?)
     });

@@ -5,11 +5,12 @@
 //! only once that group has two voters again, or is to have only one.
 
 use crate::map_follower::MapFollower;
-use crate::notes::failover_notes::{Failovers, due_confirmations, keep_recoveries, known_recoveries, read_failovers, read_recoveries};
+use crate::notes::failover_notes::{FAILOVERS, Failovers, due_confirmations, keep_recoveries, known_recoveries, read_recoveries};
 use crate::notes::fence_note::Fences;
 use consensus::{Members, ReplicaPlace, ReplicaStatus};
 use protocol::{DriveId, GroupId, ROOT};
 use runtime::jobs::{Job, JobPace};
+use runtime::note::Reading;
 use runtime::time::{Instant, now, timeout};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,6 +30,8 @@ const LEFT_BEHIND: &str = "the store went on from the other drive of its mirror,
                            bring that drive back, and restart the node";
 const LOST_ON_BOTH: &str = "a metadata group is out of service on both of its drives, so a failover cannot help: fix the cause that \
                             `keepstone status` gives for its replicas. If their files are lost, run `keepstone metadata-group restore`";
+const IN_DOUBT: &str = "the store has stopped, and the file `failovers` on a drive is damaged, so nothing shows which drive it went on \
+                        from: bring both drives back, and restart the node. `keepstone drive failover` says whether it can go on";
 
 /// What a round leaves to the next.
 #[derive(Default)]
@@ -36,6 +39,8 @@ struct MirrorWatch {
     /// The fences and the drives at which `failovers` was read. A failover is noted before its fence rises.
     read_at: Option<(Fences, BTreeSet<DriveId>)>,
     failovers: Failovers,
+    /// A copy is damaged, so `failovers` may lack some. Those are left to the operator to confirm.
+    is_in_doubt: bool,
     is_confirmed: bool,
     /// The recovery numbers and the drives at which the state folder's note was last brought up to date.
     remembered: Option<(Fences, BTreeSet<DriveId>)>,
@@ -63,6 +68,8 @@ impl MirrorWatch {
         if !stopped.is_empty() {
             let is_left_behind = self.is_left_behind(follower, &replicas, &stopped).await;
             let advice = if is_left_behind { LEFT_BEHIND } else { advice_for(&stopped, &replicas, &self.failovers) };
+            // Both other verdicts rest on the absence of a failover.
+            let advice = if self.is_in_doubt && advice != STOPPED { IN_DOUBT } else { advice };
             self.stopped_rounds += 1;
             if self.stopped_rounds == STOPPED_ROUNDS {
                 tracing::error!("{advice}");
@@ -86,11 +93,11 @@ impl MirrorWatch {
         let mut all = Vec::new();
         let disks: Vec<_> = follower.drive_table.open().into_iter().filter(|(drive, _)| at.1.contains(drive)).collect();
         for (_, disk) in disks {
-            let Ok(Ok(noted)) = timeout(WAIT, read_failovers(&disk)).await else { return };
-            all.extend(noted);
+            let Ok(Ok(noted)) = timeout(WAIT, FAILOVERS.try_read(&disk)).await else { return };
+            all.push(noted);
         }
-        all.sort_by_key(|(_, failover)| failover.number);
-        (self.read_at, self.failovers, self.is_confirmed) = (Some(at), all.into_iter().collect(), false);
+        self.is_in_doubt = all.iter().any(Reading::is_damaged);
+        (self.read_at, self.failovers, self.is_confirmed) = (Some(at), FAILOVERS.merge(all).intact().unwrap_or_default(), false);
     }
 
     async fn is_left_behind(&self, follower: &MapFollower, replicas: &[ReplicaStatus], stopped: &BTreeSet<GroupId>) -> bool {

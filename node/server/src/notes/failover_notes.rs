@@ -7,19 +7,20 @@
 use crate::drives::times;
 use crate::map_follower::MapFollower;
 use crate::notes::fence_note::Fences;
-use crate::notes::founding_note::{keep_named, read_named};
 use consensus::restore::merge_fences;
 use placement::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
 use protocol::{DriveId, GroupId, ReplicaId};
 use runtime::disk::{self, Disk};
+use runtime::note::{self, Note};
 use runtime::time::timeout;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-const FAILOVERS: &str = "failovers";
-const RECOVERIES: &str = "recoveries";
+pub(crate) const FAILOVERS: Note<Failovers> = Note::framed("failovers", latest);
+/// With the cluster's founding mark.
+pub(super) const RECOVERIES: Note<(u128, SeenRecoveries)> = Note::framed("recoveries", note::first);
 /// The longest wait for the state folder.
 const WAIT: Duration = Duration::from_secs(10);
 
@@ -43,8 +44,30 @@ pub struct Failover {
 pub struct SeenRecoveries {
     /// The highest recovery number of each group.
     pub numbers: Fences,
-    /// The drives on the folder's own disk. It may have been away with them.
+    /// The drives on the folder's own file system, or else on its disk. It may have been away with them.
     pub companions: BTreeSet<DriveId>,
+}
+
+impl SeenRecoveries {
+    /// Adds those of the node's `drives` that are nearest to the state folder. A failover is in doubt if only its own drive is a
+    /// companion. So a drive that shares just the disk must not join one that shares, or may share, the file system.
+    fn add_companions(&mut self, drives: &BTreeMap<DriveId, Nearness>) {
+        let those = |wanted: Nearness| drives.iter().filter(move |(_, nearness)| **nearness == wanted).map(|(drive, _)| *drive);
+        self.companions.extend(those(Nearness::FileSystem));
+        if !those(Nearness::FileSystem).chain(those(Nearness::Unknown)).any(|drive| self.companions.contains(&drive)) {
+            self.companions.extend(those(Nearness::Disk));
+        }
+    }
+}
+
+/// What a drive shares with the state folder.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Nearness {
+    FileSystem,
+    Disk,
+    Nothing,
+    /// It is absent, or does not answer.
+    Unknown,
 }
 
 /// The last failover of each group.
@@ -65,25 +88,28 @@ pub fn due_confirmations(failovers: &Failovers, confirmed: &ConfirmedRecoveries)
     confirmed.unconfirmed(lossless.map(|(group, failover)| (*group, failover.number)))
 }
 
-/// A damaged note counts as empty.
-pub(crate) async fn read_failovers(disk: &Arc<dyn Disk>) -> disk::Result<Failovers> {
-    let own = disk.clone();
-    Ok(disk::run(disk, move || read_named::<Failovers>(&own, FAILOVERS)).await?.unwrap_or_default())
+fn latest(one: Failovers, other: Failovers) -> Failovers {
+    let mut all = Vec::from_iter(one.into_iter().chain(other));
+    all.sort_by_key(|(_, failover)| failover.number);
+    all.into_iter().collect()
 }
 
-/// Stores it durably, in the place of the group's last one.
+/// Stores it durably, in the place of the group's last one. What a damaged note held explains no fence, and is left to the operator.
 pub(crate) async fn keep_failover(disk: &Arc<dyn Disk>, group: GroupId, failover: Failover) -> disk::Result<()> {
-    let (own, mut all) = (disk.clone(), read_failovers(disk).await?);
+    let mut all = FAILOVERS.try_read(disk).await?.intact().unwrap_or_default();
     all.insert(group, failover);
-    disk::run(disk, move || keep_named(&own, FAILOVERS, &all)).await
+    FAILOVERS.keep(disk, all).await
 }
 
-/// `None` if the state folder cannot tell.
+/// `None` if the state folder cannot tell, which puts a failover in doubt.
 pub(crate) async fn read_recoveries(follower: &MapFollower) -> Option<SeenRecoveries> {
     let (state, mark) = (follower.local.state.as_ref()?, follower.note()?.map.head.mark?);
-    let own = state.clone();
-    let read = disk::run(state, move || read_named::<(u128, SeenRecoveries)>(&own, RECOVERIES));
-    let (noted_mark, seen) = timeout(WAIT, read).await.ok()?.ok()??;
+    read_recoveries_in(state, mark).await
+}
+
+/// The same for a node that does not run yet, in the cluster with this founding mark.
+pub(crate) async fn read_recoveries_in(state: &Arc<dyn Disk>, mark: u128) -> Option<SeenRecoveries> {
+    let (noted_mark, seen) = timeout(WAIT, RECOVERIES.read(state)).await.ok()?.intact()?;
     (noted_mark == mark).then_some(seen)
 }
 
@@ -97,24 +123,32 @@ pub(crate) fn known_recoveries(host: &consensus::Host) -> Fences {
 /// Adds `numbers` to the state folder's note, durably. The error is for the operator.
 pub(crate) async fn keep_recoveries(follower: &MapFollower, numbers: Fences) -> Result<(), String> {
     let state = follower.local.state.as_ref().ok_or("it has no state folder")?;
-    let mark = follower.note().and_then(|note| note.map.head.mark).ok_or("it has no map yet")?;
+    let (mark, note) = follower.note().and_then(|note| Some((note.map.head.mark?, note))).ok_or("it has no map yet")?;
     // One writer at a time.
     let _writing = follower.written_fences.lock().await;
     let noted = read_recoveries(follower).await;
     let mut seen = noted.clone().unwrap_or_default();
     merge_fences(&mut seen.numbers, numbers);
     if let Some((_, Some(device))) = follower.file_system(state).await {
+        let mut drives: BTreeMap<_, _> = note.map.drives_of(follower.rpc.node()).map(|drive| (drive.id, Nearness::Unknown)).collect();
         for (drive, disk) in follower.drive_table.open() {
-            if !times(&disk).is_hung() && follower.file_system(&disk).await.is_some_and(|(_, other)| other == Some(device)) {
-                seen.companions.insert(drive);
-            }
+            let found = if times(&disk).is_hung() { None } else { follower.file_system(&disk).await };
+            let nearness = match found {
+                Some((_, Some(other))) if other == device => Nearness::FileSystem,
+                Some((_, Some(_))) if state.backing().zip(disk.backing()).is_some_and(|(own, its)| own.shares_a_disk(its)) => {
+                    Nearness::Disk
+                }
+                Some((_, Some(_))) => Nearness::Nothing,
+                _ => Nearness::Unknown,
+            };
+            drives.insert(drive, nearness);
         }
+        seen.add_companions(&drives);
     }
     if noted.as_ref() == Some(&seen) {
         return Ok(());
     }
-    let own = state.clone();
-    let written = timeout(WAIT, disk::run(state, move || keep_named(&own, RECOVERIES, &(mark, seen)))).await;
+    let written = timeout(WAIT, RECOVERIES.keep(state, (mark, seen))).await;
     written.map_err(|_| "its state folder hangs")?.map_err(|error| format!("it cannot write to its state folder: {error}"))
 }
 
@@ -132,6 +166,19 @@ mod tests {
         assert_eq!(wire::encode(&Failovers::from([(GroupId(3), failover(5))])), [1, 1, 3, 0xac, 2, 5, 6, 2, 7, 8, 1]);
         let seen = SeenRecoveries { numbers: [(GroupId(3), 300)].into(), companions: [DriveId(4)].into() };
         assert_eq!(wire::encode(&(9u128, seen)), [1, 9, 1, 3, 0xac, 2, 1, 4]);
+    }
+
+    #[test]
+    fn drives_on_the_disk_of_the_state_folder_are_companions_unless_that_would_end_a_doubt() {
+        use Nearness::{Disk, FileSystem, Nothing, Unknown};
+        let after = |rounds: &[[Nearness; 2]]| {
+            let mut seen = SeenRecoveries::default();
+            rounds.iter().for_each(|round| seen.add_companions(&(1..).map(DriveId).zip(*round).collect()));
+            Vec::from_iter(seen.companions.iter().map(|drive| drive.0))
+        };
+        assert_eq!(after(&[[Disk, Nothing]]), [1]);
+        assert_eq!(after(&[[Disk, Unknown], [Disk, Disk]]), [1, 2]);
+        assert_eq!(after(&[[FileSystem, Disk], [Unknown, Disk]]), [1]);
     }
 
     #[test]

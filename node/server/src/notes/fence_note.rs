@@ -5,51 +5,50 @@
 //! that serve. One between the two steps leaves none, and the next restore copies the stopped replicas.
 
 use crate::drives::MountedDrive;
-use crate::notes::founding_note;
 use consensus::restore::merge_fences;
 use protocol::GroupId;
 use runtime::disk::{self, Disk};
+use runtime::note::{Note, Reading};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-const NOTE: &str = "fences";
+pub(crate) const FENCES: Note<Fences> = Note::framed("fences", highest);
 /// The note with the recovery number of the last restore that the drive took part in. It lies outside `raft/` too.
-pub(crate) const LAST_RESTORE: &str = "restored";
+pub(crate) const LAST_RESTORE: Note<u64> = Note::framed("restored", u64::max);
 
 /// See [`consensus::Host::raise_fences`].
 pub(crate) type Fences = BTreeMap<GroupId, u64>;
 
-/// The highest fences on `drives`.
-pub(crate) async fn read(drives: &[MountedDrive]) -> Fences {
-    let mut fences = Fences::new();
+fn highest(mut one: Fences, other: Fences) -> Fences {
+    merge_fences(&mut one, other);
+    one
+}
+
+/// The copy on each of `drives`.
+pub(crate) async fn read_copies(drives: &[MountedDrive]) -> Vec<Reading<Fences>> {
+    let mut copies = Vec::new();
     for drive in drives {
         let own = drive.disk.clone();
-        match disk::run(&drive.disk, move || founding_note::read_named(&own, NOTE)).await {
-            Ok(noted) => merge_fences(&mut fences, noted.unwrap_or_default()),
-            Err(error) => tracing::warn!(%error, "cannot read the note `{NOTE}`; relying on other drives and nodes"),
-        }
+        let read = move || match FENCES.read_blocking(&own) {
+            // A drive that fails as a whole runs no replica, and is no sign that there ever was a restore.
+            Reading::Damaged(_) if !own.list("").is_ok_and(|files| files.iter().any(|file| file.name == FENCES.name())) => Reading::Absent,
+            Reading::Damaged(why) => Reading::Damaged(format!("{}: {why}", own.label())),
+            copy => copy,
+        };
+        copies.push(disk::run(&drive.disk, read).await);
     }
-    fences
+    copies
 }
 
-/// The highest [`LAST_RESTORE`] on those `disks` that answer within `wait`, or 0.
+/// The highest [`LAST_RESTORE`] on those `disks` that answer within `wait`, or 0. So without an intact copy, the node reports that it has
+/// missed the restore.
 pub(crate) async fn read_last_restore(disks: Vec<Arc<dyn Disk>>, wait: Duration) -> u64 {
-    let mut last = 0;
+    let mut copies = Vec::new();
     for disk in disks {
-        let own = disk.clone();
-        let read = disk::run(&disk, move || founding_note::read_named::<u64>(&own, LAST_RESTORE));
-        if let Ok(Ok(Some(number))) = runtime::time::timeout(wait, read).await {
-            last = number.max(last);
-        }
+        copies.extend(runtime::time::timeout(wait, LAST_RESTORE.read(&disk)).await.ok());
     }
-    last
-}
-
-/// Replaces the note durably.
-pub(crate) async fn keep(disk: &Arc<dyn Disk>, fences: Fences) -> disk::Result<()> {
-    let own = disk.clone();
-    disk::run(disk, move || founding_note::keep_named(&own, NOTE, &fences)).await
+    LAST_RESTORE.merge(copies).intact().unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -5,11 +5,15 @@
 
 use crate::drives::MountedDrive;
 use placement::level::{LEVEL, LEVEL_2, LEVEL_7};
-use runtime::disk::{self, Disk, Open};
+use runtime::disk::{self, Disk};
+use runtime::note::{Note, Reading};
 use runtime::time::sleep;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+/// From level 2 on.
+const NAMES: [&str; 8] = ["level-2", "level-3", "level-4", "level-5", "level-6", "level-7", "level-8", "level-9"];
+const _: () = assert!(LEVEL - LEVEL_2 < NAMES.len() as u32, "each level needs a note");
 /// Between two looks at the level that this node knows.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
@@ -55,17 +59,18 @@ pub async fn allow_large_slots(placement: placement::Client, storage: Weak<stora
 }
 
 fn exists(disk: &Arc<dyn Disk>, level: u32) -> bool {
-    disk.open(&name(level), Open::Existing).is_ok()
+    match note(level).read_blocking(disk) {
+        Reading::Present(()) => true,
+        Reading::Absent => false,
+        // Only its name counts. A drive that fails must not raise the level, which would shut out nodes that belong here.
+        Reading::Damaged(_) => disk.list("").is_ok_and(|files| files.iter().any(|file| file.name == note(level).name())),
+    }
 }
 
 fn write(disk: &Arc<dyn Disk>, level: u32) -> disk::Result<()> {
-    if exists(disk, level) {
-        return Ok(());
-    }
-    disk.open(&name(level), Open::OrNew)?.sync()?;
-    disk.sync_dir("")
+    if exists(disk, level) { Ok(()) } else { note(level).keep_blocking(disk, &()) }
 }
 
-fn name(level: u32) -> String {
-    format!("level-{level}")
+fn note(level: u32) -> Note<()> {
+    Note::mark(NAMES[(level - LEVEL_2) as usize])
 }

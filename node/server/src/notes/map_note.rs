@@ -1,16 +1,18 @@
 //! The note `map`: a node's copy of the live map, on each drive and in its state folder. By it the node finds its peers at a start, also
 //! after all founders have left. It has the form of the note `founding`.
 
-use crate::notes::founding_note;
 use drive::Identity;
 use placement::{Bootstrap, LiveMap, MapDrive, MapEdit};
 use protocol::NodeId;
 use runtime::disk::{self, Disk};
+use runtime::note::{Note, Reading};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// The name of the file.
 pub const NOTE: &str = "map";
+/// The copy with the highest version counts.
+pub const MAP: Note<MapNote> = Note::framed(NOTE, |one, other| std::cmp::max_by_key(one, other, |note| note.map.head.version));
 
 /// The cluster as it was founded, and as a node last saw it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -22,27 +24,20 @@ pub struct MapNote {
 impl MapNote {
     /// `None` if these bytes of the file are damaged.
     pub fn decode(content: &[u8]) -> Option<MapNote> {
-        founding_note::decode(content).ok()
-    }
-
-    /// `None` if the note is missing or unreadable.
-    pub(crate) async fn read(disk: &Arc<dyn Disk>) -> Option<MapNote> {
-        let noted = disk.clone();
-        disk::run(disk, move || founding_note::read_named(&noted, NOTE).ok()?).await
+        MAP.decode(content).intact()
     }
 
     /// Writes the note durably, unless it is there already.
     pub(crate) async fn keep(&self, disk: &Arc<dyn Disk>) -> disk::Result<()> {
-        if MapNote::read(disk).await.as_ref() == Some(self) {
+        if MAP.read(disk).await.intact().as_ref() == Some(self) {
             return Ok(());
         }
-        let (noted, note) = (disk.clone(), self.clone());
-        disk::run(disk, move || founding_note::keep_named(&noted, NOTE, &note)).await
+        MAP.keep(disk, self.clone()).await
     }
 
     /// The one with the highest version.
     pub fn newest(notes: impl IntoIterator<Item = MapNote>) -> Option<MapNote> {
-        notes.into_iter().max_by_key(|note| note.map.head.version)
+        MAP.merge(notes.into_iter().map(Reading::Present)).intact()
     }
 
     /// Whether a node has joined. The founders' files then no longer describe the whole cluster.

@@ -2,31 +2,36 @@
 //! root group is away. It has the form of the note `founding`, and is absent until the first split.
 
 use crate::drives::MountedDrive;
-use crate::notes::founding_note;
 use placement::PartitionTable;
 use runtime::disk::{self, Disk};
+use runtime::note::Note;
 use std::sync::Arc;
 
-const NOTE: &str = "partitions";
+/// Without an intact copy, the replicas of children keep their files, and run at the start after the note was rewritten.
+pub(super) const PARTITIONS: Note<PartitionTable> = Note::framed("partitions", merged);
+
+fn merged(mut one: PartitionTable, other: PartitionTable) -> PartitionTable {
+    one.merge(&other);
+    one
+}
 
 /// `None` if the note is missing or unreadable. Blocks on the drive.
 pub fn read_blocking(disk: &Arc<dyn Disk>) -> Option<PartitionTable> {
-    founding_note::read_named(disk, NOTE).ok()?
+    PARTITIONS.read_blocking(disk).intact()
 }
 
 /// `None` if the note is missing or unreadable.
 pub async fn read(disk: &Arc<dyn Disk>) -> Option<PartitionTable> {
-    let noted = disk.clone();
-    disk::run(disk, move || read_blocking(&noted)).await
+    PARTITIONS.read(disk).await.intact()
 }
 
 /// The notes of all `drives`, merged.
 pub(crate) async fn read_all(drives: &[MountedDrive]) -> PartitionTable {
-    let mut table = PartitionTable::default();
+    let mut copies = Vec::new();
     for drive in drives {
-        table.merge(&read(&drive.disk).await.unwrap_or_default());
+        copies.push(PARTITIONS.read(&drive.disk).await);
     }
-    table
+    PARTITIONS.merge(copies).intact().unwrap_or_default()
 }
 
 /// Makes `table` the durable note.
@@ -35,7 +40,7 @@ pub(crate) async fn keep(disk: &Arc<dyn Disk>, table: Arc<PartitionTable>) -> di
     let keep = move || match read_blocking(&noted) {
         // A killed process may have renamed the file, and not synced the folder.
         Some(present) if present == *table => noted.sync_dir(""),
-        _ => founding_note::keep_named(&noted, NOTE, &*table),
+        _ => PARTITIONS.keep_blocking(&noted, &table),
     };
     disk::run(disk, keep).await
 }

@@ -1,8 +1,8 @@
 //! The note `waiting` in the state folder: why the requests in drive folders are not carried out yet. `drive add` and `drive replace`
 //! print it. It is not in the drive's folder, because the cause may be that the node cannot write there.
 
-use crate::notes::text_notes::write;
-use runtime::disk::{self, Disk};
+use runtime::disk::{Disk, Reason};
+use runtime::note::{self, Note};
 use runtime::time::wall_ms;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -10,6 +10,9 @@ use std::sync::Arc;
 
 /// The name of the file.
 pub const NOTE: &str = "waiting";
+/// A damaged one gives no cause, until the node's next attempt.
+const WAITING: Note<NoteText> =
+    Note::text(NOTE, |text| serde_json::from_str(text).ok(), |note| serde_json::to_string(note).expect("text and numbers"), note::first);
 
 /// Why each request waits, by its folder's position among the node's drives.
 pub(crate) type Causes = BTreeMap<usize, String>;
@@ -22,14 +25,14 @@ struct NoteText {
 
 /// The cause for the folder at `place` in the `text` of a note, unless that was written before `since_ms`.
 pub fn cause(text: &str, place: usize, since_ms: u64) -> Option<String> {
-    serde_json::from_str::<NoteText>(text).ok().filter(|note| note.written_ms >= since_ms)?.causes.remove(&place)
+    WAITING.decode(text.as_bytes()).intact().filter(|note| note.written_ms >= since_ms)?.causes.remove(&place)
 }
 
 /// Why the node cannot use a folder, with advice if the `error` is a common one.
 pub(crate) fn unusable(error: &str) -> String {
-    let advice = match error {
-        _ if error.contains("Permission denied") => ". Give the folder and its files to the node's user",
-        _ if error.contains("Read-only file system") => ". Mount it writable. Under systemd, add it to the unit's `ReadWritePaths`",
+    let advice = match Reason::decode(error) {
+        Some(Reason::PermissionDenied) => ". Give the folder and its files to the node's user",
+        Some(Reason::ReadOnly) => ". Mount it writable. Under systemd, add it to the unit's `ReadWritePaths`",
         _ => "",
     };
     format!("the node cannot use the folder: {error}{advice}")
@@ -56,15 +59,20 @@ impl WaitingNote {
         }
         self.told.clone_from(&causes);
         let Some(state) = &self.state else { return };
-        let (noted, text) = (state.clone(), serde_json::to_string(&NoteText { written_ms: wall_ms(), causes }).expect("text and numbers"));
         // The log has the causes too.
-        let _ = disk::run(state, move || write(&noted, NOTE, &text)).await;
+        let _ = WAITING.keep(state, NoteText { written_ms: wall_ms(), causes }).await;
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_errors_of_the_system_get_their_advice() {
+        let advice = |number| unusable(&format!("lock: {}", std::io::Error::from_raw_os_error(number)));
+        assert!(advice(13).ends_with("the node's user") && advice(30).contains("Mount it writable") && advice(5).ends_with(')'));
+    }
 
     #[test]
     fn a_cause_counts_for_its_folder_and_for_earlier_requests() {

@@ -5,15 +5,14 @@
 use super::messages::{LEASE, LeaseAction, LeaseCall, LeaseReply, MirrorSurvey, NOT_UNDERSTOOD, NodeSurvey, SERVICE, Step};
 use crate::drives::DriveTable;
 use crate::map_follower::MapFollower;
-use crate::notes::failover_notes::{Failover, keep_failover, keep_recoveries, known_recoveries, read_failovers, read_recoveries};
+use crate::notes::failover_notes::{FAILOVERS, Failover, keep_failover, keep_recoveries, known_recoveries, read_recoveries};
 use crate::notes::fence_note::LAST_RESTORE;
-use crate::notes::founding_note;
 use consensus::restore::StagedReplica;
 use consensus::{Host, Members, ReplicaPlace};
 use futures::FutureExt;
 use metadata::staging::SurvivingRange;
 use protocol::{GroupId, ROOT, ReplicaId, wire};
-use runtime::disk::{self, Disk};
+use runtime::disk::Disk;
 use runtime::rpc::{Reply, Request};
 use runtime::sync::{Receiver, Sender, channel, watch};
 use runtime::task::{Task, spawn};
@@ -176,7 +175,9 @@ impl RestoreAgent {
         let mut survey = MirrorSurvey { complete: Vec::new(), failovers: BTreeMap::new(), recoveries };
         for health in self.table.last_health(&self.host.failed_drives()) {
             let Some(disk) = disks.get(&health.drive).filter(|_| health.closed.is_none()) else { continue };
-            survey.failovers.insert(health.drive, read_failovers(disk).await.map_err(|error| error.to_string())?);
+            if let Ok(noted) = FAILOVERS.try_read(disk).await.map_err(|error| error.to_string())?.undamaged() {
+                survey.failovers.insert(health.drive, noted.unwrap_or_default());
+            }
             survey.complete.extend(self.host.complete_survivors(health.drive, disk).await?);
         }
         Ok(survey)
@@ -211,9 +212,9 @@ impl RestoreAgent {
         let (mut survey, disks) = (NodeSurvey { level: placement.level(), ..NodeSurvey::default() }, self.table.open_disks());
         for health in self.table.last_health(&self.host.failed_drives()) {
             let Some(disk) = disks.get(&health.drive).filter(|_| health.closed.is_none()) else { continue };
-            let own = disk.clone();
-            let noted = disk::run(disk, move || founding_note::read_named(&own, LAST_RESTORE)).await.map_err(|error| error.to_string())?;
-            survey.last_restore = survey.last_restore.max(noted.unwrap_or(0));
+            // If it is damaged, the fences still show each restore that has started a group.
+            let noted = LAST_RESTORE.try_read(disk).await.map_err(|error| error.to_string())?;
+            survey.last_restore = survey.last_restore.max(noted.intact().unwrap_or(0));
             let (survivors, unreadable) = self.host.survivors(health.drive, disk).await?;
             survey.survivors.extend(survivors);
             survey.unreadable.extend(unreadable);
@@ -239,8 +240,7 @@ impl RestoreAgent {
         let disks = self.table.open_disks();
         for health in self.table.last_health(&Default::default()) {
             let Some(disk) = disks.get(&health.drive).filter(|_| health.closed.is_none()) else { continue };
-            let own = disk.clone();
-            disk::run(disk, move || founding_note::keep_named(&own, LAST_RESTORE, &number)).await.map_err(|error| error.to_string())?;
+            LAST_RESTORE.keep(disk, number).await.map_err(|error| error.to_string())?;
             if health.without_replicas {
                 self.host.renew_log_for_restore(health.drive, disk.clone(), intact).await?;
                 self.table.note_new_log(health.drive);

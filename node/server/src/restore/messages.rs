@@ -121,6 +121,7 @@ pub enum Step {
 pub struct MirrorSurvey {
     /// The replicas that have all that their groups have committed.
     pub complete: Vec<Survivor>,
+    /// A drive whose note is damaged has no entry.
     pub failovers: BTreeMap<DriveId, Failovers>,
     /// What its state folder remembers; `None` if that cannot tell.
     pub recoveries: Option<SeenRecoveries>,

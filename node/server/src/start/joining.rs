@@ -10,14 +10,14 @@ pub(crate) use admission::Admissions;
 pub use token::Token;
 
 use crate::config::{Credentials, Encryption, Repair};
-use crate::notes::founding_note;
 use crate::notes::map_note::MapNote;
 use crate::secrets::Secrets;
 use placement::stand_in::StandIns;
 use protocol::{NodeId, wire};
-use runtime::disk::{self, Disk};
+use runtime::disk::Disk;
 use runtime::io::{AsyncReadExt, AsyncWriteExt};
 use runtime::net::TcpListener;
+use runtime::note::{self, Note};
 use runtime::rpc::{Secret, call_invited};
 use runtime::time::{Instant, now, sleep, timeout};
 use serde::{Deserialize, Serialize};
@@ -29,6 +29,7 @@ use std::time::Duration;
 
 /// The note in the state folder that holds the nonce.
 pub const NONCE_NOTE: &str = "join";
+pub(crate) const NONCE: Note<u128> = Note::framed(NONCE_NOTE, note::first);
 /// Between two rounds over the token's addresses.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -95,13 +96,12 @@ impl Welcome {
 /// again with the same `state`.
 #[runtime::boxed]
 pub async fn join(token: &Token, applicant: &Applicant, state: &Arc<dyn Disk>, deadline: Instant) -> Result<Welcome, String> {
-    let (noted, drawn) = (state.clone(), new_nonce());
-    let nonce = disk::run(state, move || {
-        let nonce = founding_note::read_named(&noted, NONCE_NOTE)?.unwrap_or(drawn);
-        // Also one that was read: its process may have died before the sync.
-        founding_note::keep_named(&noted, NONCE_NOTE, &nonce).map(|()| nonce)
-    });
-    let nonce = nonce.await.map_err(|error| error.to_string())?;
+    // Under another nonce, a node that has entered the map would enter it a second time.
+    let advice = "If `keepstone node list` shows this node, remove it there. Then delete the file, and join with a new invitation";
+    let noted = NONCE.try_read(state).await.map_err(|error| error.to_string())?;
+    let nonce = noted.undamaged().map_err(|why| format!("{}: {why}. {advice}", state.label()))?.unwrap_or_else(new_nonce);
+    // Also one that was read: its process may have died before the sync.
+    NONCE.keep(state, nonce).await.map_err(|error| error.to_string())?;
     let request = JoinRequest { secret: token.secret, nonce, applicant: applicant.clone(), dry_run: false };
     let JoinReply::Joined(welcome) = send(token, &request, deadline).await? else { return Err("the cluster sent no node id".to_owned()) };
     welcome.note.keep(state).await.map_err(|error| error.to_string())?;

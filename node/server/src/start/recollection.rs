@@ -7,14 +7,16 @@ use crate::discovery::{self, Contacts};
 use crate::drives::addition;
 use crate::drives::{self, DriveFolder, MountedDrive, Mounts, RefusedDrive};
 use crate::look_alikes;
-use crate::notes::fence_note::{self, Fences};
+use crate::notes::failover_notes::read_recoveries_in;
+use crate::notes::fence_note::{self, FENCES, Fences};
 use crate::notes::founding_note;
 use crate::notes::loss_note::LossNotes;
-use crate::notes::map_note::MapNote;
+use crate::notes::map_note::{MAP, MapNote};
 use crate::settings::{Bootstrap, LocalSettings, Settings};
 use crate::start::founding::{self, FoundingState};
 use placement::{LiveMap, MapDrive, Membership};
 use protocol::{DriveId, NodeId};
+use runtime::note::Reading;
 use runtime::rpc::{self, Rpc};
 use runtime::time;
 use std::collections::BTreeMap;
@@ -24,6 +26,8 @@ use std::time::Duration;
 const PEERS_WAIT: Duration = Duration::from_secs(1);
 /// The same for peers that may have to store fences first.
 const FENCING_WAIT: Duration = Duration::from_secs(3);
+/// Between two attempts to replace damaged fences.
+const DOUBT_PAUSE: Duration = Duration::from_secs(5);
 
 pub(super) struct Recollection {
     pub mounted: Vec<MountedDrive>,
@@ -42,7 +46,7 @@ pub(super) async fn recollect(settings: &Settings, local: &LocalSettings, drives
     let (node, given, cluster) = (settings.node, drives.len(), settings.configured.map.cluster);
     let mut contacts = Contacts { addresses: local.addresses.clone(), ..Contacts::of(&settings.configured, settings.secrets.clone()) };
     if let Some(state) = &local.state {
-        contacts.note = MapNote::read(state).await.filter(|note| note.map.head.cluster == cluster);
+        contacts.note = MAP.read(state).await.intact().filter(|note| note.map.head.cluster == cluster);
     }
     super::renewal::renew(settings, local, &mut contacts, &drives).await;
     let mut pending = Vec::new();
@@ -56,16 +60,16 @@ pub(super) async fn recollect(settings: &Settings, local: &LocalSettings, drives
     let identities: Vec<_> = mounted.iter().map(|drive| drive.identity).collect();
     let mut notes = Vec::from_iter(contacts.note.take());
     for drive in &mounted {
-        notes.extend(MapNote::read(&drive.disk).await);
+        notes.extend(MAP.read(&drive.disk).await.intact());
     }
     for foreign in notes.extract_if(.., |note| is_new || note.disowns(&identities)) {
         foreign.permit_founding().map_err(Error::Founding)?;
     }
     let mut note = MapNote::newest(notes);
-    let mut fences = if is_new { Fences::new() } else { fence_note::read(&mounted).await };
     // The node may have been moved or removed while it was stopped.
     let may_have_moved = !is_new && (local.state.is_some() || note.as_ref().is_some_and(MapNote::has_grown));
     contacts.note.clone_from(&note);
+    let mut fences = if is_new { Fences::new() } else { read_fences(node, local, &contacts, &mounted).await? };
     if let Some(note) = note.as_ref().filter(|_| !may_have_moved || !fences.is_empty()) {
         // Nodes that missed a restore may be acknowledging writes right now, and this node may be one of them.
         let (rpc, wait) = (contacts.connect(), if fences.is_empty() { PEERS_WAIT } else { FENCING_WAIT });
@@ -97,6 +101,44 @@ pub(super) async fn recollect(settings: &Settings, local: &LocalSettings, drives
         (None, _) => return Err(Error::NoDrives(refused)),
     };
     Ok(Recollection { mounted, refused, pending, standing, note, fences, loss_notes })
+}
+
+/// The fences on the drives. A damaged note shows that there was a restore, so former replicas might run without it. If the node has no
+/// intact copy, it waits for that of a peer, and fails if it has no peer.
+async fn read_fences(node: NodeId, local: &LocalSettings, contacts: &Contacts, mounted: &[MountedDrive]) -> Result<Fences, Error> {
+    loop {
+        let mut copies = fence_note::read_copies(mounted).await;
+        // Only then is the state folder kept current. The other drive of a mirror may have missed the last failover.
+        let mark = contacts.note.as_ref().filter(|note| note.map.head.voters <= 2).and_then(|note| note.map.head.mark);
+        if let Some((state, mark)) = local.state.as_ref().zip(mark).filter(|_| copies.iter().any(Reading::is_damaged)) {
+            let numbers = read_recoveries_in(state, mark).await.map(|seen| seen.numbers);
+            copies.extend(numbers.filter(|numbers| !numbers.is_empty()).map(Reading::Present));
+        }
+        let why = match FENCES.merge(copies).undamaged() {
+            Ok(fences) => return Ok(fences.unwrap_or_default()),
+            Err(why) => why,
+        };
+        let doubt = format!(
+            "{why}. Without it, metadata from before a restore or failover might be served. Copy it from another drive of the cluster. If \
+             none has it, take out the drives and nodes that missed the last restore or failover, and delete the file"
+        );
+        let rpc = contacts.connect();
+        let others: Vec<NodeId> = rpc.known_peers().into_iter().filter(|other| *other != node).collect();
+        if others.is_empty() {
+            return Err(Error::Founding(doubt));
+        }
+        // The note `map` may be damaged too. Fences count only under its founding mark.
+        let known = match contacts.note.clone() {
+            None => discovery::fetch_newer(&rpc, &others, None, time::now() + PEERS_WAIT).await,
+            own => own,
+        };
+        let (_, heard) = discovery::fetch_with_fences(&rpc, &others, known.as_ref(), time::now() + PEERS_WAIT).await;
+        if !heard.is_empty() {
+            return Ok(heard);
+        }
+        tracing::error!("waiting for the fences of another node: {doubt}");
+        time::sleep(DOUBT_PAUSE).await;
+    }
 }
 
 /// Drops the drives that were emptied and removed, and reports each drive of `node` that no folder holds.
