@@ -79,7 +79,7 @@ pub mod report {
 
 /// What the store survives.
 pub mod survival {
-    pub use node_server::health::survival::{Survival, shared_disks};
+    pub use node_server::health::survival::{Survival, shared_disks, unknown_disks};
 }
 
 /// Which further losses reads and writes survive.

@@ -67,7 +67,7 @@ pub fn run(init: &Init) -> Result<(), Failure> {
         first_login::make(&setup.beside(first_login::FILE))?;
         setup.finish(COMMAND, &folders, &Repair::default(), &BTreeMap::new())?;
     }
-    if let Some(warning) = folders.shared_disks() {
+    for warning in folders.disk_warnings() {
         eprintln!("keepstone: {warning}");
     }
     init.report(&bootstrap);

@@ -134,7 +134,7 @@ impl Join {
         let folders = setup.check(COMMAND, &self.folders)?;
         setup::check_empty(&folders)?;
         let token = self.read_token()?;
-        if let Some(warning) = folders.shared_disks() {
+        for warning in folders.disk_warnings() {
             eprintln!("keepstone: {warning}");
         }
         let listen = setup.rpc_listen.or_else(|| node::discovery::default_listen(&setup.address)).expect("the address was checked");

@@ -9,9 +9,9 @@ use node::drives::{OpenFolder, RefusedDrive};
 use node::map_note::{self, MAP, MapNote};
 use node::replacement::NO_REQUEST;
 use node::settings::{self, LocalSettings};
-use node::survival::shared_disks;
+use node::survival::{shared_disks, unknown_disks};
 use protocol::{ClusterId, DriveId, NodeId};
-use runtime::disk::Disk;
+use runtime::disk::{Backing, Disk};
 use runtime::note::{self, Note, Reading};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -48,10 +48,6 @@ impl NodeConfig {
     }
 }
 
-fn device(folder: &Path) -> Option<u64> {
-    fs::metadata(folder).ok().map(|found| found.dev())
-}
-
 impl NodeFolders {
     /// Those of the node file, and then the added ones.
     pub fn drives(&self) -> Vec<PathBuf> {
@@ -70,17 +66,20 @@ impl NodeFolders {
         self.drives().into_iter().find(|drive| resolved(drive) == resolved(folder))
     }
 
-    /// A line for people if listed folders share a disk.
-    pub fn shared_disks(&self) -> Option<String> {
-        shared_disks(self.listed.iter().filter_map(|folder| Some((device(folder)?, folder.display().to_string()))))
+    /// Lines for people if listed folders share a disk, or may.
+    pub fn disk_warnings(&self) -> Vec<String> {
+        let traced = Vec::from_iter(self.listed.iter().filter_map(|folder| Some((Backing::of(folder)?, folder.display().to_string()))));
+        let shared = shared_disks(traced.iter().flat_map(|(backing, name)| backing.disks.iter().map(|disk| (disk, name.clone()))));
+        let untraced = traced.iter().filter(|(backing, _)| !backing.is_complete && traced.len() > 1).map(|(_, name)| name.clone());
+        shared.into_iter().chain(unknown_disks(&Vec::from_iter(untraced))).collect()
     }
 
     /// A warning if the new drive `folder` seems to lack a disk of its own.
     pub fn missing_mount(&self, folder: &Path) -> Option<String> {
-        let (own, mut others) = (device(folder)?, self.drives());
+        let (own, mut others) = (Backing::of(folder)?, self.drives());
         others.retain(|other| resolved(other) != resolved(folder));
-        let is_on_root = !others.is_empty() && device(Path::new("/")) == Some(own);
-        others.retain(|other| device(other) == Some(own));
+        let is_on_root = !others.is_empty() && Backing::of(Path::new("/")).is_some_and(|root| root.space == own.space);
+        others.retain(|other| Backing::of(other).is_some_and(|other| other.shares_a_disk(&own)));
         let shared =
             shared_disks([folder].into_iter().chain(others.iter().map(PathBuf::as_path)).map(|one| ((), one.display().to_string())));
         let on_root = || is_on_root.then(|| format!("{} lies on the root file system, unlike the other drives", folder.display()));

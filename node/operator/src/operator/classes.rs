@@ -5,7 +5,7 @@
 use super::reshaping::{planned, refused};
 use super::{Error, MapChange, Operator};
 use node_server::health::report;
-use node_server::health::survival::reported_shared_disks;
+use node_server::health::survival::traced_shared_disks;
 use placement::durability::{Domain, ToleratedLosses, durability, nines};
 use placement::live_map::survives_word;
 use placement::relocation::Reencoding;
@@ -119,7 +119,8 @@ impl Operator {
     #[runtime::boxed]
     pub async fn shared_disks(&self, deadline: Instant) -> Option<String> {
         let nodes: Vec<NodeId> = self.placement.live_map(deadline).await.ok()?.members().map(|node| node.id).collect();
-        reported_shared_disks(&report::ask(&self.view.rpc, &nodes, deadline).await)
+        let survey = report::survey(&self.view.rpc, &nodes, deadline).await;
+        traced_shared_disks(&survey.answers, &survey.facts)
     }
 
     /// What is left to re-encode, in all classes. It needs level 5.

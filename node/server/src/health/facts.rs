@@ -3,7 +3,27 @@
 //! Always holds: every field is an `Option`, and `None` says only that the node's release does not know the field. A node that has not
 //! looked yet, or cannot, says so inside the value.
 
+use runtime::disk::{Disk, FileSystem};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// What a drive is stored on: see [`runtime::disk::Backing`].
+#[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct DriveBacking {
+    pub disks: Vec<String>,
+    pub is_complete: bool,
+    /// What can go wrong on its file system, unless that is supported.
+    pub risk: Option<String>,
+}
+
+impl DriveBacking {
+    pub(crate) fn of(disk: &dyn Disk) -> Option<DriveBacking> {
+        let (backing, risk) = (disk.backing()?, disk.file_system().and_then(FileSystem::risk).map(str::to_owned));
+        Some(DriveBacking { disks: backing.disks.iter().cloned().collect(), is_complete: backing.is_complete, risk })
+    }
+}
 
 /// What a node reports under the key `facts`. Fields are never removed and never change meaning.
 #[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
@@ -12,4 +32,12 @@ use serde::{Deserialize, Serialize};
 pub struct NodeFacts {
     /// Whether it has compared its store secret with the store's since it started. Until then it serves no S3.
     pub is_secret_compared: Option<bool>,
+    /// What each open drive is stored on, by its id. A drive that is no real folder has no entry.
+    pub backings: Option<BTreeMap<u64, DriveBacking>>,
+}
+
+impl NodeFacts {
+    pub(crate) fn backing(&self, drive: u64) -> Option<&DriveBacking> {
+        self.backings.as_ref()?.get(&drive)
+    }
 }

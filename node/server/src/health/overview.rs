@@ -9,6 +9,7 @@ mod classes;
 mod clock_checks;
 mod comparisons;
 mod counting;
+mod disk_checks;
 mod drive_checks;
 mod drive_list;
 mod gathering;

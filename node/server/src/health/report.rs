@@ -8,7 +8,7 @@ pub(crate) use asking::NoReport;
 pub use asking::{NodeSurvey, ask, ask_with_addenda, start_loss_search, start_scrubs, survey};
 
 use crate::drives::{DriveTable, times};
-use crate::health::facts::NodeFacts;
+use crate::health::facts::{DriveBacking, NodeFacts};
 use bytes::Bytes;
 use placement::stand_in::StandIns;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId};
@@ -305,7 +305,11 @@ impl Reporter {
     }
 
     fn facts(&self) -> NodeFacts {
-        NodeFacts { is_secret_compared: Some(self.store_secret.lock().expect("nothing panics under this lock").is_some()) }
+        let backings = self.drive_table.open().into_iter().filter_map(|(drive, disk)| Some((drive.0, DriveBacking::of(&*disk)?)));
+        NodeFacts {
+            backings: Some(backings.collect()),
+            is_secret_compared: Some(self.store_secret.lock().expect("nothing panics under this lock").is_some()),
+        }
     }
 
     /// Sets [`Report::wrong_store_secret`].

@@ -2,6 +2,7 @@
 //!
 //! Always holds: it covers shards and metadata, and is the weaker of the two. It counts folders; [`shared_disks`] says where that flatters.
 
+use crate::health::facts::NodeFacts;
 use crate::health::report::ReportAnswer;
 use crate::plural::count;
 use placement::durability::{Domain, ToleratedLosses, durability};
@@ -81,10 +82,7 @@ pub fn shared_disks<D: Ord>(folders: impl IntoIterator<Item = (D, String)>) -> O
     let mut disks: BTreeMap<D, Vec<String>> = BTreeMap::new();
     folders.into_iter().for_each(|(disk, name)| disks.entry(disk).or_default().push(name));
     let mut shared = disks.values().filter(|names| names.len() > 1);
-    let named = match &shared.next()?[..] {
-        [one, other] => format!("{one} and {other}"),
-        names => format!("{} and {}", names[0], count(names.len() as u64 - 1, "other folder")),
-    };
+    let named = named(shared.next()?)?;
     let more = match shared.count() {
         0 => String::new(),
         disks => format!(". The same holds for {}", count(disks as u64, "other disk")),
@@ -92,13 +90,40 @@ pub fn shared_disks<D: Ord>(folders: impl IntoIterator<Item = (D, String)>) -> O
     Some(format!("{named} share one disk: each counts as a drive, but the loss of that disk takes them all{more}"))
 }
 
-/// [`shared_disks`] for the open drives of the nodes that answer.
+/// One line if there are `folders` whose disks the kernel does not show.
+pub fn unknown_disks(folders: &[String]) -> Option<String> {
+    Some(format!(
+        "the disks below {} are unknown: what the store survives holds only if no two drives lie on the same disk",
+        named(folders)?
+    ))
+}
+
+/// `/d1 and 2 other folders`
+pub(crate) fn named(folders: &[String]) -> Option<String> {
+    Some(match folders.split_first()? {
+        (one, []) => one.clone(),
+        (one, [other]) => format!("{one} and {other}"),
+        (one, others) => format!("{one} and {}", count(others.len() as u64, "other folder")),
+    })
+}
+
+/// [`traced_shared_disks`] without facts, so it finds only drives that share their free space.
 pub fn reported_shared_disks(nodes: &BTreeMap<NodeId, ReportAnswer>) -> Option<String> {
+    traced_shared_disks(nodes, &BTreeMap::new())
+}
+
+/// [`shared_disks`] for the open drives of the nodes that answer. An older release tells only their file systems.
+pub fn traced_shared_disks(nodes: &BTreeMap<NodeId, ReportAnswer>, facts: &BTreeMap<NodeId, NodeFacts>) -> Option<String> {
     let mut folders = Vec::new();
     for (node, answer) in nodes {
         let ReportAnswer::Said(report, _) = answer else { continue };
-        let open = report.drives.iter().filter(|drive| drive.closed.is_none());
-        folders.extend(open.filter_map(|drive| Some(((*node, drive.device?), format!("{} on node {node}", drive.label)))));
+        for drive in report.drives.iter().filter(|drive| drive.closed.is_none()) {
+            let disks = match facts.get(node).and_then(|facts| facts.backing(drive.drive)) {
+                Some(backing) => backing.disks.clone(),
+                None => drive.device.iter().map(u64::to_string).collect(),
+            };
+            folders.extend(disks.into_iter().map(|disk| ((*node, disk), format!("{} on node {node}", drive.label))));
+        }
     }
     shared_disks(folders)
 }

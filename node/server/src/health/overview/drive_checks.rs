@@ -3,7 +3,7 @@
 use super::Overview;
 use super::judging::Finding;
 use super::text::size;
-use crate::drives::HANGS;
+use crate::drives::ClosedReason;
 use crate::health::report::{DriveReport, ReportAnswer};
 use crate::plural::count;
 use protocol::DriveId;
@@ -46,14 +46,16 @@ impl Overview {
 
     fn away_drive(&self, drive: DriveId, why: &str) -> String {
         let name = self.name(drive);
-        if why == HANGS {
+        let reason = ClosedReason::decode(why);
+        if reason == Some(ClosedReason::Hangs) {
             return format!(
                 "{name} hangs, so it counts as away until it answers: check its disk and the kernel's log. If the disk is dead, restart the machine with a new one and run {}",
                 self.replace_command(drive)
             );
         }
         // Some reasons end with their own advice for an intact disk.
-        let intact = if why.contains("start again") { "" } else { " If the disk is intact, fix the cause and restart its node." };
+        let intact =
+            if reason == Some(ClosedReason::NeedsRestart) { "" } else { " If the disk is intact, fix the cause and restart its node." };
         format!("{name} is offline: {why}.{intact} If the disk is dead, swap it and run {}", self.replace_command(drive))
     }
 

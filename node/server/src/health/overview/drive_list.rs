@@ -2,7 +2,7 @@
 
 use super::Overview;
 use super::drive_checks::is_full;
-use crate::drives::HANGS;
+use crate::drives::ClosedReason;
 use crate::health::report::{DriveReport, ReportAnswer};
 use placement::Membership;
 use protocol::{DriveId, Node, NodeId};
@@ -112,7 +112,7 @@ impl Overview {
         let Some(drive) = report else { return DriveCondition::Unknown };
         let has_damaged_slots = root.is_some_and(|root| root.damaged.contains_key(&id));
         match drive.closed.as_deref() {
-            Some(HANGS) => DriveCondition::Hung,
+            Some(why) if ClosedReason::decode(why) == Some(ClosedReason::Hangs) => DriveCondition::Hung,
             Some(_) => DriveCondition::Closed,
             None if drive.is_failing() || drive.unopenable_because.is_some() => DriveCondition::Failing,
             None if drive.may_hide_damage() || drive.without_replicas || has_damaged_slots => DriveCondition::Damaged,

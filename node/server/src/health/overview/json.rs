@@ -9,7 +9,7 @@ use super::{Overview, Root};
 use crate::backup::BackupSummary;
 use crate::health::check::{CheckRow, Severity};
 use crate::health::report::{DriveComparison, DriveReport, LostObject, ReportAnswer, StoppedReplica};
-use crate::health::survival::{Survival, reported_shared_disks};
+use crate::health::survival::{Survival, traced_shared_disks};
 use crate::replication::LinkSummary;
 use placement::relocation::Reencoding;
 use protocol::{DriveId, GroupId, Node, NodeId};
@@ -180,7 +180,7 @@ impl Overview {
             writes_survive: tolerance.and_then(|tolerance| tolerance.writes).map(|domain| domain.to_string()),
             survival,
             survival_text: survival.map(|survival| survival.to_string()),
-            shared_disks: reported_shared_disks(&self.nodes),
+            shared_disks: traced_shared_disks(&self.nodes, &self.facts),
             write_scheme: root.and_then(|root| root.write_scheme().ok()).map(|scheme| scheme.to_string()),
             stand_in_bytes: root.map(|root| self.stand_in_bytes(root)),
             reencoding: root.and_then(|root| root.classes.reencoding.as_ref()),

@@ -228,6 +228,12 @@ pub(super) static CHECKS: &[Check] = &[
     Check::new("drive-size-known", Warning, EachOpenDrive(Overview::sizeless))
         .counts("such drive")
         .says("every open drive tells its size and free space", "watch the free space of its disk by other means"),
+    Check::new("disks-known", Notice, EachNode(Overview::untraced_drives))
+        .counts("such node")
+        .says("the kernel shows the disks below every open drive", "make sure that each drive has disks of its own"),
+    Check::new("file-system-supported", Warning, EachNode(Overview::unsupported_file_systems))
+        .counts("such node")
+        .says("no open drive is known to have an unsupported file system", "replace the drives one by one with some on ext4 or XFS"),
     Check::new("backup-held", Warning, WithRoot(Overview::ending_hold))
         .needs(&[Rows])
         .says("the last backup's hold, if there is a backup, is not near its end", "take a new backup")

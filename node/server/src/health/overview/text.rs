@@ -2,7 +2,7 @@
 
 use super::{Overview, Root};
 use crate::health::check::{CheckResult, Severity};
-use crate::health::survival::reported_shared_disks;
+use crate::health::survival::traced_shared_disks;
 use crate::plural::count;
 use protocol::{NodeId, Scheme};
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +37,7 @@ impl fmt::Display for Overview {
             }
             root.survival().iter().try_for_each(|survival| writeln!(f, "{survival}"))?;
             writeln!(f, "{}", root.layout.tolerance())?;
-            reported_shared_disks(&self.nodes).iter().try_for_each(|line| writeln!(f, "{line}"))?;
+            traced_shared_disks(&self.nodes, &self.facts).iter().try_for_each(|line| writeln!(f, "{line}"))?;
             self.stand_ins(root, f)?;
             root.classes.notices(root.layout.class).try_for_each(|line| writeln!(f, "{line}"))?;
             root.splits.lines().iter().try_for_each(|line| writeln!(f, "{line}"))?;
