@@ -28,7 +28,7 @@ use lease::Leases;
 use node_server::backup::Backup;
 use node_server::health::overview::ClusterView;
 use node_server::notes::map_note::MapNote;
-use node_server::restore::messages::{NOT_UNDERSTOOD, Step};
+use node_server::restore::messages::Step;
 use placement::backups::BackupCatalog;
 use plan::{ClusterSurvey, GroupPlan, RowSource};
 use protocol::{GroupId, ROOT};
@@ -289,7 +289,7 @@ impl<'a> RestoreRun<'a> {
         let may_be_older = self.survey.may_be_older();
         for (node, outcome) in self.leases.ask_each::<()>(&Step::Fence { group, number }).await {
             match outcome {
-                Err(why) if may_be_older && why.ends_with(NOT_UNDERSTOOD) => (self.report)(&format!(
+                Err(why) if may_be_older && lease::is_not_understood(&why) => (self.report)(&format!(
                     "WARNING: node {node} runs an older release. If this command is interrupted, put no former folder raft/ back there"
                 )),
                 outcome => outcome?,

@@ -42,6 +42,11 @@ pub(super) async fn find_nodes(rpc: &Rpc) -> Result<MapNote, String> {
     })
 }
 
+/// Whether a step failed because the node does not know it. Every release says so in the same words.
+pub(super) fn is_not_understood(why: &str) -> bool {
+    why.ends_with(NOT_UNDERSTOOD)
+}
+
 impl Leases {
     /// Leases each node of `map` that answers. Waits long enough for the lease of an interrupted command to end.
     #[runtime::boxed]
@@ -119,5 +124,13 @@ impl Leases {
         let meta = wire::encode(&LeaseCall { holder: self.holder, action }).into();
         let reply = self.rpc.call(node, class, CALL, 0, meta, body, now() + wait).await?;
         Ok(wire::decode(&reply.body).unwrap_or_else(|_| LeaseReply::Failed(NOT_UNDERSTOOD.into())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_released_refusal_of_an_unknown_step_is_recognized() {
+        assert!(super::is_not_understood("node 2: it is stopping, or runs another release"));
     }
 }

@@ -12,7 +12,7 @@ use futures::future::try_join_all;
 use metadata::Walks;
 use metadata::split::SplitOutcome;
 use metadata::staging::SurvivingRange;
-use node_server::restore::messages::{NOT_UNDERSTOOD, Step};
+use node_server::restore::messages::Step;
 use placement::PartitionTable;
 use placement::partitions::{ChildRow, ChildState};
 use protocol::{GroupId, ROOT};
@@ -31,7 +31,7 @@ impl RestoreRun<'_> {
     pub(super) async fn survey_tables(&mut self) -> Result<(), String> {
         for (_, table) in self.leases.ask_each::<PartitionTable>(&Step::SurveyTable).await {
             match table {
-                Err(why) if self.survey.may_be_older() && why.ends_with(NOT_UNDERSTOOD) => {}
+                Err(why) if self.survey.may_be_older() && super::lease::is_not_understood(&why) => {}
                 table => self.learn_table(&table?),
             }
         }
