@@ -149,6 +149,8 @@ mod slow {
         }
         // The node finds its former replicas again, and must not report them anew.
         zones.kill(3);
+        // Its only copy: it takes those of its peers.
+        fs::write(zones.drive(3, 1).join("fences"), "rotten").unwrap();
         zones.start(3);
         until(&zones, &["status"], "all is well");
         zones.keepstone(1, &["objects", "lost"]);

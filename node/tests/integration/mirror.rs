@@ -3,6 +3,7 @@
 use crate::machines::{Machines, eventually};
 use jepsen_like::s3::Content;
 use runtime::process::block_on;
+use std::collections::BTreeSet;
 use std::fs;
 
 const FAILOVER: &str = "keepstone drive failover";
@@ -74,6 +75,19 @@ impl Mirror {
         self.machines.logs("a1", "waiting for a quorum");
     }
 
+    /// Damages every kind of note in `folder`. Those that only some stores have are made up.
+    fn rot_notes(&self, folder: &str, made_up: &[&str]) {
+        let folder = self.machines.path("a1", folder);
+        let found = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_file());
+        let notes: BTreeSet<_> = found.chain(made_up.iter().map(|name| folder.join(name))).collect();
+        for note in notes.iter().filter(|path| !path.ends_with("superblock-a") && !path.ends_with("superblock-b")) {
+            let mut content = fs::read(note).unwrap_or_default();
+            let last = content.pop().unwrap_or(0);
+            content.push(!last);
+            fs::write(note, content).unwrap();
+        }
+    }
+
     fn fail_over(&mut self) {
         self.machines.logs("a1", "losing no metadata, by `keepstone drive failover`");
         let printed = self.machines.run("a1", FAILOVER);
@@ -134,6 +148,39 @@ mod slow {
         mirror.reads_all();
         mirror.restart(|mirror| mirror.unplug(1));
         mirror.fail_over();
+    }
+
+    #[test]
+    fn one_intact_copy_of_a_note_is_enough_and_fences_without_one_stop_the_node() {
+        const STATE: &str = "etc/keepstone/node.state";
+        let (mut mirror, _) = Mirror::on("/disks/1 /disks/2");
+        mirror.until_well();
+        mirror.restart(|mirror| mirror.unplug(2));
+        mirror.fail_over();
+        mirror.put(100);
+
+        // Both former voters are back, and only the state folder knows their fence.
+        let rare = ["partitions", "slots-removed", "scrubbed", "full-scrub", "objects-lost", "new-drive", "replaces", "left-to-rebuild"];
+        mirror.restart(|mirror| {
+            mirror.plug(2);
+            mirror.rot_notes("disks/1", &rare);
+        });
+        mirror.machines.logs("a1", "from before a restore");
+        mirror.reads_all();
+        mirror.until_well();
+
+        mirror.machines.stop("a1", "KILL");
+        let fences = mirror.machines.path("a1", "disks/2/fences");
+        let intact = fs::read(&fences).unwrap();
+        mirror.rot_notes(STATE, &["join", "added-drives", "waiting"]);
+        mirror.rot_notes("disks/2", &rare);
+        fs::write(mirror.machines.path("a1", "disks/1/fences"), "").unwrap();
+        mirror.machines.refuses("a1", "keepstone node", "metadata from before a restore or failover might be served");
+
+        fs::write(fences, intact).unwrap();
+        mirror.machines.serve("a1", "keepstone node");
+        mirror.reads_all();
+        mirror.until_well();
     }
 
     #[test]
