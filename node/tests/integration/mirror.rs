@@ -175,7 +175,7 @@ mod slow {
         mirror.rot_notes(STATE, &["join", "added-drives", "waiting"]);
         mirror.rot_notes("disks/2", &rare);
         fs::write(mirror.machines.path("a1", "disks/1/fences"), "").unwrap();
-        mirror.machines.refuses("a1", "keepstone node", "metadata from before a restore or failover might be served");
+        mirror.machines.refuses("a1", "timeout 180 keepstone node", "metadata from before a restore or failover might be served");
 
         fs::write(fences, intact).unwrap();
         mirror.machines.serve("a1", "keepstone node");

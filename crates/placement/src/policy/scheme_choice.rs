@@ -190,6 +190,12 @@ mod tests {
     }
 
     #[test]
+    fn the_released_texts_keep_their_meaning() {
+        assert!(says_full("the store is full") && names_a_full_drive("nearly full"));
+        assert!(names_an_avoided_drive("slow or failing for this gateway"));
+    }
+
+    #[test]
     fn a_replaced_drive_is_neither_counted_nor_asked_back() {
         let mut map = map(1, 1, 3);
         map.nodes[0].drives[0].state = DriveState::Out;

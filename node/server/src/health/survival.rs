@@ -92,10 +92,7 @@ pub fn shared_disks<D: Ord>(folders: impl IntoIterator<Item = (D, String)>) -> O
 
 /// One line if there are `folders` whose disks the kernel does not show.
 pub fn unknown_disks(folders: &[String]) -> Option<String> {
-    Some(format!(
-        "the disks below {} are unknown: what the store survives holds only if no two drives lie on the same disk",
-        named(folders)?
-    ))
+    Some(format!("the disks below {} are unknown: the stated protection holds only if no two drives lie on the same disk", named(folders)?))
 }
 
 /// `/d1 and 2 other folders`

@@ -229,9 +229,13 @@ pub(super) static CHECKS: &[Check] = &[
         .counts("such drive")
         .says("every open drive tells its size and free space", "watch the free space of its disk by other means"),
     Check::new("disks-known", Notice, EachNode(Overview::untraced_drives))
+        .needs(&[Drives])
+        .see("production.md#drives-that-share-a-disk")
         .counts("such node")
         .says("the kernel shows the disks below every open drive", "make sure that each drive has disks of its own"),
     Check::new("file-system-supported", Warning, EachNode(Overview::unsupported_file_systems))
+        .needs(&[Drives])
+        .see("production.md#file-systems")
         .counts("such node")
         .says("no open drive is known to have an unsupported file system", "replace the drives one by one with some on ext4 or XFS"),
     Check::new("backup-held", Warning, WithRoot(Overview::ending_hold))

@@ -1,6 +1,7 @@
 mod withholding;
 
 use super::*;
+use crate::health::facts::DriveBacking;
 use crate::health::report::DriveReport;
 use protocol::{ClusterId, Drive, DriveState, Node};
 use std::net::SocketAddr;
@@ -455,6 +456,26 @@ fn a_drive_that_stalls_fails_or_may_hide_damage_is_named() {
     named(|drive| drive.stalled_s = 6, DriveCondition::Failing, "has not answered for 6 seconds");
     named(|drive| drive.write_error = Some("read-only".into()), DriveCondition::Failing, "failed a test write (read-only)");
     named(|drive| drive.scrub = Some(scrub_after_damage()), DriveCondition::Damaged, "had damage, so all of it is being scrubbed (25 %)");
+}
+
+/// Gives a drive of node 2 a file system of its own on `disk`.
+fn backing<'a>(seen: &'a mut Overview, place: usize, disk: &str) -> &'a mut DriveBacking {
+    let drive = &mut report(seen, 2).drives[place];
+    let id = *drive.device.insert(drive.drive);
+    let backings = seen.facts.entry(NodeId(2)).or_default().backings.get_or_insert_default();
+    backings.entry(id).or_insert(DriveBacking { disks: vec![disk.to_owned()], is_complete: true, risk: None })
+}
+
+#[test]
+fn two_partitions_share_their_disk_but_not_their_room() {
+    for (second, is_shared) in [("sda", true), ("sdb", false)] {
+        let mut seen = well(6);
+        backing(&mut seen, 0, "sda");
+        backing(&mut seen, 1, second);
+        assert_eq!([seen.to_string(), seen.json()].map(|text| text.contains("share one disk")), [is_shared; 2]);
+        assert!(seen.is_well() && !seen.to_string().contains("unknown"), "{seen}");
+        assert_eq!(seen.available_bytes(), well(6).available_bytes());
+    }
 }
 
 #[test]
