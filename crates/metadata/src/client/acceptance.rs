@@ -22,7 +22,6 @@ impl Walks {
             _ => return unexpected(),
         };
         loop {
-            runtime::probe::waypoint("expiry-forgets-times").await;
             match self.partition_command(partition, PartitionCommand::ForgetTimes { acceptance, kept_ms_max, after }, deadline()).await? {
                 PartitionReply::LastBucket(None) => return Ok(()),
                 PartitionReply::LastBucket(last) => after = last,

@@ -111,6 +111,31 @@ impl Machine {
 }
 
 #[test]
+fn after_an_acceptance_wrong_times_neither_stop_the_walk_nor_age_an_object() {
+    let encoded =
+        |after| crate::partition_messages::encode(&crate::PartitionCommand::ForgetTimes { acceptance: 7, kept_ms_max: 100, after });
+    assert_eq!(encoded(None), [4, 1, 7, 100, 0]);
+    let forget =
+        |machine: &mut Machine| [None, None, Some(BUCKET)].map(|after| Partition.apply(&mut machine.rows.rows_mut(), &encoded(after)));
+    let mut machine = Machine::with(vec![days(10)], Versioning::Unversioned);
+    machine.rows.set_version(crate::commands::VERSION_7);
+    machine.walk(9000);
+    for (key, now_ms) in [("old", 100), ("new", 9000)] {
+        machine.put(key, record("e", inline("x"))).unwrap();
+        machine.mark(now_ms);
+    }
+    let (cursor, revision) = (machine.cursor().unwrap(), machine.revision());
+    forget(&mut machine);
+    assert_eq!(machine.rows.rows().get(b"A").unwrap()[..], [1, 7, 3]);
+    assert_eq!(machine.expire(cursor, Vec::new(), 9000), Err(Error::StaleAttempt));
+    machine.apply::<()>(&Command::MarkAge { revision, now_ms: 100 }).unwrap();
+    assert_eq!(machine.walk(200), ["old current"], "a mark that was under way does not count");
+    machine.mark(200);
+    forget(&mut machine);
+    assert_eq!(machine.walk(300), ["new current"], "a repeated command forgets nothing");
+}
+
+#[test]
 fn an_object_goes_at_the_end_of_its_last_day_and_no_earlier() {
     let mut machine = Machine::with(vec![days(2)], Versioning::Unversioned);
     machine.put("k", record("e", Body::Blobs(vec![blob(1, 5)]))).unwrap();

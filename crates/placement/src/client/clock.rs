@@ -6,18 +6,26 @@ use crate::clock::ClockStatus;
 use crate::commands::LEVEL_9;
 use crate::messages::leader::{LeaderReply, LeaderRequest};
 use crate::root_messages::{RootCommand, RootQuery, RootReply};
-use runtime::time::Instant;
+use protocol::limits::HEARTBEAT;
+use runtime::time::{Instant, now, sleep};
 
 impl Client {
     /// Cluster time beside the clocks as the root leader last heard them. A leader below level 6 answers [`Error::Malformed`].
     #[runtime::boxed]
     pub async fn clock_status(&self, deadline: Instant) -> Result<ClockStatus, Error> {
-        let clocks_ms = match self.inner.leader.ask(&LeaderRequest::AgreedClock, deadline).await {
-            Ok(LeaderReply::MajorityClock(clocks_ms)) => clocks_ms,
-            Ok(_) | Err(Error::Malformed(_)) => self.majority_clock_ms(deadline).await?,
-            Err(error) => return Err(error),
-        };
-        self.fetch_clock_status((clocks_ms > 0).then_some(clocks_ms), deadline).await
+        let heard_by = deadline.min(now() + 2 * HEARTBEAT);
+        loop {
+            let clocks_ms = match self.inner.leader.ask(&LeaderRequest::AgreedClock, deadline).await {
+                Ok(LeaderReply::MajorityClock(clocks_ms)) => clocks_ms,
+                Ok(_) | Err(Error::Malformed(_)) => self.majority_clock_ms(deadline).await?,
+                Err(error) => return Err(error),
+            };
+            // A leader that has just started has not heard the clocks yet.
+            if clocks_ms > 0 || now() + HEARTBEAT / 2 >= heard_by {
+                return self.fetch_clock_status((clocks_ms > 0).then_some(clocks_ms), deadline).await;
+            }
+            sleep(HEARTBEAT / 10).await;
+        }
     }
 
     /// The same without the clocks, and so without a doubt. Linearizable.
