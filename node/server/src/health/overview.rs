@@ -104,6 +104,8 @@ pub struct Overview {
 #[derive(Clone, PartialEq, Debug)]
 struct Root {
     health: Health,
+    /// `None`: the root leader's release is too old to tell its clocks.
+    clock: Option<placement::clock::ClockStatus>,
     reach: placement::Reachability,
     standing: ClusterStanding,
     /// Groups whose recovery is not confirmed. Empty below level 4, where none can be: an upgrade must not wait for that.

@@ -142,7 +142,12 @@ impl ClusterView {
         let obstacle = if standing.level < LEVEL { self.placement.level_obstacle(deadline).await? } else { None };
         let can_confirm = standing.level >= placement::level::LEVEL_4;
         let directory = self.placement.directory_now(deadline).await?;
+        let clock = match self.placement.clock_status(deadline).await {
+            Err(Error::Malformed(_)) if standing.level < placement::level::LEVEL_6 => None,
+            status => Some(status?),
+        };
         let mut root = Root {
+            clock,
             missed_restores: MissedRestore::unconfirmed(&directory),
             recovered: if can_confirm { self.placement.unconfirmed_recoveries(deadline).await? } else { Vec::new() },
             standing,

@@ -47,7 +47,10 @@ fn well(nodes: u64) -> Overview {
         volumes_sealed: 2,
         volumes_at_risk: 0,
     };
+    let mut clock = placement::clock::ClockStatus::default();
+    clock.clocks_ms = Some(1);
     let mut root = Root {
+        clock: Some(clock),
         recovered: Vec::new(),
         reach: Default::default(),
         missed_restores: Vec::new(),
