@@ -13,6 +13,7 @@ pub mod backup;
 pub mod bootstrap;
 pub mod bucket;
 pub mod bucket_restore;
+pub mod clock;
 pub mod console;
 pub mod drive;
 pub mod drive_add;

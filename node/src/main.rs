@@ -149,6 +149,9 @@ enum Command {
     /// Show, restore and recover the Raft groups that hold the metadata
     #[command(subcommand, alias = "group")]
     MetadataGroup(cli::metadata_group::GroupCommand),
+    /// Accept the nodes' clocks after a wrong date or a long stop
+    #[command(subcommand)]
+    Clock(cli::clock::ClockCommand),
 
     /// Print the completion script for a shell
     Completions {
@@ -231,6 +234,7 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Backup(command) => cli::backup::run(command).await,
         Command::LostObjects(command) => cli::lost_objects::run(command).await,
         Command::Import(flags) => cli::import::run(*flags).await,
+        Command::Clock(command) => cli::clock::run(command).await,
         Command::Uploads(flags) => cli::uploads::run(flags).await,
         Command::Account(command) => cli::account::run(command).await,
         Command::Usage(flags) => cli::usage::run(flags).await,

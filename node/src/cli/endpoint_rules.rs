@@ -67,7 +67,7 @@ const COMMANDS: &[(Reach, &str)] = &[
     (LOGIN, "operator create, operator reset"),
     (SECRET, "encryption-key export, node invite"),
     (RECOVERY, "drive failover, metadata-group replace, metadata-group restore, metadata-group confirm"),
-    (RECOVERY, "policy confirm, encryption-key adopt, backup take-over"),
+    (RECOVERY, "policy confirm, encryption-key adopt, backup take-over, clock accept"),
     (Reach::Refused("its link would outlast the token"), "console"),
     (Reach::Refused("it copies the objects through the machine that runs it"), "import"),
 ];

@@ -10,6 +10,7 @@ mod admin;
 mod audit;
 mod backups;
 mod bucket_settings;
+mod clocks;
 mod command_line;
 mod copies;
 mod deploy;

@@ -36,6 +36,12 @@ fn optional(release: &Path, name: &str) -> Option<String> {
     releases(name).iter().any(|other| other == release).then(|| std::fs::read_to_string(release.join(name)).unwrap())
 }
 
+/// A store from another date may be well only once the clocks are accepted.
+fn accept_clocks(data: &Path) {
+    let accept = || crate::three_zones::said(&["clock", "accept", "--apply", "--data", data.to_str().unwrap()]);
+    until(accept, |said| said.success || said.stderr.contains("nothing to accept"));
+}
+
 fn nothing_wrong(release: &Path, wrong: &[String]) {
     assert!(wrong.is_empty(), "{}:\n{}", release.display(), wrong.join("\n"));
 }
@@ -69,6 +75,7 @@ fn what_one_killed_process_stored_is_read_back_and_added_to() {
             features::assert_kept(&text.parse().unwrap(), &up.client(), |noun| crate::events::done(&data, &[noun, "list"]));
         }
         if let Some(text) = optional(&release, "status.json") {
+            accept_clocks(&data);
             // A link that was paused then is far behind by now, so that store is not well.
             let has_link = release.join("features.json").exists();
             let today =
@@ -95,6 +102,7 @@ fn permissions_and_locks_still_hold_and_encrypted_objects_are_read_back() {
         let want = ExpectedAnswers::read(&release.join("want-access.json"));
         let data = folder.path().join("data");
         let up = Up::start(&data);
+        accept_clocks(&data);
         want.assert_reports(&data);
         block_on(async { nothing_wrong(&release, &want.check(&up.client()).await) });
     }
@@ -212,7 +220,10 @@ fn a_machine_joins_what_one_process_stored() {
     machines.stop("a1", "KILL");
     machines.serve("a1", &format!("{up} --rpc a1.example.com:7100 --zone a"));
     machines.run("a1", "keepstone node invite --data /data --zone b > invitation");
-    machines.serve("b1", "keepstone node join --token-file invitation --address b1.example.com:7100 /disks/1");
+    let join = "keepstone node join --token-file invitation --address b1.example.com:7100 /disks/1";
+    // If today is before the store's date, the invitation counts from the first mark of time on.
+    machines.until("b1", &format!("{join} --dry-run"), "");
+    machines.serve("b1", join);
     machines.stop("a1", "KILL");
     machines.serve("a1", &up);
     machines.refuses("a1", "keepstone node ok-to-stop 1 --data /data", "NOT OK TO STOP");
