@@ -238,6 +238,11 @@ impl Cluster {
         seat.copies.iter().chain([&self.machines[index]]).map(|machine| machine.wall_ms().1).fold(seat.copies_showed_ms, u64::max)
     }
 
+    /// The least that a machine's wall clock shows.
+    pub fn slowest_wall_ms(&self) -> u64 {
+        self.machines.iter().map(|machine| machine.wall_ms().0).min().expect("a cluster has a machine")
+    }
+
     /// The node that runs on a machine, if it has started.
     pub fn node(&self, index: usize) -> Option<Arc<Node>> {
         lock(&self.seats[index]).running.upgrade()

@@ -84,6 +84,8 @@ pub enum Drill {
     Mirror,
     /// A split whose handover loses power at one operation of a drive
     Handover,
+    /// Wrong clocks and their acceptance, beside COMPLIANCE locks and a lifecycle
+    Clock,
 }
 
 impl Drill {
@@ -92,7 +94,7 @@ impl Drill {
         use Drill::*;
         match self {
             S3 | Rights => 1,
-            Replication | ReplicationPlain | ReplicationVerdicts => 2,
+            Replication | ReplicationPlain | ReplicationVerdicts | Clock => 2,
             Steps | Flaky | Frozen | Moves | Backup | Mirror | Caches => 3,
             Group | Costs | Repair | Shapes | Handover => 4,
             Store | Rows | Garbage | Drive | Host | Leader | Gateway => 6,

@@ -185,7 +185,9 @@ impl Guard {
             put_target(operator, target, 0).await?;
         }
         TARGETS.into_iter().for_each(|target| receiver.open(target, Some(0)));
-        let [clocks, latest, lives, dying, starting] = std::array::from_fn(|_| self.cluster.clone());
+        // A lock has surely ended only once the gateway's clock agrees, which a fault may set back at any moment.
+        let set_back_ms = if self.has_steady_clocks() { 0 } else { crate::clocks::APART_MAX.as_millis() as u64 };
+        let [clocks, slowest, latest, lives, dying, starting] = std::array::from_fn(|_| self.cluster.clone());
         let (timing, watching, receiver) = (self.judge.clone(), self.judge.clone(), receiver.clone());
         Ok(Stage {
             clients: clients(&self.cluster),
@@ -193,7 +195,7 @@ impl Guard {
             source: Outsider::Clients.address().to_string(),
             clock_ms: Box::new(move |gateway| clocks.machines[gateway].wall_ms().0),
             latest_ms: Box::new(move || latest.machines.iter().map(|machine| machine.wall_ms().1).max().unwrap_or_default()),
-            cluster_time_ms: Box::new(move || timing.cluster_time_ms()),
+            cluster_time_ms: Box::new(move || timing.cluster_time_ms().min(slowest.slowest_wall_ms() - set_back_ms)),
             has_steady_clocks: self.has_steady_clocks(),
             life: Box::new(move |gateway| (!lives.machines[gateway].is_dead()).then(|| lives.starts(gateway))),
             kill: Box::new(move |gateway| dying.machines[gateway].kill()),

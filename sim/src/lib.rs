@@ -7,6 +7,7 @@ mod callers;
 pub mod calm;
 mod canary;
 mod chores;
+pub mod clocks;
 pub mod cluster;
 mod command;
 mod companions;

@@ -4,6 +4,7 @@ use crate::callers::Callers;
 use crate::calm;
 use crate::canary::Canary;
 use crate::chores::RunningChores;
+use crate::clocks;
 use crate::cluster::{Cluster, Outsider};
 use crate::companions::{Companions, Stage};
 use crate::confirmation::Confirmation;
@@ -20,7 +21,7 @@ use crate::violation::Violation;
 use jepsen_like::history::{History, Recorder};
 use jepsen_like::margin::MarginCheck;
 use jepsen_like::s3::Client;
-use jepsen_like::scenario::Fault;
+use jepsen_like::scenario::{Fault, Protection};
 use jepsen_like::workload::{self, Work};
 use rand::Rng;
 use runtime::side::{self, Machine, stream_for};
@@ -67,6 +68,10 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let scenario = plan.scenario().expect("checked when the plan was drawn or read");
     side::set_default_link(plan.knobs.link());
     let cluster = Arc::new(Cluster::start(&plan));
+    let first_clock_days = plan.knobs.first_clock_days;
+    if first_clock_days != 0 {
+        clocks::set_all(&cluster, first_clock_days);
+    }
     if plan.knobs.founding_cut {
         cut_founding(&cluster, plan.seed).await;
     }
@@ -84,7 +89,12 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
             time::sleep(WATCH_INTERVAL).await;
         }
     });
-    let creating = create_buckets(founders[0].clone(), workload::buckets(&scenario), began + START_MAX);
+    let mut serves_by = began + START_MAX;
+    if first_clock_days != 0 {
+        clocks::correct_first(&cluster, &judge).await;
+        serves_by = time::now() + START_MAX;
+    }
+    let creating = create_buckets(founders[0].clone(), workload::buckets(&scenario), serves_by);
     if let Err(reason) = clients_machine.spawn(creating).await {
         let text = format!("a cluster without faults does not serve within {} s: {reason}", START_MAX.as_secs());
         report.violations.push(Violation::new("serves-at-start", text));
@@ -125,6 +135,11 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let mut callers = if plan.knobs.runs(Phase::Callers) { Callers::start(&cluster, &judge, &plan) } else { Callers::default() };
     let split_every = plan.knobs.chores(&scenario).splits.map(|splits| splits.every);
     let _steadying = task::spawn(steady_leaders(plan.knobs.small_limits.clone(), split_every, plan.seed, scenario.until()));
+    // An acceptance would end the invitation of a change.
+    let accepting = (first_clock_days > 0 && scenario.changes.is_empty()).then(|| {
+        let after = stream_for(plan.seed, "acceptance", 0, 0).random_range(Duration::ZERO..=scenario.until());
+        clients_machine.spawn(clocks::accept(cluster.clone(), time::now() + after))
+    });
     let deeds = nemesis::carry_out_with(stage, &plan, chores.shelf.clone(), time::now()).await;
     report.tally.extend(deeds.procedures.clone());
     report.exposure = Exposure::of(&scenario, &plan.faults, &deeds.deeds);
@@ -134,6 +149,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         return Report { deeds, took: time::now().duration_since(began), ..report };
     }
     if let Some(margin) = margin {
+        clocks::synchronize(&cluster, &judge, &plan).await;
         report.violations.extend(clients_machine.spawn(async move { margin?.run().await }).await.err());
     }
     let healed = time::now();
@@ -150,6 +166,13 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     working.await;
     if let Some(ranking) = ranking {
         report.violations.extend(ranking.await);
+    }
+    drop(accepting);
+    if first_clock_days > 0 {
+        report.violations.extend(clients_machine.spawn(clocks::accept(cluster.clone(), time::now())).await);
+    }
+    if plan.knobs.day_ms.is_some() || scenario.knobs.protection == Some(Protection::Lock) {
+        clocks::synchronize(&cluster, &judge, &plan).await;
     }
     for findings in [companions.end().await, chores.end(&clients_machine).await] {
         report.violations.extend(findings.violations);

@@ -83,6 +83,7 @@ fn draw(world: RunsOn, has_splits: bool, seed: u64) -> String {
     tables.extend(settings::workloads(&mix, &mut stream("workloads")));
     tables.extend(mix.changes.tables.iter().cloned());
     tables.extend(nemeses::tables(&mix, &kinds, &mut stream("nemeses")));
+    tables.extend(nemeses::clock_jumps(&mix, &mut stream("clock jumps")));
     tables.push(expectations(&mix, &kinds, &mut stream("expectations")));
     tables.join("\n")
 }

@@ -52,7 +52,7 @@ fn suits(fault: Fault, mix: &Mix) -> bool {
             let waits = !changes.tables.is_empty() || settings.identities || settings.chores.replicate;
             nodes >= 3 && !waits && settings.chores.restore.is_none() && settings.chores.upgrade.is_none_or(|from| from.from_level >= 4)
         }
-        // The models wait for cluster time, which stands while the clocks of no majority agree.
+        // Beside those, `clock_jumps` draws it.
         Fault::ClockJump => settings.day.is_none() && settings.protection != Some("lock"),
         Fault::LastBatchRot => nodes >= 3,
         Fault::DriveMountedTwice | Fault::DrivesSwapped if nodes < 2 => false,
@@ -106,6 +106,15 @@ pub(super) fn tables(mix: &Mix, kinds: &[Fault], random: &mut ChaCha12Rng) -> Ve
         tables.push(table(&when, one(random, &at_waypoints), Target::NodeThere, "200ms..4s"));
     }
     tables
+}
+
+/// Sometimes a table of clock jumps beside locks or lifecycles. The models of classes and tiers need cluster time to run all along.
+pub(super) fn clock_jumps(mix: &Mix, random: &mut ChaCha12Rng) -> Option<String> {
+    let is_modelled = !suits(Fault::ClockJump, mix) && !matches!(mix.settings.protection, Some("classes" | "tiers"));
+    (mix.world == RunsOn::Sim && is_modelled && random.random_ratio(1, 3)).then(|| {
+        let target = one(random, &[Target::Some(1, Unit::Node), Target::PartitionLeader, Target::All(Unit::Node)]);
+        table(&format!("during = \"1s..{}s\"\nrate = \"1 per 15s\"", mix.seconds - 5), Fault::ClockJump, target, "")
+    })
 }
 
 fn table(when: &str, fault: Fault, target: Target, lasts: &str) -> String {

@@ -542,7 +542,7 @@ impl Judge {
         let mut guard = self.state.lock().expect("nothing panics under this lock");
         let State { logs, slots, spoiled, claims, volumes, time, found, missing, too_old, map, .. } = &mut *guard;
         let applied = logs.root().applied();
-        found.extend(logs.advance(&self.drives(), &committed, time.seen_ms()));
+        found.extend(logs.advance(&self.drives(), &committed, time.follow_clocks(&self.cluster)));
         if logs.take_root_restored() {
             *time = time::ClusterTime::default();
         }
@@ -575,7 +575,8 @@ impl Judge {
             found.push(Violation::new("version-known-to-all", text));
         }
         let readings = logs.take_readings();
-        let most = || time::most_showed(&self.cluster, logs);
+        let bound_ms = time.bound_ms();
+        let most = || time::most_showed(&self.cluster, logs).min(bound_ms);
         found.extend(time.judge(node::inspect::cluster_time_ms(logs.root().rows()), most));
         if !readings.is_empty() {
             found.extend(time::judge_readings(&readings, most()));
@@ -597,9 +598,14 @@ impl Judge {
             .collect()
     }
 
-    /// Cluster time by the root group's log, in milliseconds.
+    /// Cluster time by the root group's log, in milliseconds; after wrong first clocks, as far as a corrected one has reached it.
     pub fn cluster_time_ms(&self) -> u64 {
-        self.advanced().time.seen_ms()
+        self.advanced().time.reached_ms()
+    }
+
+    /// The clocks were wrong so far, and are right now.
+    pub fn forget_first_clocks(&self) {
+        self.advanced().time.forget_first_clocks();
     }
 
     /// Code tells of a step, at this very moment.

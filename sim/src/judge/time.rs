@@ -1,5 +1,8 @@
 //! Cluster time against the clocks that make it: it never goes back, it is never later than most root voters' clocks ever
 //! showed, and once all is well it goes on with them if most agree, and stands if they do not.
+//!
+//! Wrong first clocks excuse nothing once they are corrected: locks and expiry are then judged by the true ones. Cluster time from them
+//! may go back, and the model of the root group checks that an acceptance does that.
 
 use super::logs::Logs;
 use crate::cluster::Cluster;
@@ -25,13 +28,19 @@ const READING_MS: u64 = 20_000;
 #[derive(Default)]
 pub struct ClusterTime {
     seen_ms: u64,
+    /// The most that any clock has shown since wrong first clocks were corrected.
+    fastest_ms: Option<u64>,
+    /// The most that `seen_ms` and `fastest_ms` have both reached.
+    reached_ms: u64,
 }
 
 impl ClusterTime {
     /// It is `now_ms` by the root group's log; most clocks of voters never showed more than `most_ms`.
     pub fn judge(&mut self, now_ms: u64, most_ms: impl FnOnce() -> u64) -> Option<Violation> {
+        let may_go_back = self.is_of_first_clocks();
         let before = std::mem::replace(&mut self.seen_ms, now_ms);
-        if now_ms < before {
+        self.reached_ms = self.reached_ms.max(now_ms.min(self.bound_ms()));
+        if now_ms < before && !may_go_back {
             return Some(Violation::new("cluster-time-rises", format!("cluster time went back from {before} to {now_ms} ms")));
         }
         if now_ms == before {
@@ -42,6 +51,33 @@ impl ClusterTime {
             let text = format!("cluster time is {now_ms} ms, and most root voters' clocks never showed more than {most} ms");
             Violation::new("cluster-time-of-most", text)
         })
+    }
+
+    pub fn forget_first_clocks(&mut self) {
+        (self.fastest_ms, self.reached_ms) = (Some(0), 0);
+    }
+
+    /// Looks at the clocks. Returns a time before which nothing was made that is seen from now on.
+    pub fn follow_clocks(&mut self, cluster: &Cluster) -> u64 {
+        if let Some(fastest_ms) = &mut self.fastest_ms {
+            *fastest_ms =
+                cluster.machines.iter().map(|machine| machine.wall_ms().0).fold(runtime::time::wall_ms().max(*fastest_ms), u64::max);
+        }
+        if self.is_of_first_clocks() { cluster.slowest_wall_ms() - node::inspect::CLUSTER_TIME_AGREE_MS } else { self.seen_ms }
+    }
+
+    fn is_of_first_clocks(&self) -> bool {
+        self.seen_ms.saturating_sub(self.bound_ms()) > protocol::lifecycle::DAY_MS
+    }
+
+    /// Nothing may end by a later time, whatever the first clocks showed.
+    pub fn bound_ms(&self) -> u64 {
+        self.fastest_ms.unwrap_or(u64::MAX)
+    }
+
+    /// The latest time by which a lock may have ended.
+    pub fn reached_ms(&self) -> u64 {
+        self.reached_ms
     }
 
     pub fn seen_ms(&self) -> u64 {

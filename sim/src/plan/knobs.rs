@@ -4,7 +4,7 @@
 use super::budget::{Cost, cost};
 use super::{Phase, Shape};
 use crate::inventory;
-use jepsen_like::scenario::{Chores, Fault, Scenario, When};
+use jepsen_like::scenario::{Chores, Fault, Protection, Scenario, When};
 use node::settings::{AUDIT_AFTER, COLLECT_AFTER, CONNECTIONS_MAX, ConsensusSettings, REBUILD_AFTER, SCRUB_WITHIN};
 use protocol::limits::{BLOB_BYTES, GATEWAY_BYTES_MAX, INLINE_BYTES_MAX};
 use rand::Rng;
@@ -107,6 +107,9 @@ pub struct Knobs {
     /// Nodes are killed while they found the cluster.
     #[serde(default)]
     pub founding_cut: bool,
+    /// By how much all clocks are off while the cluster is founded.
+    #[serde(default)]
+    pub first_clock_days: i64,
     /// By node.
     pub clocks: Vec<ClockKnob>,
     /// Connections of clients to a gateway.
@@ -281,6 +284,7 @@ impl Knobs {
         knobs.skipped_phases.clone_from(&scenario.skipped_phases);
         knobs.identities = fixed.identities;
         knobs.founding_cut = fixed.founding_cut;
+        knobs.first_clock_days = first_clock_days(seed, scenario);
         knobs.day_ms = fixed.day.map(|day| u64::try_from(day.as_millis()).expect("less than a year"));
         knobs
     }
@@ -363,6 +367,7 @@ impl Knobs {
             day_ms: None,
             identities: false,
             founding_cut: false,
+            first_clock_days: 0,
             skipped_phases: BTreeSet::new(),
             clocks,
             // Fewer, and a request on a new connection may be cut to make room: no client's fault, and no failure of the server.
@@ -377,6 +382,21 @@ impl Knobs {
             rebuild_after_ms: *one(&mut stream("rebuild"), &[rebuild_after_ms(), 10_000, 2_000]),
         }
     }
+}
+
+/// Beside locks and lifecycles, in a run without the phase that needs default retentions: before the floor, or ten years ahead.
+fn first_clock_days(seed: u64, scenario: &Scenario) -> i64 {
+    let (knobs, chores) = (&scenario.knobs, &scenario.chores);
+    if (knobs.day.is_none() && knobs.protection != Some(Protection::Lock)) || !scenario.skipped_phases.contains(&Phase::Guarded) {
+        return 0;
+    }
+    // While cluster time is ahead, one fast clock ends a lock, and new holds and restores last as long. An acceptance needs level 9.
+    let spoils = |fault| matches!(fault, Fault::ClockSkew | Fault::ClockJump | Fault::GroupsRecovered);
+    let may_be_ahead = !scenario.nemeses.iter().any(|nemesis| spoils(nemesis.fault))
+        && !matches!(knobs.protection, Some(Protection::Classes | Protection::Tiers))
+        && !(chores.backup_every.is_some() || chores.upgrade.is_some() || chores.restarts_groups());
+    let choices = if may_be_ahead { [0, 3650, 3650] } else { [0, 0, -20_000] };
+    *one(&mut stream_for(seed, "first clock", 0, 0), &choices)
 }
 
 fn one<'a, T>(random: &mut ChaCha12Rng, choices: &'a [T]) -> &'a T {

@@ -24,6 +24,8 @@ const SKIPPED: u64 = 1 << 32;
 /// Clocks agree within this, and one mark advances cluster time by at most that, in milliseconds.
 const AGREE_MS: u64 = 75_000;
 const STEP_MS_MAX: u64 = 300_000;
+/// From version 11, no earlier clock counts.
+pub const FLOOR_MS: u64 = 1_735_689_600_000;
 
 type Outcome = Result<Reply, Error>;
 
@@ -150,7 +152,7 @@ impl RootModel {
         };
         self.groups.replaces_in_place = version >= 6;
         let former = state(self);
-        let due = if version < since(command) { Some(Err(malformed())) } else { self.predict(command, &said, rows)? };
+        let due = if version < since(command) { Some(Err(malformed())) } else { self.predict(command, version, &said, rows)? };
         let now = state(self);
         if let Some(due) = &due {
             same(what, &said, due)?;
@@ -186,12 +188,19 @@ impl RootModel {
         if revision.checked_sub(before).is_none_or(|step| step > u64::from(said.is_ok())) {
             return Err(format!("{command:?} takes the revision from {before} to {revision}"));
         }
+        if let (RootCommand::AcceptClock { cluster_ms, clocks_ms }, 11..) = (command, version) {
+            let is_due = *cluster_ms == self.time_ms && *clocks_ms >= FLOOR_MS && self.time_ms > clocks_ms + 120_000;
+            if said.is_ok() != is_due {
+                return Err(format!("{command:?} is answered {said:?} at cluster time {}", self.time_ms));
+            }
+            self.time_ms = if is_due { *clocks_ms } else { self.time_ms };
+        }
         self.is_at_second_level |= *command == RootCommand::EnterNinthLevel && said.is_ok();
         Ok(())
     }
 
     /// The reply that is due; `None` for commands about the map, splits, volumes, identities and accounts.
-    fn predict(&mut self, command: &Command, said: &Outcome, rows: &MemoryRows) -> Result<Option<Outcome>, String> {
+    fn predict(&mut self, command: &Command, version: u32, said: &Outcome, rows: &MemoryRows) -> Result<Option<Outcome>, String> {
         Ok(match (command, &self.founded) {
             (Command::Bootstrap(wanted), Some(stored)) => Some(if wanted == stored { Ok(Reply::Done) } else { Err(refused()) }),
             (Command::Bootstrap(wanted), None) if said.is_ok() => {
@@ -204,7 +213,7 @@ impl RootModel {
                 self.writer += 1;
                 Some(Ok(Reply::Writer(WriterId(self.writer))))
             }
-            (Command::MarkTime { clocks }, _) => Some(self.mark(clocks)),
+            (Command::MarkTime { clocks }, _) => Some(self.mark(clocks, version)),
             (
                 Command::EnterSecondLevel
                 | Command::EnterThirdLevel
@@ -248,7 +257,8 @@ impl RootModel {
         })
     }
 
-    fn mark(&mut self, clocks: &[(ReplicaId, Option<u64>)]) -> Outcome {
+    /// No run with this model has clocks that are a month ahead of cluster time.
+    fn mark(&mut self, clocks: &[(ReplicaId, Option<u64>)], version: u32) -> Outcome {
         if clocks.is_empty() || clocks.iter().map(|(voter, _)| voter).collect::<BTreeSet<_>>().len() < clocks.len() {
             return Err(malformed());
         }
@@ -257,7 +267,7 @@ impl RootModel {
         let agree = heard.iter().any(|from| is_most(heard.iter().filter(|other| (*from..=from + AGREE_MS).contains(other)).count()));
         // The latest time that a majority has reached.
         let reached = heard.iter().copied().filter(|time| is_most(heard.iter().filter(|other| *other >= time).count())).max();
-        if let Some(reached) = reached.filter(|_| agree) {
+        if let Some(reached) = reached.filter(|reached| agree && (version < 11 || *reached >= FLOOR_MS)) {
             self.time_ms = if self.time_ms == 0 { reached } else { reached.clamp(self.time_ms, self.time_ms + STEP_MS_MAX) };
         }
         Ok(Reply::Time { now_ms: self.time_ms })

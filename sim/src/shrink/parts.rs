@@ -33,7 +33,10 @@ const STRETCHES: usize = 16;
 
 /// What calms the world.
 const CALMS: [fn(&mut Knobs); 7] = [
-    |knobs| knobs.clocks.fill(Default::default()),
+    |knobs| {
+        knobs.clocks.fill(Default::default());
+        knobs.first_clock_days = 0;
+    },
     |knobs| knobs.tail = None,
     |knobs| knobs.bytes_per_second = None,
     |knobs| knobs.latency_us = (200, 3000),

@@ -1,6 +1,7 @@
 //! The drills of a whole cluster, and [`Store`]: the small cluster that a drill founds for itself.
 
 pub mod backup;
+pub mod clock;
 pub mod costs;
 pub mod flaky;
 pub mod frozen;

@@ -123,6 +123,8 @@ pub async fn serve_group(script: &Script, request: Request) -> Reply {
     let (group, body, sound) = (group.expect("its format is fixed"), &request.body, "both ends are of this build");
     let of_root = |result| wire::encode(&root::Answer { revision: script.state().revision, result });
     let answer = match (group == ROOT, request.method == QUERY) {
+        // Like an older root group, it knows no query of level 9.
+        (true, true) if wire::decode::<root::Query>(body).is_err() => of_root(Err(Error::Malformed("no such query".to_owned()))),
         (true, true) => of_root(query_root(script, wire::decode(body).expect(sound)).await),
         (true, false) => of_root(command_root(script, wire::decode(body).expect(sound)).await),
         (false, true) => query_partition(script, group, wire::decode(body).expect(sound)).await,

@@ -115,7 +115,7 @@ fn edits(founded: &Bootstrap) -> Result<(), String> {
 }
 
 fn mark(random: &mut ChaCha12Rng, now_ms: u64) -> Command {
-    let around = now_ms.max(1 << 40) + one(random, &[0, 100_000, 110_000, 900_000]) - 100_000;
+    let around = now_ms.max(sim::root::FLOOR_MS) + one(random, &[0, 100_000, 110_000, 900_000]) - 100_000;
     let mut clocks = Vec::new();
     for voter in 0..random.random_range(0..=5) {
         let shown = around + one(random, &[0, 1, 5_000, 75_000, 75_001, 600_000]);
