@@ -5,6 +5,7 @@ use jepsen_like::s3::Content;
 use runtime::process::block_on;
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::FileExt;
 
 const FAILOVER: &str = "keepstone drive failover";
 
@@ -68,6 +69,16 @@ impl Mirror {
         fs::rename(folder.with_extension("away"), folder).unwrap();
     }
 
+    /// Overwrites some bytes of the disk's copy of an object.
+    fn spoil(&self, disk: u8, content: Content) {
+        let piece = &content.bytes()[1000..1032];
+        for slot in fs::read_dir(self.machines.path("a1", &format!("disks/{disk}/slots"))).unwrap().map(|slot| slot.unwrap().path()) {
+            if let Some(at) = fs::read(&slot).unwrap().windows(piece.len()).position(|found| found == piece) {
+                fs::OpenOptions::new().write(true).open(slot).unwrap().write_all_at(&[0; 32], at as u64).unwrap();
+            }
+        }
+    }
+
     fn restart(&mut self, meanwhile: impl FnOnce(&Mirror)) {
         self.machines.stop("a1", "KILL");
         meanwhile(self);
@@ -121,6 +132,45 @@ mod slow {
             assert!(!groups.contains("TOO FEW"), "the rebuild is complete, but: {groups}");
             mirror.until_well();
         }
+        mirror.reads_all();
+    }
+
+    #[test]
+    fn both_drives_are_rebuilt_in_turn_although_an_object_is_lost() {
+        let (mut mirror, _) = Mirror::on("/disks/1 /disks/2");
+        mirror.put(50_000);
+        mirror.until_well();
+        let (key, content) = mirror.objects.remove(12);
+        mirror.machines.stop("a1", "TERM");
+        mirror.spoil(2, content);
+        mirror.unplug(1);
+        mirror.machines.start("a1", "keepstone node");
+        mirror.fail_over();
+        mirror.machines.refuses("a1", "keepstone drive replace --wait 170 /disks/1", "objects that cannot be read");
+        // The new slot learns that it lacks a shard, so its list no longer counts as complete.
+        assert!(mirror.machines.attempt("a1", "keepstone scrub").is_err());
+        mirror.unplug(2);
+        mirror.until_status_fails_with("has stopped: bring that drive back");
+        mirror.fail_over();
+        mirror.machines.refuses("a1", "keepstone drive replace --wait 170 /disks/2", "objects that cannot be read");
+        mirror.until_status_fails_with(&format!("mirror/{key}"));
+        eventually(|| block_on(mirror.machines.client("a1").delete("mirror", &key)).map_err(|error| error.to_string()));
+        mirror.until_well();
+        mirror.reads_all();
+    }
+
+    #[test]
+    fn a_withdrawn_replacement_leaves_the_disk_empty_and_can_be_repeated() {
+        let (mirror, _) = Mirror::on("/disks/1 /disks/2");
+        mirror.until_well();
+        mirror.unplug(2);
+        mirror.until_status_fails_with("has stopped: bring that drive back");
+        mirror.machines.refuses("a1", "keepstone drive replace --wait 2 /disks/2", "so it was withdrawn");
+        // The node has read the request, and still waits for the root group.
+        mirror.machines.run("a1", FAILOVER);
+        std::thread::sleep(std::time::Duration::from_secs(3));
+        mirror.machines.run("a1", "keepstone drive replace --wait 170 /disks/2");
+        mirror.until_well();
         mirror.reads_all();
     }
 

@@ -18,11 +18,13 @@ pub enum Ending<'a> {
     Filled(&'a [BlobId]),
     /// Without this referenced blob, so that the node looks for its object.
     FilledWithLoss(BlobId),
+    /// With all listed blobs. The node looks for the objects of others.
+    FilledInDoubt,
     /// With no blame on the target.
     Abandoned,
 }
 
-use Ending::{Abandoned, Filled, FilledWithLoss};
+use Ending::{Abandoned, Filled, FilledInDoubt, FilledWithLoss};
 
 impl Bench {
     pub async fn fill(&mut self) {
@@ -51,6 +53,7 @@ impl Bench {
             (Ok(()), Abandoned) => return Err("the slot counts as filled".to_owned()),
             (Err(failure), _) => return Err(format!("the fill is abandoned: {}", failure.why)),
             (Ok(()), Filled(without)) => *without,
+            (Ok(()), FilledInDoubt) => &[],
             (Ok(()), FilledWithLoss(blob)) => std::slice::from_ref(blob),
         };
         let slot = done("the filled slot", self.drive(HOME).await.slot(self.address(self.slot)))?;
@@ -65,7 +68,7 @@ impl Bench {
             }
         }
         same("its shards, and the bytes that count as filled", (slot.usage().0, self.keeper.filled_bytes()), (shards, bytes))?;
-        same("whether lost objects are sought", self.keeper.losses().is_seeking(), matches!(ending, FilledWithLoss(_)))
+        same("whether lost objects are sought", self.keeper.losses().is_seeking(), matches!(ending, FilledWithLoss(_) | FilledInDoubt))
     }
 
     /// The slot's drive is silent. Returns it.
@@ -159,7 +162,7 @@ impl Bench {
     }
 
     /// It takes one intact list of the layout to its end, or more than there is parity. Last copies need neither, once the silent drives
-    /// are gone.
+    /// are gone. Nor does a slot whose drive was declared lost, with all other silent ones.
     pub async fn needs_complete_lists(&mut self) -> Verdict {
         let (layout, has_old_file) = (self.layout(), self.maybe("an old file on the target", 2));
         let files: Vec<File> = layout.iter().copied().chain(has_old_file.then_some((HOME, self.slot))).collect();
@@ -175,8 +178,19 @@ impl Bench {
             self.store(&[(HOME, self.slot)]).await;
             self.state().gone.extend(layout[lists..].iter().map(|(drive, _)| *drive));
         }
+        // The slot's own drive is the last.
+        let first_lost = self.pick(&[lists, lists, lists + 1, layout.len()]);
+        for (drive, _) in layout.iter().skip(first_lost) {
+            self.state().lost.push(*drive);
+            self.state().gone.insert(*drive);
+        }
         self.fill().await;
-        self.ends(if !break_off && (intact > 0 || lists > self.m || has_last_copies) { Filled(&[]) } else { Abandoned }).await
+        self.ends(match intact > 0 || lists > self.m || has_last_copies {
+            true if !break_off => Filled(&[]),
+            false if !break_off && first_lost == lists => FilledInDoubt,
+            _ => Abandoned,
+        })
+        .await
     }
 
     /// Stray slots supply what the layout lacks, but bring no deleted blob back.

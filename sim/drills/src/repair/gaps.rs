@@ -40,6 +40,9 @@ impl Bench {
         if has_last_copies {
             self.report_stray(0).await;
         }
+        if silent.is_none() && self.maybe("another slot has no file", 3) {
+            self.hide_file(self.others[self.k].0);
+        }
         self.fill().await;
         if is_in_place || !(are_lost || has_last_copies && are_gone) {
             return self.ends(Abandoned).await;

@@ -2,6 +2,7 @@
 
 mod golden;
 mod listings;
+mod losses;
 mod model;
 mod races;
 mod restores;

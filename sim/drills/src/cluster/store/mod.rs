@@ -3,6 +3,7 @@
 //!
 //! - Objects lose more shards than there is parity. They fail without a wrong byte, and are reported until they are deleted, also after
 //!   power cuts. Rot in different stripes loses nothing, and is repaired.
+//! - A lost drive takes objects along. The partitions record exactly those, through power cuts and a split.
 //! - A drive refuses a rebuilt slot or a spool file, or a node has the wrong store secret.
 //! - Clients take all seats or all memory of a gateway. Of many transfers at mixed paces, only the slow ones may be ended.
 //! - A client closes its sending side, and reads late. Another reads a multipart object slowly while it is re-encoded.
@@ -13,6 +14,7 @@
 
 mod clients;
 mod listing;
+mod loss_rows;
 mod losses;
 mod mover;
 mod older;
@@ -36,6 +38,8 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Trial {
     ObjectsAreLost,
+    /// In place of every other `ObjectsAreLost`.
+    LossesOutlastFaults,
     TargetRefuses,
     SeatsRunOut,
     ReadersStall,
@@ -69,6 +73,7 @@ const WEIGHTS: [(Trial, u32); 13] = [
 
 pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let (trial, _) = *WEIGHTS.choose_weighted(&mut random, |(_, weight)| *weight).expect("there are some");
+    let trial = if trial == Trial::ObjectsAreLost && seed.is_multiple_of(2) { Trial::LossesOutlastFaults } else { trial };
     on_own_machine("store-drill", Outsider::StoreDrill, async move {
         let mut store = Store::start(trial, seed, random);
         let verdict = store.go_through(trial).await;
@@ -86,13 +91,13 @@ impl Store {
             | Trial::ReaderHalfCloses
             | Trial::ListingsAreCut
             | Trial::ListingsAreSlow => (1, 6),
-            Trial::TargetRefuses | Trial::NodeIsOlder => (3, 4),
+            Trial::TargetRefuses | Trial::NodeIsOlder | Trial::LossesOutlastFaults => (3, 4),
             Trial::ObjectsAreLost | Trial::SpoolsFail | Trial::SecretDiffers | Trial::RootIsAway | Trial::GatewayServesTls => (3, 2),
         };
         let shape = Shape { zones, nodes_per_zone: 1, drives_per_node, scheme: Scheme::ReedSolomon { k: DATA, m: PARITY } };
         let drawn = Knobs::draw_all(seed, &shape);
         let knobs = Knobs {
-            partitions: drawn.partitions.min(2),
+            partitions: drawn.partitions.min(if trial == Trial::LossesOutlastFaults { 1 } else { 2 }),
             // A stalled sync would get a blob written twice.
             drives: Habits::default(),
             blob_bytes: shards::BLOB_BYTES,
@@ -102,7 +107,7 @@ impl Store {
             },
             connections_max: if trial == Trial::SeatsRunOut { clients::SEATS } else { drawn.connections_max },
             rebuild_after_ms: 2_000,
-            scrub_within_ms: 8_000,
+            scrub_within_ms: if trial == Trial::LossesOutlastFaults { 86_400_000 } else { 8_000 },
             collect_after_ms: 500,
             audit_after_ms: 20_000,
             ..drawn
@@ -112,6 +117,7 @@ impl Store {
             Trial::ListingsAreSlow => side::shrink_limits(["listing-work".to_owned()].into()),
             Trial::RootIsAway => side::shrink_limits(BTreeSet::new()),
             Trial::SpoolsFail => side::shrink_limits(["spool-file".to_owned()].into()),
+            Trial::LossesOutlastFaults => side::shrink_limits(loss_rows::SMALL_LIMITS.map(str::to_owned).into()),
             _ => {}
         }
         let cluster = Cluster::start_at(Site::Drill, seed, &shape, &knobs);
@@ -125,6 +131,7 @@ impl Store {
         create_buckets(self.cluster.client(0), vec![BUCKET.to_owned()], time::now() + PATIENCE).await?;
         match trial {
             Trial::ObjectsAreLost => self.objects_are_lost().await,
+            Trial::LossesOutlastFaults => self.losses_outlast_faults().await,
             Trial::TargetRefuses => self.target_refuses().await,
             Trial::SeatsRunOut => self.seats_run_out().await,
             Trial::ReadersStall => self.readers_stall().await,
