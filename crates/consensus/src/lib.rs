@@ -100,6 +100,9 @@ pub trait StateMachine: Send + Sync + 'static {
         false
     }
 
+    /// A replica of this node was set aside as diverged. What the machine has kept in memory of its commands does not hold for the group.
+    fn note_divergence(&self) {}
+
     /// Answer a query on a snapshot of the rows that is at least as new as the query's arrival.
     fn query(&self, rows: &Rows<'_>, query: &[u8]) -> Vec<u8>;
 }

@@ -7,6 +7,7 @@ mod account_limits;
 pub mod accounts;
 pub mod backups;
 pub(crate) mod binding;
+pub(crate) mod diverged;
 mod entities;
 pub mod iam;
 pub mod imported_keys;

@@ -21,6 +21,7 @@ pub use client::Client;
 pub use client::IDENTITY_AGE_MAX;
 pub use client::account_edits::KeyChange;
 pub use directory::accounts::{Account, Holder};
+pub use directory::diverged::DivergedReplica;
 pub use directory::key_ring::RingKey;
 pub use directory::upload_expiry::UploadExpiry;
 pub use directory::{Directory, Edit, Row};

@@ -55,6 +55,8 @@ pub const WAYPOINTS: &[&str] = &[
     "consensus-checkpoint-before-log-cut",
     "consensus-compaction-before-checkpoint",
     "consensus-crippled-before-asking",
+    "consensus-diverged-before-mark",
+    "consensus-diverged-marked",
     "consensus-drive-opened",
     "consensus-founder-without-manifest",
     "consensus-leader-before-answer",

@@ -29,6 +29,8 @@ fn is_featured(waypoint: &str, mix: &Mix, kinds: &[Fault]) -> Option<bool> {
         ("replication-", chores.replicate),
         ("restore-", chores.restore.is_some()),
         ("split-", chores.splits.is_some()),
+        // Snapshots are restored after the last strike, with crashes of their own.
+        ("consensus-diverged-", false),
         // The cluster is founded before the first strike.
         ("consensus-founder-", false),
         ("founding-", false),

@@ -1,6 +1,7 @@
 //! What a node says of itself and of the cluster: its report, the status, the metrics, and the watches that feed them.
 
 pub mod check;
+pub(crate) mod diverged;
 pub mod facts;
 pub(crate) mod metrics;
 pub(crate) mod mirror;

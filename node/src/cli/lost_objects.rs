@@ -160,11 +160,12 @@ async fn unverified_drives(operator: &Operator) -> BTreeSet<String> {
 
 /// What recoveries and restores that are not confirmed may have lost. After a restore it prints the outdated keys.
 async fn list_forgotten(operator: &Operator, inventory: &repair::Inventory, buckets: &BucketNames, json: bool) -> Vec<String> {
-    let (confirmed, missed) = match futures::try_join!(operator.placement().confirmed_recoveries(soon()), operator.missed_restores(soon()))
-    {
-        Ok(both) => both,
+    let (missed, diverged) = (operator.missed_restores(soon()), operator.diverged_replicas(soon()));
+    let (confirmed, missed, diverged) = match futures::try_join!(operator.placement().confirmed_recoveries(soon()), missed, diverged) {
+        Ok(all) => all,
         Err(error) => return vec![format!("whether a group was recovered: {error}")],
     };
+    let missed: Vec<String> = missed.iter().map(ToString::to_string).chain(diverged.iter().map(ToString::to_string)).collect();
     let groups = confirmed.unconfirmed(inventory.partitions().recoveries());
     let marks = operator.restore_marks(&groups).await.unwrap_or_default();
     let of_group = |group| match marks.get(group).and_then(|mark| mark.backup_ms).map(remote::format_time) {

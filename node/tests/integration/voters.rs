@@ -103,6 +103,47 @@ mod slow {
     }
 
     #[test]
+    fn voters_that_diverge_after_a_restore_of_snapshots_are_replaced_and_kept_until_a_confirmation() {
+        let (mut machines, all) = (founded("/disks/1"), ["a1", "b1", "c1"]);
+        all[1..].iter().for_each(|machine| join(&mut machines, machine, "/disks/1"));
+        machines.until("a1", "keepstone class set STANDARD --survives zone --scheme 'replicas(3)'", "");
+        machines.until("a1", "keepstone status", "any 1 zone");
+        let client = machines.client("a1");
+        let write = |prefix: &str| {
+            (0..OBJECTS)
+                .for_each(|key| block_on(put_with_retries(&client, "kept", &format!("{prefix}{key}"), Content::new(key, 50_000))).unwrap());
+        };
+        for machine in all {
+            // The second round makes the commit of the first durable.
+            [(); 2].iter().for_each(|()| write(machine));
+            machines.signal(machine, "STOP");
+            machines.run(machine, &format!("cp -a --sparse=always {machine} {machine}.copy"));
+            machines.signal(machine, "CONT");
+        }
+        for machine in all {
+            machines.stop(machine, "KILL");
+            machines.run(machine, &format!("rm -r {machine}"));
+            machines.run(machine, &format!("mv {machine}.copy {machine}"));
+        }
+        machines.start("a1", "keepstone node");
+        machines.serve("b1", "keepstone node");
+        machines.logs("a1", "serves S3");
+        write("");
+        machines.serve("c1", "keepstone node");
+        machines.until("a1", "keepstone metadata-group confirm", "has diverged");
+        machines.until("a1", "keepstone node ok-to-stop 2", "");
+        machines.refuses("a1", "keepstone status", "has diverged");
+        machines.stop("b1", "KILL");
+        reads_all(&machines, "a1");
+
+        machines.serve("b1", "keepstone node");
+        says(&machines, "ls c1/disks/1/raft", "-diverged");
+        machines.until("a1", "keepstone metadata-group confirm --apply", "confirmed");
+        machines.until("a1", "keepstone status", "all is well");
+        eventually(|| Some(machines.run("c1", "ls /disks/1/raft")).filter(|files| files.contains("-diverged")).map_or(Ok(()), Err));
+    }
+
+    #[test]
     fn the_only_server_moves_to_an_equal_one_by_join_drain_and_remove() {
         let machines = moving();
         says(&machines, "keepstone node list", "run `keepstone node drain 1`");

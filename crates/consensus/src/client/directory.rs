@@ -1,6 +1,6 @@
 //! The clients' cache of where the replicas of each group are. An entry is only ever replaced by a newer one.
 
-use crate::members::Members;
+use crate::members::{Members, VERSIONS_PER_RECOVERY};
 use crate::place::GroupSpec;
 use protocol::GroupId;
 use std::any::Any;
@@ -38,6 +38,13 @@ impl Directory {
 
     pub(crate) fn members(&self, group: GroupId) -> Option<Members> {
         self.groups.lock().expect("no holder panics").get(&group).cloned()
+    }
+
+    /// `members` is a diverged replica's. If the entry came from it, let any version of the group's own branch replace it.
+    pub(crate) fn doubt(&self, members: &Members) {
+        if let Some(known) = self.groups.lock().expect("no holder panics").get_mut(&members.group).filter(|known| **known == *members) {
+            known.version = known.recovery_number() * VERSIONS_PER_RECOVERY;
+        }
     }
 
     /// Take in a configuration, if it is one of this group and newer than what is known. Groups that are not known stay so.

@@ -87,6 +87,8 @@ impl Driver {
             // For those that read only the log: offline commands, and older releases.
             self.batch.record_of(key).damaged = true;
             self.batch.urgent = true;
+            stopped.machine.iter().for_each(|machine| machine.note_divergence());
+            stopped.last_members.iter().for_each(|members| self.shared.directory.doubt(members));
             self.shared.diverged().insert(key);
         }
         self.publish_stopped(key);

@@ -307,6 +307,13 @@ impl StateMachine for WatchedMachine {
         self.machine.note_recovery(rows, recovery_number);
     }
 
+    /// The group gives the same revisions to other commands, which the ring would take for known.
+    fn note_divergence(&self) {
+        let mut ring = self.changes.ring();
+        *ring = ChangeRing { table_changes: ring.table_changes + 1, ..ChangeRing::new(ring.bounds) };
+        self.machine.note_divergence();
+    }
+
     fn is_routine(&self, command: &[u8]) -> bool {
         self.machine.is_routine(command)
     }

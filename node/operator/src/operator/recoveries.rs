@@ -1,8 +1,12 @@
 //! The operator's commands after a loss: listing unreadable objects, and confirming group recoveries.
 
 use super::{Error, Operator};
+use placement::{Directory, DivergedReplica, Edit};
 use repair::{Inventory, RecoveryReview};
 use runtime::time::Instant;
+
+/// Rows in one edit.
+const CONFIRMED_AT_ONCE: usize = 64;
 
 impl Operator {
     /// What [lists lost objects](Inventory::list_losses) and [reviews recoveries](Inventory::review). Fails without the root group.
@@ -20,6 +24,26 @@ impl Operator {
             storage: storage::Client::new(self.view.rpc.clone()),
             walks: metadata::Walks::new(self.groups.clone()),
         })
+    }
+
+    /// The replicas that are set aside because they have diverged from their groups, unless an operator has confirmed that.
+    #[runtime::boxed]
+    pub async fn diverged_replicas(&self, deadline: Instant) -> Result<Vec<DivergedReplica>, placement::Error> {
+        Ok(DivergedReplica::unconfirmed(&*self.placement.directory_now(deadline).await?))
+    }
+
+    /// Gives up for good what only these replicas hold. Call [`confirm_recoveries`](Self::confirm_recoveries) first, which saves moved
+    /// data from the audit. Safe to repeat.
+    #[runtime::boxed]
+    pub async fn confirm_diverged_replicas(&self, diverged: &[DivergedReplica], deadline: Instant) -> Result<(), placement::Error> {
+        for some in diverged.chunks(CONFIRMED_AT_ONCE) {
+            let confirm = |directory: &Directory, edit: &mut Edit| {
+                some.iter().for_each(|one| one.confirm(directory, edit));
+                Ok(())
+            };
+            self.placement.edit(deadline, confirm).await?;
+        }
+        Ok(())
     }
 
     /// [Reattaches](Inventory::reattach) moved data, then gives up for good the rest of what `review` has counted. `deadline` is extended

@@ -2,6 +2,7 @@
 
 use crate::drives::{DriveTable, MountedDrive, RefusedDrive};
 use crate::table_follower::TableFollower;
+use placement::DivergedReplica;
 use repair::Inventory;
 use runtime::task::{Task, spawn};
 use runtime::time::{now, sleep};
@@ -38,7 +39,11 @@ pub fn renew(
                 continue;
             }
             for (drive, disk) in std::mem::take(&mut left) {
-                let is_confirmed = async { placement.are_confirmed(partitions.recoveries(), now() + PAUSE).await == Ok(true) };
+                let is_confirmed = async {
+                    let diverged = placement.directory_now(now() + PAUSE).await.map(|directory| DivergedReplica::unconfirmed(&directory));
+                    diverged.is_ok_and(|rows| rows.iter().all(|row| row.place.drive != drive))
+                        && placement.are_confirmed(partitions.recoveries(), now() + PAUSE).await == Ok(true)
+                };
                 match host.renew_log(drive, disk.clone(), is_confirmed).await {
                     Ok(()) => {
                         table.note_new_log(drive);

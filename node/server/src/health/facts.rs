@@ -3,6 +3,8 @@
 //! Always holds: every field is an `Option`, and `None` says only that the node's release does not know the field. A node that has not
 //! looked yet, or cannot, says so inside the value.
 
+use consensus::ReplicaPlace;
+use protocol::{GroupId, ReplicaId};
 use runtime::disk::{Disk, FileSystem};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -32,6 +34,10 @@ impl DriveBacking {
 pub struct NodeFacts {
     /// Whether it has compared its store secret with the store's since it started. Until then it serves no S3.
     pub is_secret_compared: Option<bool>,
+    /// For each group that it leads: the term, and the voters that do not follow.
+    pub lagging_voters: Option<Vec<(GroupId, u64, Vec<ReplicaId>)>>,
+    /// Its replicas that are set aside, whether or not the root group knows of them.
+    pub diverged_replicas: Option<Vec<(GroupId, ReplicaPlace)>>,
     /// What each open drive is stored on, by its id. A drive that is no real folder has no entry.
     pub backings: Option<BTreeMap<u64, DriveBacking>>,
 }

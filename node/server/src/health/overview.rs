@@ -30,6 +30,7 @@ mod stopping;
 mod table;
 mod text;
 mod volume_checks;
+mod voter_checks;
 
 pub use classes::reencoding_line;
 pub use drive_list::{DriveCondition, ListedDrive};
@@ -111,6 +112,9 @@ struct Root {
     /// Groups whose recovery is not confirmed. Empty below level 4, where none can be: an upgrade must not wait for that.
     recovered: Vec<GroupId>,
     missed_restores: Vec<MissedRestore>,
+    /// Confirmed ones too.
+    diverged: Vec<placement::DivergedReplica>,
+    followers: voter_checks::FollowerSurvey,
     /// What keeps the level from rising.
     obstacle: Option<Obstacle>,
     /// What is left to rebuild of each lost or closed drive: volumes (`None`: not counted yet) and replicas.
@@ -122,7 +126,7 @@ struct Root {
     groups: Spares,
     /// Stopped voters on working drives.
     stopped: BTreeSet<(GroupId, ReplicaId)>,
-    /// Voters that run.
+    /// Voters that count.
     running: BTreeSet<(GroupId, ReplicaId)>,
     volumes: Spares,
     /// The number of damaged slots of each drive.
@@ -192,6 +196,14 @@ impl Availability {
             }
         }
         present
+    }
+
+    fn has_log(&self, drive: DriveId) -> bool {
+        self.drives.contains(&drive) && !self.without_replicas.contains(&drive)
+    }
+
+    fn running(&self, group: GroupId, voters: &[ReplicaPlace]) -> Vec<ReplicaPlace> {
+        voters.iter().copied().filter(|voter| self.has_log(voter.drive) && !self.stopped.contains(&(group, voter.replica))).collect()
     }
 
     /// Where new volumes can go, as a layout without volumes and groups.
@@ -292,15 +304,15 @@ impl Root {
         (!self.uncounted).then(|| Survival::new(losses(shards), losses(metadata), is_mirror))
     }
 
-    /// Counts only running voters: an open drive is not enough.
+    /// Counts only voters that run and follow their leader: an open drive is not enough.
     fn add_group(&mut self, group: GroupId, voters: &[ReplicaPlace], present: &Availability) {
-        let has_log = |drive: &DriveId| present.drives.contains(drive) && !present.without_replicas.contains(drive);
-        let (stopped, there): (Vec<&ReplicaPlace>, Vec<&ReplicaPlace>) =
-            voters.iter().filter(|voter| has_log(&voter.drive)).partition(|voter| present.stopped.contains(&(group, voter.replica)));
+        let stopped = voters.iter().filter(|voter| present.has_log(voter.drive) && present.stopped.contains(&(group, voter.replica)));
+        let mut there = present.running(group, voters);
+        there.retain(|voter| self.followers.lagging.get(&group).is_none_or(|lagging| !lagging.contains(voter)));
         self.groups.add(there.len(), voters.len() / 2 + 1, voters.len());
         self.layout.groups.add(there.iter().map(|voter| voter.drive), voters.len() / 2 + 1);
         self.running.extend(there.iter().map(|voter| (group, voter.replica)));
-        self.stopped.extend(stopped.into_iter().map(|voter| (group, voter.replica)));
+        self.stopped.extend(stopped.map(|voter| (group, voter.replica)));
     }
 
     /// Slots that are to be rebuilt, with those that are already under way.

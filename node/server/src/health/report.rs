@@ -308,6 +308,8 @@ impl Reporter {
         let backings = self.drive_table.open().into_iter().filter_map(|(drive, disk)| Some((drive.0, DriveBacking::of(&*disk)?)));
         NodeFacts {
             backings: Some(backings.collect()),
+            lagging_voters: Some(self.host.upgrade().map(|host| host.lagging_voters()).unwrap_or_default()),
+            diverged_replicas: Some(self.host.upgrade().map(|host| host.diverged_replicas()).unwrap_or_default()),
             is_secret_compared: Some(self.store_secret.lock().expect("nothing panics under this lock").is_some()),
         }
     }

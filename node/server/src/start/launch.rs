@@ -15,9 +15,9 @@ use crate::drives::replacement::DriveReplacer;
 use crate::drives::spare_watch::SpareWatch;
 use crate::drives::{DriveTable, MountedDrive, drive_watch, lost_logs};
 use crate::health::metrics::{self, ListenerState};
-use crate::health::mirror;
 use crate::health::overview::ClusterView;
 use crate::health::report::Reporter;
+use crate::health::{diverged, mirror};
 use crate::map_follower::MapFollower;
 use crate::notes::level_note;
 use crate::settings::{Bootstrap, LocalSettings, Settings};
@@ -145,6 +145,7 @@ impl<'a> Launch<'a> {
         );
         self.tasks.push(self.job("renew-logs").spawn_vital(renewing));
         self.tasks.push(self.job("restore").spawn_vital(restore::agent::serve(host, &self.follower)));
+        self.tasks.push(task::spawn(diverged::watch(self.job("watch-diverged-replicas"), self.follower.clone())));
         self.tasks.push(task::spawn(mirror::watch(self.job(mirror::JOB), self.follower.clone())));
         self.tasks.push(task::spawn(repairer.inventory().name_buckets(self.led())));
         self.tasks.push(repairer.prove_records(settings.scrub_within, self.led()));

@@ -20,15 +20,26 @@ pub async fn run(Flags { store, apply }: Flags) -> Result<(), Failure> {
     operator.placement().require_level_of(placement::level::LEVEL_4, soon()).await?;
     // Before the review, so that it counts the orphan blobs of these nodes.
     let missed = operator.missed_restores(soon()).await?;
+    let diverged = operator.diverged_replicas(soon()).await?;
     let review = operator.inventory(soon()).await?.review().await;
     let review =
         review.map_err(|error| format!("nothing was confirmed, as the store could not be checked; see `keepstone status`: {error}"))?;
     missed.iter().for_each(|missed| println!("{missed}"));
-    if review.unconfirmed.is_empty() && review.orphans == 0 && review.silent_drives.is_empty() && missed.is_empty() {
+    diverged.iter().for_each(|diverged| println!("{diverged}"));
+    if diverged.iter().any(|diverged| diverged.group == protocol::ROOT) {
+        println!("the root group may have lost changes of buckets, keys and policies: repeat any withdrawal of a right");
+    }
+    if review.unconfirmed.is_empty() && review.orphans == 0 && review.silent_drives.is_empty() && missed.is_empty() && diverged.is_empty() {
         println!("nothing waits for a confirmation");
         return Ok(());
     }
     print_review(&review, &BucketNames::fetch(&operator).await?);
+    if !diverged.is_empty() {
+        println!(
+            "- the files of {}, with the names and small objects that only they hold",
+            count(diverged.len() as u64, "diverged replica")
+        );
+    }
     let marks = operator.restore_marks(&review.unconfirmed).await?;
     let deleted: std::collections::BTreeSet<_> = marks.values().flat_map(|mark| &mark.deleted).collect();
     if !deleted.is_empty() {
@@ -46,6 +57,7 @@ pub async fn run(Flags { store, apply }: Flags) -> Result<(), Failure> {
     if apply {
         operator.confirm_recoveries(&review, soon()).await?;
         operator.confirm_missed_restores(&missed, soon()).await?;
+        operator.confirm_diverged_replicas(&diverged, soon()).await?;
         println!("confirmed: deleted objects give their space back within minutes, orphan blobs after the next scrub round");
         if !marks.is_empty() {
             println!("take a new backup now. `keepstone status` shows groups that still lack voters, and links that wait to be resumed");

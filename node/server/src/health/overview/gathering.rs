@@ -118,7 +118,7 @@ impl ClusterView {
         survey.answers.retain(|node, _| map.node(*node).is_some());
         let joined: Vec<NodeId> = live.members().map(|node| node.id).filter(|node| !survey.answers.contains_key(node)).collect();
         survey.update(report::survey(&self.rpc, &joined, deadline).await);
-        let NodeSurvey { answers: nodes, addenda, .. } = survey;
+        let NodeSurvey { answers: nodes, addenda, facts, .. } = survey;
         // The level tells whether a leader that refuses a question can be an older release.
         let standing = self.placement.standing(deadline).await?;
         let mut reach = self.placement.reachability(deadline).await?;
@@ -148,6 +148,8 @@ impl ClusterView {
         };
         let mut root = Root {
             clock,
+            diverged: placement::DivergedReplica::all(&directory),
+            followers: self.survey_followers(&groups, &present, facts, deadline).await,
             missed_restores: MissedRestore::unconfirmed(&directory),
             recovered: if can_confirm { self.placement.unconfirmed_recoveries(deadline).await? } else { Vec::new() },
             standing,

@@ -39,6 +39,10 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[Rows])
         .says("no node has missed a restore", "run `keepstone lost-objects salvage`, then `keepstone metadata-group confirm`")
         .see("restore.md#former-replicas"),
+    Check::new("replicas-agree", Critical, WithRoot(Overview::diverged_replicas)).needs(&[Nodes]).counts("such replica").says(
+        "no replica that has diverged from its group waits for confirmation",
+        "run `keepstone lost-objects salvage`, then `keepstone metadata-group confirm`",
+    ),
     Check::new("raft-log-present", Problem, EachOpenDrive(Overview::lost_log))
         .counts("such drive")
         .says(
@@ -85,6 +89,15 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[Nodes])
         .counts("such replica")
         .says("no voter on an open drive has stopped", "keep all other drives and nodes online until it is replaced"),
+    Check::new("voter-follows", Problem, WithRoot(Overview::lagging_voters)).needs(&[Nodes]).counts("such replica").says(
+        "every running voter answers its leader, and has what was committed a few seconds ago",
+        "keep all other drives and nodes online; if it lasts, check the voter's drive and network",
+    ),
+    Check::new("leader-reports", Problem, WithRoot(Overview::leaderless_groups))
+        .needs(&[Nodes, Partitions])
+        .counts("such group")
+        .forbids_stopping("a metadata group is electing a leader: ask again")
+        .says("the leader of every metadata group says which voters follow it", "ask again"),
     Check::new("drive-writes", Problem, EachOpenDrive(Overview::failing))
         .counts("failing drive")
         .forbids_stopping("takes no writes: see `keepstone status`")

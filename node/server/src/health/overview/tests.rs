@@ -54,6 +54,8 @@ fn well(nodes: u64) -> Overview {
         recovered: Vec::new(),
         reach: Default::default(),
         missed_restores: Vec::new(),
+        diverged: Vec::new(),
+        followers: Default::default(),
         standing: ClusterStanding { level: 2, ..ClusterStanding::default() },
         obstacle: None,
         leaving: BTreeMap::new(),
@@ -377,6 +379,15 @@ fn a_zone_with_most_voters_of_a_group_is_named_and_may_not_stop() {
         without(&uneven, &[1, 2]),
         "volumes keep 0 spare drives, metadata groups keep 0 spare replicas, and new objects are stored as rs(4,4)"
     );
+}
+
+#[test]
+fn a_voter_that_does_not_follow_is_not_relied_on() {
+    let voters = [1, 3, 5].map(|id| ReplicaPlace { replica: ReplicaId(id), node: NodeId(id), drive: DriveId(id * 10) });
+    let (mut overview, present) = (well(6), Availability { drives: voters.map(|voter| voter.drive).into(), ..Availability::default() });
+    root(&mut overview).followers.lagging.insert(GroupId(2), vec![voters[2]]);
+    root(&mut overview).add_group(GroupId(2), &voters, &present);
+    assert!(without(&overview, &[1]).contains("would have no majority") && !without(&overview, &[5]).contains("majority"));
 }
 
 #[test]

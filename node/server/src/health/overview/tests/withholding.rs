@@ -14,6 +14,7 @@ type Change = fn(&mut Overview);
 
 /// The node that has the faults, and whose report is withheld.
 const NODE: NodeId = NodeId(2);
+const VOTER: ReplicaPlace = ReplicaPlace { replica: ReplicaId(2), node: NODE, drive: DriveId(20) };
 
 /// For each check, what makes it find something.
 const FAULTS: &[(&str, Change)] = &[
@@ -23,6 +24,8 @@ const FAULTS: &[(&str, Change)] = &[
     ("recovery-confirmed", |seen| root(seen).recovered.push(GroupId(1))),
     ("orphans-few", |seen| report(seen, 2).held_orphans = 1),
     ("restore-reached-all", |seen| root(seen).missed_restores.push(MissedRestore { node: NODE, fences: Default::default() })),
+    ("replicas-agree", |seen| root(seen).diverged.push(placement::DivergedReplica::new(GroupId(1), VOTER))),
+    ("replicas-agree", |seen| seen.facts.entry(NODE).or_default().diverged_replicas = Some(vec![(GroupId(1), VOTER)])),
     ("raft-log-present", |seen| (drive(seen).without_replicas, root(seen).short) = (true, 1)),
     ("permissions-confirmed", |seen| root(seen).standing.unconfirmed = true),
     ("store-secret-matches", |seen| report(seen, 2).wrong_store_secret = Some(why())),
@@ -40,6 +43,8 @@ const FAULTS: &[(&str, Change)] = &[
         report(seen, 2).stopped_replicas.push(StoppedReplica::default());
         root(seen).stopped.insert(StoppedReplica::default().id());
     }),
+    ("voter-follows", |seen| root(seen).followers.lagging = [(GroupId(1), vec![VOTER])].into()),
+    ("leader-reports", |seen| root(seen).followers.leaderless = [GroupId(1)].into()),
     ("drive-writes", |seen| drive(seen).write_error = Some(why())),
     ("drive-scrubbed", |seen| drive(seen).scrub = Some(scrub_after_damage())),
     ("slots-opened", |seen| drive(seen).unread = 1),
