@@ -81,6 +81,7 @@ const FAULTS: &[(&str, Change)] = &[
     ("objects-in-class", |seen| root(seen).classes.reencoding.get_or_insert_default().urgent_bytes = 1),
     ("class-writable", leave_no_target),
     ("voters-enough", |seen| root(seen).short = 1),
+    ("cluster-time-trusted", |seen| root(seen).clock = Some(Default::default())),
     ("clocks-agree", |seen| root(seen).health.cluster_time_held = true),
     ("stand-ins-agree", |seen| (report(seen, 1).stand_ins, report(seen, 2).stand_ins) = (Some(StandIns::Any), Some(StandIns::FullParity))),
     ("clock-near-median", |seen| {
