@@ -3,12 +3,11 @@
 //! The judge counts the intact shards on the drives, and asks no node.
 
 use crate::cluster::shards::{Stored, intact_slots};
-use crate::cluster::{BUCKET, DATA, PARITY, PATIENCE, Store, served, until};
+use crate::cluster::{BUCKET, DATA, PARITY, PATIENCE, Store, served};
 use crate::{Verdict, demand, done, same};
 use protocol::DriveId;
 use rand::Rng;
 use repair::LossSurvey;
-use runtime::disk::{self, Open};
 use runtime::side::Machine;
 use runtime::time::{now, sleep};
 use sim::nemesis::replaced::id_of;
@@ -43,16 +42,9 @@ impl Store {
         struck.and(done("the split", split))?;
         self.await_settled(id, &lost).await?;
 
-        // No node remembers anything, and one has the note of an older release.
         self.cluster.machines.iter().for_each(|machine| machine.cut_power(&mut self.random));
-        let noted = self.cluster.machines[0].drives().iter().find(|drive| drive.label() != victim.label()).expect("it has several").clone();
-        let mounted = noted.mount();
-        let own = mounted.clone();
-        done("the note", disk::run(&mounted, move || own.open("objects-lost", Open::OrNew)?.sync().and_then(|()| own.sync_dir(""))).await)?;
         self.cluster.machines.iter().for_each(Machine::restart);
         self.await_settled(id, &lost).await?;
-        let has_note = || noted.inspect().open("objects-lost", Open::Existing).is_ok();
-        until(|| Ok(has_note().then(|| "the note stays".to_owned()))).await?;
 
         let returns = self.random.random();
         for key in lost.iter().skip(usize::from(returns) * lost.len().div_ceil(2)) {

@@ -38,7 +38,7 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Trial {
     ObjectsAreLost,
-    /// In place of every other `ObjectsAreLost`.
+    ObjectsAreLostBelowLevel9,
     LossesOutlastFaults,
     TargetRefuses,
     SeatsRunOut,
@@ -73,7 +73,9 @@ const WEIGHTS: [(Trial, u32); 13] = [
 
 pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let (trial, _) = *WEIGHTS.choose_weighted(&mut random, |(_, weight)| *weight).expect("there are some");
-    let trial = if trial == Trial::ObjectsAreLost && seed.is_multiple_of(2) { Trial::LossesOutlastFaults } else { trial };
+    let of_losses = [Trial::LossesOutlastFaults, Trial::ObjectsAreLost, Trial::ObjectsAreLostBelowLevel9];
+    let trial = if trial == Trial::ObjectsAreLost { of_losses[(seed % 3) as usize] } else { trial };
+    tracing::info!(?trial, "the trial begins");
     on_own_machine("store-drill", Outsider::StoreDrill, async move {
         let mut store = Store::start(trial, seed, random);
         let verdict = store.go_through(trial).await;
@@ -92,7 +94,12 @@ impl Store {
             | Trial::ListingsAreCut
             | Trial::ListingsAreSlow => (1, 6),
             Trial::TargetRefuses | Trial::NodeIsOlder | Trial::LossesOutlastFaults => (3, 4),
-            Trial::ObjectsAreLost | Trial::SpoolsFail | Trial::SecretDiffers | Trial::RootIsAway | Trial::GatewayServesTls => (3, 2),
+            Trial::ObjectsAreLost
+            | Trial::ObjectsAreLostBelowLevel9
+            | Trial::SpoolsFail
+            | Trial::SecretDiffers
+            | Trial::RootIsAway
+            | Trial::GatewayServesTls => (3, 2),
         };
         let shape = Shape { zones, nodes_per_zone: 1, drives_per_node, scheme: Scheme::ReedSolomon { k: DATA, m: PARITY } };
         let drawn = Knobs::draw_all(seed, &shape);
@@ -123,6 +130,8 @@ impl Store {
         let cluster = Cluster::start_at(Site::Drill, seed, &shape, &knobs);
         if trial == Trial::NodeIsOlder {
             cluster.machines[older::OLDER].set_unknown_methods(&older::LATER_METHODS);
+        } else if trial == Trial::ObjectsAreLostBelowLevel9 {
+            cluster.machines[older::OLDER].set_unknown_methods(&[crate::methods::LEVEL]);
         }
         Store { cluster, random }
     }
@@ -130,7 +139,8 @@ impl Store {
     async fn go_through(&mut self, trial: Trial) -> Verdict {
         create_buckets(self.cluster.client(0), vec![BUCKET.to_owned()], time::now() + PATIENCE).await?;
         match trial {
-            Trial::ObjectsAreLost => self.objects_are_lost().await,
+            Trial::ObjectsAreLost => self.objects_are_lost(false).await,
+            Trial::ObjectsAreLostBelowLevel9 => self.objects_are_lost(true).await,
             Trial::LossesOutlastFaults => self.losses_outlast_faults().await,
             Trial::TargetRefuses => self.target_refuses().await,
             Trial::SeatsRunOut => self.seats_run_out().await,
