@@ -5,6 +5,7 @@
 //! every action based on them is fenced. Identities and permissions are the exception: they expire.
 
 pub(crate) mod account_edits;
+mod backups;
 mod bucket_settings;
 mod bucket_views;
 pub(crate) mod cache;

@@ -5,8 +5,7 @@
 //! - A backup is retired only for later ones that this row has as completed. So two leaders cannot prune each other's last backup.
 //! - A backup is [`BackupState::Finishing`] before the root group is exported. So a restored root never abandons the backup that it came from.
 
-use crate::{Client, Directory, Edit, Error, Row};
-use runtime::time::Instant;
+use crate::{Directory, Error, Row};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -178,24 +177,6 @@ impl BackupEntry {
         if self.is_running() {
             self.fail("its hold ended before it was complete");
         }
-    }
-}
-
-impl Client {
-    /// Changes the catalog atomically. `change` may be called again, as by [`Client::edit`]. Needs level 6.
-    pub async fn edit_backups<T>(
-        &self,
-        deadline: Instant,
-        mut change: impl FnMut(&mut BackupCatalog, &Directory) -> Result<T, Error>,
-    ) -> Result<T, Error> {
-        self.require_level_of(crate::level::LEVEL_6, deadline).await?;
-        let edit = |directory: &Directory, edit: &mut Edit| {
-            let mut catalog = BackupCatalog::of(directory);
-            let value = change(&mut catalog, directory)?;
-            edit.put_unless_default(directory, NAME, &catalog);
-            Ok(value)
-        };
-        self.edit(deadline, edit).await
     }
 }
 

@@ -196,10 +196,12 @@ pub(super) static CHECKS: &[Check] = &[
         .says("every metadata group has its number of voters", "see `keepstone metadata-group status`"),
     Check::new("clocks-agree", Problem, WithRoot(Overview::held_time))
         .says("enough clocks agree for cluster time to advance", "synchronize the clocks"),
-    Check::new("cluster-time-trusted", Problem, WithRoot(Overview::doubted_time)).says(
-        "the clocks show 2025 or later, and cluster time is neither ahead of them nor stopped far behind",
-        "set the clocks if they are wrong; otherwise run `keepstone clock accept`",
-    ),
+    Check::new("cluster-time-trusted", Problem, WithRoot(Overview::doubted_time))
+        .says(
+            "the clocks show 2025 or later, and cluster time is neither ahead of them nor stopped far behind",
+            "set the clocks if they are wrong; otherwise run `keepstone clock accept`",
+        )
+        .see("clocks.md"),
     Check::new("stand-ins-agree", Problem, Whole(Overview::differing_stand_ins))
         .needs(&[Nodes])
         .says("all nodes have the same `stand_ins`", "give all nodes the same cluster file, and restart them"),
