@@ -246,6 +246,21 @@ fn no_withheld_input_lets_the_check_of_a_fault_pass() {
 }
 
 #[test]
+fn the_partitions_decide_about_losses_that_no_node_reports() {
+    let changes: [fn(&mut repair::LossSurvey); 3] = [
+        |survey| survey.owing.push(GroupId(1)),
+        |survey| survey.unanswered.push((GroupId(1), why())),
+        |survey| survey.lost.push(repair::PartitionLosses { partition: GroupId(1), objects: 1, some: Vec::new() }),
+    ];
+    let results = changes.map(|change| {
+        let mut seen = well(6);
+        change(seen.losses.as_mut().unwrap());
+        judged(&seen, "objects-readable").result()
+    });
+    assert_eq!(results, [CheckResult::Unknown, CheckResult::Unknown, CheckResult::Failed]);
+}
+
+#[test]
 fn the_rows_of_one_check_are_limited() {
     let mut seen = well(600);
     (1..=600).for_each(|node| report(&mut seen, node).drives[0].damage = 1);
