@@ -86,6 +86,8 @@ pub enum Drill {
     Handover,
     /// Wrong clocks and their acceptance, beside COMPLIANCE locks and a lifecycle
     Clock,
+    /// Snapshots of all machines, taken at different times, are restored together
+    Snapshots,
 }
 
 impl Drill {
@@ -95,7 +97,7 @@ impl Drill {
         match self {
             S3 | Rights => 1,
             Replication | ReplicationPlain | ReplicationVerdicts | Clock => 2,
-            Steps | Flaky | Frozen | Moves | Backup | Mirror | Caches => 3,
+            Steps | Flaky | Frozen | Moves | Backup | Mirror | Snapshots | Caches => 3,
             Group | Costs | Repair | Shapes | Handover => 4,
             Store | Rows | Garbage | Drive | Host | Leader | Gateway => 6,
             Fences | Limits | Volumes | Spread | Claims | Superblock | Slot | Root => 8,

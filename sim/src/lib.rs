@@ -48,6 +48,7 @@ pub mod run;
 mod scaling;
 mod scenarios;
 mod shrink;
+pub mod snapshots;
 mod status_checks;
 mod study;
 mod sweep;

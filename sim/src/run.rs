@@ -16,6 +16,7 @@ use crate::margin::SimulatedWorld;
 use crate::nemesis::{self, FaultLog};
 use crate::plan::{DriveAddress, Phase, Plan, SPLIT_LIMIT};
 use crate::ranking::rank_buckets;
+use crate::snapshots;
 use crate::timeline::Watch;
 use crate::violation::Violation;
 use jepsen_like::history::{History, Recorder};
@@ -29,6 +30,7 @@ use runtime::task;
 use runtime::time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Simulated time in which a new cluster must serve.
@@ -80,8 +82,13 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let founders: Vec<Client> = cluster.members().map(|index| clients[index].clone()).collect();
 
     let judge = Arc::new(Judge::new(&scenario, cluster.clone()));
-    let hearing = judge.clone();
-    side::listen(Box::new(move |kind, numbers| hearing.told(kind, numbers)));
+    let is_judged = Arc::new(AtomicBool::new(false));
+    let (hearing, is_over) = (judge.clone(), is_judged.clone());
+    side::listen(Box::new(move |kind, numbers| {
+        if !is_over.load(Ordering::Relaxed) {
+            hearing.told(kind, numbers);
+        }
+    }));
     let watching = judge.clone();
     let judging = task::spawn(async move {
         loop {
@@ -231,6 +238,15 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     report.deeds = deeds;
     report.tally.extend(history.tally());
     report.tally.extend(judge.standing().into_iter().map(|(name, count)| (name.to_owned(), count)));
+    if report.violations.is_empty() && plan.knobs.runs(Phase::Repair) && jepsen_like::swarm::restores_snapshots(&scenario, plan.seed) {
+        is_judged.store(true, Ordering::Relaxed);
+        let (cluster, random) = (cluster.clone(), stream_for(plan.seed, "snapshots", 0, 0));
+        match clients_machine.spawn(async move { snapshots::restore_together(&cluster, Duration::ZERO, random).await }).await {
+            Ok(given_up) => report.tally.extend(given_up.map(|(replicas, _)| ("diverged replicas".to_owned(), replicas))),
+            Err(text) => report.violations.push(Violation::new("diverged-set-aside", text)),
+        }
+        report.violations.extend(take_panics());
+    }
     report.took = time::now().duration_since(began);
     report
 }

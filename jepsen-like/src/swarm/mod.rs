@@ -59,6 +59,11 @@ pub fn scenario_splitting(has_splits: bool, seed: u64) -> String {
     draw(RunsOn::Sim, has_splits, seed)
 }
 
+/// Whether `scenario` is a mix of the swarm that, under `seed`, ends with a restore of snapshots of all machines.
+pub fn restores_snapshots(scenario: &crate::scenario::Scenario, seed: u64) -> bool {
+    scenario.claim.contains(&format!("seed {seed} of the swarm")) && stream_for(seed, "swarm snapshots", 0, 0).random_ratio(1, 3)
+}
+
 fn draw(world: RunsOn, has_splits: bool, seed: u64) -> String {
     let stream = |purpose: &str| stream_for(seed, &format!("swarm {purpose}"), 0, 0);
     let (seconds, runs_on): (&[u64], _) = if world == RunsOn::Sim { (&SECONDS, "sim") } else { (&SECONDS_ON_PROCESSES, "processes") };

@@ -61,6 +61,7 @@ pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
         Drill::Moves => check("moves-lose-nothing", cluster::moves::run(seed, random).await),
         Drill::Backup => check("backup-restores", cluster::backup::run(seed, random).await),
         Drill::Mirror => check("mirror-loses-nothing", cluster::mirror::run(seed, random).await),
+        Drill::Snapshots => check("diverged-set-aside", cluster::snapshots::run(seed, random).await),
         Drill::Caches => check("cached-was-true-lately", placement::caches::run(seed, random).await),
         Drill::Rows => check("partition-as-modelled", rows::run(Focus::Everything, random).await),
         Drill::Drive => check("drive-as-promised", drive::run(seed, random).await),
@@ -77,7 +78,11 @@ pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
         Drill::ReplicationVerdicts => replication::verdicts::run(seed, random).await,
         Drill::Rights => tables::run(Tables::Rights, seed, random).await,
     };
-    found.into_iter().chain(judge::take_hazards()).chain(judge::take_panics()).collect()
+    // These two give a cause, and judge which replicas stop.
+    let has_cause = matches!(drill, Drill::Snapshots | Drill::Group);
+    let is_fair = has_cause || !side::probes().contains_key("consensus-diverged-replica-stopped");
+    let needless = check("set-aside-for-a-reason", demand(is_fair, || "a replica was set aside as diverged".to_owned()));
+    found.into_iter().chain(needless).chain(judge::take_hazards()).chain(judge::take_panics()).collect()
 }
 
 /// A wrong answer as a violation of the check `name`.

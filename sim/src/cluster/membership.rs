@@ -92,6 +92,10 @@ impl Cluster {
         lock(&self.seats[place.node]).files.former_drives.insert(id);
     }
 
+    pub(crate) fn state_folder(&self, index: usize) -> Option<SimDrive> {
+        lock(&self.seats[index]).files.state.clone()
+    }
+
     /// The next lives of a machine have an empty state folder.
     pub fn give_state_folder(&self, index: usize) {
         lock(&self.seats[index]).files.state = NodeFiles::new(index, None, 0, true).state;

@@ -637,6 +637,12 @@ impl Judge {
             works.wasteful.insert((DriveId(*drive), protocol::VolumeId(*volume)));
             volumes.note_waste(protocol::VolumeId(*volume), logs.root().rows());
         }
+        if let ("consensus-replica-diverged", [group, replica]) = (kind, numbers)
+            && !self.beyond_budget()
+        {
+            let text = format!("replica {replica} of group {group} was set aside as diverged, and no fault has forked its group");
+            self.state.lock().expect("nothing panics under this lock").found.push(Violation::new("set-aside-for-a-reason", text));
+        }
         if let ("repair-fills-a-drive", [drive]) = (kind, numbers) {
             let found = drives::filled_up(DriveId(*drive), &self.drives());
             self.state.lock().expect("nothing panics under this lock").found.extend(found);

@@ -84,6 +84,7 @@ fn the_scenarios_together_have_every_fault_and_stop_at_every_waypoint() {
             }
         }
     }
+    waypoints.extend(crate::snapshots::STEPS.map(str::to_owned));
     // Of a narrowed swarm, only the faults that every seed has.
     faults.extend(crate::narrowed::ALL.iter().flat_map(|narrowed| narrowed.faults));
     let missed: Vec<&str> = Fault::ALL.iter().filter(|fault| !faults.contains(fault)).map(|fault| fault.name()).collect();

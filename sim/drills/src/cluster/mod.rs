@@ -10,6 +10,7 @@ pub mod mirror;
 pub mod moves;
 pub mod shapes;
 mod shards;
+pub mod snapshots;
 pub mod steps;
 pub mod store;
 pub mod tables;

@@ -58,6 +58,10 @@ impl StateMachine for List {
         self.version
     }
 
+    fn keeps_history(&self, _: u32) -> bool {
+        true
+    }
+
     fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
         assert!(rows.version() <= self.version, "a replica applies commands at a version that its program does not know");
         let length = rows.get(LENGTH_ROW).and_then(|value| numbers(&value).next()).unwrap_or(0);

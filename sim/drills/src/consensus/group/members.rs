@@ -21,6 +21,10 @@ impl GroupDrill {
         if self.nodes[index_of(&leaves)].place(leaves.replica) == leaves {
             self.remove(group, leaves, &members).await?;
         }
+        let node = &self.nodes[index_of(&leaves)];
+        if let Some(host) = node.host().filter(|host| host.diverged_replicas().contains(&(group, leaves))) {
+            node.machine.spawn(async move { host.remove_diverged(group, leaves).await }).await?;
+        }
         Ok(())
     }
 

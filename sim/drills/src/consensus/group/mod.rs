@@ -163,6 +163,8 @@ impl GroupDrill {
             let (trial, _) = *WEIGHTS.choose_weighted(&mut self.random, |(_, weight)| *weight).expect("there are some");
             let (group, victim) = self.draw_victim().await?;
             self.tell(format!("{trial:?} at node {}", self.nodes[victim].id));
+            let set_aside = || side::probes().get("consensus-diverged-replica-stopped").copied().unwrap_or(0);
+            let due = set_aside() + u64::from(trial == Trial::ReplicaErrs);
             let harm = match trial {
                 Trial::LogRots => self.log_rots(victim).await,
                 Trial::FilesRot => self.files_rot(victim).await,
@@ -185,6 +187,7 @@ impl GroupDrill {
             }?;
             self.set_traffic(Traffic::Light);
             self.settle((harm == Harm::Fatal).then_some(victim)).await?;
+            crate::same("the replicas that were set aside as diverged", set_aside(), due)?;
         }
         drop(writing);
         self.rows_agree().await

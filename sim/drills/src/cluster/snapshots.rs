@@ -1,0 +1,47 @@
+//! The drill of [restored snapshots](sim::snapshots), on three machines whose audits are quick. With one drive each, a new voter shares
+//! the drive of the diverged one. With more, the late machine may stay away until its voters are replaced.
+
+use super::{BUCKET, PATIENCE, Store, on_own_machine};
+use crate::{Verdict, demand};
+use protocol::Scheme;
+use rand::Rng;
+use rand_chacha::ChaCha12Rng;
+use runtime::time::{now, sleep};
+use sim::cluster::{Cluster, Outsider, Site};
+use sim::first_buckets::create_buckets;
+use sim::plan::{Knobs, Shape};
+use std::time::Duration;
+
+pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
+    on_own_machine("snapshots-drill", Outsider::StoreDrill, async move {
+        let shape = Shape { zones: 3, nodes_per_zone: 1, drives_per_node: random.random_range(1..=2), scheme: Scheme::Replicas { n: 3 } };
+        let absence = Duration::from_secs(if shape.drives_per_node > 1 && random.random() { 150 } else { 0 });
+        let knobs = Knobs {
+            partitions: 2,
+            inline_bytes_max: protocol::limits::INLINE_BYTES_MAX,
+            rebuild_after_ms: 90_000,
+            scrub_within_ms: 8_000,
+            audit_after_ms: 10_000,
+            ..Knobs::draw_all(seed, &shape)
+        };
+        let store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
+        let verdict = go_through(&store, absence).await;
+        store.end((shape.drives_per_node, absence), verdict)
+    })
+    .await
+}
+
+async fn go_through(store: &Store, absence: Duration) -> Verdict {
+    let deadline = now() + PATIENCE;
+    create_buckets(store.cluster.client(0), vec![BUCKET.to_owned()], deadline).await?;
+    store.await_level().await?;
+    while now() < deadline {
+        if let Some((replicas, orphans)) = sim::snapshots::restore_together(&store.cluster, absence, store.random.clone()).await? {
+            // The review does not count the shards in slots that have moved away.
+            let is_kept = replicas > 0 && (orphans > 0 || !absence.is_zero());
+            return demand(is_kept, || format!("{replicas} replicas and {orphans} orphans were left to confirm"));
+        }
+        sleep(Duration::from_secs(2)).await;
+    }
+    Err("the new store does not become well".to_owned())
+}

@@ -1,0 +1,232 @@
+//! Snapshots of all machines are restored together. One is newer than the others, and boots after they have taken new writes.
+//!
+//! - That machine's diverged replicas are set aside, and no others. They outlast crashes and their replacement.
+//! - The status is not well, and orphans stay, until an operator confirms. Then the files go.
+//! - All voters agree again, and what was written since reads back without a node that `ok-to-stop` lets go.
+//!
+//! The judge follows one log for each group. So a run of the swarm does this after its verdict, on the cluster that its faults have left.
+
+use crate::cluster::Cluster;
+use crate::first_buckets::create_buckets;
+use consensus::ReplicaStatus;
+use jepsen_like::s3::Content;
+use placement::DivergedReplica;
+use rand::Rng;
+use rand::seq::{IndexedRandom, SliceRandom};
+use rand_chacha::ChaCha12Rng;
+use runtime::side::{self, Machine, SimDrive};
+use runtime::task::{self, Task};
+use runtime::time::{Instant, now, sleep};
+use std::fmt::Display;
+use std::time::Duration;
+
+/// The steps of setting a replica aside and of replacing it.
+pub const STEPS: [&str; 5] = [
+    "consensus-diverged-before-mark",
+    "consensus-diverged-marked",
+    "consensus-replica-standing",
+    "consensus-replica-made",
+    "consensus-leader-entered-joint",
+];
+const BUCKET: &str = "snapshots";
+const KEYS: u64 = 6;
+/// The longest wait for what must happen by itself, and for one answer.
+const PATIENCE: Duration = Duration::from_secs(240);
+const WAIT: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_secs(2);
+
+type Verdict = Result<(), String>;
+
+struct SnapshotTrial<'a> {
+    cluster: &'a Cluster,
+    random: ChaCha12Rng,
+    /// The machine with the newest snapshot.
+    late: usize,
+    others: Vec<usize>,
+}
+
+/// Call it on the operator's machine. Returns the numbers of diverged replicas and of orphans that the operator gave up.
+/// `None`, and nothing is restored, unless the cluster is well and can do without some node.
+/// The newest snapshot boots after `absence`.
+pub async fn restore_together(cluster: &Cluster, absence: Duration, mut random: ChaCha12Rng) -> Result<Option<(usize, u64)>, String> {
+    let (status, mut others) = (cluster.following_operator().overview(soon()).await, Vec::from_iter(cluster.members()));
+    others.shuffle(&mut random);
+    let all_run = others.iter().all(|index| cluster.node(*index).is_some());
+    let is_spare = |index: &usize| !running(cluster, *index).is_empty() && status.ok_to_stop(cluster.id(*index).as_slice()).is_ok();
+    let Some(at) = others.iter().position(is_spare).filter(|_| others.len() >= 3 && all_run && status.is_well()) else { return Ok(None) };
+    let mut trial = SnapshotTrial { cluster, random, late: others.remove(at), others };
+    trial.fork().await?;
+    sleep(absence).await;
+    let diverged = trial.boot_late().await?;
+    trial.do_without_another().await?;
+    trial.confirm(&diverged).await.map(|orphans| Some((diverged.len(), orphans)))
+}
+
+impl SnapshotTrial<'_> {
+    /// Leaves the other machines running on a branch of their own.
+    async fn fork(&mut self) -> Verdict {
+        create_buckets(self.cluster.client(self.others[0]), vec![BUCKET.to_owned()], now() + PATIENCE).await?;
+        self.write(0).await?;
+        sleep(PAUSE).await;
+        let mut snapshots: Vec<_> = self.others.iter().flat_map(|index| self.snapshot(*index)).collect();
+        // After one election both branches have the same term, and the same writes give them about the same index.
+        let elections = *[0, 0, 1, 1, 1, 2].choose(&mut self.random).expect("there are some");
+        tracing::info!(late = self.late + 1, elections, "snapshots are taken");
+        for _ in 0..elections {
+            self.cluster.members().for_each(|index| self.cluster.machines[index].restart());
+            sleep(WAIT).await;
+        }
+        self.write(1).await?;
+        // A commit index becomes durable with later entries. The root group gets one every 10 s.
+        sleep(WAIT * 2 + PAUSE).await;
+        self.write(2).await?;
+        snapshots.extend(self.snapshot(self.late));
+        self.cluster.members().for_each(|index| self.cluster.machines[index].kill());
+        snapshots.iter().for_each(|(drive, copy)| drive.bring_back(copy));
+        sleep(PAUSE).await;
+        self.others.iter().for_each(|index| self.cluster.machines[*index].restart());
+        sleep(WAIT).await;
+        if self.random.random() {
+            self.write(3).await?;
+        }
+        self.write(4).await
+    }
+
+    /// Returns the replicas that are set aside, once all are replaced.
+    async fn boot_late(&mut self) -> Result<Vec<DivergedReplica>, String> {
+        let steps: Vec<&str> = STEPS.into_iter().filter(|_| self.random.random_bool(0.4)).collect();
+        let crashes: Vec<_> = steps.into_iter().map(|step| self.crash_at(step)).collect();
+        self.cluster.machines[self.late].restart();
+        sleep(WAIT).await;
+        let diverged = until(|| self.replaced()).await?;
+        drop(crashes);
+        self.cluster.cut_power(self.late, &mut self.random);
+        self.cluster.machines[self.late].restart();
+        sleep(WAIT).await;
+        let later = until(|| self.replaced()).await?;
+        demand(diverged.iter().all(|one| later.contains(one)), format!("a power cut has left {later:?} of {diverged:?}"))?;
+        let status = self.cluster.following_operator().overview(soon()).await;
+        let is_told = diverged.is_empty() || (!status.is_well() && status.to_string().contains("has diverged"));
+        demand(is_told, format!("the status hides {diverged:?}:\n{status}"))?;
+        Ok(later)
+    }
+
+    /// The rows of diverged replicas, if exactly those are set aside, and all voters run with the same state.
+    async fn replaced(&self) -> Result<Vec<DivergedReplica>, String> {
+        let operator = self.cluster.following_operator();
+        let (rows, groups) = (told(operator.diverged_replicas(soon()).await)?, told(operator.placement().groups(soon()).await)?);
+        let aside = self.cluster.node(self.late).ok_or("the late node does not run")?.host().diverged_replicas();
+        let is_recorded = rows.len() == aside.len() && rows.iter().all(|row| aside.contains(&(row.group, row.place)) && self.stores(row));
+        demand(is_recorded, format!("the root group has {rows:?}, and the late node {aside:?}"))?;
+        let all: Vec<ReplicaStatus> = self.cluster.members().flat_map(|index| running(self.cluster, index)).collect();
+        for row in groups {
+            let states: Vec<_> =
+                all.iter().filter(|one| one.group == row.group).map(|one| (one.replica, one.applied, one.state_hash)).collect();
+            let is_whole =
+                states.len() == row.voters.len() && row.voters.iter().all(|voter| states.iter().any(|one| one.0 == voter.replica));
+            let agree = states.iter().all(|one| (one.1, one.2) == (states[0].1, states[0].2));
+            demand(is_whole && agree && row.replacing.is_none(), format!("{row:?} has the replicas, indexes and hashes {states:?}"))?;
+        }
+        Ok(rows)
+    }
+
+    async fn do_without_another(&self) -> Verdict {
+        let operator = self.cluster.following_operator();
+        let status = operator.overview(soon()).await;
+        let spare = self.others.iter().find(|index| status.ok_to_stop(self.cluster.id(**index).as_slice()).is_ok());
+        tracing::info!(?spare, "another machine stops");
+        spare.iter().for_each(|index| self.cluster.machines[**index].kill());
+        let client = &self.cluster.client(self.late);
+        for key in 0..KEYS {
+            let (_, bytes) = until(|| async move { told(client.get(BUCKET, &key.to_string()).await) }).await?;
+            demand(bytes == content(4, key).bytes(), format!("key {key} is not as it was written after the restore"))?;
+        }
+        spare.iter().for_each(|index| self.cluster.machines[**index].restart());
+        until(|| self.replaced()).await.map(drop)
+    }
+
+    async fn confirm(&mut self, diverged: &[DivergedReplica]) -> Result<u64, String> {
+        let _crash = self.random.random::<bool>().then(|| self.crash_at("consensus-replica-left"));
+        let (trial, operator) = (&*self, &self.cluster.following_operator());
+        let orphans = until(|| async move {
+            let inventory = told(operator.inventory(soon()).await)?;
+            let review = told(inventory.review().await)?;
+            told(operator.confirm_recoveries(&review, soon()).await)?;
+            told(operator.confirm_diverged_replicas(diverged, soon()).await).map(|()| review.orphans)
+        })
+        .await?;
+        tracing::info!(orphans, replicas = diverged.len(), "the operator has confirmed");
+        until(|| async move {
+            let rows = DivergedReplica::all(&*told(operator.placement().directory_now(soon()).await)?);
+            demand(rows.is_empty() && !diverged.iter().any(|one| trial.stores(one)), format!("files or rows stay: {rows:?}"))?;
+            let status = operator.overview(soon()).await;
+            demand(status.is_well(), format!("the status is not well after the confirmation:\n{status}")).map(|()| orphans)
+        })
+        .await
+    }
+
+    /// Cuts the power of the next machine that reaches `step`, and starts it again.
+    fn crash_at(&mut self, step: &'static str) -> Task<()> {
+        let mut armed = side::arm_waypoint(step, self.random.random_range(1..=2));
+        let (machines, mut random) = (self.cluster.machines.clone(), self.random.clone());
+        task::spawn(async move {
+            let reached = armed.reached().await;
+            tracing::info!(step, "power fails");
+            let there: Option<&Machine> = machines.iter().find(|machine| reached.is_on(machine));
+            there.iter().for_each(|machine| machine.cut_power(&mut random));
+            drop(reached);
+            there.iter().for_each(|machine| machine.restart());
+        })
+    }
+
+    fn snapshot(&self, index: usize) -> Vec<(SimDrive, SimDrive)> {
+        let drives = self.cluster.machines[index].drives().iter().cloned().chain(self.cluster.state_folder(index));
+        drives.map(|drive| (drive.clone(), drive.copy("a snapshot"))).collect()
+    }
+
+    fn stores(&self, one: &DivergedReplica) -> bool {
+        let name = format!("raft/g{}-r{}-", one.group, one.place.replica);
+        let mut files = self.cluster.machines[self.late].drives().iter().flat_map(SimDrive::files);
+        files.any(|file| file.name.starts_with(&name) && file.name.ends_with(".redb"))
+    }
+
+    async fn write(&self, round: u64) -> Verdict {
+        let client = &self.cluster.client(self.others[0]);
+        for key in 0..KEYS {
+            until(|| async move { told(client.put(BUCKET, &key.to_string(), content(round, key)).await) }).await?;
+        }
+        Ok(())
+    }
+}
+
+fn running(cluster: &Cluster, index: usize) -> Vec<ReplicaStatus> {
+    cluster.node(index).iter().flat_map(|node| node.host().status()).filter(|one| one.trouble.is_none()).collect()
+}
+
+fn content(round: u64, key: u64) -> Content {
+    Content::repeating(round * KEYS + key, if key.is_multiple_of(2) { 10 } else { 20_000 })
+}
+
+/// Repeats `attempt` until it succeeds.
+async fn until<T, F: Future<Output = Result<T, String>>>(attempt: impl Fn() -> F) -> Result<T, String> {
+    let deadline = now() + PATIENCE;
+    loop {
+        match attempt().await {
+            Err(_) if now() < deadline => {}
+            outcome => return outcome,
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+fn told<T>(outcome: Result<T, impl Display>) -> Result<T, String> {
+    outcome.map_err(|error| error.to_string())
+}
+
+fn demand(holds: bool, text: String) -> Verdict {
+    if holds { Ok(()) } else { Err(text) }
+}
+
+fn soon() -> Instant {
+    now() + WAIT
+}
