@@ -21,7 +21,8 @@ export function overview() {
     const status = await get("status");
     const warnings = findings(status, ["warning"]).map((line) => notice("warn", paragraph(line)));
     const figures = div("figures", margin(status), ...space(status), nodes(status));
-    return [verdict(status), ...warnings, figures, copies(status), versions(status)];
+    const notices = findings(status, ["notice"]).map((line) => paragraph(line));
+    return [verdict(status), ...warnings, figures, ...notices, copies(status), versions(status)];
   });
   return [heading("Overview"), health, polled(async () => plots(await get("traffic")))];
 }
