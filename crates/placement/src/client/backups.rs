@@ -2,7 +2,7 @@
 
 use super::Client;
 use crate::backups::{BackupCatalog, NAME};
-use crate::{Edit, Error};
+use crate::{Directory, Edit, Error};
 use runtime::time::Instant;
 
 impl Client {
