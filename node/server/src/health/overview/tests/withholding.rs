@@ -21,6 +21,7 @@ const FAULTS: &[(&str, Change)] = &[
     ("mirror-runs", |seen| job(seen, crate::health::mirror::JOB).failing_s = Some(1)),
     ("root-answers", |seen| seen.root = Err(why())),
     ("objects-readable", |seen| report(seen, 2).lost.push(LostObjects { objects: 1, ..Default::default() })),
+    ("objects-readable", |seen| seen.losses.as_mut().unwrap().owing.push(GroupId(1))),
     ("recovery-confirmed", |seen| root(seen).recovered.push(GroupId(1))),
     ("orphans-few", |seen| report(seen, 2).held_orphans = 1),
     ("restore-reached-all", |seen| root(seen).missed_restores.push(MissedRestore { node: NODE, fences: Default::default() })),
@@ -108,7 +109,9 @@ const FAULTS: &[(&str, Change)] = &[
 
 /// The ways in which evidence goes missing, each with the check that says so. Each erases all that its source had told.
 const GAPS: &[(&str, Change)] = &[
-    ("root-answers", |seen| (seen.root, seen.links, seen.silent, seen.undecodable) = (Err(why()), None, Vec::new(), BTreeSet::new())),
+    ("root-answers", |seen| {
+        (seen.root, seen.links, seen.silent, seen.undecodable, seen.losses) = (Err(why()), None, Vec::new(), BTreeSet::new(), None)
+    }),
     ("node-answers", |seen| {
         forget(seen);
         seen.nodes.insert(NODE, ReportAnswer::Silent(why()));
@@ -124,11 +127,12 @@ const GAPS: &[(&str, Change)] = &[
     ("rows-decoded", |seen| {
         seen.undecodable.insert(why());
         seen.links.iter_mut().flatten().for_each(|link| link.differing_keys = None);
-        seen.root.iter_mut().for_each(|root| root.session_names.clear());
+        seen.root.iter_mut().for_each(|root| (root.session_names, root.diverged) = Default::default());
         seen.root.iter_mut().for_each(|root| (root.missed_restores, root.keys_of_lost_secrets, root.backups) = Default::default());
     }),
     ("partition-answers", |seen| {
         seen.silent.push(GroupId(1));
+        seen.losses.iter_mut().for_each(|survey| (survey.owing, survey.unanswered) = (Vec::new(), vec![(GroupId(1), why())]));
         seen.root.iter_mut().for_each(|root| root.backups.held_bytes = None);
     }),
     ("volumes-counted", |seen| {
@@ -175,6 +179,7 @@ fn forget(seen: &mut Overview) {
     seen.facts.remove(&NODE);
     seen.unreported.remove(&NODE);
     seen.not_in_force.clear();
+    seen.root.iter_mut().for_each(|root| root.followers = Default::default());
 }
 
 fn receive(seen: &mut Overview, sent: &str) {
