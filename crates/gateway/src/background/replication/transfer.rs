@@ -304,3 +304,16 @@ impl<'a> TaskTransfer<'a> {
         headers
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_stored_reasons_of_released_versions_still_await_the_operator() {
+        let reasons = [
+            "it is encrypted, but the remote stored it without encryption",
+            "the remote may have copies of it, but has confirmed none",
+            "it is from before a restore",
+        ];
+        assert!(reasons.into_iter().all(super::awaits_operator));
+    }
+}
