@@ -2,7 +2,7 @@ mod withholding;
 
 use super::*;
 use crate::health::facts::DriveBacking;
-use crate::health::report::DriveReport;
+use crate::health::report::{DriveReport, LostObject};
 use protocol::{ClusterId, Drive, DriveState, Node};
 use std::net::SocketAddr;
 
