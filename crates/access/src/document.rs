@@ -80,6 +80,12 @@ pub fn only_denials(text: &str) -> Option<String> {
     }
 }
 
+/// Whether two policies differ at most in their layout and their marks.
+pub fn is_same_document(one: &str, other: &str) -> bool {
+    let parse = |text: &str| serde_json::from_str::<Value>(unmarked(text)).ok();
+    one == other || parse(one).is_some_and(|one| Some(one) == parse(other))
+}
+
 /// Why a document is refused, for its author. Text of the document is shortened and escaped.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]

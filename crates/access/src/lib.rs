@@ -37,7 +37,7 @@ pub use caller::{Caller, Session};
 pub use decision::{BucketFacts, Decision, Facts, ObjectFacts, Reason, decide, decide_for_prefix, decide_trust};
 pub use document::{
     BUCKET_POLICY_BYTES_MAX, DocumentError, IDENTITY_POLICY_BYTES_MAX, Kind, POLICY_TEXT_BYTES_MAX, SESSION_POLICY_BYTES_MAX,
-    TRUST_POLICY_BYTES_MAX, only_denials,
+    TRUST_POLICY_BYTES_MAX, is_same_document, only_denials,
 };
 pub use equivalents::decide_with_versioning;
 pub use iam::{IamAsk, decide_iam};

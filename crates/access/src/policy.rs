@@ -135,6 +135,11 @@ impl Policy {
         self.statements.iter().flat_map(Statement::named_principals)
     }
 
+    /// Those of them that count only under a certain path, each with that path.
+    pub fn principal_paths(&self) -> impl Iterator<Item = (NamedPrincipal<'_>, &str)> {
+        self.statements.iter().flat_map(Statement::principal_paths)
+    }
+
     /// Whether any statement is a Deny.
     pub fn has_denial(&self) -> bool {
         self.statements.iter().any(|statement| statement.denies)

@@ -196,6 +196,13 @@ impl Statement {
         self.principals.iter().flat_map(|principals| &principals.listed).filter_map(PrincipalPattern::named)
     }
 
+    pub(crate) fn principal_paths(&self) -> impl Iterator<Item = (NamedPrincipal<'_>, &str)> {
+        self.principals.iter().flat_map(|principals| &principals.listed).filter_map(|pattern| match pattern {
+            PrincipalPattern::WithPath(path, named) => named.named().zip(path.as_deref()),
+            _ => None,
+        })
+    }
+
     pub(crate) fn is_public(&self) -> bool {
         !self.denies
             && self.principals.as_ref().is_some_and(|principals| principals.listed.contains(&PrincipalPattern::Everybody))

@@ -89,6 +89,9 @@ async fn put(flags: SignOnFlags) -> Result<(), Failure> {
     eprintln!("Allow exactly this as the client's redirect address at the provider. Operators: {}.", operators(&stored));
     let issuer = Provider::name(&stored.issuer);
     eprintln!("For private folders, use ${{{issuer}:sub}} in policies.");
+    if stored.session_names == SessionNames::Sub {
+        eprintln!("Session names derive from sub: a policy that names a session by its user's name does not apply.");
+    }
     warn(&stored);
     Ok(())
 }

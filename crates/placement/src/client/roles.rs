@@ -45,7 +45,7 @@ impl Client {
             let mark = directory.get::<Role>(&row).map_or_else(SessionMark::draw, |present| present.mark);
             // A put that only changes the role's rights must not widen its trust, as to a namesake, nor fail because a trusted user is gone.
             let trusting_alike = directory.get::<Role>(&row).filter(|present| {
-                access::unmarked(&present.trust) == role.trust
+                access::is_same_document(&present.trust, &role.trust)
                     && (present.policies != policies || present.duration_s_max != role.duration_s_max)
             });
             edit.keep_inline(directory, &holder, &policies);

@@ -6,7 +6,7 @@
 
 use crate::Error;
 use crate::directory::accounts::User;
-use crate::directory::iam::Profile;
+use crate::directory::iam::{Entity, EntityKind, Profile};
 use crate::directory::roles::Role;
 use crate::directory::{Directory, Edit, Row, key};
 use crate::level::LEVEL_3;
@@ -37,6 +37,16 @@ impl Directory {
         }
         if let Some(missing) = policy.named_principals().find(|named| self.since(*named).is_none()) {
             return Err(Error::Refused(format!("{INVALID_PRINCIPAL}: {missing} does not exist. Create it first, or leave it out")));
+        }
+        for (named, path) in policy.principal_paths() {
+            let entity = match named {
+                NamedPrincipal::User(account, name) => Entity::new(account, EntityKind::User, name),
+                NamedPrincipal::Role(account, name) => Entity::new(account, EntityKind::Role, name),
+                NamedPrincipal::Account(_) | NamedPrincipal::Canonical(_) => continue,
+            };
+            if self.profile(&entity).path != path {
+                return Err(Error::Refused(format!("{INVALID_PRINCIPAL}: {named} has another path. Correct the path, or leave it out")));
+            }
         }
         Ok(policy.named_principals().any(NamedPrincipal::can_have_namesake).then_some(self.standing.edited))
     }

@@ -1,6 +1,6 @@
 //! Plans what tenants made through the IAM API: their policies and groups, and the profiles of all entities.
 
-use super::plan::{NO_ACCOUNT, Planner, RowWrite, Step, is_same_json};
+use super::plan::{NO_ACCOUNT, Planner, RowWrite, Step};
 use placement::accounts::StoredPolicy;
 use placement::iam::{AccountPolicy, Attachment, Entity, EntityKind, Profile, UserGroup};
 use protocol::wire;
@@ -18,8 +18,8 @@ impl Planner<'_> {
             let mut policy = AccountPolicy::clone(&policy);
             policy.versions.values_mut().for_each(|(_, text)| *text = self.translation.policy(text));
             let present = here.get::<AccountPolicy>(&name);
-            let is_same =
-                present.map(|present| present.marked_text().zip(policy.marked_text()).is_some_and(|(one, other)| is_same_json(one, other)));
+            let is_same = present
+                .map(|present| present.marked_text().zip(policy.marked_text()).is_some_and(|(one, other)| self.is_same_json(one, other)));
             let is_same = is_same.map(|is_same| is_same && self.has_same_profile(EntityKind::Policy, &row));
             let write = self.with_profile(RowWrite::new(name, policy, None), EntityKind::Policy, &row);
             if !self.offer(what, is_same, Step::Row(write)) {
@@ -74,7 +74,7 @@ impl Planner<'_> {
             present.path.trim_end_matches('/') == wanted.path.trim_end_matches('/')
                 && (present.tags == wanted.tags || kind == EntityKind::Policy)
                 && present.inline.keys().eq(wanted.inline.keys())
-                && present.inline.values().zip(wanted.inline.values()).all(|(one, other)| is_same_json(one, other))
+                && present.inline.values().zip(wanted.inline.values()).all(|(one, other)| self.is_same_json(one, other))
         })
     }
 

@@ -13,6 +13,7 @@ use placement::roles::Role;
 use placement::tenants::Quota;
 use placement::{Directory, Edit, Error, Row};
 use protocol::wire;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const DIFFERS: &str = "this cluster has another";
@@ -61,6 +62,8 @@ pub(super) struct Planner<'a> {
     left_out: BTreeSet<(&'static str, String)>,
     pub items: Vec<TakeoverItem>,
     pub steps: Vec<Step>,
+    /// Some policy differs only by its mark, which no answer shows.
+    pub has_other_reading: Cell<bool>,
 }
 
 impl RowWrite {
@@ -97,8 +100,8 @@ impl<'a> Planner<'a> {
         takeover: &'a UnfinishedTakeover,
         same_buckets: &'a BTreeSet<String>,
     ) -> Planner<'a> {
-        let (translation, blocks, left_out, items, steps) = Default::default();
-        Planner { saved, saved_keys, here, keys, takeover, same_buckets, translation, blocks, left_out, items, steps }
+        let (translation, blocks, left_out, items, steps, has_other_reading) = Default::default();
+        Planner { saved, saved_keys, here, keys, takeover, same_buckets, translation, blocks, left_out, items, steps, has_other_reading }
     }
 
     pub fn add(&mut self, what: String, step: Step) {
@@ -169,9 +172,16 @@ impl<'a> Planner<'a> {
         self.translation.policy(&access::mark_removed(text, is_gone))
     }
 
+    /// Whether two policies differ in layout at most. One with the mark may allow more than one without.
+    pub fn is_same_json(&self, one: &str, other: &str) -> bool {
+        let (is_same, is_read_alike) = (access::is_same_document(one, other), access::is_marked(one) == access::is_marked(other));
+        self.has_other_reading.set(self.has_other_reading.get() || (is_same && !is_read_alike));
+        is_same && is_read_alike
+    }
+
     /// Whether a bucket or trust policy here, which is bound at `bound`, is the same as `wanted`.
     pub fn is_same_policy(&self, stored: &str, bound: u64, wanted: &str) -> bool {
-        is_same_json(&access::marked_if(access::is_marked(stored), &self.here.directory.shown_policy(stored, bound)), wanted)
+        self.is_same_json(&access::marked_if(access::is_marked(stored), &self.here.directory.shown_policy(stored, bound)), wanted)
     }
 
     fn is_gone<R: Row>(&self, row: &str, bound: u64) -> bool {
@@ -180,11 +190,4 @@ impl<'a> Planner<'a> {
             || directory.incarnation::<R>(row).is_some_and(|own| own.since > bound)
             || self.is_left_out::<R>(row)
     }
-}
-
-/// Whether two policies differ in layout at most. One with the mark may allow more than one without.
-pub(super) fn is_same_json(one: &str, other: &str) -> bool {
-    let parse =
-        |text: &str| serde_json::from_str::<serde_json::Value>(access::unmarked(text)).ok().map(|json| (access::is_marked(text), json));
-    one == other || parse(one).is_some_and(|one| Some(one) == parse(other))
 }

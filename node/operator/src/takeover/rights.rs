@@ -1,9 +1,9 @@
 //! Plans what the directory holds: accounts, policies, users, roles, providers, keys, quotas and encryption keys.
 
-use super::plan::{DIFFERS, NO_ACCOUNT, Planner, RowWrite, Step, UNREADABLE, is_same_json};
+use super::plan::{DIFFERS, NO_ACCOUNT, Planner, RowWrite, Step, UNREADABLE};
 use access::AccountId;
 use gateway::imported_keys;
-use gateway::oidc::{Provider, TokenFile};
+use gateway::oidc::{Provider, SessionNames, SignOn, TokenFile};
 use gateway::secret_keys::SecretKeys;
 use node_server::plural::count;
 use placement::accounts::{KeyOwner, StoredPolicy, User};
@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const KNOWN_TABLES: &str = "account admin-token backup import-source imported-secret incarnation key-mark key-owner lost-secret \
     missed-restore oidc oidc-token policy quota rate-limit remote remote-options ring role store-secret taken-bucket takeover target \
     trust-binding upload-expiry user account-policy group key-expiry profile \
-    diverged-replica first-login operator session-names sign-out";
+    diverged-replica first-login operator session-names sign-on sign-out";
 
 impl Planner<'_> {
     /// Decides which account here each of the backup's becomes. Fails if a name in `same_accounts` is not in both clusters.
@@ -93,7 +93,8 @@ impl Planner<'_> {
                 continue;
             }
             let row = StoredPolicy { text: self.translation.policy(&policy.text) };
-            self.offer_row(format!("policy {name}"), (&name, name.clone()), row, |one, other| is_same_json(&one.text, &other.text));
+            let is_same = self.here.directory.get::<StoredPolicy>(&name).is_some_and(|present| self.is_same_json(&present.text, &row.text));
+            self.offer_row(format!("policy {name}"), (&name, name.clone()), row, |_, _| is_same);
         }
         self.plan_policies_and_groups();
         self.plan_users();
@@ -280,6 +281,11 @@ impl Planner<'_> {
                 ));
             }
         }
+        if self.has_other_reading.get() {
+            let cause =
+                "a policy in conflict has the same text here, but only one was put at level 9, and can give rights by paths and tags";
+            self.note(format!("{cause}. Remove the one here, or the user, group or role that contains it"));
+        }
         let tokens = saved.directory.all::<gateway::admin::AdminToken>().len() as u64;
         if tokens > 0 {
             self.note(format!("not taken over: {}. `keepstone token create` makes new ones", count(tokens, "admin token")));
@@ -287,6 +293,12 @@ impl Planner<'_> {
         let logins = saved.directory.all::<gateway::admin::OperatorLogin>().len() as u64;
         if logins > 0 {
             self.note(format!("not taken over: {}. `keepstone operator create` makes new ones", count(logins, "operator login")));
+        }
+        for (name, _) in saved.directory.all::<SignOn>() {
+            let rule = if SessionNames::of(&saved.directory, &name) == SessionNames::Sub { "sub" } else { "user-name" };
+            self.note(format!(
+                "not taken over: the sign-on {name}. Its `keepstone sign-on put` needs `--session-names {rule}` to keep each aws:userid"
+            ));
         }
         let is_known = |table: &str| table.starts_with("link-") || KNOWN_TABLES.split(' ').any(|known| known == table);
         for table in saved.directory.tables().into_iter().filter(|table| !is_known(table)) {

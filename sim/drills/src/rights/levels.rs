@@ -1,6 +1,7 @@
 //! The rise from level 8 to 9. It gives no right by a path or a tag; putting the policy again does. What older nodes would misread waits.
 
 use jepsen_like::s3::{Request, Tamper};
+use placement::roles::Role;
 use serde_json::{Value, json};
 use sim::rights::asker::{Asker, DENIED, DONE, OK, Signer, UNSUPPORTED, soon};
 use sim::rights::tenant::{Tenant, call, policy, session, statement, with};
@@ -54,6 +55,15 @@ pub async fn after(asker: &mut Asker, [kept, mut renewed]: [SelectedUser; 2]) ->
         iam("SetDefaultPolicyVersion", &[("PolicyArn", &kept.home.arn("policy/managed")), ("VersionId", "v2")]),
     ] {
         asker.expect(&kept.home.root, request, OK).await;
+    }
+    let mut job = Role::clone(&*asker.operator.role(kept.home.id, "job", soon()).await.ok()?);
+    // As `role get` prints it.
+    (job.trust, job.duration_s_max) = (format!("{}\n", job.trust), 7200);
+    let put = asker.operator.placement().put_role(kept.home.id, "job", &job, soon()).await;
+    asker.done("role put", put)?;
+    for (user, outcome) in [("user/stuff/ann", (400, "MalformedPolicy")), ("user/staff/ann", DONE)] {
+        let by_path = with(statement("Allow", "s3:GetObject", "*"), "Principal", json!({ "AWS": renewed.home.arn(user) }));
+        asker.expect(&renewed.home.root, renewed.home.setting("PUT", "policy").source(policy(&[by_path])), outcome).await;
     }
     renewed.put_policies(asker, true).await?;
     for (user, outcome) in [(&kept, DENIED), (&renewed, OK)] {

@@ -37,7 +37,8 @@ impl SessionNames {
         (self == SessionNames::UserName).then(|| {
             format!(
                 "different users of the sign-on {name} can get the same aws:userid, and so share a private folder. Repeat its \
-                 `keepstone sign-on put` with `--session-names sub`, which gives every user a new aws:userid"
+                 `keepstone sign-on put` with `--session-names sub`. That renames all sessions: first change each Deny and folder \
+                 that depends on their names"
             )
         })
     }
