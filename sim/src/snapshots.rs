@@ -8,9 +8,10 @@
 
 use crate::cluster::Cluster;
 use crate::first_buckets::create_buckets;
-use consensus::ReplicaStatus;
+use consensus::{ReplicaPlace, ReplicaStatus};
 use jepsen_like::s3::Content;
 use placement::DivergedReplica;
+use protocol::{GroupId, ReplicaId};
 use rand::Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha12Rng;
@@ -43,6 +44,8 @@ struct SnapshotTrial<'a> {
     /// The machine with the newest snapshot.
     late: usize,
     others: Vec<usize>,
+    /// Its replicas that have certainly committed what the other snapshots lack.
+    forked: Vec<(GroupId, ReplicaId)>,
 }
 
 /// Call it on the operator's machine. Returns the numbers of diverged replicas and of orphans that the operator gave up.
@@ -54,7 +57,7 @@ pub async fn restore_together(cluster: &Cluster, absence: Duration, mut random: 
     let all_run = others.iter().all(|index| cluster.node(*index).is_some());
     let is_spare = |index: &usize| !running(cluster, *index).is_empty() && status.ok_to_stop(cluster.id(*index).as_slice()).is_ok();
     let Some(at) = others.iter().position(is_spare).filter(|_| others.len() >= 3 && all_run && status.is_well()) else { return Ok(None) };
-    let mut trial = SnapshotTrial { cluster, random, late: others.remove(at), others };
+    let mut trial = SnapshotTrial { cluster, random, late: others.remove(at), others, forked: Vec::new() };
     trial.fork().await?;
     sleep(absence).await;
     let diverged = trial.boot_late().await?;
@@ -69,6 +72,7 @@ impl SnapshotTrial<'_> {
         self.write(0).await?;
         sleep(PAUSE).await;
         let mut snapshots: Vec<_> = self.others.iter().flat_map(|index| self.snapshot(*index)).collect();
+        let ends: Vec<ReplicaStatus> = self.others.iter().flat_map(|index| running(self.cluster, *index)).collect();
         // After one election both branches have the same term, and the same writes give them about the same index.
         let elections = *[0, 0, 1, 1, 1, 2].choose(&mut self.random).expect("there are some");
         tracing::info!(late = self.late + 1, elections, "snapshots are taken");
@@ -76,11 +80,25 @@ impl SnapshotTrial<'_> {
             self.cluster.members().for_each(|index| self.cluster.machines[index].restart());
             sleep(WAIT).await;
         }
+        if self.random.random_bool(0.4) {
+            self.exchange_a_voter().await?;
+        }
         self.write(1).await?;
         // A commit index becomes durable with later entries. The root group gets one every 10 s.
         sleep(WAIT * 2 + PAUSE).await;
+        let midway = running(self.cluster, self.late);
         self.write(2).await?;
         snapshots.extend(self.snapshot(self.late));
+        // A copy has what was committed before its last entry came.
+        let committed_again = |one: &ReplicaStatus| {
+            running(self.cluster, self.late)
+                .iter()
+                .any(|later| (later.group, later.replica) == (one.group, one.replica) && later.applied > one.committed)
+        };
+        let is_ahead = |one: &ReplicaStatus| {
+            ends.iter().all(|old| old.group != one.group || old.persisted.is_some_and(|(last, _)| last < one.committed))
+        };
+        self.forked = midway.iter().filter(|one| is_ahead(one) && committed_again(one)).map(|one| (one.group, one.replica)).collect();
         self.cluster.members().for_each(|index| self.cluster.machines[index].kill());
         snapshots.iter().for_each(|(drive, copy)| drive.bring_back(copy));
         sleep(PAUSE).await;
@@ -90,6 +108,17 @@ impl SnapshotTrial<'_> {
             self.write(3).await?;
         }
         self.write(4).await
+    }
+
+    /// Gives the branches of one partition different members.
+    async fn exchange_a_voter(&mut self) -> Verdict {
+        let mut partitions = running(self.cluster, self.late).into_iter().filter(|one| one.group != protocol::ROOT);
+        let (Some(members), Some(node)) = (partitions.find_map(|one| one.members), self.cluster.node(self.late)) else { return Ok(()) };
+        let leaves = *members.voters.choose(&mut self.random).expect("a group has voters");
+        let (enters, groups) = (ReplicaPlace { replica: ReplicaId(members.last.0 + 1), ..leaves }, node.host().client());
+        tracing::info!(group = %members.group, ?leaves, "a voter is exchanged");
+        let exchange = async move { told(groups.exchange(members.group, enters, leaves.replica, now() + PATIENCE).await).map(drop) };
+        self.cluster.machines[self.late].spawn(exchange).await
     }
 
     /// Returns the replicas that are set aside, once all are replaced.
@@ -118,6 +147,8 @@ impl SnapshotTrial<'_> {
         let aside = self.cluster.node(self.late).ok_or("the late node does not run")?.host().diverged_replicas();
         let is_recorded = rows.len() == aside.len() && rows.iter().all(|row| aside.contains(&(row.group, row.place)) && self.stores(row));
         demand(is_recorded, format!("the root group has {rows:?}, and the late node {aside:?}"))?;
+        let is_found = self.forked.iter().all(|one| rows.iter().any(|row| (row.group, row.place.replica) == *one));
+        demand(is_found, format!("{:?} have diverged, and only {rows:?} are set aside", self.forked))?;
         let all: Vec<ReplicaStatus> = self.cluster.members().flat_map(|index| running(self.cluster, index)).collect();
         for row in groups {
             let states: Vec<_> =

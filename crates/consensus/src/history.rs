@@ -36,8 +36,8 @@ pub(crate) struct History {
 /// A replica's last committed entry, and the signatures around it. The fields are a wire format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct LogPosition {
-    term: u64,
-    index: u64,
+    pub term: u64,
+    pub index: u64,
     committed: Option<Signature>,
     uncommitted: Vec<Signature>,
 }

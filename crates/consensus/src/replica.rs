@@ -303,6 +303,7 @@ impl Replica {
 
     /// Whether Raft has work, once waiting queries are issued. A ready that confirms reads makes room for them, and no input may follow it.
     pub(crate) fn poll_ready(&mut self) -> bool {
+        self.screening.has_had_leader |= self.leader().is_some();
         self.sign_term();
         self.issue_reads();
         self.raw.has_ready()

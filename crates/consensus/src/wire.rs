@@ -167,8 +167,8 @@ pub(crate) enum Note {
     /// The program of `from` knows commands up to this version, which is newer than that of the group.
     Knows { group: GroupId, to: ReplicaId, from: ReplicaId, version: u32 },
     /// `from` asks whether the log of `to`, which has shown the signature `id`, contains its position. An older release would drop the
-    /// whole frame, so only a peer that keeps a history is asked.
-    Compare { group: GroupId, to: ReplicaId, from: ReplicaId, id: u64, position: Box<LogPosition> },
+    /// whole frame, so it travels alone.
+    Compare { group: GroupId, to: ReplicaId, from: ReplicaId, id: u64, recovery_number: u64, position: Box<LogPosition> },
     /// The answer.
     Compared { group: GroupId, to: ReplicaId, from: ReplicaId, id: u64, comparison: Comparison },
 }

@@ -129,6 +129,10 @@ impl Collector {
 
     /// While the recovery of `partition` is not confirmed: the last writer whose blobs stay. A lost command may have locked their objects.
     async fn last_held_writer(&self, partition: GroupId) -> Result<Option<WriterId>, String> {
+        if self.placement.diverged_groups(soon()).await.map_err(|error| error.to_string())?.contains(&partition) {
+            // Nothing says which writers came after the fork.
+            return Ok(Some(WriterId(u64::MAX)));
+        }
         let Some(number) = self.walks.recoveries(&[partition]).remove(&partition) else { return Ok(None) };
         if self.placement.are_confirmed([(partition, number)].into(), soon()).await.map_err(|error| error.to_string())? {
             return Ok(None);

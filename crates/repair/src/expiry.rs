@@ -282,9 +282,10 @@ impl Walker {
         Ok(())
     }
 
-    /// A recovery may have brought back a withdrawn rule, or lost a lock or the completion of an upload.
+    /// A recovery or a divergence may have brought back a withdrawn rule, or lost a lock or the completion of an upload.
     async fn is_trusted(&self, partition: GroupId) -> bool {
         self.placement.are_confirmed(self.walks.recoveries(&[partition]), soon()).await == Ok(true)
+            && self.placement.diverged_groups(soon()).await.is_ok_and(|groups| groups.is_empty())
     }
 
     async fn report(&self, partition: GroupId, bucket: BucketId, items: Vec<ExpiredItem>) {

@@ -37,8 +37,7 @@ pub(crate) async fn check_trusted(placement: &placement::Client, partitions: &Pa
     if partitions.has_gone_back() {
         return Err("a partition has gone back to an earlier state, and may have lost references".to_owned());
     }
-    let directory = placement.directory(now() + WAIT).await.map_err(|error| error.to_string())?;
-    if !placement::DivergedReplica::unconfirmed(&directory).is_empty() {
+    if !placement.diverged_groups(now() + WAIT).await.map_err(|error| error.to_string())?.is_empty() {
         return Err("a diverged replica may hold references that its group has lost: see `keepstone metadata-group confirm`".to_owned());
     }
     match placement.are_confirmed(partitions.recoveries(), now() + WAIT).await {

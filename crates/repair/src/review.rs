@@ -52,7 +52,9 @@ impl Inventory {
         // After an answer of each group, and before the counts: a later recovery is not covered by them.
         let confirmed = self.placement.confirmed_recoveries(soon()).await?;
         let unconfirmed = confirmed.unconfirmed(self.partitions().recoveries());
-        lifecycles.retain(|(partition, _)| unconfirmed.contains_key(partition) || unconfirmed.contains_key(&protocol::ROOT));
+        let has_diverged = !self.placement.diverged_groups(soon()).await?.is_empty();
+        lifecycles
+            .retain(|(partition, _)| has_diverged || unconfirmed.contains_key(partition) || unconfirmed.contains_key(&protocol::ROOT));
         let unsettled = self.find_forgotten_volumes().await?;
         let mut review = RecoveryReview {
             unconfirmed,

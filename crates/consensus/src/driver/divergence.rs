@@ -11,10 +11,14 @@ use super::{Driver, FinishedJob, Remedy, StoppedReplica};
 use crate::history::{Comparison, UNSIGNED};
 use crate::log::Key;
 use crate::manifest;
+use crate::members::Members;
 use crate::replica::{HeldStep, Waiter};
+use crate::wire::{Answer, Note};
+use bytes::Bytes;
 use protocol::{NodeId, ReplicaId};
 use runtime::disk;
 use runtime::probe::waypoint;
+use std::collections::BTreeSet;
 
 /// Why such a replica does not run.
 pub(crate) const DIVERGED: &str = "it has diverged from its group, as after a restore of snapshots: it is set aside with its files";
@@ -23,9 +27,13 @@ impl Driver {
     /// `peer` on `node` has compared its log, whose last signature was `id`, with that of the replica.
     pub(super) fn compared(&mut self, key: Key, (peer, node): (ReplicaId, NodeId), id: u64, comparison: Comparison) {
         let Some(replica) = self.replicas.get_mut(&key) else { return };
+        // While its own branch has a leader, the peer may be the one that is left behind.
+        let is_proof = comparison == Comparison::Diverged && replica.heard_leader().is_none_or(|leader| leader == peer);
+        if is_proof && id == UNSIGNED {
+            return self.stop_diverged(key, DIVERGED);
+        }
         let Some(step) = replica.screening.release(peer, id) else { return };
         match (comparison, step) {
-            (Comparison::Lacks, _) => {}
             (Comparison::Contains, HeldStep::Leave) => self.remove(key, None),
             (Comparison::Contains, HeldStep::Vote(message)) => self.message(key, node, *message),
             (Comparison::Contains, HeldStep::Follow(message)) => {
@@ -37,10 +45,8 @@ impl Driver {
                     tracing::warn!(replica = %key, %peer, %node, "two replicas have diverged, and do not vote for each other");
                 }
             }
-            // While its own branch has a leader, the peer may be the one that is left behind.
-            (Comparison::Diverged, _) if replica.has_leader_besides(peer) => {}
-            (Comparison::Diverged, HeldStep::Follow(message)) if message.term < replica.raw.raft.term => {}
-            (Comparison::Diverged, HeldStep::Follow(_) | HeldStep::Leave) => self.stop_diverged(key, DIVERGED),
+            (_, HeldStep::Follow(message)) if is_proof && message.term >= replica.raw.raft.term => self.stop_diverged(key, DIVERGED),
+            (Comparison::Lacks | Comparison::Diverged, _) => {}
         }
     }
 
@@ -49,9 +55,41 @@ impl Driver {
     pub(super) fn leave_unless_diverged(&mut self, key: Key, (peer, node): (ReplicaId, NodeId), version: u32) {
         let running = self.replicas.get_mut(&key).filter(|replica| replica.machine.keeps_history(version));
         match running.map(|replica| replica.hold(peer, UNSIGNED, HeldStep::Leave)) {
-            Some(question) => self.send_note(node, question),
+            Some(question) => self.send_question(node, question),
             None => self.remove(key, None),
         }
+    }
+
+    /// A caller proves by `members` that the replica has left. One that has met no leader since its start first asks their voters.
+    pub(super) fn remove_if_screened(&mut self, key: Key, members: &Members, waiter: Waiter) {
+        if !self.replicas.get(&key).is_some_and(|replica| replica.may_be_left_behind() && !replica.screening.has_had_leader) {
+            return self.remove(key, Some(waiter));
+        }
+        members.voters.iter().for_each(|voter| self.leave_unless_diverged(key, (voter.replica, voter.node), members.machine));
+        let _ = waiter.send((Answer::Busy, Bytes::new()));
+    }
+
+    /// Replicas without a leader ask all voters that they know of. No leader addresses one that joined only on another branch.
+    pub(super) fn ask_whether_diverged(&mut self) {
+        let mut asked = BTreeSet::new();
+        for (key, replica) in self.replicas.iter().filter(|(_, replica)| replica.may_be_left_behind()) {
+            let present = self.shared.directory.members(key.group);
+            let voters = present.iter().chain([&replica.members]).flat_map(Members::with_vote);
+            asked.extend(voters.filter(|voter| voter.replica != key.replica).map(|voter| (*key, voter.replica, voter.node)));
+        }
+        asked.into_iter().for_each(|(key, peer, node)| self.ask_if_left_behind(key, peer, node));
+    }
+
+    pub(super) fn ask_if_left_behind(&mut self, key: Key, peer: ReplicaId, node: NodeId) {
+        let Some(replica) = self.replicas.get(&key).filter(|replica| replica.may_be_left_behind()) else { return };
+        self.send_question(node, replica.question(peer, UNSIGNED));
+    }
+
+    /// In a frame of its own, which an older release drops.
+    pub(super) fn send_question(&mut self, node: NodeId, question: Note) {
+        self.flush(node);
+        self.send_note(node, question);
+        self.flush(node);
     }
 
     pub(super) fn stop_diverged(&mut self, key: Key, reason: &str) {

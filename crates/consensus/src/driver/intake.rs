@@ -166,13 +166,16 @@ impl Driver {
     /// Let Raft see a message, unless it would trip over it.
     pub(super) fn message(&mut self, key: Key, from: NodeId, message: Message) {
         if message.to != key.replica.0 || !self.may_speak(key, ReplicaId(message.from), from) {
+            if message.get_msg_type() == MessageType::MsgHeartbeat {
+                self.ask_if_left_behind(key, ReplicaId(message.from), from);
+            }
             return;
         }
         let room = self.room_of(key);
         let Some(replica) = self.replicas.get_mut(&key) else { return };
         let mut message = match replica.screen(message) {
             Ok(message) => message,
-            Err(question) => return self.send_note(from, *question),
+            Err(question) => return self.send_question(from, *question),
         };
         let log = &replica.raw.raft.raft_log;
         match message.get_msg_type() {
@@ -222,10 +225,15 @@ impl Driver {
         if let Note::Gone { from: by, members, .. } = &note {
             return self.told_gone(key, *by, from, members);
         }
-        // A replica that has left is answered too: it asks before it deletes itself.
-        if let Note::Compare { group, to, from: asker, id, position } = note {
-            let Some(comparison) = self.replicas.get(&key).and_then(|replica| replica.compare_with(id, &position)) else { return };
+        // Two branches may differ in their members, so these two pass even if the sender has left.
+        if let Note::Compare { group, to, from: asker, id, recovery_number, position } = note {
+            let Some(comparison) = self.replicas.get(&key).and_then(|replica| replica.compare_with(id, recovery_number, &position)) else {
+                return;
+            };
             return self.send_note(from, Note::Compared { group, to: asker, from: to, id, comparison });
+        }
+        if let Note::Compared { from: peer, id, comparison, .. } = note {
+            return self.compared(key, (peer, from), id, comparison);
         }
         if !self.may_speak(key, note.from(), from) {
             return;
@@ -233,8 +241,7 @@ impl Driver {
         let Some(replica) = self.replicas.get_mut(&key) else { return };
         match note {
             // If the sender had left, `may_speak` would have told it.
-            Note::Gone { .. } | Note::AmIGone { .. } | Note::Compare { .. } => {}
-            Note::Compared { from: peer, id, comparison, .. } => self.compared(key, (peer, from), id, comparison),
+            Note::Gone { .. } | Note::AmIGone { .. } | Note::Compare { .. } | Note::Compared { .. } => {}
             Note::Knows { from, version, .. } => replica.note_known(from, version),
             Note::Hash { from, index, hash, .. } => {
                 replica.note_hash(from, index, hash);
@@ -325,6 +332,7 @@ impl Driver {
         }
         if self.ticks.is_multiple_of(OUTSIDE_TICKS) {
             self.ask_whether_gone();
+            self.ask_whether_diverged();
             self.remove_former_learners();
         }
         self.end_abandoned();

@@ -255,7 +255,7 @@ impl Driver {
     pub(super) fn remove_proved(&mut self, key: Key, members: &Members, waiter: Waiter) {
         match self.believes_gone(key, members) {
             Departure::Unproved => failed(waiter, "nothing proves that it left its group"),
-            Departure::Left => self.remove(key, Some(waiter)),
+            Departure::Left => self.remove_if_screened(key, members, waiter),
             Departure::GroupRecovered => self.set_aside(key, waiter),
         }
     }

@@ -12,7 +12,9 @@ use crate::wire::Note;
 use bytes::Bytes;
 use protocol::ReplicaId;
 use raft::Storage;
-use raft::eraftpb::MessageType::{MsgAppend, MsgHeartbeat, MsgRequestPreVote, MsgRequestVote, MsgSnapshot};
+use raft::eraftpb::MessageType::{
+    MsgAppend, MsgHeartbeat, MsgRequestPreVote, MsgRequestPreVoteResponse, MsgRequestVote, MsgRequestVoteResponse, MsgSnapshot,
+};
 use raft::eraftpb::{Entry, Message};
 use std::collections::BTreeMap;
 
@@ -32,6 +34,8 @@ pub(crate) struct Screening {
     pub passed_id: u64,
     /// For each peer that was asked: the signature that it showed, and its latest step.
     held: BTreeMap<ReplicaId, (u64, HeldStep)>,
+    /// It has led or followed since it started.
+    pub has_had_leader: bool,
     /// A candidate of another branch was logged.
     pub has_warned: bool,
 }
@@ -51,9 +55,18 @@ fn is_of_candidate(message: &Message) -> bool {
     matches!(message.get_msg_type(), MsgRequestPreVote | MsgRequestVote)
 }
 
+fn is_vote(message: &Message) -> bool {
+    matches!(message.get_msg_type(), MsgRequestPreVoteResponse | MsgRequestVoteResponse)
+}
+
 impl Replica {
     fn history(&self) -> &History {
         &self.raw.store().history
+    }
+
+    /// Whether it has a history, and hears no leader that would screen it.
+    pub(crate) fn may_be_left_behind(&self) -> bool {
+        self.history().last_id() != UNSIGNED && self.heard_leader().is_none()
     }
 
     /// The log may show that before the state does.
@@ -86,9 +99,12 @@ impl Replica {
         self.leads() && self.votes_alone() && !self.raw.raft.commit_to_current_term()
     }
 
-    /// Show the last signature in an outgoing message. An append that begins before it also shows the one that it follows.
+    /// Show the last signature in an outgoing message. An append that begins before it also shows the one that it follows. The answer
+    /// to a candidate shows that of its commit index.
     pub(crate) fn show_signature(&self, message: &mut Message) {
-        if is_of_leader(message) || is_of_candidate(message) {
+        if is_vote(message) {
+            message.priority = self.history().id_at(message.commit).cast_signed();
+        } else if is_of_leader(message) || is_of_candidate(message) {
             let (last, followed) = (self.history().last_id(), self.history().id_at(message.index));
             message.priority = last.cast_signed();
             if message.get_msg_type() == MsgAppend && followed != last {
@@ -101,15 +117,23 @@ impl Replica {
     pub(crate) fn screen(&mut self, mut message: Message) -> Result<Message, Box<Note>> {
         let (id, own) = (std::mem::take(&mut message.priority).cast_unsigned(), self.history().last_id());
         let (log, from) = (&self.raw.raft.raft_log, ReplicaId(message.from));
+        // Raft takes a commit index from the messages of an election if term and index match, even from another branch.
+        let is_rival =
+            if is_vote(&message) { id != self.history().id_at(message.commit) } else { id != own && message.log_term == log.last_term() };
+        if id != UNSIGNED && own != UNSIGNED && is_rival {
+            message.commit_term = 0;
+        }
         let raft_refuses =
             message.term < self.raw.raft.term || (is_of_candidate(&message) && !log.is_up_to_date(message.index, message.log_term));
-        if id == UNSIGNED || id == own || raft_refuses || log.last_index() == 0 {
+        if id == UNSIGNED || id == own || raft_refuses || is_vote(&message) || log.last_index() == 0 {
             return Ok(message);
         }
         if !is_of_leader(&message) {
             return Err(Box::new(self.hold(from, id, HeldStep::Vote(Box::new(message)))));
         }
         let continues = message.get_msg_type() == MsgAppend && message.index >= log.committed && message.context[..] == own.to_le_bytes();
+        // Without signatures only the term shows that.
+        let continues = continues && (own != UNSIGNED || log.match_term(message.index, message.log_term));
         if continues || id == self.screening.passed_id {
             self.screening.passed_id = id;
             return Ok(message);
@@ -126,13 +150,30 @@ impl Replica {
             self.screening.held.pop_first();
         }
         self.screening.held.insert(peer, (id, step));
-        Note::Compare { group: self.key.group, to: peer, from: self.key.replica, id, position: Box::new(self.position()) }
+        self.question(peer, id)
+    }
+
+    /// `id` is the signature that `peer` has shown. Without one, only a leader answers that the logs have diverged.
+    pub(crate) fn question(&self, peer: ReplicaId, id: u64) -> Note {
+        let (recovery_number, position) = (self.members.recovery_number(), Box::new(self.position()));
+        Note::Compare { group: self.key.group, to: peer, from: self.key.replica, id, recovery_number, position }
     }
 
     /// `None` if the question is about a signature that is no longer the last one here.
-    pub(crate) fn compare_with(&self, id: u64, peer: &LogPosition) -> Option<Comparison> {
-        let history = self.history();
-        (id == UNSIGNED || id == history.last_id()).then(|| history.compare(&self.position(), self.raw.store().last(), peer))
+    pub(crate) fn compare_with(&self, id: u64, recovery_number: u64, peer: &LogPosition) -> Option<Comparison> {
+        let (store, own) = (self.raw.store(), self.position());
+        if id != UNSIGNED && id != store.history.last_id() {
+            return None;
+        }
+        // This also finds branches that are older than the history.
+        let has_other_entry = peer.index <= own.index && store.term(peer.index).is_ok_and(|term| term != peer.term);
+        let comparison = if has_other_entry { Comparison::Diverged } else { store.history.compare(&own, store.last(), peer) };
+        // An old copy of a node that had all voters elects itself, so only its term can show that it is the group.
+        let is_spread = self.members.voters.windows(2).any(|pair| pair[0].node != pair[1].node);
+        let speaks_for_group = self.leads() && own.term == self.raw.raft.term && (is_spread || own.term >= peer.term);
+        // Replicas from before a recovery are left to its own rules.
+        let may_prove = recovery_number == self.members.recovery_number() && (id != UNSIGNED || speaks_for_group);
+        Some(if comparison == Comparison::Diverged && !may_prove { Comparison::Lacks } else { comparison })
     }
 
     /// By the store alone: Raft's commit index may refer to entries that have not reached it.
@@ -142,8 +183,8 @@ impl Replica {
         store.history.position(store.term(index).expect("the index is within the log"), index)
     }
 
-    /// Whether it leads, or has just heard a leader other than `peer`.
-    pub(crate) fn has_leader_besides(&self, peer: ReplicaId) -> bool {
-        self.leader().is_some_and(|leader| leader != peer) && self.raw.raft.election_elapsed < self.raw.raft.election_timeout()
+    /// Itself if it leads, or the leader that it has just heard.
+    pub(crate) fn heard_leader(&self) -> Option<ReplicaId> {
+        self.leader().filter(|_| self.raw.raft.election_elapsed < self.raw.raft.election_timeout())
     }
 }

@@ -103,6 +103,10 @@ impl BackupClient {
 
     /// Call it after the answers that it is to vouch for, with the partitions that were `asked`: only they reveal a recovery.
     async fn check_confirmed(&self, asked: Vec<GroupId>) -> Result<(), Error> {
+        if !self.placement.diverged_groups(soon()).await?.is_empty() {
+            // The last backup may have the lost writes, and a new one would take its place.
+            return Err(Error::Refused("a metadata replica has diverged: run `keepstone metadata-group confirm` first".into()));
+        }
         match self.placement.are_confirmed(Walks::new(self.groups.clone()).recoveries(&asked), soon()).await? {
             true => Ok(()),
             false => Err(Error::Refused("a metadata group was recovered or restored: run `keepstone metadata-group confirm` first".into())),

@@ -39,6 +39,8 @@ pub async fn run(Flags { store, apply }: Flags) -> Result<(), Failure> {
             "- the files of {}, with the names and small objects that only they hold",
             count(diverged.len() as u64, "diverged replica")
         );
+        println!("  (to keep them, first stop their nodes and copy the folders raft/ of their drives)");
+        println!("- the data of objects that were deleted in their groups");
     }
     let marks = operator.restore_marks(&review.unconfirmed).await?;
     let deleted: std::collections::BTreeSet<_> = marks.values().flat_map(|mark| &mark.deleted).collect();

@@ -89,10 +89,14 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[Nodes])
         .counts("such replica")
         .says("no voter on an open drive has stopped", "keep all other drives and nodes online until it is replaced"),
-    Check::new("voter-follows", Problem, WithRoot(Overview::lagging_voters)).needs(&[Nodes]).counts("such replica").says(
-        "every running voter answers its leader, and has what was committed a few seconds ago",
-        "keep all other drives and nodes online; if it lasts, check the voter's drive and network",
-    ),
+    Check::new("voter-follows", Problem, WithRoot(Overview::lagging_voters))
+        .see("move.md#a-replica-has-diverged")
+        .needs(&[Nodes])
+        .counts("such replica")
+        .says(
+            "every running voter answers its leader, and has what was committed a few seconds ago",
+            "keep all other drives and nodes online; if it lasts, check the voter's drive and network",
+        ),
     Check::new("leader-reports", Problem, WithRoot(Overview::leaderless_groups))
         .needs(&[Nodes, Partitions])
         .counts("such group")

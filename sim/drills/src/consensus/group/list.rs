@@ -23,6 +23,7 @@ pub enum Load {
 pub struct List {
     /// The newest version of commands that this program knows.
     pub version: u32,
+    pub history_from: u32,
     /// The next command writes a row that no other replica has, or one wrong byte, as bad memory would. No query reads either.
     pub errs: Arc<AtomicBool>,
 }
@@ -58,8 +59,8 @@ impl StateMachine for List {
         self.version
     }
 
-    fn keeps_history(&self, _: u32) -> bool {
-        true
+    fn keeps_history(&self, version: u32) -> bool {
+        version >= self.history_from
     }
 
     fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {

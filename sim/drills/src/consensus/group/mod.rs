@@ -187,7 +187,7 @@ impl GroupDrill {
             }?;
             self.set_traffic(Traffic::Light);
             self.settle((harm == Harm::Fatal).then_some(victim)).await?;
-            crate::same("the replicas that were set aside as diverged", set_aside(), due)?;
+            demand(set_aside() <= due, || "a replica was set aside as diverged without a reason".to_owned())?;
         }
         drop(writing);
         self.rows_agree().await

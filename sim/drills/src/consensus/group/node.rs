@@ -114,10 +114,14 @@ async fn live(number: u64, platter: SimDrive, settings: Settings, shared: Arc<Mu
     let (drive, list) = {
         let mut state = lock(&shared);
         state.stop = stop.clone();
-        let list: Arc<dyn StateMachine> = Arc::new(List { version: state.version, errs: state.errs.clone() });
+        let (version, errs) = (state.version, state.errs.clone());
+        // The history of the second group begins with an upgrade, which a voter may miss.
+        let list = move |group: GroupId| -> Arc<dyn StateMachine> {
+            Arc::new(List { version, history_from: if group == GROUPS[0] { 1 } else { 2 }, errs: errs.clone() })
+        };
         (HostDrive { drive: state.drive, disk: platter.mount(), bootstrap: state.bootstrap }, list)
     };
-    let (host, refused) = Host::open_with(settings, rpc.clone(), vec![drive], founding(), move |_| list.clone()).await;
+    let (host, refused) = Host::open_with(settings, rpc.clone(), vec![drive], founding(), list).await;
     if let Some((_, error)) = refused.first() {
         return lock(&shared).life = Some(Err(error.to_string()));
     }
