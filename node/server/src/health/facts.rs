@@ -34,6 +34,8 @@ impl DriveBacking {
 pub struct NodeFacts {
     /// Whether it has compared its store secret with the store's since it started. Until then it serves no S3.
     pub is_secret_compared: Option<bool>,
+    /// Tables of the root group in which it has met a row that it cannot decode.
+    pub undecodable_tables: Option<Vec<String>>,
     /// For each group that it leads: the term, and the voters that do not follow.
     pub lagging_voters: Option<Vec<(GroupId, u64, Vec<ReplicaId>)>>,
     /// Its replicas that are set aside, whether or not the root group knows of them.

@@ -233,6 +233,7 @@ pub struct Reporter {
     /// `None` until the secret was compared.
     store_secret: Mutex<Option<Result<(), String>>>,
     stand_ins: OnceLock<StandIns>,
+    placement: OnceLock<placement::Client>,
     since: Instant,
     /// How much was rebuilt by when.
     rebuilt: Mutex<VecDeque<(Instant, u64)>>,
@@ -257,6 +258,7 @@ impl Reporter {
             not_in_force: Mutex::new(not_in_force),
             store_secret: Mutex::default(),
             stand_ins: OnceLock::new(),
+            placement: OnceLock::new(),
             since: time::now(),
             rebuilt: Mutex::default(),
         })
@@ -305,11 +307,13 @@ impl Reporter {
     }
 
     fn facts(&self) -> NodeFacts {
+        let directory = self.placement.get().and_then(placement::Client::last_directory);
         let backings = self.drive_table.open().into_iter().filter_map(|(drive, disk)| Some((drive.0, DriveBacking::of(&*disk)?)));
         NodeFacts {
             backings: Some(backings.collect()),
             lagging_voters: Some(self.host.upgrade().map(|host| host.lagging_voters()).unwrap_or_default()),
             diverged_replicas: Some(self.host.upgrade().map(|host| host.diverged_replicas()).unwrap_or_default()),
+            undecodable_tables: Some(directory.iter().flat_map(|directory| directory.undecodable_tables()).collect()),
             is_secret_compared: Some(self.store_secret.lock().expect("nothing panics under this lock").is_some()),
         }
     }
@@ -322,6 +326,11 @@ impl Reporter {
     /// Sets [`Report::stand_ins`], once.
     pub(crate) fn note_stand_ins(&self, stand_ins: StandIns) {
         self.stand_ins.get_or_init(|| stand_ins);
+    }
+
+    /// Sets the client through which the node reads the root group's rows, once.
+    pub(crate) fn note_placement(&self, placement: placement::Client) {
+        self.placement.get_or_init(|| placement);
     }
 
     /// The node's current report.

@@ -170,6 +170,7 @@ impl<'a> Launch<'a> {
         let rounds = Arc::<storage::Rounds>::default();
         self.tasks.push(storage::scrub(storage.clone(), settings.scrub_within, rounds.clone()));
         let reporter = Reporter::new(self.follower.drive_table.clone(), host, storage, repairer, rounds, take(&mut member.not_in_force));
+        reporter.note_placement(self.placement());
         reporter.note_stand_ins(settings.stand_ins);
         self.tasks.push(reporter.run(&member.rpc));
         let faults = settings.faults.iter().map(ToString::to_string).collect();

@@ -7,6 +7,7 @@ use crate::health::missed_restores::MissedRestore;
 use crate::health::report::{DriveReport, Report, StoppedReplica};
 use crate::plural::count;
 use protocol::{DriveId, GroupId, NodeId, ROOT};
+use std::collections::BTreeSet;
 
 const CONFIRM: &str = "run `keepstone metadata-group confirm`";
 const SEE_GROUPS: &str = "see `keepstone metadata-group status`";
@@ -21,7 +22,9 @@ impl Overview {
     pub(super) fn undecodable_rows(&self, _: &Root) -> Vec<Finding> {
         let effect = "so problems may be missing here: use the cluster's release, or report this bug";
         let line = |table| format!("a row of the root group's table {table} cannot be decoded, {effect}");
-        self.undecodable.iter().map(|table| Finding::unknown(Subject::Cluster, line(table))).collect()
+        let reported = self.facts.values().flat_map(|facts| facts.undecodable_tables.iter().flatten());
+        let tables: BTreeSet<&String> = reported.chain(&self.undecodable).collect();
+        tables.into_iter().map(|table| Finding::unknown(Subject::Cluster, line(table))).collect()
     }
 
     pub(super) fn silent_partitions(&self, _: &Root) -> Vec<Finding> {

@@ -51,10 +51,10 @@ impl Overview {
              `keepstone lost-objects list` lists them all",
             count(number, "object")
         );
-        Finding::of_cluster([text])
+        [Finding::failed(Subject::Cluster, text)].into_iter().chain(self.doubt_of_losses()).collect()
     }
 
-    /// Why objects may be lost, although none is known to be.
+    /// Why more objects may be lost than are known to be.
     fn doubt_of_losses(&self) -> Option<Finding> {
         let searcher = match self.losses.as_ref().map_or(0, |survey| survey.owing.len()) {
             0 => self.reports().find(|(_, report, _)| report.seeks_lost).map(|(node, ..)| format!("node {node} is")),

@@ -54,6 +54,7 @@ pub(super) static CHECKS: &[Check] = &[
         .says("no recovered permissions wait for confirmation", "review them, then run `keepstone policy confirm`")
         .see("confirm.md#permissions-after-a-recovery-of-the-root-group"),
     Check::new("store-secret-matches", Critical, EachNode(Overview::wrong_store_secret))
+        .forbids_stopping("is not known to have the store secret, so it may serve no S3: see `keepstone status`")
         .counts("such node")
         .says("every node has the store's secret", "copy the store secret from another node, and restart the node"),
     Check::new("keys-have-secret", Critical, WithRoot(Overview::keys_of_lost_secrets))
@@ -135,8 +136,10 @@ pub(super) static CHECKS: &[Check] = &[
         .forbids_stopping("a metadata group does not answer: see `keepstone status`")
         .says("every partition answers", "bring back the nodes and drives that are away")
         .see("recover.md#a-group-has-no-quorum"),
-    Check::new("rows-decoded", Problem, WithRoot(Overview::undecodable_rows))
-        .says("every row that was read from the root group could be decoded", "use the cluster's release, or report the bug"),
+    Check::new("rows-decoded", Problem, WithRoot(Overview::undecodable_rows)).needs(&[Nodes]).says(
+        "every row of the root group that a node or a check has read could be decoded",
+        "use the cluster's release, or report the bug",
+    ),
     Check::new("splits-read", Problem, WithRoot(Overview::unread_splits))
         .says("the state of splits was read, if a partition may be due for one", "run the command again"),
     Check::new("split-advances", Problem, WithRoot(Overview::stuck_splits))

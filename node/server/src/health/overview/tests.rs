@@ -134,7 +134,8 @@ fn a_search_for_lost_objects_is_a_problem_and_none_is_to_be_deleted_before_a_rec
     change(&mut overview, Report { seeks_lost: true, ..Report::default() });
     assert!(!overview.is_well() && overview.to_string().contains("keepstone lost-objects list"), "{overview}");
     let lost = vec![crate::health::report::LostObjects { partition: 1, objects: 2, some: Vec::new() }];
-    change(&mut overview, Report { lost, ..Report::default() });
+    change(&mut overview, Report { lost, seeks_lost: true, ..Report::default() });
+    assert!(overview.to_string().contains("is searching"), "the count is not final: {overview}");
     assert!(overview.to_string().contains("or delete them"), "{overview}");
     root(&mut overview).recovered.push(GroupId(1));
     assert!(!overview.to_string().contains("or delete them") && overview.to_string().contains("Do not delete them"), "{overview}");

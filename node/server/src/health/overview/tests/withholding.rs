@@ -57,6 +57,7 @@ const FAULTS: &[(&str, Change)] = &[
     ("voters-spread", |seen| root(seen).layout.groups.add([10, 20, 30].into_iter().map(DriveId), 2)),
     ("partition-answers", |seen| seen.silent.push(GroupId(1))),
     ("rows-decoded", |seen| seen.undecodable = [why()].into()),
+    ("rows-decoded", |seen| seen.facts.entry(NODE).or_default().undecodable_tables = Some(vec![why()])),
     ("splits-read", |seen| root(seen).splits.failure = Some(why())),
     ("split-advances", |seen| {
         let mut child = ChildRow::new(GroupId(5), GroupId(1), GroupId(1), Border::new(protocol::BucketId(1), "m"), Vec::new(), 0);
