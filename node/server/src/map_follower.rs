@@ -16,7 +16,7 @@ use futures::FutureExt;
 use futures::future::join_all;
 use placement::{Bootstrap, DriveFacts, LiveMap, MapDrive, MapEdit, Membership, PartitionTable};
 use protocol::{DriveId, NodeId, ROOT, wire};
-use runtime::disk::Disk;
+use runtime::disk::{Disk, FileSystem};
 use runtime::rpc::{Reply, Request, Rpc};
 use runtime::sync::watch;
 use runtime::time::{now, sleep, timeout};
@@ -305,8 +305,8 @@ impl MapFollower {
         let (bytes, device) = self.file_system(disk).await?;
         let others: Vec<_> = self.drive_table.disks().into_iter().filter(|other| device.is_some() && !Arc::ptr_eq(other, disk)).collect();
         let found = join_all(others.iter().map(|other| self.file_system(other))).await;
-        // Subvolumes and datasets have devices of their own, but one pool.
-        let is_in_pool = |other: &Arc<dyn Disk>| disk.device().is_some() && other.device() == disk.device();
+        // Subvolumes have devices of their own, and each tells the size of all. A ZFS dataset does not: it may tell its quota.
+        let is_in_pool = |other: &Arc<dyn Disk>| disk.file_system() == Some(FileSystem::Btrfs) && other.device() == disk.device();
         let sharing = others.iter().zip(found).filter(|(other, found)| found.is_some_and(|(_, its)| its == device || is_in_pool(other)));
         Some(bytes / (1 + sharing.count() as u64))
     }

@@ -70,8 +70,9 @@ impl NodeFolders {
     pub fn disk_warnings(&self) -> Vec<String> {
         let traced = Vec::from_iter(self.listed.iter().filter_map(|folder| Some((Backing::of(folder)?, folder.display().to_string()))));
         let shared = shared_disks(traced.iter().flat_map(|(backing, name)| backing.disks.iter().map(|disk| (disk, name.clone()))));
-        let untraced = traced.iter().filter(|(backing, _)| !backing.is_complete && traced.len() > 1).map(|(_, name)| name.clone());
-        shared.into_iter().chain(unknown_disks(&Vec::from_iter(untraced))).collect()
+        let folders =
+            Vec::from_iter(traced.into_iter().map(|(backing, name)| (name, backing.is_complete.then(|| Vec::from_iter(backing.disks)))));
+        shared.into_iter().chain(unknown_disks(&folders).filter(|_| folders.len() > 1)).collect()
     }
 
     /// A warning if the new drive `folder` seems to lack a disk of its own.

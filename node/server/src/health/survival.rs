@@ -90,9 +90,21 @@ pub fn shared_disks<D: Ord>(folders: impl IntoIterator<Item = (D, String)>) -> O
     Some(format!("{named} share one disk: each counts as a drive, but the loss of that disk takes them all{more}"))
 }
 
-/// One line if there are `folders` whose disks the kernel does not show.
-pub fn unknown_disks(folders: &[String]) -> Option<String> {
-    Some(format!("the disks below {} are unknown: the stated protection holds only if no two drives lie on the same disk", named(folders)?))
+/// One line if some `folders` of one machine may share a disk unseen. Each comes with its disks, if the kernel shows them all.
+pub fn unknown_disks(folders: &[(String, Option<Vec<String>>)]) -> Option<String> {
+    let all = || folders.iter().flat_map(|(_, disks)| disks).flatten();
+    let has_sibling = |disk: &String| provider(disk).is_some() && all().any(|other| other != disk && provider(other) == provider(disk));
+    let unknown = folders.iter().filter(|(_, disks)| disks.as_ref().is_none_or(|disks| disks.iter().any(has_sibling)));
+    let named = named(&Vec::from_iter(unknown.map(|(name, _)| name.clone())))?;
+    Some(format!("the disks below {named} are unknown: the stated protection holds only if no two drives lie on the same disk"))
+}
+
+/// What may have cut this disk from a larger one, by the kernel's name for it: a hypervisor, or an NVMe controller.
+fn provider(disk: &str) -> Option<&str> {
+    match disk.strip_prefix("nvme") {
+        Some(numbers) => numbers.split('n').next(),
+        None => ["vd", "xvd"].into_iter().find(|prefix| disk.starts_with(prefix)),
+    }
 }
 
 /// `/d1 and 2 other folders`
@@ -128,6 +140,13 @@ pub fn traced_shared_disks(nodes: &BTreeMap<NodeId, ReportAnswer>, facts: &BTree
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn two_virtual_disks_or_namespaces_may_be_one_disk() {
+        let is_unknown = |disks: [&str; 2]| unknown_disks(&disks.map(|disk| (String::new(), Some(vec![disk.to_owned()])))).is_some();
+        assert_eq!([["vdb", "vdc"], ["nvme0n1", "nvme0n2"]].map(is_unknown), [true; 2]);
+        assert_eq!([["vda", "vda"], ["sda", "sdb"], ["nvme0n1", "nvme1n1"]].map(is_unknown), [false; 3]);
+    }
 
     #[test]
     fn folders_on_one_disk_are_named_in_one_line() {

@@ -25,8 +25,32 @@ fn highest(mut one: Fences, other: Fences) -> Fences {
     one
 }
 
-/// The copy on each of `drives`.
-pub(crate) async fn read_copies(drives: &[MountedDrive]) -> Vec<Reading<Fences>> {
+/// The copies on a node's drives, each with the [`LAST_RESTORE`] of its drive, or 0.
+pub(crate) struct FenceCopies(Vec<(Reading<Fences>, u64)>);
+
+impl FenceCopies {
+    /// The last restore that a damaged copy may have known. `None` if no copy is damaged.
+    pub fn doubted_restore(&self) -> Option<u64> {
+        self.0.iter().filter(|(copy, _)| copy.is_damaged()).map(|(_, restore)| *restore).max()
+    }
+
+    /// Whether `fences` are new enough to stand in for the damaged copies.
+    pub fn are_covered_by(&self, fences: &Fences) -> bool {
+        fences.values().max().copied() >= self.doubted_restore()
+    }
+
+    /// All fences, with the `covering` ones of the state folder or a peer. A drive that missed a restore ends no doubt about it.
+    pub fn merge(&self, covering: Option<Fences>) -> Result<Fences, String> {
+        let counts = |(copy, restore): &&(Reading<Fences>, u64)| match copy {
+            Reading::Present(fences) => covering.is_some() || Some(*restore) >= self.doubted_restore() || self.are_covered_by(fences),
+            Reading::Absent | Reading::Damaged(_) => true,
+        };
+        let copies = self.0.iter().filter(counts).map(|(copy, _)| copy.clone());
+        Ok(FENCES.merge(copies.chain(covering.clone().map(Reading::Present))).undamaged()?.unwrap_or_default())
+    }
+}
+
+pub(crate) async fn read_copies(drives: &[MountedDrive]) -> FenceCopies {
     let mut copies = Vec::new();
     for drive in drives {
         let own = drive.disk.clone();
@@ -36,9 +60,11 @@ pub(crate) async fn read_copies(drives: &[MountedDrive]) -> Vec<Reading<Fences>>
             Reading::Damaged(why) => Reading::Damaged(format!("{}: {why}", own.label())),
             copy => copy,
         };
-        copies.push(disk::run(&drive.disk, read).await);
+        let copy = disk::run(&drive.disk, read).await;
+        let restore = if copy == Reading::Absent { None } else { LAST_RESTORE.read(&drive.disk).await.intact() };
+        copies.push((copy, restore.unwrap_or(0)));
     }
-    copies
+    FenceCopies(copies)
 }
 
 /// The highest [`LAST_RESTORE`] on those `disks` that answer within `wait`, or 0. So without an intact copy, the node reports that it has
@@ -54,6 +80,16 @@ pub(crate) async fn read_last_restore(disks: Vec<Arc<dyn Disk>>, wait: Duration)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_copy_stands_in_for_a_damaged_one_unless_it_has_missed_a_restore() {
+        let at = |number| Fences::from([(GroupId(0), number)]);
+        let beside = |number, restore| FenceCopies(vec![(Reading::Damaged(String::new()), 7), (Reading::Present(at(number)), restore)]);
+        assert!(beside(5, 5).merge(None).is_err());
+        assert_eq!(beside(5, 5).merge(Some(at(7))), Ok(at(7)));
+        assert_eq!(beside(7, 5).merge(None), Ok(at(7)), "it was told later");
+        assert_eq!(beside(5, 7).merge(None), Ok(at(5)), "that restore ended before its first fence");
+    }
 
     #[test]
     fn the_bytes_stay_as_documented() {

@@ -8,7 +8,7 @@ use crate::drives::addition;
 use crate::drives::{self, DriveFolder, MountedDrive, Mounts, RefusedDrive};
 use crate::look_alikes;
 use crate::notes::failover_notes::read_recoveries_in;
-use crate::notes::fence_note::{self, FENCES, Fences};
+use crate::notes::fence_note::{self, Fences};
 use crate::notes::founding_note;
 use crate::notes::loss_note::LossNotes;
 use crate::notes::map_note::{MAP, MapNote};
@@ -16,7 +16,6 @@ use crate::settings::{Bootstrap, LocalSettings, Settings};
 use crate::start::founding::{self, FoundingState};
 use placement::{LiveMap, MapDrive, Membership};
 use protocol::{DriveId, NodeId};
-use runtime::note::Reading;
 use runtime::rpc::{self, Rpc};
 use runtime::time;
 use std::collections::BTreeMap;
@@ -107,20 +106,20 @@ pub(super) async fn recollect(settings: &Settings, local: &LocalSettings, drives
 /// intact copy, it waits for that of a peer, and fails if it has no peer.
 async fn read_fences(node: NodeId, local: &LocalSettings, contacts: &Contacts, mounted: &[MountedDrive]) -> Result<Fences, Error> {
     loop {
-        let mut copies = fence_note::read_copies(mounted).await;
+        let copies = fence_note::read_copies(mounted).await;
         // Only then is the state folder kept current. The other drive of a mirror may have missed the last failover.
         let mark = contacts.note.as_ref().filter(|note| note.map.head.voters <= 2).and_then(|note| note.map.head.mark);
-        if let Some((state, mark)) = local.state.as_ref().zip(mark).filter(|_| copies.iter().any(Reading::is_damaged)) {
-            let numbers = read_recoveries_in(state, mark).await.map(|seen| seen.numbers);
-            copies.extend(numbers.filter(|numbers| !numbers.is_empty()).map(Reading::Present));
-        }
-        let why = match FENCES.merge(copies).undamaged() {
-            Ok(fences) => return Ok(fences.unwrap_or_default()),
+        let seen = match local.state.as_ref().zip(mark).filter(|_| copies.doubted_restore().is_some()) {
+            Some((state, mark)) => read_recoveries_in(state, mark).await,
+            None => None,
+        };
+        let why = match copies.merge(seen.map(|seen| seen.numbers).filter(|numbers| copies.are_covered_by(numbers))) {
+            Ok(fences) => return Ok(fences),
             Err(why) => why,
         };
         let doubt = format!(
-            "{why}. Without it, metadata from before a restore or failover might be served. Copy it from another drive of the cluster. If \
-             none has it, take out the drives and nodes that missed the last restore or failover, and delete the file"
+            "{why}. Without it, metadata from before a restore or failover might be served. Copy it from a drive that took part in the \
+             last one. If none has it, take out the drives and nodes that missed that, and delete the file"
         );
         let rpc = contacts.connect();
         let others: Vec<NodeId> = rpc.known_peers().into_iter().filter(|other| *other != node).collect();
@@ -133,8 +132,8 @@ async fn read_fences(node: NodeId, local: &LocalSettings, contacts: &Contacts, m
             own => own,
         };
         let (_, heard) = discovery::fetch_with_fences(&rpc, &others, known.as_ref(), time::now() + PEERS_WAIT).await;
-        if !heard.is_empty() {
-            return Ok(heard);
+        if copies.are_covered_by(&heard) {
+            return copies.merge(Some(heard)).map_err(Error::Founding);
         }
         tracing::error!("waiting for the fences of another node: {doubt}");
         time::sleep(DOUBT_PAUSE).await;

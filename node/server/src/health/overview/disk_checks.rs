@@ -12,8 +12,9 @@ impl Overview {
     pub(super) fn untraced_drives(&self, node: NodeId, report: &Report) -> Option<Finding> {
         // A single drive promises nothing.
         self.open_drives().nth(1)?;
-        let untraced = self.folders(node, report).into_iter().filter(|(_, backing)| backing.is_none_or(|backing| !backing.is_complete));
-        Some(Finding::unknown(node, unknown_disks(&Vec::from_iter(untraced.map(|(name, _)| name)))?))
+        let disks = |backing: &DriveBacking| backing.is_complete.then(|| backing.disks.clone());
+        let folders = self.folders(node, report).into_iter().map(|(name, backing)| (name, backing.and_then(disks)));
+        Some(Finding::unknown(node, unknown_disks(&Vec::from_iter(folders))?))
     }
 
     pub(super) fn unsupported_file_systems(&self, node: NodeId, report: &Report) -> Option<Finding> {
