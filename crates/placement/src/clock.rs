@@ -28,16 +28,18 @@ pub enum ClockDoubt {
 pub struct ClockStatus {
     /// 0 before the first mark.
     pub cluster_ms: u64,
+    /// What may end a lock, a hold or an object: cluster time or, while that is ahead, the median at the last mark.
+    pub reached_ms: u64,
     /// The median of the root voters' clocks, if most of them agree. Without it there is no `doubt`.
     pub clocks_ms: Option<u64>,
     pub doubt: Option<ClockDoubt>,
-    /// The time by the accepted clocks, while cluster time catches up with them. It may begin a retention, but ends nothing.
-    pub accepted_ms: Option<u64>,
+    /// The time by the accepted clocks, while cluster time catches up with them. It ends nothing.
+    pub(crate) accepted_ms: Option<u64>,
     /// The last one.
     pub acceptance: Option<ClockAcceptance>,
 }
 
-/// An operator's statement that the clocks are right. The order of fields is a disk format.
+/// An operator's statement that the clocks are right, or the end of a long gap in a store that needs none. The order of fields is a disk format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ClockAcceptance {

@@ -168,6 +168,13 @@ impl Auditor {
     /// How many orphans an operator has given up. That lasts until each volume has had its turn, which may come late in the next round.
     async fn permitted(&self) -> Result<u64, placement::Error> {
         let confirmed = self.placement.confirmed_recoveries(soon()).await?;
+        // In doubt cluster time stands still, and the permission would never lapse. An older release has no doubts.
+        if confirmed.orphans > 0 {
+            match self.placement.clock_status(soon()).await.map(|status| status.doubt) {
+                Ok(None) | Err(placement::Error::Malformed(_)) => {}
+                doubt => return doubt.map(|_| 0),
+            }
+        }
         let age = Duration::from_millis(self.placement.cluster_time_ms(soon()).await?.saturating_sub(confirmed.at_ms));
         Ok(if age <= 2 * (self.round + self.after) + LOOK_MAX { confirmed.orphans } else { 0 })
     }

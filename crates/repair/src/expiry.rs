@@ -98,7 +98,7 @@ impl Walker {
         }
         let (now_ms, settled) = self.read_time().await?;
         // After the time, so that an accepted time never comes without its acceptance.
-        let acceptance = self.placement.stored_clock_status(soon()).await?.acceptance;
+        let status = self.placement.stored_clock_status(soon()).await?;
         pending.retain(|(at_ms, _)| *at_ms <= now_ms);
         if settled && pending.len() < PENDING_MAX {
             pending.push((now_ms, seen.clone()));
@@ -111,8 +111,9 @@ impl Walker {
                 outcome = Err(format!("partition {partition} took no age mark: {error}"));
             }
         }
+        let now_ms = now_ms.min(status.reached_ms);
         for (partition, _) in seen.into_iter().filter(|_| now_ms > 0) {
-            if let Some(it) = acceptance
+            if let Some(it) = status.acceptance
                 && let Err(error) = self.walks.follow_acceptance(partition, it.number, move |followed| it.kept_ms_max(followed), soon).await
             {
                 if !error.awaits_split() {

@@ -50,6 +50,7 @@ pub async fn run(ClockCommand::Accept { store, apply }: ClockCommand) -> Result<
         (Some(ClockDoubt::Ahead), _) => {
             println!("Cluster time goes back to the clocks. No lock ends sooner, and open invitations end.");
             println!("Lifecycles count the days of objects anew that were written while it was ahead.");
+            println!("If the clocks are slow, those objects may later expire EARLY, and new default retentions are too short.");
         }
         (_, Some(next_ms)) => {
             println!("Cluster time goes on from {}, and catches up in about {}.", format_time(next_ms), catching_up(next_ms));

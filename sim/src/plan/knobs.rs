@@ -390,7 +390,7 @@ fn first_clock_days(seed: u64, scenario: &Scenario) -> i64 {
     if (knobs.day.is_none() && knobs.protection != Some(Protection::Lock)) || !scenario.skipped_phases.contains(&Phase::Guarded) {
         return 0;
     }
-    // While cluster time is ahead, one fast clock ends a lock, and new holds and restores last as long. An acceptance needs level 9.
+    // The judge needs steady clocks then, and new holds and restores would last for years. An acceptance needs level 9.
     let spoils = |fault| matches!(fault, Fault::ClockSkew | Fault::ClockJump | Fault::GroupsRecovered);
     let may_be_ahead = !scenario.nemeses.iter().any(|nemesis| spoils(nemesis.fault))
         && !matches!(knobs.protection, Some(Protection::Classes | Protection::Tiers))

@@ -32,10 +32,12 @@ impl Operations {
                     origin = Some(Box::new(self.origin()));
                     continue;
                 }
-                // Only a command that begins a default retention gets this, and that ends no lock.
+                // Only a command that begins a default retention gets this, and that ends no lock. So it need not wait while cluster
+                // time catches up.
                 Err(Error::TimeInDoubt) if !was_in_doubt => {
-                    let status = self.cluster.placement.stored_clock_status(deadline).await.map_err(|_| Error::NeedsTime)?;
-                    (time, was_in_doubt) = (Some(beside_own_clock(status.accepted_ms.ok_or(Error::TimeInDoubt)?)), true);
+                    let status = self.cluster.placement.clock_status(deadline).await.map_err(|_| Error::TimeInDoubt)?;
+                    let clocks_ms = status.clocks_ms.filter(|_| status.doubt.is_none()).ok_or(Error::TimeInDoubt)?;
+                    (time, was_in_doubt) = (Some(beside_own_clock(clocks_ms, clocks_ms)), true);
                     continue;
                 }
                 result => return result,
@@ -57,12 +59,12 @@ impl Operations {
     /// Cluster time and this node's clock. Waits for a new cluster's first mark of time, while `deadline` leaves room for a command.
     async fn fetch_time(&self, deadline: Instant) -> Result<Time, Error> {
         loop {
-            let cluster_ms = self.cluster.placement.cluster_time_ms(deadline).await.map_err(|error| {
+            let status = self.cluster.placement.stored_clock_status(deadline).await.map_err(|error| {
                 tracing::warn!(%error, "cluster time cannot be read for an object lock");
                 Error::NeedsTime
             })?;
-            if cluster_ms > 0 || time::now() + 5 * TIME_PAUSE >= deadline {
-                return Ok(beside_own_clock(cluster_ms));
+            if status.cluster_ms > 0 || time::now() + 5 * TIME_PAUSE >= deadline {
+                return Ok(beside_own_clock(status.reached_ms, status.cluster_ms));
             }
             time::sleep(TIME_PAUSE).await;
         }
@@ -142,8 +144,8 @@ impl Operations {
 
 /// A partition ends locks by the first time, and begins default retentions at the later of both. So with the lesser time first, a lock
 /// needs both to end, in partitions of every release, and a slow clock shortens no retention. A time before the floor is none.
-fn beside_own_clock(cluster_ms: u64) -> Time {
+fn beside_own_clock(reached_ms: u64, cluster_ms: u64) -> Time {
     let clock_ms = time::wall_ms();
-    let (lesser_ms, greater_ms) = (cluster_ms.min(clock_ms), cluster_ms.max(clock_ms));
+    let (lesser_ms, greater_ms) = (reached_ms.min(clock_ms), cluster_ms.max(clock_ms));
     Time { cluster_ms: if lesser_ms < placement::clock::FLOOR_MS { 0 } else { lesser_ms }, clock_ms: greater_ms }
 }

@@ -48,7 +48,8 @@ impl Client {
             Ok((_, other)) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
             // An older release has accepted nothing, and catches up across any gap.
             Err(Error::Malformed(_)) => {
-                Ok(ClockStatus { cluster_ms: self.cluster_time_ms(deadline).await?, clocks_ms, ..ClockStatus::default() }.judged(|| false))
+                let cluster_ms = self.cluster_time_ms(deadline).await?;
+                Ok(ClockStatus { cluster_ms, reached_ms: cluster_ms, clocks_ms, ..ClockStatus::default() }.judged(|| false))
             }
             Err(error) => Err(error),
         }

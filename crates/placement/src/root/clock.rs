@@ -22,7 +22,7 @@ pub(super) fn accept(rows: &mut RowsMut<'_>, counters: &Counters, cluster_ms: u6
     if goes_back {
         // Their ends may come from the same wrong clocks.
         invitations::end_all(rows);
-        recoveries::set_back(rows, cluster_ms, next_ms);
+        recoveries::set_back(rows, next_ms);
     }
     let acceptance = ClockAcceptance::new(counters.revision + 1, status.acceptance, if goes_back { next_ms } else { 0 });
     time::set(rows, next_ms, &ClockRow { clocks_ms: (clocks_ms > next_ms).then_some(clocks_ms), acceptance: Some(acceptance) });
@@ -117,6 +117,11 @@ mod tests {
         let mut plain = store(NOW, |rows| rows.put(b"bucket-access/plain", &wire::encode(&BucketAccess::default())));
         assert_eq!((mark(&mut plain, far + YEAR), status(&plain, far + YEAR).doubt), (NOW + STEP_MS_MAX, None));
         assert!(!accepts(&mut plain, NOW + STEP_MS_MAX, far + YEAR));
+        let forgotten = [(); 3].map(|()| {
+            mark(&mut plain, far + 2 * STEP_MS_MAX);
+            status(&plain, far).acceptance.map(|acceptance| (acceptance.number, acceptance.kept_ms_max(0)))
+        });
+        assert!(matches!(forgotten, [None, Some((number, 0)), Some((same, _))] if number == same), "its ages are forgotten once");
     }
 
     #[test]
@@ -152,8 +157,9 @@ mod tests {
         let ahead = mark(&mut model, NOW + YEAR + 50);
         assert_eq!([0, 1].map(|more| status(&model, ahead - AHEAD_MS_MAX - more).doubt), [None, Some(ClockDoubt::Ahead)]);
         assert_eq!([NOW + 9, NOW].map(|shown| (mark(&mut model, shown), is_invited(&model))), [(ahead, false), (ahead, true)]);
+        assert_eq!(status(&model, NOW).reached_ms, NOW);
         assert!(accepts(&mut model, ahead, NOW) && !is_invited(&model));
-        assert!(matches!(model.query(Query::Recoveries).result, Ok(Reply::Recoveries(row)) if row.at_ms == NOW - 50));
+        assert!(matches!(model.query(Query::Recoveries).result, Ok(Reply::Recoveries(row)) if (row.orphans, row.at_ms) == (0, NOW)));
         assert_eq!(mark(&mut model, NOW + 1), NOW + 1);
 
         let first = status(&model, NOW).acceptance.unwrap();

@@ -29,10 +29,10 @@ pub(super) fn confirm(rows: &mut RowsMut<'_>, numbers: RecoveryNumbers, orphans:
     Ok(Verdict::Changed(Reply::Done))
 }
 
-/// Cluster time goes back. The confirmation keeps its age, as one in the future would let audits delete orphans until then.
-pub(super) fn set_back(rows: &mut RowsMut<'_>, from_ms: u64, to_ms: u64) {
+/// Cluster time goes back. The age of the confirmation is unknown then, so it lets audits delete no more orphans.
+pub(super) fn set_back(rows: &mut RowsMut<'_>, to_ms: u64) {
     if let Some(mut row) = decode_row::<ConfirmedRecoveries>(rows.get(ROW)) {
-        row.at_ms = to_ms.saturating_sub(from_ms.saturating_sub(row.at_ms));
+        (row.orphans, row.at_ms) = (0, row.at_ms.min(to_ms));
         rows.put(ROW, &wire::encode(&row));
     }
 }

@@ -10,10 +10,10 @@
 //!
 //! Delayed readings do no harm, because cluster time is a lower bound.
 
-use super::{Verdict, decode_row};
+use super::{Verdict, counters, decode_row, tables};
 use crate::Error;
-use crate::clock::{ClockAcceptance, ClockDoubt, ClockStatus};
-use crate::commands::{Reply, VERSION_11};
+use crate::clock::{BEHIND_MS_MAX, ClockAcceptance, ClockDoubt, ClockStatus};
+use crate::commands::{LEVEL_9, Reply, VERSION_11};
 use bytes::Bytes;
 use consensus::RowsMut;
 use protocol::limits::SUSPECT_AFTER;
@@ -83,7 +83,7 @@ pub(super) fn mark(
     Ok(Verdict::Changed(Reply::Time { now_ms: next }))
 }
 
-/// Bring [`ClockRow::clocks_ms`] up to date. Returns whether it changed.
+/// Bring the [`ClockRow`] up to date. Returns whether it changed.
 fn follow_clocks(rows: &mut RowsMut<'_>, status: &ClockStatus, shown: u64) -> bool {
     let step = |from_ms: u64| shown.min(from_ms.saturating_add(STEP_MS_MAX));
     let clocks_ms = match status.doubt {
@@ -92,7 +92,12 @@ fn follow_clocks(rows: &mut RowsMut<'_>, status: &ClockStatus, shown: u64) -> bo
         // In steps like cluster time, so that an acceptance covers no later jump. It falls with the clocks, and then covers less.
         None => status.accepted_ms.map(step).filter(|accepted_ms| *accepted_ms > step(status.cluster_ms)),
     };
-    let row = ClockRow { clocks_ms, acceptance: status.acceptance };
+    let mut row = ClockRow { clocks_ms, acceptance: status.acceptance };
+    // From this step on, a new lifecycle stops no time and brings no acceptance. It must not find the ages of clocks that were slow.
+    let ends_long_gap = (BEHIND_MS_MAX + 1..=BEHIND_MS_MAX + STEP_MS_MAX).contains(&shown.saturating_sub(status.cluster_ms));
+    if ends_long_gap && status.doubt.is_none() && status.accepted_ms.is_none() && tables::standing(rows).level >= LEVEL_9 {
+        row.acceptance = Some(ClockAcceptance::new(counters(rows).revision + 1, row.acceptance, 0));
+    }
     let is_changed = row != decode_row(rows.get(CLOCK)).unwrap_or_default();
     if is_changed {
         rows.put(CLOCK, &wire::encode(&row));
@@ -104,7 +109,14 @@ fn follow_clocks(rows: &mut RowsMut<'_>, status: &ClockStatus, shown: u64) -> bo
 pub(super) fn status(get: impl Fn(&[u8]) -> Option<Bytes>, clocks_ms: Option<u64>) -> ClockStatus {
     let (cluster_ms, row) = (now_ms(get(TIME)), decode_row::<ClockRow>(get(CLOCK)).unwrap_or_default());
     let accepted_ms = row.clocks_ms.filter(|accepted_ms| *accepted_ms > cluster_ms);
-    ClockStatus { cluster_ms, clocks_ms, doubt: None, accepted_ms, acceptance: row.acceptance }
+    ClockStatus {
+        cluster_ms,
+        reached_ms: cluster_ms.min(row.clocks_ms.unwrap_or(cluster_ms)),
+        clocks_ms,
+        doubt: None,
+        accepted_ms,
+        acceptance: row.acceptance,
+    }
 }
 
 /// The best guess at the present, for what removes no data: cluster time, unless that is ahead of the clocks or behind accepted ones.

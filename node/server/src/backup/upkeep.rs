@@ -63,7 +63,7 @@ impl BackupClient {
     pub(super) async fn reconcile(&self, heard: &mut Heartbeats) -> Result<bool, Error> {
         // Before the holds, so that a backup that is past running here has placed all of its own.
         let before = BackupCatalog::of(&*self.placement.directory_now(soon()).await?);
-        let (answers, now_ms) = (self.fetch_holds().await?, self.placement.cluster_time_ms(soon()).await?.min(wall_ms()));
+        let (answers, now_ms) = (self.fetch_holds().await?, self.placement.stored_clock_status(soon()).await?.reached_ms.min(wall_ms()));
         self.check_confirmed(answers.keys().copied().collect()).await?;
         heard.retain(|number, (state, _)| before.entries.get(number).is_some_and(|entry| entry.state == *state));
         let mut ended = BTreeMap::new();

@@ -79,6 +79,13 @@ impl Trial {
             let refusal = self.client().call_whole(&with_body(Request::object("PUT", VAULT, "record"), "x")).await.err();
             same("the answer to a default retention in doubt", refusal.and_then(|error| error.status()), Some(503))?;
         }
+        if doubt == Some(ClockDoubt::Ahead) && self.cluster.machines.len() > 1 {
+            // One node falls back to the first clock, which agrees with cluster time.
+            let relapse = Clock { offset_ms: first_days * DAY_MS as i64, ..Clock::default() };
+            [clients, &self.cluster.machines[0]].into_iter().for_each(|machine| machine.set_clock(relapse));
+            self.watch(ROUND, false).await?;
+            set_clocks(&self.cluster, 0);
+        }
 
         let (begun, after) = (time::now(), Duration::from_millis(self.random.random_range(0..5000)));
         let (refused, watched) = futures::join!(clocks::accept(self.cluster.clone(), begun + after), self.watch(ROUND, true));
