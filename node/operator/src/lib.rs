@@ -6,6 +6,7 @@ pub mod bucket_restore;
 pub mod import;
 pub mod operator;
 pub mod recover;
+mod recovery_number;
 pub mod restore;
 pub mod sizing;
 pub mod survey;

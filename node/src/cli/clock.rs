@@ -48,7 +48,7 @@ pub async fn run(ClockCommand::Accept { store, apply }: ClockCommand) -> Result<
         }
         (_, None) => return Err("clocks before 2025 cannot be accepted: set them".into()),
         (Some(ClockDoubt::Ahead), _) => {
-            println!("Cluster time goes back to the clocks. No lock ends sooner, and open invitations end.");
+            println!("Cluster time goes back to the clocks. No lock ends sooner, and open invitations end. Take a new backup afterwards.");
             println!("Lifecycles count the days of objects anew that were written while it was ahead.");
             println!("If the clocks are slow, those objects may later expire EARLY, and new default retentions are too short.");
         }

@@ -7,10 +7,8 @@ use consensus::{Members, ReplicaPlace};
 use metadata::staging::SurvivingRange;
 use node_server::notes::map_note::MapNote;
 use node_server::restore::messages::NodeSurvey;
-use placement::clock::FLOOR_MS;
 use placement::partitions::ChildState;
 use placement::{MapDrive, Membership, PartitionTable};
-use protocol::lifecycle::DAY_MS;
 use protocol::{DriveId, GroupId, NodeId, ROOT, ReplicaId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -224,9 +222,6 @@ impl ClusterSurvey {
     }
 
     /// All ids restart from the time of the restore, which this returns in seconds.
-    ///
-    /// Clocks that were ahead leave times in the future, and only the root group, which may be lost, knows whether today's were accepted.
-    /// So the restore counts past those: by a day for the ids that were used since, and by more the later it runs.
     pub fn check_clock(&self, lost: &Members, request: &RestoreRequest<'_>, now_ms: u64) -> Result<u64, String> {
         let mut clocks: Vec<_> = self.nodes.values().map(|node| node.clock_ms).collect();
         clocks.sort_unstable();
@@ -235,18 +230,14 @@ impl ClusterSurvey {
         }
         let mut past_s: Vec<_> = self.nodes.values().map(|node| node.last_restore).chain([lost.recovery_number()]).collect();
         past_s.extend(self.nodes.values().flat_map(|node| node.fences.values()));
-        if let Some(manifest) = request.backup.map(|backup| backup.manifest()) {
-            past_s.extend(manifest.groups.iter().map(|file| file.head.members.recovery_number()).chain([manifest.started_ms / 1000]));
-        }
-        match past_s.into_iter().max().and_then(|past_s| past_s.checked_sub(now_ms / 1000)) {
-            Some(behind_s) if behind_s > CLOCK_MS_MAX / 1000 && now_ms >= FLOOR_MS => {
-                Ok(behind_s + (now_ms + DAY_MS + (now_ms - FLOOR_MS) / 60) / 1000)
-            }
-            Some(behind_s) => {
-                Err(format!("this machine's clock is {behind_s} s behind the backup, or an earlier restore or failover: set it, or wait"))
-            }
-            None => Ok(now_ms / 1000),
-        }
+        let manifest = request.backup.map(|backup| backup.manifest());
+        past_s.extend(manifest.iter().flat_map(|manifest| &manifest.groups).map(|file| file.head.members.recovery_number()));
+        let (past_s, started_s) = (past_s.into_iter().max().unwrap_or(0), manifest.map_or(0, |manifest| manifest.started_ms / 1000));
+        // A clock before the backup is most likely slow, and may be before a restore that only absent drives know.
+        crate::recovery_number::after(past_s, now_ms / 1000).filter(|_| started_s < now_ms / 1000).ok_or_else(|| {
+            let behind_s = past_s.max(started_s) - now_ms / 1000;
+            format!("this machine's clock is {behind_s} s behind the backup, or an earlier restore or failover: set it, or wait")
+        })
     }
 
     /// The plans and their losses, for the operator.
@@ -496,12 +487,12 @@ mod tests {
     #[test]
     fn a_restore_counts_past_one_of_clocks_that_were_ahead_and_the_later_of_two_wins() {
         const FUTURE_S: u64 = NOW_MS / 1000 + 300_000_000;
-        let [unset, first, second] = [FLOOR_MS - 1, NOW_MS, NOW_MS + 60_000].map(|clock_ms| {
+        let [unset, first, second] = [placement::clock::FLOOR_MS - 1, NOW_MS, NOW_MS + 60_000].map(|clock_ms| {
             let node = NodeSurvey { drives: [(DRIVE, 1)].into(), clock_ms, last_restore: FUTURE_S, ..NodeSurvey::default() };
             let survey = ClusterSurvey::new(crate::tests::note(), [(NodeId(1), node)].into());
             let plans = survey.plan(&[members()], &RestoreRequest { empty: [ROOT].into(), ..RestoreRequest::default() }, clock_ms, 7);
             plans.ok().map(|plans| plans[0].members.recovery_number())
         });
-        assert!(unset.is_none() && Some(FUTURE_S + DAY_MS / 1000) < first && first < second);
+        assert!(unset.is_none() && Some(FUTURE_S + 86_400) < first && first < second);
     }
 }
