@@ -96,7 +96,7 @@ pub(crate) async fn request_searches(
     outcomes.into_iter().try_for_each(|outcome| outcome.result)
 }
 
-/// The names of the buckets that had lost objects.
+/// The names of buckets, as far as they had to be listed.
 #[derive(Default)]
 pub(crate) struct BucketNames(BTreeMap<BucketId, String>);
 
@@ -109,7 +109,7 @@ impl BucketNames {
             && let Some(last) = page.last()
         {
             after.clone_from(&last.name);
-            self.0.extend(page.iter().find(|bucket| bucket.id == id).map(|bucket| (id, bucket.name.clone())));
+            self.0.extend(page.iter().map(|bucket| (bucket.id, bucket.name.clone())));
         }
         self.0.get(&id).cloned().unwrap_or_else(|| format!("bucket {id}"))
     }

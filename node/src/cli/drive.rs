@@ -155,7 +155,7 @@ async fn withdraw(folder: &Path) -> String {
         _ if has_superblock(folder) => return CONTINUES.to_owned(),
         Err(error) => return format!("{}. The state of the request is unknown: see `keepstone status`", told(&request, error)),
         Ok(text) if is_begun(text) => {
-            "the request was withdrawn after the node had begun it. The old drive may count as lost already: see `keepstone status`, and repeat this command"
+            "the request was withdrawn after the node had begun it. The old drive may count as lost already: see `keepstone status`, and repeat this command if the folder stays empty"
         }
         Ok(text) => text.strip_prefix(REFUSED).unwrap_or("no node accepted the replacement request, so it was withdrawn"),
     };

@@ -115,7 +115,8 @@ impl SlotRepairer {
             later.extend(self.rebuild(&volume, slot, chunk, &mut filling, &mut missing).await?);
         }
         let may_lack = saves && self.are_gone(&volume, slot, to, &sources, &missing).await?;
-        if !sources.are_complete() && !may_lack && !is_written_off {
+        let lacks_lists = !sources.are_complete() && !may_lack && !is_written_off;
+        if lacks_lists {
             self.check_lists(&volume, slot, to, &sources).await?;
         }
         for _ in 0..LATER_TRIES {
@@ -133,7 +134,8 @@ impl SlotRepairer {
         if !later.is_empty() {
             return Err(stuck(format!("{} blobs of it cannot be read now", later.len())));
         }
-        let awaited = self.check_gaps(&volume, slot, to, &missing.gaps, &sources, may_lack).await?;
+        let left_out = self.check_gaps(&volume, slot, to, &missing.gaps, &sources, may_lack).await?;
+        let awaited = if may_lack { left_out.clone() } else { BTreeSet::new() };
         // An old file on the target may have such a blob, and only have failed to read it. Then that file must not be replaced.
         let given_up = missing.gaps.union(&missing.dead).filter(|blob| !awaited.contains(blob)).copied().collect();
         filling.finish_in_turns(given_up, || self.server.pace().turn()).await.map_err(refused)?;
@@ -142,7 +144,7 @@ impl SlotRepairer {
             // The switch would drop a returned drive that has the missing blobs. The file here stays a stray slot.
             return Err(stuck("a drive is back that has what this slot lacks"));
         }
-        Ok(())
+        if lacks_lists || !left_out.is_empty() { self.request_search().await } else { Ok(()) }
     }
 
     /// Begin or resume the slot's new file. The target must keep room for clients, unless it replaces the slot's drive.
@@ -221,7 +223,7 @@ impl SlotRepairer {
             return Err(stuck(format!("too few slots gave a complete list of their blobs: {}", sources.failures())));
         }
         runtime::probe!("repair: a slot was rebuilt from incomplete lists");
-        self.request_search().await
+        Ok(())
     }
 
     /// From level 9 on, the search for lost objects is durably owed before the slot counts.
@@ -239,7 +241,7 @@ impl SlotRepairer {
     /// lost only if none is left to wait for and the slot's former drive was declared lost.
     ///
     /// With `may_lack` stray slots hold last copies, and the slot goes without the gaps. Any shards of them stay on the former drive,
-    /// which reports them when it is there. Returns those blobs, and none in any other case.
+    /// which reports them when it is there. Returns the referenced gaps.
     async fn check_gaps(
         &self,
         volume: &Volume,
@@ -260,7 +262,7 @@ impl SlotRepairer {
         }
         if may_lack {
             runtime::probe!("repair: a slot came back without all that its volume had");
-            self.report_gaps(volume, &named, "object data cannot be read or rebuilt; bring the offline drives back").await?;
+            self.report_gaps(volume, &named, "object data cannot be read or rebuilt; bring the offline drives back").await;
             return Ok(named);
         }
         let lost = self.placement.lost_drives(now() + ANSWER_WAIT).await.map_err(stuck)?;
@@ -272,21 +274,19 @@ impl SlotRepairer {
             return Err(stuck(format!("{} blobs of it {why}: bring drive {drive} back, or declare it lost", named.len())));
         }
         runtime::probe!("repair: a rebuilt slot lacks what is lost");
-        self.report_gaps(volume, &named, "object data is lost: more shards are missing than parity can restore").await?;
-        Ok(BTreeSet::new())
+        self.report_gaps(volume, &named, "object data is lost: more shards are missing than parity can restore").await;
+        Ok(named)
     }
 
-    /// Have the objects of these referenced gaps sought. Foreign rows may reference what its owner has deleted, so until they are pruned
-    /// only that search can tell a loss. The fill does not wait for it.
-    async fn report_gaps(&self, volume: &Volume, named: &BTreeSet<BlobId>, loss: &str) -> Result<(), FillError> {
-        self.request_search().await?;
+    /// Log these referenced gaps. Foreign rows may reference what its owner has deleted, so until they are pruned
+    /// only a search can tell a loss. The fill does not wait for it.
+    async fn report_gaps(&self, volume: &Volume, named: &BTreeSet<BlobId>, loss: &str) {
         let (volume, blobs, first) = (volume.id, named.len(), named.first());
         if self.partitions().are_pruned(ANSWER_WAIT).await == Ok(true) {
             tracing::error!(%volume, blobs, ?first, "{loss}");
         } else {
             tracing::warn!(%volume, blobs, ?first, "some blobs cannot be rebuilt; `keepstone lost-objects list` shows whether objects need them");
         }
-        Ok(())
     }
 
     /// Whether the root leader counts as gone all drives that the move waits for: the silent ones, and the slot's current drive. That one

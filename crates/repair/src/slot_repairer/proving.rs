@@ -421,8 +421,10 @@ impl Prover {
                     seen.lacking.entry(*at).or_insert((*place, Vec::new())).1.push(named.blob);
                 }
             } else if !silent.is_empty() {
-                seen.away.insert(named.blob, silent.clone());
-                seen.is_partial = true;
+                if care != CheckDepth::Reading || !self.can_be_read(volume, named, &holders).await? {
+                    seen.away.insert(named.blob, silent.clone());
+                    seen.is_partial = true;
+                }
             } else if holders.len() < needed || !self.can_be_read(volume, named, &holders).await? {
                 // Stray slots may hold it, and will then move back.
                 match reported_copies(self.placement.last_copies(volume.id, soon()).await) {

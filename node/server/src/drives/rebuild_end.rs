@@ -37,19 +37,26 @@ pub(super) struct RebuildEnd {
     all_heard_at: Instant,
     /// Runs [`check_records`].
     check: Option<Shared<Task<Option<String>>>>,
+    /// Runs [`check_rows`].
+    row_check: Option<Task<()>>,
 }
 
 impl RebuildEnd {
     /// `failed_at`: when the former drive last worked. `None` if that was before this node started.
     pub fn new(failed_at: Option<Instant>) -> RebuildEnd {
-        RebuildEnd { failed_at, at: now(), all_heard_at: now(), check: None }
+        RebuildEnd { failed_at, at: now(), all_heard_at: now(), check: None, row_check: None }
     }
 
     /// The text of the drive's progress note, given what the nodes have just answered. `None` if the rebuild is complete.
     pub async fn note(&mut self, map: &LiveMap, heard: &BTreeMap<NodeId, ReportAnswer>, repairer: &Arc<SlotRepairer>) -> Option<String> {
         let (reports, repair::Inventory { placement, walks, partitions, .. }) = (reports_in(heard), repairer.inventory());
         if placement.level() >= placement::level::LEVEL_9 {
+            let are_checked = self.row_check.as_ref().is_some_and(Task::is_finished);
             let survey = LossSurvey::fetch(&placement, &walks, &partitions, now() + SURVEY_WAIT).await;
+            if !survey.lost.is_empty() && !are_checked {
+                self.row_check.get_or_insert_with(|| spawn(check_rows(repairer.inventory(), survey)));
+                return Some(SEARCHING.to_owned());
+            }
             return recorded_losses(&survey).or_else(|| losses_after_rebuild(&reports, since(self.at), None));
         }
         // No answer is expected of a node whose drives were all given up.
@@ -82,6 +89,16 @@ fn recorded_losses(survey: &LossSurvey) -> Option<String> {
         Some((group, _)) => Some(format!("nothing, but metadata group {group} has not yet said whether objects are lost\n")),
         None if !survey.owing.is_empty() => Some(SEARCHING.to_owned()),
         None => (!survey.lost.is_empty()).then(|| format!("{LOST}{UNREADABLE}")),
+    }
+}
+
+/// The rebuild may have saved objects that are still recorded as lost.
+async fn check_rows(inventory: repair::Inventory, survey: LossSurvey) {
+    for losses in survey.lost {
+        while let Err(error) = inventory.check_recorded_losses(losses.partition).await {
+            tracing::debug!(error, "whether objects are still lost is not known");
+            sleep(RECHECK_PAUSE).await;
+        }
     }
 }
 

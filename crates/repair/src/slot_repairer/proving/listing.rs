@@ -66,8 +66,7 @@ impl Inventory {
             }
             found(finding);
         };
-        let Inventory { placement, storage, walks, .. } = self.clone();
-        let prover = Prover { placement, storage, walks, all: self.partitions(), round: Duration::ZERO, losses: Arc::default() };
+        let prover = self.prover();
         let (mut cover, mut has_failed) = (prover.all.cover_in_turn(), false);
         while let Ok(Some(visit)) = cover.next_visit() {
             let mut last = None;
@@ -81,6 +80,11 @@ impl Inventory {
         if let Some(error) = cover.next_visit().err().filter(|_| !has_failed) {
             found(LossFinding::Unchecked(format!("the partitions: {error}")));
         }
+    }
+
+    pub(super) fn prover(&self) -> Prover {
+        let Inventory { placement, storage, walks, .. } = self.clone();
+        Prover { placement, storage, walks, all: self.partitions(), round: Duration::ZERO, losses: Arc::default() }
     }
 
     /// The drives that do not answer, and were not declared lost.

@@ -6,6 +6,7 @@
 //! - What this node suspects stays in [`Losses`](crate::Losses) until every partition owes a search for it.
 
 use super::{APART_HURRIED, APART_MAX, BLOBS, CheckDepth, Prover, REST, soon};
+use crate::inventory::Inventory;
 use crate::loss_survey::{BucketNames, fetch_cause, request_searches, uses_rows};
 use crate::losses::names_max;
 use futures::future::{join, join3};
@@ -29,6 +30,10 @@ const ASK_EVERY: Duration = Duration::from_secs(2);
 const ASK_IDLE_EVERY: Duration = Duration::from_secs(10);
 /// Pauses after failures, and between searches that follow one another.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(20));
+/// Between searches, the pause counts once for every so many steps of the last one. Otherwise one offline drive would keep a large partition
+/// searching without rest.
+const STEPS_PER_PAUSE: u32 = 8;
+const PAUSE_MAX: Duration = Duration::from_secs(900);
 /// Pages that a node searches at a time, and the longest rest after one. A page that has waited for a dead drive has cost nothing.
 const PAGES_AT_ONCE: usize = 4;
 const REST_MAX: Duration = Duration::from_secs(5);
@@ -42,6 +47,15 @@ struct LossKeeper {
     prover: Prover,
     partition: GroupId,
     pages: Arc<Semaphore>,
+}
+
+impl Inventory {
+    /// Read the objects that `partition` records as lost, and clear those that are readable again. Its leader does so within minutes.
+    #[runtime::boxed]
+    pub async fn check_recorded_losses(&self, partition: GroupId) -> Result<(), String> {
+        let keeper = LossKeeper { prover: self.prover(), partition, pages: Arc::new(Semaphore::new(1)) };
+        keeper.check_all().await.map_err(|error| error.to_string())
+    }
 }
 
 impl Prover {
@@ -100,7 +114,7 @@ impl LossKeeper {
     /// Keep this node's report current, and search whenever that is owed.
     async fn search(&self, mut causes: watch::Receiver<Option<u64>>) {
         let LossKeeper { prover: Prover { placement, walks, losses, .. }, partition, .. } = self;
-        let (mut names, mut backoff, mut is_first, mut has_paused) = (BucketNames::default(), BACKOFF, true, false);
+        let (mut names, mut backoff, mut steps, mut has_paused) = (BucketNames::default(), BACKOFF, 0_u32, false);
         loop {
             let cause = *causes.borrow_and_update();
             let Ok(page) = walks.losses(*partition, Vec::new(), names_max(), soon()).await else {
@@ -110,16 +124,20 @@ impl LossKeeper {
             let owed = cause.filter(|cause| page.owes_search(*cause));
             losses.note_recorded(*partition, names.describe(placement, *partition, &page, soon()).await, owed.is_some());
             let Some(cause) = owed else {
-                (backoff, is_first, has_paused) = (BACKOFF, true, false);
+                (backoff, steps, has_paused) = (BACKOFF, 0, false);
                 let _ = timeout(if page.objects > 0 { ASK_EVERY } else { ASK_IDLE_EVERY }, causes.changed()).await;
                 continue;
             };
-            if !std::mem::take(&mut is_first) && page.search_cursor(cause).is_none() {
-                sleep(backoff.next_pause()).await;
+            if steps > 0 && page.search_cursor(cause).is_none() {
+                let pause = backoff.next_pause() * std::mem::take(&mut steps).div_ceil(STEPS_PER_PAUSE);
+                let _ = timeout(pause.min(PAUSE_MAX), causes.changed()).await;
+                continue;
             }
             if let Err(error) = self.take_step(&page, cause, &mut has_paused).await {
                 tracing::debug!(%partition, %error, "the search for lost objects has to wait");
                 sleep(ASK_EVERY).await;
+            } else {
+                steps = steps.saturating_add(1);
             }
         }
     }
@@ -180,24 +198,28 @@ impl LossKeeper {
     async fn check_all(&self) -> Result<(), Failure> {
         let mut next = Some(Vec::new());
         while let Some(from) = next {
-            let page = self.prover.walks.losses(self.partition, from.clone(), u32::MAX, soon()).await?;
-            let mut has_cleared = false;
-            for loss in page.entries {
-                let (_turn, begun) = (self.pages.acquire().await.expect("never closed"), now());
-                has_cleared |= self.clear_if_readable(loss).await?;
-                sleep((since(begun) * REST).min(REST_MAX)).await;
+            let fetch = || self.prover.walks.losses(self.partition, from.clone(), u32::MAX, soon());
+            let page = fetch().await?;
+            for mut loss in page.entries {
+                // An entry names only the first lost part of its object.
+                while self.clear_if_readable(loss.clone()).await? && loss.at.part > 0 {
+                    let Some(rest) = fetch().await?.entries.into_iter().find(|rest| rest.at.row == loss.at.row) else { break };
+                    loss = rest;
+                }
             }
-            // Such an object may have more lost parts.
-            next = if has_cleared { Some(from) } else { page.next };
+            next = page.next;
         }
         Ok(())
     }
 
     async fn clear_if_readable(&self, RecordedLoss { at, proof, .. }: RecordedLoss) -> Result<bool, Failure> {
         let LossKeeper { prover, partition, .. } = self;
+        let (_turn, begun) = (self.pages.acquire().await.expect("never closed"), now());
         // Otherwise the row has just gone with its object.
         let Some(stored) = Prover::still(&prover.walks, *partition, &at).await? else { return Ok(false) };
-        if prover.is_unreadable(&stored).await != Ok(false) {
+        let is_readable = prover.is_unreadable(&stored).await == Ok(false);
+        sleep((since(begun) * REST).min(REST_MAX)).await;
+        if !is_readable {
             return Ok(false);
         }
         probe!("repair: a lost object is readable again");
