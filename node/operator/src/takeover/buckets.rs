@@ -216,16 +216,16 @@ impl<'a> Planner<'a> {
     }
 }
 
+/// The text of a bucket's policy with its mark, and the policy.
+fn marked_policy(view: &placement::BucketView) -> Option<(String, &access::Policy)> {
+    let (text, policy) = view.access.policy.as_ref().zip(view.policy.as_deref())?;
+    Some((access::marked_if(policy.is_marked(), text), policy))
+}
+
 #[cfg(test)]
 mod tests {
     #[test]
     fn the_bytes_of_a_mark_stay_as_documented() {
         assert_eq!(protocol::wire::encode(&super::TakenBucket([7; 16])), [&[1][..], &[7; 16]].concat());
     }
-}
-
-/// The text of a bucket's policy with its mark, and the policy.
-fn marked_policy(view: &placement::BucketView) -> Option<(String, &access::Policy)> {
-    let (text, policy) = view.access.policy.as_ref().zip(view.policy.as_deref())?;
-    Some((access::marked_if(policy.is_marked(), text), policy))
 }
