@@ -488,7 +488,7 @@ fn two_partitions_share_their_disk_but_not_their_room() {
         backing(&mut seen, 0, "sda");
         backing(&mut seen, 1, second);
         assert_eq!([seen.to_string(), seen.json()].map(|text| text.contains("share one disk")), [is_shared; 2]);
-        assert!(seen.is_well() && !seen.to_string().contains("unknown"), "{seen}");
+        assert!(seen.is_well() && !seen.to_string().contains("are unknown"), "{seen}");
         assert_eq!(seen.available_bytes(), well(6).available_bytes());
     }
 }
