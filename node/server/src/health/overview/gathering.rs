@@ -149,7 +149,7 @@ impl ClusterView {
         let mut root = Root {
             clock,
             diverged: placement::DivergedReplica::all(&directory),
-            followers: self.survey_followers(&groups, &present, facts, deadline).await,
+            followers: self.survey_followers(&groups, &present, nodes, facts, deadline).await,
             missed_restores: MissedRestore::unconfirmed(&directory),
             recovered: if can_confirm { self.placement.unconfirmed_recoveries(deadline).await? } else { Vec::new() },
             standing,

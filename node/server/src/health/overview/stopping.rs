@@ -12,7 +12,7 @@ use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId, ReplicaId, Sche
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// Log entries by which the state of a voter that counts may trail the others. It is the only bound under a leader of an older release.
+/// Log entries by which the state of a voter that counts may trail the others.
 /// Reports are not simultaneous, so under load none are level.
 const LAG_MAX: u64 = 1000;
 

@@ -39,10 +39,14 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[Rows])
         .says("no node has missed a restore", "run `keepstone lost-objects salvage`, then `keepstone metadata-group confirm`")
         .see("restore.md#former-replicas"),
-    Check::new("replicas-agree", Critical, WithRoot(Overview::diverged_replicas)).needs(&[Nodes, Rows]).counts("such replica").says(
-        "no replica that has diverged from its group waits for confirmation",
-        "run `keepstone lost-objects salvage`, then `keepstone metadata-group confirm`",
-    ),
+    Check::new("replicas-agree", Critical, WithRoot(Overview::diverged_replicas))
+        .see("move.md#a-replica-has-diverged")
+        .needs(&[Nodes, Rows])
+        .counts("such replica")
+        .says(
+            "no replica that has diverged from its group waits for confirmation",
+            "run `keepstone lost-objects salvage`, then `keepstone metadata-group confirm`",
+        ),
     Check::new("raft-log-present", Problem, EachOpenDrive(Overview::lost_log))
         .counts("such drive")
         .says(
