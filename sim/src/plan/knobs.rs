@@ -392,10 +392,12 @@ fn first_clock_days(seed: u64, scenario: &Scenario) -> i64 {
     }
     // The judge needs steady clocks then, and new holds and restores would last for years. An acceptance needs level 9.
     let spoils = |fault| matches!(fault, Fault::ClockSkew | Fault::ClockJump | Fault::GroupsRecovered);
-    let may_be_ahead = !scenario.nemeses.iter().any(|nemesis| spoils(nemesis.fault))
-        && !matches!(knobs.protection, Some(Protection::Classes | Protection::Tiers))
-        && !(chores.backup_every.is_some() || chores.upgrade.is_some() || chores.restarts_groups());
-    let choices = if may_be_ahead { [0, 3650, 3650] } else { [0, 0, -20_000] };
+    let is_spoiled = scenario.nemeses.iter().any(|nemesis| spoils(nemesis.fault))
+        || matches!(knobs.protection, Some(Protection::Classes | Protection::Tiers))
+        || chores.backup_every.is_some()
+        || chores.upgrade.is_some()
+        || chores.restarts_groups();
+    let choices = if is_spoiled { [0, 0, -20_000] } else { [0, 3650, 3650] };
     *one(&mut stream_for(seed, "first clock", 0, 0), &choices)
 }
 
