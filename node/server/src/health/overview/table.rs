@@ -57,11 +57,11 @@ pub(super) static CHECKS: &[Check] = &[
     Check::new("permissions-confirmed", Critical, WithRoot(Overview::unconfirmed_permissions))
         .says("no recovered permissions wait for confirmation", "review them, then run `keepstone policy confirm`")
         .see("confirm.md#permissions-after-a-recovery-of-the-root-group"),
-    Check::new("store-secret-matches", Critical, EachNode(Overview::wrong_store_secret))
+    Check::new("fingerprint-matches", Critical, EachNode(Overview::wrong_store_secret))
         .forbids_stopping("is not known to have the store secret, so it may serve no S3: see `keepstone status`")
         .counts("such node")
         .says("every node has the store's secret", "copy the store secret from another node, and restart the node"),
-    Check::new("keys-have-secret", Critical, WithRoot(Overview::keys_of_lost_secrets))
+    Check::new("keys-usable", Critical, WithRoot(Overview::keys_of_lost_secrets))
         .counts("such key")
         .needs(&[Rows])
         .says("no encryption key has objects under a lost store secret", "delete the objects that `keepstone encryption-key retire` lists")

@@ -146,11 +146,11 @@ fn a_split_is_a_problem_only_when_it_lasts_an_hour_or_a_side_is_silent_at_the_ha
     use crate::health::partition_list::PartitionRow;
     use placement::partitions::{Border, ChildRow, ChildState};
     let seen = |state, after_s: u64, silent: &[GroupId]| {
-        let mut child = ChildRow::new(GroupId(5), GroupId(1), GroupId(1), Border::new(protocol::BucketId(1), "secret"), Vec::new(), 0);
+        let mut child = ChildRow::new(GroupId(5), GroupId(1), GroupId(1), Border::new(protocol::BucketId(1), "payroll"), Vec::new(), 0);
         (child.state, child.begun_ms) = (state, 1);
         let mut overview = Overview { silent: silent.to_vec(), ..well(6) };
         root(&mut overview).splits.rows = vec![PartitionRow::new(GroupId(1), &[child].into_iter().collect(), after_s * 1000)];
-        assert!(!overview.json().contains("secret"));
+        assert!(!overview.json().contains("payroll"));
         overview.to_string()
     };
     let running = seen(ChildState::Copying, 3599, &[]);
