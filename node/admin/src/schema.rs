@@ -95,9 +95,7 @@ impl Schema {
             }
             Schema::Described(place) => json!({ "type": "object", "description": place }),
             Schema::Partly(place, fields) => {
-                let mut object = Schema::Object(fields).json(false);
-                object["description"] = json!(place);
-                object
+                json!({ "type": "object", "description": place, "allOf": [Schema::Object(fields).json(false)] })
             }
             Schema::Code(codes) => json!({ "type": "string", "examples": codes() }),
         }
