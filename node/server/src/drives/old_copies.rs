@@ -65,10 +65,14 @@ fn discrepancies(row: &Group, node: NodeId, replicas: &[ReplicaStatus], has_log:
 
 /// Asks the group. Stops a former replica, and returns a voter that is to be replaced. After a failure, the next round tries again.
 async fn settle(groups: &consensus::Client, row: &Group, discrepancy: Discrepancy) -> Option<ReplicaId> {
-    let members = groups.members(row.group, now() + PAUSE).await.ok().filter(|view| view.leader.is_some())?.members;
     match discrepancy {
-        Discrepancy::Missing(place) => members.voters.contains(&place).then_some(place.replica),
+        Discrepancy::Missing(place) => {
+            // Only the leader answers this idle step. Nodes may have learned a higher version from a replica that has diverged.
+            let members = groups.change(row.group, consensus::Change::Release, now() + PAUSE).await.ok()?.ok()?;
+            members.voters.contains(&place).then_some(place.replica)
+        }
         Discrepancy::Former(place, era) => {
+            let members = groups.members(row.group, now() + PAUSE).await.ok().filter(|view| view.leader.is_some())?.members;
             // The root leader stops those that the row still lists. A new learner has the founding configuration, and is not gone.
             if !row.former.contains(&place) && members.recovery_number() >= era && members.is_gone(place.replica) {
                 let _ = groups.remove_replica(row.group, place, &members, now() + PAUSE).await;
