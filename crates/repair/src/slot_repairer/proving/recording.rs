@@ -24,9 +24,9 @@ use std::time::Duration;
 
 /// The interval between looks at this node's leaderships and suspicions.
 const TICK: Duration = Duration::from_secs(1);
-/// How often the root group is asked for lost drives, and a partition with losses for its rows.
+/// How often a partition with losses is asked for its rows.
 const ASK_EVERY: Duration = Duration::from_secs(2);
-/// The same for a partition without losses. Another node may have requested a search.
+/// The same for a partition without losses, where another node may have requested a search, and for the root group's lost drives.
 const ASK_IDLE_EVERY: Duration = Duration::from_secs(10);
 /// Pauses after failures, and between searches that follow one another.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(20));
@@ -68,10 +68,16 @@ impl Prover {
     }
 
     async fn follow_cause(&self, cause: &watch::Sender<Option<u64>>, led: &(dyn Fn() -> Vec<GroupId> + Sync)) {
+        // A lost drive changes the map, and a failover the leaderships. Neither costs a request to see.
+        let signs = || (led(), self.placement.known_map().map(|map| map.head.version));
         loop {
-            let present = if led().is_empty() { None } else { fetch_cause(&self.placement, &self.walks, soon()).await.ok() };
+            let before = signs();
+            let present = if before.0.is_empty() { None } else { fetch_cause(&self.placement, &self.walks, soon()).await.ok() };
             cause.send_if_modified(|known| std::mem::replace(known, present) != present);
-            sleep(ASK_EVERY).await;
+            let until = now() + if present.is_some() { ASK_IDLE_EVERY } else { ASK_EVERY };
+            while now() < until && signs() == before {
+                sleep(TICK).await;
+            }
         }
     }
 
