@@ -167,8 +167,9 @@ async fn query_root(script: &Script, query: root::Query) -> Result<RootReply, Er
         Query::NewDrives => RootReply::NewDrives(Vec::new()),
         Query::Recoveries => RootReply::Recoveries(state.confirmed.clone()),
         Query::Time => RootReply::Time { now_ms: state.time_ms },
-        // Like an older root group, it leaves the map to be derived.
-        Query::Map => return Err(Error::Malformed("no such query".to_owned())),
+        Query::Identities => RootReply::Identities(Vec::new()),
+        // Like an older root group, it leaves the map and the directory to be derived.
+        Query::Map | Query::DirectoryIndex { .. } | Query::Standing => return Err(Error::Malformed("no such query".to_owned())),
         Query::VolumeUses { after, .. } => {
             let retired = VolumeUse { retired: Some(Retirement::Outdated), ..VolumeUse::default() };
             RootReply::VolumeUses(UsePage {
