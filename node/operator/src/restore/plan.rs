@@ -272,6 +272,13 @@ impl ClusterSurvey {
             lines.extend(
                 self.absent().map(|absent| format!("WARNING: {absent}. If one returns, its node must reach the others when it starts")),
             );
+            if plans.iter().any(|plan| plan.members.recovery_number() > now_ms / 1000) {
+                lines.push(format!(
+                    "WARNING: this machine's clock shows {}, which is before an earlier restore or failover. If it is slow, set it \
+                     first: otherwise a drive that returns with a later restore may displace this one, and its writes are LOST",
+                    remote::format_time(now_ms)
+                ));
+            }
             let has_ended = request.backup.is_some_and(|backup| backup.manifest().hold_until_ms < now_ms);
             lines.extend(
                 has_ended.then(|| "WARNING: the backup's hold has ended, so objects that were replaced since may have no data".into()),
@@ -491,7 +498,9 @@ mod tests {
             let node = NodeSurvey { drives: [(DRIVE, 1)].into(), clock_ms, last_restore: FUTURE_S, ..NodeSurvey::default() };
             let survey = ClusterSurvey::new(crate::tests::note(), [(NodeId(1), node)].into());
             let plans = survey.plan(&[members()], &RestoreRequest { empty: [ROOT].into(), ..RestoreRequest::default() }, clock_ms, 7);
-            plans.ok().map(|plans| plans[0].members.recovery_number())
+            let plans = plans.ok()?;
+            assert!(survey.describe(&plans, &RestoreRequest::default(), clock_ms).concat().contains("If it is slow, set it"));
+            Some(plans[0].members.recovery_number())
         });
         assert!(unset.is_none() && Some(FUTURE_S + 86_400) < first && first < second);
     }
