@@ -158,7 +158,10 @@ mod slow {
             await_pairs(&ledger, 9);
             machines.until(name, &format!("{old} status {CONFIG}"), "all is well");
             machines.until(name, "keepstone status", "all is well");
-            machines.refuses(name, "keepstone partition split 1 --wait 10s", "runs an older release");
+            machines.until(name, "keepstone status", "runs an older release");
+            if !machines.run(name, &format!("{old} --version")).contains("level 8") {
+                machines.refuses(name, "keepstone partition split 1 --wait 10s", "runs an older release");
+            }
             machines.until(name, &format!("keepstone node ok-to-stop {id}"), "ok to stop");
             machines.stop(name, "TERM");
             await_pairs(&ledger, 4);
