@@ -26,12 +26,14 @@ struct SuspicionEnds {
 impl Suspects {
     /// Avoid the drive for `duration`.
     pub fn suspect_drive(&self, drive: DriveId, duration: Duration) {
+        runtime::probe!("drive-suspected");
         let mut until = self.until.lock().expect("nothing panics while holding it");
         raise(&mut until.drives, drive, runtime::time::now() + duration);
     }
 
     /// Avoid all drives of the node for `duration`.
     pub fn suspect_node(&self, node: NodeId, duration: Duration) {
+        runtime::probe!("node-suspected");
         let mut until = self.until.lock().expect("nothing panics while holding it");
         raise(&mut until.nodes, node, runtime::time::now() + duration);
     }
