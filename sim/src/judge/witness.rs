@@ -79,6 +79,8 @@ pub struct Witness {
     pub root_log: RootLog,
     /// How many commands brought a replica.
     pub replicas_received: usize,
+    /// Entries that were not applied: their commands were logged before, or their writers had given them up.
+    pub repeated_commands: u64,
     pub given_up: BTreeSet<Vec<u8>>,
     pub left_to_the_audit: BTreeSet<BlobId>,
     machine: Arc<dyn StateMachine>,
@@ -125,6 +127,7 @@ impl Witness {
             ancestors: Vec::new(),
             root_log: RootLog::default(),
             replicas_received: 0,
+            repeated_commands: 0,
             given_up: BTreeSet::new(),
             left_to_the_audit: BTreeSet::new(),
             machine,
@@ -253,6 +256,7 @@ impl Witness {
         }
         let Some((session, command)) = decode_command(&entry.data) else { return };
         if session.is_some_and(|session| !self.admit(session)) {
+            self.repeated_commands += 1;
             return;
         }
         if let Some(session) = session {
