@@ -3,7 +3,7 @@
 //! Invariants:
 //! - A mount stops working when its process is killed. So destructors that run after the kill write nothing.
 //! - Faults overlay the written bytes and never change them.
-//! - Operations are served one at a time, so a busy drive is slow for all its users.
+//! - Operations are served one at a time, so a busy drive is slow for all its users. The head of a hard disk has a queue of its own.
 
 mod disk;
 
@@ -17,6 +17,7 @@ use self::disk::{Mount, MountOwner, SimDisk};
 use super::content::{Cut, View};
 use super::fault::{Fault, FaultMark};
 use super::habits::{HabitState, Habits, Kind};
+use super::hard_disk::HardDisk;
 use super::platter::{Platter, is_within};
 use crate::disk::{Disk, Entry, Error, Result};
 
@@ -27,6 +28,8 @@ const SYNC_COST: Duration = Duration::from_micros(400);
 const NAME_COST: Duration = Duration::from_micros(20);
 /// Simulated time of a byte: one gigabyte each second.
 const BYTE_NANOS: u64 = 1;
+/// A slow drive's factor is divided by this for the work of a head, which is slow already.
+const HEAD_SLOW_DIVISOR: u32 = 10;
 
 /// A simulated drive; cheap to clone. The simulator holds it and hands [`SimDrive::mount`]s to its nodes.
 #[derive(Clone)]
@@ -62,6 +65,7 @@ pub(super) struct State {
     was_cut: bool,
     /// None of a drive without habits.
     pub temper: Option<HabitState>,
+    pub hard_disk: Option<HardDisk>,
     busy_until: Option<Instant>,
     busy_time: Duration,
     operations: u64,
@@ -110,6 +114,7 @@ impl SimDrive {
             cut_after: None,
             was_cut: false,
             temper: None,
+            hard_disk: None,
             busy_until: None,
             busy_time: Duration::ZERO,
             operations: 0,
@@ -127,6 +132,16 @@ impl SimDrive {
     /// What it is like from now on, drawn from `random`.
     pub fn set_habits(&self, habits: Habits, random: ChaCha12Rng) {
         self.state().temper = Some(HabitState::new(habits, random));
+    }
+
+    /// From now on it is a hard disk with an empty page cache of `cache_bytes`; with `None`, a drive without seeks.
+    pub fn set_hard_disk(&self, cache_bytes: Option<u64>) {
+        self.state().hard_disk = cache_bytes.map(HardDisk::new);
+    }
+
+    /// Empty the page cache of a hard disk, as a reboot does.
+    pub fn empty_cache(&self) {
+        self.state().hard_disk.iter_mut().for_each(HardDisk::reboot);
     }
 
     /// Open it for a process of the present machine. Handles of earlier mounts fail from now on.
@@ -178,6 +193,7 @@ impl SimDrive {
         let mut platter = copy.state().platter.clone();
         platter.close_everything();
         self.state().platter = platter;
+        self.empty_cache();
     }
 
     /// The two drives change places. Processes that have them mounted find another drive there.
@@ -186,6 +202,8 @@ impl SimDrive {
         self.end_mounts(|_| true);
         other.end_mounts(|_| true);
         std::mem::swap(&mut self.state().platter, &mut other.state().platter);
+        self.empty_cache();
+        other.empty_cache();
     }
 
     /// The processes that had it mounted are no more; what they wrote stays, synced or not.
@@ -228,6 +246,7 @@ impl SimDrive {
             state.write_back();
             state.platter.cut_power(cut, random);
         }
+        self.empty_cache();
         self.end_mounts(|_| true);
     }
 
@@ -275,7 +294,7 @@ impl SimDrive {
         self.state().gone.clone()
     }
 
-    /// Operations take `factor` times as long; 1 is healthy.
+    /// Operations take `factor` times as long, and the seeks and transfers of a hard disk a tenth of that factor; 1 is healthy.
     pub fn set_slow(&self, factor: u32) {
         self.state().slow = factor.max(1);
     }
@@ -371,7 +390,7 @@ impl SimDrive {
         self.state().operations
     }
 
-    /// The time for which it has served operations so far.
+    /// The time for which it has served operations so far, without the work of a head.
     pub fn busy_time(&self) -> Duration {
         let state = self.state();
         let queued = state.busy_until.zip(super::clock::true_now()).map(|(until, now)| until.saturating_duration_since(now));
@@ -427,6 +446,13 @@ impl State {
         self.busy_until = Some(served);
         self.busy_time += cost;
         Some(served)
+    }
+
+    /// Queue `work` for the head of a hard disk; returns when it ends. `None` if there is none.
+    pub fn charge_head(&mut self, work: impl FnOnce(&mut HardDisk) -> Duration) -> Option<Instant> {
+        let (disk, now) = (self.hard_disk.as_mut()?, super::clock::true_now()?);
+        let work = work(disk) * self.slow.div_ceil(HEAD_SLOW_DIVISOR);
+        (!work.is_zero()).then(|| disk.queue(now, work))
     }
 
     /// Let the system write what was not synced, if it is time.

@@ -10,6 +10,7 @@ mod entropy;
 mod event;
 mod fault;
 mod habits;
+mod hard_disk;
 mod hazards;
 pub(crate) mod hosts;
 mod ids;
@@ -44,8 +45,8 @@ pub use interpose::pin_address_space;
 pub use machine::Machine;
 pub use methods::{Calls, calls};
 pub use net::{
-    Connections, Firewall, Link, block, clear_link, connections, divert, heal, heal_all, partition, partition_one_way, reset_connections,
-    set_bandwidth, set_default_link, set_firewall, set_link, set_slow_accept, unblock,
+    Connections, Firewall, Link, block, clear_link, connections, divert, exempt_from_bandwidth, heal, heal_all, partition,
+    partition_one_way, reset_connections, set_bandwidth, set_default_link, set_firewall, set_link, set_slow_accept, unblock,
 };
 pub use pages::shared_page_bytes;
 pub use probes::{listen, places_of_bugs, plant, probes, shrink_limits};

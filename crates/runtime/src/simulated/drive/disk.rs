@@ -14,6 +14,7 @@ use crate::disk::{Disk, DiskFile, Entry, Error, Lane, Open, Result, Space, is_so
 use crate::side::content::View;
 use crate::side::fault::Fault;
 use crate::side::habits::{HabitState, Kind};
+use crate::side::hard_disk::HardDisk;
 use crate::side::job::{self, Job};
 use crate::side::platter::is_within;
 
@@ -151,6 +152,7 @@ impl Mount {
         &self,
         operation: Operation<'_>,
         begin: impl FnOnce(&mut State) -> Outcome<S>,
+        write_back: impl FnOnce(),
         end: impl FnOnce(&mut State, S) -> Outcome<()>,
     ) -> Result<()> {
         let (begun, served, cut) = {
@@ -164,6 +166,7 @@ impl Mount {
             self.drive.cut_power(&mut random);
             return self.refuse("power was lost");
         }
+        write_back();
         wait_until(served);
         if self.is_stuck() {
             let drive = self.drive.clone();
@@ -185,6 +188,18 @@ impl Mount {
         let mut state = self.drive.state();
         self.check(&state)?;
         end(&mut state, begun).map_err(|fault| self.error(operation.name, fault))
+    }
+
+    /// On a hard disk, wait for the `work` that an operation needs of the head. False if there was none.
+    fn wait_for_head(&self, work: impl FnOnce(&mut HardDisk) -> Duration) -> bool {
+        let mut state = self.drive.state();
+        if state.hard_disk.is_none() || self.looks().is_some() || self.check(&state).is_err() {
+            return false;
+        }
+        let served = state.charge_head(work);
+        drop(state);
+        wait_until(served);
+        served.is_some()
     }
 
     fn is_stuck(&self) -> bool {
@@ -312,7 +327,8 @@ impl Disk for SimDisk {
             state.platter.end_sync_dir(folder, last);
             Ok(())
         };
-        self.mount.sync(Operation::new(Kind::Sync, "disk sync folder", folder), begin, end)
+        let write_back = || _ = self.mount.wait_for_head(HardDisk::write_journal);
+        self.mount.sync(Operation::new(Kind::Sync, "disk sync folder", folder), begin, write_back, end)
     }
 
     fn space(&self) -> Result<Space> {
@@ -374,6 +390,7 @@ impl SimFile {
 impl DiskFile for SimFile {
     fn read_at(&self, offset: u64, target: &mut [u8]) -> Result<()> {
         let (view, file) = (self.mount.view(), self.file);
+        self.mount.wait_for_head(|disk| disk.read(file, offset..offset.saturating_add(target.len() as u64)));
         let operation = self.operation(Kind::Read, "disk read").at(offset, target.len() as u64);
         self.mount.act(operation, |state| {
             let is_here = |folder: &mut String| view == View::Shown && is_within(&self.name, folder);
@@ -393,6 +410,7 @@ impl DiskFile for SimFile {
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<()> {
         let file = self.file;
+        self.mount.wait_for_head(|disk| disk.write(file, offset..offset.saturating_add(bytes.len() as u64)));
         let operation = Operation { content: bytes, ..self.operation(Kind::Write, "disk write").at(offset, bytes.len() as u64) };
         self.mount.act(operation, |state| {
             let State { platter, next, temper, .. } = state;
@@ -426,17 +444,31 @@ impl DiskFile for SimFile {
     fn sync(&self) -> Result<()> {
         let file = self.file;
         let begin = |state: &mut State| Ok((state.platter.begin_sync(file), state.next.failing_sync.take()));
-        let outcome = self.mount.sync(self.operation(Kind::Sync, "disk sync"), begin, |state, (syncing, failing)| match failing {
-            None => state.platter.end_sync(file, syncing),
-            Some(mut random) => {
-                state.platter.fail_sync(file, &mut random);
-                Err(Fault::Io { offset: 0, reason: "sync failed" })
-            }
-        });
+        let mut span = None;
+        let mut turn = |disk: &mut HardDisk| {
+            let span = span.get_or_insert_with(|| disk.dirty_span(file));
+            disk.write_back(file, span)
+        };
+        let write_back = || while self.mount.wait_for_head(&mut turn) {};
+        let outcome =
+            self.mount.sync(self.operation(Kind::Sync, "disk sync"), begin, write_back, |state, (syncing, failing)| match failing {
+                None => state.platter.end_sync(file, syncing),
+                Some(mut random) => {
+                    state.platter.fail_sync(file, &mut random);
+                    Err(Fault::Io { offset: 0, reason: "sync failed" })
+                }
+            });
         if let Err(Error::Io { reason, .. }) = &outcome {
             self.mount.close(&format!("sync of {} failed: {reason}", self.name));
         }
         outcome
+    }
+
+    fn forget_cached(&self, range: std::ops::Range<u64>) -> Result<()> {
+        if let (None, Some(disk)) = (self.mount.looks(), &mut self.mount.drive.state().hard_disk) {
+            disk.forget(self.file, range);
+        }
+        Ok(())
     }
 
     fn allocate(&self, bytes: u64) -> Result<()> {

@@ -40,6 +40,14 @@ pub fn set_bandwidth(machine: &Machine, bytes_per_second: u64) {
     });
 }
 
+/// Traffic from and to `machine` counts against no [`set_bandwidth`], as if it stood beside each of its peers.
+pub fn exempt_from_bandwidth(machine: &Machine) {
+    SimNet::current().with(|net| {
+        let Some(host) = net.hosts.get_mut(&machine.number()) else { return };
+        host.is_exempt = true;
+    });
+}
+
 /// Block all traffic from one machine to another. Segments in flight and connection attempts wait. Blocks are counted: each needs one
 /// [`unblock`].
 pub fn block(from: &Machine, to: &Machine) {

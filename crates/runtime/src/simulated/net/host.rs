@@ -27,6 +27,8 @@ pub(super) struct Host {
     pub accept_nanos: u64,
     pub sending: InterfaceQueue,
     pub receiving: InterfaceQueue,
+    /// Its traffic passes no machine's queues.
+    pub is_exempt: bool,
 }
 
 pub(super) struct Listener {
@@ -58,6 +60,7 @@ impl Host {
             accept_nanos: 0,
             sending: InterfaceQueue::default(),
             receiving: InterfaceQueue::default(),
+            is_exempt: false,
         }
     }
 

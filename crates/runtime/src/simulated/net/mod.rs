@@ -15,8 +15,8 @@ mod socket;
 mod wire;
 
 pub use faults::{
-    Connections, Firewall, block, clear_link, connections, divert, heal, heal_all, partition, partition_one_way, reset_connections,
-    set_bandwidth, set_default_link, set_firewall, set_link, set_slow_accept, unblock,
+    Connections, Firewall, block, clear_link, connections, divert, exempt_from_bandwidth, heal, heal_all, partition, partition_one_way,
+    reset_connections, set_bandwidth, set_default_link, set_firewall, set_link, set_slow_accept, unblock,
 };
 pub use link::Link;
 pub(crate) use socket::{TcpListener, TcpStream};

@@ -43,8 +43,9 @@ impl Net {
         } else {
             let link = self.links.entry((from, to)).or_default();
             let passage = link.pass(&self.default_link, self.now, payload.len(), &mut taken.burst, &mut taken.random);
-            let sending = self.hosts.get_mut(&from).map_or(0, |host| host.sending.delay(self.now, payload.len()));
-            let receiving = self.hosts.get_mut(&to).map_or(0, |host| host.receiving.delay(self.now, payload.len()));
+            let is_limited = ![from, to].iter().any(|end| self.hosts.get(end).is_some_and(|host| host.is_exempt));
+            let sending = self.hosts.get_mut(&from).filter(|_| is_limited).map_or(0, |host| host.sending.delay(self.now, payload.len()));
+            let receiving = self.hosts.get_mut(&to).filter(|_| is_limited).map_or(0, |host| host.receiving.delay(self.now, payload.len()));
             link::Passage { departs: passage.departs + sending, arrives: passage.arrives + sending.max(receiving), ..passage }
         };
         let arrives = passage.arrives.max(taken.last_arrival);
