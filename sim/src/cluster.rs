@@ -10,7 +10,7 @@ use crate::canary::{Canary, LyingDisk};
 use crate::plan::{DriveAddress, Knobs, Plan, Shape};
 use crate::{next, releases, tap};
 use jepsen_like::s3::{Client, Credentials};
-use jepsen_like::scenario::Scenario;
+use jepsen_like::scenario::{Scenario, SlowHardware};
 use membership::NodeFiles;
 use node::config::{ClusterFile, ClusterNode};
 use node::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
@@ -23,7 +23,7 @@ use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::{self, Disk};
 use runtime::rpc::{Rpc, Secret};
-use runtime::side::{Machine, SimDrive, stream_for};
+use runtime::side::{self, Machine, SimDrive, stream_for};
 use runtime::sync::Notify;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -198,6 +198,14 @@ impl Cluster {
             seats,
             settings: first_settings,
             copies: AtomicU16::new(0),
+        }
+    }
+
+    /// Gives all machines this `hardware` from now on. The default is fast.
+    pub fn set_hardware(&self, hardware: SlowHardware) {
+        for machine in &self.machines {
+            side::set_bandwidth(machine, hardware.bandwidth.unwrap_or(u64::MAX));
+            machine.drives().iter().for_each(|drive| drive.set_hard_disk(hardware.hard_disk_cache));
         }
     }
 

@@ -26,6 +26,7 @@ pub mod judge;
 mod late;
 mod leaks;
 mod lifecycle;
+mod loads;
 pub mod log;
 mod margin;
 mod narrowed;

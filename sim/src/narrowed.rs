@@ -20,6 +20,8 @@ pub struct NarrowedSwarm {
 
 /// Only a name that asks for this feature has it.
 const SPLITS: &str = "splits";
+/// Stands among the features for the table `[hardware]`.
+const SLOW: &str = "slow hardware";
 
 pub const ALL: &[NarrowedSwarm] = &[
     NarrowedSwarm { name: "crash-leaders", features: &[], faults: &[Fault::LeaderTransfer] },
@@ -31,6 +33,7 @@ pub const ALL: &[NarrowedSwarm] = &[
     NarrowedSwarm { name: "ports-closed", features: &[], faults: &[Fault::PortClosed] },
     NarrowedSwarm { name: "rolling-restart", features: &[], faults: &[Fault::RollingRestart] },
     NarrowedSwarm { name: "root-leader-deaf", features: &[], faults: &[Fault::AsymmetricPartition] },
+    NarrowedSwarm { name: "swarm-slow", features: &[SLOW], faults: &[] },
     NarrowedSwarm { name: "swarm-splits", features: &[SPLITS], faults: &[] },
     NarrowedSwarm { name: "torn-tails-everywhere", features: &[], faults: &[Fault::PowerCutMidWrite] },
     NarrowedSwarm { name: "workload-copy", features: &["copying"], faults: &[Fault::Kill] },
@@ -50,7 +53,8 @@ impl NarrowedSwarm {
             if !self.faults.iter().all(|fault| text.contains(fault.name())) {
                 continue;
             }
-            let features = swarm::features(&Scenario::parse(self.name, &text).map_err(|error| error.to_string())?);
+            let mut features = swarm::features(&Scenario::parse(self.name, &text).map_err(|error| error.to_string())?);
+            features.extend(text.contains("[hardware]").then_some(SLOW));
             if !self.features.iter().all(|feature| features.contains(feature)) {
                 continue;
             }

@@ -11,7 +11,8 @@ use crate::confirmation::Confirmation;
 use crate::exposure::Exposure;
 use crate::first_buckets::create_buckets;
 use crate::guarded::Guard;
-use crate::judge::{Judge, take_panics};
+use crate::judge::{Judge, judge_latency, take_panics};
+use crate::loads;
 use crate::margin::SimulatedWorld;
 use crate::nemesis::{self, FaultLog};
 use crate::plan::{DriveAddress, Phase, Plan, SPLIT_LIMIT};
@@ -22,7 +23,7 @@ use crate::violation::Violation;
 use jepsen_like::history::{History, Recorder};
 use jepsen_like::margin::MarginCheck;
 use jepsen_like::s3::Client;
-use jepsen_like::scenario::{Fault, Protection};
+use jepsen_like::scenario::{Fault, Protection, SlowHardware};
 use jepsen_like::workload::{self, Work};
 use rand::Rng;
 use runtime::side::{self, Machine, stream_for};
@@ -44,6 +45,8 @@ const SETTLE_MAX: Duration = Duration::from_secs(60);
 /// The calm begins no sooner after the last fault. A connection that a fault cut is given up after 5 s, and for 5 s more the next call
 /// to that peer fails at once.
 const CALM_AFTER: Duration = Duration::from_secs(11);
+/// Loads begin so long after the first bucket. By then a new cluster has reached its level, and spread its leaders.
+const LOADS_AFTER: Duration = Duration::from_secs(30);
 /// Time for a split that follows an abandoned one.
 const ANOTHER_TRY_WITHIN: Duration = Duration::from_secs(60);
 /// How often the judge looks at the drives when nothing is acknowledged.
@@ -70,6 +73,11 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let scenario = plan.scenario().expect("checked when the plan was drawn or read");
     side::set_default_link(plan.knobs.link());
     let cluster = Arc::new(Cluster::start(&plan));
+    let timing = crate::plan::timing(&plan);
+    let (is_slow, has_loads) = (timing.hardware != SlowHardware::default(), !timing.loads.is_empty());
+    if is_slow {
+        cluster.set_hardware(timing.hardware);
+    }
     let first_clock_days = plan.knobs.first_clock_days;
     if first_clock_days != 0 {
         clocks::set_all(&cluster, first_clock_days);
@@ -78,6 +86,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         cut_founding(&cluster, plan.seed).await;
     }
     let clients_machine = Machine::start("clients", Outsider::Clients.address(), Vec::new(), std::future::pending::<()>);
+    side::exempt_from_bandwidth(&clients_machine);
     let clients: Vec<Client> = (0..cluster.machines.len()).map(|index| cluster.client(index)).collect();
     let founders: Vec<Client> = cluster.members().map(|index| clients[index].clone()).collect();
 
@@ -101,7 +110,8 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         clocks::correct_first(&cluster, &judge).await;
         serves_by = time::now() + START_MAX;
     }
-    let creating = create_buckets(founders[0].clone(), workload::buckets(&scenario), serves_by);
+    let buckets = workload::buckets(&scenario).into_iter().chain(has_loads.then(|| loads::BUCKET.to_owned())).collect();
+    let creating = create_buckets(founders[0].clone(), buckets, serves_by);
     if let Err(reason) = clients_machine.spawn(creating).await {
         let text = format!("a cluster without faults does not serve within {} s: {reason}", START_MAX.as_secs());
         report.violations.push(Violation::new("serves-at-start", text));
@@ -109,6 +119,10 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         report.violations.extend(judge.end(&History::default(), &BTreeMap::new(), &[]).await);
         report.took = time::now().duration_since(began);
         return report;
+    }
+
+    if has_loads {
+        time::sleep(LOADS_AFTER).await;
     }
 
     let stage = Stage { cluster: &cluster, judge: &judge, machine: &clients_machine, clients: &founders };
@@ -147,7 +161,14 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         let after = stream_for(plan.seed, "acceptance", 0, 0).random_range(Duration::ZERO..=scenario.until());
         clients_machine.spawn(clocks::accept(cluster.clone(), time::now() + after))
     });
+    let loading =
+        has_loads.then(|| task::spawn(loads::run(cluster.clone(), judge.clone(), clients_machine.clone(), timing.loads, plan.seed)));
     let deeds = nemesis::carry_out_with(stage, &plan, chores.shelf.clone(), time::now()).await;
+    if let Some(loading) = loading {
+        let (violations, tally) = loading.await;
+        report.violations.extend(violations);
+        report.tally.extend(tally);
+    }
     report.tally.extend(deeds.procedures.clone());
     report.exposure = Exposure::of(&scenario, &plan.faults, &deeds.deeds);
     if let Some(failed) = deeds.failed_change.clone() {
@@ -200,6 +221,10 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     report.violations.extend(judge.knows_the_living(&living, &recorder.history(), &read_back));
     let guard = guarding.await;
     report.violations.extend(callers.end().await);
+    if is_slow {
+        // The later phases move much data, and their deadlines are those of fast hardware.
+        cluster.set_hardware(SlowHardware::default());
+    }
     if plan.knobs.runs(Phase::Tidiness) {
         report.violations.extend(judge.is_tidy(&plan, &deeds).await);
     }
@@ -221,6 +246,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let history = recorder.history();
     report.violations.extend(judge.has_split_unnoticed(&plan, &history));
     report.tally.extend(judge.split_tally());
+    report.violations.extend(timing.latency_max.and_then(|most| judge_latency(&history, most)));
     watch.finish(&plan, &scenario.claim, &deeds.deeds, &history);
     let ids = |places: &BTreeSet<DriveAddress>| judge.drives_at(places);
     let damaged = &ids(&deeds.damaged) | &judge.all_drives_at(&deeds.misread);

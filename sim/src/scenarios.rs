@@ -54,7 +54,7 @@ pub fn draw(name: &str, seed: u64) -> Result<Plan, String> {
     let text = if name == swarm::NAME { swarm::scenario(seed) } else { text(name)? };
     // Files of results are named after a plan's scenario.
     let title = Path::new(name).file_stem().filter(|_| is_path(name)).map_or(name.into(), |stem| stem.to_string_lossy());
-    Plan::draw(&title, &text, seed).map_err(|error| format!("{name}: {error}"))
+    crate::plan::draw(&title, &text, seed).map_err(|error| format!("{name}: {error}"))
 }
 
 /// The names of all scenarios, in order.

@@ -131,6 +131,11 @@ fn spanned_scheme<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<S
 }
 
 impl ClusterTable {
+    /// All nodes. Call it only if the table is sound.
+    pub fn nodes(&self) -> usize {
+        self.zones.get_ref() * self.nodes_per_zone.get_ref()
+    }
+
     /// Where and why it makes no sense.
     pub fn unsound(&self) -> Option<(usize, String)> {
         let sizes = [("zones", &self.zones), ("nodes_per_zone", &self.nodes_per_zone), ("drives_per_node", &self.drives_per_node)];

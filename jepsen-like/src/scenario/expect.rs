@@ -82,7 +82,7 @@ struct ToldWithin(Duration);
 struct SpreadWithin(Duration);
 struct EvenWithin(Duration);
 struct AtMost(usize);
-struct AtMostFor(Duration);
+pub(super) struct AtMostFor(pub Duration);
 struct Within(Duration);
 from_text!(Redundancy, BackWithin, GoneWithin, ToldWithin, SpreadWithin, EvenWithin, AtMost, AtMostFor, Within);
 
@@ -187,6 +187,7 @@ pub(super) struct ExpectTable {
     lost: Option<ToldWithin>,
     service: Option<BackWithin>,
     outages: Option<AtMostFor>,
+    pub latency: Option<AtMostFor>,
     unreadable: Option<AtMostFor>,
     voters: Option<Full>,
     orphans: Option<Nothing>,

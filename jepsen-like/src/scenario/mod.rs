@@ -16,6 +16,7 @@ mod phase;
 mod roster;
 mod target;
 mod text;
+mod timing;
 mod work;
 
 pub use change::{Change, ChangeKind};
@@ -29,6 +30,7 @@ pub use phase::Phase;
 pub use roster::Roster;
 pub use target::{Target, Unit};
 pub use text::Rate;
+pub use timing::{Allowance, ColdStart, Load, SlowHardware, Timing};
 pub use work::{Workload, WorkloadKind};
 
 use std::collections::BTreeSet;
@@ -75,12 +77,9 @@ pub struct Error(String);
 impl Scenario {
     /// Parse the text of a scenario called `name` (for messages).
     pub fn parse(name: &str, text: &str) -> Result<Scenario, Error> {
-        let fail = |at: usize, reason: &str| Error(format!("scenario {name}: line {}: {reason}", line_of(text, at)));
+        let fail = |at: usize, reason: &str| refusal(name, text, at, reason);
         let claim = claim(text).ok_or_else(|| fail(0, "a scenario begins with its claim: # Claim: ..."))?;
-        let file: File = toml::from_str(text).map_err(|error| fail(error.span().map_or(0, |span| span.start), error.message()))?;
-        if let Some((at, reason)) = file.unsound() {
-            return Err(fail(at, &reason));
-        }
+        let file = File::parse(name, text)?;
         let (cluster, refuse) = (Cluster::from(file.cluster), |(at, reason): (usize, String)| fail(at, &reason));
         let changes: Vec<_> = file.change.iter().flat_map(ChangeTable::changes).collect::<Result<_, _>>().map_err(refuse)?;
         let changes_hardware = changes.iter().any(|(_, change)| change.kind.hardware().is_some());
@@ -133,8 +132,9 @@ fn claim(text: &str) -> Option<String> {
     claim.strip_prefix("Claim:").map(|claim| claim.trim().to_owned()).filter(|claim| !claim.is_empty())
 }
 
-fn line_of(text: &str, at: usize) -> usize {
-    text[..at.min(text.len())].matches('\n').count() + 1
+fn refusal(name: &str, text: &str, at: usize, reason: &str) -> Error {
+    let line = text[..at.min(text.len())].matches('\n').count() + 1;
+    Error(format!("scenario {name}: line {line}: {reason}"))
 }
 
 #[derive(Deserialize)]
@@ -150,6 +150,10 @@ struct File {
     #[serde(default)]
     knobs: KnobsTable,
     #[serde(default)]
+    hardware: SlowHardware,
+    #[serde(default)]
+    load: Vec<Spanned<Load>>,
+    #[serde(default)]
     workload: Vec<WorkloadTable>,
     #[serde(default)]
     nemesis: Vec<NemesisTable>,
@@ -161,6 +165,12 @@ struct File {
 }
 
 impl File {
+    fn parse(name: &str, text: &str) -> Result<File, Error> {
+        let fail = |at: usize, reason: &str| refusal(name, text, at, reason);
+        let file: File = toml::from_str(text).map_err(|error| fail(error.span().map_or(0, |span| span.start), error.message()))?;
+        file.unsound().map_or(Ok(file), |(at, reason)| Err(fail(at, &reason)))
+    }
+
     /// What parses but makes no sense: where it begins, and why.
     fn unsound(&self) -> Option<(usize, String)> {
         for invariant in &self.invariants {
@@ -178,12 +188,16 @@ impl File {
         if self.runs_on.get_ref().contains(&RunsOn::Processes) && (self.chores.is_some() || !self.skip.is_empty()) {
             return Some((self.runs_on.span().start, "real processes have neither `[chores]` nor `skip`".to_owned()));
         }
+        if self.runs_on.get_ref().contains(&RunsOn::Processes) && (self.hardware != SlowHardware::default() || !self.load.is_empty()) {
+            return Some((self.runs_on.span().start, "real processes have neither `[hardware]` nor `[[load]]`".to_owned()));
+        }
         if let Some(first) = self.nemesis.first().filter(|first| first.follows()) {
             return Some((first.at(), "`after` needs a nemesis before it in the file".to_owned()));
         }
         let beyond = self.nemesis.iter().any(NemesisTable::is_beyond_budget);
         (self.cluster.unsound())
             .or_else(|| self.knobs.unsound())
+            .or_else(|| timing::unsound(&self.load, self.cluster.nodes()))
             .or_else(|| self.workload.iter().find_map(WorkloadTable::unsound))
             .or_else(|| self.nemesis.iter().find_map(|nemesis| nemesis.unsound(self.runs_on.get_ref())))
             .or_else(|| self.expect.unsound(beyond))

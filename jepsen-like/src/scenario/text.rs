@@ -46,6 +46,7 @@ pub(super) use from_text;
 #[derive(Clone, Copy)]
 pub(super) struct Time(pub Duration);
 pub(super) struct TimeRange(pub RangeInclusive<Duration>);
+pub(super) struct Size(pub u64);
 pub(super) struct ByteRange(pub RangeInclusive<u64>);
 pub(super) struct CountRange(pub RangeInclusive<u32>);
 
@@ -56,7 +57,7 @@ pub struct Rate {
     pub per: Duration,
 }
 
-from_text!(Time, TimeRange, ByteRange, CountRange, Rate);
+from_text!(Time, TimeRange, Size, ByteRange, CountRange, Rate);
 
 impl Rate {
     /// How many are expected within `time`.
@@ -93,6 +94,13 @@ impl FromText for TimeRange {
     const FORM: &'static str = "a duration like 5s or a range like 12s..40s";
     fn from_text(text: &str) -> Option<TimeRange> {
         range(text, |text| Time::from_text(text).map(|time| time.0)).map(TimeRange)
+    }
+}
+
+impl FromText for Size {
+    const FORM: &'static str = "a size like 64KiB, above 0";
+    fn from_text(text: &str) -> Option<Size> {
+        bytes(text).filter(|bytes| *bytes > 0).map(Size)
     }
 }
 

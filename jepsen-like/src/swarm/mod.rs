@@ -85,12 +85,25 @@ fn draw(world: RunsOn, has_splits: bool, seed: u64) -> String {
     );
     let mut tables = vec![head, mix.layout.table()];
     tables.extend(mix.settings.tables());
+    tables.extend(slow_hardware(&mut stream("hardware")).filter(|_| world == RunsOn::Sim));
     tables.extend(settings::workloads(&mix, &mut stream("workloads")));
     tables.extend(mix.changes.tables.iter().cloned());
     tables.extend(nemeses::tables(&mix, &kinds, &mut stream("nemeses")));
     tables.extend(nemeses::clock_jumps(&mix, &mut stream("clock jumps")));
     tables.push(expectations(&mix, &kinds, &mut stream("expectations")));
     tables.join("\n")
+}
+
+/// `[hardware]` for one mix in four: hard disks, slow links, or both.
+fn slow_hardware(random: &mut ChaCha12Rng) -> Option<String> {
+    let disks = format!("hard_disk_cache = \"{}\"\n", one(random, &["256KiB", "4MiB", "64MiB"]));
+    let links = format!("bandwidth = \"{}MiB\"\n", one(random, &[1, 3, 12]));
+    match random.random_range(0..12) {
+        0 => Some(format!("[hardware]\n{disks}")),
+        1 => Some(format!("[hardware]\n{links}")),
+        2 => Some(format!("[hardware]\n{disks}{links}")),
+        _ => None,
+    }
 }
 
 fn expectations(mix: &Mix, kinds: &[Fault], random: &mut ChaCha12Rng) -> String {

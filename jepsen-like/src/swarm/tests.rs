@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::plan::{Shape, faults};
-use crate::scenario::{Phase, SPLIT_KIB, Scenario};
+use crate::scenario::{Phase, SPLIT_KIB, Scenario, Timing};
 
 fn parsed(seed: u64) -> Scenario {
     let text = scenario(seed);
@@ -35,6 +35,12 @@ fn all_faults_and_features_are_drawn_and_each_seed_leaves_most_out() {
     assert_eq!(kinds, Fault::ALL.iter().copied().collect());
     assert_eq!(had, FEATURES.iter().map(|(name, _)| *name).collect());
     assert!((30..=90).contains(&calms), "{calms}");
+}
+
+#[test]
+fn hard_disks_and_slow_links_are_drawn_alone_and_together() {
+    let drawn = (0..80).map(|seed| Timing::parse(NAME, &scenario(seed)).unwrap().hardware);
+    assert_eq!(drawn.map(|slow| (slow.hard_disk_cache.is_some(), slow.bandwidth.is_some())).collect::<BTreeSet<_>>().len(), 4);
 }
 
 #[test]

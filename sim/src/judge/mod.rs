@@ -50,6 +50,7 @@ mod root_log;
 mod rows;
 mod rules;
 pub mod slots;
+mod slowness;
 mod splits;
 mod spoiled;
 mod stamps;
@@ -73,6 +74,7 @@ pub use held::HeldBlobs;
 pub use panics::{take_panics, watch_panics};
 pub use rollback::Rollback;
 pub use root_log::{PROPOSER, ProposalName};
+pub use slowness::{Service, judge_latency};
 pub use witness::AcceptedCommand;
 
 use crate::cluster::Cluster;

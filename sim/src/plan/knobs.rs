@@ -227,8 +227,12 @@ impl Knobs {
 
     /// The knobs that `seed` draws, but for those that the scenario fixes. Each has a stream of its own.
     pub fn draw(seed: u64, shape: &Shape, scenario: &Scenario) -> Knobs {
+        Knobs::fit(Knobs::draw_all(seed, shape), seed, scenario)
+    }
+
+    /// `knobs`, with what the scenario fixes or needs.
+    pub(super) fn fit(mut knobs: Knobs, seed: u64, scenario: &Scenario) -> Knobs {
         let (fixed, expect) = (&scenario.knobs, &scenario.expect);
-        let mut knobs = Knobs::draw_all(seed, shape);
         // Small slots fill up, which seals volumes and makes new ones; and they hold no large shard.
         if expect.none_sealed || expect.slots_max.is_some() || expect.nothing_grows || fixed.blob_bytes.is_some() {
             knobs.small_limits.remove("slot-bytes");

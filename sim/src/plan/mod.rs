@@ -7,10 +7,28 @@ pub use jepsen_like::scenario::Phase;
 pub use knobs::{DRIVE_BYTES, Knobs, SCALE_LIMITS, SPLIT_LIMIT, SPREAD_LIMIT};
 
 use jepsen_like::plan::WorldKnobs;
-use jepsen_like::scenario::{Fault, Scenario};
+use jepsen_like::scenario::{Fault, Scenario, Timing};
 
 /// What a simulated run is made of.
 pub type Plan = jepsen_like::plan::Plan<Knobs>;
+
+/// [`Plan::draw`], without the knobs that would spoil what the scenario measures. Loads run under a node's default settings.
+pub fn draw(name: &str, text: &str, seed: u64) -> Result<Plan, jepsen_like::plan::Error> {
+    let mut plan = Plan::draw(name, text, seed)?;
+    let timing = timing(&plan);
+    if !timing.loads.is_empty() {
+        plan.knobs = Knobs::fit(Knobs::usual(&plan.shape), seed, &plan.scenario()?);
+    }
+    if timing.latency_max.is_some() {
+        plan.knobs.starved_ms = 0;
+    }
+    Ok(plan)
+}
+
+/// The slow hardware, the loads and the latency bound of `plan`.
+pub fn timing(plan: &Plan) -> Timing {
+    Timing::parse(&plan.scenario, &plan.text).expect("checked when the plan was drawn or read")
+}
 
 /// Whether groups begin again from one replica in a run of `plan`: by a recovery, a restore or a failover.
 pub fn restarts_groups(plan: &Plan) -> bool {

@@ -6,7 +6,7 @@ use jepsen_like::scenario::Scenario;
 /// The tables that may go as a whole, in the order in which they are tried.
 const TABLES: [&str; 3] = ["[[nemesis]]", "[[change]]", "[[workload]]"];
 /// The tables of which each line may go.
-const SETTINGS: [&str; 2] = ["[chores]", "[knobs]"];
+const SETTINGS: [&str; 3] = ["[hardware]", "[chores]", "[knobs]"];
 
 /// The smallest text that was found. `fails` is asked only about texts that parse; `None` ends the search.
 pub fn shrink(text: &str, mut fails: impl FnMut(&str) -> Option<bool>) -> String {

@@ -212,7 +212,7 @@ impl Shrinking {
             if self.progress.elapsed() >= self.wall * 2 / 3 {
                 return None;
             }
-            let plan = Plan::draw(&name, text, seed).ok()?;
+            let plan = crate::plan::draw(&name, text, seed).ok()?;
             let outcome = processes::run_one(&self.write(&plan, 0).ok()?, limit);
             let fails = outcome.checks().contains(&self.check);
             self.runs += 1;

@@ -59,7 +59,12 @@ fn save(plan: &Plan, folder: &Path) -> Result<PathBuf, String> {
 fn varied(plan: Plan, lenders: &[String], seed: u64) -> Result<Plan, String> {
     let stream = |purpose: &str| stream_for(seed, &format!("varied {purpose}"), 0, 0);
     let scenario = plan.scenario().map_err(|error| error.to_string())?;
-    let other = Plan::draw(&plan.scenario, &plan.text, seed).map_err(|error| error.to_string())?;
+    let other = crate::plan::draw(&plan.scenario, &plan.text, seed).map_err(|error| error.to_string())?;
+    let timing = crate::plan::timing(&plan);
+    // Its bounds hold only for its own faults.
+    if !timing.loads.is_empty() || timing.latency_max.is_some() {
+        return Ok(other);
+    }
     let mut plan = Plan { seed, ..plan };
     if stream("knobs").random_range(0..2) == 0 {
         plan.knobs = mixed(&plan.knobs, &other.knobs, seed);
