@@ -6,6 +6,7 @@ use crate::manifest::{self, Manifest, state_name};
 use crate::members::{Change, Members};
 use crate::{state, wire};
 use protocol::{DriveId, GroupId, ReplicaId};
+use redb::BackendError;
 use runtime::disk::{Disk, Open};
 use std::io;
 use std::sync::Mutex;
@@ -109,32 +110,32 @@ impl FileCopy {
     }
 }
 
-fn past_the_end() -> io::Error {
-    io::Error::new(io::ErrorKind::UnexpectedEof, "past the end")
+fn past_the_end() -> BackendError {
+    io::Error::new(io::ErrorKind::UnexpectedEof, "past the end").into()
 }
 
 impl redb::StorageBackend for FileCopy {
-    fn len(&self) -> Result<u64, io::Error> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.bytes().len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), io::Error> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let bytes = self.bytes();
         let from = usize::try_from(offset).map_err(|_| past_the_end())?;
         out.copy_from_slice(bytes.get(from..from.saturating_add(out.len())).ok_or_else(past_the_end)?);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> Result<(), io::Error> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.bytes().resize(usize::try_from(len).map_err(|_| past_the_end())?, 0);
         Ok(())
     }
 
-    fn sync_data(&self) -> Result<(), io::Error> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), io::Error> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut bytes = self.bytes();
         let from = usize::try_from(offset).map_err(|_| past_the_end())?;
         let end = from.checked_add(data.len()).ok_or_else(past_the_end)?;

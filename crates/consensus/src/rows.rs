@@ -117,7 +117,7 @@ fn scan_table(
     if from >= to {
         return;
     }
-    for row in or_unwind(table.range::<&[u8]>(from..to)) {
+    for row in or_unwind(table.range(from..to)) {
         let (key, value) = or_unwind(row);
         if !visit(key.value(), or_unwind(decode_value(key.value(), value.value()))) {
             return;
@@ -140,7 +140,7 @@ fn last_of_table(table: &impl ReadableTable<&'static [u8], &'static [u8]>, from:
     if from >= to {
         return None;
     }
-    let (key, value) = or_unwind(or_unwind(table.range::<&[u8]>(from..to)).next_back()?);
+    let (key, value) = or_unwind(or_unwind(table.range(from..to)).next_back()?);
     let whole = or_unwind(decode_value(key.value(), value.value()));
     Some((Bytes::copy_from_slice(key.value()), Bytes::copy_from_slice(whole)))
 }

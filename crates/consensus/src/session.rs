@@ -73,7 +73,7 @@ pub(crate) fn begin(table: &mut Table<'_>, hash: &mut StateHash, session: Sessio
     if session.lowest_unfinished > lowest && session.lowest_unfinished <= session.counter {
         let (from, to) = (reply_key(session.writer, lowest), reply_key(session.writer, session.lowest_unfinished));
         let finished: Vec<Vec<u8>> =
-            or_unwind(table.range::<&[u8]>(from.as_slice()..to.as_slice())).map(|row| or_unwind(row).0.value().to_vec()).collect();
+            or_unwind(table.range(from.as_slice()..to.as_slice())).map(|row| or_unwind(row).0.value().to_vec()).collect();
         for key in &finished {
             remove(table, hash, key);
         }
@@ -173,7 +173,7 @@ mod tests {
             finish(table, hash, word(2, 2), b"second");
             assert_eq!(begin(table, hash, word(1, 1)), Some((Answer::TooOld, Bytes::new())));
             assert_eq!(begin(table, hash, word(2, 1)), Some((Answer::Reply, Bytes::from_static(b"second"))));
-            assert_eq!(or_unwind(table.range::<&[u8]>(..)).count(), 2, "one bound and one reply");
+            assert_eq!(or_unwind(table.range(..)).count(), 2, "one bound and one reply");
         });
     }
 

@@ -375,7 +375,7 @@ impl FrozenRows {
         catching(|| {
             let mut rows = Vec::new();
             let mut bytes = 0;
-            for row in table.range::<&[u8]>((from, Bound::Unbounded))? {
+            for row in table.range((from, Bound::Unbounded))? {
                 if bytes >= bytes_max {
                     return Ok((rows, false));
                 }

@@ -11,7 +11,7 @@
 //! Calls block on the drive.
 
 use crc_fast::{CrcAlgorithm, Digest, checksum};
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io;
@@ -76,12 +76,12 @@ fn without_sums(blocks: u64) -> u64 {
     blocks - blocks.saturating_sub(1).div_ceil(1 + GROUP_BLOCKS)
 }
 
-fn invalid(what: impl Into<String>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what.into())
+fn invalid(what: impl Into<String>) -> BackendError {
+    io::Error::new(io::ErrorKind::InvalidData, what.into()).into()
 }
 
 /// The runs of `bytes` from `offset` on, in order.
-fn runs(offset: u64, bytes: usize) -> io::Result<impl Iterator<Item = Run>> {
+fn runs(offset: u64, bytes: usize) -> Result<impl Iterator<Item = Run>, BackendError> {
     if offset < BLOCK_BYTES || !offset.is_multiple_of(BLOCK_BYTES) || !(bytes as u64).is_multiple_of(BLOCK_BYTES) {
         return Err(invalid(format!("{bytes} bytes at {offset} are no blocks")));
     }
@@ -116,12 +116,12 @@ impl<B: StorageBackend> SummedStorage<B> {
         SummedStorage { inner, groups: Mutex::default(), closed }
     }
 
-    fn check_open(&self) -> io::Result<()> {
-        if self.closed.load(Ordering::Relaxed) { Err(io::Error::other("it is closed")) } else { Ok(()) }
+    fn check_open(&self) -> Result<(), BackendError> {
+        if self.closed.load(Ordering::Relaxed) { Err(io::Error::other("it is closed").into()) } else { Ok(()) }
     }
 
     /// The groups, with the sums of `group` among them.
-    fn group(&self, group: u64) -> io::Result<MutexGuard<'_, Groups>> {
+    fn group(&self, group: u64) -> Result<MutexGuard<'_, Groups>, BackendError> {
         let mut groups = self.groups.lock().expect("nothing panics under this lock");
         if let Entry::Vacant(place) = groups.entry(group) {
             let mut bytes = vec![0; BLOCK_BYTES as usize];
@@ -132,7 +132,7 @@ impl<B: StorageBackend> SummedStorage<B> {
         Ok(groups)
     }
 
-    fn read_header(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read_header(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let mut header = [0; HEADER_BYTES];
         let within = offset as usize..offset as usize + out.len();
         if within.end > HEADER_PAYLOAD_BYTES {
@@ -147,7 +147,7 @@ impl<B: StorageBackend> SummedStorage<B> {
         Ok(())
     }
 
-    fn write_header(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    fn write_header(&self, offset: u64, bytes: &[u8]) -> Result<(), BackendError> {
         if offset != 0 || bytes.len() > HEADER_PAYLOAD_BYTES {
             return Err(invalid(format!("{} bytes at {offset} are no header", bytes.len())));
         }
@@ -166,7 +166,7 @@ impl<B> std::fmt::Debug for SummedStorage<B> {
 }
 
 impl<B: StorageBackend> StorageBackend for SummedStorage<B> {
-    fn len(&self) -> Result<u64, io::Error> {
+    fn len(&self) -> Result<u64, BackendError> {
         let bytes = self.inner.len()?;
         if !bytes.is_multiple_of(BLOCK_BYTES) {
             return Err(invalid(format!("{bytes} bytes are no whole blocks")));
@@ -174,7 +174,7 @@ impl<B: StorageBackend> StorageBackend for SummedStorage<B> {
         Ok(without_sums(bytes / BLOCK_BYTES) * BLOCK_BYTES)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), io::Error> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         if offset < BLOCK_BYTES {
             return self.read_header(offset, out);
         }
@@ -194,7 +194,7 @@ impl<B: StorageBackend> StorageBackend for SummedStorage<B> {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> Result<(), io::Error> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.check_open()?;
         if !len.is_multiple_of(BLOCK_BYTES) {
             return Err(invalid(format!("{len} bytes are no whole blocks")));
@@ -206,7 +206,7 @@ impl<B: StorageBackend> StorageBackend for SummedStorage<B> {
         Ok(())
     }
 
-    fn sync_data(&self) -> Result<(), io::Error> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.check_open()?;
         for (number, group) in self.groups.lock().expect("nothing panics under this lock").iter_mut().filter(|(_, group)| group.dirty) {
             let bytes: Vec<u8> = group.sums.iter().flat_map(|sum| sum.to_le_bytes()).collect();
@@ -216,7 +216,7 @@ impl<B: StorageBackend> StorageBackend for SummedStorage<B> {
         self.inner.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), io::Error> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.check_open()?;
         if offset < BLOCK_BYTES {
             return self.write_header(offset, data);
@@ -235,7 +235,7 @@ impl<B: StorageBackend> StorageBackend for SummedStorage<B> {
         Ok(())
     }
 
-    fn close(&self) -> Result<(), io::Error> {
+    fn close(&self) -> Result<(), BackendError> {
         self.inner.close()
     }
 }
@@ -309,7 +309,7 @@ mod tests {
         transaction.open_table(ROWS).unwrap().retain(|key, _| key < [0, 0, 0, 9].as_slice()).unwrap();
         transaction.commit().unwrap();
         let mut again = again;
-        again.compact().unwrap();
+        again.compact(redb::CompactionMode::Balanced).unwrap();
         assert!(disk.open(NAME, Open::Existing).unwrap().len().unwrap() < 4 << 20);
         write(&again, 9..3000, 3000);
         assert_eq!(content(&again).unwrap(), all);

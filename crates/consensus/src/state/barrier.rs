@@ -5,8 +5,7 @@
 //!
 //! Always holds while the barrier is on: a header is written only when all other writes before its sync are durable.
 
-use redb::StorageBackend;
-use std::io;
+use redb::{BackendError, StorageBackend};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -25,7 +24,7 @@ impl<B> HeaderBarrier<B> {
 }
 
 impl<B: StorageBackend> StorageBackend for HeaderBarrier<B> {
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         if offset != 0 || !self.is_on.load(Ordering::Relaxed) {
             return self.inner.write(offset, data);
         }
@@ -33,7 +32,7 @@ impl<B: StorageBackend> StorageBackend for HeaderBarrier<B> {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let header = self.header.lock().expect("nothing panics under this lock").take();
         if let Some(header) = header {
             self.inner.sync_data()?;
@@ -42,19 +41,19 @@ impl<B: StorageBackend> StorageBackend for HeaderBarrier<B> {
         self.inner.sync_data()
     }
 
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.inner.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.inner.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.inner.set_len(len)
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.inner.close()
     }
 }

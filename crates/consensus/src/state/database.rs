@@ -3,7 +3,7 @@
 use super::barrier::HeaderBarrier;
 use super::{Error, catching};
 use crate::sums::SummedStorage;
-use redb::{CompactionError, ReadableDatabase};
+use redb::{CompactionError, CompactionMode, ReadableDatabase};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -39,7 +39,8 @@ impl Database {
     pub(super) fn compact(&self) -> Result<bool, Error> {
         let mut redb = self.redb().write().map_err(poisoned)?;
         self.compacting.store(true, Ordering::Relaxed);
-        let is_done = match redb.compact() {
+        // `Maximum` may first grow the file, and a compaction must work on a full drive.
+        let is_done = match redb.compact(CompactionMode::Balanced) {
             Ok(_) => true,
             Err(CompactionError::TransactionInProgress) => false,
             Err(error) => return Err(error.into()),

@@ -3,6 +3,7 @@
 use super::{Database, Error, FrozenRows, Meta, State, catching, read_meta};
 use crate::rows::{ROWS, RowsMut, SESSIONS, StateHash, decode_value};
 use bytes::Bytes;
+use redb::ReadableTable;
 use runtime::disk::{Disk, Open};
 use std::sync::Mutex;
 
