@@ -8,6 +8,7 @@ pub mod io;
 pub mod jobs;
 pub mod net;
 pub mod note;
+pub mod owner;
 pub mod probe;
 pub mod process;
 pub mod rpc;

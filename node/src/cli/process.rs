@@ -1,8 +1,9 @@
 //! What surrounds every command: logging, the limits of the process, and the exit code.
 
-use crate::cli::{Failure, output};
+use crate::cli::{Failure, journal, output};
 use runtime::disk::Reason;
 use std::process::ExitCode;
+use tracing::Level;
 use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -10,7 +11,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 /// Runs `command` with the log filter `log`. The exit code is 1 if the command fails, and 2 if the filter is invalid.
 pub fn run(log: &str, command: impl Future<Output = Result<(), Failure>>) -> ExitCode {
     if let Err(reason) = start_logging(log) {
-        eprintln!("keepstone: --log: {reason}");
+        journal::say(Level::ERROR, format_args!("--log: {reason}"));
         return ExitCode::from(2);
     }
     if let Err(error) = runtime::process::forbid_core_dumps() {
@@ -22,7 +23,7 @@ pub fn run(log: &str, command: impl Future<Output = Result<(), Failure>>) -> Exi
     match runtime::process::block_on(command).and_then(|()| Ok(output::check()?)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
-            eprintln!("keepstone: {reason}");
+            journal::say(Level::ERROR, &reason);
             if Reason::decode(&reason.to_string()) == Some(Reason::InUse) {
                 eprintln!("Keepstone may be running already on this folder: use that one, or stop it first");
             }
@@ -41,7 +42,7 @@ fn start_logging(filter: &str) -> Result<(), Failure> {
     let filter = tracing_subscriber::EnvFilter::try_new(format!("audit=info,{},s3s=off", node::log_filter::expand(filter)))?;
     let colours = output::may_colour(std::env::var_os("NO_COLOR").as_deref());
     // The subscriber would panic when it reports a closed stderr on stderr.
-    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(colours);
+    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(journal::Log).with_ansi(colours);
     lines.log_internal_errors(false).finish().with(no_s3s).init();
     Ok(())
 }

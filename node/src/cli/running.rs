@@ -2,10 +2,11 @@
 
 use crate::cli::certificate::CertificateFiles;
 use crate::cli::secret_watch::SecretWatch;
-use crate::cli::{Failure, duration, files};
+use crate::cli::{Failure, duration, files, journal};
 use runtime::process::stop_requested;
 use std::path::PathBuf;
 use std::time::Duration;
+use tracing::Level;
 
 /// With the 10 s for the rest of a stop, it fits the 30 s that Kubernetes allows by default.
 const STOP_WAIT: &str = "15s";
@@ -62,7 +63,7 @@ pub async fn run_until(
     };
     runtime::select! {
         stopped = stop => stopped?,
-        why = node.removed() => eprintln!("keepstone: {why}"),
+        why = node.removed() => journal::say(Level::WARN, why),
         why = node.moved() => return Err(why.into()),
         why = node.displaced() => return Err(why.into()),
         why = node.jobs().fatal_panic() => return Err(why.into()),
@@ -85,7 +86,7 @@ pub async fn shut_down(node: node::Node, flags: StopFlags) -> Result<(), Failure
         () = finishing => {}
     }
     if runtime::time::timeout(Duration::from_secs(10), node.shut_down()).await.is_err() {
-        eprintln!("keepstone: did not stop within 10 s; acknowledged writes are still durable");
+        journal::say(Level::WARN, "did not stop within 10 s; acknowledged writes are still durable");
     }
     Ok(())
 }

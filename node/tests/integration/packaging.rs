@@ -52,6 +52,20 @@ fn a_container_logs_no_secret_key_and_is_healthy_only_while_it_serves() {
 }
 
 #[test]
+fn a_failure_has_a_priority_only_in_the_journal() {
+    use std::os::unix::fs::MetadataExt;
+    let folder = TempDir::new().unwrap();
+    let log = folder.path().join("log");
+    for (other_inode, start) in [(0, "<3>keepstone: "), (1, "keepstone: ")] {
+        let file = std::fs::File::create(&log).unwrap();
+        let stream = file.metadata().map(|file| format!("{}:{}", file.dev(), file.ino() + other_inode)).unwrap();
+        keepstone().args(["node", "--config"]).arg(folder.path().join("none")).env("JOURNAL_STREAM", stream).stderr(file).status().unwrap();
+        let said = std::fs::read_to_string(&log).unwrap();
+        assert!(said.starts_with(start), "{said}");
+    }
+}
+
+#[test]
 fn the_debian_package_keeps_needrestart_from_restarting_the_node() {
     if Command::new("dpkg-shlibdeps").arg("--version").output().is_err() {
         // The test harness would capture `eprintln!`.

@@ -1,0 +1,63 @@
+//! Leaves root, as which a container starts so that it can use a volume that the engine has made.
+//!
+//! No entry script could do this: it must come after the command's refusals, and Compose files often replace the entry point.
+
+use crate::cli::Failure;
+use runtime::owner::{self, Folder, Owner};
+use std::ffi::OsStr;
+use std::path::PathBuf;
+
+const VARIABLE: &str = "KEEPSTONE_RUN_AS";
+
+/// If the process is root and [`VARIABLE`] is set, becomes the first owner of `folders` that is not root, or else the variable's user.
+/// That user first gets root's part of the folders, and of the entries whose name `is_of_store`. Missing folders are created.
+pub fn leave_root(folders: &[PathBuf], is_of_store: impl Fn(&OsStr) -> bool) -> Result<(), Failure> {
+    let Some(text) = std::env::var_os(VARIABLE).filter(|text| !text.is_empty() && owner::is_root()) else { return Ok(()) };
+    let named =
+        parse(&text).ok_or_else(|| format!("{VARIABLE} must be USER:GROUP in numbers, such as 10001:10001, or empty to stay root"))?;
+    let advice = format!("Start as a user who can write to the volume (`--user`), or set {VARIABLE} to nothing to stay root");
+    // A dead disk must not stop a store that has others. The first folder has its secrets.
+    let failed = |path: &PathBuf, error: std::io::Error| {
+        let text = format!("cannot take over {}: {error}", path.display());
+        if *path == folders[0] {
+            return Err(format!("{text}. {advice}"));
+        }
+        tracing::warn!("{text}");
+        Ok(())
+    };
+
+    let mut opened = Vec::new();
+    for path in folders {
+        match Folder::create(path).and_then(|folder| Ok((path, folder.owner()?, folder))) {
+            Ok(found) => opened.push(found),
+            Err(error) => failed(path, error)?,
+        }
+    }
+    let owner = opened.iter().find_map(|(_, owner, _)| *owner).unwrap_or(named);
+    for (path, _, folder) in opened {
+        match folder.give(owner, &is_of_store) {
+            Ok(0) => {}
+            Ok(_) => eprintln!("keepstone: {} and the store's files in it now belong to user {owner}, in place of root", path.display()),
+            Err(error) => failed(path, error)?,
+        }
+    }
+    Ok(owner.assume().map_err(|error| format!("cannot become user {owner}: {error}. {advice}"))?)
+}
+
+fn parse(text: &OsStr) -> Option<Owner> {
+    let (user, group) = text.to_str()?.split_once(':')?;
+    Owner::new(user.parse().ok()?, group.parse().ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_value_names_root() {
+        assert_eq!(parse("10001:0".as_ref()).unwrap().to_string(), "10001:0");
+        for text in ["0:1", "4294967295:1", "1:4294967295", "-1:1", "10001", "keepstone:keepstone"] {
+            assert_eq!(parse(text.as_ref()), None, "{text}");
+        }
+    }
+}
