@@ -24,6 +24,7 @@ jobs:
           - { name: simulation, parts: scenarios swarm }
           - { name: processes, parts: chaos operator }
           - { name: clients, parts: package clients }
+          - { name: platforms, parts: platforms }
     steps:
       - uses: actions/checkout@v4
         with:
@@ -37,8 +38,8 @@ jobs:
       - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends nftables iproute2 nginx dpkg-dev python3-venv
       - run: rustup toolchain install
       - if: matrix.name == 'test'
-        run: cargo install --locked cargo-deny
-      - if: matrix.name == 'clients'
+        run: cargo install --locked cargo-deny@0.22.3
+      - if: matrix.name == 'clients' || matrix.name == 'platforms'
         uses: mamba-org/setup-micromamba@v2
       # A job that is run again goes on from its earlier attempts, and replays the seeds that failed in them.
       - uses: actions/download-artifact@v4
@@ -66,6 +67,7 @@ jobs:
           name: logs-${{ matrix.name }}-${{ github.run_attempt }}
           path: |
             target/ci/**/*.log
+            target/platforms/work/*/commands.log
             target/chaos
             target/simulation/failures
       - if: matrix.name == 'clients'
@@ -97,3 +99,126 @@ jobs:
           merge-multiple: true
       - run: mkdir -p "$(dirname "$RECORD")" && find target/records -name record.txt | sort -V | xargs -r cat >"$RECORD"
       - run: cargo ci release --list
+
+  # What is published. This job runs the dependencies' build scripts, so it may write nothing.
+  build:
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 180
+    strategy:
+      matrix:
+        include:
+          - { arch: amd64, runner: ubuntu-24.04 }
+          - { arch: arm64, runner: ubuntu-24.04-arm }
+    env:
+      ARCH: ${{ matrix.arch }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Make room for the builds
+        run: sudo rm -rf /usr/share/dotnet /usr/local/lib/android /usr/local/.ghcup /opt/hostedtoolcache/CodeQL
+      - run: rustup toolchain install
+      - name: Build against the oldest C library that is supported
+        run: |
+          docker run --rm --interactive --volume "$PWD:/source" --volume "$(rustc --print sysroot):/rust:ro" --workdir /source ubuntu:22.04 sh -e <<'END'
+            apt-get update
+            apt-get install --yes --no-install-recommends build-essential ca-certificates git </dev/null
+            git config --global safe.directory /source
+            PATH=/rust/bin:$PATH cargo ci package
+          END
+          sudo chown -R "$USER" target
+          mkdir -p target/given target/publish/files
+          cp target/package/*.deb target/package/*.tar.gz target/publish/files
+          tar -xzf target/package/*.tar.gz --directory target/given --strip-components 1
+          target/given/keepstone --version | grep -F "(commit ${GITHUB_SHA::12},"
+      - name: The package installs and serves on Debian 12 and Ubuntu 22.04
+        run: |
+          for system in debian:12 ubuntu:22.04; do
+            docker run --rm --volume "$PWD/target/package:/package:ro" "$system" timeout 600 sh -ec '
+              apt-get update
+              apt-get install --yes /package/*.deb
+              KEEPSTONE_HIDE_SECRET_KEY=1 keepstone up &
+              until keepstone bucket create trial; do sleep 1; done'
+          done
+      - name: Both images build and serve
+        run: |
+          for target in node server; do
+            docker build --file node/packaging/Containerfile --build-arg BINARY=given --target "$target" --tag "keepstone:$target-$ARCH" \
+              --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" \
+              --label "org.opencontainers.image.revision=$GITHUB_SHA" target/given
+          done
+          for file in compose.yaml compose.single.yaml; do
+            KEEPSTONE_IMAGE="keepstone:node-$ARCH" KEEPSTONE_SERVER_IMAGE="keepstone:server-$ARCH" \
+              docker compose --file "node/packaging/$file" up --wait --wait-timeout 300
+            docker compose --file "node/packaging/$file" down --volumes
+          done
+          docker save --output "target/publish/images-$ARCH.tar" "keepstone:node-$ARCH" "keepstone:server-$ARCH"
+      - name: Kills and released data, on the processor that no part runs on
+        if: matrix.arch == 'arm64'
+        run: cargo ci test --quick
+      - uses: actions/upload-artifact@v4
+        with:
+          name: publish-${{ matrix.arch }}
+          path: target/publish
+          overwrite: true
+
+  # Runs no code of the repository. The release becomes visible last, so a failed attempt can be repeated.
+  publish:
+    needs: [verdict, build]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      attestations: write
+      contents: write
+      id-token: write
+      packages: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+      GH_REPO: ${{ github.repository }}
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: publish-*
+          merge-multiple: true
+      - name: Draft the release, and never change a published one
+        working-directory: files
+        run: |
+          sha256sum -- *.deb *.tar.gz >SHA256SUMS
+          gh release view "$GITHUB_REF_NAME" || gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "Keepstone ${GITHUB_REF_NAME#v}" \
+            --notes "Before an upgrade, read $GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/docs/operating/upgrade.md"
+          gh release view "$GITHUB_REF_NAME" --json isDraft --jq .isDraft | grep -Fx true
+          gh release upload "$GITHUB_REF_NAME" --clobber ./*
+      # There is no tag `latest`: an upgrade has no way back, so no pull may begin one.
+      - name: Push the images
+        id: images
+        run: |
+          name=ghcr.io/${GITHUB_REPOSITORY,,}
+          echo "name=$name" >>"$GITHUB_OUTPUT"
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          for file in images-*.tar; do docker load --input "$file"; done
+          for target in node server; do
+            image=$name:${GITHUB_REF_NAME#v}-$target
+            image=${image%-node}
+            for arch in amd64 arm64; do
+              docker tag "keepstone:$target-$arch" "$image-$arch"
+              docker push "$image-$arch"
+            done
+            docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
+            digest=$(docker buildx imagetools inspect "$image" --format '{{json .Manifest}}' | jq --exit-status --raw-output .digest)
+            echo "$target=$digest" >>"$GITHUB_OUTPUT"
+          done
+      - uses: actions/attest-build-provenance@v3
+        with:
+          subject-path: files/*
+      - uses: actions/attest-build-provenance@v3
+        with:
+          subject-name: ${{ steps.images.outputs.name }}
+          subject-digest: ${{ steps.images.outputs.node }}
+          push-to-registry: true
+      - uses: actions/attest-build-provenance@v3
+        with:
+          subject-name: ${{ steps.images.outputs.name }}
+          subject-digest: ${{ steps.images.outputs.server }}
+          push-to-registry: true
+      - name: Publish the release
+        run: gh release edit "$GITHUB_REF_NAME" --draft=false --prerelease=${{ contains(github.ref_name, '-') }}

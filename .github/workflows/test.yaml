@@ -26,16 +26,19 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - name: Make room for the builds
+        run: sudo rm -rf /usr/share/dotnet /usr/local/lib/android /usr/local/.ghcup /opt/hostedtoolcache/CodeQL
       - run: rustup toolchain install
       - uses: actions/cache@v4
         with:
-          key: cargo-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}
+          key: cargo-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml', '.github/workflows/test.yaml') }}
           path: |
             ~/.cargo/bin/cargo-deny
             ~/.cargo/registry
             target/debug
             target/simulation
-      - run: command -v cargo-deny || cargo install --locked cargo-deny
+      # A later version may need a later Rust than rust-toolchain.toml names.
+      - run: command -v cargo-deny || cargo install --locked cargo-deny@0.22.3
       - if: env.FULL == 'false'
         run: cargo ci test --lints
       - if: env.FULL == 'true'

@@ -121,8 +121,8 @@ def refuses() -> str:
 class Release:
     """The chart on processes, and the objects that a client has stored in it."""
 
-    def __init__(self, name: str) -> None:
-        self.cluster = Cluster(Path(name), os.environ["KEEPSTONE_BINARY"], str(TOOLS / "bwrap"))
+    def __init__(self, name: str, is_ipv6: bool = False) -> None:
+        self.cluster = Cluster(Path(name), os.environ["KEEPSTONE_BINARY"], str(TOOLS / "bwrap"), is_ipv6)
         self.api, self.certificate = Api(self.cluster.folder), self.cluster.folder / "tls.crt"
         self.documents: list[Document] = []
         self.keys: list[str] = []
@@ -148,7 +148,7 @@ class Release:
     def client(self, pod: Pod) -> Any:
         [port] = next(one for one in of_kind(self.documents, "Service") if one["metadata"]["name"] == "keepstone")["spec"]["ports"]
         access, secret = re.findall(r'_key = "(.*)"', self.cluster.shell("kubectl exec keepstone-a-0 -- cat /data/credentials.toml"))
-        url = f"{port['appProtocol']}://{pod.address}:{port['port']}"
+        url = f"{port['appProtocol']}://{pod.host}:{port['port']}"
         keys = {"aws_access_key_id": access, "aws_secret_access_key": secret}
         # On a busy machine a group can lose its leader for a while.
         config = Config(proxies={}, retries={"total_max_attempts": 10})
@@ -189,7 +189,7 @@ class Release:
             request.auth_path = None
 
         for pod in self.cluster.pods.values():
-            metrics = DIRECT.open(f"http://{pod.address}:{port}{endpoint['path']}", timeout=30).read()
+            metrics = DIRECT.open(f"http://{pod.host}:{port}{endpoint['path']}", timeout=30).read()
             must(b"keepstone_node_info" in metrics, f"{pod.name} has no metrics")
             s3 = self.client(pod)
             s3.meta.events.register("before-sign.s3", by_virtual_host)
@@ -212,10 +212,10 @@ class Release:
 
 def run_releases() -> None:
     zone = "reads and writes survive the loss of any one zone"
-    single, zones, drives = Release("single"), Release("zones"), {"drives": ONE_NODE["drives"]}
+    single, zones, drives = Release("single", is_ipv6=True), Release("zones"), {"drives": ONE_NODE["drives"]}
     stories: dict[Release, list[tuple[Any, ...]]] = {
         single: [
-            ("one node: found", single.deploy, ONE_NODE),
+            ("one node: found on IPv6", single.deploy, ONE_NODE),
             ("one node: serve", single.serves),
             ("one node: restart", single.restart, signal.SIGTERM),
             ("one node: grow to three zones", single.deploy, drives, zone),

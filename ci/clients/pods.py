@@ -40,6 +40,7 @@ def make_bridge() -> None:
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
     for arguments in "link set lo up", "link add pods type bridge", "address add 10.0.0.254/24 dev pods", "link set pods up":
         ip(arguments)
+    ip("address add fd00::254/64 dev pods nodad")
 
 
 class Pod:
@@ -50,13 +51,14 @@ class Pod:
     def __init__(self, cluster: "Cluster", name: str) -> None:
         Pod.count += 1
         self.cluster, self.name, self.folder = cluster, name, cluster.folder / name
-        self.address, self.network = f"10.0.0.{Pod.count}", f"pod{Pod.count}"
+        self.address, self.network = f"fd00::{Pod.count}" if cluster.is_ipv6 else f"10.0.0.{Pod.count}", f"pod{Pod.count}"
+        self.host, prefix = (f"[{self.address}]", "64 nodad") if cluster.is_ipv6 else (self.address, "24")
         self.process: subprocess.Popen[bytes] | None = None
         self.thread: threading.Thread | None = None
         self.folder.mkdir()
         ip(f"netns add {self.network}")
         ip(f"link add {self.network} master pods up type veth peer name eth0 netns {self.network}")
-        for arguments in "link set lo up", f"address add {self.address}/24 dev eth0", "link set eth0 up":
+        for arguments in "link set lo up", f"address add {self.address}/{prefix} dev eth0", "link set eth0 up":
             ip(f"-n {self.network} {arguments}")
 
     def start(self, stateful_set: Document) -> None:
@@ -127,7 +129,7 @@ class Pod:
         request = container[probe]["httpGet"]
         [port] = [port["containerPort"] for port in container["ports"] if port["name"] == request["port"]]
         try:
-            DIRECT.open(f"http://{self.address}:{port}{request['path']}", timeout=container[probe]["timeoutSeconds"]).close()
+            DIRECT.open(f"http://{self.host}:{port}{request['path']}", timeout=container[probe]["timeoutSeconds"]).close()
         except OSError:
             return False
         return True
@@ -151,7 +153,8 @@ class Pod:
 class Cluster:
     """The pods of one release."""
 
-    def __init__(self, folder: Path, binary: str, bwrap: str) -> None:
+    def __init__(self, folder: Path, binary: str, bwrap: str, is_ipv6: bool) -> None:
+        self.is_ipv6 = is_ipv6
         self.folder, self.binary, self.bwrap, self.hosts = folder.absolute(), binary, bwrap, folder.absolute() / "hosts"
         self.pods: dict[str, Pod] = {}
         self.sets: dict[str, Document] = {}

@@ -9,6 +9,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
 use crate::server::{self, Server};
+use crate::tools::{conda_environment, debian, python_environment};
 use crate::workspace;
 
 /// What a server may have resident, whatever is asked of it.
@@ -217,40 +218,9 @@ fn install(client: &str, folder: &Path) -> Result<PathBuf, String> {
     python_environment(folder.join("venv"), &PACKAGES)
 }
 
-/// A Python environment with `packages`; made once, and again when the list changes.
-fn python_environment(venv: PathBuf, packages: &[&str]) -> Result<PathBuf, String> {
-    let stamp = venv.with_extension("packages");
-    let wanted = packages.join(" ");
-    if std::fs::read_to_string(&stamp).is_ok_and(|made| made == wanted) {
-        return Ok(venv);
-    }
-    println!("making a Python environment with {wanted} (PyPI) in {}", venv.display());
-    let say = "needs python3 with venv (Debian: apt-get install python3-venv) and PyPI";
-    workspace::must(say, Command::new("python3").args(["-m", "venv", "--clear"]).arg(&venv))?;
-    let mut install = Command::new(venv.join("bin/python"));
-    workspace::must(say, install.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"]).args(packages))?;
-    std::fs::write(&stamp, wanted).map_err(|error| format!("{}: {error}", stamp.display()))?;
-    Ok(venv)
-}
-
 fn conda_folder(folder: &Path, client: &str) -> PathBuf {
     // The AWS provider is large, and is installed once.
     folder.join(format!("conda-{}", client.trim_end_matches("-iam")))
-}
-
-/// An environment with `packages` of conda-forge; made once, and again when the list changes.
-fn conda_environment(prefix: &Path, packages: &[&str]) -> Result<(), String> {
-    let stamp = prefix.join("packages");
-    let wanted = packages.join(" ");
-    if std::fs::read_to_string(&stamp).is_ok_and(|made| made == wanted) {
-        return Ok(());
-    }
-    let ask = || format!("micromamba is missing: install it to get {wanted}, or choose other clients with --only");
-    let mut create = Command::new(find_program("micromamba").ok_or_else(ask)?);
-    println!("installing {wanted} (conda-forge) in {}", prefix.display());
-    create.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge", "--prefix"]).arg(prefix).args(packages);
-    workspace::must("micromamba create", &mut create)?;
-    std::fs::write(&stamp, wanted).map_err(|error| format!("{}: {error}", stamp.display()))
 }
 
 /// The clients in JavaScript, from npm.
@@ -262,30 +232,6 @@ fn node_modules(folder: &Path) -> Result<(), String> {
     let mut install = Command::new(debian("npm")?);
     install.args(["install", "--silent", "--no-audit", "--no-fund", "--prefix"]).arg(folder).args(MODULES);
     workspace::must("npm install", &mut install)
-}
-
-/// A program of the Debian package of the same name, which is installed if we may.
-fn debian(program: &str) -> Result<PathBuf, String> {
-    if let Some(found) = find_program(program) {
-        return Ok(found);
-    }
-    let ask = format!("{program} is missing: install it (Debian: apt-get install {program}), or choose clients without it with --only");
-    let root = Command::new("id").arg("-u").output().is_ok_and(|output| output.stdout.starts_with(b"0\n"));
-    if !root {
-        return Err(ask);
-    }
-    println!("installing {program} from Debian");
-    workspace::must("apt-get update", Command::new("apt-get").args(["update", "-qq"])).map_err(|error| format!("{ask}: {error}"))?;
-    let mut install = Command::new("apt-get");
-    let install = install.args(["install", "-y", "-qq", "--no-install-recommends", program]).env("DEBIAN_FRONTEND", "noninteractive");
-    workspace::must("apt-get install", install).map_err(|error| format!("{ask}: {error}"))?;
-    find_program(program).ok_or(ask)
-}
-
-/// Search `PATH`, and then the folder of Debian's daemons, which only root has in its `PATH`.
-fn find_program(program: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).chain(["/usr/sbin".into()]).map(|folder| folder.join(program)).find(|file| file.is_file())
 }
 
 /// Files of incompressible bytes, one per size up to `bytes_max`; kept for the next run.

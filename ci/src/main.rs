@@ -15,16 +15,19 @@ mod exports;
 mod frozen_lists;
 mod invariant_bugs;
 mod invariants;
+mod last_release;
 mod links;
 mod markdown;
 mod package;
 mod parallel;
 mod planted;
+mod platforms;
 mod release;
 mod server;
 mod sim;
 mod sources;
 mod test;
+mod tools;
 mod tree;
 mod workspace;
 
@@ -71,6 +74,10 @@ Commands:
               --lint           instead: formatting, lints and types of its scripts
   package   the Debian package, a tarball and their SHA-256 sums, in target/package
               --binary FILE    another keepstone than this checkout in the profile dist
+  platforms the images, Compose files, Debian package, chart and alerts on their platforms, and btrfs and ZFS; needs root
+              --only PLATFORM  just this one (may be repeated)
+              --binary FILE    another keepstone than this checkout in the profile dist
+              --released FILE  where upgrades begin, instead of a build of the last release
   release [PART...]
             all that a release must pass and has not passed on this commit. Named parts run again after a failure, too
               --list           run nothing; show each part and its result
@@ -95,7 +102,8 @@ fn main() -> ExitCode {
         "judge" => chaos::judge(rest),
         "bench" => bench::run(rest),
         "help" | "--help" | "-h" => Ok(help()),
-        "test" | "edges" | "exports" | "clients" | "console" | "coverage" | "package" | "release" | "planted" | "invariant-bugs"
+        "test" | "edges" | "exports" | "clients" | "console" | "coverage" | "package" | "platforms" | "release" | "planted"
+        | "invariant-bugs"
             if workspace::wants_help(rest) =>
         {
             Ok(help())
@@ -109,6 +117,7 @@ fn main() -> ExitCode {
         "clients" => clients::run(rest),
         "console" => console::run(rest),
         "package" => package::run(rest),
+        "platforms" => platforms::run(rest),
         "release" => release::run(rest),
         other => Err(format!("no command \"{other}\"; `cargo ci help` lists them")),
     };

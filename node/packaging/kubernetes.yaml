@@ -14,20 +14,25 @@ apiVersion: v1
 kind: ConfigMap
 metadata: {name: keepstone-setup}
 data:
+  interfaces: |
+    # A pod with a global IPv6 address listens on both families.
+    if grep -Eqs '^([0-9a-f]+ ){3}00 ' /proc/net/if_inet6; then any='[::]'; else any=; fi
   init: |
     #!/bin/sh -e
+    . /setup/interfaces
     for pod in keepstone-a-0 keepstone-b-0 keepstone-c-0; do
-      address=$(getent ahostsv4 "$pod.keepstone-nodes" | sed 's/ .*//; q')
+      address=$(getent ahosts "$pod.keepstone-nodes" | sed 's/ .*//; s/.*:.*/[&]/; q')
       if [ -n "$address" ] && keepstone health --live "$address:9180" >/dev/null 2>&1; then
         echo "$pod runs, so the cluster exists. A new pod needs /setup/join. If this pod has lost its volume, replace its drive." >&2
         exit 1
       fi
     done
-    keepstone init --region us-east-1 --partitions 4 --zone "$ZONE" --address "$POD.keepstone-nodes:7100" --metrics :9180 /data/drive
+    keepstone init --region us-east-1 --partitions 4 --zone "$ZONE" --address "$POD.keepstone-nodes:7100" --listen "$any:9000" --rpc-listen "$any:7100" --metrics "$any:9180" /data/drive
     touch /data/start
   join: |
     #!/bin/sh -e
-    keepstone node join --no-serve --token-file - --zone "$ZONE" --address "$POD.keepstone-nodes:7100" --metrics :9180 /data/drive
+    . /setup/interfaces
+    keepstone node join --no-serve --token-file - --zone "$ZONE" --address "$POD.keepstone-nodes:7100" --listen "$any:9000" --rpc-listen "$any:7100" --metrics "$any:9180" /data/drive
     touch /data/start
   prepare: |
     #!/bin/sh -e

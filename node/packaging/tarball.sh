@@ -1,5 +1,5 @@
 #!/bin/sh
-# tarball.sh BINARY FOLDER: packs a `keepstone` binary with its licence and systemd unit into FOLDER. `cargo ci package` calls it.
+# tarball.sh BINARY FOLDER: packs a `keepstone` binary with its licence, systemd unit and alerts into FOLDER. `cargo ci package` calls it.
 set -eu
 umask 022
 binary=$(realpath "$1")
@@ -11,6 +11,6 @@ time=${SOURCE_DATE_EPOCH:-$(git -C "$here" log -1 --format=%ct 2>/dev/null || da
 
 cd "$2"
 install -D "$binary" "$name/keepstone"
-install -m 0644 -t "$name" "$here/../../LICENSE" "$here/keepstone.service"
+install -m 0644 -t "$name" "$here/../../LICENSE" "$here/keepstone.service" "$here/alerts.yaml"
 tar --create --file "$name.tar" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$time" --remove-files "$name"
 gzip --no-name "$name.tar"

@@ -6,13 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::record::{Entry, NO_DRAW};
+use crate::last_release::released;
 use crate::test::{Tier, steps};
 use crate::tree::Tree;
 use crate::workspace::{self, Flavour};
-use crate::{chaos, clients, server};
+use crate::{chaos, clients, platforms, server};
 
-/// The last release, from which upgrades begin.
-const RELEASED: &str = "cadc43d";
 /// Seeds of one slice of the swarm. Each slice also runs the canaries, and waits for its last seed.
 const SWARM_SEEDS: &str = "30";
 const SWARM_SUMMARY: &str = "swarm.json";
@@ -44,6 +43,7 @@ pub enum Kind {
     /// A named sequence, or a drawn one.
     Operator(Option<&'static str>),
     Client(&'static str),
+    Platform(&'static str),
 }
 
 /// In the order in which they run.
@@ -57,10 +57,11 @@ pub fn all() -> Result<Vec<Part>, String> {
     all.extend(SEQUENCES.map(|name| once(&format!("operator/{name}"), Kind::Operator(Some(name)))));
     all.push(part("operator/drawn", Need::Runs(3), Kind::Operator(None)));
     all.extend(clients::CLIENTS.map(|name| once(&format!("clients/{name}"), Kind::Client(name))));
+    all.extend(platforms::PLATFORMS.map(|name| once(&format!("platforms/{name}"), Kind::Platform(name))));
     Ok(all)
 }
 
-/// Holds the logs, and the binary of the last release.
+/// Holds the logs and the record.
 pub fn folder() -> PathBuf {
     workspace::root().join("target/ci/release")
 }
@@ -125,6 +126,7 @@ impl Part {
             Kind::Operator(Some(name)) => chaos(&["operator", name, "--or-skip"])?,
             Kind::Operator(None) => chaos(&["operator", "--seed", draw, "--or-skip"])?,
             Kind::Client(name) => on_dist(command(ci, &["clients", "--only", name]))?,
+            Kind::Platform(name) => on_dist(command(ci, &["platforms", "--only", name]))?,
         };
         if matches!(self.kind, Kind::Step("tests") | Kind::Upgrade) {
             command.env("KEEPSTONE_RELEASED", released()?);
@@ -154,27 +156,6 @@ fn scenarios_on_processes(tree: &Tree) -> Vec<String> {
         scenario.get("runs_on")?.as_array()?.contains(&"processes".into()).then(|| name.to_owned())
     };
     tree.files().filter_map(name).chain(["swarm".to_owned()]).collect()
-}
-
-/// The binary of [`RELEASED`]. It is built from git once.
-fn released() -> Result<PathBuf, String> {
-    let (binary, sources) = (folder().join(format!("keepstone-{RELEASED}")), folder().join(RELEASED));
-    if binary.exists() {
-        return Ok(binary);
-    }
-    let fail = |error: std::io::Error| format!("{}: {error}", sources.display());
-    std::fs::create_dir_all(&sources).map_err(fail)?;
-    // Its files get the time of the commit, so an interrupted build goes on.
-    let (archive, mut git) = (sources.join("sources.tar"), Command::new("git"));
-    git.current_dir(workspace::root()).args(["archive", RELEASED, "--output"]).arg(&archive);
-    workspace::must(&format!("reading commit {RELEASED}, which a shallow clone lacks,"), &mut git)?;
-    workspace::must("tar", Command::new("tar").current_dir(&sources).arg("-xf").arg(&archive))?;
-    let mut build = workspace::cargo(Flavour::Production);
-    build.current_dir(&sources).env("CARGO_TARGET_DIR", sources.join("target"));
-    workspace::must(&format!("building {RELEASED}"), build.args(["build", "--release", "--locked", "--bin", "keepstone"]))?;
-    std::fs::rename(sources.join("target/release/keepstone"), &binary).map_err(fail)?;
-    std::fs::remove_dir_all(&sources).map_err(fail)?;
-    Ok(binary)
 }
 
 #[cfg(test)]

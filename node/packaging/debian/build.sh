@@ -22,6 +22,7 @@ install -D "$binary" $root/usr/bin/keepstone
 strip --remove-section=.comment $root/usr/bin/keepstone
 install -D -m 0644 -t $root/lib/systemd/system "$here/../keepstone.service"
 install -D -m 0644 -t $share/doc/keepstone "$here/copyright" debian/changelog
+install -D -m 0644 -t $share/keepstone "$here/../alerts.yaml"
 install -D -t $root/DEBIAN "$here/postinst" "$here/prerm" "$here/postrm"
 install -D -m 0644 "$here/needrestart.conf" $root/etc/needrestart/conf.d/keepstone.conf
 echo /etc/needrestart/conf.d/keepstone.conf >$root/DEBIAN/conffiles

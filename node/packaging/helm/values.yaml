@@ -2,7 +2,7 @@
 # After a change of these defaults or of the templates, render the plain manifest again, in node/packaging/:
 #   helm template keepstone helm > kubernetes.yaml
 
-# Built from node/packaging/Containerfile. No image is published.
+# The default target of node/packaging/Containerfile, not `server`.
 image: registry.example.com/keepstone:0.2.0
 # Names of Secrets.
 imagePullSecrets: []

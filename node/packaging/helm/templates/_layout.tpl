@@ -14,10 +14,14 @@
   data{{ range untilStep 2 (int (add1 .Values.drives.count)) 1 }} data{{ . }}{{ end }}
 {{- end -}}
 
-{{/* The release's volume claims that exist, separated by blanks. They outlast `helm uninstall`. Empty without an API server. */}}
+{{/*
+The release's volume claims that may hold data, separated by blanks. They outlast `helm uninstall`. Empty without an API server.
+A claim that was never bound holds none, unless it waits for a certain volume or for a copy.
+*/}}
 {{- define "keepstone.claims" -}}
   {{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items -}}
-    {{- if and (eq (dig "metadata" "labels" "app" "" .) $.Release.Name) (regexMatch (printf "^data[0-9]*-%s-[a-z0-9]+-[0-9]+$" $.Release.Name) .metadata.name) -}}
+    {{- $isBlank := and (eq (dig "status" "phase" "" .) "Pending") (not (pick (.spec | default dict) "volumeName" "selector" "dataSource" "dataSourceRef")) -}}
+    {{- if and (not $isBlank) (eq (dig "metadata" "labels" "app" "" .) $.Release.Name) (regexMatch (printf "^data[0-9]*-%s-[a-z0-9]+-[0-9]+$" $.Release.Name) .metadata.name) -}}
       {{- print .metadata.name " " -}}
     {{- end -}}
   {{- end -}}

@@ -44,6 +44,9 @@
 {{- range $zones -}}
   {{- $set := printf "%s-%s" $name . -}}
   {{- $present := merge (lookup "apps/v1" "StatefulSet" $.Release.Namespace $set | dig "metadata" "annotations" dict) $wanted -}}
+  {{- if and (not (include "keepstone.claims" $)) (not (deepEqual (pick $present "keepstone/founded" "keepstone/drives") $wanted)) -}}
+    {{- fail (printf "drives, region, partitions: a release cannot change these. No volume of this one is bound, so begin again: run `helm uninstall %s`, delete the claims that `kubectl get pvc -l app=%s` shows as Pending, and install." $name $name) -}}
+  {{- end -}}
   {{- if ne (get $present "keepstone/founded") (get $wanted "keepstone/founded") -}}
     {{- fail (printf "region, partitions: the release has %s, and a cluster cannot change them. Keep the former values." (get $present "keepstone/founded")) -}}
   {{- end -}}

@@ -1,5 +1,5 @@
 {{- $name := .Release.Name -}}
-{{- $machine := printf `--zone "$ZONE" --address "$POD.%s-nodes:7100" --metrics :9180` $name -}}
+{{- $machine := printf `--zone "$ZONE" --address "$POD.%s-nodes:7100" --listen "$any:9000" --rpc-listen "$any:7100" --metrics "$any:9180"` $name -}}
 {{- range include "keepstone.volumes" . | splitList " " -}}
   {{- $machine = printf "%s /%s/drive" $machine . -}}
 {{- end -}}
@@ -8,10 +8,14 @@ apiVersion: v1
 kind: ConfigMap
 metadata: {name: {{ $name }}-setup}
 data:
+  interfaces: |
+    # A pod with a global IPv6 address listens on both families.
+    if grep -Eqs '^([0-9a-f]+ ){3}00 ' /proc/net/if_inet6; then any='[::]'; else any=; fi
   init: |
     #!/bin/sh -e
+    . /setup/interfaces
     for pod in {{ include "keepstone.pods" . }}; do
-      address=$(getent ahostsv4 "$pod.{{ $name }}-nodes" | sed 's/ .*//; q')
+      address=$(getent ahosts "$pod.{{ $name }}-nodes" | sed 's/ .*//; s/.*:.*/[&]/; q')
       if [ -n "$address" ] && keepstone health --live "$address:9180" >/dev/null 2>&1; then
         echo "$pod runs, so the cluster exists. A new pod needs /setup/join. If this pod has lost its volume, replace its drive." >&2
         exit 1
@@ -21,6 +25,7 @@ data:
     touch /data/start
   join: |
     #!/bin/sh -e
+    . /setup/interfaces
     keepstone node join --no-serve --token-file - {{ $machine }}
     touch /data/start
   prepare: |

@@ -1,0 +1,26 @@
+"""A store on two datasets of a ZFS pool in a file. This is zfs-fuse, which needs no kernel module, and is far older than OpenZFS."""
+
+from pathlib import Path
+
+import pool
+from story import eventually, run, start
+
+DRIVES = [Path("pool/1"), Path("pool/2")]
+
+
+def remount() -> None:
+    eventually(run, "zpool", "export", "pool")
+    run("zpool", "import", "-d", Path.cwd(), "pool")
+
+
+# The daemon must not find this machine's pools.
+Path("/var/lib/zfs").mkdir(exist_ok=True)
+run("mount", "-t", "tmpfs", "tmpfs", "/var/lib/zfs")
+Path("/run/lock").mkdir()
+start("zfs-fuse", "--no-daemon", "--no-kstat-mount")
+eventually(run, "zpool", "list")
+run("truncate", f"--size={pool.POOL_BYTES}", "disk")
+run("zpool", "create", "-m", Path("pool").absolute(), "pool", Path("disk").absolute())
+for drive in DRIVES:
+    run("zfs", "create", drive)
+pool.check(DRIVES, remount)

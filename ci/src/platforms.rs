@@ -1,0 +1,111 @@
+//! `cargo ci platforms`: the files of `node/packaging/` on the platforms that they are for, and the binary on btrfs and ZFS.
+//!
+//! Each is driven by `ci/platforms/NAME.py`, in network, mount and process namespaces of its own. So it reaches no other machine, and
+//! leaves no mount or process behind. All that it needs is installed before.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode, Stdio};
+
+use crate::{last_release, server, tools, workspace};
+
+pub const PLATFORMS: [&str; 7] = ["images", "compose", "debian", "chart", "alerts", "btrfs", "zfs"];
+/// These run in containers, and begin an upgrade at the last release.
+const IN_CONTAINERS: [&str; 3] = ["images", "compose", "debian"];
+/// What containers need: a program or file, and its Debian package.
+const ENGINE: [(&str, &str); 8] = [
+    ("runc", "runc"),
+    ("/usr/lib/podman/netavark", "netavark"),
+    ("/usr/lib/podman/aardvark-dns", "aardvark-dns"),
+    ("podman", "podman"),
+    ("iptables", "iptables"),
+    ("debootstrap", "debootstrap"),
+    ("/usr/share/keyrings/debian-archive-keyring.gpg", "debian-archive-keyring"),
+    ("dpkg-scanpackages", "dpkg-dev"),
+];
+/// The shell stays as the first process, and reaps the daemons.
+const INSIDE: &str = r#"mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /dev/shm; ip link set lo up; "$@"; exit"#;
+
+#[derive(Default)]
+struct Options {
+    only: Vec<String>,
+    binary: Option<PathBuf>,
+    released: Option<PathBuf>,
+}
+
+pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
+    let options = parse(arguments)?;
+    if !tools::is_root() {
+        return Err("platforms needs root, for containers and mounts".to_owned());
+    }
+    let folder = workspace::root().join("target/platforms");
+    let lock = std::fs::create_dir_all(&folder).and_then(|()| std::fs::File::create(folder.join("lock")));
+    let lock = lock.map_err(|error| format!("{}: {error}", folder.display()))?;
+    lock.try_lock().map_err(|error| format!("another `cargo ci platforms` seems to run in this checkout: {error}"))?;
+    let chosen =
+        Vec::from_iter(PLATFORMS.into_iter().filter(|name| options.only.is_empty() || options.only.iter().any(|only| only == name)));
+    let venv = tools::python_environment(folder.join("venv"), &["boto3", "pyyaml"])?;
+    chosen.iter().try_for_each(|name| install(name, &folder))?;
+    let binary = options.binary.map_or_else(|| server::build("dist", "keepstone"), Ok)?;
+
+    let mut failed = Vec::new();
+    for name in &chosen {
+        let mut driver = driver(name, &folder, &venv)?;
+        if IN_CONTAINERS.contains(name) {
+            driver.env("RELEASED", options.released.clone().map_or_else(last_release::released, Ok)?);
+        }
+        println!("{name}:");
+        if !workspace::run(driver.env("BINARY", &binary))?.success() {
+            failed.push(name);
+        }
+    }
+    failed.iter().for_each(|name| println!("FAIL {name}: see {}", folder.join(format!("work/{name}/commands.log")).display()));
+    println!("{} passed, {} failed ({})", chosen.len() - failed.len(), failed.len(), binary.display());
+    Ok(if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn parse(arguments: &[String]) -> Result<Options, String> {
+    let (mut options, mut rest) = (Options::default(), arguments.iter());
+    let file = |name: &str| Path::new(name).canonicalize().map_err(|error| format!("{name}: {error}"));
+    while let Some(flag) = rest.next() {
+        match (flag.as_str(), rest.next()) {
+            ("--only", Some(name)) if PLATFORMS.contains(&name.as_str()) => options.only.push(name.clone()),
+            ("--only", _) => return Err(format!("--only needs one of {}", PLATFORMS.join(", "))),
+            ("--binary", Some(name)) => options.binary = Some(file(name)?),
+            ("--released", Some(name)) => options.released = Some(file(name)?),
+            ("--binary" | "--released", None) => return Err(format!("{flag} needs a file")),
+            _ => return Err(format!("platforms has no option \"{flag}\"; `cargo ci help` lists them")),
+        }
+    }
+    Ok(options)
+}
+
+fn install(name: &str, folder: &Path) -> Result<(), String> {
+    let conda = |packages: &[&str]| tools::conda_environment(&folder.join(format!("conda-{name}")), packages);
+    tools::debian_file("ip", "iproute2")?;
+    if IN_CONTAINERS.contains(&name) {
+        ENGINE.into_iter().try_for_each(|(program, package)| tools::debian_file(program, package).map(drop))?;
+        workspace::must("making the base image", Command::new(workspace::root().join("ci/platforms/base.sh")).arg(folder.join("base")))?;
+    }
+    match name {
+        "compose" => conda(&["docker-compose"]),
+        "chart" => conda(&["kubernetes-server", "kubernetes-client", "kubernetes-helm", "etcd", "openssl"]),
+        "alerts" => conda(&["prometheus"]),
+        "btrfs" => tools::debian_file("mkfs.btrfs", "btrfs-progs").map(drop),
+        "zfs" => tools::debian("zfs-fuse").map(drop),
+        _ => Ok(()),
+    }
+}
+
+/// The command of a platform, in an empty folder. It gets none of the caller's variables, which may name an engine or a cluster.
+fn driver(name: &str, folder: &Path, venv: &Path) -> Result<Command, String> {
+    let work = folder.join("work").join(name);
+    let emptied = if work.exists() { std::fs::remove_dir_all(&work) } else { Ok(()) };
+    emptied.and_then(|()| std::fs::create_dir_all(&work)).map_err(|error| format!("{}: {error}", work.display()))?;
+    let mut command = Command::new("unshare");
+    command.args(["--net", "--pid", "--mount-proc", "--kill-child", "bash", "-ec", INSIDE, "bash"]);
+    command.arg(venv.join("bin/python")).arg("-Bu").arg(workspace::root().join(format!("ci/platforms/{name}.py")));
+    let path = format!("{}/conda-{name}/bin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", folder.display());
+    command.env_clear().env("PATH", path).env("HOME", &work).env("BASE", folder.join("base")).env("AWS_EC2_METADATA_DISABLED", "true");
+    command.current_dir(work).stdin(Stdio::null());
+    Ok(command)
+}

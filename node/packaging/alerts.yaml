@@ -1,0 +1,82 @@
+# Alerting rules for Prometheus: name this file under `rule_files`.
+# They expect one cluster, whose nodes are all scraped by the job `keepstone`.
+groups:
+  - name: keepstone
+    rules:
+      - alert: KeepstoneObjectsUnreadable
+        expr: max(keepstone_cluster_volumes{spare="-1"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "Objects cannot be read. Bring drives back."}
+      - alert: KeepstoneObjectsLost
+        expr: max(keepstone_cluster_objects_lost) > 0
+        labels: {severity: critical}
+        annotations: {summary: "Objects are lost. `keepstone status` names them."}
+      - alert: KeepstoneNoSpareDrive
+        expr: max(keepstone_cluster_volumes{spare="0"}) > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations: {summary: "The next drive that fails takes objects with it."}
+      - alert: KeepstoneWritesRefused
+        expr: max(keepstone_cluster_writable) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "PUTs are refused. `keepstone status` says why."}
+      - alert: KeepstoneDriveOffline
+        expr: min by (drive) (keepstone_drive_open) == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "Drive {{ $labels.drive }} is offline or hangs."}
+      - alert: KeepstoneNoLeader
+        expr: absent(keepstone_cluster_well)
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "The root group has no leader, or the leader is not scraped."}
+      - alert: KeepstoneCriticalCheck
+        expr: keepstone_cluster_check{severity="critical"} == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "The check {{ $labels.code }} fails, so requests fail or data may be lost. See `keepstone status`."}
+      - alert: KeepstoneNotWell
+        expr: max(keepstone_cluster_well) == 0
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "Not all is well, or a rebuild or drain still runs. See `keepstone status`."}
+      - alert: KeepstoneSlotsUnread
+        expr: keepstone_drive_slots_unread > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "Slots of drive {{ $labels.drive }} are not served. See the log of {{ $labels.instance }}."}
+      - alert: KeepstoneCertificateExpires
+        expr: (keepstone_certificate_expiry_timestamp_seconds > 0) - time() < 7 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "The certificate of {{ $labels.instance }} ends within a week."}
+      - alert: KeepstoneJobPanicked
+        expr: increase(keepstone_job_panics_total[1h]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "The job {{ $labels.name }} has met a bug. Report it with the log of {{ $labels.instance }}."}
+      - alert: KeepstoneNodeDown
+        expr: up{job="keepstone"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The node at {{ $labels.instance }} does not answer."}
+      - alert: KeepstoneDriveFilling
+        expr: keepstone_drive_free_bytes / keepstone_drive_size_bytes < 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "Drive {{ $labels.drive }} is 90% full. A full store refuses PUTs."}
+      - alert: KeepstoneServerErrors
+        expr: sum(rate(keepstone_s3_requests_total{status=~"5.."}[5m])) / sum(rate(keepstone_s3_requests_total[5m])) > 0.01
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "More than 1% of the S3 requests end with a server error."}
+      - alert: KeepstoneRot
+        expr: increase(keepstone_scrub_damaged_shards_total[1d]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "The scrub of {{ $labels.instance }} has found rot, which is repaired. Replace the drive if it recurs."}
+      - alert: KeepstoneClocksDisagree
+        expr: max(keepstone_cluster_clocks_disagree) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "The clocks disagree, so nothing expires. Set them right."}
