@@ -7,30 +7,50 @@
 //! failed sync closes the drive, because the kernel may have dropped dirty pages. Every later call fails with [`Error::Closed`].
 
 pub mod intercept;
+mod stall;
 pub mod timed;
 
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
-/// A pool of a drive's threads. Load on one lane cannot starve the other.
+use crate::rpc::flow;
+
+/// A pool of a drive's threads. Load on one lane cannot starve another. [`run_metadata`] has a third lane.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Lane {
-    /// Everything but the log. These jobs may be many and slow.
+    /// Everything but the log, queries and applies. These jobs may be many and slow.
     Work,
     /// The log's writes, one after another: every group of the drive waits for them.
     Log,
 }
 
-impl Lane {
-    pub(crate) const ALL: [Lane; 2] = [Lane::Work, Lane::Log];
+/// All lanes of a drive. Callers match on [`Lane`], so that cannot grow.
+#[derive(Clone, Copy)]
+pub(crate) enum ThreadPool {
+    Work,
+    Log,
+    Metadata,
+}
 
-    /// The lane's number of threads. `Work` has enough that a sync does not hold up reads.
-    pub(crate) fn threads(self) -> usize {
+impl ThreadPool {
+    pub const ALL: [ThreadPool; 3] = [ThreadPool::Work, ThreadPool::Log, ThreadPool::Metadata];
+
+    pub fn of(lane: Lane) -> ThreadPool {
+        match lane {
+            Lane::Work => ThreadPool::Work,
+            Lane::Log => ThreadPool::Log,
+        }
+    }
+
+    /// Its number of threads. `Work` has enough that a sync does not hold up reads.
+    pub fn threads(self) -> usize {
         match self {
-            Lane::Work => 4,
-            Lane::Log => 1,
+            ThreadPool::Work => 4,
+            ThreadPool::Log => 1,
+            ThreadPool::Metadata => 2,
         }
     }
 }
@@ -216,6 +236,10 @@ pub trait Disk: Send + Sync + 'static {
     fn closed(&self) -> Option<String>;
     /// Run `job` on the next free thread of this lane, where it may block.
     fn submit(&self, lane: Lane, job: Box<dyn FnOnce() + Send>);
+    /// As [`submit`](Self::submit), in the lane of [`run_metadata`]. A drive that wraps another must pass it on.
+    fn submit_metadata(&self, job: Box<dyn FnOnce() + Send>) {
+        self.submit(Lane::Work, job);
+    }
 }
 
 /// Why [`open_folder`] refuses a folder that is a drive of a running process.
@@ -266,6 +290,9 @@ pub trait DiskFile: Send + Sync + 'static {
     fn sync(&self) -> Result<()>;
     /// Reserve blocks for `bytes` from the start without changing what reads return; extends the length.
     fn allocate(&self, bytes: u64) -> Result<()>;
+    /// Ask that this empty file grow in contiguous pieces of `bytes`, a power of two. It may then occupy up to that much behind its end,
+    /// until [`set_len`](Self::set_len). Only XFS needs and follows this advice.
+    fn advise_extents(&self, _bytes: u32) {}
     /// Give the range back to the file system; it reads as zero afterwards.
     fn punch(&self, offset: u64, bytes: u64) -> Result<()>;
     /// Drop the synced pages of `range` from the cache, and perhaps some around it, so that its next reads come from the drive. Does nothing
@@ -295,16 +322,7 @@ where
     T: Send + 'static,
     F: FnOnce() -> T + Send + 'static,
 {
-    let (sender, receiver) = tokio::sync::oneshot::channel();
-    let job = Box::new(move || {
-        if sender.is_closed() {
-            crate::probe!("drive-job-that-nobody-awaits-left-out");
-            return;
-        }
-        let _ = sender.send(work());
-    });
-    disk.submit(Lane::Work, job);
-    receiver.await.expect("a drive runs every job that it accepted, or panics")
+    run_job(|job| disk.submit(Lane::Work, job), IfAbandoned::Skip, work).await
 }
 
 /// Run `work` on a thread of this lane, and wait for its result.
@@ -313,11 +331,60 @@ where
     T: Send + 'static,
     F: FnOnce() -> T + Send + 'static,
 {
+    run_job(|job| disk.submit(lane, job), IfAbandoned::Run, work).await
+}
+
+/// As [`run`], on two threads that never wait behind shards. For queries and applies; `work` should not sync.
+pub async fn run_metadata<T, F>(disk: &Arc<dyn Disk>, work: F) -> T
+where
+    T: Send + 'static,
+    F: FnOnce() -> T + Send + 'static,
+{
+    run_job(|job| disk.submit_metadata(job), IfAbandoned::Run, work).await
+}
+
+/// As [`run_if_awaited`], in the lane of [`run_metadata`].
+pub async fn run_metadata_if_awaited<T, F>(disk: &Arc<dyn Disk>, work: F) -> T
+where
+    T: Send + 'static,
+    F: FnOnce() -> T + Send + 'static,
+{
+    run_job(|job| disk.submit_metadata(job), IfAbandoned::Skip, work).await
+}
+
+/// What becomes of a job whose caller has given up before its turn.
+#[derive(PartialEq)]
+enum IfAbandoned {
+    Run,
+    Skip,
+}
+
+fn run_job<T, F>(submit: impl FnOnce(Box<dyn FnOnce() + Send>), if_abandoned: IfAbandoned, work: F) -> impl Future<Output = T>
+where
+    T: Send + 'static,
+    F: FnOnce() -> T + Send + 'static,
+{
     let (sender, receiver) = tokio::sync::oneshot::channel();
-    let job = Box::new(move || {
-        // The waiter may have been cancelled; the work is done all the same.
+    submit(Box::new(move || {
+        if if_abandoned == IfAbandoned::Skip && sender.is_closed() {
+            crate::probe!("drive-job-that-nobody-awaits-left-out");
+            return;
+        }
         let _ = sender.send(work());
-    });
-    disk.submit(lane, job);
-    receiver.await.expect("a drive runs every job that it accepted, or panics")
+    }));
+    async { receiver.await.expect("a drive runs every job that it accepted, or panics") }
+}
+
+/// The output of `work`, or `None` once `disk` has stood still for [`flow::STALL_MAX`]. Jobs that `work` has submitted may still run.
+/// Only a drive that is [watched](crate::rpc::Rpc::watch_drive) ever stands still.
+pub async fn unless_stalled<F: Future>(disk: &Arc<dyn Disk>, work: F) -> Option<F::Output> {
+    crate::select! {
+        output = work => Some(output),
+        () = flow::await_stall(flow::STALL_MAX, |_| stall(disk)) => None,
+    }
+}
+
+/// For how long `disk` has stood still.
+pub(crate) fn stall(disk: &Arc<dyn Disk>) -> Duration {
+    disk.timer().map_or(Duration::ZERO, timed::CallTimer::stall)
 }

@@ -78,6 +78,13 @@ impl TcpStream {
         Ok(TcpStream(side::TcpStream::connect(address).await?))
     }
 
+    /// Lets the kernel hold few unsent bytes, so that what is written next does not wait behind megabytes. Bytes in flight are not limited.
+    pub(crate) fn keep_queue_short(&self) {
+        // A simulated socket holds no more than that anyway.
+        #[cfg(not(madsim))]
+        self.0.keep_queue_short();
+    }
+
     /// Resolves `HOST:PORT` or `IP:PORT` now, and gives each of its first four addresses `wait` to answer. Silence is `TimedOut`.
     pub async fn dial(address: &str, wait: Duration) -> io::Result<TcpStream> {
         let mut failure = io::Error::other("the name has no address");

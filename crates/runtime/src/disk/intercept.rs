@@ -131,6 +131,10 @@ impl Disk for InterceptedDisk {
     fn submit(&self, lane: Lane, job: Box<dyn FnOnce() + Send>) {
         self.disk.submit(lane, job);
     }
+
+    fn submit_metadata(&self, job: Box<dyn FnOnce() + Send>) {
+        self.disk.submit_metadata(job);
+    }
 }
 
 struct InterceptedFile {
@@ -178,6 +182,10 @@ impl DiskFile for InterceptedFile {
 
     fn allocate(&self, bytes: u64) -> Result<()> {
         self.pass(CallKind::Write, 0..bytes, None)?.allocate(bytes)
+    }
+
+    fn advise_extents(&self, bytes: u32) {
+        self.file.advise_extents(bytes);
     }
 
     fn punch(&self, offset: u64, bytes: u64) -> Result<()> {

@@ -2,6 +2,7 @@
 //!
 //! Always holds: the age of a call is counted in ticks, never as a difference of two times. So a paused process finds no drive hung.
 
+use super::stall::{PendingCalls, UnsyncedWrites};
 use super::{Backing, Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space};
 use crate::time::{now, since};
 use bytes::Bytes;
@@ -49,9 +50,7 @@ pub struct CallTimer(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    ticks: u64,
-    /// The tick at which each call in progress began, the oldest first. At most one for each thread.
-    pending: Vec<u64>,
+    pending: PendingCalls,
     times: CallTimes,
 }
 
@@ -59,35 +58,40 @@ impl CallTimer {
     /// The drive's owner calls this once a second.
     pub fn tick(&self) {
         let mut state = self.state();
-        state.ticks += 1;
+        state.pending.count_second();
         state.times.unsynced_s += 1;
     }
 
     /// The figures at this moment.
     pub fn times(&self) -> CallTimes {
         let state = self.state();
-        CallTimes { pending_s: state.pending.first().map_or(0, |begun| state.ticks - begun), ..state.times }
+        CallTimes { pending_s: state.pending.oldest_s(), ..state.times }
+    }
+
+    /// Called once in each [`TICK`](crate::rpc::flow::TICK).
+    pub(crate) fn tick_stall(&self) {
+        self.state().pending.count_tick();
+    }
+
+    /// For how long the drive has stood still.
+    pub(super) fn stall(&self) -> Duration {
+        let times = self.times();
+        if times.is_hung() { Duration::from_secs(times.pending_s) } else { self.state().pending.stall() }
     }
 
     fn track<T>(&self, call: impl FnOnce() -> Result<T>) -> Result<T> {
-        self.measure(call, |_, _| {})
+        self.measure(Duration::ZERO, call, |_, _| {})
     }
 
-    /// Makes the call, and gives its duration to `record` if it succeeds.
-    fn measure<T>(&self, call: impl FnOnce() -> Result<T>, record: fn(&mut CallTimes, Duration)) -> Result<T> {
-        let tick = {
-            let mut state = self.state();
-            let tick = state.ticks;
-            state.pending.push(tick);
-            tick
-        };
+    /// Makes the call, and gives its duration to `record` if it succeeds. `flush` is the time that a sync may need for its writes.
+    fn measure<T>(&self, flush: Duration, call: impl FnOnce() -> Result<T>, record: fn(&mut State, Duration)) -> Result<T> {
+        let id = self.state().pending.begin(flush);
         let begun = now();
         let outcome = call();
         let (took, mut state) = (since(begun), self.state());
-        let position = state.pending.binary_search(&tick).expect("entered above, in order");
-        state.pending.remove(position);
+        state.pending.end(id, took);
         match &outcome {
-            Ok(_) => record(&mut state.times, took),
+            Ok(_) => record(&mut state, took),
             Err(error) => state.times.errors += u64::from(matches!(error, Error::Io { .. })),
         }
         outcome
@@ -98,11 +102,12 @@ impl CallTimer {
     }
 }
 
-fn record_read(times: &mut CallTimes, took: Duration) {
+fn record_read(State { times, .. }: &mut State, took: Duration) {
     times.read = Some(average(times.read, took));
 }
 
-fn record_sync(times: &mut CallTimes, took: Duration) {
+fn record_sync(State { times, pending }: &mut State, took: Duration) {
+    pending.note_progress();
     (times.sync, times.unsynced_s) = (Some(average(times.sync, took)), 0);
 }
 
@@ -127,7 +132,8 @@ impl Disk for TimedDisk {
     }
 
     fn open(&self, name: &str, how: Open) -> Result<Arc<dyn DiskFile>> {
-        Ok(Arc::new(TimedFile { file: self.timer.track(|| self.disk.open(name, how))?, timer: self.timer.clone() }))
+        let file = self.timer.track(|| self.disk.open(name, how))?;
+        Ok(Arc::new(TimedFile { file, timer: self.timer.clone(), unsynced: UnsyncedWrites::default() }))
     }
 
     fn list(&self, folder: &str) -> Result<Vec<Entry>> {
@@ -189,28 +195,35 @@ impl Disk for TimedDisk {
     fn submit(&self, lane: Lane, job: Box<dyn FnOnce() + Send>) {
         self.disk.submit(lane, job);
     }
+
+    fn submit_metadata(&self, job: Box<dyn FnOnce() + Send>) {
+        self.disk.submit_metadata(job);
+    }
 }
 
 struct TimedFile {
     file: Arc<dyn DiskFile>,
+    unsynced: UnsyncedWrites,
     timer: Arc<CallTimer>,
 }
 
 #[warn(clippy::missing_trait_methods, reason = "a default would hide the method of the wrapped file")]
 impl DiskFile for TimedFile {
     fn read_at(&self, offset: u64, target: &mut [u8]) -> Result<()> {
-        self.timer.measure(|| self.file.read_at(offset, target), record_read)
+        self.timer.measure(Duration::ZERO, || self.file.read_at(offset, target), record_read)
     }
 
     fn read_new(&self, offset: u64, bytes: usize) -> Result<Bytes> {
-        self.timer.measure(|| self.file.read_new(offset, bytes), record_read)
+        self.timer.measure(Duration::ZERO, || self.file.read_new(offset, bytes), record_read)
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<()> {
+        self.unsynced.note(offset, bytes.len());
         self.timer.track(|| self.file.write_at(offset, bytes))
     }
 
     fn write_uncached(&self, offset: u64, bytes: &[u8]) -> Result<()> {
+        self.unsynced.note(offset, bytes.len());
         self.timer.track(|| self.file.write_uncached(offset, bytes))
     }
 
@@ -231,11 +244,15 @@ impl DiskFile for TimedFile {
     }
 
     fn sync(&self) -> Result<()> {
-        self.timer.measure(|| self.file.sync(), record_sync)
+        self.timer.measure(self.unsynced.take(self.timer.times().sync), || self.file.sync(), record_sync)
     }
 
     fn allocate(&self, bytes: u64) -> Result<()> {
         self.timer.track(|| self.file.allocate(bytes))
+    }
+
+    fn advise_extents(&self, bytes: u32) {
+        self.file.advise_extents(bytes);
     }
 
     fn punch(&self, offset: u64, bytes: u64) -> Result<()> {
@@ -260,10 +277,10 @@ mod tests {
             let failed = timer.track::<()>(|| {
                 for _ in 0..limit_s {
                     assert!(!timer.times().is_hung());
-                    timer.measure(|| Ok(()), if syncs { record_sync } else { record_read })?;
+                    timer.measure(Duration::ZERO, || Ok(()), if syncs { record_sync } else { record_read })?;
                     timer.tick();
                 }
-                assert!(timer.times().is_hung());
+                assert!(timer.times().is_hung() && timer.stall().as_secs() == limit_s);
                 Err(Error::Io { drive: String::new(), name: String::new(), offset: 0, reason: String::new() })
             });
             assert!(failed.is_err() && !timer.times().is_hung() && timer.times().errors == 1);

@@ -7,6 +7,7 @@
 //! - A removed, replaced or unmounted folder closes the drive: [`Disk::verify`] compares the watched superblock with the file at its path.
 //!   The superblock is held open, so its inode number cannot be reused.
 
+mod advice;
 mod backing;
 mod descriptors;
 mod direct;
@@ -15,7 +16,7 @@ mod file;
 pub(crate) use backing::backing_of;
 pub(crate) use descriptors::files_left;
 
-use crate::disk::{Backing, Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space, is_sound_name};
+use crate::disk::{Backing, Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space, ThreadPool, is_sound_name};
 use descriptors::{DRIVES, DescriptorTable};
 use file::FolderFile;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags};
@@ -81,8 +82,8 @@ impl FolderDisk {
             closing: Mutex::new(None),
             direct_buffer: Mutex::new(None),
         });
-        let threads =
-            Lane::ALL.map(|_| Arc::new(Threads { queue: Mutex::new(Queue { jobs: VecDeque::new(), ended: false }), wake: Condvar::new() }));
+        let threads = ThreadPool::ALL
+            .map(|_| Arc::new(Threads { queue: Mutex::new(Queue { jobs: VecDeque::new(), ended: false }), wake: Condvar::new() }));
         Ok(FolderDisk { state, threads, running: Mutex::new(Vec::new()) })
     }
 }
@@ -107,7 +108,7 @@ const FOLDER_FLAGS: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlag
 struct FolderDisk {
     state: Arc<State>,
     /// By lane.
-    threads: [Arc<Threads>; Lane::ALL.len()],
+    threads: [Arc<Threads>; ThreadPool::ALL.len()],
     /// Started with the first job, joined when the drive is dropped.
     running: Mutex<Vec<JoinHandle<()>>>,
 }
@@ -397,15 +398,26 @@ impl Disk for FolderDisk {
     }
 
     fn submit(&self, lane: Lane, job: Job) {
+        self.enqueue(ThreadPool::of(lane), job);
+    }
+
+    fn submit_metadata(&self, job: Job) {
+        self.enqueue(ThreadPool::Metadata, job);
+    }
+}
+
+impl FolderDisk {
+    fn enqueue(&self, lane: ThreadPool, job: Job) {
         {
             let mut running = lock(&self.running);
             if running.is_empty() {
-                for lane in Lane::ALL {
+                for lane in ThreadPool::ALL {
                     for number in 0..lane.threads() {
                         let threads = self.threads[lane as usize].clone();
                         let name = match lane {
-                            Lane::Work => format!("drive-{number}"),
-                            Lane::Log => format!("drive-log-{number}"),
+                            ThreadPool::Work => format!("drive-{number}"),
+                            ThreadPool::Metadata => format!("drive-meta-{number}"),
+                            ThreadPool::Log => format!("drive-log-{number}"),
                         };
                         let named = std::thread::Builder::new().name(name);
                         running.push(named.spawn(move || threads.work()).expect("the system gives threads"));

@@ -1,8 +1,10 @@
 //! The production side: tokio, the system's clocks and entropy, real files.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this side is what the banned names are replaced with")]
 
+mod cgroup;
 mod disk;
 pub(crate) mod hosts;
+mod mounts;
 mod net;
 pub(crate) mod peer_tls;
 pub(crate) mod process;

@@ -7,6 +7,9 @@ use std::task::{Context, Poll};
 
 use crate::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+/// Unsent bytes in a short queue: 21 ms at 100 Mbit/s.
+const UNSENT_BYTES_MAX: u32 = 256 << 10;
+
 pub(crate) struct TcpListener(tokio::net::TcpListener);
 
 pub(crate) struct TcpStream(tokio::net::TcpStream);
@@ -32,6 +35,11 @@ impl TcpStream {
         let stream = tokio::net::TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         Ok(TcpStream(stream))
+    }
+
+    pub fn keep_queue_short(&self) {
+        // Some sandboxes lack the option, which costs only latency.
+        let _ = socket2::SockRef::from(&self.0).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
     }
 }
 

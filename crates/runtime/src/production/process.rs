@@ -42,6 +42,11 @@ pub fn resident_bytes() -> Option<u64> {
     line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok().map(|kib| kib << 10)
 }
 
+/// The memory that this process's control groups allow it and their other members; none if there is no limit, or the system does not say.
+pub fn memory_limit_bytes() -> Option<u64> {
+    super::cgroup::memory_limit_bytes(std::path::Path::new("/"))
+}
+
 /// Disable core dumps, and access to this process's memory by other processes of the same user. The memory holds every secret.
 pub fn forbid_core_dumps() -> std::io::Result<()> {
     Ok(rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable)?)

@@ -91,6 +91,10 @@ impl Calls {
         self.table().waiting.get_mut(&id)?.unsent.take_if(|unsent| at < unsent.deadline)
     }
 
+    pub fn contains(&self, id: u64) -> bool {
+        self.table().waiting.contains_key(&id)
+    }
+
     /// Take `id` out: it is answered or withdrawn.
     pub fn take(&self, id: u64) -> Option<Call> {
         self.table().waiting.remove(&id)
@@ -139,7 +143,7 @@ pub(crate) struct Entry<'a> {
 }
 
 impl Entry<'_> {
-    /// Stop waiting. None: the reply is being read, or has come.
+    /// Stop waiting. None: the reply has come.
     pub fn withdraw(self) -> Option<Call> {
         self.calls.take(self.id)
     }

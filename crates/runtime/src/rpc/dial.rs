@@ -45,6 +45,7 @@ impl Dial<'_> {
             ErrorKind::TimedOut => Error::Silent { awaited: "answer", wait: STEP_WAIT },
             _ => Error::Io(error),
         })?;
+        socket.keep_queue_short();
         let (mut stream, binding): (Box<dyn Duplex>, _) = if plain {
             (Box::new(socket), None)
         } else {

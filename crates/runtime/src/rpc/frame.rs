@@ -52,7 +52,7 @@ pub(crate) enum Kind {
     Stopped = 6,
     /// Asks for a sign of life.
     Ping = 7,
-    /// Answers a ping.
+    /// Answers a ping, or stands in for that answer while pings cannot be read. Meta says which drives stand still.
     Pong = 8,
 }
 
@@ -147,6 +147,11 @@ pub(crate) enum Error {
     TooLarge { section: &'static str, got: usize, max: usize },
     #[error("checksum {got:08x}, expected {expected:08x}: corrupted in transit")]
     Checksum { got: u32, expected: u32 },
+}
+
+/// The bytes of both sections.
+pub(crate) fn section_bytes(meta: &Bytes, body: &[Bytes]) -> usize {
+    meta.len() + body.iter().map(Bytes::len).sum::<usize>()
 }
 
 /// Refuse sections over the limits.
@@ -300,7 +305,7 @@ pub(crate) async fn read_header<R: AsyncRead + Unpin>(source: &mut R, seal: &mut
         if read == 0 {
             return if filled == 0 { Ok(None) } else { Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()) };
         }
-        life.hear();
+        life.hear(read);
         filled += read;
     }
     let header = seal.decode(&bytes)?;
@@ -332,7 +337,7 @@ pub(crate) async fn discard_sections<R: AsyncRead + Unpin>(source: &mut R, heade
         if read == 0 {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
-        life.hear();
+        life.hear(read);
         left -= read;
     }
     Ok(())
@@ -344,10 +349,11 @@ async fn read_exactly<R: AsyncRead + Unpin>(source: &mut R, length: usize, life:
     }
     let mut target = BytesMut::with_capacity(length).limit(length);
     while target.has_remaining_mut() {
-        if source.read_buf(&mut target).await? == 0 {
+        let read = source.read_buf(&mut target).await?;
+        if read == 0 {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
-        life.hear();
+        life.hear(read);
     }
     Ok(target.into_inner().freeze())
 }

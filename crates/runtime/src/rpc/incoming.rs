@@ -5,6 +5,7 @@
 //! - Unauthenticated and authenticated connections are each bounded in number.
 //! - The limits on requests and their bytes apply before a request is read.
 //! - Every request that was begun is answered, if the connection lives.
+//! - A pong follows bytes from the caller, unless this end has stopped reading. So a cut in either direction silences the connection.
 
 use protocol::NodeId;
 use protocol::limits::REQUESTS_PER_CONNECTION_MAX;
@@ -13,17 +14,19 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use super::flow::TICK;
 use super::frame::{self, Frame, FrameBatch, Header, Kind};
 use super::handshake::{self, Session};
 use super::invited;
 use super::life::Liveness;
+use super::outbox::{Outbox, Rank, outbox};
 use super::services::{Answer, CAST_DEADLINE, Outcome, Services};
 use super::strangers::{HandshakePermit, Strangers};
 use super::trust::Identity;
 use super::{Class, Method, Request};
 use crate::io::{AsyncReadExt, BufReader, Duplex, split};
 use crate::net::{TcpListener, TcpStream};
-use crate::sync::{Notify, OwnedSemaphorePermit, Semaphore, Sender, channel};
+use crate::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use crate::task::TaskSet;
 use crate::time::{Instant, now, since, sleep, timeout};
 
@@ -45,7 +48,7 @@ const BULK_SILENCE_MAX: Duration = Duration::from_secs(90);
 const WATCH: Duration = Duration::from_secs(1);
 /// The longest that a service may take for one request, whatever the caller asks for.
 const DEADLINE_MAX: Duration = Duration::from_secs(600);
-/// Answers beside those of requests under way that may wait: pongs and refusals.
+/// Refusals that may wait beside the answers of requests under way.
 const SPARE_ANSWERS_MAX: usize = 256;
 /// Reads up to this size are buffered.
 const READ_BUFFER_BYTES: usize = 8 << 10;
@@ -117,6 +120,7 @@ impl Listener {
     }
 
     async fn greet(&self, mut socket: TcpStream, place: &HandshakePermit) -> Result<(Box<dyn Duplex>, Arrival), handshake::Error> {
+        socket.keep_queue_short();
         let first = socket.read_u8().await?;
         if first == invited::FIRST_BYTE {
             let (stream, request) = invited::accept(socket, &self.own).await?;
@@ -185,12 +189,12 @@ impl Listener {
         let mut reader = BufReader::with_capacity(READ_BUFFER_BYTES, reader);
         let (mut send, mut receive) = (session.send, session.receive);
         let life = Liveness::new();
-        let (queue, mut queued) = channel(REQUESTS_PER_CONNECTION_MAX + SPARE_ANSWERS_MAX);
+        let (queue, mut queued) = outbox(REQUESTS_PER_CONNECTION_MAX + SPARE_ANSWERS_MAX);
         let serving = ServedConnection {
             services: &self.services,
             peer: session.peer,
             class: session.class,
-            answers: Answers { queue },
+            answers: Answers { queue: Arc::new(queue) },
             under_way: Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION_MAX)),
         };
 
@@ -208,7 +212,8 @@ impl Listener {
         };
         let writing = async {
             let mut batch = FrameBatch::default();
-            while let Some(answer) = queued.recv().await {
+            loop {
+                let answer = queued.next().await;
                 batch.linger().await;
                 let mut held = Vec::new();
                 let mut next: Option<QueuedAnswer> = Some(answer);
@@ -218,13 +223,20 @@ impl Listener {
                         return error.to_string();
                     }
                     held.extend(answer.under_way.filter(|_| !overdue));
-                    next = if batch.is_full() { None } else { queued.try_recv().ok() };
+                    next = if batch.is_full() { None } else { queued.try_next() };
                 }
                 if let Err(error) = batch.write(&mut writer, &life).await {
                     return error.to_string();
                 }
             }
-            "no more answers".to_string()
+        };
+        // On a slow link, pings wait behind large frames.
+        let reporting = async {
+            loop {
+                life.await_inflow().await;
+                serving.pong(&life);
+                sleep(TICK).await;
+            }
         };
         let silence_max = if session.class == Class::Control { CONTROL_SILENCE_MAX } else { BULK_SILENCE_MAX };
         let watching = async {
@@ -235,6 +247,7 @@ impl Listener {
         };
         crate::select! {
             reason = reading => reason,
+            reason = reporting => reason,
             reason = writing => reason,
             reason = watching => reason,
         }
@@ -253,20 +266,21 @@ struct QueuedAnswer {
 /// The way of answers to the connection's writer.
 #[derive(Clone)]
 struct Answers {
-    queue: Sender<QueuedAnswer>,
+    queue: Arc<Outbox<QueuedAnswer>>,
 }
 
 impl Answers {
     /// Answer a request that is under way. There is always room: each holds one of as many permits as there are places.
     fn finish(&self, frame: Frame, deadline: Instant, under_way: OwnedSemaphorePermit) {
-        // An error means that the connection is gone, and the caller knows.
-        let _ = self.queue.try_send(QueuedAnswer { frame, deadline: Some(deadline), under_way: Some(under_way) });
+        let bytes = frame::section_bytes(&frame.meta, &frame.body);
+        // A failure means that the connection is gone, and the caller knows.
+        self.queue.push(Rank::of(bytes), bytes, QueuedAnswer { frame, deadline: Some(deadline), under_way: Some(under_way) });
     }
 
-    /// Queue a pong or a refusal. It is dropped if the peer is not reading.
+    /// Queue a refusal. It is dropped if the peer is not reading.
     fn tell(&self, frame: Frame) {
-        if self.queue.capacity() > REQUESTS_PER_CONNECTION_MAX {
-            let _ = self.queue.try_send(QueuedAnswer { frame, deadline: None, under_way: None });
+        if self.queue.room(Rank::Small) > REQUESTS_PER_CONNECTION_MAX {
+            self.queue.push(Rank::Small, frame.meta.len(), QueuedAnswer { frame, deadline: None, under_way: None });
         }
     }
 }
@@ -280,6 +294,23 @@ struct ServedConnection<'a> {
 }
 
 impl ServedConnection<'_> {
+    fn pong(&self, life: &Liveness) {
+        life.forget_inflow();
+        let frame = Frame { meta: self.services.drives.stalls().encode(), ..Frame::bare(Kind::Pong, 0) };
+        self.answers.queue.push(Rank::Signal, frame.meta.len(), QueuedAnswer { frame, deadline: None, under_way: None });
+    }
+
+    /// Waits for room for a request. No ping is read meanwhile, so the pongs go out unasked.
+    async fn reserve(&self, bytes: u32, deadline: Instant, life: &Liveness) -> Option<OwnedSemaphorePermit> {
+        let mut reserving = std::pin::pin!(self.services.reserve(self.class, bytes, deadline));
+        loop {
+            crate::select! {
+                room = &mut reserving => return room,
+                () = sleep(TICK) => self.pong(life),
+            }
+        }
+    }
+
     /// Read what follows `header` and act on it.
     async fn take<R>(&self, reader: &mut R, header: &Header, life: &Liveness) -> Result<(), frame::Error>
     where
@@ -306,7 +337,7 @@ impl ServedConnection<'_> {
             }
             Kind::Ping => {
                 frame::discard_sections(reader, header, life).await?;
-                self.answers.tell(Frame::bare(Kind::Pong, 0));
+                self.pong(life);
                 Ok(())
             }
             got => Err(frame::Error::Kind { got: got as u8 }),
@@ -330,7 +361,7 @@ impl ServedConnection<'_> {
         let Ok(under_way) = self.under_way.clone().try_acquire_owned() else {
             return self.refuse_as_busy(reader, header, life).await;
         };
-        let room = self.services.reserve(self.class, header.bytes(), deadline).await;
+        let room = self.reserve(header.bytes(), deadline, life).await;
         life.touch();
         let Some(room) = room else {
             return self.refuse_as_busy(reader, header, life).await;

@@ -6,12 +6,15 @@
 
 mod calls;
 mod dial;
+pub mod flow;
 mod frame;
 mod handshake;
 mod incoming;
 mod invited;
 mod life;
+mod outbox;
 mod outgoing;
+mod progress;
 mod services;
 mod strangers;
 mod trust;
@@ -99,7 +102,7 @@ pub enum Error {
     /// It may have been done, or may yet be done.
     #[error("no reply from node {to}: {reason}")]
     Unknown { to: NodeId, reason: String },
-    /// Too many requests under way here or there; certainly not done.
+    /// Too many requests under way here or there, or its deadline passed behind them; certainly not done.
     #[error("node {to} is busy")]
     Busy { to: NodeId },
 }

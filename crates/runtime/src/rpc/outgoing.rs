@@ -1,7 +1,7 @@
 //! Connections that this node dials: one [`Link`] per peer and class, each with one [`Connection`] that takes new calls.
 //!
 //! Invariants:
-//! - A call fails as unreachable if writing it never began, and as unknown otherwise.
+//! - A call fails as unknown once writing it has begun. Before that it fails as busy if its connection works, or else as unreachable.
 //! - A withdrawn call is not written. Only the batch that is being written keeps such frames in memory.
 //! - The queue and the number of calls are bounded.
 //! - A peer that owes an answer is given up after [`SILENCE_MAX`], even if no caller is waiting.
@@ -9,21 +9,23 @@
 //! - A bulk connection takes no new calls once the control connection to its peer has broken.
 
 use bytes::Bytes;
-use protocol::NodeId;
 use protocol::limits::REQUESTS_PER_CONNECTION_MAX;
+use protocol::{DriveId, NodeId};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use super::calls::{CallRefusal, Calls, Entry, UnsentRequest};
 use super::dial::Dial;
+use super::flow::{STALLED_AFTER, TICK};
 use super::frame::{self, Frame, FrameBatch, Kind};
 use super::handshake::{self, Session};
 use super::life::Liveness;
+use super::outbox::{Outbox, OutboxReader, Rank, outbox};
+use super::progress::DriveStalls;
 use super::trust::Identity;
 use super::{Class, Error, Method, ReceivedReply};
 use crate::io::{BufReader, Duplex, split};
-use crate::sync::{Receiver, Sender, channel};
 use crate::task::Task;
 use crate::time::{Instant, now, since, sleep, timeout_at};
 
@@ -31,13 +33,13 @@ use crate::time::{Instant, now, since, sleep, timeout_at};
 const BACKOFF: Duration = Duration::from_millis(200);
 /// For this long after a peer was silent, calls fail at once while it is dialled again.
 const SILENCE_REMEMBERED: Duration = Duration::from_secs(5);
-/// Interval of pings.
-const PING: Duration = Duration::from_secs(1);
+/// Ticks between two pings while no call waits.
+const IDLE_PING_TICKS: u64 = 4;
 /// A connection that has owed an answer for this long, and shown no sign of life, is given up.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// A bulk connection without calls, and silent for this long, is closed.
 const IDLE_MAX: Duration = Duration::from_secs(30);
-/// One-way messages and pings that may wait beside the calls.
+/// One-way messages that may wait beside the calls.
 const CASTS_QUEUED_MAX: usize = 4096;
 /// Reads up to this size are buffered.
 const READ_BUFFER_BYTES: usize = 8 << 10;
@@ -73,7 +75,10 @@ struct Failure {
 
 /// One connection, from the first attempt to dial it to its end.
 struct Connection {
-    queue: Sender<OutboundMessage>,
+    queue: Outbox<OutboundMessage>,
+    life: Liveness,
+    /// What the last pong said. `None` while it is dialled, and if the peer's release reports no progress.
+    drives: Mutex<Option<DriveStalls>>,
     calls: Calls,
     established: AtomicBool,
     draining: AtomicBool,
@@ -81,6 +86,16 @@ struct Connection {
     casts: Arc<AtomicUsize>,
     /// Why calls do not wait for this connection to be established, if they do not.
     impatient: Option<String>,
+}
+
+impl Connection {
+    fn is_working(&self) -> bool {
+        self.established.load(Ordering::Relaxed) && self.life.stall() < STALLED_AFTER
+    }
+
+    fn drives(&self) -> MutexGuard<'_, Option<DriveStalls>> {
+        self.drives.lock().expect("nothing panics under this lock")
+    }
 }
 
 enum OutboundMessage {
@@ -165,6 +180,15 @@ impl Link {
         self.state().failed.is_none()
     }
 
+    /// For how long the newest connection, or `drive` behind it, has stood still, for a call that is `waited` old.
+    pub fn stall(&self, drive: Option<DriveId>, waited: Duration) -> Duration {
+        let state = self.state();
+        let newest = state.draining.iter().chain(&state.current).rfind(|(connection, _)| !connection.calls.has_ended());
+        let Some((connection, _)) = newest else { return Duration::ZERO };
+        let behind = connection.drives().as_ref().map_or(waited, |stalls| drive.map_or(Duration::ZERO, |drive| stalls.of(drive)));
+        behind.max(connection.life.stall())
+    }
+
     /// Call and wait for the reply until `deadline`.
     pub async fn call(
         self: &Arc<Self>,
@@ -178,6 +202,7 @@ impl Link {
         if now() >= deadline {
             return Err(Error::Unreachable { to, reason: "the deadline passed before it was sent".to_string() });
         }
+        let bytes = frame::section_bytes(&meta, &body);
         let mut unsent = UnsentRequest { method, epoch, deadline, meta, body };
         let (connection, id, mut receiver) = loop {
             let connection = self.connection()?;
@@ -189,18 +214,19 @@ impl Link {
             }
         };
         let entry = Entry { calls: &connection.calls, id };
-        if connection.queue.try_send(OutboundMessage::Call(id)).is_err() {
+        if !connection.queue.push(Rank::of(bytes), bytes, OutboundMessage::Call(id)) {
             return Err(Error::Busy { to });
         }
         match timeout_at(deadline, &mut receiver).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(Error::Unknown { to, reason: "the connection broke".to_string() }),
             Err(_) => match entry.withdraw() {
+                Some(call) if !call.is_written() && connection.is_working() => Err(Error::Busy { to }),
                 Some(call) if !call.is_written() => {
                     Err(Error::Unreachable { to, reason: "the deadline passed before it was sent".to_string() })
                 }
                 Some(_) => Err(Error::Unknown { to, reason: "no reply by the deadline".to_string() }),
-                // The reply came at the last moment, or is being read.
+                // The reply came at the last moment.
                 None => receiver
                     .try_recv()
                     .unwrap_or_else(|_| Err(Error::Unknown { to, reason: "the reply was not complete by the deadline".to_string() })),
@@ -211,8 +237,10 @@ impl Link {
     /// Send without waiting; dropped if it cannot be queued.
     pub fn cast(self: &Arc<Self>, method: Method, meta: Bytes, body: Vec<Bytes>) {
         if let Ok(connection) = self.connection() {
-            let queued = QueuedBytes::new(&connection.casts, meta.len() + body.iter().map(Bytes::len).sum::<usize>());
-            let _ = connection.queue.try_send(OutboundMessage::Cast { method, meta, body, queued });
+            let bytes = frame::section_bytes(&meta, &body);
+            let queued = QueuedBytes::new(&connection.casts, bytes);
+            // One rank for all sizes keeps them in order.
+            connection.queue.push(Rank::Small, bytes, OutboundMessage::Cast { method, meta, body, queued });
         }
     }
 
@@ -235,9 +263,11 @@ impl Link {
                 }
                 let impatient =
                     failed.filter(|(failure, age)| failure.silent && *age < SILENCE_REMEMBERED).map(|(failure, _)| failure.reason.clone());
-                let (queue, queued) = channel(REQUESTS_PER_CONNECTION_MAX + CASTS_QUEUED_MAX);
+                let (queue, queued) = outbox(REQUESTS_PER_CONNECTION_MAX + CASTS_QUEUED_MAX);
                 let connection = Arc::new(Connection {
                     queue,
+                    life: Liveness::new(),
+                    drives: Mutex::default(),
                     calls: Calls::new(self.to),
                     established: AtomicBool::new(false),
                     draining: AtomicBool::new(false),
@@ -289,11 +319,12 @@ struct ConnectionEnd {
 }
 
 impl Driver {
-    async fn drive(self, queued: Receiver<OutboundMessage>) {
+    async fn drive(self, queued: OutboxReader<OutboundMessage>) {
         let dial = Dial { own: &self.own, to: self.to, class: self.class, address: &self.address };
         let ended = match dial.connect().await {
             Ok((stream, session)) => {
                 self.connection.established.store(true, Ordering::Relaxed);
+                *self.connection.drives() = Some(DriveStalls::default());
                 self.note(None);
                 let ended = self.run(stream, session, queued).await;
                 // An idle bulk connection is not pinged. If the peer has lost power, only its next call would find out, and fail.
@@ -323,16 +354,16 @@ impl Driver {
         }
     }
 
-    async fn run(&self, stream: Box<dyn Duplex>, session: Session, mut queued: Receiver<OutboundMessage>) -> ConnectionEnd {
+    async fn run(&self, stream: Box<dyn Duplex>, session: Session, mut queued: OutboxReader<OutboundMessage>) -> ConnectionEnd {
         let (reader, mut writer) = split(stream);
         let mut reader = BufReader::with_capacity(READ_BUFFER_BYTES, reader);
         let (mut send, mut receive) = (session.send, session.receive);
-        let life = Liveness::new();
+        let life = &self.connection.life;
         let broken = |reason: String| ConnectionEnd { reason, silent: false, clean: false };
 
         let reading = async {
             loop {
-                match self.read_one(&mut reader, &mut receive, &life).await {
+                match self.read_one(&mut reader, &mut receive, life).await {
                     Ok(true) => {}
                     Ok(false) => return ConnectionEnd { reason: "the peer closed the connection".to_string(), silent: false, clean: true },
                     Err(error) => return broken(error.to_string()),
@@ -341,7 +372,8 @@ impl Driver {
         };
         let writing = async {
             let mut batch = FrameBatch::default();
-            while let Some(outbound) = queued.recv().await {
+            loop {
+                let outbound = queued.next().await;
                 batch.linger().await;
                 let mut held = Vec::new();
                 let mut next = Some(outbound);
@@ -354,30 +386,10 @@ impl Driver {
                             return broken(error.to_string());
                         }
                     }
-                    next = if batch.is_full() { None } else { queued.try_recv().ok() };
+                    next = if batch.is_full() { None } else { queued.try_next() };
                 }
-                if let Err(error) = batch.write(&mut writer, &life).await {
+                if let Err(error) = batch.write(&mut writer, life).await {
                     return broken(error.to_string());
-                }
-            }
-            ConnectionEnd { reason: "this node stops".to_string(), silent: false, clean: true }
-        };
-        let watching = async {
-            loop {
-                sleep(PING).await;
-                // Not only while calls wait: callers that give up early must not hide that the peer is dead.
-                let owed = life.unanswered();
-                if let Some(silence) = owed.filter(|silence| *silence >= SILENCE_MAX) {
-                    return ConnectionEnd { reason: format!("silent for {} s", silence.as_secs()), silent: true, clean: false };
-                }
-                if self.connection.draining.load(Ordering::Relaxed) && self.connection.calls.end_if_empty() {
-                    return ConnectionEnd { reason: "renewed".to_string(), silent: false, clean: true };
-                }
-                if self.class == Class::Control || owed.is_some() || !self.connection.calls.is_empty() {
-                    // Full: enough is under way to show whether the peer lives.
-                    let _ = self.connection.queue.try_send(OutboundMessage::Ping);
-                } else if life.silence() >= IDLE_MAX && self.connection.calls.end_if_empty() {
-                    return ConnectionEnd { reason: "idle".to_string(), silent: false, clean: true };
                 }
             }
         };
@@ -385,7 +397,35 @@ impl Driver {
             reason = self.own.revoked(session.admission) => ConnectionEnd { reason, silent: false, clean: true },
             ended = reading => ended,
             ended = writing => ended,
-            ended = watching => ended,
+            ended = self.watch() => ended,
+        }
+    }
+
+    /// Pings the peer and counts its silence, until the connection should end.
+    async fn watch(&self) -> ConnectionEnd {
+        let Connection { life, calls, queue, draining, .. } = &*self.connection;
+        let mut ticks = 0u64;
+        loop {
+            sleep(TICK).await;
+            ticks += 1;
+            // Not only while calls wait: callers that give up early must not hide that the peer is dead.
+            let owed = life.unanswered();
+            if let Some(silence) = owed.filter(|silence| *silence >= SILENCE_MAX && !self.connection.is_working()) {
+                return ConnectionEnd { reason: format!("silent for {} s", silence.as_secs()), silent: true, clean: false };
+            }
+            let is_due = ticks.is_multiple_of(IDLE_PING_TICKS);
+            if is_due && draining.load(Ordering::Relaxed) && calls.end_if_empty() {
+                return ConnectionEnd { reason: "renewed".to_string(), silent: false, clean: true };
+            }
+            // Callers avoid a stalled drive, so only pings find out that it works again.
+            let has_stalls = self.connection.drives().as_ref().is_some_and(|stalls| !stalls.is_empty());
+            let pings = has_stalls || !calls.is_empty() || (is_due && (self.class == Class::Control || owed.is_some()));
+            life.count_tick(pings);
+            if pings {
+                queue.push(Rank::Signal, 0, OutboundMessage::Ping);
+            } else if is_due && life.silence() >= IDLE_MAX && calls.end_if_empty() {
+                return ConnectionEnd { reason: "idle".to_string(), silent: false, clean: true };
+            }
         }
     }
 
@@ -413,17 +453,22 @@ impl Driver {
     {
         let Some(header) = frame::read_header(reader, seal, life).await? else { return Ok(false) };
         let to = self.to;
-        let call = match header.kind {
-            Kind::Pong => None,
-            Kind::Reply | Kind::Busy | Kind::Refused | Kind::Stopped => self.connection.calls.take(header.id),
+        let is_wanted = match header.kind {
+            Kind::Pong => true,
+            // The call stays in the table meanwhile, so that a peer that stops within its reply is pinged.
+            Kind::Reply | Kind::Busy | Kind::Refused | Kind::Stopped => self.connection.calls.contains(header.id),
             got => return Err(frame::Error::Kind { got: got as u8 }),
         };
-        let Some(call) = call else {
+        if !is_wanted {
             frame::discard_sections(reader, &header, life).await?;
             return Ok(true);
-        };
+        }
         let (meta, body) = frame::read_sections(reader, &header, life).await?;
         let result = match header.kind {
+            Kind::Pong => {
+                *self.connection.drives() = DriveStalls::decode(&meta);
+                return Ok(true);
+            }
             Kind::Reply => Ok(ReceivedReply { meta, body }),
             Kind::Busy => Err(Error::Busy { to }),
             Kind::Refused => {
@@ -432,7 +477,9 @@ impl Driver {
             }
             _ => Err(Error::Unknown { to, reason: "the service stopped before its end".to_string() }),
         };
-        call.finish(result);
+        if let Some(call) = self.connection.calls.take(header.id) {
+            call.finish(result);
+        }
         Ok(true)
     }
 }

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use super::progress::WatchedDrives;
 use super::{Class, Error, Method, ReceivedReply, Reply, Request, Service, frame};
 use crate::sync::{OwnedSemaphorePermit, Semaphore, Sender, channel, oneshot};
 use crate::task::TaskSet;
@@ -35,6 +36,7 @@ const BUDGET_UNIT: usize = 1024;
 
 pub(crate) struct Services {
     own: NodeId,
+    pub drives: WatchedDrives,
     registered: Mutex<ServiceTable>,
     running: TaskSet,
     own_calls: Arc<Semaphore>,
@@ -83,6 +85,7 @@ impl Services {
     pub fn new(own: NodeId) -> Services {
         Services {
             own,
+            drives: WatchedDrives::default(),
             registered: Mutex::default(),
             running: TaskSet::new(RUNNING_MAX),
             own_calls: Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION_MAX)),

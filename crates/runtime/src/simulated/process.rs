@@ -22,6 +22,11 @@ pub fn resident_bytes() -> Option<u64> {
     None
 }
 
+/// None: a run must not depend on the machine that simulates it.
+pub fn memory_limit_bytes() -> Option<u64> {
+    None
+}
+
 /// Does nothing in a simulation.
 pub fn forbid_core_dumps() -> std::io::Result<()> {
     Ok(())

@@ -39,7 +39,7 @@ struct Nodes {
     _server: (Rpc, Task<()>),
 }
 
-fn settings(number: u8) -> Settings {
+pub fn settings(number: u8) -> Settings {
     let (node, cluster) = (NodeId(u64::from(number)), ClusterId(77));
     let secret = Secret(b"secret".as_slice().into());
     Settings { node, cluster, secret, listen: address(number), peers: BTreeMap::from([(NodeId(2), address(2))]) }
@@ -191,7 +191,10 @@ async fn a_given_up_call_frees_its_body() {
     assert_eq!(shards.held(), 1, "the one that is being written");
     // One that reaches its deadline leaves nothing either, and was certainly not done.
     let overdue = futures::future::join_all((0..100).map(|_| nodes.call_within(ECHO, shards.one(), ms(500), GIVE_UP))).await;
-    assert!(overdue.iter().all(|result| matches!(result, Some(Err(Error::Unreachable { .. })))), "{overdue:?}");
+    assert!(overdue.iter().all(|result| matches!(result, Some(Err(Error::Busy { .. })))), "{overdue:?}");
+    // Only a stall puts the blame on the peer.
+    let stalled = nodes.call_within(ECHO, shards.one(), ms(2000), ms(1500)).await;
+    assert!(matches!(stalled, Some(Err(Error::Unreachable { .. }))), "{stalled:?}");
     assert_eq!(shards.held(), 1);
     // That one goes with its connection.
     sleep(Duration::from_secs(7)).await;
@@ -204,8 +207,8 @@ async fn a_withdrawn_call_is_never_sent() {
     nodes.two.pause();
     let overdue = futures::future::join_all((0..10).map(|_| nodes.call_within(ECHO, shards.one(), ms(500), GIVE_UP))).await;
     let unknown = overdue.iter().filter(|result| matches!(result, Some(Err(Error::Unknown { .. })))).count();
-    let unreachable = overdue.iter().filter(|result| matches!(result, Some(Err(Error::Unreachable { .. })))).count();
-    assert_eq!((unknown, unreachable), (1, 9), "only the first was begun to be written: {overdue:?}");
+    let busy = overdue.iter().filter(|result| matches!(result, Some(Err(Error::Busy { .. })))).count();
+    assert_eq!((unknown, busy), (1, 9), "only the first was begun to be written: {overdue:?}");
     nodes.two.resume();
     sleep(Duration::from_secs(3)).await;
     assert!(matches!(nodes.call(ECHO, vec![]).await, Some(Ok(_))));

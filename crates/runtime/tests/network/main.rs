@@ -10,6 +10,8 @@ mod calls;
 mod claims;
 #[cfg(madsim)]
 mod faults;
+#[cfg(madsim)]
+mod flow;
 
 fn main() {
     #[cfg(madsim)]
@@ -41,7 +43,7 @@ mod simulated {
     pub fn main() {
         side::pin_address_space();
         let arguments: Vec<String> = std::env::args().collect();
-        let claims = || super::claims::CLAIMS.iter().chain(super::faults::CLAIMS).chain(super::calls::CLAIMS);
+        let claims = || super::claims::CLAIMS.iter().chain(super::faults::CLAIMS).chain(super::calls::CLAIMS).chain(super::flow::CLAIMS);
         if let Some(only) = arguments.iter().position(|argument| argument == "--claim") {
             let (_, claim) = claims().find(|(name, _)| *name == arguments[only + 1]).expect("a claim");
             side::run(side::Settings::new(7), claim);

@@ -11,6 +11,7 @@ use futures::future::join3;
 use protocol::DriveId;
 use runtime::disk::{self, Disk, Open, timed};
 use runtime::jobs::{Job, JobPace};
+use runtime::rpc::Rpc;
 use runtime::task::Task;
 use runtime::time::sleep;
 use std::collections::BTreeMap;
@@ -41,6 +42,7 @@ pub(crate) fn with_timers(drives: Vec<DriveFolder>, open: &mut OpenFolder) -> Ve
 /// Watches the drives that are or come to be in `table`. It never returns.
 pub(crate) async fn run(
     job: Job,
+    rpc: Rpc,
     table: Arc<DriveTable>,
     host: Arc<consensus::Host>,
     storage: Arc<storage::Server>,
@@ -53,6 +55,7 @@ pub(crate) async fn run(
             let watch = || DriveWatch {
                 id,
                 disk,
+                rpc: rpc.clone(),
                 table: table.clone(),
                 host: host.clone(),
                 storage: storage.clone(),
@@ -68,6 +71,7 @@ pub(crate) async fn run(
 struct DriveWatch {
     id: DriveId,
     disk: Arc<dyn Disk>,
+    rpc: Rpc,
     table: Arc<DriveTable>,
     host: Arc<consensus::Host>,
     storage: Arc<storage::Server>,
@@ -79,6 +83,7 @@ impl DriveWatch {
     async fn run(self) {
         runtime::select! {
             () = self.count_ticks() => {}
+            () = self.rpc.watch_drive(self.id, self.disk.clone()) => {}
             _ = join3(self.look(), self.probe(), self.scrub()) => {}
         }
         let (drive, reason) = (self.disk.label(), self.disk.closed());

@@ -72,7 +72,14 @@ impl<'a> Launch<'a> {
         let drive_table = DriveTable::new(take(&mut member.places), &member.mounted, &member.refused, without_replicas);
         // The first heartbeat must know the free space.
         drive_table.health(&BTreeSet::new());
-        let watching = drive_watch::run(job("watch-drives"), drive_table.clone(), host.clone(), storage.clone(), member.loss_notes.clone());
+        let watching = drive_watch::run(
+            job("watch-drives"),
+            member.rpc.clone(),
+            drive_table.clone(),
+            host.clone(),
+            storage.clone(),
+            member.loss_notes.clone(),
+        );
         tasks.push(task::spawn(watching));
         let (found, missing) = watch::channel(MissingVoters::new());
         tasks.push(job("start").spawn_vital(old_copies::compare(settings.node, host.clone(), placement.clone(), found)));
@@ -229,6 +236,7 @@ impl<'a> Launch<'a> {
         member: &Membership,
         reporter: &Arc<Reporter>,
         (shards, keys, expiries): (storage::Client, SecretKeys, repair::Expiries),
+        options: gateway::Options,
         ready: watch::Sender<Option<Result<S3Endpoint, String>>>,
     ) -> Arc<Admissions> {
         let (settings, Stores { host, storage, .. }) = (self.settings, self.stores);
@@ -239,6 +247,7 @@ impl<'a> Launch<'a> {
             led: Box::new(self.led()),
             leads_root: Box::new(leads_root(host)),
             expiries,
+            options,
             identity: member.identity.clone(),
         };
         let joined = member.founded.map.node(settings.node).is_none().then(|| (self.follower.clone(), member.pending.clone()));

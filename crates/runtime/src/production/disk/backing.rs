@@ -4,6 +4,7 @@
 //! or file system are still seen to share it. No device is opened, and no privilege is needed.
 
 use crate::disk::Backing;
+use crate::side::mounts::{self, Mount};
 use crc_fast::{CrcAlgorithm, checksum};
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -24,55 +25,10 @@ pub(crate) fn backing_of(path: &Path) -> Option<Backing> {
 
 /// That of the absolute `path`, which has the number `device`, on a machine whose files lie below `root`.
 pub(super) fn trace(root: &Path, path: &Path, device: u64) -> Backing {
-    let table = fs::read(root.join("proc/self/mountinfo")).unwrap_or_default();
-    let mounts: Vec<Mount> = table.split(|byte| *byte == b'\n').filter_map(Mount::decode).collect();
+    let mounts = mounts::read(root);
     let mut trace = Trace { root, mounts: &mounts, disks: BTreeSet::new(), is_complete: true };
     let space = trace.follow_path(path, 0).unwrap_or_else(|| trace.follow_number(device, 0));
     Backing { space, disks: trace.disks, is_complete: trace.is_complete }
-}
-
-/// A line of mountinfo: see proc(5).
-struct Mount {
-    id: u64,
-    parent: u64,
-    /// Unlike that of stat(2), it is the same for all subvolumes of a btrfs.
-    device: u64,
-    point: PathBuf,
-    kind: String,
-    source: PathBuf,
-    /// Where an overlay writes.
-    upper: Option<PathBuf>,
-}
-
-impl Mount {
-    fn decode(line: &[u8]) -> Option<Mount> {
-        let fields: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
-        let text = |at: usize| std::str::from_utf8(fields.get(at)?).ok();
-        let separator = (6..fields.len()).find(|at| text(*at) == Some("-"))?;
-        let (major, minor) = text(2)?.split_once(':')?;
-        let mut options = fields.get(separator + 3)?.split(|byte| *byte == b',');
-        Some(Mount {
-            id: text(0)?.parse().ok()?,
-            parent: text(1)?.parse().ok()?,
-            device: rustix::fs::makedev(major.parse().ok()?, minor.parse().ok()?),
-            point: unescape(fields[4]),
-            kind: text(separator + 1)?.to_owned(),
-            source: unescape(fields[separator + 2]),
-            upper: options.find_map(|option| option.strip_prefix(b"upperdir=")).map(unescape),
-        })
-    }
-}
-
-/// The kernel writes a separator within a field as a backslash and three octal digits.
-fn unescape(mut field: &[u8]) -> PathBuf {
-    let mut bytes = Vec::new();
-    while let Some((&byte, rest)) = field.split_first() {
-        let escaped =
-            rest.get(..3).filter(|_| byte == b'\\').and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 8).ok());
-        bytes.push(escaped.unwrap_or(byte));
-        field = if escaped.is_some() { &rest[3..] } else { rest };
-    }
-    OsString::from_vec(bytes).into()
 }
 
 /// The mount that shows at `path`. Of two with one parent, that nearer to the root hides the other.

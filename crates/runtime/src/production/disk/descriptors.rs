@@ -52,6 +52,8 @@ pub(super) struct Descriptor {
     pub file: File,
     /// Set after each change, and cleared before each sync.
     pub is_dirty: AtomicBool,
+    /// Read-ahead is switched off.
+    pub reads_exactly: AtomicBool,
     /// The drive stays locked until the last call has returned.
     _root: Arc<Root>,
 }
@@ -178,7 +180,8 @@ impl State {
     }
 
     fn enter(&self, handle: &Handle, file: File) -> Result<Arc<Descriptor>> {
-        let descriptor = Arc::new(Descriptor { file, is_dirty: AtomicBool::new(false), _root: self.root()? });
+        let descriptor =
+            Arc::new(Descriptor { file, is_dirty: AtomicBool::new(false), reads_exactly: AtomicBool::new(false), _root: self.root()? });
         FILES.fetch_add(1, Ordering::Relaxed);
         let mut table = lock(&self.table);
         // The drive may have been closed meanwhile, or the handle released.

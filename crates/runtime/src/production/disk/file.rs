@@ -2,7 +2,7 @@
 
 use super::descriptors::Handle;
 use super::direct::{Buffer, whole_blocks};
-use super::{State, lock};
+use super::{State, advice, lock};
 use crate::disk::{DiskFile, Error, FileSystem, Result};
 use bytes::Bytes;
 use rustix::buffer::spare_capacity;
@@ -81,6 +81,7 @@ impl DiskFile for FolderFile {
 
     fn read_new(&self, offset: u64, bytes: usize) -> Result<Bytes> {
         let open = self.state.descriptor(&self.handle)?;
+        advice::prepare_read(&open, bytes);
         let mut target = Vec::with_capacity(bytes);
         while target.len() < bytes {
             let at = offset + target.len() as u64;
@@ -108,6 +109,8 @@ impl DiskFile for FolderFile {
         let (middle, tail) = rest.split_at((blocks.end - blocks.start) as usize);
         let write = |file: &File| {
             file.write_all_at(head, offset)?;
+            // The device gets the bytes in order. Left to the sync, the cached ones would cost a seek back.
+            advice::start_writeback(file, blocks.start);
             self.write_blocks(blocks.start, middle).unwrap_or_else(|| file.write_all_at(middle, blocks.start))?;
             file.write_all_at(tail, blocks.end)
         };
@@ -149,6 +152,12 @@ impl DiskFile for FolderFile {
                 Ok(())
             }
             Err(error) => Err(self.failed(bytes, error)),
+        }
+    }
+
+    fn advise_extents(&self, bytes: u32) {
+        if self.state.file_system == FileSystem::Xfs {
+            let _ = self.change(|file| advice::set_extent_bytes(file, bytes));
         }
     }
 

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::{SimDrive, State};
-use crate::disk::{Disk, DiskFile, Entry, Error, Lane, Open, Result, Space, is_sound_name};
+use crate::disk::{Disk, DiskFile, Entry, Error, Lane, Open, Result, Space, ThreadPool, is_sound_name};
 use crate::side::content::View;
 use crate::side::fault::Fault;
 use crate::side::habits::{HabitState, Kind};
@@ -37,7 +37,7 @@ pub(super) struct Mount {
     life: MountOwner,
     closed: Mutex<Option<String>>,
     /// By lane.
-    threads: Mutex<[Threads; Lane::ALL.len()]>,
+    threads: Mutex<[Threads; ThreadPool::ALL.len()]>,
 }
 
 /// The jobs of a mount's lane: as many as it has threads are under way, the others wait.
@@ -223,12 +223,28 @@ impl Mount {
         drop(waiting);
     }
 
-    fn threads(&self) -> std::sync::MutexGuard<'_, [Threads; Lane::ALL.len()]> {
+    fn threads(&self) -> std::sync::MutexGuard<'_, [Threads; ThreadPool::ALL.len()]> {
         self.threads.lock().expect("nothing panics under this lock")
     }
 
+    fn submit(self: &Arc<Mount>, lane: ThreadPool, job: Work) {
+        if !crate::side::present::is_simulated() {
+            // No time passes, so nothing waits.
+            return job();
+        }
+        {
+            let threads = &mut self.threads()[lane as usize];
+            if threads.busy == lane.threads() {
+                threads.waiting.push_back(job);
+                return;
+            }
+            threads.busy += 1;
+        }
+        self.run(lane, job);
+    }
+
     /// Work off `work` and what waits for its thread.
-    fn run(self: &Arc<Mount>, lane: Lane, work: Work) {
+    fn run(self: &Arc<Mount>, lane: ThreadPool, work: Work) {
         let mut next = Some(work);
         while let Some(work) = next {
             let mut job = Job::new(work);
@@ -255,7 +271,7 @@ impl Mount {
     }
 
     /// What a thread that has become free does next.
-    fn next_job(&self, lane: Lane) -> Option<Work> {
+    fn next_job(&self, lane: ThreadPool) -> Option<Work> {
         let threads = &mut self.threads()[lane as usize];
         let next = threads.waiting.pop_front();
         threads.busy -= usize::from(next.is_none());
@@ -359,19 +375,11 @@ impl Disk for SimDisk {
     }
 
     fn submit(&self, lane: Lane, job: Work) {
-        if !crate::side::present::is_simulated() {
-            // No time passes, so nothing waits.
-            return job();
-        }
-        {
-            let threads = &mut self.mount.threads()[lane as usize];
-            if threads.busy == lane.threads() {
-                threads.waiting.push_back(job);
-                return;
-            }
-            threads.busy += 1;
-        }
-        self.mount.run(lane, job);
+        self.mount.submit(ThreadPool::of(lane), job);
+    }
+
+    fn submit_metadata(&self, job: Work) {
+        self.mount.submit(ThreadPool::Metadata, job);
     }
 }
 

@@ -1,0 +1,153 @@
+//! [`PendingCalls`]: tells a drive that stands still from one that is busy.
+//!
+//! Always holds: only a sync that ends proves that a drive works. Other calls may be served by the page cache, or by a disk that reads
+//! but no longer writes. So they only slow the count down, and every hang shows in bounded time.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use crate::rpc::flow::{STALLED_AFTER, TICK};
+
+/// What a hard disk needs to reach a run of written bytes.
+const SEEK: Duration = Duration::from_millis(8);
+/// What it needs for a byte on its inner tracks: 100 MB/s.
+const BYTE_NANOS: u64 = 10;
+/// The most time that syncs get for their writes.
+const FLUSH_MAX: Duration = Duration::from_secs(15);
+
+/// The calls to a drive that have not returned, the oldest first. At most one for each thread.
+#[derive(Default)]
+pub(super) struct PendingCalls {
+    calls: Vec<PendingCall>,
+    last_id: u64,
+}
+
+#[derive(Default)]
+struct PendingCall {
+    id: u64,
+    age_s: u64,
+    /// Since it began, or since a sync ended.
+    ticks: u32,
+    /// The part of that time in which the drive served other calls; at most three quarters.
+    excused: Duration,
+    /// Of a sync: how long its writes may keep the whole drive busy.
+    flush: Duration,
+}
+
+impl PendingCall {
+    /// The first tick may come at once, so it does not count.
+    fn waited(&self) -> Duration {
+        TICK * self.ticks.saturating_sub(1)
+    }
+}
+
+impl PendingCalls {
+    /// Returns the id for [`end`](Self::end).
+    pub fn begin(&mut self, flush: Duration) -> u64 {
+        // A checkpoint must not hide a stall that began before it.
+        let flush = if flush.is_zero() || self.stall() < STALLED_AFTER { flush } else { Duration::ZERO };
+        self.last_id += 1;
+        self.calls.push(PendingCall { id: self.last_id, flush, ..PendingCall::default() });
+        self.last_id
+    }
+
+    pub fn end(&mut self, id: u64, took: Duration) {
+        self.calls.retain(|call| call.id != id);
+        for call in self.calls.iter_mut().filter(|call| call.ticks > 1) {
+            call.excused = (call.excused + took).min(call.waited() * 3 / 4);
+        }
+    }
+
+    /// A sync has succeeded.
+    pub fn note_progress(&mut self) {
+        self.calls.iter_mut().for_each(|call| (call.ticks, call.excused) = (0, Duration::ZERO));
+    }
+
+    pub fn count_tick(&mut self) {
+        self.calls.iter_mut().for_each(|call| call.ticks = call.ticks.saturating_add(1));
+    }
+
+    pub fn count_second(&mut self) {
+        self.calls.iter_mut().for_each(|call| call.age_s += 1);
+    }
+
+    pub fn oldest_s(&self) -> u64 {
+        self.calls.first().map_or(0, |call| call.age_s)
+    }
+
+    /// The longest wait of a call that the drive's other work does not explain.
+    pub fn stall(&self) -> Duration {
+        let flushes: Duration = self.calls.iter().map(|call| call.flush).sum();
+        let longest = self.calls.iter().map(|call| call.waited() - call.excused).max();
+        longest.unwrap_or_default().saturating_sub(flushes.min(FLUSH_MAX))
+    }
+}
+
+/// What was written to a file since its last sync began.
+#[derive(Default)]
+pub(super) struct UnsyncedWrites {
+    end: AtomicU64,
+    runs: AtomicU64,
+    bytes: AtomicU64,
+}
+
+impl UnsyncedWrites {
+    pub fn note(&self, offset: u64, bytes: usize) {
+        if self.end.swap(offset.saturating_add(bytes as u64), Ordering::Relaxed) != offset {
+            self.runs.fetch_add(1, Ordering::Relaxed);
+        }
+        self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Forgets them, and returns how long their sync may take. No drive needs longer for a seek than for its usual sync.
+    pub fn take(&self, usual_sync: Option<Duration>) -> Duration {
+        let runs = u32::try_from(self.runs.swap(0, Ordering::Relaxed)).unwrap_or(u32::MAX);
+        let transfer = Duration::from_nanos(self.bytes.swap(0, Ordering::Relaxed).saturating_mul(BYTE_NANOS));
+        usual_sync.map_or(SEEK, |usual| usual.min(SEEK)) * runs + transfer
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// When a call that never ends makes its drive stalled, in seconds, if `beside` happens at each tick.
+    fn stalled_at(flush: Duration, beside: impl Fn(&mut PendingCalls)) -> Option<u32> {
+        let mut calls = PendingCalls::default();
+        calls.begin(flush);
+        let ticks = (0..400).find(|_| {
+            calls.count_tick();
+            beside(&mut calls);
+            calls.stall() >= STALLED_AFTER
+        })?;
+        calls.begin(FLUSH_MAX);
+        assert!(calls.stall() >= STALLED_AFTER, "a later checkpoint hides nothing");
+        Some(ticks / 4)
+    }
+
+    #[test]
+    fn only_syncs_prove_progress_and_cached_reads_excuse_next_to_nothing() {
+        let read = |took| {
+            move |calls: &mut PendingCalls| {
+                let id = calls.begin(Duration::ZERO);
+                calls.end(id, took);
+            }
+        };
+        assert_eq!(stalled_at(Duration::ZERO, read(Duration::from_micros(100))), Some(1));
+        assert_eq!(stalled_at(Duration::ZERO, read(TICK)), Some(4));
+        assert_eq!(stalled_at(Duration::ZERO, PendingCalls::note_progress), None);
+    }
+
+    #[test]
+    fn a_sync_gets_time_for_its_seeks_up_to_a_limit() {
+        let writes = UnsyncedWrites::default();
+        let flush = |pages: u64, stride: u64, usual_sync_us| {
+            (0..pages).for_each(|page| writes.note(page * stride, 4096));
+            stalled_at(writes.take(Some(Duration::from_micros(usual_sync_us))), |_| {})
+        };
+        assert_eq!(flush(1000, 8192, 30_000), Some(9), "a checkpoint on a hard disk");
+        assert_eq!(flush(9000, 8192, 30_000), Some(16));
+        assert_eq!(flush(1000, 4096, 30_000), Some(1), "appends");
+        assert_eq!(flush(1000, 8192, 200), Some(1), "an SSD");
+    }
+}
