@@ -1,5 +1,6 @@
 //! A client of Raft groups: finds leaders, proposes commands, reads linearizably.
 
+mod calls;
 mod directory;
 mod exchange;
 mod splitting;
@@ -10,19 +11,21 @@ pub use splitting::{LearnerCondition, LearnerReport};
 
 use crate::members::Members;
 use crate::place::{GroupSpec, ReplicaPlace};
-use crate::wire::{self, Answer, ProposeRequest, ReadRequest, SessionStamp};
+use crate::wire::{Answer, SessionStamp};
 use bytes::Bytes;
+use calls::{Calls, Purpose};
 use protocol::limits::COMMAND_BYTES_MAX;
-use protocol::wire::{decode, encode};
+use protocol::wire::decode;
 use protocol::{CommandId, GroupId, NodeId, ReplicaId};
-use runtime::rpc::{self, Class, Method, ReceivedReply, Rpc};
+use runtime::rpc::{self, Class, Method, ReceivedReply, Rpc, flow};
 use runtime::time::{self, Backoff, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The longest that one replica is waited for before another is asked.
-const ATTEMPT: Duration = Duration::from_millis(1000);
+/// The longest wait for what a node answers from memory.
+const QUESTION_WAIT: Duration = Duration::from_secs(1);
+const STALLED: &str = "a replica's node or drive stands still";
 /// The longest wait for a group's members, when the known ones seem outdated.
 const DOUBT: Duration = Duration::from_millis(300);
 /// Pauses after all replicas were asked in vain.
@@ -34,6 +37,7 @@ const SEARCH_PAUSE: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
+    outage_limit: Option<Duration>,
 }
 
 struct Inner {
@@ -43,6 +47,7 @@ struct Inner {
     leaders: Mutex<BTreeMap<GroupId, ReplicaId>>,
     /// When all nodes were last searched for each group.
     searched: Mutex<BTreeMap<GroupId, Instant>>,
+    hedges: flow::Budget,
 }
 
 /// A command's place in its writer's session: the group remembers replies above `lowest_unfinished`, so that a
@@ -115,7 +120,19 @@ impl Client {
 
     /// A client that shares what it knows of groups with others.
     pub(crate) fn with_directory(rpc: Rpc, directory: Arc<Directory>) -> Client {
-        Client { inner: Arc::new(Inner { rpc, directory, leaders: Mutex::default(), searched: Mutex::default() }) }
+        let inner = Inner { rpc, directory, leaders: Mutex::default(), searched: Mutex::default(), hedges: flow::Budget::default() };
+        Client { inner: Arc::new(inner), outage_limit: None }
+    }
+
+    /// The same client, whose commands and queries fail before their deadline once no replica has worked on them for `limit` in all.
+    /// So a deadline can be long enough for a slow group, and a group without a leader is still reported soon.
+    pub fn with_outage_limit(&self, limit: Duration) -> Client {
+        Client { inner: self.inner.clone(), outage_limit: Some(limit) }
+    }
+
+    /// What [`Client::with_outage_limit`] has set.
+    pub fn outage_limit(&self) -> Option<Duration> {
+        self.outage_limit
     }
 
     /// Make a group reachable that was founded after this client was made. It changes nothing for a group that is known.
@@ -130,7 +147,7 @@ impl Client {
     }
 
     /// Propose `command` and return the state machine's reply. With a session it is retried over leader changes
-    /// until `deadline`; without one it is sent once more only if it certainly was not taken.
+    /// until `deadline`; without one it is sent once more only if it certainly was not taken. A leader that works is waited for.
     #[runtime::boxed]
     pub async fn propose(&self, group: GroupId, session: Option<Session>, command: Bytes, deadline: Instant) -> Result<Bytes, Error> {
         if command.len() > COMMAND_BYTES_MAX {
@@ -142,111 +159,74 @@ impl Client {
             counter: session.id.counter,
             lowest_unfinished: session.lowest_unfinished,
         });
+        let mut calls = Calls::new(self, self.tour(group)?, Purpose::Command(word), command, deadline);
         let mut unknown: Option<String> = None;
-        let mut tour = self.tour(group)?;
         let mut reason = "no time was left".to_owned();
         let mut busy = false;
-        while time::now() < deadline {
-            let place = tour.place();
-            let meta = encode(&ProposeRequest { group, replica: place.replica, session: word });
-            // Without a session a retry is unsafe, so the only attempt gets all the time.
-            let until = if session.is_some() { deadline.min(time::now() + ATTEMPT) } else { deadline };
-            match self.attempt(place, wire::PROPOSE, meta, command.clone(), until).await {
+        while let Some((replica, attempt)) = calls.next().await {
+            match attempt {
                 Attempt::Reply(reply) => {
-                    self.note_leader(group, place.replica);
+                    self.note_leader(group, replica);
                     return Ok(reply);
                 }
-                Attempt::Elsewhere(hint, why) => {
-                    reason = why;
-                    self.go_on(&mut tour, hint, deadline).await;
-                }
-                Attempt::NodeBusy(why) => {
-                    (reason, busy) = (why, true);
-                    self.go_on(&mut tour, None, deadline).await;
-                }
-                Attempt::Missing(why) | Attempt::Later(why) => {
-                    reason = why;
-                    tour.doubted = true;
-                    self.go_on(&mut tour, None, deadline).await;
-                }
-                Attempt::Busy if unknown.is_none() => return Err(Error::Busy { group }),
-                Attempt::Busy => self.go_on(&mut tour, None, deadline).await,
+                Attempt::Elsewhere(_, why) | Attempt::Missing(why) | Attempt::Later(why) => reason = why,
+                Attempt::NodeBusy(why) => (reason, busy) = (why, true),
+                Attempt::Busy if unknown.is_none() && !calls.is_open() => return Err(Error::Busy { group }),
+                Attempt::Busy => busy = true,
                 Attempt::Unknown(why) if session.is_none() => return Err(Error::Unknown { group, reason: why }),
                 Attempt::Unknown(why) => {
                     runtime::probe!("consensus-command-retried");
                     unknown = Some(why);
-                    tour.silent.push(place.replica);
-                    self.go_on(&mut tour, None, deadline).await;
                 }
                 Attempt::TooOld => {
                     let id = session.map(|session| session.id);
                     return Err(id.map_or(Error::Unavailable { group, reason: "refused as too old".to_owned() }, |id| Error::TooOld { id }));
                 }
                 Attempt::Refused(why) => {
-                    return Err(match unknown {
-                        Some(_) => Error::Unknown { group, reason: why },
-                        None => Error::Unavailable { group, reason: why },
-                    });
+                    (unknown, reason, busy) = (unknown.map(|_| why.clone()), why, false);
+                    break;
                 }
             }
         }
         Err(match unknown {
             Some(reason) => Error::Unknown { group, reason },
+            // A stall is no refusal: the replica may have the command, and go on.
+            None if calls.is_open() => Error::Unknown { group, reason: STALLED.to_owned() },
             None if busy => Error::Busy { group },
             None => Error::Unavailable { group, reason },
         })
     }
 
     /// Query linearizably (ReadIndex); retried over leader changes until `deadline`. Returns [`Error::Busy`] as soon as a second replica is
-    /// busy: more retries would multiply the load that is being shed.
+    /// busy: more retries would multiply the load that is being shed. Also if a replica is still at work at `deadline`.
     #[runtime::boxed]
     pub async fn read(&self, group: GroupId, query: Bytes, deadline: Instant) -> Result<Bytes, Error> {
-        let mut tour = self.tour(group)?;
-        let mut reason = "no time was left".to_owned();
-        let mut busy = false;
-        let mut turned_away = false;
+        let tour = self.tour(group)?;
         let (begun, first) = (time::now(), tour.place().replica);
-        while time::now() < deadline {
-            let place = tour.place();
-            let meta = encode(&ReadRequest { group, replica: place.replica });
-            let until = deadline.min(time::now() + ATTEMPT);
-            match self.attempt(place, wire::READ, meta, query.clone(), until).await {
+        let mut calls = Calls::new(self, tour, Purpose::Query, query, deadline);
+        let mut reason = None;
+        let (mut busy, mut turned_away) = (false, false);
+        self.inner.hedges.earn();
+        while let Some((replica, attempt)) = calls.next().await {
+            match attempt {
                 Attempt::Reply(reply) => {
                     // Otherwise every read would wait for the same replica on a hung drive or a silent node.
-                    if place.replica != first && time::since(begun) >= ATTEMPT / 2 {
-                        self.note_leader(group, place.replica);
+                    if replica != first && (calls.is_open() || time::since(begun) >= flow::LONE_QUERY_LAG / 2) {
+                        self.note_leader(group, replica);
                     }
                     return Ok(reply);
                 }
-                Attempt::Elsewhere(hint, why) => {
-                    reason = why;
-                    self.go_on(&mut tour, hint, deadline).await;
-                }
-                Attempt::Missing(why) | Attempt::Later(why) => {
-                    reason = why;
-                    tour.doubted = true;
-                    self.go_on(&mut tour, None, deadline).await;
-                }
+                Attempt::Elsewhere(_, why) | Attempt::Missing(why) | Attempt::Later(why) | Attempt::Unknown(why) => reason = Some(why),
                 Attempt::Busy if turned_away => return Err(Error::Busy { group }),
-                Attempt::Busy => {
-                    // Its list is its own, or its drive's: another replica may have room.
-                    (busy, turned_away) = (true, true);
-                    self.go_on(&mut tour, None, deadline).await;
-                }
-                Attempt::NodeBusy(why) => {
-                    (reason, busy) = (why, true);
-                    self.go_on(&mut tour, None, deadline).await;
-                }
-                Attempt::Unknown(why) => {
-                    reason = why;
-                    tour.silent.push(place.replica);
-                    self.go_on(&mut tour, None, deadline).await;
-                }
+                // Its list is its own, or its drive's: another replica may have room.
+                Attempt::Busy => (busy, turned_away) = (true, true),
+                Attempt::NodeBusy(_) => busy = true,
                 Attempt::TooOld => return Err(Error::Unavailable { group, reason: "refused as too old".to_owned() }),
                 Attempt::Refused(why) => return Err(Error::Unavailable { group, reason: why }),
             }
         }
-        Err(if busy { Error::Busy { group } } else { Error::Unavailable { group, reason } })
+        let reason = reason.unwrap_or_else(|| if calls.is_open() { STALLED } else { "no time was left" }.to_owned());
+        Err(if busy || (calls.was_slow() && !calls.is_open()) { Error::Busy { group } } else { Error::Unavailable { group, reason } })
     }
 
     fn tour(&self, group: GroupId) -> Result<Tour, Error> {

@@ -4,7 +4,7 @@ use crate::budget::InboxPermit;
 use crate::children::ChildGroup;
 use crate::log::Key;
 use crate::members::{Change, Members};
-use crate::replica::{Query, Waiter};
+use crate::replica::{Command, Query, Waiter};
 use crate::wire::{FetchRequest, LearnerRequest, Note, TailRequest};
 use protocol::{NodeId, ReplicaId};
 use raft::eraftpb::Message;
@@ -27,9 +27,8 @@ pub(crate) enum Input {
     },
     Propose {
         key: Key,
-        data: Vec<u8>,
+        command: Command,
         queued: InboxPermit,
-        waiter: Waiter,
     },
     Read {
         key: Key,

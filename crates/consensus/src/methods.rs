@@ -4,7 +4,7 @@ use crate::export;
 use crate::floors::LogEnd;
 use crate::input::Input;
 use crate::log::Key;
-use crate::replica::{Query, Waiter};
+use crate::replica::{Command, Query, Waiter};
 use crate::switchboard::{InputRefusal, Switchboard};
 use crate::wire::{
     self, Answer, ChangeRequest, ConvertRequest, CreateRequest, FetchRequest, Frame, LearnerRequest, MembersRequest, PageRequest,
@@ -14,7 +14,8 @@ use bytes::Bytes;
 use protocol::limits::COMMAND_BYTES_MAX;
 use protocol::wire::{decode, encode};
 use protocol::{DriveId, NodeId};
-use runtime::rpc::{Reply, Request};
+use runtime::rpc::flow::{STALL_MAX, Target};
+use runtime::rpc::{Class, Reply, Request};
 use runtime::sync::oneshot;
 use runtime::time;
 use std::sync::Arc;
@@ -72,7 +73,8 @@ async fn serve(shared: Arc<Switchboard>, request: Request) -> Reply {
                 Err(refused) => return answer(refused.into(), Bytes::new()),
             };
             let data = wire::encode_command(propose.session, &request.body);
-            ask(&shared, key, request.deadline, |waiter| Input::Propose { key, data, queued, waiter }).await
+            let input = |waiter| Input::Propose { key, command: Command::new(data, waiter, time::now(), request.deadline), queued };
+            ask(&shared, key, request.deadline, input).await
         }
         wire::READ => {
             let Ok(read) = decode::<ReadRequest>(&request.meta) else { return answer(Answer::Malformed, Bytes::new()) };
@@ -219,22 +221,18 @@ fn malformed() -> Reply {
     answer(Answer::Malformed, Bytes::new())
 }
 
-/// Ask a replica of this node and wait for its answer, at most until `deadline`.
+/// Ask a replica of this node and wait for its answer, until `deadline` or until its drive has stood still for too long.
 async fn ask(shared: &Switchboard, key: Key, deadline: time::Instant, input: impl FnOnce(Waiter) -> Input) -> Reply {
-    let (waiter, wait) = oneshot::channel();
-    answered(shared.offer(key, input(waiter)), wait, deadline).await
+    let Ok(drive) = shared.route_of(key) else { return answer(Answer::NoReplica, Bytes::new()) };
+    let (target, asked) = (Target::drive(shared.node, Class::Control, drive), ask_drive(shared, drive, deadline, input));
+    shared.rpc.unless_stalled(target, STALL_MAX, asked).await.unwrap_or_else(|| answer(Answer::Unknown, Bytes::new()))
 }
 
 /// Ask the driver of a drive of this node.
 async fn ask_drive(shared: &Switchboard, drive: DriveId, deadline: time::Instant, input: impl FnOnce(Waiter) -> Input) -> Reply {
     let (waiter, wait) = oneshot::channel();
-    answered(shared.tell(drive, input(waiter)), wait, deadline).await
-}
-
-async fn answered(taken: Result<(), InputRefusal>, wait: oneshot::Receiver<(Answer, Bytes)>, deadline: time::Instant) -> Reply {
-    match taken {
-        Ok(()) => {}
-        Err(refused) => return answer(refused.into(), Bytes::new()),
+    if let Err(refused) = shared.tell(drive, input(waiter)) {
+        return answer(refused.into(), Bytes::new());
     }
     match time::timeout_at(deadline, wait).await {
         Ok(Ok((outcome, body))) => answer(outcome, body),

@@ -1,7 +1,7 @@
 //! One running replica: its Raft state machine and its state. Reads, proposals, snapshots and the other parts are in `replica/`.
 //!
-//! Always holds: messages that Raft wants sent after persisting stay in `waiting` until their batch is durable. At most one job (apply,
-//! checkpoint or switch) changes the state at a time.
+//! Always holds: messages that Raft wants sent after persisting stay in `waiting` until their batch is durable; only answers to
+//! heartbeats may leave earlier (`slow_log`). At most one job (apply, checkpoint or switch) changes the state at a time.
 
 mod backlog;
 mod batching;
@@ -15,12 +15,14 @@ mod marks;
 mod membership;
 mod proposals;
 mod reads;
+mod slow_log;
 mod snapshots;
 mod versions;
 
 pub(crate) use backlog::Backlog;
 pub(crate) use branch::HeldStep;
-pub(crate) use reads::Query;
+pub(crate) use proposals::Command;
+pub(crate) use reads::{QUERY_JOBS_MAX, Query};
 pub(crate) use snapshots::{FetchedSnapshot, SnapshotSwitch};
 
 use crate::StateMachine;
@@ -124,6 +126,7 @@ pub(crate) struct Replica {
     /// Number of the state file.
     pub file: u64,
     pub waiting: VecDeque<PendingReady>,
+    pub log_wait: slow_log::LogWait,
     /// Committed entries that were not given to a job yet.
     pub backlog: Backlog,
     /// A job works on the state.
@@ -201,6 +204,7 @@ impl Replica {
             file,
             next_file: file + 1,
             waiting: VecDeque::new(),
+            log_wait: slow_log::LogWait::default(),
             backlog: Backlog::default(),
             job: false,
             checkpoint: NextCheckpoint::default(),
@@ -266,6 +270,7 @@ impl Replica {
     /// snapshot has replaced them, and raft-rs would panic.
     pub(crate) fn tick(&mut self, now: Instant) -> bool {
         let applies = self.backlog.tick();
+        self.proposals.tick(now);
         if self.takes_snapshot() {
             runtime::probe!("consensus-tick-while-switching");
             return false;
@@ -323,6 +328,9 @@ impl Replica {
 
     /// Count a tick, and submit again the queries whose read index did not come.
     pub(crate) fn tick_reads(&mut self) {
+        if !self.leads() {
+            self.reads.refer_to(self.leader(), runtime::time::now());
+        }
         for queries in self.reads.tick() {
             runtime::probe!("consensus-read-index-asked-again");
             for query in queries {

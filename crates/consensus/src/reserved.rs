@@ -189,6 +189,10 @@ impl Disk for ReservedDisk {
     fn submit(&self, lane: Lane, job: Box<dyn FnOnce() + Send>) {
         self.disk().submit(lane, job);
     }
+
+    fn submit_metadata(&self, job: Box<dyn FnOnce() + Send>) {
+        self.disk().submit_metadata(job);
+    }
 }
 
 struct ReservedFile {

@@ -176,7 +176,7 @@ impl StagedReplica {
 
     /// The state machine's answer to `query`.
     pub async fn query(&self, query: Bytes) -> Result<Bytes, String> {
-        self.run(move |staged| Ok(staged.state.query(staged.machine.as_ref(), &[query])?.remove(0))).await
+        self.run(move |staged| staged.state.read(|rows| staged.machine.query(rows, &query).into())).await
     }
 
     /// Changes the rows. One such change must advance the counters, as [`StateMachine::after_recovery`] does.

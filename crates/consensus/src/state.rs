@@ -256,12 +256,11 @@ impl State {
         Ok(meta)
     }
 
-    /// Answer queries on one snapshot of the rows.
-    pub(crate) fn query(&self, machine: &dyn StateMachine, queries: &[Bytes]) -> Result<Vec<Bytes>, Error> {
+    /// Look at one snapshot of the rows.
+    pub(crate) fn read<T>(&self, look: impl FnOnce(&Rows<'_>) -> T) -> Result<T, Error> {
         let transaction = self.database.begin_read()?;
         let table = transaction.open_table(ROWS)?;
-        let rows = Rows::of_table(&table);
-        Ok(queries.iter().map(|query| Bytes::from(machine.query(&rows, query))).collect())
+        Ok(look(&Rows::of_table(&table)))
     }
 
     /// Hold the rows as they are, for sending them as a snapshot.

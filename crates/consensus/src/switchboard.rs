@@ -161,7 +161,8 @@ impl Switchboard {
         self.tell(self.route_of(key)?, input)
     }
 
-    fn route_of(&self, key: Key) -> Result<DriveId, InputRefusal> {
+    /// The drive on which a replica runs.
+    pub(crate) fn route_of(&self, key: Key) -> Result<DriveId, InputRefusal> {
         self.routes.lock().expect("no holder panics").get(&key).copied().ok_or(InputRefusal::NoReplica)
     }
 

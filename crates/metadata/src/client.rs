@@ -60,7 +60,7 @@ pub struct Client {
 /// How long an answer to a command is waited for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Wait {
-    /// When to give up on a command that was certainly not applied. A split that holds the command back adds up to 4 s.
+    /// When to give up on a command that was certainly not applied.
     pub deadline: Instant,
     /// Until when to ask for the outcome of a command that may have been applied.
     pub settled: Instant,
@@ -112,6 +112,12 @@ impl Client {
     /// the commands: [`Error::OlderRelease`].
     pub fn with(&self, terms: Terms) -> Client {
         Client { terms: (terms != Terms::default()).then(|| Arc::new(terms)), ..self.clone() }
+    }
+
+    /// The same client, whose requests fail before their deadline once their partition has not worked on them for `limit`. See
+    /// [`consensus::Client::with_outage_limit`].
+    pub fn with_outage_limit(&self, limit: Duration) -> Client {
+        Client { router: Router::new(self.router.groups.with_outage_limit(limit)), ..self.clone() }
     }
 
     /// Open the incarnation in each of its partitions under `attempt` (from the root group, rising). Idempotent.

@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use protocol::{BucketId, GroupId};
 use runtime::probe;
-use runtime::time::{Backoff, Instant, now, sleep};
+use runtime::time::{Backoff, Instant, now, since, sleep};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -28,8 +28,6 @@ pub(crate) const ASK_PAUSE: Duration = Duration::from_millis(250);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(100));
 /// The least time that a repeated request gets.
 const TRY_MIN: Duration = Duration::from_millis(100);
-/// The least time that a write of a key gets once a split holds it back: the longest freeze of 3 s, and the handover.
-const SPLIT_WAIT: Duration = Duration::from_secs(4);
 
 /// What kind of request it is.
 #[derive(Clone, Copy)]
@@ -73,10 +71,10 @@ impl Router {
     }
 
     /// Send `request` until a partition serves it. It follows `Moved`, and waits out `Frozen` and `Inactive` until `deadline`.
-    /// A write of a key waits for [`SPLIT_WAIT`] at least, as its shards may have used up most of its time.
-    pub async fn call(&self, target: Target<'_>, delivery: Delivery<'_>, request: &Bytes, mut deadline: Instant) -> Result<Served, Error> {
+    /// A frozen partition is at work. A range that nobody serves counts towards the client's limit for outages.
+    pub async fn call(&self, target: Target<'_>, delivery: Delivery<'_>, request: &Bytes, deadline: Instant) -> Result<Served, Error> {
         let mut backoff = BACKOFF;
-        let mut may_extend = matches!((target, delivery), (Target::Owner { .. }, Delivery::Numbered { .. }));
+        let mut unserved_since = None;
         loop {
             let route = self.routes().find(target);
             let (head, reply) = self.exchange(route, target, delivery, request, deadline).await.inspect_err(|error| {
@@ -111,12 +109,11 @@ impl Router {
                 Some(ReplyHead::Frozen) => FROZEN,
                 Some(ReplyHead::Inactive) => AWAITS_RANGE,
             };
-            if std::mem::take(&mut may_extend) {
-                deadline = deadline.max(now() + SPLIT_WAIT);
-            }
+            unserved_since = (why != FROZEN).then(|| unserved_since.unwrap_or_else(now));
+            let is_out = unserved_since.zip(self.groups.outage_limit()).is_some_and(|(begun, limit)| since(begun) >= limit);
             let pause = backoff.next_pause();
             // A try that the deadline cuts off would end with an unknown outcome.
-            if now() + pause + TRY_MIN >= deadline {
+            if is_out || now() + pause + TRY_MIN >= deadline {
                 self.routes().forget(route.partition);
                 return Err(unavailable(route, why));
             }
@@ -160,6 +157,8 @@ impl Router {
         // Held until this future ends, in whatever way: from then on the number counts as finished.
         let under_way = sessions.begin(group)?;
         let mut proposed = self.groups.propose(group, Some(under_way.session), encoded.clone(), deadline).await;
+        // If an outage has ended the first try early, the time for asking begins early too.
+        let settled = settled.min(now() + settled.saturating_duration_since(deadline));
         // Under the same number the group repeats its reply, or applies the command now. It never applies it twice.
         while matches!(proposed, Err(consensus::client::Error::Unknown { .. })) && now() < settled {
             probe!("metadata-outcome-asked-for");

@@ -51,6 +51,7 @@ fn a_guess_does_not_hide_that_the_version_of_commands_was_raised() {
 #[cfg(not(madsim))]
 mod shedding {
     use super::*;
+    use protocol::wire::encode;
     use runtime::rpc::{Reply, Request, Secret};
     use std::sync::atomic::{AtomicU64, Ordering};
 

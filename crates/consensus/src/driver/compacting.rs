@@ -5,8 +5,8 @@
 
 use super::{Driver, FinishedJob};
 use crate::log::Key;
-use crate::replica::Replica;
 use crate::replica::compaction::{SMALL_BYTES_MAX, SizeHistory, StateSize, free_bytes_min, is_worth_compacting};
+use crate::replica::{QUERY_JOBS_MAX, Replica};
 use crate::state::{Error, Meta, State, catching};
 use protocol::limits::takes_slots;
 use runtime::disk::{self, Disk};
@@ -103,7 +103,12 @@ impl Driver {
         (replica.job, replica.compaction.is_running, replica.compaction.due) = (true, true, None);
         self.running.long += 1;
         let (origin, compacting) = (Arc::downgrade(&replica.state), compact(replica.state.clone(), self.disk.clone(), memory));
-        self.jobs.push(Box::pin(async move { FinishedJob::Compaction { key, origin, result: compacting.await } }));
+        let turns = replica.reads.turns.clone();
+        self.jobs.push(Box::pin(async move {
+            // Queued queries go first, or they would block the threads for metadata until the compaction ends.
+            let _turns = turns.acquire_many(QUERY_JOBS_MAX).await;
+            FinishedJob::Compaction { key, origin, result: compacting.await }
+        }));
     }
 
     pub(super) fn compaction_step(&mut self, key: Key, origin: &Weak<State>, result: Result<CompactionStep, Error>) {

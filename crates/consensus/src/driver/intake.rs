@@ -4,12 +4,14 @@ use super::upkeep::StopCause;
 use super::{Driver, TURN_BYTES_MAX};
 use crate::input::Input;
 use crate::log::Key;
-use crate::replica::Replica;
+use crate::replica::{Command, Replica};
 use crate::wire::{Answer, Note};
 use bytes::Bytes;
 use protocol::{NodeId, ReplicaId};
 use raft::eraftpb::{Message, MessageType};
 use raft::{ProgressState, SnapshotStatus};
+use runtime::rpc::Class;
+use runtime::rpc::flow::Target;
 use runtime::time;
 use std::time::Duration;
 
@@ -93,28 +95,10 @@ impl Driver {
                 self.remove_diverged(key, waiter);
                 0
             }
-            Input::Propose { key, data, queued, waiter } => {
+            Input::Propose { key, command, queued } => {
                 drop(queued);
-                let bytes = data.len();
-                let (closing, room) = (self.closing.is_some(), self.room_of(key));
-                match self.replicas.get_mut(&key) {
-                    Some(_) if closing => {
-                        let _ = waiter.send((Answer::NotLeader { leader: None }, Bytes::new()));
-                    }
-                    // An accepted command could wait indefinitely. Another drive may have room.
-                    Some(replica) if replica.leads() && bytes > room => {
-                        let leaves = replica.leave_full_drive(time::now());
-                        let _ = waiter.send((if leaves { Answer::Dropped } else { Answer::Busy }, Bytes::new()));
-                        self.dirty.insert(key);
-                    }
-                    Some(replica) => {
-                        replica.propose(data, waiter);
-                        self.dirty.insert(key);
-                    }
-                    None => {
-                        let _ = waiter.send((Answer::NoReplica, Bytes::new()));
-                    }
-                }
+                let bytes = command.data.len();
+                self.propose(key, command);
                 bytes
             }
             Input::Read { key, query } => {
@@ -160,6 +144,35 @@ impl Driver {
                 self.closing = Some((time::now() + HANDOVER_WAIT, done));
                 0
             }
+        }
+    }
+
+    /// Log a command that has arrived or was held, unless it has to wait or is refused.
+    pub(super) fn propose(&mut self, key: Key, command: Command) {
+        let (now, room) = (time::now(), self.room_of(key));
+        let Some(replica) = self.replicas.get_mut(&key) else {
+            let _ = command.waiter.send((Answer::NoReplica, Bytes::new()));
+            return;
+        };
+        let Some(Command { data, waiter, .. }) = replica.proposals.admit(command, now) else { return };
+        if self.closing.is_some() {
+            let _ = waiter.send((Answer::NotLeader { leader: None }, Bytes::new()));
+        } else if replica.leads() && data.len() > room {
+            // An accepted command could wait indefinitely. Another drive may have room.
+            let _ = waiter.send((if replica.leave_full_drive(now) { Answer::Dropped } else { Answer::Busy }, Bytes::new()));
+        } else {
+            replica.propose(data, waiter);
+        }
+        self.dirty.insert(key);
+    }
+
+    /// Send the answers to heartbeats that wait for a slow log. A log without room is not slow.
+    fn answer_heartbeats(&mut self, now: time::Instant) {
+        let is_stalled = || self.shared.rpc.is_stalled(Target::drive(self.shared.node, Class::Control, self.drive));
+        let waiting = self.replicas.values_mut().filter(|replica| !replica.waiting.is_empty() && !self.held.has(replica.key));
+        let answers: Vec<_> = waiting.map(|replica| (replica.key, replica.take_heartbeat_answers(now, is_stalled))).collect();
+        for (key, messages) in answers {
+            self.send(key, messages);
         }
     }
 
@@ -326,6 +339,7 @@ impl Driver {
         for (node, note) in tell {
             self.send_note(node, note);
         }
+        self.answer_heartbeats(now);
         self.invite_waiting_leader();
         for key in at_rest {
             self.compare(key);

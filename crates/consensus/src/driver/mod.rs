@@ -5,7 +5,7 @@
 //!
 //! 1. **persist**: entries, votes and terms of all replicas go into one batch ([`Driver::write_batch`]), one write and
 //!    one sync, while the loop goes on taking input for the next batch;
-//! 2. **send**: what Raft wants sent after persisting leaves in [`Driver::batch_durable`], never before;
+//! 2. **send**: what Raft wants sent after persisting leaves in [`Driver::batch_durable`]; only answers to heartbeats may go before;
 //! 3. **apply**: entries that are committed and durable here are applied by a job ([`Driver::start_jobs`]);
 //! 4. **acknowledge**: proposers and readers are answered in [`Driver::entries_applied`], after the transaction.
 //!
@@ -26,6 +26,7 @@ mod members;
 mod offering;
 mod order;
 mod outbox;
+mod queries;
 mod room;
 mod stopped;
 mod upkeep;
@@ -250,6 +251,9 @@ impl Driver {
             FinishedJob::Applied { key, origin, result } => {
                 if self.runs_on(key, &origin) {
                     self.entries_applied(key, result);
+                    while let Some(command) = self.replicas.get_mut(&key).and_then(|replica| replica.proposals.release()) {
+                        self.propose(key, command);
+                    }
                 }
             }
             FinishedJob::Checkpointed { key, origin, result } => {

@@ -4,10 +4,9 @@ use super::{Driver, FinishedJob, offering};
 use crate::log::{Hard, Key, Start};
 use crate::manifest::{Manifest, state_name};
 use crate::members::Change;
-use crate::replica::{Backlog, Ending, PendingReady, Query, SnapshotSwitch};
-use crate::state::{AppliedEntries, Error, State, catching};
-use crate::wire::{Answer, SnapshotOffer};
-use bytes::Bytes;
+use crate::replica::{Backlog, Ending, PendingReady, SnapshotSwitch};
+use crate::state::{AppliedEntries, Error, catching};
+use crate::wire::SnapshotOffer;
 use protocol::wire;
 use runtime::disk::{self, Lane};
 use runtime::probe::waypoint;
@@ -18,7 +17,7 @@ use std::sync::atomic::Ordering;
 /// Bytes of entries given to one apply job.
 const APPLY_JOB_BYTES: usize = 2 << 20;
 /// Most jobs at once that occupy a thread of the drive for long: checkpoints and freezes. The drive has few threads (`runtime::disk`), and
-/// reads of rows and shards need them too.
+/// reads of shards need them too.
 pub(super) const LONG_JOBS_MAX: usize = 2;
 /// Most freezes among them. A freeze reads the whole state, and checkpoints must bound the log meanwhile.
 pub(super) const FREEZES_MAX: usize = 1;
@@ -49,7 +48,9 @@ impl Driver {
             let entries = ready.take_entries();
             let store = replica.raw.mut_store();
             if let Some(hard) = hard {
-                self.batch.votes |= (hard.term, hard.vote) != (store.hard.term, store.hard.vote);
+                if (hard.term, hard.vote) != (store.hard.term, store.hard.vote) {
+                    (self.batch.votes, replica.log_wait.voted_in) = (true, number);
+                }
                 store.hard = hard;
             }
             if !ready.snapshot().is_empty() {
@@ -179,23 +180,6 @@ impl Driver {
         }
     }
 
-    /// Answer, in one transaction, all queries whose read index is applied.
-    fn start_queries(&mut self, key: Key) {
-        let Some(replica) = self.replicas.get_mut(&key) else { return };
-        let queries = replica.take_answerable();
-        if queries.is_empty() {
-            return;
-        }
-        // Group, and the queries that one transaction answers.
-        runtime::probe::tell("consensus-read-transaction", &[key.group.0, queries.len() as u64]);
-        let (state, machine) = (replica.state.clone(), replica.machine.clone());
-        let disk = self.disk.clone();
-        self.jobs.push(Box::pin(async move {
-            let result = disk::run(&disk, move || catching(|| answer_queries(&state, machine.as_ref(), queries))).await;
-            FinishedJob::Queried { key, result }
-        }));
-    }
-
     /// Freeze the rows for a snapshot, if a peer needs one and the drive has a thread to spare.
     fn start_freeze(&mut self, key: Key) {
         let Some(replica) = self.replicas.get_mut(&key) else { return };
@@ -269,7 +253,7 @@ impl Driver {
         let origin = Arc::downgrade(&state);
         let leads = replica.leads();
         self.jobs.push(Box::pin(async move {
-            let result = disk::run(&disk, move || catching(|| state.apply(machine.as_ref(), &entries))).await;
+            let result = disk::run_metadata(&disk, move || catching(|| state.apply(machine.as_ref(), &entries))).await;
             if leads {
                 waypoint("consensus-leader-before-answer").await;
             }
@@ -317,13 +301,4 @@ impl Driver {
             self.compare(key);
         }
     }
-}
-
-fn answer_queries(state: &State, machine: &dyn crate::StateMachine, queries: Vec<Query>) -> Result<(), Error> {
-    let asked: Vec<Bytes> = queries.iter().map(|query| query.query.clone()).collect();
-    let answers = state.query(machine, &asked)?;
-    for (query, answer) in queries.into_iter().zip(answers) {
-        let _ = query.waiter.send((Answer::Reply, answer));
-    }
-    Ok(())
 }

@@ -12,6 +12,8 @@ use std::collections::VecDeque;
 /// So many entries or bytes are worth a transaction. More would hold a processor, and the node's memory for entries, for too long.
 const GATHERED_ENTRIES_MAX: usize = 32;
 const GATHERED_BYTES_MAX: usize = 64 << 10;
+/// Most entries of one job. Each may cost a seek, while other replicas wait for the thread.
+const JOB_ENTRIES_MAX: usize = 64;
 
 #[derive(Default)]
 pub(crate) struct Backlog {
@@ -37,11 +39,12 @@ impl Backlog {
         !self.is_empty() && (!self.is_gathering || self.entries.len() >= GATHERED_ENTRIES_MAX || self.bytes >= GATHERED_BYTES_MAX)
     }
 
-    /// The next entries, until they have `bytes_max` bytes or more.
+    /// The next entries, until they have `bytes_max` bytes or more, or are enough for a job.
     pub(crate) fn take(&mut self, bytes_max: usize) -> Vec<Entry> {
         let mut taken = Vec::new();
         let before = self.bytes;
         while before - self.bytes < bytes_max
+            && taken.len() < JOB_ENTRIES_MAX
             && let Some(entry) = self.entries.pop_front()
         {
             self.bytes -= entry.data.len();

@@ -2,11 +2,14 @@
 
 use super::Replica;
 use protocol::ReplicaId;
+use runtime::rpc::flow::lag_after;
 use runtime::time::Instant;
 use std::time::Duration;
 
 /// How far a leader's drive may lag behind a majority of the others. A checkpoint delays a healthy drive for less.
 pub(super) const SLOW_DRIVE: Duration = Duration::from_millis(500);
+/// Where the majority is slow too, it may lag by a multiple of their time, up to this.
+const SLOW_DRIVE_MAX: Duration = Duration::from_secs(3);
 /// The least time between two handovers because of the drive: the successor's drive may be no better.
 pub(super) const HANDOVER_PAUSE: Duration = Duration::from_secs(10);
 /// How far a chosen successor may lag behind the commit index.
@@ -14,10 +17,24 @@ const LAG_ENTRIES_MAX: u64 = 64;
 
 #[derive(Default)]
 pub(super) struct Handover {
-    /// While its drive lags behind a majority: the commit index when the lag was noticed, and the time.
-    outrun: Option<(u64, Instant)>,
+    /// While its drive lags behind a majority: the commit index when the lag was noticed, the time, and the lag that is tolerated.
+    outrun: Option<(u64, Instant, Duration)>,
+    /// An entry that is timed until a majority has it, and the first and the latest tick at which none had.
+    timed: Option<(u64, Instant, Instant)>,
     /// The time and the term of the last handover.
     last: Option<(Instant, u64)>,
+}
+
+impl Handover {
+    /// Count a tick. Returns how long a majority has needed for a recent entry, at least.
+    fn time_majority(&mut self, committed: u64, last: u64, now: Instant) -> Duration {
+        let needed = self.timed.map_or(Duration::ZERO, |(_, first, latest)| latest.saturating_duration_since(first));
+        self.timed = match self.timed {
+            Some((index, first, _)) if committed < index && index <= last => Some((index, first, now)),
+            _ => (committed < last).then_some((last, now, now)),
+        };
+        needed
+    }
 }
 
 impl Replica {
@@ -25,19 +42,21 @@ impl Replica {
     /// answer before its own drive has synced. The comparison is relative, so nothing happens if all drives are slow.
     pub(super) fn leave_slow_drive(&mut self, now: Instant) -> bool {
         let (committed, persisted) = (self.raw.raft.raft_log.committed, self.raw.raft.raft_log.persisted);
+        let majority = self.handover.time_majority(committed, self.raw.raft.raft_log.last_index(), now);
         if !self.leads() || committed <= persisted {
             self.handover.outrun = None;
             return false;
         }
-        let (index, since) = *self.handover.outrun.get_or_insert((committed, now));
+        let noticed = (committed, now, lag_after(majority, SLOW_DRIVE).min(SLOW_DRIVE_MAX));
+        let (index, since, tolerated) = *self.handover.outrun.get_or_insert(noticed);
         if index <= persisted {
-            self.handover.outrun = Some((committed, now));
+            self.handover.outrun = Some(noticed);
             return false;
         }
         let late = now.saturating_duration_since(since);
         // Pause after a failed handover too: the group takes no command during one, and a slow leader is better than that.
         let lately = self.handover.last.is_some_and(|(at, _)| now.saturating_duration_since(at) < HANDOVER_PAUSE);
-        if late < SLOW_DRIVE || lately || self.raw.raft.lead_transferee.is_some() {
+        if late < tolerated || lately || self.raw.raft.lead_transferee.is_some() {
             return false;
         }
         let Some(successor) = self.successor() else { return false };

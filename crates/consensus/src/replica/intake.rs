@@ -1,5 +1,6 @@
 //! Admission of entries: a replica accepts commands and appends only as far as memory and drive space allow.
 
+use super::proposals::number_of;
 use super::{DISPUTED, Replica, UNCOMMITTED_BYTES_MAX, Waiter};
 use crate::log::is_command;
 use crate::store::{weight, weight_of};
@@ -35,12 +36,12 @@ impl Replica {
             let _ = waiter.send((Answer::Busy, Bytes::new()));
             return;
         }
-        let before = self.raw.raft.raft_log.last_index();
+        let (before, number) = (self.raw.raft.raft_log.last_index(), number_of(&data));
         match self.raw.propose(Vec::new(), data) {
             Ok(()) => {
                 let index = self.raw.raft.raft_log.last_index();
                 assert_eq!(index, before + 1, "a leader appends what it takes");
-                self.proposals.insert(index, self.raw.raft.term, waiter);
+                self.proposals.insert(index, self.raw.raft.term, number, waiter, runtime::time::now());
                 self.raw.mut_store().expect(bytes);
             }
             Err(_) => {

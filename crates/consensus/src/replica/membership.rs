@@ -61,7 +61,7 @@ impl Replica {
         }
         self.raw.raft.pending_conf_index = index;
         self.raw.raft.bcast_append();
-        self.proposals.insert(index, self.raw.raft.term, waiter);
+        self.proposals.insert(index, self.raw.raft.term, None, waiter, runtime::time::now());
     }
 
     /// Whether the learner has acknowledged most of the log to this leader, and a majority of the new voters is active.

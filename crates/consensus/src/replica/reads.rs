@@ -9,8 +9,12 @@ use super::Waiter;
 use crate::log::Key;
 use crate::wire::Answer;
 use bytes::Bytes;
+use protocol::ReplicaId;
+use runtime::rpc::flow::LONE_QUERY_LAG;
+use runtime::sync::Semaphore;
 use runtime::time::Instant;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Most queries of one replica that wait for their read index.
 const READS_MAX: usize = 4096;
@@ -18,6 +22,8 @@ const READS_MAX: usize = 4096;
 const READ_FLIGHTS_MAX: usize = 4;
 /// Ticks after which a read index is requested again: Raft drops such requests silently.
 const READ_TICKS: u64 = 3;
+/// Jobs of one replica's queries that its drive has at once. Applies wait behind them.
+pub(crate) const QUERY_JOBS_MAX: u32 = 2;
 
 pub(crate) struct Query {
     pub query: Bytes,
@@ -42,11 +48,14 @@ pub(crate) struct Reads {
     under_way: BTreeMap<u64, Flight>,
     /// By read index.
     known: BTreeMap<u64, Vec<Query>>,
+    /// A job that answers queries holds one permit, and a compaction all.
+    pub turns: Arc<Semaphore>,
 }
 
 impl Reads {
     pub(super) fn new(key: Key, incarnation: u64) -> Reads {
-        Reads { key, incarnation, sequence: 0, new: Vec::new(), under_way: BTreeMap::new(), known: BTreeMap::new() }
+        let turns = Arc::new(Semaphore::new(QUERY_JOBS_MAX as usize));
+        Reads { key, incarnation, sequence: 0, new: Vec::new(), under_way: BTreeMap::new(), known: BTreeMap::new(), turns }
     }
 
     /// Queue a query, or refuse it as busy.
@@ -97,6 +106,15 @@ impl Reads {
             flight.ticks += 1;
         }
         self.under_way.extract_if(.., |_, flight| flight.ticks > READ_TICKS).map(|(_, flight)| flight.queries).collect()
+    }
+
+    /// Send to `leader` the queries that have waited long for this follower's state: it may be compacting, or far behind. An empty query
+    /// stays, as its purpose is to wait until this replica has caught up.
+    pub(super) fn refer_to(&mut self, leader: Option<ReplicaId>, now: Instant) {
+        let lags = |query: &mut Query| !query.query.is_empty() && now >= query.since + LONE_QUERY_LAG;
+        for query in self.known.values_mut().flat_map(|queries| queries.extract_if(.., lags)) {
+            let _ = query.waiter.send((Answer::NotLeader { leader }, Bytes::new()));
+        }
     }
 
     /// Whether a query has its read index, and waits until that is applied.
@@ -166,6 +184,19 @@ mod tests {
         reads.confirm(&first, 1);
         reads.confirm(&second, 2);
         assert_eq!([1, 2].map(|applied| reads.take_answerable(applied).len()), [0, 1]);
+    }
+
+    #[test]
+    fn a_follower_that_is_behind_refers_queries_to_its_leader() {
+        let (mut reads, since, leader) = (Reads::new(Key::default(), 1), runtime::time::now(), Some(ReplicaId(2)));
+        let (_empty, (waiter, mut caller)) = (ask(&mut reads), oneshot::channel());
+        reads.push(Query { query: Bytes::from_static(b"row"), since, waiter });
+        let context = reads.issue();
+        reads.confirm(&context, 7);
+        reads.refer_to(leader, since);
+        assert!(caller.try_recv().is_err());
+        reads.refer_to(leader, runtime::time::now() + LONE_QUERY_LAG);
+        assert_eq!((caller.try_recv().unwrap().0, reads.take_answerable(7).len()), (Answer::NotLeader { leader }, 1));
     }
 
     #[test]

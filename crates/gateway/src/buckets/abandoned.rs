@@ -8,7 +8,7 @@
 //! The first gateway may only be slow, and may still answer its client. That answer stays true. A change that was rolled back did not
 //! happen, so a refusal is right. Once a gateway has begun to remove or to set, it answers only success or "outcome unknown".
 
-use super::{Steps, reference, soon};
+use super::{STEP_WAIT, Steps, reference, soon};
 use crate::error;
 use futures::StreamExt;
 use metadata::{BucketRef, Partitions, Visit};
@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A live gateway finishes or starts a new attempt sooner: a deletion retries for 12 s and has 5 s for its last step.
-const ABANDONED_AFTER: Duration = Duration::from_secs(30);
+const ABANDONED_AFTER: Duration = STEP_WAIT.saturating_mul(6);
 /// Milliseconds between scans, plus up to as many of jitter so that gateways do not all scan at once.
 const LOOK_MS: u64 = 5_000;
 /// Changes resolved at once. One whose partitions do not answer must not block the others.

@@ -19,15 +19,17 @@ pub mod takeover;
 use crate::{Cluster, error};
 use metadata::BucketRef;
 use placement::{Bucket, BucketAccess};
-use protocol::limits::PUT_WAIT;
 use protocol::{Lifecycle, Versioning};
 use runtime::sync::oneshot;
 use runtime::task::{Task, TaskSet};
 use runtime::time::Instant;
 use s3s::{S3Error, S3Result, s3_error};
+use std::time::Duration;
 
 /// Most changes in progress at once, including those whose client hung up.
 const UNDER_WAY_MAX: usize = 256;
+/// The time for one step. Other gateways take a change for [`abandoned`] after a few times this.
+const STEP_WAIT: Duration = Duration::from_secs(5);
 
 /// Runs bucket changes. Dropping it cancels those in progress.
 pub(crate) struct Buckets {
@@ -118,7 +120,7 @@ pub(crate) fn reference(bucket: &Bucket) -> BucketRef {
     BucketRef { id: bucket.id, partitions: bucket.partitions.clone() }
 }
 
-/// The deadline of a request that carries no body.
+/// The deadline of a call to the root group, or of one step of a change.
 pub(crate) fn soon() -> Instant {
-    runtime::time::now() + PUT_WAIT
+    runtime::time::now() + STEP_WAIT
 }

@@ -4,7 +4,7 @@
 //! a sum that has grown old, so nothing is sent without quotas or without writes.
 //!
 //! Always holds:
-//! - While partitions answer, the excess over a quota is at most what *other* gateways commit in 5 s.
+//! - While partitions answer, the excess over a quota is at most what *other* gateways commit in 5 s, plus their pending commits.
 //! - A write is refused only by a sum that is newer than the write. So deleted space can be used at once.
 //! - Without a new sum the last one holds. A write that does not fit it, or that finds none, gets 503.
 

@@ -226,18 +226,18 @@ fn a_write_waits_out_the_freeze_and_applies_once_and_one_without_a_reply_is_not_
 }
 
 #[test]
-fn a_write_that_meets_a_freeze_just_before_its_deadline_waits_as_long_as_a_freeze_may_last() {
+fn a_freeze_is_no_outage_so_a_write_waits_until_its_deadline() {
     runtime::process::block_on(async {
         let cluster = Cluster::start().await;
-        let (client, give_up) = (cluster.client(1), soon());
+        let (client, give_up) = (cluster.client(1).with_outage_limit(Duration::from_millis(500)), soon());
         cluster.fork(PARENT, 2, Median::uncounted(at("m"))).await;
         // On a busy machine, a try may end before the partition has answered.
         loop {
             let (begun, written) = (now(), record("e", inline("x")));
-            let put = client.put(&cluster.bucket, "z", written, Preconditions::default(), begun + Duration::from_millis(500));
+            let put = client.put(&cluster.bucket, "z", written, Preconditions::default(), begun + Duration::from_secs(2));
             let error = put.await.result.unwrap_err();
             if error.is_range_changing() {
-                assert!(now() > begun + Duration::from_secs(3), "it gave up during the freeze");
+                assert!(now() > begun + Duration::from_millis(1500), "it gave up during the freeze");
                 break;
             }
             assert!(now() < give_up, "{error}");

@@ -1,6 +1,7 @@
 //! [`Node`]: a machine with one drive that hosts replicas of the drill's groups, and nothing else.
 
 use super::list::List;
+use crate::consensus::watch;
 use crate::played_rpc;
 use consensus::{Bootstrap, GroupSpec, Host, HostDrive, ReplicaPlace, ReplicaStatus, Settings, StateMachine};
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId};
@@ -119,8 +120,9 @@ async fn live(number: u64, platter: SimDrive, settings: Settings, shared: Arc<Mu
         let list = move |group: GroupId| -> Arc<dyn StateMachine> {
             Arc::new(List { version, history_from: if group == GROUPS[0] { 1 } else { 2 }, errs: errs.clone() })
         };
-        (HostDrive { drive: state.drive, disk: platter.mount(), bootstrap: state.bootstrap }, list)
+        (HostDrive { drive: state.drive, disk: runtime::disk::timed::wrap(platter.mount()), bootstrap: state.bootstrap }, list)
     };
+    let _watching = watch(&rpc, &drive);
     let (host, refused) = Host::open_with(settings, rpc.clone(), vec![drive], founding(), list).await;
     if let Some((_, error)) = refused.first() {
         return lock(&shared).life = Some(Err(error.to_string()));

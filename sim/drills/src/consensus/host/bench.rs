@@ -61,7 +61,7 @@ fn client(groups: &[GroupSpec]) -> Client {
 
 impl Bench {
     pub fn new(random: ChaCha12Rng) -> Bench {
-        let program = Program { settings: small(), groups: Vec::new(), version: 1, drives: 1 };
+        let program = Program { settings: small(), groups: Vec::new(), version: 1, drives: 1, tells_stalls: false };
         let nodes = (0..NODES).map(Node::new).collect();
         Bench { random, nodes, program, client: client(&[]), writers: BTreeMap::new(), story: Vec::new() }
     }
@@ -70,7 +70,7 @@ impl Bench {
     pub fn clear(&mut self, settings: Settings, groups: Vec<GroupSpec>) {
         self.nodes.iter_mut().for_each(Node::wipe);
         self.writers = groups.iter().map(|spec| (spec.group, Writer::default())).collect();
-        self.program = Program { settings, groups, version: 1, drives: 1 };
+        self.program = Program { settings, groups, version: 1, drives: 1, tells_stalls: false };
         self.renew_client();
     }
 

@@ -35,6 +35,7 @@ mod roles;
 mod script;
 mod sectors;
 mod senders;
+mod stalls;
 mod starts;
 mod survivor;
 mod table;
@@ -76,10 +77,11 @@ enum Trial {
     DriveIsSlow,
     LeaderIsAlone,
     LearnerLags,
+    LogsStall,
 }
 
 /// Every seed goes through these.
-const TRIALS: [Trial; 19] = [
+const TRIALS: [Trial; 20] = [
     Trial::ClientIsAnswered,
     Trial::QuorumIsLost,
     Trial::LogIsModelled,
@@ -99,6 +101,7 @@ const TRIALS: [Trial; 19] = [
     Trial::PeersAreMadeUp,
     Trial::MemoryIsCounted,
     Trial::MembersChange,
+    Trial::LogsStall,
 ];
 /// Of these, a seed draws two.
 const TRIALS_OF_LOAD: [Trial; 9] = [
@@ -158,6 +161,7 @@ async fn trials(bench: &mut Bench, machine: &Machine) -> Verdict {
             Trial::CheckpointsAreDue => checkpoints::checkpoints_are_due(bench).await,
             Trial::CheckpointsTakeTurns => checkpoints::checkpoints_take_turns(bench).await,
             Trial::LargestGoesFirst => checkpoints::largest_goes_first(bench).await,
+            Trial::LogsStall => stalls::logs_stall(bench).await,
             Trial::DriveIsSlow => leaders::drive_is_slow(bench).await,
             Trial::LeaderIsAlone => leaders::leader_is_alone(bench).await,
             Trial::LearnerLags => leaders::learner_lags(bench).await,

@@ -1,6 +1,7 @@
 //! [`Node`]: a machine with two drives, on which the drill opens and ends hosts.
 
 use super::table::Table;
+use crate::consensus::watch;
 use crate::played_rpc;
 use consensus::{Bootstrap, EntryMemory, GroupSpec, Host, HostDrive, ReplicaPlace, ReplicaStatus, Settings, StateMachine};
 use protocol::{ClusterId, DriveId, GroupId, NodeId, ReplicaId};
@@ -25,6 +26,8 @@ pub struct Program {
     pub version: u32,
     /// How many drives of its node it opens.
     pub drives: usize,
+    /// It tells callers when its drives stand still. Otherwise they seem slow.
+    pub tells_stalls: bool,
 }
 
 pub struct Node {
@@ -35,7 +38,7 @@ pub struct Node {
     /// See [`Table::stumbles`].
     pub stumbles: Arc<AtomicBool>,
     pub host: Option<Arc<Host>>,
-    listening: Option<(Rpc, Task<()>)>,
+    listening: Option<(Rpc, Vec<Task<()>>)>,
 }
 
 impl Node {
@@ -54,11 +57,16 @@ impl Node {
         let count = program.drives;
         let opening = self.machine.spawn(async move {
             let rpc = rpc(index, address);
-            let drive = |nth: usize| HostDrive { drive: drive_id(index, nth), disk: drives[nth].mount(), bootstrap: bootstrap[nth] };
-            let drives = (0..count).map(drive).collect();
+            let drive = |nth: usize| HostDrive {
+                drive: drive_id(index, nth),
+                disk: disk::timed::wrap(drives[nth].mount()),
+                bootstrap: bootstrap[nth],
+            };
+            let drives: Vec<_> = (0..count).map(drive).collect();
+            let mut tasks = Vec::from_iter(drives.iter().filter(|_| program.tells_stalls).map(|drive| watch(&rpc, drive)));
             let (host, refused) = Host::open_with(program.settings, rpc.clone(), drives, program.groups, move |_| table.clone()).await;
-            let listening = rpc.listen().await.expect("the machine is its own");
-            (host, refused, (rpc, listening))
+            tasks.push(rpc.listen().await.expect("the machine is its own"));
+            (host, refused, (rpc, tasks))
         });
         let (host, refused, listening) = opening.await;
         (self.host, self.listening) = (Some(Arc::new(host)), Some(listening));

@@ -59,15 +59,39 @@ pub async fn client_is_answered(machine: &Machine, random: &mut ChaCha12Rng) -> 
         let calls = [Call::Once, Call::InSession, Call::InSession, Call::Read, Call::Change, Call::Create, Call::Remove];
         let call = *calls.choose(random).expect("there are some");
         let mut steps = draw_passing(random);
+        // These wait for a silent replica: see `work_is_awaited`.
+        steps.retain(|step| *step != Step::Silence || !matches!(call, Call::InSession | Call::Read));
         let ends = [Step::Reply, Step::Busy, *REFUSED.choose(random).expect("there are some"), Step::TooOld];
         if steps.is_empty() || random.random_bool(0.8) {
             steps.push(ends[random.random_range(0..if call == Call::InSession { 4 } else { 3 })]);
         }
         follows(&stage, call, &steps).await.map_err(|text| format!("{call:?} meets {steps:?}: {text}"))?;
     }
+    work_is_awaited(&stage).await?;
     for _ in 0..3 {
         group_has_moved(&stage, random).await?;
         voter_is_brought_in(&stage, random).await?;
+    }
+    Ok(())
+}
+
+/// A replica that holds a request on a live node is at work: a command stays there, and a query goes to one more. Only the time without
+/// such a replica is an outage.
+async fn work_is_awaited(stage: &Stage) -> Verdict {
+    let outage = WAIT / 2;
+    for (call, steps, expected, calls, wait) in [
+        (Call::InSession, &[Step::Silence][..], Outcome::Unknown, 1..=1, WAIT),
+        (Call::Read, &[Step::Silence], Outcome::Busy, 2..=2, WAIT),
+        (Call::Read, &[Step::Silence, Step::Dropped], Outcome::Busy, 2..=2, WAIT),
+        (Call::Read, &[Step::Silence, Step::Reply], Outcome::Done, 2..=2, runtime::rpc::flow::LONE_QUERY_LAG),
+        (Call::InSession, &[Step::NotLeader(None)], Outcome::NotDone, 3..=ATTEMPTS_MAX, outage),
+        (Call::Read, &[Step::NotLeader(None)], Outcome::NotDone, 3..=ATTEMPTS_MAX, outage),
+    ] {
+        let (client, begun) = (begin(stage, Script::of(steps.to_vec())).await.with_outage_limit(outage), time::now());
+        let outcome = carry_out(&client, call, begun + WAIT).await?;
+        let (made, took) = (stage.script().attempts.len(), time::since(begun));
+        let is_right = outcome == expected && calls.contains(&made) && took.abs_diff(wait) <= ROUND_TRIP * 2;
+        demand(is_right, || format!("{call:?} meets {steps:?}: {outcome:?} after {made} calls and {took:?}"))?;
     }
     Ok(())
 }
