@@ -51,6 +51,8 @@ pub(crate) const RULES: &[(u8, FamilyRule)] = &[
     (LINK_NOTES, ByLinkedKey),
     (EVENTS, ByEntry),
     (GARBAGE, ByEntry),
+    (FULL_PIECES, Dependent),
+    (REMAINDERS, Dependent),
     (PARTS, Dependent),
     (UNNAMED, Dependent),
     (BLOBS, Dependent),
@@ -114,5 +116,6 @@ mod tests {
         declared.sort_unstable();
         ruled.sort_unstable();
         assert_eq!(ruled.escape_ascii().to_string(), declared.escape_ascii().to_string());
+        assert_eq!(declared.last(), Some(&REMAINDERS));
     }
 }

@@ -101,6 +101,10 @@ pub const LINK_REMOVALS: u8 = b'V';
 pub const LOSSES: u8 = b'O';
 /// One row: the search for them.
 pub const LOSS_SEARCH: u8 = b'S';
+/// Pieces of inline bodies that fill a page of the database, by the revision of their version and their number.
+pub const FULL_PIECES: u8 = b'}';
+/// Shorter last pieces, keyed in the same way. No family may sort after it: redb packs leaves only at the end of a table.
+pub const REMAINDERS: u8 = b'~';
 
 const END: [u8; 2] = [0, 0];
 /// Behind every row of a key, and before every row of the next one.
@@ -175,6 +179,13 @@ pub fn version(bucket: BucketId, key: &str, id: RankedId) -> Vec<u8> {
     if !id.is_old() {
         row.extend(id.name.to_be_bytes());
     }
+    row
+}
+
+/// A piece of the inline body that was written at `revision`.
+pub(crate) fn piece(family: u8, revision: Revision, number: u16) -> Vec<u8> {
+    let mut row = numbered(family, &revision.0.to_be_bytes());
+    row.extend(number.to_be_bytes());
     row
 }
 

@@ -22,8 +22,8 @@ use crate::rows::{ChecksumHead, Read, UploadRow, VersionHead, decode_head, decod
 use crate::versions::chosen;
 use crate::{Error, Extra, ListEntry, ListQuery, ListedVersion, RankFacts, Upload, UploadQuery, VersionQuery, bucket, keys, naming, ranks};
 
-/// A page ends early once the rows read, plus [`SEEK_BYTES`] per seek, reach this. So even a cold drive answers before the caller tries
-/// another replica. The merge asks again for the rest.
+/// A page ends early once the rows read, plus [`SEEK_BYTES`] per seek, reach this. That takes a cold hard disk
+/// about four seconds at most. The merge asks again for the rest.
 pub(crate) const WORK_BYTES: usize = 2 << 20;
 /// A seek may read a block that nothing else is found in.
 const SEEK_BYTES: usize = 8 << 10;

@@ -15,7 +15,7 @@ use crate::commands::VERSION_2;
 use crate::error::malformed;
 use crate::rows::{BucketRow, Read, next_revision};
 use crate::{
-    AppliedWrite, Deletion, Error, Etags, Extra, FoundVersion, Preconditions, Terms, VersionSource, blob, blobs_of, bucket, naming,
+    AppliedWrite, Deletion, Error, Etags, Extra, FoundVersion, Preconditions, Terms, VersionSource, blob, blobs_of, bucket, naming, pieces,
     protection, ranks, tags, versions,
 };
 
@@ -108,6 +108,7 @@ pub(crate) fn get(rows: &impl Read, bucket: BucketId, key: &str, version: Option
         extra = naming::completed(rows, bucket, key, version, extra)?;
         extra.replication_status = crate::replication::status_of(rows, bucket, key, &extra, version)?;
     }
+    let version = version.map(|version| pieces::join(rows, &extra, version)).transpose()?;
     Ok(FoundVersion { version, extra, versioned })
 }
 

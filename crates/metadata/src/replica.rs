@@ -17,7 +17,7 @@ use crate::rows::{BucketRow, GarbageContent, Read, decode_with, next_revision, w
 use crate::usage::weight;
 use crate::{
     AppliedWrite, CompletedUpload, Completion, Deletion, Error, Extra, Lock, RankFacts, Replica, TaggedVersion, Terms, VersionSource, blob,
-    blobs_of, bucket, garbage, keys, naming, object, protection, ranks, tags, upload, versions,
+    blobs_of, bucket, garbage, keys, naming, object, pieces, protection, ranks, tags, upload, versions,
 };
 
 const ETAG_BYTES_MAX: usize = 128;
@@ -88,7 +88,8 @@ impl ReplicaWrite<'_> {
         } else {
             upload::abort(rows, self.bucket, self.key, id)?;
         }
-        Ok(CompletedUpload::new(planned.version.record().expect("an object never repeats a marker"), versioned, &planned.extra))
+        let version = pieces::join(rows, &planned.extra, planned.version)?;
+        Ok(CompletedUpload::new(version.record().expect("an object never repeats a marker"), versioned, &planned.extra))
     }
 
     /// Store a delete marker. With `version`, remove that version if an import wrote it.

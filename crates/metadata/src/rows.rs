@@ -291,6 +291,9 @@ pub(crate) fn next_revision(rows: &mut RowsMut<'_>) -> Result<Revision, Error> {
 
 /// The value under `key`, without its extra facts. Fails with [`Error::Unavailable`] if a newer build, or a bug, wrote it: this replica
 /// cannot answer, another one may.
+///
+/// From command version 7 on, the row of a version holds only the end of an inline body. The rest is in [`keys::FULL_PIECES`] and
+/// [`keys::REMAINDERS`]; queries return all of it.
 pub fn decode<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<T, Error> {
     Ok(decode_with(key, value)?.1)
 }

@@ -7,6 +7,8 @@
 //! - **One null version.** A key has at most one. If it is not the newest, the key's null row points to it, so it is found in one step.
 //!   That row may stay when the version becomes the newest again, but never points to a missing version.
 //! - An alias row and a foreign id come and go with their version.
+//!
+//! Versions are read as their rows hold them: an inline body lacks its [`pieces`].
 
 use consensus::RowsMut;
 use protocol::{Body, BucketId, ClassName, RankedId, Revision, Version, VersionId, Versioning};
@@ -19,7 +21,7 @@ use crate::replication::{VersionChange, note as update_tasks};
 use crate::rows::{BucketRow, GarbageContent, Read, decode, decode_with, write, write_with};
 use crate::usage::weight::{self, WEIGHT_MIN};
 use crate::usage::{self, Sign};
-use crate::{Error, Extra, VersionSource, garbage, keys, loss_row, naming, ranks, tiers};
+use crate::{Error, Extra, VersionSource, garbage, keys, loss_row, naming, pieces, ranks, tiers};
 
 /// The newest version of a key, a marker or not.
 pub(crate) fn newest(rows: &impl Read, bucket: BucketId, key: &str) -> Result<Option<Version>, Error> {
@@ -153,7 +155,8 @@ pub(crate) fn add(
     usage::count_version(rows, (bucket, key), row, version, extra, Sign::Plus)?;
     let own = keys::version(bucket, key, id);
     weight::change(rows, bucket, &own, WEIGHT_MIN, weight::of_version(key, version, extra))?;
-    write_with(rows, &own, extra, version);
+    let stored = pieces::store(rows, version);
+    write_with(rows, &own, extra, &*stored);
     match extra.source() {
         VersionSource::Client | VersionSource::Import => update_tasks(rows, bucket, &own, VersionChange::Added),
         VersionSource::Expiry | VersionSource::Replication => Ok(()),
@@ -172,6 +175,7 @@ pub(crate) fn remove(
     let id = extra.ranked_id(bucket, version.revision());
     let own = keys::version(bucket, key, id);
     rows.remove(&own);
+    pieces::remove(rows, &extra, &version);
     loss_row::forget(rows, &own);
     usage::count_version(rows, (bucket, key), row, &version, &extra, Sign::Minus)?;
     weight::change(rows, bucket, &own, weight::of_version(key, &version, &extra), WEIGHT_MIN)?;

@@ -100,6 +100,7 @@ fn partition(rows: &MemoryRows) -> Vec<String> {
     let mut counted: BTreeMap<[u8; 8], (u64, u64, u64)> = BTreeMap::new();
     // The ranks of null versions, and whether each is the newest of its key.
     let mut nulls: BTreeMap<KeyBytes, (Revision, bool)> = BTreeMap::new();
+    let mut pieces = piece_bytes(rows);
     let (mut last, mut newest) = (KeyBytes::new(), Revision(0));
     for (row, extra, version) in scan::<Version>(rows, keys::family(keys::OBJECTS)) {
         let (Some(incarnation), Some((key, place))) = (keys::bucket_in(&row), keys::split(&row)) else { continue };
@@ -118,7 +119,13 @@ fn partition(rows: &MemoryRows) -> Vec<String> {
         let (objects, bytes, _) = counted.entry(bucket).or_default();
         (*objects, *bytes) = (*objects + 1, *bytes + record.bytes);
         match record.body {
-            Body::Inline(_) => {}
+            Body::Inline(end) => {
+                let held = end.0.len() as u64 + pieces.remove(&record.revision).unwrap_or(0);
+                let due = if extra.encryption.is_some() { protocol::encryption::encrypted_bytes(record.bytes) } else { record.bytes };
+                if held != due {
+                    named.found.push(format!("version {id} of {key} has {held} of its {due} inline bytes"));
+                }
+            }
             Body::Blobs(blobs) => named.add(&blobs),
             Body::Parts { upload, .. } => _ = uploads.insert(upload.0.to_be_bytes()),
         }
@@ -141,6 +148,7 @@ fn partition(rows: &MemoryRows) -> Vec<String> {
         }
     });
     let ReferencedBlobs { blobs, mut found } = named;
+    found.extend(pieces.keys().map(|revision| format!("revision {} has pieces of an inline body, and no version", revision.0)));
     found.extend(indexed(rows, &blobs));
     found.extend(counts(rows, &counted, newest));
     found.extend(super::usage::differences(rows));
@@ -154,6 +162,18 @@ fn partition(rows: &MemoryRows) -> Vec<String> {
     let hidden = nulls.values().filter(|(_, is_newest)| !is_newest);
     found.extend(hidden.map(|(revision, _)| format!("the null version of revision {} is hidden, and nothing names it", revision.0)));
     found
+}
+
+/// The bytes in the pieces of each inline body.
+fn piece_bytes(rows: &MemoryRows) -> BTreeMap<Revision, u64> {
+    let mut bytes = BTreeMap::new();
+    for range in [keys::FULL_PIECES, keys::REMAINDERS].map(keys::family) {
+        rows.rows().scan(&range.start, &range.end, &mut |key, value| {
+            *bytes.entry(Revision(number(key, 1).map_or(0, u64::from_be_bytes))).or_default() += value.len() as u64;
+            true
+        });
+    }
+    bytes
 }
 
 /// `N` bytes of a row's key.

@@ -349,7 +349,7 @@ impl Witness {
                 let position = || keys::bucket_in(row).zip(keys::split(row)).filter(|_| matches!(row[0], keys::OBJECTS | keys::UPLOADS));
                 !is_inherited || position().is_some_and(|(bucket, (key, _))| range.contains(bucket, &key))
             };
-            for family in [keys::OBJECTS, keys::UPLOADS, keys::PARTS, keys::BLOBS, keys::GARBAGE] {
+            for family in [keys::OBJECTS, keys::UPLOADS, keys::PARTS, keys::BLOBS, keys::GARBAGE, keys::FULL_PIECES, keys::REMAINDERS] {
                 if let Some((key, _)) = all(&self.rows, family).symmetric_difference(&all(&rows, family)).find(|(row, _)| counts(row)) {
                     let text = format!("the row {} of group {} is not as it was at the backup", key.escape_ascii(), self.group);
                     self.broken.push(Violation::new("restored-as-backed-up", text));

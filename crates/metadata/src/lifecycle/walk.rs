@@ -124,7 +124,7 @@ impl<R: Read> Walk<'_, R> {
         };
         let seen = VersionFacts { key: &key, revision, object, standing };
         let extra = extra_of(row, value)?;
-        let (id, Extra { class, lock, .. }) = (extra.id_of(revision, null), extra);
+        let (id, &Extra { class, lock, .. }) = (extra.id_of(revision, null), &extra);
         let objects = above.as_ref().map_or(0, |above| above.objects.saturating_add(u32::from(is_object)));
         let what = match standing {
             VersionRank::Current { .. } if is_object => ExpiryTarget::Current(revision),
@@ -133,6 +133,10 @@ impl<R: Read> Walk<'_, R> {
         // A current object is only hidden behind a marker, which no lock forbids.
         let doomed = self.judge.dooms(&seen) && (matches!(what, ExpiryTarget::Current(_)) || !self.judge.is_kept_by(lock));
         let doomed = doomed && !crate::replication::has_task(self.rows, self.bucket, row)?;
+        if doomed {
+            // The database reads each piece that it removes.
+            self.bytes += crate::pieces::bytes_of(&extra, &decode(row, value)?);
+        }
         let transition = || Some(ExpiryTarget::Transition(revision, id, self.judge.next_class(&seen, class, lock)?));
         let found = doomed.then_some(what).or_else(transition).map(|what| (key.clone(), what));
         self.above = Some(NewerVersions { key, since: revision, objects });

@@ -163,6 +163,7 @@ pub(crate) fn assignment(rows: &impl Read, link: LinkRef, key: &str, retry: Opti
     let class = rule_for(&link, &rules_of(rows, bucket)?, &placed, true).and_then(|rule| rule.class.clone());
     let PlacedVersion { place, key, extra, version, .. } = placed;
     let extra = crate::naming::completed(rows, bucket, &key, &version, extra)?;
+    let version = crate::pieces::join(rows, &extra, version)?;
     Ok(Some(Assignment { place, task, version, extra, class, remote_version, is_superseded, has_next }))
 }
 

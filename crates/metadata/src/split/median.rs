@@ -10,7 +10,7 @@ use crate::range::Position;
 use crate::rows::{Read, UploadRow, decode_with, unreadable};
 use crate::usage::weight::{self, WEIGHT_MIN};
 use crate::usage::{Amount, Sign};
-use crate::{Error, keys, tiers};
+use crate::{Error, keys, pieces, tiers};
 
 /// Most samples of one step, and that a search keeps between steps.
 const SAMPLES_MAX: usize = 256;
@@ -70,10 +70,10 @@ pub(crate) fn measure(rows: &impl Read, mut cursor: MedianCursor) -> Result<Medi
         };
         let (bucket, (key, _)) = keys::bucket_in(&row).zip(keys::split(&row)).ok_or_else(|| unreadable(&row, "its key is no key"))?;
         samples.extend(cursor.enter(Position::new(bucket, key)));
-        let parts =
+        let dependent_bytes =
             if index == 0 { cursor.last.count_version(rows, &row, &value)? } else { cursor.last.count_upload(rows, &row, &value)? };
         let row_bytes = (row.len() + value.len()) as u64;
-        (read_bytes, cursor.bytes) = (read_bytes + row_bytes, cursor.bytes.saturating_add(row_bytes + parts * PART_BYTES));
+        (read_bytes, cursor.bytes) = (read_bytes + row_bytes, cursor.bytes.saturating_add(row_bytes + dependent_bytes));
         cursor.from[index] = keys::next(&row);
         ahead[index] = peek(index, &cursor.from[index]);
     }
@@ -105,11 +105,12 @@ impl Median {
         Median { at, lower: BucketCounts::default() }
     }
 
-    /// Returns the number of its parts.
+    /// Returns about the bytes of its parts or pieces.
     fn count_version(&mut self, rows: &impl Read, row: &[u8], value: &[u8]) -> Result<u64, Error> {
         let ((extra, version), counts) = (decode_with::<Version>(row, value)?, &mut self.lower);
         counts.excess_bytes += weight::of_version(&self.at.key, &version, &extra) - WEIGHT_MIN;
         let is_current = rows.first_in(&keys::versions(self.at.bucket, &self.at.key).start, row).is_none();
+        let piece_bytes = pieces::bytes_of(&extra, &version) as u64;
         let record = version.record();
         counts.usage.breakdown.count_version(record.as_ref().map(|record| record.bytes), extra.class, is_current, Sign::Plus);
         let Some(record) = record else { return Ok(0) };
@@ -120,17 +121,17 @@ impl Median {
         {
             *counts.cold.of(class) += own;
         }
-        Ok(if let Body::Parts { parts, .. } = &record.body { parts.len() as u64 } else { 0 })
+        Ok(if let Body::Parts { parts, .. } = &record.body { parts.len() as u64 * PART_BYTES } else { piece_bytes })
     }
 
-    /// Returns about the number of its parts.
+    /// Returns about the bytes of its parts.
     fn count_upload(&mut self, rows: &impl Read, row: &[u8], value: &[u8]) -> Result<u64, Error> {
         let (id, counts) = (decode_with::<UploadRow>(row, value)?.1.upload.id, &mut self.lower);
         let excess_bytes: u64 = rows.row(&keys::upload_weight(id))?.unwrap_or(0);
         counts.usage.uploads += 1;
         Sign::Plus.apply(&mut counts.usage.breakdown.part_bytes, rows.row(&keys::upload_bytes(id))?.unwrap_or(0));
         counts.excess_bytes += excess_bytes;
-        Ok(excess_bytes / WEIGHT_MIN)
+        Ok(excess_bytes / WEIGHT_MIN * PART_BYTES)
     }
 }
 

@@ -16,7 +16,7 @@ use crate::range::Range;
 use crate::rows::{BucketRow, GarbageContent, decode_with, unreadable};
 use crate::usage::weight::{self, WEIGHT_MIN};
 use crate::usage::{self, Sign};
-use crate::{Error, bucket, events, families, garbage, keys, replication, tiers};
+use crate::{Error, bucket, events, families, garbage, keys, pieces, replication, tiers};
 
 /// A step ends with the entry that reaches this many rows. An entry is at most one step of the garbage queue.
 const ROWS_MAX: usize = 256;
@@ -103,7 +103,7 @@ fn remove_of_key(rows: &mut RowsMut<'_>, row: &[u8], value: &[u8]) -> Result<usi
     Ok(1 + removed)
 }
 
-/// Returns the number of parts and blobs removed. The version stays while it has more.
+/// Returns the number of parts, blobs and pieces removed. The version stays while it has more.
 fn remove_version(
     rows: &mut RowsMut<'_>,
     (bucket, key): (BucketId, &str),
@@ -127,6 +127,7 @@ fn remove_version(
         (totals.objects, totals.bytes) = (totals.objects.saturating_sub(1), totals.bytes.saturating_sub(record.bytes));
     }
     rows.remove(row);
+    removed += pieces::remove(rows, &extra, &version);
     usage::count_version(rows, (bucket, key), totals, &version, &extra, Sign::Minus)?;
     weight::change(rows, bucket, row, weight::of_version(key, &version, &extra), WEIGHT_MIN)?;
     Ok(removed)

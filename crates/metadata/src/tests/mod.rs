@@ -12,6 +12,7 @@ mod listings;
 mod lock;
 mod model;
 mod naming;
+mod pieces;
 mod ranks;
 mod rebind;
 mod replicas;

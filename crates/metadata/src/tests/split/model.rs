@@ -5,6 +5,7 @@
 
 use super::*;
 use crate::commands::Page;
+use crate::commands::VERSION_7;
 use crate::events::{Backlog, EventRule, EventRules, Origin};
 use crate::families::{self, FamilyRule};
 use crate::hold::HoldChange;
@@ -14,6 +15,7 @@ use crate::replication::{
     VersionPlace,
 };
 use crate::rows::{Counters, Read, decode, write};
+use crate::tests::pieces::patterned;
 use crate::tiers::{ColdAmounts, TierClock, TierRules};
 use crate::usage::UsageCounts;
 use crate::{Extra, Garbage, ListedVersion, Replica, StoredPage, StoredPosition, Time, VersionQuery, keys};
@@ -86,7 +88,7 @@ impl World {
         let mut twin = Machine::default();
         twin.rows.set_version(if is_unseeded { 3 } else { VERSION_6 });
         BUCKETS.into_iter().for_each(|bucket| twin.apply(&Command::OpenBucket { bucket, attempt: 1, share: WHOLE }).unwrap());
-        twin.rows.set_version(VERSION_6);
+        twin.rows.set_version(VERSION_7);
         let rule = EventRule { target: "t".into(), events: vec!["s3:ObjectCreated:*".into()], ..EventRule::default() };
         let link = |remote: &str, is_plain| ReplicationRule { remote: remote.into(), is_plain, is_enabled: true, ..Default::default() };
         let (bucket, attempt) = (BUCKETS[2], 1);
@@ -137,7 +139,11 @@ impl World {
         match action {
             Action::Put(choice) => {
                 let class = [ClassName::Standard, ClassName::IntelligentTiering, ClassName::Glacier][usize::from(choice % 3)];
-                let body = if choice % 5 == 0 { inline("x") } else { Body::Blobs(vec![blob(self.number(), 200_000)]) };
+                let body = if choice % 5 < 2 {
+                    patterned(usize::from(choice) * 35, choice.into())
+                } else {
+                    Body::Blobs(vec![blob(self.number(), 200_000)])
+                };
                 let mut record = record("e", body);
                 record.headers.content_type = (choice % 4 == 0).then(|| "t".repeat(600));
                 let put = Command::Put { bucket, key, record, conditions: conditions() };
@@ -282,7 +288,8 @@ impl World {
         }
         self.check_answers();
         self.check_counts();
-        let moved = [keys::PARTS, keys::UNNAMED, keys::BLOBS, keys::UPLOAD_BYTES, keys::UPLOAD_WEIGHTS];
+        let moved =
+            [keys::PARTS, keys::UNNAMED, keys::BLOBS, keys::UPLOAD_BYTES, keys::UPLOAD_WEIGHTS, keys::FULL_PIECES, keys::REMAINDERS];
         let rules = [FamilyRule::ByPosition, FamilyRule::ByLinkedKey, FamilyRule::ByEntry];
         for family in rules.into_iter().flat_map(families::of).chain(moved) {
             assert_eq!(rows_in(&self.lineage.0, family), rows_in(std::slice::from_ref(&self.twin), family), "{}", char::from(family));
@@ -390,7 +397,7 @@ fn the_walk_for_the_median_counts_the_lower_part_exactly_and_pruning_keeps_it() 
 
 #[test]
 fn the_median_halves_the_bytes_and_never_leaves_a_part_under_a_tenth() {
-    let mut machine = Machine::open_at(VERSION_6);
+    let mut machine = Machine::open_at(VERSION_7);
     assert_eq!(machine.median(), None);
     (1000..4000).for_each(|number| _ = machine.put(&number.to_string(), record("e", inline("x"))).unwrap());
     let key: u32 = machine.median().unwrap().at.key.parse().unwrap();

@@ -60,22 +60,26 @@ fn hidden_keys(partition: &mut MemoryPartition, shape: usize) -> Verdict {
     })
 }
 
-/// A look ahead reads 8 MiB, a step of expiry 1 MiB, and a walk over blobs 2 MiB even where it finds none.
+/// A look ahead reads 8 MiB, a step of expiry 1 MiB, and a walk over blobs 2 MiB even where it finds none. Before command version 7,
+/// records hold their bodies. Since then only the expiry reads those.
 fn large_rows(partition: &mut MemoryPartition, draw: &mut Draw) -> Verdict {
     const ROWS: usize = 1100;
+    let has_pieces = draw.chance(0.5);
+    if !has_pieces {
+        partition.rows.set_version(6);
+    }
     let body = Body::Inline(run::Bytes(vec![0; INLINE_BYTES].into()));
     write(partition, ROWS, |nth| put(BUCKET, &format!("{nth:04}"), Record { bytes: INLINE_BYTES as u64, body: body.clone(), ..record() }))?;
     let page: StoredPage = partition.ask(&Query::Stored { from: StoredPosition::default(), blobs_max: 1000 })?;
-    demand(page.next.is_some_and(|next| next.row < keys::versions(BUCKET, "0300").start), || {
-        "a walk over blobs reads too much".to_owned()
-    })?;
+    let ends_early = page.next.map(|next| next.row < keys::versions(BUCKET, "0300").start);
+    demand(ends_early == (!has_pieces).then_some(true), || "a walk over blobs reads too much".to_owned())?;
     // That over envelopes ends after 1024 rows.
     let page: EnvelopePage = partition.ask(&Query::FormerEnvelopes { current: draw.master(), from: vec![keys::OBJECTS] })?;
     demand(page.next.is_some(), || format!("a walk over envelopes reads {ROWS} rows at once"))?;
     let rules = vec![Rule { enabled: true, expiration: Some(Expiration::At(5)), ..Rule::default() }];
     partition.must::<()>(&Command::SetLifecycle { bucket: BUCKET, attempt: 1, lifecycle: Lifecycle { day_ms: 1, rules } })?;
     let (mut at, mut from) = (Vec::new(), Cursor { attempt: 1, ..Cursor::default() });
-    in_steps("large rows in a look ahead", ROWS, 1024, || {
+    in_steps("large rows in a look ahead", ROWS, if has_pieces { 4096 } else { 1024 }, || {
         let ahead: Lookahead = partition.ask(&Query::Ahead { bucket: BUCKET, at: at.clone(), now_ms: 1 })?;
         at = ahead.at;
         Ok((ahead.read as usize, !ahead.end))

@@ -144,8 +144,9 @@ impl Draw {
     /// A body for so many bytes of plain text. Its blobs are new.
     pub fn body(&mut self, plain_bytes: u64, is_encrypted: bool) -> Body {
         let bytes = (plain_bytes + if is_encrypted { plain_bytes.div_ceil(65_520) * 16 } else { 0 }) as u32;
-        if bytes < 100 && self.chance(0.4) {
-            return Body::Inline(run::Bytes(vec![7; bytes as usize].into()));
+        if bytes < 9000 && self.chance(0.4) {
+            let first = self.below(251);
+            return Body::Inline(run::Bytes((first..first + bytes as usize).map(|at| (at % 251) as u8).collect()));
         }
         let pieces = if self.chance(0.5) { vec![bytes] } else { vec![bytes / 2, bytes - bytes / 2] };
         let blob = |bytes| {

@@ -11,7 +11,7 @@ use protocol::{Body, GroupId, WriterId};
 
 const STEPS: usize = 600;
 /// Plain bytes of a body that is never inline.
-const BYTES: u64 = 200;
+const BYTES: u64 = 20_000;
 /// Only its blobs are settled, so that no floor hides why another blob is refused.
 const SETTLED_WRITER: WriterId = WriterId(2);
 

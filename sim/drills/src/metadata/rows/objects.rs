@@ -26,7 +26,7 @@ impl Model {
             origin.kind = self.draw.one(&[None, None, Some(EventKind::Copied), Some(EventKind::Posted)]);
         }
         let (bytes, modified_ms, draw) =
-            (self.draw.one(&[0, 9, 10, 11, 65_520, 65_521, 131_071, 131_072]), self.clock(key), &mut self.draw);
+            (self.draw.one(&[0, 9, 10, 11, 300, 4096, 8000, 65_520, 65_521, 131_071, 131_072]), self.clock(key), &mut self.draw);
         let record = Record {
             revision: Revision(7),
             null: draw.chance(0.5),
