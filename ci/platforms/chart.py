@@ -46,7 +46,12 @@ def bind_claims() -> None:
     """In place of a provisioner."""
     for name in get("pvc", "metadata.name"):
         spec = {"capacity": {"storage": "100Gi"}, "accessModes": ["ReadWriteOnce"], "csi": {"driver": "none", "volumeHandle": name}}
-        run("kubectl", "apply", "-f-", stdin=json.dumps({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": spec}))
+        run(
+            "kubectl",
+            "apply",
+            "-f-",
+            stdin=json.dumps({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": spec}),
+        )
     eventually(lambda: must(set(get("pvc", "status.phase")) == {"Bound"}, "a claim is not bound"))
 
 
@@ -70,7 +75,11 @@ with step("claims that were never bound count as no data"):
 
 with step("bound claims are guarded"):
     bind_claims()
-    for flag, reason in (ONE_ZONE, "would vanish"), ("--set=drives.count=2", "cannot change its volumes"), ("--set=region=x", "cannot change them"):
+    for flag, reason in (
+        (ONE_ZONE, "would vanish"),
+        ("--set=drives.count=2", "cannot change its volumes"),
+        ("--set=region=x", "cannot change them"),
+    ):
         must_say(refused(*INSTALL, flag), reason)
     must_say(run("helm", "install", *CHART, "--dry-run=client").split("NOTES:")[1], "/setup/init")
 

@@ -13,9 +13,8 @@ SERVICES = ["node-a", "node-b", "node-c"]
 NODES, FOUND, SINGLE = [f"keepstone-{service}-1" for service in SERVICES], "keepstone-found-1", "keepstone-single-keepstone-1"
 
 
-def choose(file: str, limited: list[str]) -> None:
-    services = {service: {"ulimits": {"nofile": engine.OPEN_FILES}} for service in limited}
-    Path("override.yaml").write_text(json.dumps({"services": services, "networks": {"default": {"external": True, "name": engine.NETWORK}}}))
+def choose(file: str) -> None:
+    Path("override.yaml").write_text(json.dumps({"networks": {"default": {"external": True, "name": engine.NETWORK}}}))
     os.environ["COMPOSE_FILE"] = f"{PACKAGING / file}:{Path.cwd()}/override.yaml"
 
 
@@ -60,7 +59,7 @@ with step("both images build"):
     eventually(compose, "ls")
 
 with step("three nodes: an interrupted founding goes on"):
-    choose("compose.yaml", SERVICES)
+    choose("compose.yaml")
     os.environ["KEEPSTONE_IMAGE"] = "keepstone:released"
     for unfinished in SERVICES, SERVICES[1:]:
         must_say(compose("run", "--rm", "-T", "found"), "NEW cluster")
@@ -106,7 +105,7 @@ with step("three nodes: two serve beside a lost volume, and the manual's command
     compose("down", "--volumes")
 
 with step("one node: it announces a new store once, and survives a stop and a kill"):
-    choose("compose.single.yaml", [])
+    choose("compose.single.yaml")
     up()
     must_say(logs(SINGLE), "NEW and empty")
     engine.must_run_as(SINGLE, 10001)

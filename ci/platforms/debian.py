@@ -16,7 +16,13 @@ RUN apt-get update && apt-get install --yes --no-install-recommends dbus systemd
 CMD ["/sbin/init"]
 """
 # Without the right to mount, systemd would silently leave out the unit's sandbox.
-BOOT = "--systemd=always", "--cap-add=SYS_ADMIN,SYS_PTRACE", "--security-opt=apparmor=unconfined", f"--network={engine.NETWORK}", engine.POOL
+BOOT = (
+    "--systemd=always",
+    "--cap-add=SYS_ADMIN,SYS_PTRACE",
+    "--security-opt=apparmor=unconfined",
+    f"--network={engine.NETWORK}",
+    engine.POOL,
+)
 
 
 def on(machine: str, script: str, stdin: str = "") -> str:

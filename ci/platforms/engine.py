@@ -14,7 +14,7 @@ RELEASED = os.environ["RELEASED"]
 BASE, NETWORK = "localhost/base", "inner"
 # Where `apt-get` finds packages.
 POOL = f"--volume={os.environ['BASE']}/pool:/var/pool:ro"
-# Podman's default limits, and those of compose.yaml, can exceed what this process may grant.
+# Podman's default limits can exceed what this process may grant.
 OPEN_FILES = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
 # crun refuses machines that have both versions of cgroups.
 SETTINGS = f"""
@@ -61,7 +61,9 @@ def remove_all() -> None:
 def build(tag: str, folder: Word, recipe: str, *flags: str) -> None:
     Path("Containerfile").write_text(recipe)
     # Only Docker's format has health checks.
-    podman("build", "--format=docker", "--pull=never", "--network=none", POOL, f"--file={Path.cwd()}/Containerfile", "-t", tag, *flags, folder)
+    podman(
+        "build", "--format=docker", "--pull=never", "--network=none", POOL, f"--file={Path.cwd()}/Containerfile", "-t", tag, *flags, folder
+    )
 
 
 def build_images() -> None:
@@ -76,7 +78,9 @@ def build_images() -> None:
 
 
 def inspect(container: str) -> Any:
-    return json.loads(podman("container", "inspect", '--format={"state": {{json .State}}, "on": {{json .NetworkSettings.Networks}}}', container))
+    return json.loads(
+        podman("container", "inspect", '--format={"state": {{json .State}}, "on": {{json .NetworkSettings.Networks}}}', container)
+    )
 
 
 def address(container: str) -> str:

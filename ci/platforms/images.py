@@ -58,7 +58,13 @@ with step("server takes over root's folder, but no foreign file and nothing behi
     (data / "notes.txt").touch()
     (outside / "password").touch(0o600)
     (outside / "password").write_text(KEYS[1])
-    arguments = f"-v{data}:/data", f"-v{outside}:/outside", ROOT_KEYS[0], "--env=MINIO_ROOT_PASSWORD_FILE=/outside/password", "keepstone:server"
+    arguments = (
+        f"-v{data}:/data",
+        f"-v{outside}:/outside",
+        ROOT_KEYS[0],
+        "--env=MINIO_ROOT_PASSWORD_FILE=/outside/password",
+        "keepstone:server",
+    )
     replace(*arguments)
     ledger.is_served(address(NAME))
     is_well()

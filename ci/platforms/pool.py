@@ -11,11 +11,11 @@ from botocore.exceptions import ClientError
 from story import BINARY, BUCKET, Failed, Ledger, eventually, execute, must, must_say, run, start, step
 
 POOL_BYTES, OBJECT_BYTES = 1 << 30, 4 << 20
-HOST, DATA = "127.0.0.1", "--data=node"
+HOST, CONFIG = "127.0.0.1", "--config=node/node.toml"
 
 
 def serve() -> subprocess.Popen[bytes]:
-    return start(BINARY, "node", DATA)
+    return start(BINARY, "node", CONFIG)
 
 
 def fill(ledger: Ledger, s3: Any) -> None:
@@ -46,10 +46,10 @@ def check(drives: list[Path], remount: Callable[[], None]) -> None:
         return serve()
 
     with step("status says that the drives share a disk"):
-        run(BINARY, "init", DATA, f"--address={HOST}:7100", *drives)
+        run(BINARY, "init", CONFIG, f"--address={HOST}:7100", *drives)
         node, ledger = serve(), Ledger.of(Path("node/credentials.toml").read_text())
         ledger.is_served(HOST)
-        eventually(lambda: must_say(execute(BINARY, "status", DATA).stdout, "share one disk"))
+        eventually(lambda: must_say(execute(BINARY, "status", CONFIG).stdout, "share one disk"))
 
     with step("all acknowledged objects survive a kill during writes"), ThreadPoolExecutor() as threads:
         s3 = ledger.client(HOST)
@@ -73,4 +73,4 @@ def check(drives: list[Path], remount: Callable[[], None]) -> None:
             del ledger.sizes[key]
         eventually(takes_writes, ledger, s3)
         ledger.read_back(s3)
-        run(BINARY, "scrub", DATA)
+        run(BINARY, "scrub", CONFIG)

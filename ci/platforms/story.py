@@ -25,6 +25,7 @@ BUCKET = "ledger"
 SURVIVES_A_ZONE = "reads and writes survive the loss of any one zone"
 LOG = Path("commands.log").open("a", buffering=1)  # noqa: SIM115
 WAIT_SECONDS = 600
+DAEMONS: list[subprocess.Popen[bytes]] = []
 Word = str | Path
 
 
@@ -76,18 +77,19 @@ def refused(*command: Word) -> str:
 def start(*command: Word) -> subprocess.Popen[bytes]:
     """Start a daemon. It ends with the driver at the latest."""
     print("$", shlex.join(map(str, command)), "&", file=LOG)
-    return subprocess.Popen(command, stdout=LOG, stderr=LOG)
+    DAEMONS.append(subprocess.Popen(command, stdout=LOG, stderr=LOG))
+    return DAEMONS[-1]
 
 
 def eventually(check: Callable[..., object], *arguments: object) -> None:
-    """Repeat `check` until it raises no `Failed`."""
+    """Repeat `check` until it raises no `Failed`. Give up early if a daemon has failed."""
     deadline, pause = time.monotonic() + WAIT_SECONDS, 0.5
     while True:
         try:
             check(*arguments)
             return
         except Failed:
-            if time.monotonic() > deadline:
+            if time.monotonic() > deadline or any((daemon.poll() or 0) > 0 for daemon in DAEMONS):
                 raise
         time.sleep(pause)
         pause = min(1.5 * pause, 5)

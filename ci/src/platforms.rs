@@ -24,6 +24,10 @@ const ENGINE: [(&str, &str); 8] = [
 ];
 /// The shell stays as the first process, and reaps the daemons.
 const INSIDE: &str = r#"mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /dev/shm; ip link set lo up; "$@"; exit"#;
+/// Debian 12 has it only in the server's package, whose installation would start a daemon.
+const UNPACK_PROMTOOL: &str = "mkdir -p tools-alerts; cd tools-alerts; apt-get update -qq
+    apt-get download -qq promtool 2>/dev/null || apt-get download -qq prometheus
+    dpkg-deb --fsys-tarfile prom*.deb | tar -x --strip-components 2 ./usr/bin/promtool; rm prom*.deb";
 
 #[derive(Default)]
 struct Options {
@@ -80,7 +84,7 @@ fn parse(arguments: &[String]) -> Result<Options, String> {
 }
 
 fn install(name: &str, folder: &Path) -> Result<(), String> {
-    let conda = |packages: &[&str]| tools::conda_environment(&folder.join(format!("conda-{name}")), packages);
+    let conda = |packages: &[&str]| tools::conda_environment(&folder.join(format!("tools-{name}")), packages);
     tools::debian_file("ip", "iproute2")?;
     if IN_CONTAINERS.contains(&name) {
         ENGINE.into_iter().try_for_each(|(program, package)| tools::debian_file(program, package).map(drop))?;
@@ -89,7 +93,9 @@ fn install(name: &str, folder: &Path) -> Result<(), String> {
     match name {
         "compose" => conda(&["docker-compose"]),
         "chart" => conda(&["kubernetes-server", "kubernetes-client", "kubernetes-helm", "etcd", "openssl"]),
-        "alerts" => conda(&["prometheus"]),
+        "alerts" if !folder.join("tools-alerts/bin/promtool").exists() => {
+            workspace::must("unpacking promtool", Command::new("sh").args(["-ec", UNPACK_PROMTOOL]).current_dir(folder))
+        }
         "btrfs" => tools::debian_file("mkfs.btrfs", "btrfs-progs").map(drop),
         "zfs" => tools::debian("zfs-fuse").map(drop),
         _ => Ok(()),
@@ -104,7 +110,7 @@ fn driver(name: &str, folder: &Path, venv: &Path) -> Result<Command, String> {
     let mut command = Command::new("unshare");
     command.args(["--net", "--pid", "--mount-proc", "--kill-child", "bash", "-ec", INSIDE, "bash"]);
     command.arg(venv.join("bin/python")).arg("-Bu").arg(workspace::root().join(format!("ci/platforms/{name}.py")));
-    let path = format!("{}/conda-{name}/bin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", folder.display());
+    let path = format!("{}/tools-{name}/bin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", folder.display());
     command.env_clear().env("PATH", path).env("HOME", &work).env("BASE", folder.join("base")).env("AWS_EC2_METADATA_DISABLED", "true");
     command.current_dir(work).stdin(Stdio::null());
     Ok(command)

@@ -18,8 +18,6 @@ x-node: &node
     found: {condition: service_completed_successfully}
   restart: unless-stopped
   stop_grace_period: 30s
-  ulimits:
-    nofile: 524288
 
 services:
   node-a:
