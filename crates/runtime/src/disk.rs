@@ -16,7 +16,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::rpc::flow;
+use crate::ticks::{STALL_MAX, await_stall};
 
 /// A pool of a drive's threads. Load on one lane cannot starve another. [`run_metadata`] has a third lane.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -375,12 +375,12 @@ where
     async { receiver.await.expect("a drive runs every job that it accepted, or panics") }
 }
 
-/// The output of `work`, or `None` once `disk` has stood still for [`flow::STALL_MAX`]. Jobs that `work` has submitted may still run.
+/// The output of `work`, or `None` once `disk` has stood still for [`STALL_MAX`]. Jobs that `work` has submitted may still run.
 /// Only a drive that is [watched](crate::rpc::Rpc::watch_drive) ever stands still.
 pub async fn unless_stalled<F: Future>(disk: &Arc<dyn Disk>, work: F) -> Option<F::Output> {
     crate::select! {
         output = work => Some(output),
-        () = flow::await_stall(flow::STALL_MAX, |_| stall(disk)) => None,
+        () = await_stall(STALL_MAX, |_| stall(disk)) => None,
     }
 }
 

@@ -16,6 +16,7 @@ pub mod seeded;
 pub mod sync;
 pub mod task;
 pub mod text;
+mod ticks;
 pub mod time;
 pub mod tls;
 

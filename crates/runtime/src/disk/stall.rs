@@ -6,14 +6,14 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::rpc::flow::{STALLED_AFTER, TICK};
+use crate::ticks::{STALLED_AFTER, TICK};
 
 /// What a hard disk needs to reach a run of written bytes.
 const SEEK: Duration = Duration::from_millis(8);
 /// What it needs for a byte on its inner tracks: 100 MB/s.
 const BYTE_NANOS: u64 = 10;
-/// The most time that syncs get for their writes.
-const FLUSH_MAX: Duration = Duration::from_secs(15);
+/// The most time that calls get for their bytes and seeks.
+const ALLOWANCE_MAX: Duration = Duration::from_secs(15);
 
 /// The calls to a drive that have not returned, the oldest first. At most one for each thread.
 #[derive(Default)]
@@ -30,8 +30,8 @@ struct PendingCall {
     ticks: u32,
     /// The part of that time in which the drive served other calls; at most three quarters.
     excused: Duration,
-    /// Of a sync: how long its writes may keep the whole drive busy.
-    flush: Duration,
+    /// How long its bytes and seeks may keep the whole drive busy.
+    allowance: Duration,
 }
 
 impl PendingCall {
@@ -43,11 +43,11 @@ impl PendingCall {
 
 impl PendingCalls {
     /// Returns the id for [`end`](Self::end).
-    pub fn begin(&mut self, flush: Duration) -> u64 {
+    pub fn begin(&mut self, allowance: Duration) -> u64 {
         // A checkpoint must not hide a stall that began before it.
-        let flush = if flush.is_zero() || self.stall() < STALLED_AFTER { flush } else { Duration::ZERO };
+        let allowance = if allowance.is_zero() || self.stall() < STALLED_AFTER { allowance } else { Duration::ZERO };
         self.last_id += 1;
-        self.calls.push(PendingCall { id: self.last_id, flush, ..PendingCall::default() });
+        self.calls.push(PendingCall { id: self.last_id, allowance, ..PendingCall::default() });
         self.last_id
     }
 
@@ -75,12 +75,18 @@ impl PendingCalls {
         self.calls.first().map_or(0, |call| call.age_s)
     }
 
-    /// The longest wait of a call that the drive's other work does not explain.
+    /// The longest wait of a call that the drive's other work does not explain, to the nearest tick.
     pub fn stall(&self) -> Duration {
-        let flushes: Duration = self.calls.iter().map(|call| call.flush).sum();
+        let allowances: Duration = self.calls.iter().map(|call| call.allowance).sum();
         let longest = self.calls.iter().map(|call| call.waited() - call.excused).max();
-        longest.unwrap_or_default().saturating_sub(flushes.min(FLUSH_MAX))
+        let unexplained = longest.unwrap_or_default().saturating_sub(allowances.min(ALLOWANCE_MAX));
+        TICK * unexplained.div_duration_f64(TICK).round() as u32
     }
+}
+
+/// How long a hard disk may take to read or write so many bytes in a row.
+pub(super) fn transfer_time(bytes: u64) -> Duration {
+    Duration::from_nanos(bytes.saturating_mul(BYTE_NANOS))
 }
 
 /// What was written to a file since its last sync began.
@@ -102,8 +108,7 @@ impl UnsyncedWrites {
     /// Forgets them, and returns how long their sync may take. No drive needs longer for a seek than for its usual sync.
     pub fn take(&self, usual_sync: Option<Duration>) -> Duration {
         let runs = u32::try_from(self.runs.swap(0, Ordering::Relaxed)).unwrap_or(u32::MAX);
-        let transfer = Duration::from_nanos(self.bytes.swap(0, Ordering::Relaxed).saturating_mul(BYTE_NANOS));
-        usual_sync.map_or(SEEK, |usual| usual.min(SEEK)) * runs + transfer
+        usual_sync.map_or(SEEK, |usual| usual.min(SEEK)) * runs + transfer_time(self.bytes.swap(0, Ordering::Relaxed))
     }
 }
 
@@ -111,18 +116,18 @@ impl UnsyncedWrites {
 mod tests {
     use super::*;
 
-    /// When a call that never ends makes its drive stalled, in seconds, if `beside` happens at each tick.
-    fn stalled_at(flush: Duration, beside: impl Fn(&mut PendingCalls)) -> Option<u32> {
+    /// When a call that never ends makes its drive stalled, in rounded seconds, if `beside` happens at each tick.
+    fn stalled_at(allowance: Duration, beside: impl Fn(&mut PendingCalls)) -> Option<u32> {
         let mut calls = PendingCalls::default();
-        calls.begin(flush);
+        calls.begin(allowance);
         let ticks = (0..400).find(|_| {
             calls.count_tick();
             beside(&mut calls);
             calls.stall() >= STALLED_AFTER
         })?;
-        calls.begin(FLUSH_MAX);
+        calls.begin(ALLOWANCE_MAX);
         assert!(calls.stall() >= STALLED_AFTER, "a later checkpoint hides nothing");
-        Some(ticks / 4)
+        Some((ticks + 2) / 4)
     }
 
     #[test]
@@ -141,13 +146,13 @@ mod tests {
     #[test]
     fn a_sync_gets_time_for_its_seeks_up_to_a_limit() {
         let writes = UnsyncedWrites::default();
-        let flush = |pages: u64, stride: u64, usual_sync_us| {
+        let allowance = |pages: u64, stride: u64, usual_sync_us| {
             (0..pages).for_each(|page| writes.note(page * stride, 4096));
             stalled_at(writes.take(Some(Duration::from_micros(usual_sync_us))), |_| {})
         };
-        assert_eq!(flush(1000, 8192, 30_000), Some(9), "a checkpoint on a hard disk");
-        assert_eq!(flush(9000, 8192, 30_000), Some(16));
-        assert_eq!(flush(1000, 4096, 30_000), Some(1), "appends");
-        assert_eq!(flush(1000, 8192, 200), Some(1), "an SSD");
+        assert_eq!(allowance(1000, 8192, 30_000), Some(9), "a checkpoint on a hard disk");
+        assert_eq!(allowance(9000, 8192, 30_000), Some(16));
+        assert_eq!(allowance(1000, 4096, 30_000), Some(1), "appends");
+        assert_eq!(allowance(1000, 8192, 200), Some(1), "an SSD");
     }
 }

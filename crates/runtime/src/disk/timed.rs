@@ -2,7 +2,7 @@
 //!
 //! Always holds: the age of a call is counted in ticks, never as a difference of two times. So a paused process finds no drive hung.
 
-use super::stall::{PendingCalls, UnsyncedWrites};
+use super::stall::{PendingCalls, UnsyncedWrites, transfer_time};
 use super::{Backing, Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space};
 use crate::time::{now, since};
 use bytes::Bytes;
@@ -83,9 +83,9 @@ impl CallTimer {
         self.measure(Duration::ZERO, call, |_, _| {})
     }
 
-    /// Makes the call, and gives its duration to `record` if it succeeds. `flush` is the time that a sync may need for its writes.
-    fn measure<T>(&self, flush: Duration, call: impl FnOnce() -> Result<T>, record: fn(&mut State, Duration)) -> Result<T> {
-        let id = self.state().pending.begin(flush);
+    /// Makes the call, and gives its duration to `record` if it succeeds. `allowance` is the time that its bytes and seeks may take.
+    fn measure<T>(&self, allowance: Duration, call: impl FnOnce() -> Result<T>, record: fn(&mut State, Duration)) -> Result<T> {
+        let id = self.state().pending.begin(allowance);
         let begun = now();
         let outcome = call();
         let (took, mut state) = (since(begun), self.state());
@@ -210,11 +210,11 @@ struct TimedFile {
 #[warn(clippy::missing_trait_methods, reason = "a default would hide the method of the wrapped file")]
 impl DiskFile for TimedFile {
     fn read_at(&self, offset: u64, target: &mut [u8]) -> Result<()> {
-        self.timer.measure(Duration::ZERO, || self.file.read_at(offset, target), record_read)
+        self.timer.measure(transfer_time(target.len() as u64), || self.file.read_at(offset, target), record_read)
     }
 
     fn read_new(&self, offset: u64, bytes: usize) -> Result<Bytes> {
-        self.timer.measure(Duration::ZERO, || self.file.read_new(offset, bytes), record_read)
+        self.timer.measure(transfer_time(bytes as u64), || self.file.read_new(offset, bytes), record_read)
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<()> {
@@ -224,7 +224,7 @@ impl DiskFile for TimedFile {
 
     fn write_uncached(&self, offset: u64, bytes: &[u8]) -> Result<()> {
         self.unsynced.note(offset, bytes.len());
-        self.timer.track(|| self.file.write_uncached(offset, bytes))
+        self.timer.measure(transfer_time(bytes.len() as u64), || self.file.write_uncached(offset, bytes), |_, _| {})
     }
 
     fn len(&self) -> Result<u64> {

@@ -11,14 +11,10 @@ use std::time::Duration;
 
 use super::{Class, Rpc};
 use crate::disk::Disk;
+use crate::ticks::await_stall;
+pub use crate::ticks::{STALL_MAX, STALLED_AFTER, TICK};
 use crate::time::{Instant, now, sleep};
 
-/// The step in which stalls are counted and reported.
-pub const TICK: Duration = Duration::from_millis(250);
-/// A target that has stood still for this long is stalled: use another one, if there is one.
-pub const STALLED_AFTER: Duration = Duration::from_secs(1);
-/// The longest wait without a working target or leader.
-pub const STALL_MAX: Duration = Duration::from_secs(5);
 /// The longest that a client's request waits for admission.
 pub const ADMISSION_MAX: Duration = Duration::from_secs(15);
 /// The longest that a client's request waits for working targets, from its last byte.
@@ -32,8 +28,6 @@ pub const LONE_READ_LAG: Duration = Duration::from_millis(50);
 /// The age at which a query lags.
 pub const LONE_QUERY_LAG: Duration = Duration::from_secs(1);
 
-/// Between two looks at a stall that is about to reach its limit.
-const CLOSE_LOOK: Duration = Duration::from_millis(50);
 const LAG_FACTOR: u32 = 4;
 /// So many requests earn one hedge.
 const REQUESTS_PER_HEDGE: u64 = 20;
@@ -110,20 +104,6 @@ impl Rpc {
         } else {
             self.link(node, class).map_or(Duration::ZERO, |link| link.stall(drive, waited))
         }
-    }
-}
-
-/// Ends when `stall` reaches `limit`. It is given the sum of the pauses so far.
-pub(crate) async fn await_stall(limit: Duration, stall: impl Fn(Duration) -> Duration) {
-    let (mut waited, mut pause) = (Duration::ZERO, TICK);
-    loop {
-        sleep(pause).await;
-        waited += pause;
-        pause = match limit.saturating_sub(stall(waited)) {
-            Duration::ZERO => return,
-            left if left <= TICK => CLOSE_LOOK,
-            _ => TICK,
-        };
     }
 }
 

@@ -14,7 +14,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::flow::TICK;
 use super::frame::{self, Frame, FrameBatch, Header, Kind};
 use super::handshake::{self, Session};
 use super::invited;
@@ -28,6 +27,7 @@ use crate::io::{AsyncReadExt, BufReader, Duplex, split};
 use crate::net::{TcpListener, TcpStream};
 use crate::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use crate::task::TaskSet;
+use crate::ticks::TICK;
 use crate::time::{Instant, now, since, sleep, timeout};
 
 /// The longest that a handshake may take.

@@ -5,8 +5,8 @@
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use super::flow::TICK;
 use crate::sync::Notify;
+use crate::ticks::TICK;
 use crate::time::{Instant, now, since};
 
 /// No answer is owed.

@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use super::calls::{CallRefusal, Calls, Entry, UnsentRequest};
 use super::dial::Dial;
-use super::flow::{STALLED_AFTER, TICK};
 use super::frame::{self, Frame, FrameBatch, Kind};
 use super::handshake::{self, Session};
 use super::life::Liveness;
@@ -27,6 +26,7 @@ use super::trust::Identity;
 use super::{Class, Error, Method, ReceivedReply};
 use crate::io::{BufReader, Duplex, split};
 use crate::task::Task;
+use crate::ticks::{STALLED_AFTER, TICK};
 use crate::time::{Instant, now, since, sleep, timeout_at};
 
 /// After a failure, calls fail at once for this long.
