@@ -313,8 +313,11 @@ mod tests {
         assert_eq!(chosen("--quick"), "tests");
         assert_eq!(chosen("--quick --wall 9"), "tests sweep");
         assert_eq!(chosen(""), "tests sweep chaos");
-        assert_eq!(chosen("--lints"), "fmt edges scripts licences clippy clippy-sim tests sweep chaos");
-        assert_eq!(chosen("--full"), "fmt edges scripts licences clippy clippy-sim advisories tests tests-sim sweep chaos console bugs");
+        assert_eq!(chosen("--lints"), "fmt edges scripts python licences clippy clippy-sim tests sweep chaos");
+        assert_eq!(
+            chosen("--full"),
+            "fmt edges scripts python licences clippy clippy-sim advisories tests tests-sim sweep chaos console bugs"
+        );
         assert_eq!(chosen("--only tests-sim --only fmt"), "fmt tests-sim");
         assert_eq!(chosen("--from clippy-sim --also bugs"), "clippy-sim tests sweep chaos bugs");
     }

@@ -79,6 +79,10 @@ pub fn all(tier: Tier, wall: Option<u32>, may_use_nextest: bool) -> Result<Vec<S
         Step::new("edges", "dependencies between crates, what sources may name, anchors of planted bugs", [ci(&["edges"])]),
         Step { needs: vec![has_npm()], ..Step::new("scripts", "lints and types of the console's scripts", [ci(&["console", "--lint"])]) },
         Step {
+            needs: vec![(with(Command::new("python3"), &["-m", "ensurepip", "--version"]), "python3 with venv is not installed")],
+            ..Step::new("python", "lints and types of ci/hardware", [ci(&["bench", "--hardware", "--lint"])])
+        },
+        Step {
             needs: vec![has_deny()],
             ..Step::new("licences", "licences of the dependencies, against deny.toml", [cargo(&["deny", "check", "licenses"])])
         },

@@ -1,0 +1,65 @@
+"""One store on emulated hardware, and the figures that a trial takes from it."""
+
+import os
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from client import Load
+from devices import DRIVES, Disks, Network
+from host import MIB, Scope
+from stores import Store
+
+
+@dataclass
+class Row:
+    store: str
+    cell: str
+    figures: dict[str, float]
+    failures: dict[str, int]
+    """How often each error came."""
+    has_failed: bool
+    """Whether one of them is not allowed in this cell."""
+
+
+@dataclass
+class Rig:
+    scope: Scope
+    name: str
+    kind: type[Store]
+    binary: Path
+    rows: list[Row]
+    hardware: Disks | Network = field(init=False)
+
+    def on_disks(self) -> tuple[Store, Disks]:
+        self.hardware = disks = Disks(self.scope)
+        return self.kind(self.scope, self.binary, disks.hosts), disks
+
+    def on_network(self) -> tuple[Store, Network]:
+        self.hardware = network = Network(self.scope)
+        return self.kind(self.scope, self.binary, network.hosts), network
+
+    def note(self, cell: str, figures: dict[str, float], failures: Mapping[str, int] | None = None, allowed: str = "") -> None:
+        errors, figures = dict(failures or {}), figures | {"load": os.getloadavg()[0]}
+        self.rows.append(Row(self.name, cell, figures, errors, bool(errors.keys() - {allowed})))
+        shown = " ".join(f"{name}={value:.0f}" if value >= 100 else f"{name}={value:.3g}" for name, value in figures.items())
+        print(f"{self.name:9} {cell:36} {shown}{f' FAILURES {errors}' if errors else ''}\n", end="", flush=True)
+
+    def measure(self, cell: str, load: Load, *, is_alone: bool = True, allowed: str = "") -> list[str]:
+        """Runs `load`, and returns the names whose calls succeeded. If it `is_alone`, it is charged with all that the devices did."""
+        before, begun = self.hardware.counters(), time.monotonic()
+        calls = load.run()
+        used, seconds, count = self.hardware.counters() - before, time.monotonic() - begun, len(calls.done)
+        moved = count * load.size if load.verb in ("PUT", "GET") else 0
+        figures = {"ok": count, "per_s": count / seconds, "mib_per_s": moved / MIB / seconds}
+        if count:
+            figures |= {f"p{percent}_ms": 1000 * sorted(calls.latencies_s)[count * percent // 100] for percent in (50, 99)}
+        if count and is_alone:
+            if "busy_us" in used:
+                figures["busy_percent"] = used.pop("busy_us") / 1e4 / DRIVES / seconds
+            if "link_bytes" in used and moved:
+                figures["link_bytes_per_byte"] = used.pop("link_bytes") / moved
+            figures |= {f"{name}_each": value / count for name, value in used.items()}
+        self.note(cell, figures, calls.failures, allowed)
+        return calls.done
