@@ -41,6 +41,7 @@ pub struct Health {
     root: Option<placement::Client>,
     latest: CachedAnswer,
     pub(crate) stop: OrderlyStop,
+    pub(crate) is_closed: watch::Sender<bool>,
 }
 
 /// One answer for all checks that arrive at about the same time.
@@ -65,12 +66,13 @@ impl Question {
 
     /// The health check that a request on the S3 port asks for. `None`: it is an S3 request.
     pub(crate) fn of(head: &request::Parts, hosts: &Hosts) -> Option<Question> {
-        let is_read = head.method == Method::GET || head.method == Method::HEAD;
-        if !is_read || !is_unsigned(&head.uri, &head.headers) || is_of_bucket(&head.headers, hosts) {
-            return None;
-        }
-        Question::at(head.uri.path())
+        Question::at(head.uri.path()).filter(|_| may_be_check(head, hosts))
     }
+}
+
+/// Whether the request has the form of a health check, whatever its path.
+pub(crate) fn may_be_check(head: &request::Parts, hosts: &Hosts) -> bool {
+    matches!(head.method, Method::GET | Method::HEAD) && is_unsigned(&head.uri, &head.headers) && !is_of_bucket(&head.headers, hosts)
 }
 
 fn is_unsigned(uri: &Uri, headers: &HeaderMap) -> bool {
@@ -87,7 +89,14 @@ impl Health {
         // An evenly spaced sample.
         let apart = partitions.len().div_ceil(ASKED_MAX).max(1);
         let partitions = partitions.iter().step_by(apart).copied().collect();
-        Health { metadata, partitions, root: None, latest: CachedAnswer::default(), stop: OrderlyStop::default() }
+        Health {
+            metadata,
+            partitions,
+            root: None,
+            latest: CachedAnswer::default(),
+            stop: OrderlyStop::default(),
+            is_closed: Default::default(),
+        }
     }
 
     /// Ready only while the root group answers too. Without it, a gateway serves only what it has cached.
@@ -95,11 +104,22 @@ impl Health {
         Health { root: Some(root), ..self }
     }
 
+    /// Lets clients in, if the gateway [started closed](crate::Options::starts_closed).
+    pub fn open(&self) {
+        self.is_closed.send_replace(false);
+    }
+
+    /// Waits until clients are let in.
+    pub(crate) async fn opened(&self) {
+        let _ = self.is_closed.subscribe().wait_for(|is_closed| !is_closed).await;
+    }
+
     /// Yes or no.
     pub async fn answer(&self, question: Question) -> StatusCode {
+        let takes_clients = !*self.is_closed.borrow() && !self.stop.has_reached(StopPhase::Unready);
         match question {
             Question::Live => StatusCode::OK,
-            Question::Ready if !self.stop.has_reached(StopPhase::Unready) && self.is_ready().await => StatusCode::OK,
+            Question::Ready if takes_clients && self.is_ready().await => StatusCode::OK,
             Question::Ready => StatusCode::SERVICE_UNAVAILABLE,
         }
     }

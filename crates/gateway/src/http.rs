@@ -14,6 +14,7 @@ pub(crate) mod console_sign_on;
 pub(crate) mod control;
 pub(crate) mod dispatch;
 pub(crate) mod facts;
+mod minio;
 pub(crate) mod proxies;
 pub(crate) mod reply;
 pub(crate) mod stopping;
@@ -135,6 +136,7 @@ pub struct Edge {
     stop: OrderlyStop,
     /// Where the CORS rules and websites of buckets come from.
     cors: Option<placement::Client>,
+    options: crate::Options,
     recorder: Option<Arc<Recorder>>,
     tls: Option<Acceptor>,
     trusted_proxies: Vec<access::Network>,
@@ -162,6 +164,7 @@ impl Edge {
             health: None,
             stop: OrderlyStop::default(),
             cors: None,
+            options: crate::Options::default(),
             recorder: None,
             tls: None,
             trusted_proxies: Vec::new(),
@@ -185,6 +188,10 @@ impl Edge {
     /// Also queue lines for the buckets that are logged.
     pub(crate) fn with_access_logs(self, recorder: Recorder) -> Edge {
         Edge { recorder: Some(Arc::new(recorder)), ..self }
+    }
+
+    pub(crate) fn with_options(self, options: crate::Options) -> Edge {
+        Edge { options, ..self }
     }
 
     /// With an acceptor, serve HTTPS only.
@@ -215,6 +222,12 @@ impl Edge {
     /// Serve connections until the gateway has [stopped](OrderlyStop), or until dropped; that ends all of them.
     pub async fn serve(self: Arc<Edge>, listener: TcpListener) {
         self.address.get_or_init(|| listener.local_addr().ok().map(|address| address.ip()));
+        if let Some(health) = &self.health {
+            runtime::select! {
+                () = health.opened() => {}
+                () = self.stop.reached(StopPhase::Closing) => return self.stop.advance(StopPhase::Closed),
+            }
+        }
         let mut connections: FuturesUnordered<Task<()>> = FuturesUnordered::new();
         let mut seats = Seats::new(self.limits.connections);
         let mut reporting = pin!(self.reports.tell_late());
@@ -340,6 +353,15 @@ impl Edge {
         if let (Some(health), Some(question)) = (&self.health, Question::of(&head, &self.gate.hosts)) {
             return (health::response(health.answer(question).await), incoming.is_end_stream(), None);
         }
+        let minio_check = self.health.as_ref().zip(minio::question(&head, &self.gate.hosts));
+        if let Some((health, question)) = minio_check
+            && !Box::pin(minio::has_bucket(self.cors.as_ref(), &self.dispatch.screen)).await
+        {
+            return (health::response(health.answer(question).await), incoming.is_end_stream(), None);
+        }
+        if let Some(refusal) = minio::refuse_admin(&head) {
+            return (refusal, incoming.is_end_stream(), None);
+        }
         let request_id = format!("{:016X}", runtime::entropy::u64());
         let (method, resource) = (head.method.clone(), head.uri.path().to_owned());
         let (authorization, uri) = (head.headers.get(header::AUTHORIZATION).cloned(), head.uri.clone());
@@ -362,7 +384,7 @@ impl Edge {
                     Err(Box::pin(self.sts.answer(&head, body, circumstances, &seat, notes, &request_id)).await)
                 }
             }
-            Some(cross_origin) if cross_origin.is_preflight() => Err(cross_origin.preflight().await),
+            Some(cross_origin) if cross_origin.is_preflight() => Err(cross_origin.preflight(&self.options.cors_origins).await),
             _ => self.admit(&mut head, incoming, &watch).await.map_err(Refusal::into_response),
         };
         let (mut response, operation, read_whole) = match admitted {
@@ -381,8 +403,12 @@ impl Edge {
                 (self.call(head, body, facts, success).await, Some(operation), watch.is_read_whole())
             }
         };
+        if let Some((health, question)) = minio_check.filter(|_| matches!(response.status(), StatusCode::FORBIDDEN | StatusCode::NOT_FOUND))
+        {
+            response = health::response(health.answer(question).await);
+        }
         if let Some(cross_origin) = cross_origin {
-            cross_origin.complete(&mut response).await;
+            cross_origin.complete(&mut response, &self.options.cors_origins).await;
         }
 
         let mut about = vec![("Resource", resource.as_str()), ("RequestId", request_id.as_str()), ("HostId", self.host_id.as_str())];
@@ -447,10 +473,10 @@ impl Edge {
     ) -> Result<(AdmittedRequest, Body, Option<Success>), Refusal> {
         if let Some(form) = Form::of(head, &self.gate.hosts)? {
             let body = self.guarded(incoming, &form.framing(), watch);
-            let upload = form.open(&self.gate, head, body, watch.clone(), self.tls.is_some()).await?;
+            let upload = form.open(&self.gate, self.options.any_region, head, body, watch.clone(), self.tls.is_some()).await?;
             return Ok((upload.admitted, upload.file, Some(upload.success)));
         }
-        let admitted = self.gate.admit(head, time::wall_ms())?;
+        let admitted = self.gate.admit_with(head, time::wall_ms(), self.options.any_region)?;
         head.headers.extend(self.gate.verified_headers(&admitted).await?);
         let mut body = self.guarded(incoming, &admitted.framing, watch);
         if admitted.mechanism == Mechanism::Anonymous {

@@ -1,7 +1,6 @@
 //! Parts of a gateway that tests and the simulator's drills drive alone. Product code must not use it.
 
 pub use crate::auth::oidc::jwt::{Jwt, Rejection};
-pub use crate::blobs::latency::{Budget, Latency};
 pub use crate::blobs::orphans::OrphanQueue;
 pub use crate::blobs::suspects::Suspects;
 pub use crate::blobs::volumes::{Destination, Error as VolumeError, FailedTargets, Volumes};

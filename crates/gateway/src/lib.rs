@@ -39,7 +39,7 @@ pub use health::Health;
 pub use http::facts::RequestFacts;
 pub use http::stopping::OrderlyStop;
 pub use metrics::Figures;
-pub use operations::Operations;
+pub use operations::{Operations, is_bucket_name};
 pub use replication::remotes;
 pub use values::version::shown as version_id;
 pub use website::port::WebsitePort;
@@ -72,6 +72,18 @@ pub struct Settings {
     pub blob_bytes: usize,
     /// Length of a lifecycle day in milliseconds: [`protocol::lifecycle::DAY_MS`], except in tests.
     pub day_ms: u64,
+}
+
+/// Further settings of a gateway. By default it behaves as S3 does.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// Accept signatures and new buckets for any region. Answers and policies still see [`Settings::region`].
+    pub any_region: bool,
+    /// The origins that a bucket without CORS rules allows, each with at most one `*`.
+    pub cors_origins: Vec<String>,
+    /// Leave clients waiting, and be unready, until [`Health::open`]. Commands and the console are served meanwhile.
+    pub starts_closed: bool,
 }
 
 /// The clients of the services below.
@@ -120,18 +132,26 @@ impl Gateway {
     /// Listen and serve.
     #[runtime::boxed]
     pub async fn start(settings: Settings, cluster: Cluster) -> std::io::Result<Gateway> {
+        Gateway::start_with(settings, Options::default(), cluster).await
+    }
+
+    /// As [`start`](Self::start), with `options`.
+    #[runtime::boxed]
+    pub async fn start_with(settings: Settings, options: Options, cluster: Cluster) -> std::io::Result<Gateway> {
         let gate = Gateway::gate(&settings, &cluster)?;
         let health = Arc::new(Health::new(cluster.metadata.clone(), &cluster.partitions).with_root(cluster.placement.clone()));
+        health.is_closed.send_replace(options.starts_closed);
         let placement = cluster.placement.clone();
-        let operations = Operations::new(settings.clone(), cluster.clone());
+        let operations = Operations::with_options(settings.clone(), &options, cluster.clone());
         let log_writer = operations.without_permit();
         let (admission, reads) = (operations.admission().clone(), operations.reads().clone());
+        admission.follow(health.stop.clone());
         let listener = runtime::net::TcpListener::bind(settings.listen).await;
         let listener =
             listener.map_err(|error| std::io::Error::new(error.kind(), format!("cannot listen on {}: {error}", settings.listen)))?;
         let address = listener.local_addr()?;
         let limits = http::Limits { connections: connections(settings.connections_max), ..http::Limits::default() };
-        let edge = http::Edge::new(gate, operations, limits).with_health(health.clone()).with_tls(settings.tls);
+        let edge = http::Edge::new(gate, operations, limits).with_health(health.clone()).with_tls(settings.tls).with_options(options);
         let figures = edge.figures().clone();
         let log_lines = Arc::new(access_log::queue::Queue::new(figures.logs.clone()));
         let recorder = access_log::visit::Recorder {

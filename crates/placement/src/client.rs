@@ -346,11 +346,26 @@ impl Client {
     ///
     /// [`Error::CannotPlace`] also lists avoided drives. A caller that avoids drives only for being slow may ask again without them.
     pub async fn volume_for_writing(&self, avoid: &[DriveId], deadline: Instant) -> Result<Arc<Volume>, Error> {
+        self.offered_volume(avoid, None, deadline).await
+    }
+
+    /// [`volume_for_writing`](Self::volume_for_writing) for a caller that only needs to know whether drives have room. It gets
+    /// [`Error::Busy`] at once while the leader is still choosing a volume.
+    #[runtime::boxed]
+    pub async fn volume_unless_busy(&self, deadline: Instant) -> Result<Arc<Volume>, Error> {
+        self.offered_volume(&[], Some(Error::Busy), deadline).await
+    }
+
+    async fn offered_volume(&self, avoid: &[DriveId], enough: Option<Error>, deadline: Instant) -> Result<Arc<Volume>, Error> {
         if let Some(volume) = self.caches().handed.take(avoid, HANDED_AGE_MAX) {
             return Ok(volume);
         }
         let spare = self.caches().handed.take(avoid, HANDED_STALE_MAX);
-        let answer = self.inner.leader.ask(&LeaderRequest::Volumes { avoid: avoid.to_vec() }, patience(spare.is_some(), deadline)).await;
+        let answer = self
+            .inner
+            .leader
+            .ask_unless(&LeaderRequest::Volumes { avoid: avoid.to_vec() }, enough, patience(spare.is_some(), deadline))
+            .await;
         let volumes = match answer {
             Ok(LeaderReply::Volumes(volumes)) => Ok(volumes.into_iter().map(Arc::new).collect::<Vec<_>>()),
             Ok(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),

@@ -20,12 +20,9 @@ use placement::relocation::Relocation;
 use protocol::layout::{ShardAddress, SlotAddress};
 use protocol::{BlobRef, ClassName, DriveId, GroupId, Home};
 use runtime::probe;
+use runtime::rpc::flow::WORK_MAX;
 use runtime::time::{Instant, now};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// The longest wait for one step.
-const WAIT: Duration = Duration::from_secs(15);
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
@@ -105,7 +102,7 @@ impl Copier {
     async fn fetch(&self, home: Home, blob: &BlobRef) -> Result<Bytes, Failure> {
         let _turn = self.pace.turn().await;
         let _reading = self.reads.begin();
-        Ok(self.read.fetch(home, blob, 0..blob.bytes as usize).await?.concat().into())
+        Ok(self.read.fetch(home, blob, 0..blob.bytes as usize, soon()).await?.concat().into())
     }
 
     async fn store(&self, home: Home, to: Destination<'_>, bytes: Bytes, written: &Arc<WrittenBlobs>) -> Result<BlobRef, Failure> {
@@ -145,5 +142,5 @@ impl Copier {
 }
 
 fn soon() -> Instant {
-    now() + WAIT
+    now() + WORK_MAX
 }

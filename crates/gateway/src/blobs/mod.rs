@@ -2,17 +2,20 @@
 //!
 //! - [`mod@write`] cuts a body into blobs and stores them in open [`volumes`]. [`orphans`] deletes the blobs of failed writes.
 //! - [`read`] fetches blobs into a [`window`], which [`pieces`] streams to the client. [`reads`] tracks the reads in progress.
-//! - Both paths hedge slow requests by [`latency`], and avoid the drives in [`suspects`].
+//! - Both paths pass a [`throttle`], wait while slots work, and give up after an [`outage`]. They hedge a slot that lags behind others at
+//!   its [`distance`], and avoid the drives in [`suspects`].
 //! - [`copier`] uses both to move stored blobs to other volumes.
 
 pub(crate) mod copier;
-pub(crate) mod latency;
+mod distance;
 pub(crate) mod orphans;
+mod outage;
 pub(crate) mod pieces;
 pub(crate) mod read;
 pub(crate) mod reads;
 mod rotation;
 pub(crate) mod suspects;
+mod throttle;
 pub(crate) mod volumes;
 mod window;
 pub(crate) mod write;

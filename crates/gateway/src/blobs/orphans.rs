@@ -70,6 +70,11 @@ impl WrittenBlobs {
         self.state().blobs.push((volume, blob));
     }
 
+    /// Whether no blob is safe yet.
+    pub(super) fn is_empty(&self) -> bool {
+        self.state().blobs.is_empty()
+    }
+
     /// Send a command that references the blobs. `refusal` extracts the error from its outcome.
     pub async fn send<T>(&self, command: impl Future<Output = T>, refusal: impl FnOnce(&T) -> Option<&Error>) -> T {
         self.state().may_be_named = true;
@@ -209,6 +214,7 @@ mod tests {
         assert_eq!(deleted(|_| {}), 1, "no commit was sent");
         assert_eq!(deleted_after(&[Err(Error::Precondition)]), 1);
         assert_eq!(deleted_after(&[Ok(())]), 0);
+        assert_eq!(deleted_after(&[Err(Error::Busy)]) + deleted_after(&[Err(Error::Unavailable("stalled".into()))]), 0);
         assert_eq!(deleted_after(&[Err(Error::Unknown("no answer".into()))]), 0);
         assert_eq!(deleted_after(&[Err(Error::Malformed("a blob already has a home".into()))]), 0);
         let cut_off = |written: &WrittenBlobs| {

@@ -7,28 +7,28 @@
 //! - Bytes that fail are never returned. Before the first byte the request fails. Later the stream is cut (see `pieces`).
 
 mod cursor;
+mod loads;
 mod shards;
 
 pub use cursor::Cursor;
 
-use super::latency::{Budget, Latency};
-use super::reads::Reads;
+use super::reads::{ActiveRead, Reads};
 use super::suspects::Suspects;
+use super::throttle::{Throttle, Ticket};
 use crate::Cluster;
 use crate::encryption::keys::ObjectKey;
 use crate::memory::admission::Admission;
 use crate::memory::share::Share;
 use bytes::Bytes;
+use loads::DriveLoads;
 use metadata::BucketRef;
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobRef, Body, Home, Volume};
-use runtime::time::Instant;
+use runtime::rpc::flow::{ADMISSION_MAX, Budget, STALL_MAX, TICK, WORK_MAX};
+use runtime::time::{Instant, now};
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// The longest that one blob is waited for.
-const BLOB_WAIT: Duration = Duration::from_secs(5);
+use std::sync::atomic::AtomicUsize;
 
 /// Reads bodies.
 pub struct ReadPath {
@@ -37,7 +37,12 @@ pub struct ReadPath {
     unverified: storage::Client,
     admission: Arc<Admission>,
     suspects: Arc<Suspects>,
-    reads: Latency,
+    throttle: Throttle,
+    loads: DriveLoads,
+    /// Memory of the share of reads whose bytes are being fetched.
+    fetching_bytes: AtomicUsize,
+    /// Held by the response that is next to get the memory for a whole blob.
+    whole_blobs: runtime::sync::Mutex<()>,
     hedges: Budget,
     under_way: Arc<Reads>,
 }
@@ -50,6 +55,16 @@ pub struct Source {
     pub body: Body,
     /// Of an encrypted body.
     pub object_key: Option<ObjectKey>,
+    /// Begun before the record was asked for, so that its blobs stay however late the answer came. A reader without one must be ready to
+    /// find them gone, and to ask again.
+    pub(crate) reading: Option<Arc<ActiveRead>>,
+}
+
+/// The fetch of one blob, across layouts and stripes.
+struct Flight<'a> {
+    deadline: Instant,
+    /// Its place in the window, until it is stuck.
+    ticket: Option<Ticket<'a>>,
 }
 
 /// Why bytes could not be read.
@@ -71,7 +86,8 @@ pub enum Error {
     /// Enough shards, all with right checksums of their own, and they do not make the blob of the record.
     #[error("the blob fails its checksum")]
     Damaged,
-    #[error("the gateway is at its memory limit")]
+    /// It was not admitted in time, or its slots worked and did not finish.
+    #[error("memory, links or drives are overloaded")]
     Busy,
     #[error(transparent)]
     Metadata(metadata::Error),
@@ -81,9 +97,19 @@ pub enum Error {
 
 impl ReadPath {
     pub fn new(cluster: Cluster, admission: Arc<Admission>, suspects: Arc<Suspects>) -> Arc<ReadPath> {
-        let reads = Latency::new(Duration::from_millis(10));
         let unverified = cluster.storage.leaving_verification();
-        Arc::new(ReadPath { cluster, unverified, admission, suspects, reads, hedges: Budget::default(), under_way: Arc::default() })
+        Arc::new(ReadPath {
+            cluster,
+            unverified,
+            admission,
+            suspects,
+            throttle: Throttle::default(),
+            loads: DriveLoads::default(),
+            fetching_bytes: AtomicUsize::new(0),
+            whole_blobs: Default::default(),
+            hedges: Budget::default(),
+            under_way: Arc::default(),
+        })
     }
 
     /// Reads that are under way.
@@ -101,25 +127,46 @@ impl ReadPath {
         self.admission.share_of_read(bytes)
     }
 
-    /// `range` of one blob, as pieces that follow one another.
-    pub async fn fetch(&self, home: Home, blob: &BlobRef, range: Range<usize>) -> Result<Vec<Bytes>, Error> {
+    /// `range` of one blob, as pieces that follow one another. [`Error::Busy`] if the window has no room for it by `launch_by`.
+    pub async fn fetch(&self, home: Home, blob: &BlobRef, range: Range<usize>, launch_by: Instant) -> Result<Vec<Bytes>, Error> {
+        let layout = self.cluster.placement.volume(blob.volume, now() + STALL_MAX).await.map_err(Error::Placement)?;
+        let ticket = self.throttle.launch(range.len(), launch_by).await.ok_or(Error::Busy)?;
         self.hedges.earn();
-        let deadline = runtime::time::now() + BLOB_WAIT;
-        let layout = self.cluster.placement.volume(blob.volume, deadline).await.map_err(Error::Placement)?;
-        let error = match self.gather(home, &layout, blob, range.clone(), deadline).await {
-            Ok(bytes) => return Ok(bytes),
-            Err(error) => error,
+        let mut flight = Flight { deadline: (now() + WORK_MAX).min(launch_by + (WORK_MAX - ADMISSION_MAX)), ticket: Some(ticket) };
+        let fetched = self.gather_anywhere(home, &layout, blob, range, &mut flight).await;
+        match (flight.ticket, &fetched) {
+            (Some(ticket), Ok(_)) => ticket.finish(),
+            (Some(ticket), Err(Error::Busy)) => ticket.expire(),
+            _ => {}
+        }
+        fetched
+    }
+
+    /// Read `range` by the cached `layout`, or else by the present one.
+    async fn gather_anywhere(
+        &self,
+        home: Home,
+        layout: &Volume,
+        blob: &BlobRef,
+        range: Range<usize>,
+        flight: &mut Flight<'_>,
+    ) -> Result<Vec<Bytes>, Error> {
+        let begun = now();
+        let error = match self.gather(home, layout, blob, range.clone(), flight).await {
+            Err(error) if !matches!(error, Error::Busy) => error,
+            outcome => return outcome,
         };
+        flight.ticket = None;
         // The layout may have changed since it was cached: then the shards are elsewhere.
         runtime::probe!("layout-fetched-again-for-a-read");
-        let fresh = match self.cluster.placement.refresh_volume(blob.volume, deadline).await {
+        let fresh = match self.cluster.placement.refresh_volume(blob.volume, (begun + STALL_MAX).max(now() + TICK)).await {
             Ok(fresh) => fresh,
             Err(_) => return Err(error),
         };
         if fresh.generation == layout.generation && fresh.slots == layout.slots {
             return Err(error);
         }
-        self.gather(home, &fresh, blob, range, deadline).await
+        self.gather(home, &fresh, blob, range, flight).await
     }
 
     /// Read `range` from the slots of one layout.
@@ -129,24 +176,20 @@ impl ReadPath {
         layout: &Volume,
         blob: &BlobRef,
         range: Range<usize>,
-        deadline: Instant,
+        flight: &mut Flight<'_>,
     ) -> Result<Vec<Bytes>, Error> {
         let stripe_bytes = layout.scheme.data() * SHARD_BLOCK_BYTES;
         let stripes = range.start / stripe_bytes..range.end.div_ceil(stripe_bytes);
-        let failure = match self.gather_at_once(home, layout, blob, range.clone(), deadline).await {
-            Err(error @ Error::TooFew { met_rot: true, .. }) if stripes.len() > 1 => error,
+        match self.gather_at_once(home, layout, blob, range.clone(), flight).await {
+            Err(Error::TooFew { met_rot: true, .. }) if stripes.len() > 1 => {}
             outcome => return outcome,
-        };
+        }
         // A slot refuses all blocks for one that is rotten. Each stripe may still have k intact ones.
         runtime::probe!("read-stripe-by-stripe");
         let mut pieces = Vec::new();
         for start in stripes.map(|stripe| stripe * stripe_bytes) {
-            // A call without time would get healthy nodes reported as unreachable.
-            if runtime::time::now() >= deadline {
-                return Err(failure);
-            }
             let part = start.max(range.start)..(start + stripe_bytes).min(range.end);
-            pieces.extend(Box::pin(self.gather_at_once(home, layout, blob, part, deadline)).await?);
+            pieces.extend(Box::pin(self.gather_at_once(home, layout, blob, part, flight)).await?);
         }
         if range.len() == blob.bytes as usize && erasure::verify(&pieces, blob.checksum).is_err() {
             tracing::error!(volume = %layout.id, blob = ?blob.blob, "a decoded blob fails its checksum");

@@ -23,12 +23,12 @@ pub(crate) struct ActiveRead {
 }
 
 impl Reads {
-    pub(crate) fn begin(self: &Arc<Reads>) -> ActiveRead {
+    pub(crate) fn begin(self: &Arc<Reads>) -> Arc<ActiveRead> {
         let mut begun = self.begun();
         begun.last += 1;
         let number = begun.last;
         begun.since.insert(number, now());
-        ActiveRead { reads: self.clone(), number }
+        Arc::new(ActiveRead { reads: self.clone(), number })
     }
 
     /// The age of the oldest read.

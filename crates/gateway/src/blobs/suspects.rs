@@ -1,4 +1,4 @@
-//! Drives and nodes that this gateway avoids because they recently failed or were slow.
+//! Drives and nodes that this gateway avoids because they recently failed, stalled or lost a write to a hedge.
 //!
 //! A suspicion is local to this gateway and expires by itself. It guides choices and fences nothing.
 

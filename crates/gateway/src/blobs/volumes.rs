@@ -4,6 +4,7 @@
 //! Always holds: a volume is used only after all its slots were durably created or reopened. A cached layout may be stale, but the slots'
 //! epochs fence it. A volume is dropped once it is known to be sealed.
 
+use super::distance::Surroundings;
 use super::rotation::Rotation;
 use super::suspects::{SUSPICION, Suspects};
 use crate::Cluster;
@@ -14,9 +15,11 @@ use placement::relocation::Relocation;
 use protocol::layout::SlotAddress;
 use protocol::{ClassName, DriveId, Epoch, Scheme, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::probe::waypoint;
+use runtime::rpc::Class;
+use runtime::rpc::flow::{STALLED_AFTER, TICK, Target, WORK_MAX, lag_after};
 use runtime::task::Task;
 use runtime::time::Instant;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 /// Volumes kept open at a time.
@@ -25,8 +28,8 @@ const OPEN: usize = 2;
 const FRESH: Duration = Duration::from_secs(30);
 /// How long one answer of the root counts for "the store is not full", and for "no volume avoids the suspects".
 const ANSWER_COUNTS: Duration = Duration::from_secs(1);
-/// The longest wait for the slots of one new volume: a silent node must not use up a PUT's whole patience.
-const BUILD_WAIT: Duration = Duration::from_millis(1200);
+/// No new slot lags before this.
+const BUILD_LAG_LEAST: Duration = Duration::from_millis(1200);
 /// New volumes tried in one go.
 const BUILDS_MAX: usize = 3;
 /// Pause before the root is asked again for a volume that was changing.
@@ -42,6 +45,8 @@ pub struct Volumes {
     state: Mutex<State>,
     /// Held while the root is asked: one question at a time.
     asking: runtime::sync::Mutex<()>,
+    /// The same for inline objects, which must not wait for a build.
+    asking_for_room: runtime::sync::Mutex<()>,
 }
 
 /// Has every class.
@@ -55,7 +60,10 @@ struct State {
     unavoidable_until: Option<Instant>,
     writable_until: Option<Instant>,
     spread_at: Option<Instant>,
-    spreading: Option<Task<()>>,
+    /// Opens a volume that no blob waits for.
+    opening: Option<Task<()>>,
+    /// The slots of the latest build, while they are being opened.
+    building: Weak<Vec<SlotPlace>>,
 }
 
 struct OpenVolume {
@@ -128,7 +136,17 @@ impl Volumes {
     pub fn of_each_class(cluster: &Cluster, suspects: &Arc<Suspects>) -> ClassVolumes {
         let of = |class| {
             let (cluster, suspects) = (cluster.clone(), suspects.clone());
-            (class, Arc::new(Volumes { class, cluster, suspects, state: Mutex::default(), asking: runtime::sync::Mutex::new(()) }))
+            (
+                class,
+                Arc::new(Volumes {
+                    class,
+                    cluster,
+                    suspects,
+                    state: Mutex::default(),
+                    asking: Default::default(),
+                    asking_for_room: Default::default(),
+                }),
+            )
         };
         ClassName::ALL.map(of).into()
     }
@@ -198,22 +216,25 @@ impl Volumes {
             return Ok(());
         }
         let busy = |_| Error::Placement(placement::Error::Busy);
-        let _asking = runtime::time::timeout_at(deadline, self.asking.lock()).await.map_err(busy)?;
+        let _asking = runtime::time::timeout_at(deadline, self.asking_for_room.lock()).await.map_err(busy)?;
         if counts(&self.state()) {
             return Ok(());
         }
-        while let Err(error) = self.obtain(&[], &FailedTargets::default(), deadline).await {
-            match &error {
-                Error::CannotPlace { missing, .. } if !placement::scheme_choice::names_a_full_drive(missing) => break,
-                Error::Build(_) => break,
-                Error::Changing | Error::Refused(_) if runtime::time::now() + CHANGE_PAUSE < deadline => {
-                    runtime::time::sleep(CHANGE_PAUSE).await
-                }
-                _ => return Err(error),
-            }
+        match self.cluster.placement.volume_unless_busy(deadline).await {
+            Ok(volume) if volume.state == VolumeState::Building => self.open_in_background(Some(volume)),
+            // The root leader has found drives with room, and has no volume on them yet.
+            Ok(_) | Err(placement::Error::Busy | placement::Error::Refused(_)) => {}
+            Err(placement::Error::CannotPlace { missing, .. }) if !placement::scheme_choice::names_a_full_drive(&missing) => {}
+            Err(error) => return Err(error.into()),
         }
         self.state().writable_until = Some(runtime::time::now() + ANSWER_COUNTS);
         Ok(())
+    }
+
+    /// Whether slots are being opened, and none of them is stalled.
+    pub(super) fn is_building(&self) -> bool {
+        let building = self.state().building.upgrade();
+        building.is_some_and(|slots| !slots.iter().any(|place| self.storage().rpc().is_stalled(control_target(*place))))
     }
 
     /// The volume refused a shard as sealed, full or under another epoch: ask for its layout again before using it.
@@ -304,18 +325,18 @@ impl Volumes {
     /// Create every slot of a new volume, or reopen those of one that was sealed, then tell the root that it may open. Fails with the drives that would not.
     async fn build(&self, volume: &Volume, deadline: Instant) -> Result<Arc<Volume>, (Vec<DriveId>, Error)> {
         waypoint("gateway-volume-before-slots").await;
-        let wait = deadline.min(runtime::time::now() + BUILD_WAIT);
-        let mut creating: FuturesUnordered<_> =
-            volume.slots.iter().enumerate().map(|(index, place)| self.open_slot(volume, index, *place, wait)).collect();
-        let mut broken = Vec::new();
-        let mut reasons = Vec::new();
-        while let Some((index, place, result)) = creating.next().await {
-            if let Err(error) = result {
-                tracing::warn!(volume = %volume.id, slot = index, node = %place.node, drive = %place.drive, %error, "cannot open a slot");
-                self.blame(volume, index, place, &error);
-                broken.push(place.drive);
-                reasons.push(format!("drive {} of node {}: {error}", place.drive, place.node));
-            }
+        // The calls outlast the build, so that running out of time is never taken for their failure.
+        let failures = runtime::time::timeout_at(deadline, self.open_slots(volume, deadline + TICK)).await;
+        let Some(failures) = failures.ok().filter(|_| runtime::time::now() < deadline) else {
+            return Err((Vec::new(), Error::Placement(placement::Error::Busy)));
+        };
+        let (mut broken, mut reasons) = (Vec::new(), Vec::new());
+        for (index, error) in failures {
+            let place = volume.slots[index];
+            tracing::warn!(volume = %volume.id, slot = index, node = %place.node, drive = %place.drive, %error, "cannot open a slot");
+            self.blame(volume, index, place, &error);
+            broken.push(place.drive);
+            reasons.push(format!("drive {} of node {}: {error}", place.drive, place.node));
         }
         if !broken.is_empty() {
             return Err((broken, Error::Build(reasons.join("; "))));
@@ -331,29 +352,48 @@ impl Volumes {
         opened.map_err(|error| (Vec::new(), error.into()))
     }
 
-    async fn open_slot(
-        &self,
-        volume: &Volume,
-        index: usize,
-        place: SlotPlace,
-        deadline: Instant,
-    ) -> (usize, SlotPlace, Result<(), storage::Error>) {
+    /// Returns the slots that failed or stalled, and those that lag while other drives could take their place.
+    async fn open_slots(&self, volume: &Volume, deadline: Instant) -> Vec<(usize, storage::Error)> {
+        let (slots, begun) = (Arc::new(volume.slots.clone()), runtime::time::now());
+        self.state().building = Arc::downgrade(&slots);
+        let mut silent: Vec<usize> = (0..slots.len()).collect();
+        let mut opening: FuturesUnordered<_> =
+            (0..slots.len()).map(|index| async move { (index, self.open_slot(volume, index, deadline).await) }).collect();
+        let mut failures = Vec::new();
+        loop {
+            let places: Vec<SlotPlace> = silent.iter().map(|index| slots[*index]).collect();
+            let may_lag = places.len() <= volume.scheme.parity() && Surroundings::of(&self.cluster).has_spares(&places, &slots);
+            let limit = if may_lag { begun + lag_after(runtime::time::since(begun), BUILD_LAG_LEAST) } else { deadline };
+            let Ok(Some((index, result))) = runtime::time::timeout_at(limit, opening.next()).await else { break };
+            silent.retain(|other| *other != index);
+            failures.extend(result.err().map(|error| (index, error)));
+        }
+        failures.extend(silent.into_iter().map(|index| (index, storage::Error::Unknown { detail: "it lags behind the others".into() })));
+        failures
+    }
+
+    async fn open_slot(&self, volume: &Volume, index: usize, deadline: Instant) -> Result<(), storage::Error> {
         let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: slot_index(index) };
-        let storage = &self.cluster.storage;
+        let (storage, place) = (&self.cluster.storage, volume.slots[index]);
         let opening = async {
-            if is_new(volume) {
-                return storage.create_slot(place, at, volume.epoch, volume.scheme, deadline).await;
+            loop {
+                let result = match is_new(volume) {
+                    true => storage.create_slot(place, at, volume.epoch, volume.scheme, deadline).await,
+                    // A missing slot has lost its shards, so it is never recreated here.
+                    false => storage.reopen(place, at, volume.epoch, deadline).await,
+                };
+                if result != Err(storage::Error::Busy) {
+                    return result;
+                }
+                runtime::time::sleep(TICK).await;
             }
-            // A missing slot has lost its shards, so it is never recreated here.
-            storage.reopen(place, at, volume.epoch, deadline).await
         };
-        let result = match runtime::time::timeout_at(deadline, opening).await {
+        match storage.rpc().unless_stalled(control_target(place), STALLED_AFTER, opening).await {
             // The slot's epoch is ahead of the volume's, because the root group lost commands. Sealing the volume again lets it catch up.
-            Ok(Err(storage::Error::StaleEpoch { slot })) if !is_new(volume) => Err(storage::Error::Sealed { slot }),
-            Ok(result) => result,
-            Err(_) => Err(storage::Error::Unknown { detail: "no answer in time".into() }),
-        };
-        (index, place, result)
+            Some(Err(storage::Error::StaleEpoch { slot })) if !is_new(volume) => Err(storage::Error::Sealed { slot }),
+            Some(result) => result,
+            None => Err(storage::Error::Unknown { detail: "the drive or its node is stalled".into() }),
+        }
     }
 
     /// A slot failed a write: suspect it, and tell the root what it must know.
@@ -367,7 +407,7 @@ impl Volumes {
                 self.state().writable_until = None;
             }
             Unknown { .. } => self.suspects.suspect_drive(place.drive, SUSPICION),
-            Busy => self.suspects.suspect_drive(place.drive, Duration::from_secs(1)),
+            Busy => {}
             Drive { .. } => {
                 self.suspects.suspect_drive(place.drive, SUSPICION);
                 report(placement::service::DRIVE_AWAY);
@@ -401,17 +441,35 @@ impl Volumes {
             return;
         }
         state.spread_at = Some(now + SPREAD_EVERY);
-        let volumes = Arc::downgrade(self);
-        state.spreading = Some(runtime::task::spawn(async move {
+        drop(state);
+        self.open_in_background(None);
+    }
+
+    /// Build the volume that was `offered`, or ask for one. Does nothing while the last such task runs: the root offers it again.
+    fn open_in_background(self: &Arc<Self>, offered: Option<Arc<Volume>>) {
+        let (mut state, volumes) = (self.state(), Arc::downgrade(self));
+        if state.opening.as_ref().is_some_and(|task| !task.is_finished()) {
+            return;
+        }
+        state.opening = Some(runtime::task::spawn(async move {
             let Some(volumes) = volumes.upgrade() else { return };
-            let deadline = runtime::time::now() + protocol::limits::PUT_WAIT;
+            let deadline = runtime::time::now() + WORK_MAX;
             let Ok(_asking) = runtime::time::timeout_at(deadline, volumes.asking.lock()).await else { return };
-            let avoid = volumes.suspected_drives(deadline).await;
-            if let Err(error) = volumes.obtain(&avoid, &FailedTargets::default(), deadline).await {
+            let opened = match offered {
+                // It was built while this task waited.
+                Some(volume) if volumes.cluster.placement.is_outdated(&volume) => Ok(()),
+                Some(volume) => volumes.build(&volume, deadline).await.map(|volume| volumes.keep(volume)).map_err(|(_, error)| error),
+                None => volumes.obtain(&volumes.suspected_drives(deadline).await, &FailedTargets::default(), deadline).await.map(drop),
+            };
+            if let Err(error) = opened {
                 tracing::debug!(%error, "no further volume");
             }
         }));
     }
+}
+
+fn control_target(place: SlotPlace) -> Target {
+    Target::drive(place.node, Class::Control, place.drive)
 }
 
 /// Whether a volume that is Building was never sealed: none of its slots has anything.

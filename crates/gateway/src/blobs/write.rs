@@ -7,12 +7,13 @@
 //! - Blobs that no record will reference go to the [`OrphanQueue`]. If that is uncertain, they are left to the audit.
 
 mod blob;
+mod laggards;
 mod pipeline;
 mod stages;
 
-use super::latency::{Budget, Latency};
 use super::orphans::{Commit, OrphanQueue, WrittenBlobs};
 use super::suspects::Suspects;
+use super::throttle::Throttle;
 use super::volumes::{self, ClassVolumes};
 use crate::Cluster;
 use crate::body::digest::VerifiedDigests;
@@ -24,22 +25,19 @@ use crate::memory::transfers::{Transfer, Upload};
 use crate::tenants::tenant::{Direction, Tenant};
 use crate::tenants::turns::Turn;
 use erasure::Code;
+use laggards::Laggards;
 use pipeline::Pipeline;
-use protocol::limits::PUT_WAIT;
 use protocol::{Body, ClassName, Home};
+use runtime::rpc::flow::{ADMISSION_MAX, Budget, STALL_MAX, TICK, WORK_MAX};
 use runtime::task::Task;
+use runtime::time::{Instant, now};
 use stages::BodyWriter;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-/// The part of a PUT's time limit that is reserved for its commit.
-const COMMIT_RESERVE: Duration = Duration::from_millis(800);
-/// The part that is reserved for the answer to reach the client.
-const ANSWER_RESERVE: Duration = Duration::from_millis(150);
-/// A request waits so long for memory before its first byte, and between its blobs.
-const FIRST_ADMISSION_WAIT: Duration = Duration::from_secs(10);
+/// How long a body waits for memory between its blobs.
 const NEXT_ADMISSION_WAIT: Duration = Duration::from_secs(30);
 /// Memory of a blob besides its shards.
 const BLOB_OVERHEAD: usize = 16 << 10;
@@ -72,7 +70,8 @@ pub struct WritePath {
     inline_bytes_max: usize,
     /// The last blob counter of this gateway's writer id.
     counter: AtomicU64,
-    appends: Latency,
+    throttle: Throttle,
+    laggards: Laggards,
     hedges: Budget,
     hashing_threads: HashingThreads,
     /// The code met last in each class. The dearest decides the size of admissions.
@@ -96,11 +95,12 @@ pub enum Error {
     /// It broke off, was not what its headers said, or could not be read from its source.
     #[error("body: {0}")]
     Body(s3s::S3Error),
-    #[error("the gateway is at its memory limit")]
+    /// It was not admitted in time, or its slots worked and did not finish.
+    #[error("memory, links or drives are overloaded")]
     Busy,
     #[error(transparent)]
     Volumes(volumes::Error),
-    /// No volume had it whole in time.
+    /// No volume had all its slots working.
     #[error("the write timed out, waiting for {waiting}")]
     Late { waiting: String },
 }
@@ -128,7 +128,8 @@ impl WritePath {
             blob_bytes: blob_bytes.clamp(1, protocol::limits::BLOB_BYTES_MAX),
             inline_bytes_max,
             counter: AtomicU64::new(0),
-            appends: Latency::new(Duration::from_millis(50)),
+            throttle: Throttle::default(),
+            laggards: Laggards::default(),
             hedges: Budget::default(),
             hashing_threads: HashingThreads::new(blob_bytes),
             codes: Mutex::new([(ClassName::Standard, Code { data: 2, parity: 1 })].into()),
@@ -185,6 +186,7 @@ impl WritePath {
         let mut writer = BodyWriter::new(self, home, class, incoming, memory);
         loop {
             writer.pay().await?;
+            writer.make_room().await?;
             let beginning = writer.read_beginning().await?;
             let blob = writer.read_blob(beginning).await?;
             let digested = writer.verify_if_ended().await?;
@@ -202,17 +204,19 @@ impl WritePath {
         let bytes_held = if memory == Memory::Copy { self.copy_memory(size) } else { size + BLOB_OVERHEAD };
         let tenant = incoming.tenant.clone();
         pace(tenant.as_deref(), size, true).await?;
-        let _admitted = wait_for_memory(&self.admission.for_tenant(tenant.clone()), bytes_held, FIRST_ADMISSION_WAIT).await?;
+        let admission = self.admission.for_tenant(tenant.clone());
+        let admitting = async { admission.write(bytes_held, now() + ADMISSION_MAX).await.ok() };
+        let _admitted = admission.unless_stopping(true, admitting).await.ok_or(Error::Busy)?;
         let mut whole = Vec::with_capacity(size);
         let upload = self.upload(memory, Share::Small, bytes_held, incoming);
         fill(&upload, incoming, &mut whole, size, &mut Pipeline::default()).await?;
         let (bytes, _) = incoming.taken();
         let digested = incoming.finish().await.map_err(Error::Body)?;
         let _turn = Tenant::turn(tenant.as_deref(), "commit", 0).await;
-        let ready = runtime::time::now();
-        self.volumes[&ClassName::Standard].writable(ready + PUT_WAIT - COMMIT_RESERVE).await.map_err(Error::Volumes)?;
+        let ready = now();
+        self.volumes[&ClassName::Standard].writable(ready + STALL_MAX - TICK).await.map_err(Error::Volumes)?;
         let body = Body::Inline(protocol::record::run::Bytes(whole.into()));
-        let commit = Commit { deadline: ready + PUT_WAIT - ANSWER_RESERVE, written: self.orphans.body() };
+        let commit = Commit { deadline: ready + WORK_MAX, written: self.orphans.body() };
         Ok(StoredBody { body, bytes, digested, commit, _turn })
     }
 
@@ -244,6 +248,7 @@ impl WritePath {
         remaining: u64,
         memory: Memory,
         pipeline: &mut Pipeline<'_>,
+        first_deadline: Option<Instant>,
     ) -> Result<(usize, AdmittedMemory), Error> {
         let full = self.next_size(remaining);
         let cost = self.blob_memory(full as u64);
@@ -256,27 +261,25 @@ impl WritePath {
             }
             pipeline.await_oldest().await?;
         }
-        let wait = admission_wait(pipeline);
-        if memory == Memory::Copy {
-            let admitted = admission.copy(self.copy_memory(full), runtime::time::now() + wait).await;
-            return Ok((full, admitted.map_err(|_| Error::Busy)?));
-        }
-        if let Some(admitted) = admission.try_write(cost, 0) {
-            return Ok((full, admitted));
-        }
-        runtime::probe!("blob-shrunk-under-pressure");
-        let size = full.min((self.blob_bytes / 4).max(BLOB_BYTES_LEAST));
-        Ok((size, wait_for_memory(admission, self.blob_memory(size as u64), wait).await?))
+        let deadline = admission_deadline(first_deadline);
+        let admitting = async {
+            if memory == Memory::Copy {
+                return Some((full, admission.copy(self.copy_memory(full), deadline).await.ok()?));
+            }
+            if let Some(admitted) = admission.try_write(cost, 0) {
+                return Some((full, admitted));
+            }
+            runtime::probe!("blob-shrunk-under-pressure");
+            let size = full.min((self.blob_bytes / 4).max(BLOB_BYTES_LEAST));
+            Some((size, admission.write(self.blob_memory(size as u64), deadline).await.ok()?))
+        };
+        admission.unless_stopping(first_deadline.is_some(), admitting).await.ok_or(Error::Busy)
     }
 }
 
-/// How long the next blob may wait for memory.
-fn admission_wait(pipeline: &Pipeline<'_>) -> Duration {
-    if pipeline.blob_count() == 0 { FIRST_ADMISSION_WAIT } else { NEXT_ADMISSION_WAIT }
-}
-
-async fn wait_for_memory(admission: &Admission, bytes: usize, wait: Duration) -> Result<AdmittedMemory, Error> {
-    admission.write(bytes, runtime::time::now() + wait).await.map_err(|_| Error::Busy)
+/// Until when a blob may wait for memory. Only the first of a body has a `first_deadline`.
+fn admission_deadline(first_deadline: Option<Instant>) -> Instant {
+    first_deadline.unwrap_or_else(|| now() + NEXT_ADMISSION_WAIT)
 }
 
 /// Wait until the tenant's rate limit lets `bytes` in.

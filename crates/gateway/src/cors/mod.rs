@@ -66,26 +66,26 @@ impl<'a> CrossOrigin<'a> {
         self.is_preflight
     }
 
-    /// The answer to a preflight. It needs no signature.
-    pub async fn preflight(&self) -> HttpResponse {
-        let mut response = self.judge_preflight().await.unwrap_or_else(Refusal::into_response);
+    /// The answer to a preflight. It needs no signature. A bucket without rules allows `default_origins`.
+    pub async fn preflight(&self, default_origins: &[String]) -> HttpResponse {
+        let mut response = self.judge_preflight(default_origins).await.unwrap_or_else(Refusal::into_response);
         response.headers_mut().insert(header::VARY, HeaderValue::from_static(VARY));
         response
     }
 
-    async fn judge_preflight(&self) -> Result<HttpResponse, Refusal> {
+    async fn judge_preflight(&self, default_origins: &[String]) -> Result<HttpResponse, Refusal> {
         let bad = |message: &str| Refusal::new(S3ErrorCode::Custom("BadRequest".into()), message);
         if self.origin.is_none() {
             return Err(bad("Insufficient information. Origin request header needed."));
         }
         let access = self.fetch_access().await?;
-        let Some(stored) = access.as_ref().and_then(|access| access.cors.as_ref()) else {
+        let Some(rules) = rules_in_force(access.as_deref(), default_origins)? else {
             return Ok(self.forbidden("CORS is not enabled for this bucket.", Level::Bucket));
         };
         if self.method == Method::OPTIONS {
             return Err(bad(&format!("Invalid Access-Control-Request-Method: it must be one of {}.", METHODS.join(", "))));
         }
-        let Some(headers) = self.granted(&rules::decode(stored)?) else {
+        let Some(headers) = self.granted(&rules) else {
             let why = "This CORS request is not allowed. No rule of the bucket fits its origin, its method and all of its headers.";
             return Ok(self.forbidden(why, Level::of(&self.path)));
         };
@@ -95,18 +95,18 @@ impl<'a> CrossOrigin<'a> {
     }
 
     /// Add the headers of the rule that fits to the answer of any other request, also to an error.
-    pub async fn complete(&self, response: &mut HttpResponse) {
+    pub async fn complete(&self, response: &mut HttpResponse, default_origins: &[String]) {
         if self.is_preflight {
             return;
         }
         if self.origin.is_some() {
-            let access = self.fetch_access().await.ok().flatten();
-            let rules = access.as_ref().and_then(|access| rules::decode(access.cors.as_ref()?).ok());
+            let access = self.fetch_access().await.ok();
+            let rules = access.as_ref().and_then(|access| rules_in_force(access.as_deref(), default_origins).ok()?);
             response.headers_mut().extend(rules.and_then(|rules| self.granted(&rules)).unwrap_or_default());
         }
         // Otherwise a cache would hand a script the answer that an `<img>` got without an origin.
         let has_rules = || self.placement.cached_bucket_view(self.bucket()).is_some_and(|view| view.access.cors.is_some());
-        if self.origin.is_some() || (response.status() < StatusCode::BAD_REQUEST && has_rules()) {
+        if self.origin.is_some() || (response.status() < StatusCode::BAD_REQUEST && (!default_origins.is_empty() || has_rules())) {
             response.headers_mut().insert(header::VARY, HeaderValue::from_static(VARY));
         }
     }
@@ -153,6 +153,14 @@ impl<'a> CrossOrigin<'a> {
         let mut response = refusal.detail("Method", self.method.as_str()).detail("ResourceType", level.resource_type()).into_response();
         *response.status_mut() = StatusCode::FORBIDDEN;
         response
+    }
+}
+
+/// The rules of a bucket, else the default. `None`: there is neither.
+fn rules_in_force<'a>(access: Option<&'a BucketAccess>, default_origins: &'a [String]) -> s3s::S3Result<Option<Vec<Rule<'a>>>> {
+    match access.and_then(|access| access.cors.as_ref()) {
+        Some(stored) => rules::decode(stored).map(Some),
+        None => Ok((!default_origins.is_empty()).then(|| vec![Rule::allowing(default_origins)])),
     }
 }
 

@@ -51,6 +51,14 @@ pub fn decode(stored: &[u8]) -> S3Result<Vec<Rule<'_>>> {
 }
 
 impl<'a> Rule<'a> {
+    /// Allows these origins every method and header. It is never stored.
+    pub fn allowing(origins: &'a [String]) -> Rule<'a> {
+        // Browsers ignore the wildcard for a request with cookies.
+        let exposed = vec!["ETag", "Accept-Ranges", "Content-Disposition", "Content-Range", "Location", "x-amz-version-id", "*"];
+        let origins = origins.iter().map(String::as_str).collect();
+        Rule { id: None, origins, methods: METHODS.to_vec(), headers: vec!["*"], exposed, max_age_s: None }
+    }
+
     fn of_document(given: &'a CORSRule) -> S3Result<Rule<'a>> {
         let list = |texts: &'a [String]| texts.iter().map(|text| text.trim()).collect();
         let rule = Rule {

@@ -99,6 +99,7 @@ impl Form {
     pub async fn open(
         self,
         gate: &Gate,
+        any_region: bool,
         head: &mut request::Parts,
         body: Body,
         watch: Arc<BodyWatch>,
@@ -112,7 +113,7 @@ impl Form {
             "" => return Err(invalid("key", "User key must have a length greater than 0.")),
             key => format!("{}{}", self.folder, utf8_percent_encode(key, SIGNED)),
         };
-        let mechanism = authenticate(gate, &fields, head).await?;
+        let mechanism = authenticate(gate, any_region, &fields, head).await?;
         if fields.get("bucket").is_some_and(|named| named != self.bucket) {
             return Err(Refusal::new(S3ErrorCode::AccessDenied, "The bucket field does not match the bucket in the form's URL."));
         }
@@ -144,8 +145,9 @@ fn belongs_in_a_field(name: &str) -> bool {
 }
 
 /// Verify the signature, if there is one, and name the signer in `head`.
-async fn authenticate(gate: &Gate, fields: &Fields, head: &mut request::Parts) -> Result<Mechanism, Refusal> {
-    let Some(signature) = Signature::of(fields, &gate.region, gate.presigned_v2)? else {
+async fn authenticate(gate: &Gate, any_region: bool, fields: &Fields, head: &mut request::Parts) -> Result<Mechanism, Refusal> {
+    let stated = fields.get("x-amz-credential").filter(|_| any_region).and_then(crate::gate::signing::Scope::parse);
+    let Some(signature) = Signature::of(fields, stated.map_or(gate.region.as_str(), |scope| scope.region), gate.presigned_v2)? else {
         head.extensions.insert(FormSigner { access_key: None });
         return Ok(Mechanism::Anonymous);
     };

@@ -41,13 +41,14 @@ impl<'a> SignatureCoverage<'a> {
     }
 
     /// The signature's region, if a client may guess it for `operation`: it asks for the region, or has no bucket to ask about.
-    pub fn guessed_region(&self, operation: Operation) -> Option<&'a str> {
+    /// With `any_region` it always may.
+    pub fn guessed_region(&self, operation: Operation, any_region: bool) -> Option<&'a str> {
         let region = Scope::parse(self.credential).filter(|scope| scope.service == "s3")?.region;
+        // s3s refuses other names without telling the right one, which s3cmd needs.
+        let is_name = region.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
         let is_allowed = match operation {
-            // s3s refuses other names without telling the right one, which s3cmd needs.
-            Operation::GetBucketLocation => {
-                !region.is_empty() && region.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
-            }
+            _ if any_region => is_name,
+            Operation::GetBucketLocation => is_name && !region.is_empty(),
             // Not CreateBucket: MinIO's clients would remember their guess as the bucket's region.
             Operation::ListBuckets => region == FIRST_REGION,
             _ => false,

@@ -83,6 +83,11 @@ impl Gate {
     /// Check a request at `now_ms` by our clock. Moves headers out of a presigned query into `head`. Also normalises the signature,
     /// non-UTF-8 values and repeated parameters, so that s3s sees what was signed. An anonymous request loses its ignored headers.
     pub fn admit(&self, head: &mut request::Parts, now_ms: u64) -> Result<AdmittedRequest, Refusal> {
+        self.admit_with(head, now_ms, false)
+    }
+
+    /// With `any_region`, the signature may be for a region other than ours.
+    pub(crate) fn admit_with(&self, head: &mut request::Parts, now_ms: u64, any_region: bool) -> Result<AdmittedRequest, Refusal> {
         check_head(head)?;
         let mut came = take_signed_texts(&mut head.headers);
         let query = Query::parse(head.uri.query())?;
@@ -117,7 +122,7 @@ impl Gate {
         let check = |head: &request::Parts, headers: &HeaderMap| {
             let (raw_path, host_bucket) = (head.uri.path(), target.host_bucket.as_deref());
             let signed = SignedRequest { method: &head.method, raw_path, host_bucket, headers, query: &query };
-            let guessed = SignatureCoverage::of(mechanism, headers, &query).guessed_region(row.operation);
+            let guessed = SignatureCoverage::of(mechanism, headers, &query).guessed_region(row.operation, any_region);
             signing::check(mechanism, &signed, guessed.unwrap_or(&self.region), now_ms)
         };
         // Version 4 signs the query, and lists the headers that were sent. Version 2 signs what the query carries as headers.

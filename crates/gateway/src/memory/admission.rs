@@ -12,12 +12,13 @@
 
 use super::share::Share;
 use super::transfers::Transfers;
+use crate::http::stopping::{OrderlyStop, StopPhase};
 use crate::tenants::tenant::Tenant;
 use runtime::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use runtime::time::{Instant, timeout_at};
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Unit of the semaphores in bytes: permits are counted in u32.
@@ -34,6 +35,8 @@ const RELIEF_PAUSE: Duration = Duration::from_millis(50);
 const HEADROOM_SHARE: usize = 4;
 /// After this long at the head of its line it queues like any other: quiet tenants or slow clients may hold the rest.
 const HEADROOM_WAIT: Duration = Duration::from_millis(250);
+/// A gateway that stops refuses requests that have waited so long. Shorter waits are usual under load.
+const STOPPING_WAIT: Duration = Duration::from_secs(1);
 
 impl Share {
     /// Whether memory released from `other` helps a request that waits for this share.
@@ -68,6 +71,7 @@ pub struct Pools {
     /// Narrows what large chunks and lent shards may take of `reads`. They cannot be taken back from a connection.
     large_chunks: Pool,
     transfers: Transfers,
+    stop: OnceLock<OrderlyStop>,
 }
 
 struct Pool {
@@ -234,6 +238,7 @@ impl Admission {
             copies: Pool::of(Share::Copies, large / 2),
             large_chunks: Pool::of(Share::Reads, large / 8),
             transfers: Transfers::default(),
+            stop: OnceLock::new(),
         };
         Admission { pools: Arc::new(pools), tenant: None }
     }
@@ -245,6 +250,34 @@ impl Admission {
 
     fn busy(&self) -> Option<&Tenant> {
         self.tenant.as_deref().filter(|tenant| tenant.is_busy())
+    }
+
+    /// Whether the tenant has few requests, and others are active. It then passes their lines.
+    pub(crate) fn is_favoured(&self) -> bool {
+        self.tenant.as_deref().is_some_and(|tenant| !tenant.is_busy() && tenant.has_company())
+    }
+
+    /// Name the stop that [`Self::unless_stopping`] heeds.
+    pub(crate) fn follow(&self, stop: OrderlyStop) {
+        self.stop.set(stop).expect("a gateway has one stop");
+    }
+
+    /// Await `admission`. If the request `is_new`, a stop of the gateway ends the wait: it would only cut the request later.
+    pub(crate) async fn unless_stopping<T>(&self, is_new: bool, admission: impl Future<Output = Option<T>>) -> Option<T> {
+        let stopping = async {
+            let Some(stop) = self.stop.get().filter(|_| is_new) else { return std::future::pending().await };
+            runtime::time::sleep(STOPPING_WAIT).await;
+            stop.reached(StopPhase::Closing).await;
+        };
+        runtime::select! {
+            admitted = admission => admitted,
+            () = stopping => None,
+        }
+    }
+
+    /// Whether over half of the share of reads waits for clients, if `fetching_bytes` of it wait for drives.
+    pub(crate) fn do_clients_hold_reads(&self, fetching_bytes: usize) -> bool {
+        self.reads.leased.count.load(Ordering::Relaxed).saturating_sub(fetching_bytes / UNIT) > self.reads.units as usize / 2
     }
 
     /// Bytes that are admitted at present.

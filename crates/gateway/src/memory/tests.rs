@@ -2,9 +2,11 @@
 
 use super::admission::{Admission, AdmittedMemory};
 use super::share::Share;
+use crate::http::stopping::{OrderlyStop, StopPhase};
 use quickcheck::{Arbitrary, Gen};
 use runtime::process::block_on;
 use runtime::time;
+use std::future::{pending, ready};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -59,6 +61,20 @@ fn a_request_waits_until_its_deadline_and_is_not_overtaken() {
         assert!(admission.write(large / 2, after(100)).await.is_err(), "a later request overtook the first");
         drop(all);
         assert!(matches!(futures::poll!(&mut first), std::task::Poll::Ready(Ok(_))));
+    });
+}
+
+#[test]
+fn a_stop_refuses_only_new_requests_that_must_wait() {
+    block_on(async {
+        let (admission, stop) = (Admission::new(32 << 20, BEGINNING_BYTES), OrderlyStop::default());
+        admission.follow(stop.clone());
+        stop.advance(StopPhase::Closing);
+        assert_eq!(admission.unless_stopping(true, ready(Some(1))).await, Some(1));
+        let mut begun = pin!(admission.unless_stopping(false, pending::<Option<()>>()));
+        assert!(futures::poll!(&mut begun).is_pending());
+        assert_eq!(time::timeout(Duration::from_secs(60), admission.unless_stopping(true, pending::<Option<()>>())).await, Ok(None));
+        assert!(futures::poll!(&mut begun).is_pending());
     });
 }
 

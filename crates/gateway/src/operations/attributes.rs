@@ -3,7 +3,7 @@
 //! Always holds: all of an answer describes one version, even if the key is overwritten meanwhile.
 
 use super::list::page_size;
-use super::{Operations, ResolvedVersion, check_key, etag, set_checksums, signed, soon, timestamp};
+use super::{Operations, ResolvedVersion, ceiling, check_key, etag, set_checksums, signed, timestamp};
 use crate::body::digest;
 use crate::encryption::keys::ObjectName;
 use crate::error;
@@ -73,7 +73,7 @@ impl Operations {
             return Ok(Checksum::default());
         };
         let rows =
-            self.cluster.metadata.completed_parts(&found.bucket, key, *upload, number, 1, soon()).await.map_err(error::of_metadata)?;
+            self.cluster.metadata.completed_parts(&found.bucket, key, *upload, number, 1, ceiling()).await.map_err(error::of_metadata)?;
         let row = rows.first().filter(|row| row.number == number).ok_or_else(replaced)?;
         Ok(Checksum { checksum_type: Some(digest::checksum_type(true)), ..digest::show(row.checksum.as_ref(), 1) })
     }
@@ -94,7 +94,7 @@ impl Operations {
         let wanted = &rest[..rest.len().min(page.max as usize)];
         let mut rows = Vec::new();
         if let Some(first) = wanted.first() {
-            let fetched = self.cluster.metadata.completed_parts(&found.bucket, key, *upload, first.number, page.max, soon()).await;
+            let fetched = self.cluster.metadata.completed_parts(&found.bucket, key, *upload, first.number, page.max, ceiling()).await;
             rows = fetched.map_err(error::of_metadata)?;
         }
         if !rows.iter().map(|row| row.number).eq(wanted.iter().map(|part| part.number)) {

@@ -35,7 +35,8 @@ impl Operations {
             if configuration.bucket.is_some() || configuration.location.is_some() {
                 return Err(not_implemented("directory buckets"));
             }
-            let constraint = configuration.location_constraint.as_ref().map_or("", |constraint| constraint.as_str());
+            let constraint =
+                configuration.location_constraint.as_ref().filter(|_| !self.any_region).map_or("", |constraint| constraint.as_str());
             // Only S3's first region knows the others.
             let is_like_a_region =
                 constraint == "EU" || constraint.rsplit_once('-').is_some_and(|(_, number)| number.parse::<u8>().is_ok());
@@ -195,6 +196,11 @@ fn check_name(name: &str) -> S3Result<()> {
         return Err(s3_error!(InvalidBucketName, "The specified bucket is not valid."));
     }
     Ok(())
+}
+
+/// Whether CreateBucket accepts this name.
+pub fn is_bucket_name(name: &str) -> bool {
+    check_name(name).is_ok()
 }
 
 /// A text that sorts before every name with this prefix and after every smaller name. Names have only `a-z0-9.-`.

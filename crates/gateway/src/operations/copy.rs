@@ -209,6 +209,7 @@ impl Operations {
         let conditions = Conditions::of_request(headers, "x-amz-copy-source-", runtime::time::wall_ms())?;
         let id = named.map(|named| named.to_string());
         let reader = self.under(self.permit.for_source(key, id.as_deref()));
+        let reading = Some(self.reads().begin());
         let found = reader.read_record(bucket, key, named).await;
         let view = reader.permit.held(bucket).or_else(|| self.cluster.placement.cached_bucket_view(bucket));
         if let (Some(facts), Some(view)) = (self.permit.facts(), view) {
@@ -234,7 +235,7 @@ impl Operations {
             }
         }
         self.read_notes.note(&current.bucket, key, record, &current.extra);
-        let source = Source { bucket: current.bucket.clone(), key: key.to_string(), body: record.body.clone(), object_key };
+        let source = Source { bucket: current.bucket.clone(), key: key.to_string(), body: record.body.clone(), object_key, reading };
         waypoint("copy-source-chosen").await;
         Ok((source, current))
     }

@@ -69,6 +69,8 @@ use s3s::dto::*;
 use s3s::{S3, S3Error, S3Request, S3Response, S3Result, s3_error};
 use std::sync::Arc;
 
+pub use bucket::is_bucket_name;
+
 /// S3 over the services of the cluster, under one permit. Each call runs on a value of its own, with the permit of its request.
 ///
 /// A call that brings none may do nothing, unless the value came from [`Operations::on_behalf_of`].
@@ -88,6 +90,7 @@ impl std::ops::Deref for Operations {
 /// What all calls share.
 pub struct Store {
     region: String,
+    any_region: bool,
     /// Length of the days of lifecycles, in milliseconds.
     day_ms: u64,
     cluster: Cluster,
@@ -106,6 +109,11 @@ pub struct Store {
 
 impl Operations {
     pub fn new(settings: Settings, cluster: Cluster) -> Operations {
+        Operations::with_options(settings, &crate::Options::default(), cluster)
+    }
+
+    pub(crate) fn with_options(settings: Settings, options: &crate::Options, cluster: Cluster) -> Operations {
+        let cluster = Cluster { metadata: cluster.metadata.with_outage_limit(runtime::rpc::flow::STALL_MAX), ..cluster };
         let admission = Arc::new(Admission::new(settings.bytes_max, WritePath::BEGINNING_MEMORY));
         let suspects = Arc::new(Suspects::default());
         let volumes = Volumes::of_each_class(&cluster, &suspects);
@@ -119,6 +127,7 @@ impl Operations {
             quotas: Quotas::new(cluster.placement.clone(), cluster.metadata.walks()),
             read_notes: ReadNotes::new(cluster.placement.clone(), cluster.metadata.walks(), day_ms),
             region,
+            any_region: options.any_region,
             day_ms,
             cluster,
             admission,
@@ -190,7 +199,7 @@ impl Operations {
     async fn bucket_access(&self, name: &str, deadline: Instant) -> S3Result<BucketView> {
         match self.permit.held(name) {
             Some(view) => self.permitted(Ok(view)).await,
-            None => self.permitted(self.cluster.placement.bucket_view(name, deadline).await).await,
+            None => self.permitted(self.cluster.placement.bucket_view(name, deadline.min(soon())).await).await,
         }
     }
 
@@ -202,7 +211,7 @@ impl Operations {
     /// The same, after a partition did not know the incarnation. The next one may be another account's.
     async fn next_incarnation(&self, name: &str, deadline: Instant) -> S3Result<BucketView> {
         self.cluster.placement.forget_bucket(name);
-        self.permitted(self.cluster.placement.bucket_view(name, deadline).await).await
+        self.permitted(self.cluster.placement.bucket_view(name, deadline.min(soon())).await).await
     }
 
     async fn permitted(&self, fetched: Result<BucketView, placement::Error>) -> S3Result<BucketView> {
@@ -259,7 +268,7 @@ impl Operations {
 
     /// The current object, or the version that is named, if the permit allows the request on it.
     async fn read_record(&self, bucket: &str, key: &str, named: Option<RequestedVersion>) -> S3Result<ResolvedVersion> {
-        let deadline = soon();
+        let deadline = ceiling();
         let get = |bucket: BucketRef| async move {
             let version = named.map(|named| named.within(bucket.id));
             self.fetch_version(&bucket, key, version, deadline).await
@@ -349,6 +358,11 @@ fn not_on_a_marker(error: S3Error) -> S3Error {
     let Some(mut headers) = error.headers().filter(is_marked).cloned() else { return error };
     headers.insert(http::header::ALLOW, HeaderValue::from_static("DELETE"));
     revision::with_headers(s3_error!(MethodNotAllowed, "The specified method is not allowed against this resource."), headers)
+}
+
+/// The deadline for a partition that works. Its client gives up sooner if none does. Calls to the root group must end [`soon`].
+fn ceiling() -> Instant {
+    runtime::time::now() + runtime::rpc::flow::WORK_MAX
 }
 
 fn check_key(key: &str) -> S3Result<()> {

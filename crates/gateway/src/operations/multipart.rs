@@ -5,7 +5,7 @@
 use super::list::{escaping, page_size, possible_prefix, shown};
 use super::part_checksums::{UploadedPart, object_checksum, upload_checksum};
 use super::quota::Growth;
-use super::{Operations, check_key, content_headers, content_length, etag, parts_of, set_checksums, signed, soon, timestamp};
+use super::{Operations, ceiling, check_key, content_headers, content_length, etag, parts_of, set_checksums, signed, soon, timestamp};
 use crate::blobs::write::Memory;
 use crate::body::digest::{self, ExpectedDigests};
 use crate::body::incoming::IncomingBody;
@@ -91,7 +91,7 @@ impl Operations {
         if self.cluster.placement.level() >= 2 {
             terms.extra.initiator = self.permit.initiator(&self.bucket_access(&input.bucket, soon()).await?, conditions);
         }
-        let deadline = soon();
+        let deadline = ceiling();
         let weight = metadata::usage::weight::of(&input.key, &content, tags, &terms.extra);
         let _reserved = self.reserve_quotas(&input.bucket, &input.key, Growth::Upload { weight }, deadline).await?;
         let (metadata, key, content) = (&self.cluster.metadata.with(terms), input.key.as_str(), &content);
@@ -116,7 +116,7 @@ impl Operations {
         let Some((name, key, id)) = self.permit.awaited_upload() else { return Ok(()) };
         let Ok(id) = upload_id(id) else { return Ok(()) };
         let bucket = self.cluster.placement.bucket(name, soon()).await.map_err(error::of_placement)?;
-        match self.cluster.metadata.upload(&super::reference(&bucket), key, id, soon()).await {
+        match self.cluster.metadata.upload(&super::reference(&bucket), key, id, ceiling()).await {
             Ok(upload) => self.permit.learn_upload(bucket.id, upload),
             Err(metadata::Error::NoSuchUpload) => {}
             Err(other) => return Err(error::of_metadata(other)),
@@ -126,7 +126,7 @@ impl Operations {
 
     /// The upload under way.
     pub(super) async fn upload(&self, bucket: &str, key: &str, id: UploadId) -> S3Result<(BucketRef, Upload)> {
-        let deadline = soon();
+        let deadline = ceiling();
         let metadata = &self.cluster.metadata;
         let get = |bucket: BucketRef| async move { metadata.upload(&bucket, key, id, deadline).await };
         self.in_bucket(bucket, deadline, get).await
@@ -179,7 +179,7 @@ impl Operations {
         }
         let mut parts = named_parts(input.multipart_upload.as_ref())?;
         let stated = digest::named(checksum_fields!(input), Some(parts.len()))?;
-        let mut deadline = soon();
+        let mut deadline = ceiling();
         let mut sizes = BTreeMap::new();
         let mut told = None;
         let checksum = match self.uploaded(&input.bucket, &input.key, id, deadline).await? {
@@ -205,7 +205,7 @@ impl Operations {
                     if part.checksum.as_ref().is_some_and(|named| named.kind != stored.kind) {
                         let name = ObjectName { bucket: &input.bucket, key: &input.key };
                         Box::pin(self.verify_part(name, &headers, &upload, part, stored)).await?;
-                        (part.checksum, deadline) = (None, soon());
+                        (part.checksum, deadline) = (None, ceiling());
                     }
                     part.checksum.get_or_insert_with(|| stored.clone());
                 }
@@ -298,7 +298,7 @@ impl Operations {
             return Err(super::not_implemented("x-amz-if-match-initiated-time"));
         }
         let id = upload_id(&input.upload_id)?;
-        let deadline = soon();
+        let deadline = ceiling();
         let (metadata, key) = (&self.cluster.metadata, input.key.as_str());
         let abort = |bucket: BucketRef| async move { metadata.abort_upload(&bucket, key, id, deadline).await };
         self.in_bucket(&input.bucket, deadline, abort).await?;
@@ -315,7 +315,7 @@ impl Operations {
         let message = "Argument part-number-marker must be an integer between 0 and 2147483647";
         let marker = u32::try_from(marker).map_err(|_| invalid_argument("part-number-marker", &marker.to_string(), message))?;
         let mut after = u16::try_from(marker).unwrap_or(u16::MAX);
-        let deadline = soon();
+        let deadline = ceiling();
         let (metadata, key) = (&self.cluster.metadata, input.key.as_str());
         let mut rows: Vec<metadata::Part> = Vec::new();
         let (view, upload, truncated) = loop {
@@ -389,7 +389,7 @@ impl Operations {
         } else {
             UploadQuery { prefix: prefix.clone(), delimiter: delimiter.clone(), after_key: key_marker.clone(), after_upload, max }
         };
-        let deadline = soon();
+        let deadline = ceiling();
         let (metadata, query) = (&self.cluster.metadata, &query);
         let list = |bucket: BucketRef| async move { metadata.list_uploads(&bucket, query.clone(), deadline).await };
         let (view, listed) = self.in_view(&input.bucket, deadline, list).await?;

@@ -4,8 +4,8 @@ use super::multipart::no_part_number;
 use super::quota::{Growth, MarkerRoom};
 use super::replication::status_header;
 use super::{
-    Operations, ResolvedVersion, check_key, content_headers, content_length, etag, http_date, not_implemented, parts_of, set_checksums,
-    signed, soon, tagging, timestamp,
+    Operations, ResolvedVersion, ceiling, check_key, content_headers, content_length, etag, http_date, not_implemented, parts_of,
+    set_checksums, signed, soon, tagging, timestamp,
 };
 use crate::blobs::orphans::Commit;
 use crate::blobs::pieces::Pieces;
@@ -150,12 +150,12 @@ impl Operations {
                 return witness.of(commit.written.send(put, |seen| seen.result.as_ref().err()).await);
             }
             let call = Call::of_request(asked.headers, self.permit.requester(), bucket.id, key, &record.etag);
-            let (key, commit) = (key.to_string(), commit.clone());
+            let (key, deadline, commit) = (key.to_string(), commit.deadline, commit.clone());
             let write = async move {
                 let put = metadata.put(&bucket, &key, record, conditions, retries::wait(commit.deadline));
                 commit.written.send(put, |seen| seen.result.as_ref().err()).await
             };
-            witness.of(self.repeats.once(call, write).await)
+            witness.of(self.repeats.once(call, deadline, write).await)
         };
         let put = |bucket: BucketRef| self.send_with(&asked.terms, commit.deadline, move |metadata| send(metadata, bucket.clone()));
         let (bucket, applied) = self.commit(name, bucket, &record.body, commit.deadline, put).await.map_err(|error| witness.tell(error))?;
@@ -175,6 +175,7 @@ impl Operations {
         let mut failed: Option<(Revision, read::Error)> = None;
         loop {
             let turn = self.turn("read_record").await;
+            let reading = Some(self.reads().begin());
             let current = self.read_record(&input.bucket, &input.key, named).await?;
             drop(turn);
             crate::values::class::check_readable(&current.extra)?;
@@ -192,7 +193,7 @@ impl Operations {
             if is_access {
                 self.read_notes.note(&bucket, &input.key, &record, &extra);
             }
-            let source = Source { bucket, key: input.key.clone(), body: record.body.clone(), object_key };
+            let source = Source { bucket, key: input.key.clone(), body: record.body.clone(), object_key, reading };
             let pieces = match Pieces::open(&self.read, source, asked.range.clone(), seat.clone(), self.permit.tenant()).await {
                 Ok(pieces) => pieces,
                 Err(error @ (read::Error::Busy | read::Error::Metadata(_))) => return Err(error::of_read(error)),
@@ -305,7 +306,7 @@ impl Operations {
     }
 
     async fn delete(&self, bucket: &str, key: &str, named: Option<RequestedVersion>, asked: WriteTerms<'_>) -> S3Result<DeletionOutcome> {
-        let deadline = soon();
+        let deadline = ceiling();
         // The answer tells whether a guess at the content is right.
         if matches!(asked.conditions.if_match, Some(Etags::Of(_))) {
             let view = self.bucket_access(bucket, deadline).await?;
@@ -335,7 +336,7 @@ impl Operations {
             let call = Call::of_request(asked.headers, self.permit.requester(), bucket.id, key, &format!("delete {version:?}"));
             let key = key.to_string();
             let write = async move { metadata.delete(&bucket, &key, deletion, retries::wait(deadline)).await };
-            seen.of(self.repeats.once(call, write).await)
+            seen.of(self.repeats.once(call, deadline, write).await)
         };
         let delete = |bucket: BucketRef| self.send_with(&asked.terms, deadline, move |metadata| send(metadata, bucket.clone()));
         let (bucket, applied) =

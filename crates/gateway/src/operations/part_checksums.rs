@@ -1,6 +1,6 @@
 //! The checksum of a multipart object. Its kind is chosen when the upload begins, and its value is computed from the part checksums.
 
-use super::{Operations, soon};
+use super::{Operations, ceiling};
 use crate::blobs::pieces::Pieces;
 use crate::blobs::read::Source;
 use crate::body::digest;
@@ -33,7 +33,8 @@ impl Operations {
     ) -> S3Result<()> {
         let differs = || details::with(error::of_metadata(metadata::Error::InvalidPart { number: named.number }), &[("ETag", &named.etag)]);
         let Some(claimed) = &named.checksum else { return Ok(()) };
-        let (metadata, deadline) = (&self.cluster.metadata, soon());
+        let reading = Some(self.reads().begin());
+        let (metadata, deadline) = (&self.cluster.metadata, ceiling());
         let list =
             |bucket: BucketRef| async move { metadata.list_parts(&bucket, name.key, upload.id, named.number - 1, 1, deadline).await };
         let (bucket, (_, rows, _)) = self.in_bucket(name.bucket, deadline, list).await?;
@@ -41,7 +42,7 @@ impl Operations {
         let row = rows.into_iter().find(is_named).ok_or_else(differs)?;
         let object_key =
             self.upload_key(name, request, &upload.extra)?.map(|key| key.of_part(row.number, row.extra.salt.unwrap_or_default()));
-        let source = Source { bucket, key: name.key.to_owned(), body: row.body, object_key };
+        let source = Source { bucket, key: name.key.to_owned(), body: row.body, object_key, reading };
         let unread = || s3_error!(ServiceUnavailable, "Part {} cannot be read to verify its checksum. Please try again.", named.number);
         let mut pieces = Pieces::open(&self.read, source, 0..row.bytes, None, None).await.map_err(|_| unread())?;
         let mut hasher = digest::Hasher::new(claimed.kind);

@@ -140,7 +140,7 @@ impl Operations {
             Some(view) => view,
             None => Box::pin(self.bucket_access(name, deadline)).await?,
         };
-        let (bucket, deadline) = (&*view.bucket, halfway_to(deadline));
+        let (bucket, deadline) = (&*view.bucket, halfway_to(deadline.min(soon())));
         for (scope, quota) in quotas_of(&directory, &view) {
             let claim = QuotaClaim { bucket, scope, quota, amount: growth.load(key), commits };
             // Boxed, to keep the future of every write small.

@@ -19,8 +19,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-/// How long past the write's deadline a client waits for an unknown outcome. SDKs wait 30 s or more.
-const ANSWER_WAIT: Duration = Duration::from_secs(20);
 /// The longest that the outcome is asked for.
 const SETTLE_WAIT: Duration = Duration::from_secs(120);
 /// Calls that are remembered, and for how long.
@@ -85,10 +83,11 @@ impl Default for Repeats {
 }
 
 impl Repeats {
-    /// The outcome of `write`, or of an earlier try of the same call.
+    /// The outcome of `write`, or of an earlier try of the same call. It is unknown if that has not ended by `deadline`.
     pub async fn once(
         &self,
         call: Option<Call>,
+        deadline: Instant,
         write: impl Future<Output = CommandOutcome<AppliedWrite>> + Send + 'static,
     ) -> CommandOutcome<AppliedWrite> {
         let mut not_applied = None;
@@ -110,14 +109,14 @@ impl Repeats {
                     }
                 }
             };
-            let seen = heard(earlier.clone()).await;
+            let seen = heard(earlier.clone(), deadline).await;
             if matches!(seen.result, Ok(_) | Err(Error::Unknown(_))) {
                 runtime::probe!("conditional-write-repeated");
                 return seen;
             }
             not_applied = Some(earlier);
         };
-        heard(outcome).await
+        heard(outcome, deadline).await
     }
 
     fn known(&self) -> MutexGuard<'_, RememberedCalls> {
@@ -155,9 +154,9 @@ fn is_under_way(outcome: &PendingOutcome) -> bool {
 }
 
 /// The outcome that the write's task reports, if it does so in time.
-async fn heard(mut outcome: PendingOutcome) -> CommandOutcome<AppliedWrite> {
-    // The write itself has its own deadline: only one of unknown outcome takes longer.
-    let said = time::timeout(protocol::limits::PUT_WAIT + ANSWER_WAIT, outcome.wait_for(Option::is_some)).await;
+async fn heard(mut outcome: PendingOutcome, deadline: Instant) -> CommandOutcome<AppliedWrite> {
+    // The write itself ends at the same deadline: only one of unknown outcome takes longer.
+    let said = time::timeout_at(deadline + runtime::rpc::flow::TICK, outcome.wait_for(Option::is_some)).await;
     match said {
         Ok(Ok(seen)) => seen.clone().expect("waited for"),
         Ok(Err(_)) | Err(_) => CommandOutcome::without_answer(Error::Unknown("the gateway is still waiting for the outcome".into())),
@@ -185,7 +184,7 @@ mod tests {
     }
 
     async fn outcome(repeats: &Repeats, call: Option<Call>, result: Result<u64, Error>) -> Result<u64, Error> {
-        repeats.once(call, async move { seen(result) }).await.result.map(|applied| applied.revision.0)
+        repeats.once(call, time::now() + SETTLE_WAIT, async move { seen(result) }).await.result.map(|applied| applied.revision.0)
     }
 
     #[test]
@@ -211,7 +210,7 @@ mod tests {
                 let _ = released.await;
                 seen(Ok(7))
             };
-            assert!(time::timeout(Duration::from_millis(10), repeats.once(call("a", "k"), slow)).await.is_err());
+            assert!(time::timeout(Duration::from_millis(10), repeats.once(call("a", "k"), time::now() + SETTLE_WAIT, slow)).await.is_err());
             release.send(()).unwrap();
             assert_eq!(outcome(&repeats, call("a", "k"), Err(Error::Precondition)).await, Ok(7));
         });
@@ -225,7 +224,8 @@ mod tests {
                 time::sleep(Duration::from_millis(10)).await;
                 seen(result)
             };
-            let tries = [Err(Error::Busy), Ok(1), Ok(2)].map(|result| repeats.once(call("a", "k"), slowly(result)));
+            let tries =
+                [Err(Error::Busy), Ok(1), Ok(2)].map(|result| repeats.once(call("a", "k"), time::now() + SETTLE_WAIT, slowly(result)));
             let ends: Vec<_> = futures::future::join_all(tries).await.into_iter().map(|end| end.result.map(|made| made.revision)).collect();
             assert!(ends[0].is_err() && ends[1].is_ok() && ends[1] == ends[2], "{ends:?}");
         });

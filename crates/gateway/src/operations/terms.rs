@@ -1,6 +1,6 @@
 //! Sends commands with their terms. The partition says when a lock makes it need the time, so no cache has to be right about that.
 
-use super::{Operations, check_key, marker_error, not_on_a_marker, soon};
+use super::{Operations, ceiling, check_key, marker_error, not_on_a_marker, soon};
 use crate::values::revision::{self, Witness};
 use crate::values::version::{self, RequestedVersion};
 use http::HeaderMap;
@@ -35,7 +35,7 @@ impl Operations {
                 // Only a command that begins a default retention gets this, and that ends no lock. So it need not wait while cluster
                 // time catches up.
                 Err(Error::TimeInDoubt) if !was_in_doubt => {
-                    let status = self.cluster.placement.clock_status(deadline).await.map_err(|_| Error::TimeInDoubt)?;
+                    let status = self.cluster.placement.clock_status(deadline.min(soon())).await.map_err(|_| Error::TimeInDoubt)?;
                     let clocks_ms = status.clocks_ms.filter(|_| status.doubt.is_none()).ok_or(Error::TimeInDoubt)?;
                     (time, was_in_doubt) = (Some(beside_own_clock(clocks_ms, clocks_ms)), true);
                     continue;
@@ -58,6 +58,7 @@ impl Operations {
 
     /// Cluster time and this node's clock. Waits for a new cluster's first mark of time, while `deadline` leaves room for a command.
     async fn fetch_time(&self, deadline: Instant) -> Result<Time, Error> {
+        let deadline = deadline.min(soon());
         loop {
             let status = self.cluster.placement.stored_clock_status(deadline).await.map_err(|error| {
                 tracing::warn!(%error, "cluster time cannot be read for an object lock");
@@ -112,7 +113,7 @@ impl Operations {
         Fut: Future<Output = CommandOutcome<TaggedVersion>> + Send,
     {
         self.permit.rely_on(view);
-        let (witness, deadline) = (&Witness::default(), soon());
+        let (witness, deadline) = (&Witness::default(), ceiling());
         let set = |bucket: BucketRef| async move {
             let (bucket, version) = (&bucket, named.map(|named| named.within(bucket.id)));
             let send = |metadata: Client| async move { witness.of(change(metadata, bucket.clone(), version, deadline).await) };

@@ -45,7 +45,7 @@ impl DigestReader {
             let Some(record) = found.version.and_then(Version::record) else { return Ok(None) };
             let object_key = found.extra.encryption.as_ref().map(|envelope| self.store_key.open(envelope, name, None));
             let object_key = object_key.transpose().map_err(|error| error.to_string())?;
-            let source = Source { bucket: bucket.clone(), key: name.key.to_owned(), body: record.body, object_key };
+            let source = Source { bucket: bucket.clone(), key: name.key.to_owned(), body: record.body, object_key, reading: None };
             let (mut cursor, mut hash) = (self.path.cursor(source, 0..record.bytes), Sha256::new());
             loop {
                 match cursor.next(READ_BYTES_MAX).await {

@@ -342,6 +342,11 @@ impl LeaderClient {
 
     /// Send the request until the leader answers or `deadline` passes. Transient errors are retried.
     pub async fn ask(&self, ask: &LeaderRequest, deadline: Instant) -> Result<LeaderReply, Error> {
+        self.ask_unless(ask, None, deadline).await
+    }
+
+    /// As [`Self::ask`], but the leader's answer `enough` is not retried.
+    pub async fn ask_unless(&self, ask: &LeaderRequest, enough: Option<Error>, deadline: Instant) -> Result<LeaderReply, Error> {
         let meta = Bytes::from(wire::encode(ask));
         let patience = if matches!(ask, LeaderRequest::Tally(_)) { TALLY_ATTEMPT } else { ATTEMPT };
         let mut why = Error::Unavailable("no node holds the root group".into());
@@ -357,6 +362,7 @@ impl LeaderClient {
                     Attempt::Answered(told) => return Ok(told),
                     Attempt::Failed(error) => return Err(error),
                     Attempt::Elsewhere(error) => why = error,
+                    Attempt::Later(error) if enough.as_ref() == Some(&error) => return Err(error),
                     Attempt::Later(error) => {
                         why = error;
                         break;

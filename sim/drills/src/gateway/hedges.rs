@@ -1,39 +1,20 @@
 //! How a gateway steers around slow and failing drives: when it hedges, how often, what it suspects, and what it reports.
 
-use super::bench::{Bench, FOR_EVER, connect, pause, soon, text};
+use super::bench::{Bench, connect, pause, soon, text};
 use crate::cluster::Store;
 use crate::{Verdict, demand, same};
-use gateway::inspect::{Budget, FailedTargets, Latency, Suspects, VolumeError, Volumes};
+use futures::future::join;
+use gateway::inspect::{FailedTargets, Suspects, VolumeError, Volumes};
 use protocol::{ClassName, Epoch, SlotPlace, Volume, VolumeState};
 use rand::Rng;
 use rand::seq::IndexedRandom;
-use rand_chacha::ChaCha12Rng;
 use runtime::rpc::Leg;
 use runtime::side::{self, Fate};
 use runtime::time;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use storage::messages::{APPEND, CREATE_SLOT, REOPEN};
-
-/// The delay is 4 x p99 of the recent answers, within its bounds. One request in twenty is hedged, and few can be saved up.
-pub fn are_timed(random: &mut ChaCha12Rng) -> Verdict {
-    let (ms, budget) = (Duration::from_millis, Budget::default());
-    let latency = Latency::new(ms(10));
-    same("the delay before any answer", latency.delay(4, ms(5), ms(50)), ms(40))?;
-    for _ in 0..6 {
-        let (usual, slow) = (random.random_range(1..8), random.random_range(8..16));
-        let (one_in, p99) = if random.random() { (40, slow) } else { (300, usual) };
-        (0..random.random_range(400..700)).for_each(|nth| latency.note(ms(if nth % one_in == 0 { slow } else { usual })));
-        let what = format!("the delay if answers take {usual} ms, and one in {one_in} {slow} ms");
-        same(&what, latency.delay(4, ms(5), ms(50)), ms((4 * p99).clamp(5, 50)))?;
-    }
-    let hedges_after = |requests: usize| {
-        (0..requests).for_each(|_| budget.earn());
-        (0..1_000).take_while(|_| budget.spend()).count()
-    };
-    let hedges = [0, 19, 1, 100, 10_000].map(hedges_after);
-    demand(matches!(hedges, [1..=32, 0, 1, 5, 5..=32]), || format!("0, 19, 1, 100 and 10,000 requests earn {hedges:?} hedges"))
-}
+use storage::messages::{APPEND, CREATE_SLOT, READ, REOPEN};
 
 /// Failed and slow drives are avoided for 10 s, if there are others. A failed slot gets its volume sealed, and a slow one never does.
 pub async fn slots_are_blamed(mut bench: Bench, store: &Store) -> Verdict {
@@ -105,39 +86,59 @@ async fn failed_drives_are_passed_over(bench: &Bench, store: &Store) -> Verdict 
         let node = store.cluster.node(0).ok_or("the node is down")?;
         store.cluster.machines[0].spawn(async move { node.seal_volume(volume.id, soon()).await }).await.map_err(text)?;
     }
-    let is_opening = |method, leg| leg == Leg::Request && [CREATE_SLOT, REOPEN].contains(&method);
-    let _busy = side::intercept(&bench.machine, move |method, leg| if is_opening(method, leg) { Fate::Busy } else { Fate::Passes });
+    let is_opened = |method, leg| leg == Leg::Reply && [CREATE_SLOT, REOPEN].contains(&method);
+    let _lost = side::intercept(&bench.machine, move |method, leg| if is_opened(method, leg) { Fate::Lost } else { Fate::Passes });
     let clients = bench.clients.clone();
     let picking = async move {
         Volumes::of_each_class(&clients, &Arc::default())[&ClassName::Standard].pick(&FailedTargets::default(), soon()).await
     };
     // If the root group has an open volume after all, nothing is built and nothing is tested.
     let picked = bench.machine.spawn(picking).await;
-    demand(matches!(picked, Ok(_) | Err(VolumeError::CannotPlace { .. })), || format!("builds on busy drives end with {picked:?}"))
+    demand(matches!(picked, Ok(_) | Err(VolumeError::CannotPlace { .. })), || format!("builds without replies end with {picked:?}"))
 }
 
-/// A write passes over a slow slot early only while its ration lasts, and otherwise after 1.5 s.
-pub async fn writes_are_rationed(bench: Bench) -> Verdict {
-    let mut took = Vec::new();
-    for _ in 0..28 {
-        let _slow = bench.hold(APPEND, 0..1, 3_000);
-        took.push(bench.expect(bench.put("key", 9_000), "200").await?.took.as_millis());
+/// A write passes over a lagging slot, but waits for one that is not much slower than the others. A busy one gets its shard again.
+pub async fn writes_leave_laggards(bench: Bench, store: &Store) -> Verdict {
+    let put = async || bench.ask(bench.put("key", 9_000)).await;
+    put().await.is("the first write", "200")?;
+    for (is_busy, due_ms, due_appends) in [(false, 1_900..2_900, 6), (true, 250..1_500, 12)] {
+        let appends = Arc::new(AtomicUsize::new(0));
+        let counted = appends.clone();
+        let _loaded = side::intercept(&bench.machine, move |method, leg| {
+            match ((method, leg) == (APPEND, Leg::Request)).then(|| counted.fetch_add(1, Ordering::Relaxed)) {
+                Some(0..6) if is_busy => Fate::Busy,
+                Some(number @ 0..6) => Fate::Held(Box::pin(pause(if number == 0 { 1_900 } else { 600 }))),
+                _ => Fate::Passes,
+            }
+        });
+        put().await.came_within("a write under load", "200", due_ms)?;
+        same("the appends of a write under load", appends.load(Ordering::Relaxed), due_appends)?;
     }
-    let early = took[20..].iter().filter(|ms| **ms < 1_500).count();
-    let is_right = (200..1_400).contains(&took[0]) && early <= 1 && took.iter().all(|ms| *ms < 2_900);
-    demand(is_right, || format!("writes beside a slow slot took {took:?} ms"))?;
-    queues_are_waited_for(&bench).await
+    let lagging = bench.hold(APPEND, 0..1, 3_000);
+    put().await.came_within("a write beside a lagging slot", "200", 200..1_400)?;
+    drop(lagging);
+    frozen_slots_are_named(&bench, store).await
 }
 
-/// While all slots answer late, one with a longer queue gets no hedge. A silent one is still passed over in time.
-async fn queues_are_waited_for(bench: &Bench) -> Verdict {
-    let put = async |held, ms| {
-        let _held = bench.hold(APPEND, held, ms);
-        bench.ask(bench.put("key", 9_000)).await
-    };
-    for _ in 0..40 {
-        put(0..usize::MAX, 400).await.is("a write under load", "200")?;
+/// The node freezes just before the shards are asked for. The answer comes in time, and names the drives.
+async fn frozen_slots_are_named(bench: &Bench, store: &Store) -> Verdict {
+    let (machine, drives) = (&store.cluster.machines[0], &store.cluster.bootstrap.map.nodes[0].drives);
+    for (method, request, most_ms) in [(READ, bench.object("GET", "key"), 9_000), (APPEND, bench.put("never", 9_000), 5_300)] {
+        bench.expect(bench.put("key", 9_000), "200").await?;
+        let placement = bench.clients.placement.clone();
+        bench.machine.spawn(async move { placement.map(soon()).await }).await.map_err(text)?;
+        let _held = bench.hold(method, 0..usize::MAX, 300);
+        let freezing = async {
+            pause(250).await;
+            machine.pause();
+            // A failed GET asks for its record again.
+            pause(5_000).await;
+            machine.resume();
+        };
+        let (answer, ()) = join(bench.ask(request), freezing).await;
+        let message = answer.came_within("a request to a frozen node", "503 ServiceUnavailable", 4_000..most_ms)?.text();
+        same(&format!("the drives that {message} names"), drives.iter().filter(|drive| message.contains(&drive.label)).count(), 6)?;
+        pause(11_000).await;
     }
-    put(0..1, 1_900).await.came_within("a write behind a long queue", "200", 1_900..2_600)?;
-    put(0..1, FOR_EVER).await.came_within("a write under load while one slot is silent", "200", 2_000..3_400).map(drop)
+    Ok(())
 }

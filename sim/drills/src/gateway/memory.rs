@@ -3,6 +3,7 @@
 
 use super::bench::{Bench, FOR_EVER, content, pause, within};
 use super::wire::{SILENT, Wire, head};
+use crate::methods::QUERY;
 use crate::{Verdict, demand, same};
 use futures::future::{join, join_all, try_join};
 use jepsen_like::s3::{Payload, Tamper};
@@ -157,8 +158,7 @@ pub async fn runs_out(bench: Bench) -> Verdict {
     small?;
     drop(silent);
     let outcomes: Vec<_> = answers.iter().map(|answer| (answer.outcome.as_str(), answer.took.as_secs())).collect();
-    let is_right = |(outcome, seconds): &(&str, u64)| *outcome == "503 ServiceUnavailable" || (*outcome == SLOW_DOWN && *seconds >= 5);
-    let are_right = outcomes.iter().all(is_right) && outcomes.iter().any(|(outcome, _)| *outcome == SLOW_DOWN);
+    let are_right = outcomes.iter().all(|(outcome, seconds)| *outcome == SLOW_DOWN && (15..=20).contains(seconds));
     demand(are_right, || format!("uploads to silent slots end so, after so many seconds: {outcomes:?}"))?;
     is_given_back(&bench).await
 }
@@ -186,13 +186,13 @@ pub async fn downloads_give_back(bench: Bench) -> Verdict {
     same("the age of the oldest read when none is left", bench.gateway.reads().oldest(), Duration::ZERO)
 }
 
-/// However much memory is free, an upload to slow slots holds two blobs, and a download that stands still few more.
+/// However much memory is free, an upload to slow slots holds four blobs, and a download that stands still no more.
 pub async fn transfers_look_ahead(bench: Bench) -> Verdict {
     let blob = bench.settings.blob_bytes;
     let slow = bench.hold(APPEND, 0..usize::MAX, 1_400);
     let looking = async {
         pause(1_300).await;
-        held(&bench, "the blobs of an upload", 3 * blob..4 * blob)
+        held(&bench, "the blobs of an upload", 6 * blob..7 * blob)
     };
     try_join(bench.expect(bench.put("key", 12 * blob), "200"), looking).await?;
     drop(slow);
@@ -200,7 +200,17 @@ pub async fn transfers_look_ahead(bench: Bench) -> Verdict {
     pause(1_000).await;
     held(&bench, "the blobs of a download", blob..4 * blob + 1)?;
     drop(stalled);
-    is_given_back(&bench).await
+    is_given_back(&bench).await?;
+    // A read protects its blobs from before its record is asked for.
+    for request in [bench.object("GET", "key"), bench.copy("key", "copy")] {
+        let _slow = bench.hold(QUERY, 0..usize::MAX, 3_000);
+        let looking = async {
+            pause(2_900).await;
+            within("a read that waits for its record", bench.gateway.reads().oldest(), 1_000..3_000)
+        };
+        try_join(bench.expect(request, "200"), looking).await?;
+    }
+    Ok(())
 }
 
 fn held(bench: &Bench, what: &str, bytes: Range<usize>) -> Verdict {

@@ -1,6 +1,6 @@
 //! Slots that are silent or rotten, and the blobs that failed writes leave on them.
 
-use super::bench::{Bench, FOR_EVER, content, pause, soon};
+use super::bench::{Bench, FOR_EVER, content, pause, soon, within};
 use crate::cluster::{Store, until};
 use crate::methods::{COMMAND, QUERY};
 use crate::{Verdict, demand, same};
@@ -105,34 +105,27 @@ async fn exists(bench: &Bench, key: &str) -> Result<bool, String> {
     }
 }
 
-/// A silent slot is passed over at once, but only by one read in twenty, and by all after 500 ms. If all are silent, the answer comes in
-/// time and names drives.
-pub async fn silence(bench: Bench, store: &Store) -> Verdict {
+/// A lagging slot is passed over at once while the budget lasts, and then by one read a second. Slots that are all slow are waited for, up
+/// to the ceiling.
+pub async fn silence(bench: Bench) -> Verdict {
     bench.expect(bench.put("key", 10_000), "200").await?;
-    let mut quick = Vec::new();
-    for _ in 0..45 {
-        let _silent = bench.hold(READ, 0..1, FOR_EVER);
-        let answer = bench.ask(bench.object("GET", "key")).await.came_within("a read while one slot is silent", "200", 0..900)?;
+    let begun = time::now();
+    for number in 0..30 {
+        let (_silent, most_ms) = (bench.hold(READ, 0..1, FOR_EVER), if number < 8 { 900 } else { 2_500 });
+        let answer = bench.ask(bench.object("GET", "key")).await.came_within("a read while one slot is silent", "200", 0..most_ms)?;
         demand(answer.body == content(10_000).bytes(), || "a hedged read has wrong bytes".to_owned())?;
-        quick.push(answer.took < Duration::from_millis(450));
     }
-    let lately = quick[20..].iter().filter(|is_quick| **is_quick).count();
-    demand(quick[0] && (1..=3).contains(&lately), || format!("these reads were hedged early: {quick:?}"))?;
+    within("30 hedged reads", time::since(begun), 11_000..25_000)?;
 
-    let drives = &store.cluster.bootstrap.map.nodes[0].drives;
-    for (method, request, most_ms) in
-        [(READ, bench.object("GET", "key"), 5_500), (READ, bench.copy("key", "never"), 5_500), (APPEND, bench.put("never", 10_000), 5_000)]
-    {
-        let _silent = bench.hold(method, 0..usize::MAX, FOR_EVER);
-        let message = bench.ask(request).await.came_within("a request while all slots are silent", UNAVAILABLE, 4_000..most_ms)?.text();
-        same(&format!("the drives that {message} names"), drives.iter().filter(|drive| message.contains(&drive.label)).count(), 6)?;
+    for (method, request, due_ms) in [(READ, bench.object("GET", "key"), 25_000), (APPEND, bench.put("never", 10_000), 20_000)] {
+        let _endless = bench.hold(method, 0..usize::MAX, FOR_EVER);
+        bench.ask(request).await.came_within("a request whose slots never finish", "503 SlowDown", due_ms..due_ms + 900)?;
     }
     bench.expect(bench.object("HEAD", "never"), "404").await?;
-    // Slow is not silent.
-    let slow = bench.hold(APPEND, 0..usize::MAX, 3_500);
+    let slow = bench.hold(APPEND, 0..usize::MAX, 9_000);
     bench.expect(bench.put("slow", 10_000), "200").await?;
     drop(slow);
-    let _slow = bench.hold(READ, 0..usize::MAX, 4_000);
+    let _slow = bench.hold(READ, 0..usize::MAX, 9_000);
     bench.holds("slow", 10_000).await
 }
 
@@ -188,7 +181,7 @@ pub async fn refusals(mut bench: Bench, store: &Store) -> Verdict {
 /// An object is called damaged only if the shards that are out of reach would not be enough.
 pub async fn rot(bench: Bench, store: &mut Store) -> Verdict {
     let bytes = store.scheme().data() * SHARD_BLOCK_BYTES;
-    for (key, rotten, outcomes) in [("bruised", 2, ["200", UNAVAILABLE]), ("lost", 3, ["500 InternalError"; 2])] {
+    for (key, rotten, outcomes) in [("bruised", 2, ["200", "503 SlowDown"]), ("lost", 3, ["500 InternalError"; 2])] {
         let before = store.blobs();
         bench.expect(bench.put(key, bytes), "200").await?;
         let blob = *store.blobs_since(&before).last().ok_or("a write has left no blob")?;

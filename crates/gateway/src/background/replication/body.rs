@@ -56,7 +56,8 @@ impl<'a> OutgoingObject<'a> {
         let name = ObjectName { bucket: &sender.bucket.name, key };
         let object_key = assignment.extra.encryption.as_ref().map(|envelope| sender.resources.store_key.open(envelope, name, None));
         let object_key = object_key.transpose().map_err(|error| SendFault::Version(format!("it cannot be decrypted: {error}")))?;
-        let source = Source { bucket: reference(&sender.bucket), key: key.to_owned(), body: record.body.clone(), object_key };
+        let source =
+            Source { bucket: reference(&sender.bucket), key: key.to_owned(), body: record.body.clone(), object_key, reading: None };
         Ok(OutgoingObject { sender, destination, assignment, record, source, fault: OnceLock::new(), has_left: AtomicBool::new(false) })
     }
 

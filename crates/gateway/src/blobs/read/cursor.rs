@@ -1,24 +1,29 @@
 //! Walks over a range of a body: its parts, their blobs, and the memory that each step needs.
 
-use super::{BLOB_WAIT, Error, ReadPath, Source};
-use crate::blobs::reads::ActiveRead;
+use super::{Error, ReadPath, Source};
+use crate::blobs::throttle::Ticket;
 use crate::blobs::window::{Fetched, Window};
 use crate::encryption::cipher::Decryptor;
 use crate::encryption::keys::ObjectKey;
+use crate::memory::admission::{Admission, AdmittedMemory};
+use crate::memory::share::Share;
 use crate::memory::transfers::Transfer;
 use crate::tenants::tenant::{Direction, Tenant};
 use bytes::Bytes;
 use protocol::encryption::Salt;
 use protocol::{BlobRef, Body, Home};
+use runtime::rpc::flow::{ADMISSION_MAX, WORK_MAX};
+use runtime::time::{Instant, now, timeout_at};
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// The longest wait for memory, before the first byte and between blobs.
-const ADMISSION_WAIT: Duration = Duration::from_secs(30);
-/// At most so much is read at a time while others wait for memory too.
-const PRESSED_BYTES: usize = 1 << 20;
+/// The longest wait for memory and for room in the window, between blobs.
+const NEXT_ADMISSION_WAIT: Duration = Duration::from_secs(30);
+/// At most so much is read at a time while memory is short because clients are slow to take their bytes.
+const RATION_BYTES: usize = 1 << 20;
 /// Rows of parts fetched at a time.
 const PART_ROWS: u32 = 16;
 
@@ -34,7 +39,8 @@ pub struct Cursor {
     /// Of a body in parts: the index of the next part to load, and its place.
     next_part: usize,
     next_start: u64,
-    _reading: ActiveRead,
+    /// No blob was admitted yet.
+    is_new: bool,
     /// Whose allowance [`Cursor::fill`] spends.
     pub(crate) tenant: Option<Arc<Tenant>>,
     /// Up to where that has paid. Bytes that are fetched again are free.
@@ -69,10 +75,26 @@ impl StoredBytes {
     }
 }
 
+/// Part of a sum, until this is dropped.
+struct CountedBytes<'a>(&'a AtomicUsize, usize);
+
+impl CountedBytes<'_> {
+    fn add(sum: &AtomicUsize, bytes: usize) -> CountedBytes<'_> {
+        sum.fetch_add(bytes, Ordering::Relaxed);
+        CountedBytes(sum, bytes)
+    }
+}
+
+impl Drop for CountedBytes<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Ordering::Relaxed);
+    }
+}
+
 impl Cursor {
-    pub(super) fn new(path: Arc<ReadPath>, source: Source, range: Range<u64>) -> Cursor {
+    pub(super) fn new(path: Arc<ReadPath>, mut source: Source, range: Range<u64>) -> Cursor {
         let home = Home::of(source.bucket.id, &source.key);
-        let _reading = path.under_way.begin();
+        source.reading.get_or_insert_with(|| path.under_way.begin());
         let (position, end) = (range.start, range.end);
         let mut cursor = Cursor {
             path,
@@ -82,7 +104,7 @@ impl Cursor {
             segments: VecDeque::new(),
             next_part: 0,
             next_start: 0,
-            _reading,
+            is_new: true,
             source,
             tenant: None,
             paid_to: None,
@@ -99,15 +121,15 @@ impl Cursor {
         self.forget(self.position);
         let Some((place, range)) = self.place(bytes_max).await? else { return Ok(None) };
         self.position += range.len() as u64;
-        self.fetch(&place, range).await.map(Some)
+        self.fetch(&place, range, now() + NEXT_ADMISSION_WAIT).await.map(Some)
     }
 
     /// The plain text in `range` of a segment.
-    async fn fetch(&self, segment: &Segment, range: Range<usize>) -> Result<Vec<Bytes>, Error> {
+    async fn fetch(&self, segment: &Segment, range: Range<usize>, launch_by: Instant) -> Result<Vec<Bytes>, Error> {
         let stored = segment.decryptor.as_ref().map_or(range.clone(), |decryptor| decryptor.stored(&range));
         let pieces = match &segment.stored {
             StoredBytes::Inline(inline) => vec![inline.slice(stored)],
-            StoredBytes::Blob(blob) => self.path.fetch(self.home, blob, stored).await?,
+            StoredBytes::Blob(blob) => self.path.fetch(self.home, blob, stored, launch_by).await?,
         };
         let Some(decryptor) = &segment.decryptor else { return Ok(pieces) };
         decryptor.decrypt(&range, pieces).map_err(|_| {
@@ -125,21 +147,17 @@ impl Cursor {
         let Some((place, mut range)) = self.place(window.piece_bytes_max().min(step_bytes)).await? else { return Ok(()) };
         let at = self.position;
         self.pay(at..at + range.len() as u64).await?;
+        let is_new = std::mem::take(&mut self.is_new);
+        let deadline = now() + if is_new { ADMISSION_MAX } else { NEXT_ADMISSION_WAIT };
         match place.stored {
-            StoredBytes::Inline(_) => window.push_inline(at, self.fetch(&place, range).await?),
+            StoredBytes::Inline(_) => window.push_inline(at, self.fetch(&place, range, deadline).await?),
             StoredBytes::Blob(_) => {
-                // Shards and what is made of them are held at once.
                 let admission = self.path.admission.for_tenant(self.tenant.clone());
-                let mut admitted = match admission.try_read(window.share(), range.len() * 2) {
-                    Some(admitted) => admitted,
-                    None => {
-                        range.end = range.end.min(range.start + PRESSED_BYTES);
-                        let deadline = runtime::time::now() + ADMISSION_WAIT;
-                        admission.read(window.share(), range.len() * 2, deadline).await.map_err(|_| Error::Busy)?
-                    }
-                };
-                let _turn = Tenant::turn(self.tenant.as_deref(), "read", range.len()).await;
-                let pieces = self.fetch(&place, range.clone()).await?;
+                let admitting = self.admit(&admission, window.share(), &mut range, is_new, deadline);
+                let (_backlog, mut admitted) = admission.unless_stopping(is_new, admitting).await.ok_or(Error::Busy)?;
+                let _fetching = (window.share() == Share::Reads).then(|| CountedBytes::add(&self.path.fetching_bytes, admitted.bytes()));
+                let turn = Tenant::turn(self.tenant.as_deref(), "read", range.len()).await;
+                let pieces = self.fetch(&place, range.clone(), deadline + turn.as_ref().map_or(Duration::ZERO, |turn| turn.waited)).await?;
                 // A whole blob has no partial stripes beyond its ends.
                 if range.len() as u64 == place.bytes() {
                     admitted.shrink_to(range.len());
@@ -150,6 +168,36 @@ impl Cursor {
             }
         }
         Ok(())
+    }
+
+    /// Join the backlog, and get the memory for `range` or for its beginning. Shards and what is made of them are held at once.
+    async fn admit(
+        &self,
+        admission: &Admission,
+        share: Share,
+        range: &mut Range<usize>,
+        is_new: bool,
+        deadline: Instant,
+    ) -> Option<(Ticket<'_>, AdmittedMemory)> {
+        let (path, is_favoured) = (&*self.path, admission.is_favoured());
+        let backlog = if is_new && !is_favoured {
+            path.throttle.admit(range.len(), deadline).await?
+        } else {
+            path.throttle.admit_at_once(range.len())
+        };
+        if let Some(admitted) = admission.try_read(share, range.len() * 2) {
+            return Some((backlog, admitted));
+        }
+        let mut turn = None;
+        if range.len() > RATION_BYTES && !is_favoured {
+            turn = Some(timeout_at(deadline, path.whole_blobs.lock()).await.ok()?);
+        }
+        // Where the drives set the pace, whole blobs spare them seeks. Where clients do, whole blobs would serve only a few at a time.
+        if turn.is_none() || admission.do_clients_hold_reads(path.fetching_bytes.load(Ordering::Relaxed)) {
+            drop(turn.take());
+            range.end = range.end.min(range.start + RATION_BYTES);
+        }
+        Some((backlog, admission.read(share, range.len() * 2, deadline).await.ok()?))
     }
 
     /// Wait until the tenant's rate limit lets `range` of the object out.
@@ -217,7 +265,7 @@ impl Cursor {
             self.next_part += 1;
         }
         let wanted = parts.get(self.next_part).ok_or(Error::Damaged)?;
-        let deadline = runtime::time::now() + BLOB_WAIT;
+        let deadline = now() + WORK_MAX;
         let metadata = &self.path.cluster.metadata;
         let rows = metadata.completed_parts(
             &self.source.bucket,

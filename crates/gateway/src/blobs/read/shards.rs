@@ -1,6 +1,11 @@
-//! Fetches the same blocks of a blob from k slots, with hedges for slow ones, and decodes them.
+//! Fetches the same blocks of a blob from k slots, and decodes them. Another slot is asked for each that fails, stalls or lags.
+//!
+//! Always holds: slots that work, load or are busy are waited for until the deadline, and get no blame for it.
 
-use super::{Error, ReadPath};
+use super::loads::PendingRead;
+use super::{Error, Flight, ReadPath};
+use crate::blobs::distance::{Distance, Surroundings};
+use crate::blobs::outage::{OutageClock, await_retry};
 use crate::blobs::suspects::SUSPICION;
 use crate::blobs::volumes::{code_of, drive_names, slot_index};
 use bytes::Bytes;
@@ -11,17 +16,19 @@ use futures::stream::FuturesUnordered;
 use protocol::layout::{ShardAddress, SlotAddress};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobRef, Home, SlotPlace, Volume};
-use runtime::time::Instant;
+use runtime::rpc::flow::{LONE_READ_LAG, TICK, lag_after};
+use runtime::time::{Instant, now, since, sleep, timeout_at};
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::pin::pin;
 use std::time::Duration;
 
-/// A slot silent for longer than 4 x p99, within these bounds, is hedged.
-const HEDGE_LEAST: Duration = Duration::from_millis(5);
-const HEDGE_MOST: Duration = Duration::from_millis(50);
-/// A slot silent for this long is given up whatever the hedges cost.
-const GIVE_UP: Duration = Duration::from_millis(500);
+/// No read lags before this.
+const LAG_LEAST: Duration = Duration::from_millis(5);
+/// A slot whose link may be slow gets so much more time for each byte: 1 MB/s.
+const LINK_BYTE_NS: u64 = 1_000;
+/// What decoding one shard costs at most, and for each of its bytes.
+const DECODING: Duration = Duration::from_millis(1);
+const DECODING_BYTE_NS: u64 = 2;
 /// Before a slot that is not ready is asked once more.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
@@ -33,10 +40,11 @@ impl ReadPath {
         layout: &Volume,
         blob: &BlobRef,
         range: Range<usize>,
-        deadline: Instant,
+        flight: &mut Flight<'_>,
     ) -> Result<Vec<Bytes>, Error> {
         let whole = range.start == 0 && range.end == blob.bytes as usize;
         let stripes = erasure::stripes_of(code_of(layout.scheme), blob.bytes as usize, range.clone());
+        let (deadline, shard_bytes) = (flight.deadline, (range.len() / layout.scheme.data()) as u64);
         let gathering = |skips_blocks: bool, doubted: &[usize]| BlobFetch {
             path: self,
             skips_blocks,
@@ -45,9 +53,13 @@ impl ReadPath {
             blob,
             stripes,
             deadline,
-            order: order(layout, doubted, |place| self.suspects.suspected(place)).into(),
+            shard_bytes,
+            clock: OutageClock::start(),
+            slowest: None,
+            order: self.order(layout, shard_bytes, doubted).into(),
             silent: Vec::new(),
             unready: Vec::new(),
+            busy: Vec::new(),
             blocks: vec![None; layout.slots.len()],
             signed: vec![Vec::new(); layout.slots.len()],
             failed: Vec::new(),
@@ -57,18 +69,30 @@ impl ReadPath {
         };
         // One checksum is enough for intact bytes. Only after a mismatch do the drives look for the damaged block.
         let mut fetch = gathering(whole, &[]);
-        let mut decoded = fetch.run(whole).await;
-        // A call without time would get healthy nodes reported as unreachable.
-        if whole && matches!(decoded, Err(Error::Damaged)) && runtime::time::now() < deadline {
+        let mut decoded = fetch.run(whole, flight).await;
+        if whole && matches!(decoded, Err(Error::Damaged)) {
             let doubted: Vec<usize> = (0..fetch.blocks.len()).filter(|slot| fetch.blocks[*slot].is_some()).collect();
             tracing::warn!(volume = %layout.id, blob = ?blob.blob, slots = ?doubted, "a blob fails its checksum; it is read again block by block");
             fetch = gathering(false, &doubted);
-            decoded = Box::pin(fetch.run(whole)).await;
+            decoded = Box::pin(fetch.run(whole, flight)).await;
         }
         drop(fetch);
         let start = range.start - stripes.first as usize * layout.scheme.data() * SHARD_BLOCK_BYTES;
         let cut = cut(decoded?, start..start + range.len());
         if cut.iter().map(Bytes::len).sum::<usize>() < range.len() { Err(Error::Damaged) } else { Ok(cut) }
+    }
+
+    fn order(&self, layout: &Volume, shard_bytes: u64, doubted: &[usize]) -> Vec<usize> {
+        let (around, now) = (Surroundings::of(&self.cluster), now());
+        order(layout, shard_bytes, doubted, |place| {
+            let (load, distance) = (self.loads.of(place.drive), around.distance(place));
+            Prospect {
+                is_suspected: self.suspects.suspected(place),
+                is_outrun: load.is_outrun(now),
+                wait: load.wait(distance, now),
+                distance,
+            }
+        })
     }
 }
 
@@ -84,11 +108,27 @@ fn cut(pieces: Vec<Bytes>, range: Range<usize>) -> Vec<Bytes> {
     within.collect()
 }
 
-/// The order in which slots are asked: data before parity, suspected slots last. The `doubted` ones come first all the same: one of them has
-/// returned wrong bytes, and its drive must find that out.
-fn order(layout: &Volume, doubted: &[usize], suspected: impl Fn(SlotPlace) -> bool) -> Vec<usize> {
+/// What to expect of a slot. The least is the best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Prospect {
+    is_suspected: bool,
+    is_outrun: bool,
+    wait: Duration,
+    distance: Distance,
+}
+
+/// The order in which slots are asked: by their prospects, with the cost of decoding for parity. The `doubted` ones come first all the same:
+/// one of them has returned wrong bytes, and its drive must find that out.
+fn order(layout: &Volume, shard_bytes: u64, doubted: &[usize], prospect: impl Fn(SlotPlace) -> Prospect) -> Vec<usize> {
+    let data = layout.scheme.data();
     let mut order: Vec<usize> = (0..layout.slots.len()).collect();
-    order.sort_by_key(|slot| (!doubted.contains(slot), suspected(layout.slots[*slot])));
+    order.sort_by_cached_key(|slot| {
+        let mut prospect = prospect(layout.slots[*slot]);
+        if *slot >= data && data > 1 {
+            prospect.wait += DECODING + Duration::from_nanos(DECODING_BYTE_NS * shard_bytes);
+        }
+        (!doubted.contains(slot), prospect)
+    });
     order
 }
 
@@ -102,12 +142,19 @@ struct BlobFetch<'a> {
     blob: &'a BlobRef,
     stripes: Stripes,
     deadline: Instant,
+    /// About what each slot returns.
+    shard_bytes: u64,
+    clock: OutageClock,
+    /// The longest that a slot took to return its blocks.
+    slowest: Option<Duration>,
     /// Slots that were not asked yet.
     order: VecDeque<usize>,
     /// Slots that were asked and have not answered.
-    silent: Vec<usize>,
+    silent: Vec<SilentSlot<'a>>,
     /// Slots that were not read yet since their node started: they are asked again when no other is left.
     unready: Vec<usize>,
+    /// The same for slots that answered Busy.
+    busy: Vec<usize>,
     blocks: Vec<Option<Bytes>>,
     /// For each slot, what its header says about all shards.
     signed: Vec<Vec<u64>>,
@@ -118,26 +165,35 @@ struct BlobFetch<'a> {
     events: FuturesUnordered<BoxFuture<'a, SlotAnswer>>,
 }
 
+struct SilentSlot<'a> {
+    slot: usize,
+    read: PendingRead<'a>,
+    /// When it was asked, by the [`OutageClock`].
+    asked_at_age: Duration,
+    /// Another slot was asked besides.
+    is_hedged: bool,
+}
+
 struct SlotAnswer {
     slot: usize,
-    took: Duration,
     result: Result<storage::client::Blocks, storage::Error>,
 }
 
 impl BlobFetch<'_> {
-    async fn run(&mut self, whole: bool) -> Result<Vec<Bytes>, Error> {
+    async fn run(&mut self, whole: bool, flight: &mut Flight<'_>) -> Result<Vec<Bytes>, Error> {
         assert!(whole || !self.skips_blocks, "only the checksums of its blocks cover a range");
         let need = self.layout.scheme.data();
         for _ in 0..need {
             self.ask();
         }
-        let since = runtime::time::now();
-        let hedge = self.path.reads.delay(4, HEDGE_LEAST, HEDGE_MOST);
-        let mut alarms = [(since + hedge, false), (since + GIVE_UP, true)].into_iter().peekable();
+        let mut lags_at = self.earliest_lag();
         loop {
             if self.blocks.iter().flatten().count() >= need {
                 match self.decode(whole) {
-                    Some(decoded) => return Ok(decoded),
+                    Some(decoded) => {
+                        self.silent.iter().filter(|silent| silent.is_hedged).for_each(|silent| silent.read.outrun());
+                        return Ok(decoded);
+                    }
                     None if self.blocks.iter().flatten().count() >= need => return Err(Error::Damaged),
                     // A rotten shard was found out and dropped.
                     None => self.ask(),
@@ -147,21 +203,24 @@ impl BlobFetch<'_> {
             if self.events.is_empty() {
                 return Err(self.too_few().await);
             }
-            let next = alarms.peek().map_or(self.deadline, |(at, _)| *at).min(self.deadline);
-            let mut alarm = pin!(runtime::time::sleep(next.saturating_duration_since(runtime::time::now())));
-            let answer = runtime::select! {
-                answer = self.events.next() => answer,
-                () = &mut alarm => None,
-            };
-            match answer {
-                Some(answer) => self.answered(answer),
-                None if runtime::time::now() >= self.deadline => return Err(self.too_few().await),
-                None => {
-                    if let Some((_, forced)) = alarms.next() {
-                        self.hedge(forced);
-                    }
-                }
+            let alarm = self.clock.next_tick().min(lags_at.unwrap_or(self.deadline)).min(self.deadline);
+            let answer = timeout_at(alarm, self.events.next()).await;
+            if now() >= self.deadline {
+                // A slot whose file cannot be opened never gets ready, and the operator must learn which it is.
+                let is_unready = self.silent.iter().all(|silent| self.unready.contains(&silent.slot));
+                return Err(if is_unready { self.too_few().await } else { Error::Busy });
             }
+            if let Ok(Some(answer)) = answer {
+                self.answered(answer);
+                lags_at = self.earliest_lag();
+                continue;
+            }
+            self.leave_stalled();
+            flight.ticket.take_if(|_| self.clock.is_stuck());
+            if self.clock.has_run_out() {
+                return Err(self.too_few().await);
+            }
+            lags_at = self.hedge_lagging();
         }
     }
 
@@ -175,25 +234,27 @@ impl BlobFetch<'_> {
     /// Ask the next slot.
     fn ask(&mut self) {
         let Some(slot) = self.order.pop_front() else { return };
-        self.silent.push(slot);
         let at = SlotAddress { volume: self.layout.id, generation: self.layout.generation, slot: slot_index(slot) };
         let shard = ShardAddress { at, blob: self.blob.blob };
-        let (path, place, stripes, deadline) = (self.path, self.layout.slots[slot], self.stripes, self.deadline);
+        // The call outlasts the fetch, so that running out of time is never taken for its failure.
+        let (path, place, stripes, deadline) = (self.path, self.layout.slots[slot], self.stripes, self.deadline + TICK);
+        self.silent.push(SilentSlot { slot, read: path.loads.begin(place.drive), asked_at_age: self.clock.age(), is_hedged: false });
         let storage = if self.skips_blocks { &path.unverified } else { &path.cluster.storage };
-        let again = self.unready.contains(&slot);
+        let (was_unready, was_busy) = (self.unready.contains(&slot), self.busy.contains(&slot));
         self.events.push(Box::pin(async move {
-            if again {
-                runtime::time::sleep(ASK_AGAIN).await;
+            if was_busy {
+                await_retry(&path.hedges).await;
+            } else if was_unready {
+                sleep(ASK_AGAIN).await;
             }
-            let since = runtime::time::now();
-            let result = storage.read(place, shard, stripes.first, stripes.count, deadline).await;
-            SlotAnswer { slot, took: runtime::time::since(since), result }
+            SlotAnswer { slot, result: storage.read(place, shard, stripes.first, stripes.count, deadline).await }
         }));
     }
 
     fn answered(&mut self, answer: SlotAnswer) {
         let slot = answer.slot;
-        self.silent.retain(|silent| *silent != slot);
+        let index = self.silent.iter().position(|silent| silent.slot == slot).expect("only a silent slot answers");
+        let mut read = self.silent.remove(index).read;
         let result = match answer.result {
             // A header that names another blob is as good as rot: ids, home, scheme and checksum must all agree.
             Ok(blocks) if !self.fits(&blocks) => Err(storage::Error::Corrupt { detail: "the shard's header names another blob".into() }),
@@ -201,13 +262,16 @@ impl BlobFetch<'_> {
         };
         match result {
             Ok(blocks) => {
-                self.path.reads.note(answer.took);
+                // The pause before a repeated call is not the drive's.
+                read.bytes = Some(blocks.bytes.len()).filter(|_| !self.unready.contains(&slot) && !self.busy.contains(&slot));
+                self.slowest = self.slowest.max(Some(since(read.since)));
                 self.signed[slot] = blocks.header.shard_checksums;
                 self.blocks[slot] = Some(blocks.bytes);
             }
-            Err(storage::Error::NotReady { .. }) => {
-                if !self.unready.contains(&slot) {
-                    self.unready.push(slot);
+            Err(error @ (storage::Error::NotReady { .. } | storage::Error::Busy)) => {
+                let put_off = if error == storage::Error::Busy { &mut self.busy } else { &mut self.unready };
+                if !put_off.contains(&slot) {
+                    put_off.push(slot);
                 }
                 self.order.push_back(slot);
                 self.ask();
@@ -258,20 +322,68 @@ impl BlobFetch<'_> {
         }
     }
 
-    /// Ask one more slot for each silent one.
-    fn hedge(&mut self, forced: bool) {
-        if forced {
-            for slot in self.silent.iter().filter(|slot| !self.unready.contains(slot)) {
-                self.path.suspects.suspect_drive(self.layout.slots[*slot].drive, SUSPICION);
+    /// Ask other slots until enough of them work, free of charge. Counts an outage if too few are left.
+    fn leave_stalled(&mut self) {
+        let (is_tick, rpc) = (self.clock.tick(), self.path.cluster.storage.rpc());
+        let mut stalled = Vec::new();
+        for silent in &mut self.silent {
+            let place = self.layout.slots[silent.slot];
+            if self.clock.is_stalled(rpc, place, silent.asked_at_age) {
+                silent.is_hedged = true;
+                stalled.push(place.drive);
             }
         }
-        for _ in 0..self.silent.len() {
-            if self.order.is_empty() || (!forced && !self.path.hedges.spend()) {
-                return;
-            }
-            runtime::probe!("read-hedged");
-            self.ask();
+        // Otherwise it is more likely this node that is cut off.
+        if stalled.len() <= self.layout.scheme.parity() {
+            stalled.iter().for_each(|drive| self.path.suspects.suspect_drive(*drive, SUSPICION));
         }
+        let lacking = (self.lacking() + stalled.len()).saturating_sub(self.silent.len());
+        if is_tick && lacking > self.order.len() {
+            self.clock.count_outage(!stalled.is_empty());
+        }
+        (0..lacking).for_each(|_| self.ask());
+    }
+
+    /// Shards that are still needed.
+    fn lacking(&self) -> usize {
+        self.layout.scheme.data().saturating_sub(self.blocks.iter().flatten().count())
+    }
+
+    /// The age at which a silent slot lags. `None` while all are silent, or while the slots that are left could not replace them.
+    fn lag(&self) -> Option<Duration> {
+        let lone = (self.layout.scheme.data() == 1).then_some(LONE_READ_LAG);
+        let hedged = self.silent.iter().filter(|silent| silent.is_hedged).count();
+        let is_covered = !self.order.is_empty() && self.lacking() <= self.order.len() + hedged;
+        self.slowest.map(|slowest| lag_after(slowest, LAG_LEAST)).or(lone).filter(|_| is_covered)
+    }
+
+    /// No slot lags before this.
+    fn earliest_lag(&self) -> Option<Instant> {
+        Some(self.silent.iter().find(|silent| !silent.is_hedged)?.read.since + self.lag()?)
+    }
+
+    /// Ask one more slot for each that lags, as far as the budget goes. Returns when the next one lags.
+    fn hedge_lagging(&mut self) -> Option<Instant> {
+        let (lag, around, slots) = (self.lag()?, Surroundings::of(&self.path.cluster), &self.layout.slots);
+        let silent: Vec<SlotPlace> = self.silent.iter().map(|silent| slots[silent.slot]).collect();
+        let answered: Vec<SlotPlace> =
+            slots.iter().zip(&self.blocks).filter_map(|(place, block)| block.as_ref().and(Some(*place))).collect();
+        let link_lag = lag.max(LONE_READ_LAG + Duration::from_nanos(LINK_BYTE_NS * self.shard_bytes));
+        let mut next: Option<Instant> = None;
+        for (index, place) in silent.iter().enumerate() {
+            // A drive that answers other reads has a queue, and does not limp.
+            let asked = self.silent[index].read.since;
+            let quiet_since = self.path.loads.of(place.drive).answered.map_or(asked, |answered| answered.max(asked));
+            let lags_at = quiet_since + if around.may_be_link(*place, &silent, &answered) { link_lag } else { lag };
+            if now() < lags_at {
+                next = Some(next.map_or(lags_at, |next| next.min(lags_at)));
+            } else if !self.silent[index].is_hedged && !self.order.is_empty() && self.path.hedges.spend() {
+                runtime::probe!("read-hedged");
+                self.silent[index].is_hedged = true;
+                self.ask();
+            }
+        }
+        next
     }
 
     /// The bytes of the stripes, if the shards at hand make them. If not, and a shard is not what its writer signed, that one is
@@ -314,9 +426,10 @@ impl BlobFetch<'_> {
 
     async fn too_few(&mut self) -> Error {
         let have = self.blocks.iter().flatten().count();
-        let missing: Vec<SlotPlace> = self.failed.iter().chain(&self.silent).map(|slot| self.layout.slots[*slot]).collect();
-        let soon = runtime::time::now() + Duration::from_millis(50);
-        let map = runtime::time::timeout_at(soon, self.path.cluster.placement.map(soon)).await.ok().and_then(Result::ok);
+        let missing: Vec<SlotPlace> =
+            self.failed.iter().chain(self.silent.iter().map(|silent| &silent.slot)).map(|slot| self.layout.slots[*slot]).collect();
+        let soon = now() + Duration::from_millis(50);
+        let map = timeout_at(soon, self.path.cluster.placement.map(soon)).await.ok().and_then(Result::ok);
         let need = self.layout.scheme.data();
         // The blob is not lost if the unreachable shards would be enough. A drive that was replaced is not expected back.
         let is_replaced = |slot: &usize| {
@@ -346,15 +459,33 @@ mod tests {
         }
     }
 
+    const IDLE: Prospect = Prospect { is_suspected: false, is_outrun: false, wait: Duration::ZERO, distance: Distance::OtherZone };
+
+    fn with_suspects(doubted: &[usize], suspects: Range<u64>) -> Vec<usize> {
+        order(&layout(6), 1, doubted, |place| Prospect { is_suspected: suspects.contains(&place.drive.0), ..IDLE })
+    }
+
     #[test]
     fn the_slots_that_made_a_wrong_blob_are_asked_again() {
-        assert_eq!(order(&layout(6), &[0, 1, 2, 4], |place| place.drive.0 == 1), [0, 2, 4, 1, 3, 5]);
+        assert_eq!(with_suspects(&[0, 1, 2, 4], 1..2), [0, 2, 4, 1, 3, 5]);
     }
 
     #[test]
     fn suspected_slots_are_asked_last() {
-        assert_eq!(order(&layout(6), &[], |_| false), [0, 1, 2, 3, 4, 5]);
-        assert_eq!(order(&layout(6), &[], |place| place.drive.0 < 2), [2, 3, 4, 5, 0, 1]);
-        assert_eq!(order(&layout(6), &[], |_| true), [0, 1, 2, 3, 4, 5]);
+        assert_eq!(with_suspects(&[], 0..0), [0, 1, 2, 3, 4, 5]);
+        assert_eq!(with_suspects(&[], 0..2), [2, 3, 4, 5, 0, 1]);
+        assert_eq!(with_suspects(&[], 0..6), [0, 1, 2, 3, 4, 5]);
+    }
+
+    #[test]
+    fn the_nearest_parity_is_read_only_if_that_saves_more_than_decoding_costs() {
+        let prospect = |place: SlotPlace| match place.drive.0 {
+            0 => Prospect { wait: Duration::from_millis(3), ..IDLE },
+            5 => Prospect { distance: Distance::OwnZone, ..IDLE },
+            _ => IDLE,
+        };
+        assert_eq!(order(&layout(6), 16 << 10, &[], prospect), [1, 2, 3, 5, 4, 0]);
+        assert_eq!(order(&layout(6), 2 << 20, &[], prospect), [1, 2, 3, 0, 5, 4]);
+        assert_eq!(order(&Volume { scheme: Scheme::Replicas { n: 6 }, ..layout(6) }, 2 << 20, &[], prospect)[0], 5);
     }
 }

@@ -1,10 +1,15 @@
-//! Makes one blob safe: sends its shards to the slots of a volume, and to another volume if a slot refuses or is slow.
+//! Makes one blob safe: sends its shards to the slots of a volume, and to another volume if a slot refuses, stalls or lags.
 //!
-//! Always holds: each attempt on another volume has a new blob id.
+//! Always holds:
+//! - Each attempt on another volume has a new blob id, and earlier ones go on.
+//! - Slots that work are waited for until the deadline, and get no blame for it.
 
 use super::{Error, WritePath};
+use crate::blobs::distance::Surroundings;
 use crate::blobs::orphans::WrittenBlobs;
+use crate::blobs::outage::{OutageClock, await_retry};
 use crate::blobs::suspects::SUSPICION;
+use crate::blobs::throttle::Ticket;
 use crate::blobs::volumes::{self, Destination, FailedTargets, code_of, drive_names, slot_index};
 use bytes::Bytes;
 use erasure::{BlockChecksums, Code};
@@ -13,22 +18,18 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
 use protocol::{BlobId, BlobRef, DriveId, Home, SlotPlace, Volume};
-use runtime::time::Instant;
-use std::pin::pin;
+use runtime::rpc::flow::{BACKLOG_MAX, TICK, lag_after};
+use runtime::time::{Instant, now, since, sleep, timeout_at};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// A slot silent for longer than 4 x p99, within these bounds, is slow.
-const SLOW_LEAST: Duration = Duration::from_millis(200);
-const SLOW_MOST: Duration = Duration::from_secs(1);
-/// This long after the upper bound, the blob goes to another volume whatever the hedges cost.
-const FORCED_AFTER: Duration = Duration::from_millis(500);
-/// Under load all drives have queues, and hedges would lengthen them. So both bounds rise to this many times the median latency,
-/// but to at most half of the blob's remaining time.
-const QUEUEING_FACTOR: u32 = 8;
+/// No append lags before this.
+const LAG_LEAST: Duration = Duration::from_millis(200);
 /// Volumes tried for one blob, not counting sealed ones. A lost drive seals many at once, and each says so without delay.
 const ATTEMPTS_MAX: usize = 8;
+/// So many attempts leave a slot that is loading, as another volume may be ready. Later ones wait for it.
+const IMPATIENT_ATTEMPTS: usize = 3;
 /// Pause before a volume is asked for again.
 const PAUSE: Duration = Duration::from_millis(250);
 
@@ -43,6 +44,9 @@ impl WritePath {
         written: Arc<WrittenBlobs>,
     ) -> Result<BlobRef, Error> {
         let bytes = u32::try_from(blob.len()).expect("a blob has at most 32 MiB");
+        // A new body is refused while nothing of it was sent, and not begun with too little time left.
+        let launch_by = if written.is_empty() { deadline.min(now() + BACKLOG_MAX) } else { deadline };
+        let flight = self.throttle.launch(blob.len(), launch_by).await.ok_or(Error::Busy)?;
         let shards = Shards::new(blob);
         let checksum = shards.of_blocks.blob();
         self.hedges.earn();
@@ -54,6 +58,9 @@ impl WritePath {
             checksum,
             shards,
             deadline,
+            flight: Some(flight),
+            clock: OutageClock::start(),
+            lags_at: None,
             attempts: Vec::new(),
             safe: None,
             failed: FailedTargets::default(),
@@ -72,8 +79,8 @@ impl WritePath {
 
     /// Drives as people know them.
     async fn names(&self, places: &[SlotPlace]) -> String {
-        let soon = runtime::time::now() + Duration::from_millis(50);
-        let map = runtime::time::timeout_at(soon, self.cluster.placement.map(soon)).await.ok().and_then(Result::ok);
+        let soon = now() + Duration::from_millis(50);
+        let map = timeout_at(soon, self.cluster.placement.map(soon)).await.ok().and_then(Result::ok);
         drive_names(map.as_deref(), places)
     }
 }
@@ -121,6 +128,11 @@ struct BlobWrite<'a> {
     checksum: u64,
     shards: Shards,
     deadline: Instant,
+    /// Its place in the window, until it is stuck.
+    flight: Option<Ticket<'a>>,
+    clock: OutageClock,
+    /// When the last attempt begins to lag, if that is still to come.
+    lags_at: Option<Instant>,
     attempts: Vec<Attempt>,
     /// The attempt that counts.
     safe: Option<usize>,
@@ -145,18 +157,29 @@ struct Attempt {
     failed: bool,
     /// A slot said that the volume is sealed.
     sealed: bool,
+    sent: Instant,
+    /// The same by the [`OutageClock`].
+    sent_at_age: Duration,
+    /// The age at which its silent slots lag. Known once parity would cover them.
+    lag: Option<Duration>,
+    /// Slots for which another attempt was sought.
+    hedged: Vec<SlotPlace>,
 }
 
 enum Event {
     Picked(Result<Arc<Volume>, volumes::Error>),
-    Appended { attempt: usize, slot: usize, took: Duration, result: Result<(), storage::Error> },
-    Slow { attempt: usize, forced: bool },
+    Appended { attempt: usize, slot: usize, result: Result<(), storage::Error> },
     Paused,
 }
 
 impl Attempt {
     fn silent(&self) -> Vec<SlotPlace> {
         self.volume.slots.iter().zip(&self.done).filter(|(_, done)| !**done).map(|(place, _)| *place).collect()
+    }
+
+    /// The hedged slots that are still silent.
+    fn outrun(&self) -> impl Iterator<Item = SlotPlace> {
+        self.silent().into_iter().filter(|place| self.hedged.contains(place))
     }
 
     fn safe(&self) -> bool {
@@ -176,18 +199,23 @@ impl Drop for BlobWrite<'_> {
 impl BlobWrite<'_> {
     async fn run(&mut self) -> Result<(protocol::VolumeId, BlobId), Error> {
         self.pick(self.failed.clone());
-        let end = runtime::time::sleep(self.deadline.saturating_duration_since(runtime::time::now()));
-        let mut end = pin!(end);
         loop {
-            let event = runtime::select! {
-                event = self.events.next() => event,
-                () = &mut end => return Err(self.late().await),
+            let alarm = self.clock.next_tick().min(self.lags_at.unwrap_or(self.deadline)).min(self.deadline);
+            let event = timeout_at(alarm, self.events.next()).await;
+            if now() >= self.deadline {
+                self.flight.take().into_iter().for_each(Ticket::expire);
+                return Err(Error::Busy);
+            }
+            let Ok(event) = event else {
+                self.watch();
+                if self.clock.has_run_out() {
+                    return Err(self.late().await);
+                }
+                continue;
             };
             // Nothing under way: a failed attempt could not be followed by another.
             let Some(event) = event else { return Err(self.late().await) };
             match event {
-                // Its calls would fail unsent, and healthy nodes would get the blame.
-                Event::Picked(Ok(_)) if runtime::time::now() >= self.deadline => return Err(self.late().await),
                 Event::Picked(Ok(volume)) => {
                     assert!(self.picking, "one volume is picked at a time");
                     self.picking = false;
@@ -197,19 +225,14 @@ impl BlobWrite<'_> {
                     self.picking = false;
                     self.not_picked(error)?;
                 }
-                Event::Appended { attempt, slot, took, result: Ok(()) } => {
-                    self.path.appends.note(took);
-                    self.attempts[attempt].done[slot] = true;
+                Event::Appended { attempt, slot, result: Ok(()) } => {
+                    self.appended(attempt, slot);
                     if self.attempts[attempt].safe() {
-                        if attempt > 0 {
-                            runtime::probe!("second-volume-won");
-                        }
-                        self.safe = Some(attempt);
+                        self.finish(attempt);
                         return Ok((self.attempts[attempt].volume.id, self.attempts[attempt].blob));
                     }
                 }
-                Event::Appended { attempt, slot, result: Err(error), .. } => self.refused(attempt, slot, &error),
-                Event::Slow { attempt, forced } => self.slow(attempt, forced),
+                Event::Appended { attempt, slot, result: Err(error) } => self.refused(attempt, slot, &error),
                 Event::Paused => {
                     // What could not be reached may be back; suspicion still steers away from it.
                     if self.may_come_back {
@@ -218,6 +241,32 @@ impl BlobWrite<'_> {
                     self.pick(self.failed.clone());
                 }
             }
+        }
+    }
+
+    fn appended(&mut self, number: usize, slot: usize) {
+        let (now, attempt) = (now(), &mut self.attempts[number]);
+        let took = now.saturating_duration_since(attempt.sent);
+        attempt.done[slot] = true;
+        self.path.laggards.answered(attempt.volume.slots[slot].drive, attempt.lag.is_none_or(|lag| took < lag), now);
+        // When most slots are silent it is not a drive that is slow, and a second copy makes it worse.
+        if attempt.done.iter().filter(|done| !**done).count() <= attempt.volume.scheme.parity() {
+            self.lags_at = Some(attempt.sent + *attempt.lag.insert(lag_after(took, LAG_LEAST)));
+        }
+    }
+
+    /// Take the attempt `winner`, and learn from the race if there was one.
+    fn finish(&mut self, winner: usize) {
+        self.safe = Some(winner);
+        self.flight.take().into_iter().for_each(Ticket::finish);
+        if winner > 0 {
+            runtime::probe!("second-volume-won");
+        }
+        for place in self.attempts[..winner].iter().flat_map(Attempt::outrun) {
+            self.path.suspects.suspect_drive(place.drive, SUSPICION);
+        }
+        if self.attempts.get(winner + 1).is_some_and(|hedge| !hedge.failed && since(hedge.sent) >= LAG_LEAST) {
+            self.attempts[winner].hedged.iter().for_each(|place| self.path.laggards.excuse(place.drive, now()));
         }
     }
 
@@ -237,22 +286,9 @@ impl BlobWrite<'_> {
 
     fn pause(&self) {
         self.events.push(Box::pin(async {
-            runtime::time::sleep(PAUSE).await;
+            sleep(PAUSE).await;
             Event::Paused
         }));
-    }
-
-    /// Repeats the hedge after a pause, if the last attempt waits for few slots while another node has answered.
-    fn hedge_again(&self) {
-        let attempt = self.attempts.len() - 1;
-        let (volume, silent) = (&self.attempts[attempt].volume, self.attempts[attempt].silent());
-        let has_answered = |place: &SlotPlace| silent.iter().all(|other| other.node != place.node);
-        if silent.len() <= volume.scheme.parity() && volume.slots.iter().any(has_answered) {
-            self.events.push(Box::pin(async move {
-                runtime::time::sleep(PAUSE).await;
-                Event::Slow { attempt, forced: true }
-            }));
-        }
     }
 
     fn not_picked(&mut self, error: volumes::Error) -> Result<(), Error> {
@@ -262,9 +298,6 @@ impl BlobWrite<'_> {
         let definite = matches!(&error, volumes::Error::CannotPlace { missing, .. } if !awaits_a_stand_in(missing)) && !self.may_come_back;
         if self.live() {
             // The attempt under way is all there is, until the root leader has confirmed that a node is silent, and allows a stand-in.
-            if matches!(error, volumes::Error::CannotPlace { .. }) {
-                self.hedge_again();
-            }
             self.problem = Some(error);
             return Ok(());
         }
@@ -300,27 +333,23 @@ impl BlobWrite<'_> {
             shard_checksums: self.shards.checksums.clone(),
         };
         let attempt = self.attempts.len();
-        let deadline = self.deadline;
+        // The calls outlast the blob, so that running out of time is never taken for their failure.
+        let deadline = self.deadline + TICK;
         for (slot, (place, bytes)) in volume.slots.iter().zip(&self.shards.shards).enumerate() {
             let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: slot_index(slot) };
             let (place, bytes, epoch, header) = (*place, bytes.clone(), volume.epoch, header.clone());
             self.events.push(Box::pin(async move {
-                let since = runtime::time::now();
-                let result = storage.append(place, ShardAddress { at, blob }, epoch, header, bytes, deadline).await;
-                Event::Appended { attempt, slot, took: runtime::time::since(since), result }
+                loop {
+                    match storage.append(place, ShardAddress { at, blob }, epoch, header.clone(), bytes.clone(), deadline).await {
+                        Err(storage::Error::Busy) => await_retry(&path.hedges).await,
+                        Err(storage::Error::NotReady { .. }) if attempt >= IMPATIENT_ATTEMPTS => await_retry(&path.hedges).await,
+                        result => return Event::Appended { attempt, slot, result },
+                    }
+                }
             }));
         }
-        let remaining = deadline.saturating_duration_since(runtime::time::now());
-        let queueing = path.appends.median().saturating_mul(QUEUEING_FACTOR).min(remaining / 2);
-        let (least, most) = (SLOW_LEAST.max(queueing), SLOW_MOST.max(queueing));
-        for (wait, forced) in [(path.appends.delay(4, least, most), false), (most + FORCED_AFTER, true)] {
-            self.events.push(Box::pin(async move {
-                runtime::time::sleep(wait).await;
-                Event::Slow { attempt, forced }
-            }));
-        }
-        let done = vec![false; volume.slots.len()];
-        self.attempts.push(Attempt { volume, blob, done, failed: false, sealed: false });
+        let (done, sent, sent_at_age) = (vec![false; volume.slots.len()], now(), self.clock.age());
+        self.attempts.push(Attempt { volume, blob, done, failed: false, sealed: false, sent, sent_at_age, lag: None, hedged: Vec::new() });
     }
 
     /// A slot refused its shard: the blob goes whole to another volume.
@@ -336,11 +365,11 @@ impl BlobWrite<'_> {
         }
         let drive_failed = match error {
             // The root leader offers a stand-in scheme once the next heartbeat has told it of a closed drive.
-            Unreachable { .. } | Unknown { .. } | Busy | Drive { .. } => {
+            Unreachable { .. } | Unknown { .. } | Drive { .. } => {
                 self.may_come_back = true;
                 true
             }
-            NotReady { .. } => {
+            NotReady { .. } | Busy => {
                 self.may_come_back = true;
                 false
             }
@@ -364,32 +393,66 @@ impl BlobWrite<'_> {
         }
     }
 
-    /// Some slots are silent: try another volume besides.
-    fn slow(&mut self, attempt: usize, forced: bool) {
-        let slow = &self.attempts[attempt];
-        let latest = attempt + 1 == self.attempts.len();
-        if slow.failed || !latest {
-            return;
-        }
-        let silent = slow.silent();
-        // When most slots are silent it is not a drive that is slow, and a second copy makes it worse.
-        let few = silent.len() <= slow.volume.scheme.parity();
-        let affordable = forced || (few && self.path.hedges.spend());
-        if !affordable {
-            return;
-        }
-        runtime::probe!("blob-hedged-to-another-volume");
-        if few {
-            for place in &silent {
-                self.path.suspects.suspect_drive(place.drive, SUSPICION);
+    /// Look at the silent slots, at each tick and when they begin to lag.
+    fn watch(&mut self) {
+        self.lags_at.take_if(|at| *at <= now());
+        if self.clock.tick() {
+            let live = (0..self.attempts.len()).filter(|attempt| !self.attempts[*attempt].failed);
+            let stalls: Vec<_> = live.map(|attempt| (attempt, self.stalled(attempt))).collect();
+            if stalls.iter().all(|(_, stalled)| !stalled.is_empty()) {
+                return self.no_attempt_works(stalls);
             }
         }
+        if let Some(lagging) = self.lagging()
+            && (lagging.iter().all(|place| self.path.suspects.suspected(*place)) || self.path.hedges.spend())
+        {
+            self.attempts.last_mut().expect("it lags").hedged = lagging;
+            self.hedge();
+        }
+    }
+
+    fn stalled(&self, attempt: usize) -> Vec<SlotPlace> {
+        let (attempt, rpc) = (&self.attempts[attempt], self.path.cluster.storage.rpc());
+        attempt.silent().into_iter().filter(|place| self.clock.is_stalled(rpc, *place, attempt.sent_at_age)).collect()
+    }
+
+    /// `stalls` has each attempt that has not failed, with its stalled slots.
+    fn no_attempt_works(&mut self, stalls: Vec<(usize, Vec<SlotPlace>)>) {
+        if !(self.picking && self.to.volumes.is_building()) {
+            self.clock.count_outage(!stalls.is_empty());
+        }
+        self.flight.take_if(|_| self.clock.is_stuck());
+        for (attempt, stalled) in stalls {
+            // Otherwise it is more likely this node that is cut off.
+            if stalled.len() <= self.attempts[attempt].volume.scheme.parity() {
+                stalled.iter().for_each(|place| self.path.suspects.suspect_drive(place.drive, SUSPICION));
+            }
+            self.attempts[attempt].hedged = stalled;
+        }
+        if self.live() {
+            self.hedge();
+        }
+    }
+
+    /// The silent slots of the last attempt, if other drives would probably be quicker. A blob is hedged for that only once.
+    fn lagging(&self) -> Option<Vec<SlotPlace>> {
+        let last = self.attempts.last().filter(|last| !last.failed && !self.picking)?;
+        let lag = last.lag.filter(|lag| since(last.sent) >= *lag && self.attempts.iter().all(|attempt| attempt.hedged.is_empty()))?;
+        let (around, silent) = (Surroundings::of(&self.path.cluster), last.silent());
+        let answered: Vec<SlotPlace> = last.volume.slots.iter().copied().filter(|place| !silent.contains(place)).collect();
+        let has_spares = around.has_spares(&silent, &last.volume.slots);
+        let limps = |place: &SlotPlace| {
+            !around.may_be_link(*place, &silent, &answered) && self.path.laggards.limps(place.drive, lag, has_spares, now())
+        };
+        silent.iter().any(limps).then_some(silent)
+    }
+
+    /// Try a volume without the hedged slots besides.
+    fn hedge(&mut self) {
+        runtime::probe!("blob-hedged-to-another-volume");
         self.may_come_back = true;
         let mut failed = self.failed.clone();
-        failed.volumes.extend(self.attempts.iter().map(|attempt| (attempt.volume.id, attempt.volume.epoch)));
-        if few {
-            failed.drives.extend(silent.iter().map(|place| place.drive));
-        }
+        failed.drives.extend(self.attempts.iter().flat_map(Attempt::outrun).map(|place| place.drive));
         self.pick(failed);
     }
 

@@ -1,36 +1,28 @@
 //! The blobs of one body on their way to the drives, while the next one is read.
 //!
-//! Always holds:
-//! - Blobs are listed in the order of the body, whichever is durable first. None is listed behind one that failed.
-//! - Two blobs are sent at once only if the last one was quick. The second keeps the drives busy while the first is confirmed. On a slow
-//!   link it would only double the time of both, and cause hedges and timeouts.
+//! Always holds: blobs are listed in the order of the body, whichever is durable first. None is listed behind one that failed.
 
 use super::Error;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesOrdered;
 use protocol::BlobRef;
-use runtime::time;
 use std::pin::pin;
-use std::time::Duration;
 
-/// A blob is quick if it is durable within this time: half of the least after which a slot counts as slow.
-const QUICK: Duration = Duration::from_millis(100);
+/// Most blobs of a body that are being read or sent. With 8 MiB each they fill a link of 1 Gbit/s and 100 ms.
+const BLOBS_MAX: usize = 4;
 
 /// Blobs make progress only while one of its methods is awaited. After an error the caller drops it.
 #[derive(Default)]
 pub(super) struct Pipeline<'a> {
-    /// Each gives the time that it took.
-    sending: FuturesOrdered<BoxFuture<'a, Result<(BlobRef, Duration), Error>>>,
+    sending: FuturesOrdered<BoxFuture<'a, Result<BlobRef, Error>>>,
     safe: Vec<BlobRef>,
-    was_quick: bool,
 }
 
 impl<'a> Pipeline<'a> {
     /// Take the next blob, after [`make_room`](Self::make_room).
     pub fn send(&mut self, blob: impl Future<Output = Result<BlobRef, Error>> + Send + 'a) {
-        let since = time::now();
-        self.sending.push_back(Box::pin(async move { Ok((blob.await?, time::since(since))) }));
+        self.sending.push_back(Box::pin(blob));
     }
 
     /// Await `future` while the blobs are being sent.
@@ -45,9 +37,9 @@ impl<'a> Pipeline<'a> {
         Ok(future.await)
     }
 
-    /// Wait until another blob may be sent.
-    pub async fn make_room(&mut self) -> Result<(), Error> {
-        while self.sending.len() > usize::from(self.was_quick) {
+    /// Wait until another blob may be read. A body reads ahead only while the window `has_room`, so that bodies take turns on a full link.
+    pub async fn make_room(&mut self, has_room: impl Fn() -> bool) -> Result<(), Error> {
+        while self.sending.len() >= BLOBS_MAX || (self.is_sending() && !has_room()) {
             self.await_oldest().await?;
         }
         Ok(())
@@ -55,10 +47,7 @@ impl<'a> Pipeline<'a> {
 
     /// Wait until the oldest blob that is being sent, if any, is durable. Can be cancelled without loss.
     pub async fn await_oldest(&mut self) -> Result<(), Error> {
-        if let Some((blob, took)) = self.sending.next().await.transpose()? {
-            self.safe.push(blob);
-            self.was_quick = took < QUICK;
-        }
+        self.safe.extend(self.sending.next().await.transpose()?);
         Ok(())
     }
 
@@ -117,14 +106,10 @@ mod tests {
     }
 
     #[test]
-    fn two_blobs_are_sent_at_once_only_after_a_quick_one() {
-        for (times, at_once) in [(vec![], 1), (vec![QUICK / 2], 2), (vec![QUICK / 2, QUICK], 1)] {
+    fn several_blobs_are_sent_at_once_only_while_the_window_has_room() {
+        for (has_room, at_once) in [(false, 1), (true, BLOBS_MAX)] {
             let mut pipeline = Pipeline::default();
-            for took in times {
-                pipeline.sending.push_back(Box::pin(async move { Ok((blob(1), took)) }));
-                pipeline.await_oldest().now_or_never().unwrap().unwrap();
-            }
-            let sent: Vec<_> = (0..3).map_while(|_| pipeline.make_room().now_or_never().map(|_| send(&mut pipeline))).collect();
+            let sent: Vec<_> = (0..9).map_while(|_| pipeline.make_room(|| has_room).now_or_never().map(|_| send(&mut pipeline))).collect();
             assert_eq!(sent.len(), at_once);
         }
     }

@@ -1,11 +1,12 @@
-//! The stages through which each blob of a body passes: pay, read its beginning, read the rest, verify, send.
+//! The stages through which each blob of a body passes: pay, make room, read its beginning, read the rest, verify, send.
 //!
 //! Always holds: earlier blobs go on being sent while a stage waits, and a failure of one of them ends the wait. The last blob is sent only
 //! after the whole body was verified.
 
 use super::pipeline::Pipeline;
-use super::{ANSWER_RESERVE, BEGINNING_BYTES, COMMIT_RESERVE, Error, Memory, StoredBody, WritePath, admission_wait, fill, pace};
+use super::{BEGINNING_BYTES, Error, Memory, StoredBody, WritePath, admission_deadline, fill, pace};
 use crate::blobs::orphans::{Commit, WrittenBlobs};
+use crate::blobs::throttle::Ticket;
 use crate::blobs::volumes::Destination;
 use crate::body::digest::VerifiedDigests;
 use crate::body::incoming::IncomingBody;
@@ -13,10 +14,11 @@ use crate::memory::admission::{Admission, AdmittedMemory};
 use crate::memory::share::Share;
 use crate::memory::transfers::Upload;
 use crate::tenants::tenant::Tenant;
-use protocol::limits::PUT_WAIT;
 use protocol::{Body, ClassName, Home};
 use runtime::probe::waypoint;
-use runtime::time::{Instant, now};
+use runtime::rpc::flow::{ADMISSION_MAX, COMMIT_RESERVE, TICK, WORK_MAX};
+use runtime::time::{Instant, now, since, timeout};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +36,8 @@ pub(super) struct BodyWriter<'a> {
     blob_bytes_max: u64,
     /// What the tenant's rate limit has let in, and no blob has taken yet. A blob may turn out shorter than what was paid for.
     paid_bytes: usize,
+    /// By when the first blob must be admitted. `None` for later ones.
+    first_deadline: Option<Instant>,
 }
 
 /// The first bytes of a blob, and their memory. Empty if the blob needs no beginning.
@@ -44,7 +48,8 @@ pub(super) struct Beginning {
 }
 
 /// A blob that is read whole, and its memory.
-pub(super) struct FilledBlob {
+pub(super) struct FilledBlob<'a> {
+    backlog: Ticket<'a>,
     upload: Arc<Upload>,
     admitted: AdmittedMemory,
     bytes: Vec<u8>,
@@ -58,7 +63,20 @@ impl<'a> BodyWriter<'a> {
         let admission = path.admission.for_tenant(tenant.clone());
         let blob_bytes_max = path.paced_blob_bytes(tenant.as_deref(), memory);
         let pipeline = Pipeline::default();
-        BodyWriter { path, home, to, incoming, memory, admission, tenant, pipeline, written, blob_bytes_max, paid_bytes: 0 }
+        BodyWriter {
+            path,
+            home,
+            to,
+            incoming,
+            memory,
+            admission,
+            tenant,
+            pipeline,
+            written,
+            blob_bytes_max,
+            paid_bytes: 0,
+            first_deadline: None,
+        }
     }
 
     /// Wait until the tenant's rate limit lets the next blob in.
@@ -69,19 +87,29 @@ impl<'a> BodyWriter<'a> {
         Ok(())
     }
 
+    /// Wait until the earlier blobs of this body leave room for another.
+    pub async fn make_room(&mut self) -> Result<(), Error> {
+        let (throttle, bytes) = (&self.path.throttle, self.path.next_size(self.incoming.remaining_stored()));
+        self.first_deadline = (self.pipeline.blob_count() == 0).then(|| now() + ADMISSION_MAX);
+        self.pipeline.make_room(|| throttle.has_room(bytes)).await
+    }
+
     /// Read the first [`BEGINNING_BYTES`] of a large blob, so that a client that sends nothing holds little memory.
     pub async fn read_beginning(&mut self) -> Result<Beginning, Error> {
         let path = self.path;
         let is_needed = self.memory == Memory::PerBlob
             && path.admission.has_beginnings()
-            && path.next_size(self.incoming.remaining_stored()) > BEGINNING_BYTES;
+            && path.next_size(self.incoming.remaining_stored()) > BEGINNING_BYTES
+            // New requests hold their beginnings while they wait for this one.
+            && (self.first_deadline.is_some() || !path.throttle.is_crowded());
         if !is_needed {
             return Ok(Beginning::default());
         }
-        let wait = admission_wait(&self.pipeline);
         let cost = path.blob_memory(BEGINNING_BYTES as u64);
-        let begun = self.admission.begin(cost, now() + wait);
-        let admitted = self.pipeline.alongside(begun).await?.map_err(|_| Error::Busy)?;
+        let begun = async { self.admission.begin(cost, admission_deadline(self.first_deadline)).await.ok() };
+        let begun = self.admission.unless_stopping(self.first_deadline.is_some(), begun);
+        let admitted = self.pipeline.alongside(begun).await?.ok_or(Error::Busy)?;
+        let clients_turn = now();
         let upload = path.upload(self.memory, Share::Beginnings, cost, self.incoming);
         let mut bytes = Vec::with_capacity(BEGINNING_BYTES);
         if let Err(error) = fill(&upload, self.incoming, &mut bytes, BEGINNING_BYTES, &mut self.pipeline).await {
@@ -89,21 +117,39 @@ impl<'a> BodyWriter<'a> {
             drop(admitted);
             return Err(error);
         }
+        self.first_deadline = self.first_deadline.map(|deadline| deadline + since(clients_turn));
         Ok(Beginning { admitted: Some(admitted), bytes })
     }
 
-    /// Get the memory of the whole blob, and read the rest of it. It ends early if other requests need that memory.
-    pub async fn read_blob(&mut self, beginning: Beginning) -> Result<FilledBlob, Error> {
+    /// Join the backlog, get the memory of the whole blob, and read the rest of it. It ends early if other requests need that memory.
+    pub async fn read_blob(&mut self, beginning: Beginning) -> Result<FilledBlob<'a>, Error> {
         let (path, mut bytes) = (self.path, beginning.bytes);
         let wanted = self.blob_bytes_max.min(bytes.len() as u64 + self.incoming.remaining_stored());
-        let (size, mut admitted) = path.admit(&self.admission, wanted, self.memory, &mut self.pipeline).await?;
+        let backlog = match self.first_deadline.filter(|_| !self.admission.is_favoured()) {
+            Some(deadline) => {
+                self.admission.unless_stopping(true, path.throttle.admit(path.next_size(wanted), deadline)).await.ok_or(Error::Busy)?
+            }
+            None => path.throttle.admit_at_once(path.next_size(wanted)),
+        };
+        let (size, mut admitted) = path.admit(&self.admission, wanted, self.memory, &mut self.pipeline, self.first_deadline).await?;
         let size = self.incoming.blob_size(bytes.len(), size);
         bytes.reserve_exact(size - bytes.len());
         drop(beginning.admitted);
         self.incoming.offload_hashing(&path.hashing_threads);
         let cost = path.blob_memory(size as u64);
         let upload = path.upload(self.memory, path.admission.share(cost), cost, self.incoming);
-        if let Err(error) = fill(&upload, self.incoming, &mut bytes, size, &mut self.pipeline).await {
+        let (filled, backlog) = {
+            let mut filling = pin!(fill(&upload, self.incoming, &mut bytes, size, &mut self.pipeline));
+            match timeout(TICK, &mut filling).await {
+                Ok(filled) => (filled, backlog),
+                // A slow client is no load on the cluster, and must not keep others out.
+                Err(_) => {
+                    drop(backlog);
+                    (filling.await, path.throttle.admit_at_once(size))
+                }
+            }
+        };
+        if let Err(error) = filled {
             drop(admitted);
             return Err(error);
         }
@@ -115,7 +161,7 @@ impl<'a> BodyWriter<'a> {
             admitted.shrink_to(path.blob_memory(bytes.len() as u64));
         }
         upload.filled(path.blob_memory(bytes.len() as u64));
-        Ok(FilledBlob { upload, admitted, bytes })
+        Ok(FilledBlob { backlog, upload, admitted, bytes })
     }
 
     /// Check the body's length and digests if all of it is read. `None` if more blobs follow.
@@ -126,19 +172,18 @@ impl<'a> BodyWriter<'a> {
         }
     }
 
-    /// Begin to store `blob`, once the pipeline has room and the tenant has its turn. Returns when the client's patience began to count.
-    pub async fn send(&mut self, blob: FilledBlob) -> Result<Instant, Error> {
+    /// Begin to store `blob`, once the tenant has its turn. Returns when the client's patience began to count.
+    pub async fn send(&mut self, blob: FilledBlob<'a>) -> Result<Instant, Error> {
         let ready = now();
         if self.pipeline.is_sending() {
-            self.pipeline.make_room().await?;
             self.pipeline.alongside(waypoint("gateway-between-blobs")).await?;
         }
         let turn = self.pipeline.alongside(Tenant::turn(self.tenant.as_deref(), "write", blob.bytes.len())).await?;
         let ready = ready + turn.as_ref().map_or(Duration::ZERO, |turn| turn.waited);
-        let FilledBlob { upload, admitted, bytes } = blob;
-        let placing = self.path.place(self.home, self.to, bytes.into(), ready + PUT_WAIT - COMMIT_RESERVE, self.written.clone());
+        let FilledBlob { backlog, upload, admitted, bytes } = blob;
+        let placing = self.path.place(self.home, self.to, bytes.into(), ready + WORK_MAX - COMMIT_RESERVE, self.written.clone());
         self.pipeline.send(async move {
-            let _held_until_safe = (admitted, upload, turn);
+            let _held_until_safe = (admitted, upload, turn, backlog);
             placing.await
         });
         Ok(ready)
@@ -150,7 +195,7 @@ impl<'a> BodyWriter<'a> {
         let safe_bytes: u64 = safe.iter().map(|blob| u64::from(blob.bytes)).sum();
         let (bytes, stored_bytes) = self.incoming.taken();
         assert_eq!(safe_bytes, stored_bytes, "every byte taken from the body went into exactly one durable blob");
-        let commit = Commit { deadline: ready + PUT_WAIT - ANSWER_RESERVE, written: self.written };
+        let commit = Commit { deadline: ready + WORK_MAX, written: self.written };
         Ok(StoredBody { body: Body::Blobs(safe), bytes, digested, commit, _turn: None })
     }
 }
