@@ -47,7 +47,7 @@ const LONG: Duration = Duration::from_secs(5);
 pub struct Drive {
     disk: Arc<dyn Disk>,
     slots: RwLock<BTreeMap<SlotAddress, SlotState>>,
-    admission: Arc<Admission>,
+    pub(crate) admission: Arc<Admission>,
     recoveries: Arc<Semaphore>,
     /// The removal horizon: no slot is created for a volume up to this one. Locked while a slot is created or removed, because two callers
     /// may ask for the same slot.

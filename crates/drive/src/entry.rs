@@ -1,6 +1,7 @@
 //! The entries of a slot's catalog and index: the state of one blob, and the totals over all live shards.
 
 use protocol::BlobId;
+use std::ops::Range;
 
 /// Where a shard's record lies in the slot file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -9,6 +10,18 @@ pub(crate) struct Entry {
     pub offset: u64,
     pub header_bytes: u32,
     pub shard_bytes: u32,
+}
+
+impl Entry {
+    /// The bytes of the file that hold the record's header.
+    pub(crate) fn header(&self) -> Range<u64> {
+        self.offset..self.offset + u64::from(self.header_bytes)
+    }
+
+    /// Those of the whole record, with its padding.
+    pub(crate) fn record(&self) -> Range<u64> {
+        self.offset..self.header().end + u64::from(self.shard_bytes).next_multiple_of(crate::SECTOR_BYTES as u64)
+    }
 }
 
 /// What a slot knows of a blob.

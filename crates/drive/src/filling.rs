@@ -8,7 +8,7 @@
 use crate::Refusal;
 use crate::drive::{Drive, FILLING_SUFFIX};
 use crate::partial::{self, FileClaim};
-use crate::slot_file::{EarlierShards, SlotFile};
+use crate::slot_file::{EarlierShards, STEP_BYTES_MAX, SlotFile, Sweep};
 use crate::slot_header::RECORDS_START;
 use bytes::Bytes;
 use protocol::layout::{ShardHeader, SlotAddress};
@@ -21,8 +21,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Shards that one job reads back: others wait for the drive meanwhile.
-const PROVEN_AT_ONCE: usize = 4;
 /// The longest wait for a job of the drive. The filling holds memory that other work waits for.
 const JOB_WAIT: Duration = Duration::from_secs(60);
 
@@ -130,7 +128,8 @@ impl Filling {
         Ok(self)
     }
 
-    fn written_bytes(&self) -> u64 {
+    /// Bytes of the records in its file, with those of an interrupted fill.
+    pub fn written_bytes(&self) -> u64 {
         self.file.as_ref().map_or(0, |file| file.end() - RECORDS_START)
     }
 
@@ -192,25 +191,30 @@ impl Filling {
     }
 
     /// [`Filling::finish`] with pacing: awaits `turn` before each step of verification, and holds its result during the step.
-    pub async fn finish_in_turns<T, F>(mut self, given_up: BTreeSet<BlobId>, turn: impl Fn() -> F) -> Result<(), Refusal>
+    pub async fn finish_in_turns<T, F>(self, given_up: BTreeSet<BlobId>, turn: impl Fn() -> F) -> Result<(), Refusal>
     where
         F: Future<Output = T>,
+    {
+        let sized = move || {
+            let turn = turn();
+            async move { (turn.await, STEP_BYTES_MAX) }
+        };
+        self.finish_in_steps(given_up, sized).await
+    }
+
+    /// As [`finish_in_turns`](Self::finish_in_turns), but `turn` also says about how many bytes the step reads.
+    pub async fn finish_in_steps<T, F>(mut self, given_up: BTreeSet<BlobId>, turn: impl Fn() -> F) -> Result<(), Refusal>
+    where
+        F: Future<Output = (T, usize)>,
     {
         while !self.earlier.is_empty() {
             let (_turn, unwanted) = (turn().await, self.earlier.take_some());
             self.run(move |file| file.void(&unwanted)).await?;
         }
-        let mut cached = Some(0);
-        while let Some(from) = cached {
-            cached = self.run(move |file| file.forget_cached(from)).await?;
-        }
-        let mut after = None;
-        loop {
-            let _turn = turn().await;
-            after = self.run(move |file| file.prove(after, PROVEN_AT_ONCE)).await?;
-            if after.is_none() {
-                break;
-            }
+        let (mut is_proven, mut sweep) = (false, Sweep::default());
+        while !is_proven {
+            let (_turn, bytes) = turn().await;
+            (is_proven, sweep) = self.run(move |file| Ok((file.prove(&mut sweep, bytes)?, sweep))).await?;
         }
         self.run(SlotFile::settle).await?;
         runtime::probe::waypoint("drive-fill-verified").await;
@@ -235,11 +239,15 @@ impl Filling {
         }
         let Some(file) = self.file.take() else { return Err(Refusal::Invalid { detail: "an earlier job was cut off".into() }) };
         let claim = self.claim.clone();
-        let done = disk::run(&disk, move || {
+        let job = move || {
             let outcome = job(&file);
             claim.note_useful(if outcome.is_ok() { file.end() } else { 0 });
             (file, outcome)
-        });
+        };
+        let done = async {
+            let _streaming = self.drive.admission.stream().await;
+            disk::run(&disk, job).await
+        };
         let Ok((file, outcome)) = timeout(JOB_WAIT, done).await else { return Err(Refusal::Busy) };
         self.file = Some(file);
         outcome

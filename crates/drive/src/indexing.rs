@@ -14,6 +14,16 @@ const LOOK: Duration = Duration::from_secs(30);
 const HOURLY: u64 = 120;
 
 impl Drive {
+    /// Index the slots that the next start would have to scan, the longest scan first. For a node that stops; it may give up at any time.
+    pub async fn index_tails(&self) {
+        let slots = self.read_slots().into_iter().filter_map(|(_, slot)| slot);
+        let mut due: Vec<_> = slots.filter_map(|slot| Some((slot.avoidable_scan()?, slot))).collect();
+        due.sort_by_key(|(bytes, _)| *bytes);
+        while let Some((_, slot)) = due.pop() {
+            slot.write_index().await;
+        }
+    }
+
     /// Write the indexes that are due, one after another, until the drive is closed.
     pub async fn keep_indexes(self: Arc<Drive>) {
         let mut ends: BTreeMap<SlotAddress, u64> = BTreeMap::new();

@@ -26,7 +26,9 @@ pub use read_error::ReadErrorPolicy;
 pub use record::{block_checksum, block_count, verify_blocks};
 pub use recovery::{Damage, DamagedRange};
 pub use slot::{IDS_PAGE_MAX, LIST_PAGE_MAX, Slot};
-pub use slot_file::{Blocks, Digest, Operation, Page, ScrubStep, SlotFile, Verifier, WriteResult, file_name};
+pub use slot_file::{
+    Blocks, Digest, Operation, Page, Positions, STEP_BYTES_MAX, ScrubStep, SlotFile, Sweep, Verifier, WriteResult, file_name,
+};
 pub use superblock::{Identity, Inspection, NOTES, REQUEST, format, inspect, mount};
 pub use waste::SlotSpace;
 

@@ -18,6 +18,7 @@ use crate::entry::{BlobState, Entry};
 use crate::index::Index;
 use crate::read_error::ReadErrorPolicy;
 use crate::record::{self, Content, Frame, HEADER_BYTES_MAX, Record};
+use crate::slot_file::SEEK_BYTES;
 use crate::slot_header::RECORDS_START;
 use protocol::BlobId;
 use protocol::limits::SHARD_BLOCK_BYTES;
@@ -28,6 +29,8 @@ use std::sync::Arc;
 
 /// Bytes read at once while records are small.
 const PAGE_BYTES: usize = 128 << 10;
+/// The same for a scan of all records, while passing over one is quicker than a seek.
+const STREAMED_PAGE_BYTES: usize = 4 << 20;
 /// Damaged ranges that are remembered; all are counted.
 const RANGES_MAX: usize = 64;
 /// Places of one slot that may be unreadable before it is given up: a failing drive takes seconds for each.
@@ -212,7 +215,7 @@ impl<'a> Scan<'a> {
         let len = range.end;
         let (gaps, damage, dead, deleted) = (Vec::new(), Damage::default(), Vec::new(), Vec::new());
         let mut scan = Scan { file, frame, unreadable, len, catalog, gaps, damage, horizon: 0, dead, deleted };
-        let mut pages = Pages::new(file, len, unreadable);
+        let mut pages = Pages { page_bytes: STREAMED_PAGE_BYTES, near_bytes: SEEK_BYTES, ..Pages::new(file, len, unreadable) };
         let mut offset = range.start;
         let mut gap: Option<u64> = None;
         while offset < len {
@@ -334,6 +337,11 @@ pub(crate) struct Pages<'a> {
     page: Vec<u8>,
     start: u64,
     former: u64,
+    page_bytes: usize,
+    /// Records below this size count as small.
+    near_bytes: u64,
+    /// The end of the last page that was unreadable. No other is tried before it: a failing drive takes seconds for each.
+    failed_end: u64,
     unreadable: ReadErrorPolicy,
     /// Places that could not be read.
     lost: u32,
@@ -341,18 +349,21 @@ pub(crate) struct Pages<'a> {
 
 impl<'a> Pages<'a> {
     pub(crate) fn new(file: &'a dyn DiskFile, len: u64, unreadable: ReadErrorPolicy) -> Pages<'a> {
-        Pages { file, len, page: Vec::new(), start: 0, former: 0, unreadable, lost: 0 }
+        let (page_bytes, near_bytes) = (PAGE_BYTES, PAGE_BYTES as u64 / 4);
+        Pages { file, len, page: Vec::new(), start: 0, former: 0, page_bytes, near_bytes, failed_end: 0, unreadable, lost: 0 }
     }
 
     /// `want` bytes from `offset`, fewer at the file's end; `None` where the drive cannot read.
     pub(crate) fn at(&mut self, offset: u64, want: usize) -> disk::Result<Option<&[u8]>> {
         let rest = usize::try_from(self.len - offset).unwrap_or(usize::MAX);
         let want = want.min(rest);
-        let near = offset - self.former.min(offset) < (PAGE_BYTES / 4) as u64;
+        let stride = offset.saturating_sub(self.former);
         self.former = offset;
         let inside = offset >= self.start && offset + want as u64 <= self.start + self.page.len() as u64;
         if !inside {
-            let bytes = if near { PAGE_BYTES.max(want).min(rest) } else { want };
+            // Pages grow, so that a few small records among large ones cost little.
+            let page_bytes = (4 * self.page.len()).clamp(PAGE_BYTES, self.page_bytes);
+            let bytes = if stride < self.near_bytes && offset >= self.failed_end { page_bytes.max(want).min(rest) } else { want };
             if let Err(error) = self.fill(offset, bytes)?
                 && self.fill(offset, want)?.is_err()
                 && self.fill(offset, want.min(SECTOR_BYTES))?.is_err()
@@ -373,6 +384,7 @@ impl<'a> Pages<'a> {
             Ok(()) => Ok(Ok(())),
             Err(error) if self.unreadable.puts_up_with(&error) => {
                 self.page.clear();
+                self.failed_end = self.failed_end.max(offset + bytes as u64);
                 Ok(Err(error))
             }
             Err(error) => Err(error),

@@ -5,16 +5,19 @@
 //! - Queued appends are bounded in bytes and in number.
 //! - An operation whose caller gave up is dropped before it starts, never in the middle.
 
-use crate::slot_file::{Blocks, Digest, Operation, Page, ScrubStep, SlotFile, Verifier, WriteResult};
+use crate::slot_file::{
+    Blocks, Digest, Operation, Page, Positions, Reading, STEP_BYTES_MAX, ScrubStep, SlotFile, Sweep, Verifier, WriteResult,
+};
 use crate::{Damage, Refusal};
 use bytes::Bytes;
 use protocol::layout::{ShardHeader, SlotAddress};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobId, Epoch, Scheme};
 use runtime::disk::{self, Disk};
+use runtime::rpc::flow::STALLED_AFTER;
 use runtime::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use runtime::task::Task;
-use runtime::time::{now, since, sleep};
+use runtime::time::{now, since, sleep, timeout};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -23,13 +26,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 pub const LIST_PAGE_MAX: usize = 1000;
 /// Most blobs of one page of [`Slot::ids`].
 pub const IDS_PAGE_MAX: usize = 10_000;
-/// Shards that one step of a scrub reads: others wait for the drive meanwhile.
-const SCRUBBED_AT_ONCE: usize = 4;
 /// Most operations and bytes that one sync serves.
 const COMMIT_OPERATIONS_MAX: usize = 256;
 const COMMIT_BYTES_MAX: usize = 32 << 20;
 /// Most bytes of appends that wait for one drive.
 const QUEUED_BYTES_MAX: usize = 96 << 20;
+/// Of these, the most that wait for over [`STALLED_AFTER`]. They hold memory of the node that its other drives need too.
+const ACCEPTED_BYTES_MAX: usize = QUEUED_BYTES_MAX / 2;
 /// Most bytes that one drive reads at once.
 const READING_BYTES_MAX: usize = 64 << 20;
 /// Every request counts for this much at least, which bounds their number as well.
@@ -39,13 +42,37 @@ const GRAIN_BYTES: usize = 4 << 10;
 pub(crate) struct Admission {
     queued: Arc<Semaphore>,
     reading: Arc<Semaphore>,
+    accepted: Arc<Semaphore>,
+    /// One step of background work at a time: two would take the head from each other.
+    streaming: Arc<Semaphore>,
     pub allows_large_slots: Arc<AtomicBool>,
 }
 
 impl Admission {
     pub(crate) fn new() -> Arc<Admission> {
         let grains = |bytes: usize| Arc::new(Semaphore::new(bytes / GRAIN_BYTES));
-        Arc::new(Admission { queued: grains(QUEUED_BYTES_MAX), reading: grains(READING_BYTES_MAX), allows_large_slots: Arc::default() })
+        Arc::new(Admission {
+            queued: grains(QUEUED_BYTES_MAX),
+            reading: grains(READING_BYTES_MAX),
+            accepted: grains(ACCEPTED_BYTES_MAX),
+            streaming: Arc::new(Semaphore::new(1)),
+            allows_large_slots: Arc::default(),
+        })
+    }
+
+    /// Room for an append, unless the drive is too far behind.
+    async fn admit(&self, bytes: usize) -> Option<AppendPermit> {
+        let queued = self.queued.clone().try_acquire_many_owned(grains(bytes)).ok()?;
+        let accepted = match self.accepted.clone().try_acquire_many_owned(grains(bytes)) {
+            Ok(accepted) => accepted,
+            Err(_) => timeout(STALLED_AFTER, self.accepted.clone().acquire_many_owned(grains(bytes))).await.ok()?.expect("never closed"),
+        };
+        Some([queued, accepted])
+    }
+
+    /// Wait for the turn of a step of background work. One that struggles with bad sectors holds up no rescue of the drive's data.
+    pub(crate) async fn stream(&self) -> Option<OwnedSemaphorePermit> {
+        timeout(STALLED_AFTER, self.streaming.clone().acquire_owned()).await.ok()?.ok()
     }
 
     pub(crate) fn held_bytes(&self) -> usize {
@@ -53,6 +80,8 @@ impl Admission {
         QUEUED_BYTES_MAX + READING_BYTES_MAX - free * GRAIN_BYTES
     }
 }
+
+type AppendPermit = [OwnedSemaphorePermit; 2];
 
 fn grains(bytes: usize) -> u32 {
     u32::try_from(bytes / GRAIN_BYTES + 1).expect("no request has 4 KiB * 4 Gi")
@@ -80,7 +109,7 @@ struct QueuedOperation {
     operation: Operation,
     answer: oneshot::Sender<WriteResult>,
     /// Held until the operation ends, even if the caller gives up.
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<AppendPermit>,
 }
 
 impl Slot {
@@ -92,12 +121,9 @@ impl Slot {
     /// Append one shard; returns when it is durable. The same shard again succeeds, other content under its id is
     /// refused, and so is any epoch but the slot's. [`Refusal::Busy`] if too much waits for the drive.
     pub async fn append(self: &Arc<Slot>, blob: BlobId, epoch: Epoch, header: ShardHeader, bytes: Bytes) -> WriteResult {
-        let permit = match self.admission.queued.clone().try_acquire_many_owned(grains(bytes.len())) {
-            Ok(permit) => permit,
-            Err(_) => {
-                runtime::probe!("drive busy");
-                return Err(Refusal::Busy);
-            }
+        let Some(permit) = self.admission.admit(bytes.len()).await else {
+            runtime::probe!("drive busy");
+            return Err(Refusal::Busy);
         };
         self.perform(Some(permit), Operation::Append { blob, epoch, header, bytes }).await
     }
@@ -126,9 +152,17 @@ impl Slot {
 
     /// Write the slot's index if it is due. Writers wait meanwhile.
     pub(crate) async fn keep_index(self: &Arc<Slot>) {
-        if !self.file.lacks_index() {
-            return;
+        if self.file.lacks_index() {
+            self.write_index().await;
         }
+    }
+
+    /// See [`SlotFile::avoidable_scan`].
+    pub(crate) fn avoidable_scan(&self) -> Option<u64> {
+        self.file.avoidable_scan()
+    }
+
+    pub(crate) async fn write_index(self: &Arc<Slot>) {
         match self.perform(None, Operation::Index).await {
             // Without space it waits until there is some.
             Ok(()) | Err(Refusal::Full) => {}
@@ -183,17 +217,45 @@ impl Slot {
     /// A page of at most [`LIST_PAGE_MAX`] shards after `after`. Only while the slot is fenced at `epoch`: then no shard
     /// can be added between two pages.
     pub async fn list(&self, epoch: Epoch, after: Option<BlobId>) -> Result<Page, Refusal> {
-        self.open()?;
-        let file = self.file.clone();
-        disk::run_if_awaited(&self.disk, move || {
-            let page = file.list(after, runtime::shrinkable("shard-page", LIST_PAGE_MAX, 7))?;
-            // Checked after reading. Epochs never repeat, so the slot was fenced the whole time.
-            match file.fence_state() {
-                (slot, true) if slot == epoch => Ok(page),
-                (slot, _) => Err(Refusal::StaleEpoch { slot }),
-            }
-        })
-        .await
+        let page = self.ask(move |file| file.list(after, runtime::shrinkable("shard-page", LIST_PAGE_MAX, 7))).await?;
+        self.check_fence(epoch).map(|()| page)
+    }
+
+    /// As [`list`](Self::list), but of up to [`IDS_PAGE_MAX`] shards, and without reading a record.
+    pub async fn positions(&self, epoch: Epoch, after: Option<BlobId>) -> Result<Positions, Refusal> {
+        let page = self.ask(move |file| file.positions(after, runtime::shrinkable("shard-page", IDS_PAGE_MAX, 7))).await?;
+        self.check_fence(epoch).map(|()| page)
+    }
+
+    /// The lines of the [`list`](Self::list) for these blobs. `prefetch` reads their shards too, which leaves them in the page cache.
+    /// Awaits `turn` before each step. That gives something to hold during the step, and about how many bytes to read.
+    pub async fn headers<T, F: Future<Output = (T, usize)>>(
+        &self,
+        epoch: Epoch,
+        blobs: BTreeSet<BlobId>,
+        prefetch: bool,
+        turn: impl Fn() -> F,
+    ) -> Result<Page, Refusal> {
+        let reading = if prefetch { Reading::Record } else { Reading::Header };
+        let mut left = self.ask(move |file| file.locate(blobs)).await?;
+        let mut page = Page { shards: Vec::new(), intact: self.file.is_whole(), next: None };
+        while !left.is_empty() {
+            let (_turn, bytes) = turn().await;
+            let step = reading.take_step(&mut left, bytes);
+            let read = self.stream(move |file| file.read_headers(&step, reading)).await?;
+            page.shards.extend(read.shards);
+            page.intact &= read.intact;
+        }
+        page.shards.sort_by_key(|(blob, _)| *blob);
+        self.check_fence(epoch).map(|()| page)
+    }
+
+    /// Follows the reading of a list. Epochs never repeat, so the slot was fenced the whole time.
+    fn check_fence(&self, epoch: Epoch) -> Result<(), Refusal> {
+        match self.fence_state() {
+            (slot, true) if slot == epoch => Ok(()),
+            (slot, _) => Err(Refusal::StaleEpoch { slot }),
+        }
     }
 
     /// A summary of its content, for comparison with other slots.
@@ -203,23 +265,17 @@ impl Slot {
 
     /// At most [`IDS_PAGE_MAX`] blobs after `after` of which it has shards, in order; also of a slot that takes shards meanwhile.
     pub async fn ids(&self, after: Option<BlobId>) -> Result<Vec<BlobId>, Refusal> {
-        self.open()?;
-        let file = self.file.clone();
-        disk::run_if_awaited(&self.disk, move || file.ids(after, runtime::shrinkable("id-page", IDS_PAGE_MAX, 7))).await
+        self.ask(move |file| file.ids(after, runtime::shrinkable("id-page", IDS_PAGE_MAX, 7))).await
     }
 
     /// Which of `blobs` are neither here nor deleted.
     pub async fn lacks(&self, blobs: Vec<BlobId>) -> Result<Vec<BlobId>, Refusal> {
-        self.open()?;
-        let file = self.file.clone();
-        disk::run_if_awaited(&self.disk, move || file.lacks(blobs)).await
+        self.ask(move |file| file.lacks(blobs)).await
     }
 
     /// Which of `blobs` have no shard here, including deleted ones.
     pub async fn without(&self, blobs: Vec<BlobId>) -> Result<Vec<BlobId>, Refusal> {
-        self.open()?;
-        let file = self.file.clone();
-        disk::run_if_awaited(&self.disk, move || file.without(blobs)).await
+        self.ask(move |file| file.without(blobs)).await
     }
 
     /// Record that these blobs are missing, although they are referenced and other slots have them. The slot then needs a rebuild.
@@ -286,16 +342,41 @@ impl Slot {
         disk::run(&self.disk, move || file.is_damaged()).await
     }
 
-    /// Read shards after `after` from the drive itself, and remember those that are damaged.
+    /// One step of [`scrub_on`](Self::scrub_on) from [`Sweep::after`]. Each call passes over the whole catalog.
     pub async fn scrub(&self, after: Option<BlobId>) -> Result<ScrubStep, Refusal> {
-        self.open()?;
-        let file = self.file.clone();
-        disk::run_if_awaited(&self.disk, move || file.scrub(after, SCRUBBED_AT_ONCE)).await
+        self.scrub_on(&mut Sweep::after(after), STEP_BYTES_MAX).await
+    }
+
+    /// Read the next shards from the drive itself, about `bytes` up to [`STEP_BYTES_MAX`], and remember those that are damaged. After the
+    /// last step, and after one that fails or is dropped, `sweep` is at the beginning.
+    pub async fn scrub_on(&self, sweep: &mut Sweep, bytes: usize) -> Result<ScrubStep, Refusal> {
+        let mut taken = std::mem::take(sweep);
+        let (step, advanced) = self.stream(move |file| Ok((file.scrub(&mut taken, bytes)?, taken))).await?;
+        *sweep = advanced;
+        Ok(step)
+    }
+
+    /// The drive that it is on.
+    pub fn disk(&self) -> &Arc<dyn Disk> {
+        &self.disk
     }
 
     /// What recovery found damaged.
     pub fn damage(&self) -> Damage {
         self.file.damage()
+    }
+
+    /// Read from the file on a thread of the drive.
+    async fn ask<T: Send + 'static>(&self, job: impl FnOnce(&SlotFile) -> Result<T, Refusal> + Send + 'static) -> Result<T, Refusal> {
+        self.open()?;
+        let file = self.file.clone();
+        disk::run_if_awaited(&self.disk, move || job(&file)).await
+    }
+
+    /// [`ask`](Self::ask) for a step of background reading.
+    async fn stream<T: Send + 'static>(&self, job: impl FnOnce(&SlotFile) -> Result<T, Refusal> + Send + 'static) -> Result<T, Refusal> {
+        let _streaming = self.admission.stream().await;
+        self.ask(job).await
     }
 
     /// Check that the drive is open.
@@ -306,7 +387,7 @@ impl Slot {
         }
     }
 
-    async fn perform(self: &Arc<Slot>, permit: Option<OwnedSemaphorePermit>, operation: Operation) -> WriteResult {
+    async fn perform(self: &Arc<Slot>, permit: Option<AppendPermit>, operation: Operation) -> WriteResult {
         self.open()?;
         let (answer, outcome) = oneshot::channel();
         {
@@ -367,12 +448,17 @@ async fn commit_all(slot: Arc<Slot>) {
             operations.push(operation);
             waiting.push((answer, permit));
         }
-        let file = slot.file.clone();
+        let (file, former_end) = (slot.file.clone(), slot.file.end());
         let outcomes = disk::run(&slot.disk, move || file.write(operations)).await;
         for ((answer, permit), outcome) in waiting.into_iter().zip(outcomes) {
             drop(permit);
             // The caller may be gone. The shard is durable anyway.
             let _ = answer.send(outcome);
+        }
+        if slot.file.has_outgrown_index(former_end) {
+            let file = slot.file.clone();
+            // After a failure the background task tries again, and reports.
+            disk::run(&slot.disk, move || file.write(vec![Operation::Index])).await;
         }
         if !slot.queue().waiting.is_empty() {
             runtime::task::yield_now().await;

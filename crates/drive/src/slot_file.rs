@@ -11,9 +11,14 @@ mod resuming;
 mod runs;
 mod size;
 mod space;
+mod spans;
+mod sweep;
 mod upkeep;
 
 pub(crate) use resuming::EarlierShards;
+pub use spans::STEP_BYTES_MAX;
+pub(crate) use spans::{Reading, SEEK_BYTES};
+pub use sweep::Sweep;
 
 use crate::catalog::Catalog;
 use crate::entry::{BlobState, Entry};
@@ -159,6 +164,15 @@ pub struct Page {
     pub next: Option<BlobId>,
 }
 
+/// A [`Page`] with the bytes of the file that each record takes, in place of its header.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Positions {
+    pub records: Vec<(BlobId, std::ops::Range<u64>)>,
+    pub intact: bool,
+    pub next: Option<BlobId>,
+}
+
 /// The bytes that one scrub step read, and where the next step continues in this slot.
 #[derive(Clone, Copy, Debug)]
 pub struct ScrubStep {
@@ -200,6 +214,7 @@ impl SlotFile {
             Err(error) => return Err(error.into()),
         }
         let file = disk.open(&unfinished, Open::New)?;
+        space::advise_extents(&**disk, &*file)?;
         let version = slot_header::FIRST_VERSION;
         let mut header = SlotHeader { version, sequence: 0, salt: frame.salt, address: at, scheme, epoch, sealed, durable: RECORDS_START };
         slot_header::write(&*file, &header)?;
@@ -497,6 +512,9 @@ impl SlotFile {
     fn change(&self, epoch: Epoch, sealed: bool) -> WriteResult {
         assert!(epoch >= self.fence_state().0, "the epoch of a slot never falls: stale requests were refused before");
         self.cut_tail()?;
+        if sealed {
+            self.release_preallocation();
+        }
         let header = {
             let state = self.state();
             let Frame { salt, at, scheme } = self.frame;
@@ -584,21 +602,22 @@ impl SlotFile {
 
     /// At most `limit` shards after `after`, in order.
     pub fn list(&self, after: Option<BlobId>, limit: usize) -> Result<Page, Refusal> {
-        let entries = self.page(after, limit)?;
-        let mut intact = self.state().is_whole();
+        let mut entries = self.page(after, limit)?;
         let next = entries.last().filter(|_| entries.len() == limit).map(|(blob, _)| *blob);
-        let mut shards = Vec::with_capacity(entries.len());
-        for (blob, entry) in entries {
-            let head = self.read_bytes(entry.offset, entry.header_bytes as usize);
-            match head.and_then(|head| self.decode_shard(blob, entry.offset, &head)) {
-                Ok(shard) => shards.push((blob, shard.header)),
-                // It was deleted since the page was read.
-                Err(Refusal::Corrupt { .. }) if self.find(&blob)? == Some(BlobState::Dead) => {}
-                Err(Refusal::Corrupt { .. }) => intact = false,
-                Err(refusal) => return Err(refusal),
-            }
-        }
-        Ok(Page { shards, intact, next })
+        entries.sort_unstable_by_key(|(_, entry)| entry.offset);
+        Ok(Page { next, ..self.read_headers(&entries, Reading::Header)? })
+    }
+
+    /// As [`list`](Self::list), from the catalog alone.
+    pub(crate) fn positions(&self, after: Option<BlobId>, limit: usize) -> Result<Positions, Refusal> {
+        let entries = self.page(after, limit)?;
+        let next = entries.last().filter(|_| entries.len() == limit).map(|(blob, _)| *blob);
+        Ok(Positions { records: entries.into_iter().map(|(blob, entry)| (blob, entry.record())).collect(), intact: self.is_whole(), next })
+    }
+
+    /// See [`Page::intact`].
+    pub(crate) fn is_whole(&self) -> bool {
+        self.state().is_whole()
     }
 
     fn read_bytes(&self, offset: u64, bytes: usize) -> Result<Bytes, Refusal> {

@@ -256,7 +256,7 @@ impl Auditor {
         }
         let (blobs, bytes): (Vec<BlobId>, Vec<u64>) = left.into_iter().unzip();
         tracing::info!(volume = %id, blobs = blobs.len(), bytes = bytes.iter().sum::<u64>(), "deleting orphan blobs");
-        self.storage.delete_everywhere(&volume, &blobs, WAIT).await.map_err(|(slot, error)| format!("slot {slot}: {error}"))?;
+        self.storage.patient().delete_everywhere(&volume, &blobs, WAIT).await.map_err(|(slot, error)| format!("slot {slot}: {error}"))?;
         runtime::probe!("repair: blobs that no record named were deleted");
         Ok(())
     }

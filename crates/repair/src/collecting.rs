@@ -192,7 +192,7 @@ impl Collector {
     /// Delete the shards of these blobs on all slots of their volume, for good. The error says why that is not certain.
     async fn bury(&self, id: VolumeId, blobs: &[BlobId]) -> Result<(), String> {
         let (volume, _) = self.placement.volume_and_work(id, soon()).await.map_err(|error| error.to_string())?;
-        self.storage.delete_everywhere(&volume, blobs, WAIT).await.map_err(|(slot, error)| format!("slot {slot}: {error}"))?;
+        self.storage.patient().delete_everywhere(&volume, blobs, WAIT).await.map_err(|(slot, error)| format!("slot {slot}: {error}"))?;
         let (then, work) = self.placement.volume_and_work(id, soon()).await.map_err(|error| error.to_string())?;
         if then.epoch != volume.epoch || work.is_some() {
             probe!("repair: deleted shards wait for work on their volume");

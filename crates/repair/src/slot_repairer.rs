@@ -9,6 +9,7 @@ mod following;
 mod holders;
 mod last_copies;
 mod passes;
+mod progress;
 mod proving;
 mod removed_slots;
 mod schedule;
@@ -27,7 +28,7 @@ use runtime::task::{Task, spawn};
 use runtime::time::{now, sleep};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 pub use passes::ComparisonProgress;
@@ -64,6 +65,7 @@ pub struct SlotRepairer {
     reading: Box<dyn Fn() -> Duration + Send + Sync>,
     chunks: Semaphore,
     filled_bytes: AtomicU64,
+    progress: Mutex<progress::FillProgress>,
     /// Some of this node's damaged slots.
     damaged: Mutex<Vec<(DriveId, VolumeId, SlotIndex)>>,
     /// Objects that cannot be read, as this node knows them.
@@ -96,6 +98,7 @@ impl SlotRepairer {
             reading: Box::new(reading),
             chunks,
             filled_bytes: AtomicU64::new(0),
+            progress: Mutex::default(),
             damaged: Mutex::default(),
             losses: Arc::default(),
             needed: Mutex::default(),
@@ -128,6 +131,7 @@ impl SlotRepairer {
             let mut works = self.placement.works(self.node, &damaged, (self.reading)(), now() + ANSWER_WAIT).await?;
             works.retain(|_| !self.placement.stands_aside());
             under_way.retain(|attempt, task| !task.is_finished() && works.iter().any(|work| work.attempt == *attempt));
+            self.progress().note_works(&Vec::from_iter(works.iter().map(|work| work.volume)), self.filled_bytes(), now());
             for work in works {
                 under_way.entry(work.attempt).or_insert_with(|| parts.spawn_part(self.clone().carry_out(work)));
             }
@@ -185,6 +189,20 @@ impl SlotRepairer {
         self.filled_bytes.load(Ordering::Relaxed)
     }
 
+    /// For each slot that is being filled here: its volume, and the bytes in its file so far.
+    pub fn fills(&self) -> Vec<(VolumeId, u64)> {
+        self.progress().written.clone().into_iter().collect()
+    }
+
+    /// The mean growth of [`filled_bytes`](Self::filled_bytes) since this node last had no work, over an hour at most.
+    pub fn filled_bytes_per_s(&self) -> u64 {
+        self.progress().bytes_per_s(self.filled_bytes(), now())
+    }
+
+    fn progress(&self) -> MutexGuard<'_, progress::FillProgress> {
+        self.progress.lock().expect("nothing panics under this lock")
+    }
+
     /// All partitions of the cluster. Any of them may reference a blob.
     fn partitions(&self) -> Partitions {
         Partitions::new(&self.walks, &self.partitions)
@@ -199,7 +217,8 @@ impl SlotRepairer {
         Ok(())
     }
 
-    fn note_filled(&self, bytes: usize) {
+    fn note_filled(&self, volume: VolumeId, filling: &storage::Filling, bytes: usize) {
+        self.progress().written.insert(volume, filling.written_bytes());
         self.filled_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 

@@ -1,16 +1,21 @@
-//! Merges the blob lists of a sealed volume's slots in blob order. Only one page of each list is in memory.
+//! Merges the blob lists of a sealed volume's slots in blob order. Only one page of each list is in memory. A fill takes them in
+//! [the order of the files](file_order) instead.
 //!
 //! Always holds: a list counts only from a slot that is fenced at the volume's epoch, before its first page and after each.
 
+mod file_order;
+
+use file_order::FileOrder;
 use futures::future::join_all;
 use protocol::layout::{ShardHeader, SlotAddress};
 use protocol::{BlobId, DriveId, Epoch, Generation, SlotIndex, SlotPlace, Volume, VolumeId};
 use runtime::time::now;
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
 use std::time::Duration;
 use storage::{ListedShard, Page};
 
-/// The longest wait for a page. A slot may have to be read first.
+/// The longest wait for a page from a slot that shows no progress, as that of an older build never does.
 const PAGE_WAIT: Duration = Duration::from_secs(30);
 /// What the header of a shard takes.
 const SECTOR_BYTES: usize = 512;
@@ -23,6 +28,7 @@ pub(crate) struct Sources {
     epoch: Epoch,
     parity: usize,
     all: Vec<Source>,
+    file_order: Option<FileOrder>,
 }
 
 struct Source {
@@ -31,6 +37,8 @@ struct Source {
     /// It is a stray slot, and may lack later writes.
     is_former: bool,
     page: VecDeque<ListedShard>,
+    /// In file order, the pages of its list are these, and `page` has the headers of one batch.
+    positions: VecDeque<(BlobId, Range<u64>)>,
     after: Option<BlobId>,
     /// Its last page has come.
     at_end: bool,
@@ -59,12 +67,19 @@ pub(crate) struct Holder {
 
 impl Sources {
     /// Fence all reachable slots of `volume`, and the possible stray slots `left_behind`.
-    pub async fn open(storage: storage::Client, volume: &Volume, mut left_behind: Vec<(SlotIndex, SlotPlace)>) -> Sources {
+    pub async fn open(storage: storage::Client, volume: &Volume, left_behind: Vec<(SlotIndex, SlotPlace)>) -> Sources {
+        let mut sources = Sources::new(&storage, volume, left_behind);
+        sources.read_on().await;
+        sources
+    }
+
+    fn new(storage: &storage::Client, volume: &Volume, mut left_behind: Vec<(SlotIndex, SlotPlace)>) -> Sources {
         let source = |slot, place, is_former| Source {
             slot,
             place,
             is_former,
             page: VecDeque::new(),
+            positions: VecDeque::new(),
             after: None,
             at_end: false,
             intact: true,
@@ -77,9 +92,7 @@ impl Sources {
         left_behind.dedup();
         let all = layout.chain(left_behind.into_iter().map(|(slot, place)| source(slot, place, true))).collect();
         let Volume { id, generation, epoch, scheme, .. } = *volume;
-        let mut sources = Sources { storage, volume: id, generation, epoch, parity: scheme.parity(), all };
-        sources.read_on().await;
-        sources
+        Sources { storage: storage.patient(), volume: id, generation, epoch, parity: scheme.parity(), all, file_order: None }
     }
 
     /// The number of slots that take no more shards: fenced in the layout or as a stray slot, or without a file in the layout.
@@ -91,20 +104,23 @@ impl Sources {
 
     /// Estimate the size of a slot from the source that lists the most bytes.
     pub async fn slot_bytes(&self, shard_bytes: impl Fn(&ShardHeader) -> usize) -> u64 {
-        let listed = |source: &Source| source.page.iter().map(|listed| (shard_bytes(&listed.header) + SECTOR_BYTES) as u64).sum::<u64>();
+        let listed = |source: &Source| {
+            let by_headers = source.page.iter().map(|listed| (shard_bytes(&listed.header) + SECTOR_BYTES) as u64);
+            by_headers.chain(source.positions.iter().map(|(_, record)| record.end.saturating_sub(record.start))).sum::<u64>()
+        };
         let Some((source, bytes)) = self.all.iter().map(|source| (source, listed(source))).max_by_key(|(_, bytes)| *bytes) else {
             return 0;
         };
         if source.at_end || bytes == 0 {
             return bytes;
         }
-        let at = SlotAddress { volume: self.volume, generation: self.generation, slot: source.slot };
+        let at = self.address(source);
         if let Ok(size) = self.storage.size(source.place, at, now() + PAGE_WAIT).await {
             return size;
         }
         // An older build does not say. Extrapolate from the first page.
         let digest = self.storage.digest(source.place, at, now() + PAGE_WAIT).await;
-        let shown = source.page.len() as u64;
+        let shown = (source.page.len() + source.positions.len()) as u64;
         bytes / shown * digest.map_or(shown, |digest| digest.shards.max(shown))
     }
 
@@ -144,8 +160,13 @@ impl Sources {
 
     /// The next blob of any list; `None` at the end of all.
     pub async fn next(&mut self) -> Option<ListedBlob> {
-        if self.all.iter().any(Source::lacks_page) {
-            self.read_on().await;
+        if self.file_order.is_some() {
+            self.read_batch().await;
+        } else {
+            // A page is empty if all its shards were just deleted, or are damaged.
+            while self.all.iter().any(Source::lacks_page) {
+                self.read_on().await;
+            }
         }
         let blob = self.all.iter().filter_map(|source| source.page.front()).map(|listed| listed.blob).min()?;
         let mut holders = Vec::new();
@@ -178,6 +199,10 @@ impl Sources {
         }
     }
 
+    fn address(&self, source: &Source) -> SlotAddress {
+        SlotAddress { volume: self.volume, generation: self.generation, slot: source.slot }
+    }
+
     fn layout(&self) -> impl Iterator<Item = &Source> {
         self.all.iter().filter(|source| !source.is_former)
     }
@@ -195,12 +220,16 @@ impl Source {
 
     fn take(&mut self, Page { shards, intact, next }: Page) {
         assert!(self.page.is_empty(), "replacing an unread page would drop its blobs from the merged list");
+        self.page = shards.into();
+        self.advance(intact, next);
+    }
+
+    fn advance(&mut self, intact: bool, next: Option<BlobId>) {
         self.intact &= intact;
         // A page that does not go on would be asked for without end.
         let goes_on = next.filter(|next| Some(*next) > self.after);
         self.at_end = goes_on.is_none();
         self.after = goes_on;
-        self.page = shards.into();
     }
 }
 

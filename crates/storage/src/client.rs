@@ -3,7 +3,8 @@
 //! [`Client::leaving_verification`] makes a client without that promise.
 
 use crate::messages::{
-    self, Append, CreateSlot, Delete, Digest, Fence, ListedShard, Page, PresenceQuery, PresenceReply, Read, ReadReply, Reopen, SlotQuery,
+    self, Append, CreateSlot, Delete, Digest, Fence, HeaderQuery, ListedShard, Page, Positions, PresenceQuery, PresenceReply, Read,
+    ReadReply, Reopen, SlotQuery,
 };
 use crate::{DriveStatus, Error};
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use futures::future::join_all;
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobId, Epoch, NodeId, Scheme, SlotIndex, SlotPlace, Volume};
+use runtime::rpc::flow::Target;
 use runtime::rpc::{Class, Method, ReceivedReply, Rpc};
 use runtime::time::{Instant, now};
 use serde::Serialize;
@@ -18,6 +20,8 @@ use std::time::Duration;
 
 /// Most shards that a slot can hold: each takes a header of a sector at least. A longer slot holds fewer.
 const LISTED_MAX: usize = (protocol::limits::SLOT_BYTES_MAX / 512) as usize;
+/// The longest that a patient client waits for a drive that works.
+const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Talks to slots; cheap to clone.
 #[derive(Clone)]
@@ -26,6 +30,7 @@ pub struct Client {
     append: Method,
     read: Method,
     verifies: bool,
+    is_patient: bool,
 }
 
 /// Blocks of one shard, each verified against its checksum on this node unless the client leaves that to its caller.
@@ -46,7 +51,12 @@ pub struct List {
 
 impl Client {
     pub fn new(rpc: Rpc) -> Client {
-        Client { rpc, append: messages::APPEND, read: messages::READ, verifies: true }
+        Client { rpc, append: messages::APPEND, read: messages::READ, verifies: true, is_patient: false }
+    }
+
+    /// What carries the calls, and knows which targets are [stalled](runtime::rpc::flow).
+    pub fn rpc(&self) -> &Rpc {
+        &self.rpc
     }
 
     /// A client whose appends and reads no [`Pace`](crate::Pace) takes for those of clients. The caller paces them. Needs level 5.
@@ -60,6 +70,12 @@ impl Client {
         Client { verifies: false, ..self.clone() }
     }
 
+    /// A client for work that gains nothing from starting again. The time until a call's deadline only limits how long its drive or
+    /// connection may stand still. While they work, the call may take two minutes.
+    pub fn patient(&self) -> Client {
+        Client { is_patient: true, ..self.clone() }
+    }
+
     /// Create the slot, file and directory durable. Idempotent for the same epoch and scheme.
     #[runtime::boxed]
     pub async fn create_slot(
@@ -71,7 +87,7 @@ impl Client {
         deadline: Instant,
     ) -> Result<(), Error> {
         let message = CreateSlot { drive: place.drive, at, scheme };
-        let reply = self.call(place.node, Class::Control, messages::CREATE_SLOT, epoch, &message, Vec::new(), deadline).await?;
+        let reply = self.call(place, Class::Control, messages::CREATE_SLOT, epoch, &message, Vec::new(), deadline).await?;
         messages::decode_reply(&reply.meta)
     }
 
@@ -87,7 +103,7 @@ impl Client {
         deadline: Instant,
     ) -> Result<(), Error> {
         let message = Append { drive: place.drive, shard, header };
-        let reply = self.call(place.node, Class::Bulk, self.append, epoch, &message, vec![bytes], deadline).await?;
+        let reply = self.call(place, Class::Bulk, self.append, epoch, &message, vec![bytes], deadline).await?;
         messages::decode_reply(&reply.meta)
     }
 
@@ -125,7 +141,7 @@ impl Client {
     ) -> Result<Blocks, Error> {
         let message = Read { drive: place.drive, shard, first, count };
         let body = if self.verifies { Vec::new() } else { vec![Bytes::from_static(messages::CALLER_VERIFIES)] };
-        let reply = self.call(place.node, Class::Bulk, method, Epoch(0), &message, body, deadline).await?;
+        let reply = self.call(place, Class::Bulk, method, Epoch(0), &message, body, deadline).await?;
         let ReadReply { header, checksums } = messages::decode_reply(&reply.meta)?;
         if checksums.len() != count as usize || reply.body.len() > count as usize * SHARD_BLOCK_BYTES {
             return Err(Error::Corrupt { detail: format!("{} blocks came, {count} were asked for", checksums.len()) });
@@ -167,7 +183,39 @@ impl Client {
         deadline: Instant,
     ) -> Result<Page, Error> {
         let message = Fence { drive: place.drive, at, after };
-        let reply = self.call(place.node, Class::Control, messages::FENCE, epoch, &message, Vec::new(), deadline).await?;
+        let reply = self.call(place, Class::Control, messages::FENCE, epoch, &message, Vec::new(), deadline).await?;
+        messages::decode_reply(&reply.meta)
+    }
+
+    /// As [`Client::fence_page`], but the slot reads only its catalog. An older build answers [`Error::Invalid`].
+    #[runtime::boxed]
+    pub async fn positions(
+        &self,
+        place: SlotPlace,
+        at: SlotAddress,
+        epoch: Epoch,
+        after: Option<BlobId>,
+        deadline: Instant,
+    ) -> Result<Positions, Error> {
+        let message = Fence { drive: place.drive, at, after };
+        let reply = self.call(place, Class::Control, messages::POSITIONS, epoch, &message, Vec::new(), deadline).await?;
+        messages::decode_reply(&reply.meta)
+    }
+
+    /// The lines for at most [`messages::SOUGHT_MAX`] blobs from the list of a slot that is fenced at `epoch`. With `prefetch`, its node
+    /// reads their shards into its cache. An older build answers [`Error::Invalid`].
+    #[runtime::boxed]
+    pub async fn headers(
+        &self,
+        place: SlotPlace,
+        at: SlotAddress,
+        epoch: Epoch,
+        blobs: Vec<BlobId>,
+        prefetch: bool,
+        deadline: Instant,
+    ) -> Result<Page, Error> {
+        let message = HeaderQuery { drive: place.drive, at, blobs, prefetch };
+        let reply = self.call(place, Class::Control, messages::HEADERS, epoch, &message, Vec::new(), deadline).await?;
         messages::decode_reply(&reply.meta)
     }
 
@@ -176,7 +224,7 @@ impl Client {
     #[runtime::boxed]
     pub async fn delete(&self, place: SlotPlace, at: SlotAddress, blobs: Vec<BlobId>, deadline: Instant) -> Result<(), Error> {
         let message = Delete { drive: place.drive, at, blobs };
-        let reply = self.call(place.node, Class::Control, messages::DELETE, Epoch(0), &message, Vec::new(), deadline).await?;
+        let reply = self.call(place, Class::Control, messages::DELETE, Epoch(0), &message, Vec::new(), deadline).await?;
         messages::decode_reply(&reply.meta)
     }
 
@@ -184,7 +232,7 @@ impl Client {
     #[runtime::boxed]
     pub async fn digest(&self, place: SlotPlace, at: SlotAddress, deadline: Instant) -> Result<Digest, Error> {
         let message = SlotQuery { drive: place.drive, at, after: None };
-        let reply = self.call(place.node, Class::Control, messages::DIGEST, Epoch(0), &message, Vec::new(), deadline).await?;
+        let reply = self.call(place, Class::Control, messages::DIGEST, Epoch(0), &message, Vec::new(), deadline).await?;
         messages::decode_reply(&reply.meta)
     }
 
@@ -192,7 +240,7 @@ impl Client {
     #[runtime::boxed]
     pub async fn size(&self, place: SlotPlace, at: SlotAddress, deadline: Instant) -> Result<u64, Error> {
         let message = SlotQuery { drive: place.drive, at, after: None };
-        let reply = self.call(place.node, Class::Control, messages::SIZE, Epoch(0), &message, Vec::new(), deadline).await?;
+        let reply = self.call(place, Class::Control, messages::SIZE, Epoch(0), &message, Vec::new(), deadline).await?;
         messages::decode_reply(&reply.meta)
     }
 
@@ -201,7 +249,7 @@ impl Client {
     #[runtime::boxed]
     pub async fn ids(&self, place: SlotPlace, at: SlotAddress, after: Option<BlobId>, deadline: Instant) -> Result<Vec<BlobId>, Error> {
         let message = SlotQuery { drive: place.drive, at, after };
-        let reply = self.call(place.node, Class::Control, messages::IDS, Epoch(0), &message, Vec::new(), deadline).await?;
+        let reply = self.call(place, Class::Control, messages::IDS, Epoch(0), &message, Vec::new(), deadline).await?;
         let ids: Vec<BlobId> = messages::decode_reply(&reply.meta)?;
         let (goes_on, in_order) = (ids.first().copied() > after || ids.is_empty(), ids.is_sorted_by(|one, next| one < next));
         if !goes_on || !in_order || ids.len() > drive::IDS_PAGE_MAX {
@@ -222,7 +270,7 @@ impl Client {
         deadline: Instant,
     ) -> Result<PresenceReply, Error> {
         let message = PresenceQuery { drive: place.drive, at, blobs, must_be };
-        let reply = self.call(place.node, Class::Control, messages::HELD, Epoch(0), &message, Vec::new(), deadline).await?;
+        let reply = self.call(place, Class::Control, messages::HELD, Epoch(0), &message, Vec::new(), deadline).await?;
         messages::decode_reply(&reply.meta)
     }
 
@@ -257,7 +305,7 @@ impl Client {
     #[runtime::boxed]
     pub async fn reopen(&self, place: SlotPlace, at: SlotAddress, epoch: Epoch, deadline: Instant) -> Result<(), Error> {
         let message = Reopen { drive: place.drive, at };
-        let reply = self.call(place.node, Class::Control, messages::REOPEN, epoch, &message, Vec::new(), deadline).await?;
+        let reply = self.call(place, Class::Control, messages::REOPEN, epoch, &message, Vec::new(), deadline).await?;
         messages::decode_reply(&reply.meta)
     }
 
@@ -270,21 +318,21 @@ impl Client {
         after: Option<SlotAddress>,
         deadline: Instant,
     ) -> Result<Vec<messages::SlotSummary>, Error> {
-        let reply = self.call(place.node, Class::Control, messages::SLOTS, Epoch(0), &(place.drive, after), Vec::new(), deadline).await?;
+        let reply = self.call(place, Class::Control, messages::SLOTS, Epoch(0), &(place.drive, after), Vec::new(), deadline).await?;
         messages::decode_reply(&reply.meta)
     }
 
     /// All drives of a node.
     #[runtime::boxed]
     pub async fn status(&self, node: NodeId, deadline: Instant) -> Result<Vec<DriveStatus>, Error> {
-        let reply = self.call(node, Class::Control, messages::STATUS, Epoch(0), &(), Vec::new(), deadline).await?;
+        let reply = self.rpc.call(node, Class::Control, messages::STATUS, 0, messages::encode(&()), Vec::new(), deadline).await?;
         messages::decode_reply(&reply.meta)
     }
 
     #[allow(clippy::too_many_arguments)] // They are the fields of a request.
     async fn call<T: Serialize>(
         &self,
-        node: NodeId,
+        SlotPlace { node, drive }: SlotPlace,
         class: Class,
         method: Method,
         epoch: Epoch,
@@ -292,6 +340,14 @@ impl Client {
         body: Vec<Bytes>,
         deadline: Instant,
     ) -> Result<ReceivedReply, Error> {
-        Ok(self.rpc.call(node, class, method, epoch.0, messages::encode(message), body, deadline).await?)
+        let ceiling = if self.is_patient { deadline.max(now() + PATIENCE) } else { deadline };
+        let call = self.rpc.call(node, class, method, epoch.0, messages::encode(message), body, ceiling);
+        if !self.is_patient {
+            return Ok(call.await?);
+        }
+        let limit = deadline.saturating_duration_since(now());
+        // Boxed, so that the calls of other clients stay small.
+        let reply = Box::pin(self.rpc.unless_stalled(Target::drive(node, class, drive), limit, call)).await;
+        Ok(reply.ok_or_else(|| Error::Unknown { detail: format!("drive {drive} of node {node} stood still for {limit:.0?}") })??)
     }
 }

@@ -8,7 +8,7 @@
 
 use crate::Pace;
 use crate::scrub_note::{ScrubCause, ScrubNote};
-use drive::{Drive, Refusal};
+use drive::{Drive, Refusal, Sweep};
 use protocol::DriveId;
 use protocol::layout::SlotAddress;
 use runtime::time::{sleep, wall_ms};
@@ -147,14 +147,13 @@ impl FullScrubs {
     }
 
     async fn read_slot(&self, id: DriveId, drive: &Drive, pace: &Arc<Pace>, at: SlotAddress) -> Result<(), Refusal> {
-        let mut after = None;
+        let mut sweep = Sweep::default();
         loop {
-            let _turn = pace.turn().await;
+            let (_turn, bytes) = pace.turn_on(id).await;
             // Looked up for each step, because a rebuild may replace the file.
-            let step = drive.slot(at)?.scrub(after).await?;
+            let step = drive.slot(at)?.scrub_on(&mut sweep, bytes).await?;
             self.with(id, |State { status, .. }| status.read_bytes = status.total_bytes.min(status.read_bytes + step.bytes));
-            after = step.next;
-            if after.is_none() {
+            if step.next.is_none() {
                 return Ok(());
             }
         }

@@ -46,6 +46,10 @@ pub const BACKGROUND_APPEND: Method = Method(0x0120);
 pub const BACKGROUND_READ: Method = Method(0x0121);
 /// [`SlotQuery`] -> `u64`: about the bytes that a copy of the slot takes.
 pub const SIZE: Method = Method(0x0122);
+/// As [`FENCE`], but -> [`Positions`].
+pub const POSITIONS: Method = Method(0x0123);
+/// [`HeaderQuery`] -> [`Page`]. The slot must be fenced at the frame's epoch. The serving node paces it.
+pub const HEADERS: Method = Method(0x0124);
 
 /// Most slots in one answer to [`SLOTS`].
 pub const SUMMARIES_MAX: usize = 500;
@@ -103,6 +107,32 @@ pub struct Page {
     pub intact: bool,
     /// Where the next page goes on, if there may be one.
     pub next: Option<BlobId>,
+}
+
+/// A [`Page`] with the bytes of the slot's file that each record takes, in place of its header.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Positions {
+    pub records: Vec<(BlobId, std::ops::Range<u64>)>,
+    pub intact: bool,
+    pub next: Option<BlobId>,
+}
+
+/// Asks for the lines of a slot's list for at most [`SOUGHT_MAX`] blobs.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HeaderQuery {
+    pub drive: DriveId,
+    pub at: SlotAddress,
+    pub blobs: Vec<BlobId>,
+    /// The caller will read these shards next.
+    pub prefetch: bool,
+}
+
+impl From<drive::Page> for Page {
+    fn from(drive::Page { shards, intact, next }: drive::Page) -> Page {
+        Page { shards: shards.into_iter().map(|(blob, header)| ListedShard { blob, header }).collect(), intact, next }
+    }
 }
 
 /// One line of a slot's list.

@@ -11,10 +11,11 @@
 //! Always holds: the load is never below [`LOAD_MIN`], and no piece waits for longer than [`WAIT_MAX`].
 
 use crate::times::Times;
+use protocol::DriveId;
 use runtime::sync::{Mutex as Door, Notify};
 use runtime::time::{Instant, now, sleep, timeout};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 /// How much slower the slowest requests may become: less than the double that is promised, as measurements lag behind.
@@ -25,6 +26,10 @@ const LOAD_MAX: f64 = 16.0;
 const LOAD_FIRST: f64 = 0.5;
 /// Bytes that a piece writes and syncs at a load of 1.
 const WRITE_BYTES: f64 = (1 << 20) as f64;
+/// What a hard disk reads or writes in a microsecond.
+const DISK_BYTES_PER_US: f64 = 150.0;
+/// Most drives that share a turn.
+const SHARING_MAX: usize = 16;
 /// How far the load changes in a second: down at once, up with care.
 const FALL_MAX: f64 = 0.6;
 const RISE_MAX: f64 = 1.15;
@@ -75,6 +80,9 @@ pub struct Pace {
     /// Pieces that wait for a turn stand in line here; only the first one reckons.
     door: Door<()>,
     ended: Notify,
+    /// The latest turn that drives may share, and those that have had their part in it.
+    shared: Mutex<(Weak<Turn>, Vec<DriveId>)>,
+    sharing: Notify,
 }
 
 /// A piece of background work is under way until this is dropped.
@@ -85,7 +93,13 @@ pub struct Turn {
 
 impl Pace {
     pub(crate) fn new() -> Arc<Pace> {
-        Arc::new(Pace { state: Mutex::new(State::new(now())), door: Door::new(()), ended: Notify::new() })
+        Arc::new(Pace {
+            state: Mutex::new(State::new(now())),
+            door: Door::new(()),
+            ended: Notify::new(),
+            shared: Mutex::default(),
+            sharing: Notify::new(),
+        })
     }
 
     /// Wait until a piece of background work may begin. What it does must not wait for another turn.
@@ -100,6 +114,36 @@ impl Pace {
             }),
         };
         Turn { pace: self.clone(), begun }
+    }
+
+    /// As [`turn`](Self::turn), for a piece that reads or writes one drive in a row, and about how many bytes it should take. Pieces on
+    /// different drives share a turn: a request waits for the slowest of its drives, so together they delay it no more than one does.
+    pub async fn turn_on(self: &Arc<Pace>, drive: DriveId) -> (Arc<Turn>, usize) {
+        let turn = runtime::select! {
+            turn = self.join(drive) => turn,
+            turn = self.turn() => {
+                let turn = Arc::new(turn);
+                *self.shared.lock().expect("nothing panics under this lock") = (Arc::downgrade(&turn), vec![drive]);
+                self.sharing.notify_waiters();
+                turn
+            }
+        };
+        (turn, self.state().piece_bytes(now()))
+    }
+
+    /// Wait for a turn of other drives that this one can share.
+    async fn join(&self, drive: DriveId) -> Arc<Turn> {
+        loop {
+            let begun = self.sharing.notified();
+            {
+                let (turn, drives) = &mut *self.shared.lock().expect("nothing panics under this lock");
+                if let Some(turn) = turn.upgrade().filter(|_| drives.len() < SHARING_MAX && !drives.contains(&drive)) {
+                    drives.push(drive);
+                    return turn;
+                }
+            }
+            begun.await;
+        }
     }
 
     /// Returns when the piece has begun.
@@ -193,6 +237,14 @@ impl State {
 
     fn write_bytes(&self, now: Instant) -> usize {
         if self.has_clients(now) { (WRITE_BYTES * self.load) as usize } else { usize::MAX }
+    }
+
+    /// Where requests are slow anyway, a piece may last as long as they may be delayed. Smaller ones would spend a hard disk on seeks.
+    fn piece_bytes(&self, now: Instant) -> usize {
+        let known = self.seen.iter().map(|seen| &seen.alone).filter(|alone| alone.count() >= ENOUGH);
+        let slow_us = known.map(|alone| alone.exceeded_by((ABOVE / alone.count()).max(0.01))).min_by(f32::total_cmp);
+        let unnoticed = f64::from(slow_us.unwrap_or(0.0)) * (SLOWER - 1.0) * DISK_BYTES_PER_US;
+        self.write_bytes(now).max((unnoticed as usize).min(drive::STEP_BYTES_MAX))
     }
 
     /// Pieces under way.
@@ -327,6 +379,16 @@ mod tests {
         state.load = LOAD_MAX;
         assert_eq!(state.write_bytes(origin), 16 << 20);
         assert_eq!(state.write_bytes(origin + CLIENTS_STAY), usize::MAX);
+    }
+
+    #[test]
+    fn pieces_are_larger_where_all_kinds_of_requests_are_slow_anyway() {
+        let origin = now();
+        let mut state = State::new(origin);
+        (0..50).for_each(|_| state.note(Kind::Append, origin, origin + ms(40)));
+        assert!((2_700_000..3_300_000).contains(&state.piece_bytes(origin)));
+        (0..50).for_each(|_| state.note(Kind::Read, origin, origin + ms(1)));
+        assert_eq!(state.piece_bytes(origin), state.write_bytes(origin));
     }
 
     /// A node on which pieces of `piece` ms always wait for their turn, and a request comes each millisecond: how long it takes is told by the number of pieces under way.

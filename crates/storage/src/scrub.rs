@@ -1,10 +1,10 @@
 //! The scrub reads all shards periodically, to find rot before a second fault comes.
 //!
-//! Each drive is scrubbed separately, a few shards per step. Pauses between steps stretch a round over its configured time. The position is
+//! Each drive is scrubbed separately, some megabytes per step. Pauses between steps stretch a round over its configured time. The position is
 //! stored on the drive, so a restart continues the round. A slot remembers damage found here, as it does damage found by clients.
 
 use crate::{Rounds, Server};
-use drive::{Drive, Refusal, SECTOR_BYTES, ScrubStep};
+use drive::{Drive, Refusal, SECTOR_BYTES, ScrubStep, Sweep};
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, DriveId, Generation, SlotIndex, VolumeId, WriterId};
 use runtime::disk::{self, Open};
@@ -20,6 +20,8 @@ const LOOK: Duration = Duration::from_secs(10);
 /// Between two steps at least, and where there was nothing to read.
 const REST_MIN: Duration = Duration::from_millis(20);
 const REST_OF_NOTHING: Duration = Duration::from_secs(1);
+/// Even a nearly empty drive is read in about so many steps.
+const STEPS_MIN: u64 = 20;
 /// A pause is recomputed after this long.
 const REST_MAX: Duration = Duration::from_secs(60);
 /// Shortest interval between two writes of the position.
@@ -60,6 +62,7 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
     // After damage the round begins again.
     let mut place = NOTE.read(drive.disk()).await.intact();
     let mut noted = now();
+    let mut sweep = Sweep::after(place.and_then(|place| place.after));
     let (mut has_skipped, job) = (false, server.jobs.job("scrub"));
     while drive.disk().closed().is_none() {
         let begun = now();
@@ -69,9 +72,11 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
             sleep(LOOK).await;
             continue;
         };
-        let after = place.filter(|place| place.slot == slot.address()).and_then(|place| place.after);
-        let turn = server.pace().turn().await;
-        let read = slot.scrub(after).await;
+        if place.is_none_or(|place| place.slot != slot.address()) {
+            sweep = Sweep::default();
+        }
+        let (turn, piece_bytes) = server.pace().turn_on(id).await;
+        let read = slot.scrub_on(&mut sweep, piece_bytes.min((round_bytes(&drive) / STEPS_MIN) as usize)).await;
         drop(turn);
         has_skipped |= read.is_err();
         if !matches!(read, Err(Refusal::Closed { .. })) {
@@ -100,10 +105,7 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
         sleep(least).await;
         // What the drive holds may grow, or is not all known yet.
         while drive.disk().closed().is_none() {
-            let usage = drive.usage();
-            // What was read counts with headers.
-            let all = usage.bytes + usage.shards * SECTOR_BYTES as u64;
-            let share = round.mul_f64((bytes as f64 / all.max(1) as f64).min(1.0));
+            let share = round.mul_f64((bytes as f64 / round_bytes(&drive).max(1) as f64).min(1.0));
             let left = share.saturating_sub(since(begun));
             if left.is_zero() {
                 break;
@@ -111,6 +113,12 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
             sleep(left.min(REST_MAX)).await;
         }
     }
+}
+
+/// About what a round reads: the shards with their headers.
+fn round_bytes(drive: &Drive) -> u64 {
+    let usage = drive.usage();
+    usage.bytes + usage.shards * SECTOR_BYTES as u64
 }
 
 /// Not durable: at worst a part of a round comes twice.

@@ -7,8 +7,8 @@
 //! - Blocks are verified on this node before they are sent, unless the caller says that it verifies their whole blob.
 
 use crate::messages::{
-    self, Append, CreateSlot, Delete, Digest, Fence, ListedShard, Page, PresenceQuery, PresenceReply, Read, ReadReply, Reopen, SlotQuery,
-    decode_request, encode,
+    self, Append, CreateSlot, Delete, Digest, Fence, HeaderQuery, Page, Positions, PresenceQuery, PresenceReply, Read, ReadReply, Reopen,
+    SlotQuery, decode_request, encode,
 };
 use crate::{Error, FullScrubs, Kind, Pace};
 use bytes::Bytes;
@@ -39,7 +39,8 @@ pub struct Server {
     _watch: Task<()>,
 }
 
-/// The longest that a shard request waits for a slot's recovery. A quick refusal sends the caller to other slots sooner than a timeout.
+/// The longest that a shard request waits for a slot's recovery. The refusal tells the caller to try other slots or to ask again, and that
+/// the drive is not to blame.
 const READY_WAIT: Duration = Duration::from_millis(300);
 
 /// The longest wait for a drive's list of damaged slots. Making the list reads suspect shards again.
@@ -183,6 +184,15 @@ impl Server {
         futures::future::join_all(self.drives.open().into_iter().map(of_drive)).await.concat()
     }
 
+    /// [`Drive::index_tails`] on all drives, for at most `wait`.
+    #[runtime::boxed]
+    pub async fn index_tails(&self, wait: Duration) {
+        let each = self.drives.open().into_iter().map(|(_, drive)| async move { drive.index_tails().await });
+        if time::timeout(wait, futures::future::join_all(each)).await.is_err() {
+            tracing::info!("not all slots were indexed in time; the next start reads more");
+        }
+    }
+
     /// Drives that are open.
     pub fn open_drives(&self) -> Vec<(DriveId, Arc<Drive>)> {
         self.drives.open()
@@ -264,6 +274,8 @@ impl Drives {
                 Err(error) => (encode(&Err::<ReadReply, _>(error)), Bytes::new()),
             },
             messages::FENCE => (encode(&self.fence(&request).await), Bytes::new()),
+            messages::POSITIONS => (encode(&self.positions(&request).await), Bytes::new()),
+            messages::HEADERS => (encode(&self.headers(&request, pace).boxed().await), Bytes::new()),
             messages::REOPEN => (encode(&self.reopen(&request).await), Bytes::new()),
             messages::DELETE => (encode(&self.delete(&request).await), Bytes::new()),
             messages::DIGEST => (encode(&self.digest(&request).await), Bytes::new()),
@@ -280,20 +292,20 @@ impl Drives {
     async fn create_slot(&self, request: &Request) -> Result<(), Error> {
         let CreateSlot { drive, at, scheme } = decode_request(&request.meta)?;
         let drive = self.drive(drive)?;
-        within(request, drive.create_slot(at, Epoch(request.epoch), scheme)).await
+        within(request, drive.disk(), drive.create_slot(at, Epoch(request.epoch), scheme)).await
     }
 
     async fn append(&self, request: &Request) -> Result<(), Error> {
         let Append { drive, shard, header } = decode_request(&request.meta)?;
         let slot = self.slot(request, drive, shard.at, READY_WAIT).await?;
-        within(request, slot.append(shard.blob, Epoch(request.epoch), header, request.body.clone())).await
+        within(request, slot.disk(), slot.append(shard.blob, Epoch(request.epoch), header, request.body.clone())).await
     }
 
     async fn read_blocks(&self, request: &Request) -> Result<(ReadReply, Bytes), Error> {
         let Read { drive, shard, first, count } = decode_request(&request.meta)?;
         let verifier = if request.body == messages::CALLER_VERIFIES { Verifier::Caller } else { Verifier::Drive };
         let read = match self.slot(request, drive, shard.at, READY_WAIT).await {
-            Ok(slot) => within(request, slot.read_for(verifier, shard.blob, first, count)).await,
+            Ok(slot) => within(request, slot.disk(), slot.read_for(verifier, shard.blob, first, count)).await,
             Err(error) => Err(error),
         };
         // A rebuild also asks for blobs that were never complete. Other callers have a record that references the blob.
@@ -308,10 +320,26 @@ impl Drives {
         let Fence { drive, at, after } = decode_request(&request.meta)?;
         let slot = self.slot(request, drive, at, Duration::MAX).await?;
         let epoch = Epoch(request.epoch);
-        within(request, slot.fence(epoch)).await?;
-        let page = within(request, slot.list(epoch, after)).await?;
-        let shards = page.shards.into_iter().map(|(blob, header)| ListedShard { blob, header }).collect();
-        Ok(Page { shards, intact: page.intact, next: page.next })
+        within(request, slot.disk(), slot.fence(epoch)).await?;
+        within(request, slot.disk(), slot.list(epoch, after)).await.map(Page::from)
+    }
+
+    async fn positions(&self, request: &Request) -> Result<Positions, Error> {
+        let Fence { drive, at, after } = decode_request(&request.meta)?;
+        let slot = self.slot(request, drive, at, Duration::MAX).await?;
+        let epoch = Epoch(request.epoch);
+        within(request, slot.disk(), slot.fence(epoch)).await?;
+        let drive::Positions { records, intact, next, .. } = within(request, slot.disk(), slot.positions(epoch, after)).await?;
+        Ok(Positions { records, intact, next })
+    }
+
+    async fn headers(&self, request: &Request, pace: &Arc<Pace>) -> Result<Page, Error> {
+        let HeaderQuery { drive, at, blobs, prefetch } = decode_request(&request.meta)?;
+        if blobs.len() > messages::SOUGHT_MAX {
+            return Err(Error::Invalid { detail: format!("{} blobs, at most {}", blobs.len(), messages::SOUGHT_MAX) });
+        }
+        let (slot, blobs) = (self.slot(request, drive, at, Duration::MAX).await?, blobs.into_iter().collect());
+        within(request, slot.disk(), slot.headers(Epoch(request.epoch), blobs, prefetch, || pace.turn_on(drive))).await.map(Page::from)
     }
 
     async fn delete(&self, request: &Request) -> Result<(), Error> {
@@ -320,7 +348,7 @@ impl Drives {
             return Err(Error::Invalid { detail: format!("{} blobs, at most {}", blobs.len(), messages::DELETED_MAX) });
         }
         let slot = self.slot(request, drive, at, Duration::MAX).await?;
-        within(request, slot.delete(blobs)).await
+        within(request, slot.disk(), slot.delete(blobs)).await
     }
 
     /// The caller knows the volume's layout, so a slot that is not here may be lost.
@@ -346,7 +374,7 @@ impl Drives {
     async fn ids(&self, request: &Request) -> Result<Vec<BlobId>, Error> {
         let SlotQuery { drive, at, after } = decode_request(&request.meta)?;
         let slot = self.slot(request, drive, at, Duration::MAX).await?;
-        within(request, slot.ids(after)).await
+        within(request, slot.disk(), slot.ids(after)).await
     }
 
     async fn held(&self, request: &Request) -> Result<PresenceReply, Error> {
@@ -355,9 +383,9 @@ impl Drives {
             return Err(Error::Invalid { detail: format!("{} blobs, at most {}", blobs.len(), messages::SOUGHT_MAX) });
         }
         let slot = self.slot(request, drive, at, Duration::MAX).await?;
-        let absent = within(request, slot.without(blobs)).await?;
+        let absent = within(request, slot.disk(), slot.without(blobs)).await?;
         if must_be {
-            let lacking = within(request, slot.lacks(absent.clone())).await?;
+            let lacking = within(request, slot.disk(), slot.lacks(absent.clone())).await?;
             slot.note_lacking(&lacking);
         }
         Ok(PresenceReply { absent, intact: slot.digest().intact })
@@ -382,7 +410,7 @@ impl Drives {
     async fn reopen(&self, request: &Request) -> Result<(), Error> {
         let Reopen { drive, at } = decode_request(&request.meta)?;
         let slot = self.slot(request, drive, at, Duration::MAX).await?;
-        within(request, slot.reopen(Epoch(request.epoch))).await
+        within(request, slot.disk(), slot.reopen(Epoch(request.epoch))).await
     }
 
     fn status(&self) -> Vec<DriveStatus> {
@@ -428,8 +456,9 @@ impl Drives {
             known => return Ok(known?),
         }
         let left = request.deadline.saturating_duration_since(time::now());
-        match time::timeout(left.min(wait), drive.recovered_slot(at)).await {
-            Ok(slot) => Ok(slot?),
+        match time::timeout(left.min(wait), disk::unless_stalled(drive.disk(), drive.recovered_slot(at)).boxed()).await {
+            Ok(Some(slot)) => Ok(slot?),
+            Ok(None) => Err(stalled(drive.disk())),
             Err(_) => {
                 runtime::probe!("slot not ready in time");
                 Err(Error::NotReady { detail: format!("{}: the slot is being read", drive.disk().label()) })
@@ -458,13 +487,18 @@ impl Drives {
     }
 }
 
-/// Do `work` until the request's deadline. What has begun may still be done after it: its outcome is unknown.
-async fn within<T>(request: &Request, work: impl Future<Output = Result<T, drive::Refusal>>) -> Result<T, Error> {
+/// Do `work` until the request's deadline, or until `disk` has stalled. What has begun may still be done later: its outcome is unknown.
+async fn within<T>(request: &Request, disk: &Arc<dyn Disk>, work: impl Future<Output = Result<T, drive::Refusal>>) -> Result<T, Error> {
     if request.deadline <= time::now() {
         return Err(Error::Busy);
     }
-    match time::timeout_at(request.deadline, work).await {
-        Ok(outcome) => Ok(outcome?),
+    match time::timeout_at(request.deadline, disk::unless_stalled(disk, std::pin::pin!(work))).await {
+        Ok(Some(outcome)) => Ok(outcome?),
+        Ok(None) => Err(stalled(disk)),
         Err(_) => Err(Error::Unknown { detail: "the drive did not answer before the deadline".to_string() }),
     }
+}
+
+fn stalled(disk: &Arc<dyn Disk>) -> Error {
+    Error::Unknown { detail: format!("{}: the drive stands still", disk.label()) }
 }

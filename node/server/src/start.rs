@@ -42,6 +42,8 @@ use stores::Stores;
 
 /// How long a stop waits for access logs to reach a drive.
 const SPOOL_WAIT: Duration = Duration::from_secs(5);
+/// The longest that a stop spends on indexes, which only shorten the next start.
+const INDEX_WAIT: Duration = Duration::from_secs(3);
 
 /// The running roles of a node. They end when this is dropped.
 pub struct Roles {
@@ -98,7 +100,18 @@ fn lines(refused: &[RefusedDrive]) -> String {
 impl Roles {
     /// Mounts `drives`, recovers and runs. In a new cluster, this waits until all nodes have taken part in the bootstrap.
     #[runtime::boxed]
-    pub async fn start(mut settings: Settings, drives: Vec<DriveFolder>, mut local: LocalSettings) -> Result<Roles, Error> {
+    pub async fn start(settings: Settings, drives: Vec<DriveFolder>, local: LocalSettings) -> Result<Roles, Error> {
+        Roles::start_with(settings, drives, local, gateway::Options::default()).await
+    }
+
+    /// As [`start`](Self::start), with `options` for the gateway.
+    #[runtime::boxed]
+    pub async fn start_with(
+        mut settings: Settings,
+        drives: Vec<DriveFolder>,
+        mut local: LocalSettings,
+        options: gateway::Options,
+    ) -> Result<Roles, Error> {
         let mut member = Membership::establish(&mut settings, &mut local, drives).await?;
         let stores = Stores::open(&settings, &mut member).await;
         member.listen_with_replicas(settings.listens).await?;
@@ -121,7 +134,7 @@ impl Roles {
         let keys = SecretKeys::new(&settings.secrets.store, member.map.cluster);
         launch.guard_copies(view, &keys);
         launch.confirm_founding(std::mem::take(&mut member.mounted));
-        let admissions = launch.serve(&member, &reporter, (shards.clone(), keys, expiries), sender);
+        let admissions = launch.serve(&member, &reporter, (shards.clone(), keys, expiries), options, sender);
 
         let Launch { follower, tasks, .. } = launch;
         let Stores { host, storage, without_replicas, .. } = stores;
@@ -238,7 +251,7 @@ impl Roles {
         HeldBytes::now(&self.ready, &self.rpc, &self.host, &self.storage)
     }
 
-    /// Give running requests 5 s, unless [`finish_requests`](Self::finish_requests) has, hand leadership away, checkpoint, and end.
+    /// Give running requests 5 s, unless [`finish_requests`](Self::finish_requests) has, hand leadership away, checkpoint, index the slots, and end.
     #[runtime::boxed]
     pub async fn shut_down(self) {
         self.finish_requests(Duration::ZERO, departure::REQUESTS_WAIT).await;
@@ -252,7 +265,7 @@ impl Roles {
         drop(tasks);
         drop(_service);
         // Leaders must hear their followers to hand over.
-        host.shut_down().await;
+        futures::future::join(host.shut_down(), storage.index_tails(INDEX_WAIT)).await;
         drop(listener);
         follower.leave().await;
         drop(storage);

@@ -17,6 +17,10 @@ const BEHIND_SHARE: u64 = 16;
 const SPACE_SHARE: u64 = 8;
 /// Rows that are written at a time.
 const ROWS_AT_ONCE: usize = 4096;
+/// Even a busy slot is indexed each time it has grown by this much. A hard disk scans that in two seconds.
+const TAIL_BYTES: u64 = 256 << 20;
+/// Or by so many times the size of its index, if that is more: appends wait while all of it is rewritten.
+const TAIL_FACTOR: u64 = 64;
 
 impl SlotFile {
     /// What is known of a blob.
@@ -74,7 +78,27 @@ impl SlotFile {
 
     /// Whether a start would scan so much that an index is due even while the slot takes shards.
     pub(crate) fn has_long_tail(&self) -> bool {
-        self.end() > self.catalog.index_end().unwrap_or(0) + super::size::ordinary_bytes_max()
+        self.tail_bytes() > self.tail_bytes_max()
+    }
+
+    /// Whether growing from `former_end` made an index due. One that fails is thus not tried again after every batch.
+    pub(crate) fn has_outgrown_index(&self, former_end: u64) -> bool {
+        let tails = |end: u64| end.saturating_sub(self.catalog.index_end().unwrap_or(0)) / self.tail_bytes_max();
+        tails(self.end()) > tails(former_end)
+    }
+
+    /// The bytes that an index would spare the next start, if it is worth writing at a stop.
+    pub(crate) fn avoidable_scan(&self) -> Option<u64> {
+        let (recent, indexed) = self.catalog.spread();
+        Some(self.tail_bytes()).filter(|bytes| recent >= BEHIND_MIN && *bytes > indexed * ROW_BYTES as u64)
+    }
+
+    fn tail_bytes_max(&self) -> u64 {
+        runtime::shrinkable("index-tail", TAIL_BYTES, 1 << 20).max(TAIL_FACTOR * self.catalog.spread().1 * ROW_BYTES as u64)
+    }
+
+    fn tail_bytes(&self) -> u64 {
+        self.end().saturating_sub(self.catalog.index_end().unwrap_or(0))
     }
 
     /// A damaged slot gets no index. With one, the next start would not see the damage, and would report lost shards as never stored. Until

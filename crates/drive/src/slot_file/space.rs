@@ -3,10 +3,26 @@
 use super::SlotFile;
 use crate::metrics;
 use crate::waste::{SlotSpace, needed_bytes};
-use runtime::disk::{self, FileSystem};
+use runtime::disk::{self, Disk, DiskFile, FileSystem};
 
 /// Preallocated blocks are returned once the free space is less than this many times the file's length.
 const TRIM_FACTOR: u64 = 64;
+/// Bounds of the pieces in which a file grows on XFS. A hard disk reads the largest in the time of 14 seeks.
+const EXTENT_BYTES_MIN: u64 = 1 << 20;
+const EXTENT_BYTES_MAX: u64 = 16 << 20;
+/// A piece is at most one part in this many of the free space. So it is far smaller than the reserve that tombstones rely on.
+const EXTENT_SHARE: u64 = 4096;
+
+/// Keep a new, empty file from being fragmented.
+pub(super) fn advise_extents(disk: &dyn Disk, file: &dyn DiskFile) -> disk::Result<()> {
+    if disk.file_system() == Some(FileSystem::Xfs) {
+        let bytes = (disk.space()?.free / EXTENT_SHARE).min(EXTENT_BYTES_MAX);
+        if bytes >= EXTENT_BYTES_MIN {
+            file.advise_extents(1 << bytes.ilog2());
+        }
+    }
+    Ok(())
+}
 
 impl SlotFile {
     /// Its sizes. Does no I/O.
@@ -19,6 +35,8 @@ impl SlotFile {
 
     /// Run `punch`, which returns the bytes that it expects to free, and count what the file system did free.
     pub(super) fn count_freed(&self, punch: impl FnOnce() -> u64) {
+        // Blocks behind the end would hide as many bytes of holes, and tombstones must not cost an extent in each slot.
+        self.release_preallocation();
         let before = self.measure_holes();
         let expected = punch();
         let freed = before.zip(self.measure_holes()).map(|(before, after)| before.saturating_sub(after));
@@ -36,8 +54,13 @@ impl SlotFile {
 
     /// XFS preallocates up to a file's length behind its `end` for minutes, which makes a drive look full. Setting the length undoes that.
     pub(super) fn trim_preallocation(&self, end: u64, free: u64) -> disk::Result<()> {
-        let matters = self.disk.file_system() == Some(FileSystem::Xfs) && free / TRIM_FACTOR < end;
+        let matters = self.disk.file_system() == Some(FileSystem::Xfs) && free / TRIM_FACTOR < end.max(EXTENT_BYTES_MAX);
         if matters { self.file.set_len(end) } else { Ok(()) }
+    }
+
+    /// Return the blocks behind the end, however much is free. Only for the slot's writer, between batches. A failure costs only space.
+    pub(super) fn release_preallocation(&self) {
+        let _ = self.trim_preallocation(self.end(), 0);
     }
 
     /// Clean up after a failed write. On a full drive, cut the partial write off. Any other failure closes the drive, because the bytes

@@ -1,9 +1,8 @@
-//! Maintenance of a slot file: filling it with rebuilt shards, verifying, scrubbing and deleting.
+//! Maintenance of a slot file: filling it with rebuilt shards, keeping track of damage, and deleting.
 
-use super::{Batch, SUSPECTS_MAX, ScrubStep, SlotFile, WriteResult, runs, size};
+use super::{Batch, SUSPECTS_MAX, SlotFile, WriteResult, runs, size};
 use crate::Refusal;
 use crate::entry::{BlobState, Entry};
-use crate::metrics;
 use crate::record::{self, Content, Record, Shard, TOMBSTONES_MAX};
 use crate::slot_header::TOMBSTONES_VERSION;
 use bytes::Bytes;
@@ -17,8 +16,6 @@ use std::collections::{BTreeMap, BTreeSet};
 const LACKING_AT_ONCE: usize = 4096;
 /// Entries of another file that are searched for tombstones at a time. Each batch costs a sync.
 const DEAD_AT_ONCE: usize = 100_000;
-/// Bytes that are dropped from the page cache at a time.
-const FORGOTTEN_AT_ONCE: u64 = 1 << 30;
 
 impl SlotFile {
     /// Add rebuilt shards, even to a sealed slot. All are durable on return. Leaves free space for clients' writes, unless the file
@@ -94,50 +91,6 @@ impl SlotFile {
         }
     }
 
-    /// Drop some cached pages from offset `from` on, so that the next reads come from the drive. All writes must be synced. Returns where
-    /// to continue.
-    pub(crate) fn forget_cached(&self, from: u64) -> Result<Option<u64>, Refusal> {
-        let (len, next) = (self.file.len()?, from + runtime::shrinkable("large-slot", FORGOTTEN_AT_ONCE, 256 << 10));
-        self.file.forget_cached(from..next.min(len))?;
-        Ok((next < len).then_some(next))
-    }
-
-    /// Verify at most `limit` shards after `after` against their writers' checksums. Returns where to continue.
-    pub(crate) fn prove(&self, after: Option<BlobId>, limit: usize) -> Result<Option<BlobId>, Refusal> {
-        let entries = self.page(after, limit)?;
-        for (blob, _) in &entries {
-            self.verify(*blob)?;
-        }
-        Ok(entries.last().filter(|_| entries.len() == limit).map(|(blob, _)| *blob))
-    }
-
-    /// Read at most `limit` shards after `after` from the drive itself, and remember those that are damaged. Returns where to go on.
-    pub(crate) fn scrub(&self, after: Option<BlobId>, limit: usize) -> Result<ScrubStep, Refusal> {
-        let entries = self.page(after, limit)?;
-        let mut bytes = 0;
-        for (_, entry) in &entries {
-            let record_bytes = u64::from(entry.header_bytes) + u64::from(entry.shard_bytes);
-            // Only these: clients may be reading the rest of the slot.
-            self.file.forget_cached(entry.offset..entry.offset + record_bytes)?;
-            bytes += record_bytes;
-        }
-        for (blob, _) in &entries {
-            match self.verify(*blob) {
-                // It may have been deleted meanwhile.
-                Ok(()) | Err(Refusal::NotFound) => {}
-                Err(Refusal::Corrupt { detail }) => {
-                    runtime::probe!("a scrub found a damaged shard");
-                    metrics::FOUND_DAMAGED.add(1);
-                    tracing::error!(drive = self.disk.label(), slot = self.name, detail, "a scrub found a damaged shard");
-                    self.suspect(*blob);
-                }
-                Err(refusal) => return Err(refusal),
-            }
-        }
-        metrics::SCRUBBED.add(bytes);
-        Ok(ScrubStep { bytes, next: entries.last().filter(|_| entries.len() == limit).map(|(blob, _)| *blob) })
-    }
-
     /// Whether something was found damaged at some time.
     pub(crate) fn may_be_damaged(&self) -> bool {
         let state = self.state();
@@ -211,7 +164,7 @@ impl SlotFile {
     }
 
     /// Check a shard against its writer's checksum.
-    fn verify(&self, blob: BlobId) -> Result<(), Refusal> {
+    pub(super) fn verify(&self, blob: BlobId) -> Result<(), Refusal> {
         let Some(entry) = self.get(&blob)? else { return Err(Refusal::NotFound) };
         let read = self.read(blob, 0, record::block_count(entry.shard_bytes as usize) as u32)?;
         record::check(self.frame.at.slot, self.frame.scheme, &read.header, &read.bytes)

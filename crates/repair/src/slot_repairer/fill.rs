@@ -20,9 +20,9 @@ use storage::Filling;
 /// The longest wait for the root group or a partition.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
 /// Limits of a chunk: the blobs that are rebuilt together. Without clients they are synced once.
-const CHUNK_BLOBS: usize = 64;
+const CHUNK_BLOBS: usize = 256;
 const CHUNK_BYTES: usize = 16 << 20;
-/// Blobs of a chunk that are read concurrently. More would time out while they wait for their turn at the sources.
+/// Blobs of a chunk that are read concurrently. More would only wait for their turn at the sources.
 const BLOBS_AT_ONCE: usize = 8;
 /// Blobs per query for references.
 const NAMED_AT_ONCE: usize = 10_000;
@@ -76,7 +76,8 @@ impl SlotRepairer {
         let copies = reported_copies(self.placement.last_copies(work.volume, now() + ANSWER_WAIT).await).map_err(stuck)?;
         // This holds for any slot of the volume, not only for those with last copies.
         let saves = !copies.is_empty();
-        let mut sources = Sources::open(self.storage.clone(), &volume, copies.into_iter().chain([(slot, to)]).collect()).await;
+        let mut sources =
+            Sources::open_to_fill(self.storage.clone(), &volume, slot, copies.into_iter().chain([(slot, to)]).collect()).await;
         let (answered, needed, seen) = (sources.answered(), volume.scheme.data(), sources.epoch_seen());
         let is_written_off = answered < needed && self.placement.is_written_off(&volume, now() + ANSWER_WAIT).await;
         if (answered < needed && !is_written_off) || seen > volume.epoch {
@@ -85,6 +86,7 @@ impl SlotRepairer {
         }
         let at = SlotAddress { volume: volume.id, generation: volume.generation, slot };
         let mut filling = self.begin_file(&volume, at, to, &sources).await?;
+        sources.expect_reuse(filling.written_bytes());
         runtime::probe::waypoint("repair-filling-begun").await;
         let (mut missing, mut later) = (MissingBlobs::default(), Vec::new());
         let mut left_behind: Vec<ListedBlob> = Vec::new();
@@ -93,6 +95,10 @@ impl SlotRepairer {
             if chunk.is_empty() {
                 break;
             }
+            if sources.answered() < needed.min(answered) {
+                // The rest would be gaps. The next attempt continues in this file.
+                return Err(stuck(format!("too few slots still answer: {}", sources.failures())));
+            }
             // A blob that only stray slots list may have been deleted while their drives were away.
             let (alone, chunk): (Vec<ListedBlob>, Vec<ListedBlob>) =
                 chunk.into_iter().partition(|found| found.holders.iter().all(|holder| holder.is_former));
@@ -100,7 +106,7 @@ impl SlotRepairer {
             if chunk.is_empty() {
                 continue;
             }
-            later.extend(self.rebuild(&volume, slot, chunk, &mut filling, &mut missing).await?);
+            later.extend(self.rebuild(&volume, slot, to, chunk, &mut filling, &mut missing).await?);
             if later.len() > runtime::shrinkable("later-blobs", LATER_MAX, 80) {
                 return Err(stuck(format!("{} blobs of it cannot be read now", later.len())));
             }
@@ -112,7 +118,7 @@ impl SlotRepairer {
             left_behind.into_iter().partition(|found| keeps_all || named.contains(&found.blob));
         missing.dead.extend(dead.into_iter().map(|found| found.blob));
         for chunk in chunks(living.into_iter(), &volume) {
-            later.extend(self.rebuild(&volume, slot, chunk, &mut filling, &mut missing).await?);
+            later.extend(self.rebuild(&volume, slot, to, chunk, &mut filling, &mut missing).await?);
         }
         let may_lack = saves && self.are_gone(&volume, slot, to, &sources, &missing).await?;
         let lacks_lists = !sources.are_complete() && !may_lack && !is_written_off;
@@ -127,7 +133,7 @@ impl SlotRepairer {
             sleep(LATER_PAUSE).await;
             let (all, mut left) = (std::mem::take(&mut later).into_iter(), Vec::new());
             for chunk in chunks(all, &volume) {
-                left.extend(self.rebuild(&volume, slot, chunk, &mut filling, &mut missing).await?);
+                left.extend(self.rebuild(&volume, slot, to, chunk, &mut filling, &mut missing).await?);
             }
             later = left;
         }
@@ -138,7 +144,7 @@ impl SlotRepairer {
         let awaited = if may_lack { left_out.clone() } else { BTreeSet::new() };
         // An old file on the target may have such a blob, and only have failed to read it. Then that file must not be replaced.
         let given_up = missing.gaps.union(&missing.dead).filter(|blob| !awaited.contains(blob)).copied().collect();
-        filling.finish_in_turns(given_up, || self.server.pace().turn()).await.map_err(refused)?;
+        filling.finish_in_steps(given_up, || self.server.pace().turn_on(to.drive)).await.map_err(refused)?;
         let is_poorer = !awaited.is_empty() || !sources.are_complete();
         if is_poorer && !self.are_gone(&volume, slot, to, &sources, &missing).await? {
             // The switch would drop a returned drive that has the missing blobs. The file here stays a stray slot.
@@ -168,6 +174,7 @@ impl SlotRepairer {
         &self,
         volume: &Volume,
         slot: SlotIndex,
+        to: SlotPlace,
         mut chunk: Vec<ListedBlob>,
         filling: &mut Filling,
         missing: &mut MissingBlobs,
@@ -202,14 +209,14 @@ impl SlotRepairer {
             }
         }
         while !shards.is_empty() {
-            let _turn = self.server.pace().turn().await;
-            let (wanted, mut count, mut bytes) = (self.server.pace().write_bytes(), 0, 0);
+            let (_turn, wanted) = self.server.pace().turn_on(to.drive).await;
+            let (mut count, mut bytes) = (0, 0);
             while count < shards.len() && bytes < wanted {
                 bytes += shards[count].2.len();
                 count += 1;
             }
             filling.add(shards.drain(..count).collect()).await.map_err(refused)?;
-            self.note_filled(bytes);
+            self.note_filled(volume.id, filling, bytes);
         }
         Ok(later)
     }

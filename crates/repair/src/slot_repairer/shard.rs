@@ -14,7 +14,7 @@ use runtime::task::yield_now;
 use runtime::time::now;
 use std::time::Duration;
 
-/// The longest wait for a shard.
+/// The longest wait for a shard from a drive that shows no progress.
 const SHARD_WAIT: Duration = Duration::from_secs(10);
 
 /// A shard for the slot that is filled.
@@ -117,7 +117,7 @@ impl SlotRepairer {
         let Holder { slot, place, header, .. } = holder;
         let address = address(volume, blob, holder);
         let blocks = u32::try_from(shard_bytes(volume, header).div_ceil(SHARD_BLOCK_BYTES)).expect("a blob has at most 32 MiB");
-        let read = self.storage.read_to_repair(*place, address, 0, blocks, now() + SHARD_WAIT).await;
+        let read = self.storage.patient().read_to_repair(*place, address, 0, blocks, now() + SHARD_WAIT).await;
         match read {
             Ok(read)
                 if read.header == *header && header.shard_checksums.get(usize::from(slot.0)) == Some(&erasure::checksum(&read.bytes)) =>
@@ -147,7 +147,7 @@ impl SlotRepairer {
                     continue;
                 }
                 let address = address(volume, blob, holder);
-                match self.storage.read_to_repair(holder.place, address, first, 1, now() + SHARD_WAIT).await {
+                match self.storage.patient().read_to_repair(holder.place, address, first, 1, now() + SHARD_WAIT).await {
                     Ok(read) if read.header == *header => blocks[usize::from(holder.slot.0)] = Some(read.bytes),
                     Ok(_) | Err(storage::Error::Corrupt { .. }) => {}
                     Err(_) => *failed = true,

@@ -124,14 +124,19 @@ async fn queue(bench: &mut Bench) -> Verdict {
         demand(timeout(MOMENT, send(&slot, append)).await.is_err(), || "an append is answered before its sync".to_owned())?;
     }
     let bytes = Bytes::from(vec![0; 1_000_000]);
+    let (hang, accepted) = bench.any(&[(MOMENT, 100), (runtime::rpc::flow::STALLED_AFTER + MOMENT, 50)]);
     let appends = join_all((0..110).map(|_| slot.append(blob, EPOCH, header.clone(), bytes.clone())));
     let (outcomes, fence, held) = futures::join!(appends, slot.fence(Epoch(EPOCH.0 + 1)), async {
-        sleep(MOMENT).await;
+        sleep(hang).await;
         bench.platter.set_stuck(false);
         drive.held_bytes() as u64
     });
-    same("the appends of a million bytes that fit 96 MiB", outcomes.iter().filter(|outcome| **outcome != Err(Refusal::Busy)).count(), 100)?;
-    demand((95 * MIB..=96 * MIB).contains(&held), || format!("a full queue holds {held} bytes"))?;
+    same(
+        "the appends of a million bytes that fit 96 MiB, or 48 for over a second",
+        outcomes.iter().filter(|outcome| **outcome != Err(Refusal::Busy)).count() as u64,
+        accepted,
+    )?;
+    demand(held.abs_diff(accepted * 1_000_000) < MIB, || format!("a full queue holds {held} bytes"))?;
     is("a fence behind a full queue", fence, "done")?;
     (bench.model.epoch, bench.model.sealed) = (EPOCH.0 + 1, true);
     bench.compare(&slot).await?;

@@ -31,7 +31,18 @@ struct Case {
     load: RangeInclusive<f64>,
 }
 
+/// Beside clients, different drives share a turn. A drive's next piece waits for another.
+async fn shared_turns() -> Verdict {
+    let server = Server::open(&rpc(1), Vec::new()).await.0;
+    let (pace, other) = (server.pace(), server.pace().turn().await);
+    pace.note(Kind::Read, now());
+    let turns = futures::future::join_all([1, 2, 1, 3].map(|drive| timeout(SECOND / 2, pace.turn_on(protocol::DriveId(drive)))));
+    let (turns, ()) = futures::join!(turns, async move { drop(other) });
+    same("the pieces that begin", turns.iter().map(Result::is_ok).collect(), vec![true, true, false, true])
+}
+
 pub async fn run(bench: &mut Bench) -> Verdict {
+    shared_turns().await?;
     let usual = Case {
         name: "harmless work",
         request_every: SECOND / 50,

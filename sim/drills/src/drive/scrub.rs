@@ -19,7 +19,7 @@ const SHARDS: usize = 80;
 const RECORD_BYTES: u64 = 1024;
 /// The volumes that the shards are spread over. In each, one step may find no shard.
 const SLOTS: u32 = 4;
-/// `SCRUBBED_AT_ONCE` of `drive/src/slot.rs`: the shards of one step.
+/// The shards of one step, by `STEPS_MIN` of `storage/src/scrub.rs`.
 const SCRUBBED_AT_ONCE: u32 = 4;
 /// The rest after a step that found no shard, as in `storage/src/scrub.rs`.
 const REST_OF_NOTHING: Duration = Duration::from_secs(1);
@@ -86,7 +86,7 @@ pub async fn run(bench: &mut Bench) -> Verdict {
             drop(turn);
             sleep(round + round / 2).await;
             bench.tricks.end();
-            same("the shards that are read", distinct(&scrubbed(bench)?[1..]), SHARDS)
+            same("the shards that are read", distinct(&scrubbed(bench)?[SCRUBBED_AT_ONCE as usize..]), SHARDS)
         }
         Restart | DriveAddedAgain => {
             // The position was saved after a minute. From the beginning, the time that follows would not be enough.
@@ -105,9 +105,11 @@ pub async fn run(bench: &mut Bench) -> Verdict {
 fn scrubbed(bench: &Bench) -> Result<Vec<Step>, String> {
     let steps: Vec<Step> = bench.tricks.take_steps().into_iter().filter(|step| step.kind == StepKind::Forget).collect();
     demand(!steps.is_empty(), || "nothing is read from the drive itself".to_owned())?;
-    let is_record = |step: &Step| step.bytes.start.is_multiple_of(RECORD_BYTES) && step.bytes.end == step.bytes.start + RECORD_BYTES;
-    demand(steps.iter().all(is_record), || "a part of a shard is read from the cache".to_owned())?;
-    Ok(steps)
+    let is_whole = |step: &Step| step.bytes.start.is_multiple_of(RECORD_BYTES) && step.bytes.end.is_multiple_of(RECORD_BYTES);
+    demand(steps.iter().all(is_whole), || "a part of a shard is read from the cache".to_owned())?;
+    let records =
+        |step: Step| step.bytes.clone().step_by(RECORD_BYTES as usize).map(move |at| Step { bytes: at..at + RECORD_BYTES, ..step.clone() });
+    Ok(steps.into_iter().flat_map(records).collect())
 }
 
 fn distinct(steps: &[Step]) -> usize {

@@ -52,8 +52,10 @@ pub async fn run(bench: &mut Bench) -> Verdict {
     unread(bench, &server, &client, blobs[0]).await?;
     pacing(bench, &server, &client, blobs[0]).await?;
     refusals(bench, &server, &client).await?;
+    patience(bench, &client, blobs[0]).await?;
     questions(bench, &server, &client, &blobs).await?;
-    drives(bench, &server, &client, blobs[0]).await
+    drives(bench, &server, &client, blobs[0]).await?;
+    stall(bench, &own, &server, &client).await
 }
 
 /// A read is sent on to other slots soon. A fence waits.
@@ -99,6 +101,32 @@ async fn pacing(bench: &mut Bench, server: &Server, client: &Client, blob: BlobI
     let read = timeout(SECOND / 2, client.read_to_repair(GOOD, shard(blob), 0, 1, soon())).await;
     drop(turn);
     demand(read.is_err(), || "a read for repair does not wait for its turn".to_owned())
+}
+
+/// While nothing says that the drive stands still, a patient call outlasts its deadline.
+async fn patience(bench: &mut Bench, client: &Client, blob: BlobId) -> Verdict {
+    bench.tricks.plan(Trick::Waits, ALL, |step| step.is_on_slot_file(StepKind::Read));
+    let patient = client.patient();
+    let (read, ()) = futures::join!(patient.read(GOOD, shard(blob), 0, 1, now() + SECOND), async {
+        sleep(2 * SECOND).await;
+        bench.tricks.end();
+    });
+    answers("a slow read of a patient client", read, "done")
+}
+
+/// A drive that stands still is left by a patient client at its deadline, and by the server after 5 s.
+async fn stall(bench: &mut Bench, own: &runtime::rpc::Rpc, server: &Server, client: &Client) -> Verdict {
+    let platter = SimDrive::new("a drive that hangs", DRIVE_BYTES);
+    let (own, disk) = (own.clone(), runtime::disk::timed::wrap(platter.mount()));
+    server.add_drive(UNKNOWN.drive, disk.clone()).await.map_err(|error| error.to_string())?;
+    let _watch = runtime::task::spawn(async move { own.watch_drive(UNKNOWN.drive, disk).await });
+    let (client, wait, ends) = if bench.one_in(2) { (client.patient(), 2, 1..4) } else { (client.clone(), 60, 4..8) };
+    platter.set_stuck(true);
+    let begun = now();
+    let created = client.create_slot(UNKNOWN, AT, EPOCH, bench.scheme, begun + wait * SECOND).await;
+    platter.set_stuck(false);
+    answers("a creation on a drive that hangs", created, "Unknown")?;
+    demand(ends.contains(&since(begun).as_secs()), || format!("a drive that hangs is left after {:?}", since(begun)))
 }
 
 async fn refusals(bench: &mut Bench, server: &Server, client: &Client) -> Verdict {

@@ -130,6 +130,9 @@ impl Bench {
                 None | OtherContent => {}
             }
         }
+        if self.maybe("an older source", 3) {
+            self.state().older.insert(others[0].0);
+        }
         self.state().is_older = self.maybe("an older leader", 4);
         self.fill().await;
         self.ends(Filled(&[broken, deleted])).await?;
@@ -170,8 +173,8 @@ impl Bench {
         let (lists, intact) = (self.pick(&[self.m, self.m + 1]).max(self.k), self.pick(&[0, 0, 1]));
         layout[lists..].iter().for_each(|(drive, _)| self.silence(*drive));
         self.state().damaged.extend(layout[intact..].iter().map(|(drive, _)| *drive));
-        let break_off = runtime::shrinkable("shard-page", false, true) && self.maybe("they break off", 3);
-        self.state().refused.extend(layout.iter().filter(|_| break_off).map(|(drive, _)| (Call::LaterPage, Some(drive.0))));
+        let (break_off, at) = (self.maybe("they break off", 4), runtime::shrinkable("shard-page", Call::Headers, Call::LaterPage));
+        self.state().refused.extend(layout.iter().filter(|_| break_off).map(|(drive, _)| (at, Some(drive.0))));
         let has_last_copies = self.maybe("last copies", 3);
         if has_last_copies {
             self.report_stray(0).await;

@@ -14,6 +14,7 @@ pub enum Call {
     // To a slot.
     Fence,
     LaterPage,
+    Headers,
     Read,
     LaterBlock,
     Digest,
@@ -89,6 +90,8 @@ pub struct State {
     // Faults of slots.
     /// The answer of these drives to everything.
     pub failing: BTreeMap<DriveId, storage::Error>,
+    /// Their nodes run a build that lists only by id.
+    pub older: BTreeSet<DriveId>,
     /// Their slots say that they are not intact.
     pub damaged: BTreeSet<DriveId>,
     /// Their shards come with other bytes.

@@ -7,7 +7,7 @@ use runtime::rpc::{Class, Reply, Request, Rpc};
 use runtime::time::now;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use storage::messages::{self, Bury, Fence, PresenceQuery, Read, SlotQuery};
+use storage::messages::{self, Bury, Fence, HeaderQuery, PresenceQuery, Read, SlotQuery};
 use storage::{Digest, Error, Page, PresenceReply};
 
 /// `server` gives the end behind which a drive is served.
@@ -20,7 +20,8 @@ async fn pass(script: &Script, server: impl Fn(DriveId) -> Rpc, request: Request
     let Request { method, epoch, deadline, meta, .. } = request;
     let (mut read, mut bury) = (None, None);
     let (call, drive) = match method {
-        messages::FENCE => {
+        messages::HEADERS => (Call::Headers, decode::<HeaderQuery>(&meta).drive),
+        messages::FENCE | messages::POSITIONS => {
             let Fence { drive, after, .. } = decode(&meta);
             (if after.is_none() { Call::Fence } else { Call::LaterPage }, drive)
         }
@@ -37,6 +38,9 @@ async fn pass(script: &Script, server: impl Fn(DriveId) -> Rpc, request: Request
         messages::HELD => (Call::Held, decode::<PresenceQuery>(&meta).drive),
         other => panic!("repair sends no {other:?} to slots"),
     };
+    if matches!(method, messages::POSITIONS | messages::HEADERS) && script.state().older.contains(&drive) {
+        return Err(Error::Invalid { detail: "no such method".to_owned() });
+    }
     if !script.admits(call, drive.0).await {
         return Err(Error::Busy);
     }
@@ -65,7 +69,7 @@ async fn pass(script: &Script, server: impl Fn(DriveId) -> Rpc, request: Request
     }
     let meta = match method {
         _ if !state.damaged.contains(&drive) => reply.meta,
-        messages::FENCE => amended(&reply.meta, |page| Page { intact: false, ..page }),
+        messages::FENCE | messages::HEADERS => amended(&reply.meta, |page| Page { intact: false, ..page }),
         messages::DIGEST => amended(&reply.meta, |digest| Digest { intact: false, ..digest }),
         messages::HELD => amended(&reply.meta, |held| PresenceReply { intact: false, ..held }),
         _ => reply.meta,

@@ -122,6 +122,22 @@ fn a_long_tail_is_indexed_and_a_torn_shard_behind_it_is_cut() {
 }
 
 #[test]
+fn the_append_that_makes_a_tail_long_has_it_indexed() {
+    let (_folder, file) = new_slot(false);
+    skip_to(&file, 255 << 20);
+    let slot = crate::Slot::new(file.disk.clone(), file, crate::slot::Admission::new());
+    runtime::process::block_on(async {
+        for (counter, files) in [(1, 1), (2, 2)] {
+            let (blob, header, bytes) = shard(counter);
+            slot.append(blob, Epoch(1), header, bytes).await.unwrap();
+            // It queues behind the index.
+            slot.reopen(Epoch(1)).await.unwrap();
+            assert_eq!(slot.disk().list("slots").unwrap().len(), files);
+        }
+    });
+}
+
+#[test]
 fn small_shards_keep_a_slot_short() {
     let limits = [2 << 10, 64 << 10, 1 << 20].map(|mean| large_limit(1000, 1000 * mean, DRIVE_BYTES));
     assert_eq!(limits, [3 * GIB, 16 * GIB, 100_000_000_000]);

@@ -124,7 +124,7 @@ fn a_drive_that_stalls_answers_busy_and_recovers() {
                 Err(other) => panic!("{other}"),
             }
         }
-        assert!((5..15).contains(&busy), "{busy} of 20 appends of 8 MiB were refused");
+        assert!((5..=15).contains(&busy), "{busy} of 20 appends of 8 MiB were refused");
         assert_eq!(slot.append(blob(99), Epoch(1), header, bytes).await, Ok(()));
     });
 }

@@ -7,6 +7,7 @@ mod indexes;
 mod leaving;
 mod memory_disk;
 mod resuming;
+mod seeks;
 mod slots;
 mod space;
 mod starting;

@@ -1,0 +1,187 @@
+//! Lists the blobs of a volume in the order in which they lie in its files. That order is nearly the same in all slots, so a fill reads
+//! each source once from front to back. The order of ids would pass over it once for each writer.
+//!
+//! The slots first list their catalogs. The merged ids are sorted by position, and their headers are fetched in batches. A slot that will
+//! be asked for the shards of a batch reads them along with the headers, while the batch before is rebuilt.
+//!
+//! Always holds: a slot's list counts as ended only if the slot gave all of its catalog, and answered for every batch.
+
+use super::{PAGE_WAIT, Source, Sources};
+use futures::future::join_all;
+use protocol::{BlobId, SlotIndex, SlotPlace, Volume};
+use runtime::task::{Task, spawn};
+use runtime::time::{now, sleep};
+use std::collections::VecDeque;
+use std::time::Duration;
+use storage::{Error, Page, SOUGHT_MAX};
+
+/// Blobs that are sorted at a time, of 32 bytes each. Only a slot of very small shards has more.
+const WINDOW_BLOBS: usize = protocol::limits::LARGE_SLOT_BLOBS_MAX as usize;
+/// Bytes of a batch in one slot. A source's page cache should hold two for each fill.
+const BATCH_BYTES: u64 = 8 << 20;
+/// Tries for a batch, and the pause between them. A slot that misses one is of no use for the rest of the fill.
+const TRIES: usize = 3;
+const PAUSE: Duration = Duration::from_secs(2);
+
+pub(super) struct FileOrder {
+    /// The slot that is filled, and the number of others from which it can be computed.
+    slot: SlotIndex,
+    data: usize,
+    /// So many more bytes are probably left from an interrupted fill, and will not be read.
+    reused_bytes: u64,
+    window: VecDeque<Position>,
+    /// The next batch's page from each source; `None` from one that has failed.
+    ahead: Option<Task<Vec<Option<Result<Page, Error>>>>>,
+}
+
+/// Where a blob lies in the first source that has it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Position {
+    source: u32,
+    offset: u64,
+    bytes: u32,
+    blob: BlobId,
+}
+
+impl Sources {
+    /// As [`open`](Self::open), for a fill of `slot`. The blobs come in file order, unless a source runs an older build.
+    pub async fn open_to_fill(
+        storage: storage::Client,
+        volume: &Volume,
+        slot: SlotIndex,
+        left_behind: Vec<(SlotIndex, SlotPlace)>,
+    ) -> Sources {
+        let mut sources = Sources::new(&storage, volume, left_behind.clone());
+        sources.read_positions().await;
+        if sources.all.iter().any(|source| matches!(source.failed, Some(Error::Invalid { .. }))) {
+            return Sources::open(storage, volume, left_behind).await;
+        }
+        sources.file_order = Some(FileOrder { slot, data: volume.scheme.data(), reused_bytes: 0, window: VecDeque::new(), ahead: None });
+        sources
+    }
+
+    /// Have no shards prefetched for the first `bytes` of the slot.
+    pub fn expect_reuse(&mut self, bytes: u64) {
+        if let Some(order) = &mut self.file_order {
+            order.reused_bytes = bytes;
+        }
+    }
+
+    /// Once the sources' pages are used up, give them those of the next batch. They stay empty at the end.
+    pub(super) async fn read_batch(&mut self) {
+        while self.all.iter().all(|source| source.page.is_empty()) {
+            if self.order().ahead.is_none() {
+                self.ask_ahead().await;
+            }
+            let Some(pages) = self.order().ahead.take() else { return };
+            for (page, source) in pages.await.into_iter().zip(&mut self.all) {
+                match page {
+                    None => {}
+                    Some(Ok(page)) => (source.page, source.intact) = (page.shards.into(), source.intact && page.intact),
+                    Some(Err(error)) => (source.failed, source.at_end) = (Some(error), false),
+                }
+            }
+            self.ask_ahead().await;
+        }
+    }
+
+    /// Begin to fetch the next batch, if there is one.
+    async fn ask_ahead(&mut self) {
+        if self.order().window.is_empty() {
+            let window = self.next_window().await;
+            self.order().window = window;
+        }
+        let (order, mut blobs, mut bytes) = (self.order(), Vec::new(), 0);
+        while blobs.len() < runtime::shrinkable("header-batch", SOUGHT_MAX, 5)
+            && bytes < BATCH_BYTES
+            && let Some(position) = order.window.pop_front()
+        {
+            blobs.push(position.blob);
+            bytes += u64::from(position.bytes);
+        }
+        if blobs.is_empty() {
+            return;
+        }
+        let (slot, data, is_reused) = (order.slot, order.data, order.reused_bytes >= bytes);
+        order.reused_bytes = order.reused_bytes.saturating_sub(bytes);
+        let read = if is_reused { Vec::new() } else { self.likely_read(slot, data) };
+        let mut calls = Vec::new();
+        for (nth, source) in self.all.iter().enumerate() {
+            let (storage, blobs, prefetch) = (self.storage.clone(), blobs.clone(), read.contains(&nth));
+            let (place, at, epoch) = (source.failed.is_none().then_some(source.place), self.address(source), self.epoch);
+            calls.push(async move {
+                let place = place?;
+                Some(retried(TRIES, || storage.headers(place, at, epoch, blobs.clone(), prefetch, now() + PAGE_WAIT)).await)
+            });
+        }
+        self.order().ahead = Some(spawn(join_all(calls)));
+    }
+
+    /// The sources from which most shards will be read: a file of `slot` itself, or else the first `data` others.
+    fn likely_read(&self, slot: SlotIndex, data: usize) -> Vec<usize> {
+        let answering = (0..self.all.len()).filter(|nth| self.all[*nth].failed.is_none());
+        let (own, others): (Vec<usize>, Vec<usize>) = answering.partition(|nth| self.all[*nth].slot == slot);
+        own.first().map_or_else(|| others.into_iter().take(data).collect(), |own| vec![*own])
+    }
+
+    /// The next blobs of all catalogs, sorted by position.
+    async fn next_window(&mut self) -> VecDeque<Position> {
+        let mut window = Vec::new();
+        while window.len() < runtime::shrinkable("fill-window", WINDOW_BLOBS, 12) {
+            while self.all.iter().any(Source::lacks_positions) {
+                self.read_positions().await;
+            }
+            let Some(blob) = self.all.iter().filter_map(|source| source.positions.front()).map(|(blob, _)| *blob).min() else { break };
+            let positions = self.all.iter_mut().zip(0..).filter_map(|(holder, source)| {
+                let (_, record) = holder.positions.pop_front_if(|(listed, _)| *listed == blob)?;
+                let bytes = u32::try_from(record.end.saturating_sub(record.start)).unwrap_or(u32::MAX);
+                Some(Position { source, offset: record.start, bytes, blob })
+            });
+            window.extend(positions.min());
+        }
+        window.sort();
+        window.into()
+    }
+
+    /// Fetch the next page of each catalog that has none at hand.
+    async fn read_positions(&mut self) {
+        let (mut asked, mut calls) = (Vec::new(), Vec::new());
+        for (nth, source) in self.all.iter().enumerate().filter(|(_, source)| source.lacks_positions()) {
+            asked.push(nth);
+            let (storage, place, at, epoch, after) = (&self.storage, source.place, self.address(source), self.epoch, source.after);
+            // The drive that is being replaced fails the first page.
+            let tries = if after.is_some() { TRIES } else { 1 };
+            calls.push(retried(tries, move || storage.positions(place, at, epoch, after, now() + PAGE_WAIT)));
+        }
+        for (page, nth) in join_all(calls).await.into_iter().zip(asked) {
+            let source = &mut self.all[nth];
+            match page {
+                Ok(page) => {
+                    source.positions = page.records.into();
+                    source.advance(page.intact, page.next);
+                }
+                Err(error) => source.failed = Some(error),
+            }
+        }
+    }
+
+    fn order(&mut self) -> &mut FileOrder {
+        self.file_order.as_mut().expect("only sources in file order have batches")
+    }
+}
+
+impl Source {
+    fn lacks_positions(&self) -> bool {
+        self.positions.is_empty() && !self.at_end && self.failed.is_none()
+    }
+}
+
+async fn retried<T, F: Future<Output = Result<T, Error>>>(tries: usize, call: impl Fn() -> F) -> Result<T, Error> {
+    for _ in 1..tries {
+        match call().await {
+            Err(Error::Busy | Error::NotReady { .. } | Error::Unreachable { .. } | Error::Unknown { .. }) => sleep(PAUSE).await,
+            answer => return answer,
+        }
+    }
+    call().await
+}
