@@ -172,7 +172,8 @@ impl Campaign<'_> {
 
         let tally: Vec<String> = outcome.history.tally().iter().map(|(name, count)| format!("{count} {name}")).collect();
         println!("{:.1} s; {}", begun.elapsed().as_secs_f64(), tally.join(", "));
-        gaps::of(&scenario).iter().chain(&outcome.findings.notes).for_each(|note| println!("{note}"));
+        let timing = jepsen_like::scenario::Timing::parse(&plan.scenario, &plan.text)?;
+        gaps::of(&scenario, &timing).iter().chain(&outcome.findings.notes).for_each(|note| println!("{note}"));
         let violations = &outcome.findings.violations;
         let losses = violations.iter().filter(|violation| violation.check == CANARY_CHECK).count();
         let has_writes = outcome.history.operations.iter().any(Operation::is_acknowledged);

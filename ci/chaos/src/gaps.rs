@@ -3,14 +3,14 @@
 //! The patterns name every field, so a new knob or expectation does not compile until it is sorted in here.
 
 use crate::knobs::minutes;
-use jepsen_like::scenario::{Expect, Knobs, Scenario};
+use jepsen_like::scenario::{Expect, Knobs, Scenario, Timing};
 use std::time::Duration;
 
-/// One line for each kind of gap that `scenario` has.
-pub fn of(scenario: &Scenario) -> Vec<String> {
+/// One line for each kind of gap that `scenario` and its `timing` have.
+pub fn of(scenario: &Scenario, timing: &Timing) -> Vec<String> {
     let rounded = scenario.knobs.rebuild_after.filter(|after| *after != Duration::from_secs(60 * minutes(*after)));
     let rounded = rounded.map(|after| format!("rounded up: rebuild_after, to {} min", minutes(after)));
-    [knobs(&scenario.knobs), rounded, expectations(&scenario.expect)].into_iter().flatten().collect()
+    [knobs(&scenario.knobs), rounded, expectations(&scenario.expect, timing)].into_iter().flatten().collect()
 }
 
 fn knobs(knobs: &Knobs) -> Option<String> {
@@ -52,7 +52,7 @@ fn knobs(knobs: &Knobs) -> Option<String> {
     line("not set", &asked, "no configuration file can say it")
 }
 
-fn expectations(expect: &Expect) -> Option<String> {
+fn expectations(expect: &Expect, timing: &Timing) -> Option<String> {
     let Expect {
         // Judged, or named by the run whose faults forbid that.
         linearizable: _,
@@ -79,6 +79,7 @@ fn expectations(expect: &Expect) -> Option<String> {
     } = expect;
     let asked = [
         ("outages", outages_max.is_some()),
+        ("latency", timing.latency_max.is_some()),
         ("unreadable", unreadable_max.is_some()),
         ("strays", strays_within.is_some()),
         ("lost", lost_told_within.is_some()),
@@ -105,10 +106,10 @@ mod tests {
     #[test]
     fn only_what_a_scenario_asks_for_is_named() {
         let mut scenario = Scenario::parse("smoke", include_str!("../../../chaos-scenarios/smoke.toml")).unwrap();
-        assert!(of(&scenario).is_empty());
+        assert!(of(&scenario, &Timing::default()).is_empty());
         scenario.knobs = Knobs { blob_bytes: Some(1), rebuild_after: Some(Duration::from_secs(61)), ..Knobs::default() };
         scenario.expect.no_orphans = true;
-        let gaps = of(&scenario);
+        let gaps = of(&scenario, &Timing::default());
         let heads: Vec<&str> = gaps.iter().map(|gap| gap.split(" (").next().unwrap()).collect();
         assert_eq!(heads, ["not set: blob_bytes", "rounded up: rebuild_after, to 2 min", "not judged: orphans"]);
     }

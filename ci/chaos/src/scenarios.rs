@@ -3,7 +3,7 @@
 use crate::error::{Result, at};
 use crate::gaps;
 use crate::knobs::Plan;
-use jepsen_like::scenario::{RunsOn, Scenario, Sweep};
+use jepsen_like::scenario::{RunsOn, Scenario, Sweep, Timing};
 use jepsen_like::swarm;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,9 +18,12 @@ pub fn draw(name: &str, seed: u64) -> Result<Plan> {
     if name == swarm::NAME {
         return fit(Plan::draw(name, &swarm::scenario_on(RunsOn::Processes, seed), seed)?);
     }
+    fit(Plan::draw(name, &text(name)?, seed)?)
+}
+
+fn text(name: &str) -> Result<String> {
     let text = std::fs::read_to_string(root().join(format!("chaos-scenarios/{name}.toml")));
-    let text = text.map_err(|_| format!("there is no scenario `{name}`; `cargo ci chaos list` names them"))?;
-    fit(Plan::draw(name, &text, seed)?)
+    Ok(text.map_err(|_| format!("there is no scenario `{name}`; `cargo ci chaos list` names them"))?)
 }
 
 /// A saved plan, which may have been edited.
@@ -48,7 +51,7 @@ pub fn usual() -> Result<Vec<String>> {
 pub fn list() -> Result<()> {
     for (name, scenario) in all()? {
         println!("{name}");
-        gaps::of(&scenario).iter().for_each(|gap| println!("  {gap}"));
+        gaps::of(&scenario, &Timing::parse(&name, &text(&name)?)?).iter().for_each(|gap| println!("  {gap}"));
     }
     Ok(())
 }

@@ -22,8 +22,8 @@ use crate::history::{Action, After, List, ListKind, ObservedObject, Outcome, Par
 use crate::s3::{Client, Condition};
 
 /// Longest wait of a client for one reply; what takes longer has an unknown outcome. Longer than servers keep a caller in
-/// line before they refuse it (ten seconds are usual), so that refusals are heard.
-const TIMEOUT: Duration = Duration::from_secs(12);
+/// line before they refuse it (15 s here), so that refusals are heard.
+const TIMEOUT: Duration = Duration::from_secs(17);
 
 /// A gateway that accepts no connection is left alone for so long by the client that noticed, which asks another.
 const SHUN: Duration = Duration::from_secs(1);
