@@ -14,6 +14,7 @@ use metadata::{AppliedWrite, Error};
 use protocol::{BucketId, Revision};
 use rand::Rng;
 use runtime::rpc::Leg;
+use runtime::rpc::flow::WORK_MAX;
 use runtime::time;
 
 const FAILED: &str = "412 PreconditionFailed";
@@ -83,12 +84,13 @@ pub async fn calls_fill(bench: &Bench) -> Verdict {
     let write = |name: &str, bucket: u64, ms: u64, result: Result<u64, Error>| {
         let headers = HeaderMap::from_iter([(HeaderName::from_static("amz-sdk-invocation-id"), name.parse().expect("it is plain text"))]);
         let applied = |revision| AppliedWrite { revision: Revision(revision), replaced: false, version: None, marker: false };
-        let outcome = repeats.once(Call::of_request(&headers, "caller", BucketId(bucket), "key", "etag"), async move {
-            if ms > 0 {
-                pause(ms).await;
-            }
-            CommandOutcome { result: result.map(applied), revision: None }
-        });
+        let outcome =
+            repeats.once(Call::of_request(&headers, "caller", BucketId(bucket), "key", "etag"), time::now() + WORK_MAX, async move {
+                if ms > 0 {
+                    pause(ms).await;
+                }
+                CommandOutcome { result: result.map(applied), revision: None }
+            });
         outcome.map(|outcome| outcome.result.map(|applied| applied.revision.0))
     };
     for name in [String::new(), "n".repeat(1_000)] {
