@@ -3,11 +3,13 @@
 //! Losses survived come from the code that a cluster runs. Space, times and nines are arithmetic; `docs/scale.md` has the formulas.
 
 mod hardware;
+mod speeds;
 #[cfg(test)]
 mod tests;
 mod text;
 
 pub use hardware::{Hardware, SurvivedLosses};
+pub use speeds::{DriveKind, Speeds};
 
 use node_server::settings::REBUILD_AFTER;
 use placement::default_scheme;
@@ -33,6 +35,7 @@ const YEAR_S: f64 = 365.0 * 86_400.0;
 
 const MAP_DRIVES_MAX: u64 = placement::live_map::DRIVES_MAX as u64;
 const WORKS_MAX: f64 = placement::root::volumes::works::LEVEL_7_WORKS_MAX as f64;
+const NODE_FILLS_MAX: u64 = placement::service::COMING_TO_NODE_MAX as u64;
 const DRIVE_SLOTS_MAX: u64 = drive::SLOTS_OF_DRIVE_MAX as u64;
 
 /// What a plan assumes besides the hardware.
@@ -50,7 +53,16 @@ pub struct Assumptions {
     pub objects: Option<u64>,
 }
 
-/// The estimates for one cluster. Its `Display` is the command's text.
+/// The estimates for a cluster with certain drives and links. Its `Display` is the command's text.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct ClusterPlan {
+    #[serde(flatten)]
+    pub sizing: Sizing,
+    pub speeds: Speeds,
+}
+
+/// The estimates for one cluster.
 #[derive(Debug, Serialize)]
 pub struct Sizing {
     pub hardware: Hardware,
@@ -112,14 +124,22 @@ pub struct SchemeEstimate {
 }
 
 impl Sizing {
-    /// Estimates the usual schemes that fit, and `scheme`. Fails, naming the flag, if a figure is out of range or `scheme` does not fit.
+    /// As [`ClusterPlan::new`], where neither drives nor links slow a rebuild.
     pub fn new(hardware: Hardware, assumptions: Assumptions, scheme: Option<Scheme>) -> Result<Sizing, String> {
+        Ok(ClusterPlan::new(hardware, Speeds::default(), assumptions, scheme)?.sizing)
+    }
+}
+
+impl ClusterPlan {
+    /// Estimates the usual schemes that fit, and `scheme`. Fails, naming the flag, if a figure is out of range or `scheme` does not fit.
+    pub fn new(hardware: Hardware, speeds: Speeds, assumptions: Assumptions, scheme: Option<Scheme>) -> Result<ClusterPlan, String> {
         hardware.check()?;
+        require(speeds.link_bits_per_s.is_none_or(|bits| bits >= 1_000_000), "--link-rate must be at least 1Mbit")?;
         assumptions.check()?;
         let map = hardware.sample_map();
         let advised = default_scheme(&map).0;
         let init = default_scheme(&hardware::uniform_map([1, 1, 1, hardware.drives_per_node])).0;
-        let estimate = |scheme| SurvivedLosses::of(&map, scheme).map(|survived| assumptions.estimate(&hardware, scheme, survived));
+        let estimate = |scheme| SurvivedLosses::of(&map, scheme).map(|survived| assumptions.estimate(&hardware, speeds, scheme, survived));
         let selected = scheme.unwrap_or(advised);
         let mut listed = std::collections::BTreeSet::from([selected, advised, init, Scheme::Replicas { n: 3 }]);
         listed.extend(USUAL_CODES.map(|(k, m)| Scheme::ReedSolomon { k, m }));
@@ -128,7 +148,7 @@ impl Sizing {
         let too_wide = || format!("--scheme {selected} needs {} drives, and the cluster has {}", selected.total(), hardware.drives());
         let (slots, selected) = (selected.total(), estimate(selected).ok_or_else(too_wide)?);
         let exceeded = text::exceeded_limits(&hardware, &selected, slots);
-        Ok(Sizing {
+        let sizing = Sizing {
             hardware,
             assumptions,
             advised_scheme: advised.to_string(),
@@ -136,7 +156,8 @@ impl Sizing {
             selected,
             schemes,
             exceeded,
-        })
+        };
+        Ok(ClusterPlan { sizing, speeds })
     }
 }
 
@@ -149,7 +170,7 @@ impl Assumptions {
         require(self.objects != Some(0), "--objects must be at least 1")
     }
 
-    fn estimate(&self, hardware: &Hardware, scheme: Scheme, survived: SurvivedLosses) -> SchemeEstimate {
+    fn estimate(&self, hardware: &Hardware, speeds: Speeds, scheme: Scheme, survived: SurvivedLosses) -> SchemeEstimate {
         let (size, drives, slots, voters) = (hardware.drive_bytes, hardware.drives(), scheme.total(), survived.metadata_replicas);
         let of_all_drives =
             |bytes: u64, object_bytes| bytes.min(DRIVE_SLOTS_MAX * full_slot_bytes(size, scheme, object_bytes)) as f64 * drives as f64;
@@ -173,14 +194,14 @@ impl Assumptions {
         let drive_shard_bytes = (objects as f64 * each.shards).min(room) / drives as f64;
         let drive_slots = (drive_shard_bytes / slot_bytes as f64).ceil().max(1.0);
         let volumes = drive_slots * drives as f64 / slots as f64;
-        let rate = self.rebuild_bytes_per_s as f64;
-        let rebuilders = (hardware.rebuilding_nodes(slots as u64) as f64).min(drive_slots).min(WORKS_MAX);
-        // A slot is not divided among nodes.
-        let copy_s = (drive_slots / rebuilders).ceil() * drive_shard_bytes / drive_slots / rate;
+        let copy_s = drive_shard_bytes * self.copy_s_per_byte(hardware, speeds, scheme, object_bytes, drive_slots);
         let wait_s = |parts: usize, delay_s: u64| (if drives == parts as u64 { self.replacement_s } else { delay_s }) as f64;
         let rebuild_s = wait_s(slots, REBUILD_AFTER.as_secs()) + copy_s;
         let drive_replicas = (partitions * voters as u64).div_ceil(drives) as f64;
-        let voter_s = wait_s(voters, CLOSED_MAX.as_secs()) + drive_replicas * metadata_bytes / partitions as f64 / rate;
+        let rate = (self.rebuild_bytes_per_s as f64).min(speeds.link_bytes_per_s(hardware.nodes()));
+        let metadata_s =
+            metadata_bytes / rate.min(speeds.drive_bytes_per_s(BLOB_BYTES as f64)) + speeds.seeking_s(objects as f64 * RECORD_BYTES);
+        let voter_s = wait_s(voters, CLOSED_MAX.as_secs()) + drive_replicas * metadata_s / partitions as f64;
 
         // Inline objects have no shards: they are as durable as their partitions.
         let (parts, spare, exposed_s, sets) = if each.shards > 0.0 {
@@ -213,6 +234,19 @@ impl Assumptions {
         }
     }
 
+    /// The time for each byte of a drive with `drive_slots`, by the slower of nodes and drives.
+    fn copy_s_per_byte(&self, hardware: &Hardware, speeds: Speeds, scheme: Scheme, object_bytes: f64, drive_slots: f64) -> f64 {
+        // A slot is not divided among those that take part.
+        let by = |takers: u64, rate: f64| (drive_slots / (takers as f64).min(WORKS_MAX)).ceil() / drive_slots / rate;
+        let (slots, sources) = (scheme.total() as u64, scheme.data() as u64);
+        let nodes = hardware.rebuilding_nodes(slots);
+        let node_rate = (self.rebuild_bytes_per_s as f64).min(speeds.link_bytes_per_s(hardware.nodes()) / sources as f64);
+        // Each fill keeps its sources and its target busy. A replacement drive is the only target.
+        let fills = if hardware.drives() == slots { 1 } else { (hardware.drives() - 1) / (sources + 1) };
+        let targets = nodes * (hardware.drives_per_node - 1).clamp(1, NODE_FILLS_MAX);
+        by(nodes, node_rate).max(by(fills.clamp(1, targets), speeds.drive_bytes_per_s(shard_bytes(scheme, object_bytes))))
+    }
+
     /// How often one of `parts` drives fails, and `spare` others before it is rebuilt. This is the leading term of the simulator's Markov
     /// chain for constant rebuild times.
     fn losses_per_year(&self, parts: usize, spare: usize, rebuild_s: f64) -> f64 {
@@ -233,7 +267,7 @@ struct Footprint {
 impl Footprint {
     fn of(bytes: f64, scheme: Scheme, voters: usize) -> Footprint {
         let (record, shards) = if bytes <= INLINE_BYTES_MAX as f64 {
-            (RECORD_BYTES + bytes, 0.0)
+            (RECORD_BYTES + metadata::inline_footprint_bytes(bytes as usize) as f64, 0.0)
         } else {
             let further_blobs = (bytes / BLOB_BYTES as f64).ceil() - 1.0;
             (RECORD_BYTES + further_blobs * FURTHER_BLOB_BYTES, bytes * scheme.total() as f64 / scheme.data() as f64)
@@ -242,10 +276,13 @@ impl Footprint {
     }
 }
 
+fn shard_bytes(scheme: Scheme, object_bytes: f64) -> f64 {
+    object_bytes / (object_bytes / BLOB_BYTES as f64).ceil() / scheme.data() as f64
+}
+
 /// The size at which a slot is full, if all objects have `object_bytes`.
 fn full_slot_bytes(drive_bytes: u64, scheme: Scheme, object_bytes: f64) -> u64 {
-    let shard_bytes = object_bytes / (object_bytes / BLOB_BYTES as f64).ceil() / scheme.data() as f64;
-    (shard_bytes as u64 * LARGE_SLOT_BLOBS_MAX).clamp(slot_bytes(drive_bytes), large_slot_bytes(drive_bytes))
+    (shard_bytes(scheme, object_bytes) as u64 * LARGE_SLOT_BLOBS_MAX).clamp(slot_bytes(drive_bytes), large_slot_bytes(drive_bytes))
 }
 
 /// The largest object size that `fits`, found bit by bit, or else 1.

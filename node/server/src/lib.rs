@@ -9,6 +9,7 @@ pub mod health;
 pub mod inspect;
 pub mod look_alikes;
 mod map_follower;
+mod memory;
 pub mod notes;
 pub mod plural;
 pub mod raft_groups;

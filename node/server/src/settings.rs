@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use crate::memory::DefaultMemory;
 pub use consensus::Settings as ConsensusSettings;
 pub use gateway::Settings as GatewaySettings;
 pub use gateway::http::CONNECTIONS_MAX;

@@ -1,13 +1,14 @@
 //! `keepstone plan`: sizes a cluster before it exists.
 
 use crate::cli::{Failure, duration, size};
-use node::sizing::{Assumptions, Hardware, Sizing};
+use node::sizing::{Assumptions, ClusterPlan, DriveKind, Hardware, Speeds};
 use protocol::Scheme;
 use std::time::Duration;
 
 /// The rate of one node with `rs(4,2)` and large objects, from `cargo ci bench --only rebuild`. `docs/operating/sizing.md` and
 /// `docs/scale.md` have figures that follow from it.
-const REBUILD_RATE: &str = "170MiB";
+const REBUILD_BYTES_PER_S: u64 = 170 << 20;
+const LINK_BITS_PER_S: u64 = 10_000_000_000;
 
 /// Compare erasure-coding schemes for planned hardware
 ///
@@ -30,6 +31,12 @@ pub struct Flags {
     /// Size of each drive, such as 20TB
     #[arg(long, value_name = "SIZE", value_parser = size::parse)]
     drive_size: u64,
+    /// Kind of the drives. Default: hdd from 2TB on, else ssd
+    #[arg(long, value_name = "KIND")]
+    drive_kind: Option<DriveKind>,
+    /// Bits per second that each machine can receive from the others, such as 100Mbit. Default: 10Gbit
+    #[arg(long, value_name = "RATE", value_parser = parse_bit_rate)]
+    link_rate: Option<u64>,
     /// Also list this scheme, `rs(k,m)` or `replicas(n)`, and base the advice on it
     #[arg(long)]
     scheme: Option<Scheme>,
@@ -42,9 +49,10 @@ pub struct Flags {
     /// Drives that fail in a year, in percent
     #[arg(long, default_value_t = 2.0, value_name = "NUMBER")]
     failure_percent: f64,
-    /// Bytes that one node rebuilds per second. The default was measured on a small virtual machine
-    #[arg(long, default_value = REBUILD_RATE, value_name = "SIZE", value_parser = size::parse)]
-    rebuild_rate: u64,
+    /// Bytes that one node rebuilds per second, as you measured it. Then --drive-kind and --link-rate count only if given.
+    /// Default: what those allow, up to 170MiB
+    #[arg(long, value_name = "SIZE", value_parser = size::parse)]
+    rebuild_rate: Option<u64>,
     /// Time until a failed drive is replaced. It counts only where no other drive can take over
     #[arg(long, default_value = "1d", value_name = "DURATION", value_parser = duration::parse)]
     replace_within: Duration,
@@ -57,13 +65,32 @@ pub fn run(flags: &Flags) -> Result<(), Failure> {
     let Flags { zones, nodes_per_zone, drives_per_node, failure_percent, objects, .. } = *flags;
     let racks_per_zone = flags.racks_per_zone.unwrap_or(nodes_per_zone);
     let hardware = Hardware { zones, racks_per_zone, nodes_per_zone, drives_per_node, drive_bytes: flags.drive_size };
-    let (rebuild_bytes_per_s, replacement_s) = (flags.rebuild_rate, flags.replace_within.as_secs());
+    let (rebuild_bytes_per_s, replacement_s) = (flags.rebuild_rate.unwrap_or(REBUILD_BYTES_PER_S), flags.replace_within.as_secs());
     let assumptions = Assumptions { failure_percent, rebuild_bytes_per_s, replacement_s, object_bytes: flags.object_size, objects };
-    let sizing = Sizing::new(hardware, assumptions, flags.scheme)?;
+    let (mut speeds, is_guessed) = (Speeds::default(), flags.rebuild_rate.is_none());
+    speeds.drive_kind = flags.drive_kind.or(is_guessed.then_some(DriveKind::usual_for(flags.drive_size)));
+    speeds.link_bits_per_s = flags.link_rate.or(is_guessed.then_some(LINK_BITS_PER_S));
+    let sizing = ClusterPlan::new(hardware, speeds, assumptions, flags.scheme)?;
     if flags.json {
         println!("{}", serde_json::to_string(&sizing)?);
     } else {
         print!("{sizing}");
     }
     Ok(())
+}
+
+/// The unit must be spelled out, because `Gb` and `GB` are easily confused.
+fn parse_bit_rate(text: &str) -> Result<u64, &'static str> {
+    let text = text.to_ascii_lowercase();
+    let number = text.strip_suffix("/s").unwrap_or(&text).strip_suffix("bit");
+    number.and_then(|number| size::parse(number).ok()).ok_or("give bits per second, such as 100Mbit or 2.5Gbit")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_link_rate_is_in_bits_and_says_so() {
+        let rates = ["100Mbit", "2.5 Gbit/s", "1GB", "1000", "bit"].map(|text| super::parse_bit_rate(text).ok());
+        assert_eq!(rates, [Some(100_000_000), Some(2_500_000_000), None, None, None]);
+    }
 }

@@ -42,6 +42,22 @@ fn a_rebuild_takes_at_least_one_slot_and_small_objects_make_slots_small() {
 }
 
 #[test]
+fn hard_disks_and_slow_links_lengthen_a_rebuild_and_cost_nines() {
+    let assumed = Assumptions { rebuild_bytes_per_s: 170 << 20, replacement_s: 0, object_bytes: Some(1 << 20), ..ASSUMED };
+    let plan = |hardware, kind, bits| {
+        let speeds = Speeds { drive_kind: Some(kind), link_bits_per_s: Some(bits) };
+        ClusterPlan::new(hardware, speeds, assumed, "rs(4,2)".parse().ok()).unwrap().sizing.selected
+    };
+    // 11.4 TB at 170 and at 50 MiB/s. One machine needs no link.
+    let [ssd, hdd] = [DriveKind::Ssd, DriveKind::Hdd].map(|kind| plan(machines(1, 1, 6, 12 * TB), kind, 1_000_000));
+    assert_eq!((ssd.rebuild_s / 3600, hdd.rebuild_s / 3600), (17, 60));
+    assert!(hdd.data_nines < ssd.data_nines && hdd.metadata_nines < ssd.metadata_nines);
+    // Four times those bytes at 11.75 MB/s.
+    let linked = plan(machines(3, 1, 2, 12 * TB), DriveKind::Hdd, 100_000_000);
+    assert!(linked.rebuild_s / 86_400 == 44 && linked.data_nines < hdd.data_nines);
+}
+
+#[test]
 fn three_single_drives_wait_for_a_replacement_and_write_two_copies_meanwhile() {
     let plan = estimate(machines(3, 1, 1, TB), ASSUMED, "replicas(3)");
     assert!(plan.rebuild_needs_replacement && plan.rebuild_s > 86_400 && !plan.survived.needs_best_effort);
@@ -56,8 +72,8 @@ fn partitions_follow_blobs_and_inline_bytes() {
         let assumed = Assumptions { object_bytes: Some(bytes), objects: Some(GIB), ..ASSUMED };
         estimate(machines(3, 1, 1, TB), assumed, "replicas(3)").partitions
     };
-    // Records of 1024, 400 and 400 + 80 * 15 bytes. A partition splits at 4 GiB.
-    assert_eq!([624, 1 << 20, 128 << 20].map(partitions), [256, 100, 400]);
+    // Records of 400 and a third of a page, of 400, and of 400 + 80 * 15 bytes. A partition splits at 4 GiB.
+    assert_eq!([1300, 1 << 20, 128 << 20].map(partitions), [442, 100, 400]);
 }
 
 #[test]
@@ -109,12 +125,15 @@ fn any_figures_give_an_error_or_a_consistent_plan() {
         let [zones, nodes, drives, _] = counts.to_le_bytes().map(|count| u64::from(count % 5));
         let any_magnitude = |number: u64| (!number.is_multiple_of(3)).then_some(number >> (number % 64));
         let assumed = Assumptions { object_bytes: any_magnitude(object_bytes), objects: any_magnitude(objects), ..ASSUMED };
-        let Ok(plan) = Sizing::new(machines(zones, nodes, drives, size >> (size % 36)), assumed, None) else { return true };
+        let hardware = machines(zones, nodes, drives, size >> (size % 36));
+        let speeds = Speeds { drive_kind: Some(DriveKind::usual_for(hardware.drive_bytes)), link_bits_per_s: any_magnitude(size) };
+        let Ok(whole) = ClusterPlan::new(hardware, speeds, assumed, None) else { return true };
+        let plan = &whole.sizing;
         let raw = plan.hardware.drives() * plan.hardware.drive_bytes;
         let is_consistent = |one: &SchemeEstimate| {
             one.fill_to_bytes <= one.usable_bytes + 1 && one.usable_bytes < raw && one.all_data_nines <= one.data_nines
         };
-        plan.schemes.iter().all(is_consistent) && plan.to_string().contains(&plan.advised_scheme)
+        plan.schemes.iter().all(is_consistent) && whole.to_string().contains(&plan.advised_scheme)
     }
     QuickCheck::new().tests(200).quickcheck(property as fn(u32, u64, u64, u64) -> bool);
 }

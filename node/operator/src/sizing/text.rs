@@ -1,6 +1,9 @@
 //! A plan in words: its table, the limits that it exceeds, and its assumptions.
 
-use super::{DRIVE_SLOTS_MAX, ExceededLimit, FURTHER_BLOB_BYTES, Hardware, MAP_DRIVES_MAX, RECORD_BYTES, SchemeEstimate, Sizing};
+use super::{
+    ClusterPlan, DRIVE_SLOTS_MAX, DriveKind, ExceededLimit, FURTHER_BLOB_BYTES, Hardware, MAP_DRIVES_MAX, RECORD_BYTES, SchemeEstimate,
+    Sizing, Speeds,
+};
 use node_server::health::overview::size;
 use node_server::plural::count;
 use node_server::settings::REBUILD_AFTER;
@@ -60,8 +63,20 @@ pub(super) fn exceeded_limits(hardware: &Hardware, plan: &SchemeEstimate, slots:
     found
 }
 
+impl fmt::Display for ClusterPlan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.sizing.write(f, self.speeds)
+    }
+}
+
 impl fmt::Display for Sizing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write(f, Speeds::default())
+    }
+}
+
+impl Sizing {
+    fn write(&self, f: &mut fmt::Formatter<'_>, speeds: Speeds) -> fmt::Result {
         let hardware = &self.hardware;
         let (zones, nodes, drives) = (count(hardware.zones, "zone"), count(hardware.nodes(), "node"), count(hardware.drives(), "drive"));
         writeln!(
@@ -89,12 +104,10 @@ NINES          of a year without: the loss of a given blob/the loss of any blob/
 BEST EFFORT    no shard is spare after the widest loss, so `bootstrap` needs `best_effort = true`
 CHOSEN BY      `init` sees only the first machine; `status` advises for all. `bootstrap` takes `scheme` from the cluster file\n\n",
         )?;
-        self.write_selected(f)?;
-        self.write_assumptions(f)
+        self.write_selected(f, speeds)?;
+        self.write_assumptions(f, speeds)
     }
-}
 
-impl Sizing {
     fn row(&self, one: &SchemeEstimate) -> [String; 11] {
         let survived = &one.survived;
         let domain = |kind: &Option<String>| kind.clone().unwrap_or_else(|| "none".to_owned());
@@ -119,7 +132,7 @@ impl Sizing {
         ]
     }
 
-    fn write_selected(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn write_selected(&self, f: &mut fmt::Formatter<'_>, speeds: Speeds) -> fmt::Result {
         let SchemeEstimate { scheme, survived, partitions, objects, object_bytes, metadata_bytes, .. } = &self.selected;
         writeln!(f, "With {scheme} and {} objects of {}:", rounded(*objects), size(*object_bytes))?;
         writeln!(f, "- Once it is well, {}.", survived.survival())?;
@@ -128,18 +141,37 @@ impl Sizing {
         if *object_bytes <= INLINE_BYTES_MAX as u64 {
             writeln!(f, "- Objects this small are stored in the metadata, so its losses and nines apply, whatever the scheme.")?;
         }
+        if speeds.has_hard_disks() {
+            let room = size(metadata_bytes.saturating_mul(2 * survived.metadata_replicas as u64));
+            writeln!(f, "- Give the metadata SSDs: one for each replica or more, with {room} in all (`drive add --holds metadata`).")?;
+            writeln!(f, "  Once it outgrows the page cache, a cluster takes only about 10 PUTs a second for each hard disk.")?;
+        }
         writeln!(f, "- The metadata needs {partitions} partitions or more. They split by themselves, up to {PARTITIONS_MAX}.")?;
         writeln!(f, "  Ascending keys of one bucket are written to {PARTITIONS_PER_BUCKET} of them at a time.\n")
     }
 
-    fn write_assumptions(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn write_assumptions(&self, f: &mut fmt::Formatter<'_>, speeds: Speeds) -> fmt::Result {
         let (assumed, plan) = (&self.assumptions, &self.selected);
         writeln!(f, "This is arithmetic, not measurement. It assumes:")?;
         writeln!(f, "- {}% of drives fail in a year, independently (--failure-percent).", assumed.failure_percent)?;
         writeln!(f, "  The nines leave out bad batches, unreadable sectors, lost nodes and zones, bugs and mistakes.")?;
         let (delay, rate) = (time(REBUILD_AFTER.as_secs()), size(assumed.rebuild_bytes_per_s));
-        writeln!(f, "- A rebuild starts after {delay}, and each node that takes part writes {rate}/s (--rebuild-rate).")?;
+        writeln!(f, "- A rebuild starts after {delay}, and each node that takes part writes up to {rate}/s (--rebuild-rate).")?;
         writeln!(f, "  With rs(k,m) it reads k times as much. The default is for rs(4,2); wider codes and small objects are slower.")?;
+        match speeds.drive_kind {
+            Some(DriveKind::Hdd) => {
+                let [small, large] = [16 << 10, 2 << 20].map(|shard_bytes| size(speeds.drive_bytes_per_s(f64::from(shard_bytes)) as u64));
+                writeln!(
+                    f,
+                    "  The drives are hard disks (--drive-kind), also for metadata. Each takes {large}/s, or {small}/s in shards of 16 KiB."
+                )?;
+            }
+            Some(DriveKind::Ssd) => writeln!(f, "  The drives are SSDs (--drive-kind), and do not slow it.")?,
+            None => {}
+        }
+        if let Some(bits) = speeds.link_bits_per_s.filter(|_| self.hardware.nodes() > 1) {
+            writeln!(f, "  Each node reads over a link of {} Gbit/s (--link-rate), also from other zones.", bits as f64 / 1e9)?;
+        }
         writeln!(f, "  `class list` assumes 2% and one day, and so shows {} nines for {}.", plan.class_list_nines, plan.scheme)?;
         writeln!(f, "- A drive is replaced within {} (--replace-within). `stand_ins` has its default.", time(assumed.replacement_s))?;
         writeln!(f, "- All objects have one size (--object-size, --objects), and fill the cluster to FILL TO unless both are given.")?;

@@ -4,7 +4,7 @@
 //! looked yet, or cannot, says so inside the value.
 
 use consensus::ReplicaPlace;
-use protocol::{GroupId, ReplicaId};
+use protocol::{GroupId, ReplicaId, VolumeId};
 use runtime::disk::{Disk, FileSystem};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -42,6 +42,10 @@ pub struct NodeFacts {
     pub diverged_replicas: Option<Vec<(GroupId, ReplicaPlace)>>,
     /// What each open drive is stored on, by its id. A drive that is no real folder has no entry.
     pub backings: Option<BTreeMap<u64, DriveBacking>>,
+    /// For each slot that it is filling: its volume, and the bytes in its file so far.
+    pub fills: Option<Vec<(VolumeId, u64)>>,
+    /// See [`repair::SlotRepairer::filled_bytes_per_s`].
+    pub filled_bytes_per_s: Option<u64>,
 }
 
 impl NodeFacts {

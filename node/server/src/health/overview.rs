@@ -276,14 +276,19 @@ impl Overview {
         self.reports().map(|(node, _, ahead)| (node, ahead.saturating_sub(middle))).collect()
     }
 
-    /// The cluster's rebuild rate in bytes a second, and the estimated time left.
+    /// The cluster's measured rebuild rate in bytes a second, and the time left at it if each slot gets the mean size of the whole ones.
     fn rebuilding(&self) -> (u64, Option<Duration>) {
-        let speed: u64 = self.reports().map(|(_, report, _)| report.rebuilt_bytes_per_s).sum();
+        let mean_of = |node: NodeId| self.facts.get(&node)?.filled_bytes_per_s;
+        let speed: u64 = self.reports().map(|(node, report, _)| mean_of(node).unwrap_or(report.rebuilt_bytes_per_s)).sum();
         let drives = || self.reports().flat_map(|(_, report, _)| &report.drives);
         let (slots, bytes) = drives().fold((0, 0), |(slots, bytes), drive| (slots + drive.slots - drive.unread, bytes + drive.shard_bytes));
-        let left = self.root.as_ref().map_or(0, |root| root.slots_left());
-        let lasts = (speed > 0 && slots > 0).then(|| Duration::from_secs_f64(left as f64 * (bytes as f64 / slots as f64) / speed as f64));
-        (speed, lasts)
+        let begun = Vec::from_iter(self.facts.values().flat_map(|facts| facts.fills.iter().flatten()).map(|(_, bytes)| *bytes));
+        let mean = u64::checked_div(bytes, slots).unwrap_or(0);
+        let waiting = self.root.as_ref().map_or(0, |root| root.slots_left()).saturating_sub(begun.len() as u64);
+        let left = waiting.saturating_mul(mean).saturating_add(begun.iter().map(|bytes| mean.saturating_sub(*bytes)).sum());
+        // Nothing shows when slots end that have outgrown the mean.
+        let is_known = mean > 0 && (left > 0 || begun.is_empty());
+        (speed, left.checked_div(speed).filter(|_| is_known).map(Duration::from_secs))
     }
 }
 

@@ -30,7 +30,7 @@ const SCRUB: Method = Method(0x0502);
 /// Starts a search of all partitions for lost objects. The answer is a [`Report`].
 const SEEK_LOSSES: Method = Method(0x0503);
 /// A drive that has stalled for this many seconds makes PUTs fail.
-const STALLED_S: u64 = protocol::limits::PUT_WAIT.as_secs();
+const STALLED_S: u64 = runtime::rpc::flow::STALL_MAX.as_secs();
 /// The longest reason given for a stopped replica.
 const REASON_CHARS_MAX: usize = 200;
 /// Most unopenable slots, and most damaged ones, that are listed for one drive.
@@ -310,6 +310,8 @@ impl Reporter {
         let directory = self.placement.get().and_then(placement::Client::last_directory);
         let backings = self.drive_table.open().into_iter().filter_map(|(drive, disk)| Some((drive.0, DriveBacking::of(&*disk)?)));
         NodeFacts {
+            filled_bytes_per_s: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.filled_bytes_per_s())),
+            fills: Some(self.repairer.upgrade().map(|repairer| repairer.fills()).unwrap_or_default()),
             backings: Some(backings.collect()),
             lagging_voters: Some(self.host.upgrade().map(|host| host.lagging_voters()).unwrap_or_default()),
             diverged_replicas: Some(self.host.upgrade().map(|host| host.diverged_replicas()).unwrap_or_default()),

@@ -210,6 +210,13 @@ fn what_is_not_well_is_named_with_what_to_do_and_how_long_it_takes() {
     let json: serde_json::Value = serde_json::from_str(&broken.json()).unwrap();
     assert_eq!((json["well"].as_bool(), json["slots_being_rebuilt"].as_u64()), (Some(false), Some(2)));
     assert_eq!((json["drives_closed"][0]["drive"].as_u64(), json["volumes"]["by_spare"]["1"].as_u64()), (Some(20), Some(1)));
+
+    // Only the queued slot is left.
+    broken.facts.entry(NodeId(1)).or_default().fills = Some(vec![(VolumeId(1), GIB / 2), (VolumeId(2), GIB / 2)]);
+    assert!(broken.to_string().contains("1 queued; 10.0 MiB/s, about 51 seconds left\n"), "{broken}");
+    broken.root.as_mut().unwrap().leaving.clear();
+    broken.facts.entry(NodeId(2)).or_default().filled_bytes_per_s = Some(20 << 20);
+    assert!(broken.to_string().contains("- 2 slots are being rebuilt; 20.0 MiB/s\n"), "{broken}");
 }
 
 #[test]

@@ -43,7 +43,8 @@ impl Overview {
         let (speed, lasts) = self.rebuilding();
         let waiting = root.slots_left() - root.rebuilding as u64;
         let wait = if waiting > 0 { format!(", {waiting} queued") } else { String::new() };
-        let end = lasts.map(|lasts| format!("; {}/s, about {} left", size(speed), lasting(lasts))).unwrap_or_default();
+        let end = lasts.map(|lasts| format!(", about {} left", lasting(lasts))).unwrap_or_default();
+        let end = if speed > 0 { format!("; {}/s{end}", size(speed)) } else { end };
         let (slots, are) = (count(root.rebuilding as u64, "slot"), if root.rebuilding == 1 { "is" } else { "are" });
         Finding::of_cluster([format!("{slots} {are} being rebuilt{wait}{end}")])
     }
