@@ -46,6 +46,8 @@ enum Command {
     /// Create, list, rotate and remove the keys that S3 clients sign in with
     #[command(subcommand, alias = "identity")]
     AccessKey(cli::access_key::AccessKeyCommand),
+    Apply(cli::apply::Flags),
+    Server(Box<cli::server::Server>),
 
     Plan(cli::plan::Flags),
     Init(Box<cli::init::Init>),
@@ -219,6 +221,8 @@ fn dispatch_parsed(matches: &ArgMatches) -> Result<cli::serving::CommandWork, cl
 async fn dispatch(command: Command) -> Result<(), cli::Failure> {
     match command {
         Command::Up(up) => cli::up::run(*up).await,
+        Command::Server(server) => cli::server::run(*server).await,
+        Command::Apply(flags) => cli::apply::run(flags).await,
         Command::Plan(flags) => cli::plan::run(&flags),
         Command::Init(init) => cli::init::run(&init),
         Command::Bootstrap { config } => cli::bootstrap::run(&config).await,

@@ -31,6 +31,21 @@ impl Node {
         Roles::start(settings, drives, local).await.map(Node)
     }
 
+    /// As [`start_with`](Self::start_with), with `options` for the gateway.
+    pub async fn start_with_options(
+        settings: Settings,
+        drives: Vec<DriveFolder>,
+        local: LocalSettings,
+        options: gateway::Options,
+    ) -> Result<Node, Error> {
+        Roles::start_with(settings, drives, local, options).await.map(Node)
+    }
+
+    /// Lets clients in, if the gateway [started closed](gateway::Options::starts_closed). Call it after [`ready`](Self::ready).
+    pub fn open(&self) {
+        self.0.ready.borrow().iter().flatten().for_each(|served| served.health.open());
+    }
+
     /// Waits until S3 is served, and returns its address. The metrics address is known by then too.
     pub async fn ready(&self) -> Result<SocketAddr, Error> {
         self.0.ready().await

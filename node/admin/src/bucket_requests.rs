@@ -4,7 +4,7 @@ use crate::state::State;
 use access::AccountId;
 use gateway::admin::{HttpResponse, ObjectAddress};
 use http::{Request, StatusCode};
-use node_operator::admin_rpc::{BucketRequest, S3Refusal};
+use node_operator::admin_rpc::{BucketRequest, S3Refusal, SettingQuestion};
 
 /// Makes the request as the root of `account`.
 pub(super) async fn respond(state: &State, account: AccountId, bucket: &str, request: BucketRequest) -> Result<(), S3Refusal> {
@@ -19,10 +19,24 @@ pub(super) async fn respond(state: &State, account: AccountId, bucket: &str, req
         }
         BucketRequest::Remove => (Request::delete("/"), "", String::new()),
     };
-    let (at, request) = (ObjectAddress { bucket, key: None, query }, head.body(body).expect("its parts are constant"));
+    send(state, account, ObjectAddress { bucket, key: None, query }, head.body(body).expect("its parts are constant")).await.map(drop)
+}
+
+/// Reads or replaces a setting.
+pub(super) async fn respond_about_setting(state: &State, question: SettingQuestion) -> Result<String, S3Refusal> {
+    let request = match question.replacement {
+        Some((document, md5)) => Request::put("/").header("content-md5", md5).body(document),
+        None => Request::get("/").body(String::new()),
+    };
+    let request = request.map_err(|error| refusal(StatusCode::BAD_REQUEST, "InvalidDigest", &error.to_string()))?;
+    send(state, question.account, ObjectAddress { bucket: &question.bucket, key: None, query: &question.subresource }, request).await
+}
+
+/// Returns the body of the answer.
+async fn send(state: &State, account: AccountId, at: ObjectAddress<'_>, request: Request<String>) -> Result<String, S3Refusal> {
     let gateway = state.gateway().map_err(|fault| refusal(fault.0, "", &fault.1))?;
     match gateway.respond_to_command(account, &at, request).await {
-        Ok(response) if response.status().is_success() => Ok(()),
+        Ok(response) if response.status().is_success() => Ok(text_of(&response)),
         Ok(response) => Err(read_refusal(&response)),
         Err(error) => {
             let status = error.status_code().unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
@@ -33,12 +47,16 @@ pub(super) async fn respond(state: &State, account: AccountId, bucket: &str, req
 
 /// From the error document that the gateway has just written.
 fn read_refusal(response: &HttpResponse) -> S3Refusal {
-    let document = String::from_utf8_lossy(&response.body().bytes().unwrap_or_default()).into_owned();
+    let document = text_of(response);
     let element = |name: &str| Some(document.split_once(&format!("<{name}>"))?.1.split_once('<')?.0.to_owned());
     let code = element("Code").unwrap_or_else(|| response.status().to_string());
     let entities = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&apos;", "'"), ("&amp;", "&")];
     let unescape = |text: String| entities.iter().fold(text, |text, (entity, plain)| text.replace(entity, plain));
     refusal(response.status(), &code, &element("Message").map_or_else(|| code.clone(), unescape))
+}
+
+fn text_of(response: &HttpResponse) -> String {
+    String::from_utf8_lossy(&response.body().bytes().unwrap_or_default()).into_owned()
 }
 
 fn refusal(status: StatusCode, code: &str, message: &str) -> S3Refusal {

@@ -86,6 +86,9 @@ pub async fn serve(roles: &mut Roles, settings: Settings) -> Result<AdminPort, E
 
 /// Answers a peer, which has proved that it knows the cluster secret.
 async fn answer(state: &State, question: &[u8]) -> serde_json::Result<Vec<u8>> {
+    if let Ok(question) = serde_json::from_slice(question) {
+        return serde_json::to_vec(&bucket_requests::respond_about_setting(state, question).await);
+    }
     match serde_json::from_slice(question)? {
         AdminQuestion::Console { scope, author } => serde_json::to_vec(&session::link(state, scope, &author)),
         AdminQuestion::S3Port => serde_json::to_vec(&state.endpoint().map(|served| {

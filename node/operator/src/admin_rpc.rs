@@ -38,6 +38,18 @@ pub enum BucketRequest {
     Remove,
 }
 
+/// Reads or replaces a setting of a bucket, as the root of `account`. The answer is a `Result<String, S3Refusal>` with S3's body.
+#[derive(Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SettingQuestion {
+    pub account: AccountId,
+    pub bucket: String,
+    /// S3's name for the setting, such as `cors`.
+    pub subresource: String,
+    /// The new document and its `Content-MD5`. `None` reads.
+    pub replacement: Option<(String, String)>,
+}
+
 /// S3's answer to a request that failed.
 #[derive(Serialize, Deserialize)]
 pub struct S3Refusal {
@@ -71,13 +83,23 @@ impl AdminQuestion {
     /// The answer of `node`, or why there is none.
     pub async fn ask<T: DeserializeOwned>(&self, rpc: &Rpc, node: NodeId, deadline: Instant) -> Result<T, String> {
         let class = if matches!(self, AdminQuestion::Trace { .. } | AdminQuestion::Traffic) { Class::Bulk } else { Class::Control };
-        let body = vec![Bytes::from(serde_json::to_vec(self).expect("text and numbers"))];
-        match rpc.call(node, class, ASK, 0, Bytes::new(), body, deadline).await {
-            Ok(reply) => serde_json::from_slice(&reply.body).map_err(|_| format!("node {node} is stopping, or runs another release")),
-            Err(error) if error.reason() == Some(runtime::rpc::Reason::NoService) => {
-                Err(format!("node {node} is starting, or runs an older release"))
-            }
-            Err(error) => Err(error.to_string()),
+        ask(self, class, rpc, node, deadline).await
+    }
+}
+
+pub(crate) async fn ask<T: DeserializeOwned>(
+    question: &impl Serialize,
+    class: Class,
+    rpc: &Rpc,
+    node: NodeId,
+    deadline: Instant,
+) -> Result<T, String> {
+    let body = vec![Bytes::from(serde_json::to_vec(question).expect("text and numbers"))];
+    match rpc.call(node, class, ASK, 0, Bytes::new(), body, deadline).await {
+        Ok(reply) => serde_json::from_slice(&reply.body).map_err(|_| format!("node {node} is stopping, or runs another release")),
+        Err(error) if error.reason() == Some(runtime::rpc::Reason::NoService) => {
+            Err(format!("node {node} is starting, or runs an older release"))
         }
+        Err(error) => Err(error.to_string()),
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! There are two files. The cluster file is the same on every node. The node file points to it.
 
+use crate::memory::DefaultMemory;
 use protocol::NodeId;
 use runtime::text::is_blank;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -153,7 +154,7 @@ pub struct Metadata {
 
 impl Default for Metadata {
     fn default() -> Metadata {
-        Metadata { bytes_max: protocol::limits::METADATA_BYTES_MAX }
+        Metadata { bytes_max: DefaultMemory::of_process().metadata_bytes }
     }
 }
 
@@ -394,7 +395,7 @@ fn yes() -> bool {
 }
 
 fn default_bytes_max() -> usize {
-    protocol::limits::GATEWAY_BYTES_MAX
+    DefaultMemory::of_process().body_bytes
 }
 
 fn default_connections_max() -> usize {
@@ -466,7 +467,7 @@ mod tests {
         let text = "cluster_file='c'\nnode=1\ndrives=['d']\n[s3]\nlisten='127.0.0.1:1'\ncredentials_file='k'\n";
         let file: NodeFile = parse(Path::new("n.toml"), text).unwrap();
         assert!(file.s3.presigned_v2);
-        assert_eq!(file.metadata.bytes_max, protocol::limits::METADATA_BYTES_MAX);
+        assert_eq!(file.metadata.bytes_max, DefaultMemory::of_process().metadata_bytes);
         let file: NodeFile = parse(Path::new("n.toml"), &format!("{text}[metadata]\nbytes_max=1\n")).unwrap();
         assert_eq!(file.metadata.bytes_max, 1);
         assert_eq!(Duration::from_secs(60 * u64::from(file.repair.after_minutes)), crate::settings::REBUILD_AFTER);

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 /// The last words of commands that only read, or that run before or as a node.
 const EXEMPT: &str = "bootstrap completions failed get health init inspect join list manual node ok-to-stop plan secret settings show \
-    status test trace up usage verify wait";
+    server status test trace up usage verify wait";
 /// Commands that only read unless they get an argument.
 const READING_WHEN_BARE: [&str; 1] = ["uploads"];
 /// Arguments that say nothing about the change, and those that may hold a secret.

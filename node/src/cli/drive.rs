@@ -82,7 +82,10 @@ fn write_request(path: &Path, text: &str, folder: &fs::Metadata) -> std::io::Res
 fn node_of(folder: &Path) -> Option<NodeFolders> {
     let file = files::named_by_environment().unwrap_or_else(|| files::STANDARD_NODE_FILE.into());
     let configured = files::read_node_config_to_watch(&file).ok().map(|config| config.folders());
-    configured.into_iter().chain(resolved(folder).parent().map(up::node_folders)).find(|folders| folders.find(folder).is_some())
+    configured
+        .into_iter()
+        .chain(resolved(folder).parent().and_then(|data| up::node_folders(data).ok()))
+        .find(|folders| folders.find(folder).is_some())
 }
 
 /// The text of a file; `None` only if it does not exist.

@@ -3,6 +3,7 @@
 //! Always holds: the token goes only to the named address, and unencrypted only to loopback or with `--allow-http`. A command that is
 //! refused never falls back to a store on this machine. An answer that ends early is a failure.
 
+use crate::cli::apply::Declaration;
 use crate::cli::endpoint_rules::{Judgement, Reach, SentFile};
 use crate::cli::{Failure, files, output};
 use bytes::Bytes;
@@ -139,6 +140,10 @@ fn body(judgement: &Judgement) -> Result<Vec<u8>, Failure> {
     let arguments: Result<Vec<String>, OsString> = std::env::args_os().skip(1).map(OsString::into_string).collect();
     let mut request = CommandRequest::new(arguments.map_err(|_| "with an endpoint, all arguments must be UTF-8")?);
     for (name, kind) in &judgement.files {
+        if *kind == SentFile::Declaration {
+            Declaration::read(Path::new(name))?.inputs.iter().for_each(|(name, content)| request.attach(name, content));
+            continue;
+        }
         if *kind == SentFile::Private {
             files::check_private(Path::new(name))?;
         }

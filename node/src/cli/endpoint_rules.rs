@@ -31,6 +31,8 @@ pub enum SentFile {
     Unlogged,
     /// Unlogged, and others must not be able to read it.
     Private,
+    /// Unlogged, and sent with the files and variables that it names.
+    Declaration,
 }
 
 const DRIVE: Reach = Reach::Refused("it works on a drive of a node");
@@ -59,8 +61,8 @@ const COMMANDS: &[(Reach, &str)] = &[
     (Reach::Served(AdminScope::Admin), "backup create, backup schedule, backup release, remote add, remote set, remote remove"),
     (Reach::Served(AdminScope::Admin), "replication accept, replication revoke, replication failed, replication pause"),
     (Reach::Served(AdminScope::Admin), "replication resume, replication verify, replication resync, replication wait"),
-    (Reach::Served(AdminScope::Admin), "operator remove, sign-on put, sign-on remove"),
-    (Reach::ThisMachine, "up, init, bootstrap, node, node join, plan, secret, health, completions, manual, backup verify"),
+    (Reach::Served(AdminScope::Admin), "operator remove, sign-on put, sign-on remove, apply"),
+    (Reach::ThisMachine, "up, server, init, bootstrap, node, node join, plan, secret, health, completions, manual, backup verify"),
     (Reach::ThisMachine, "drive replace, metadata-group inspect, metadata-group recover"),
     (DRIVE, "drive add"),
     (FOLDER, "lost-objects salvage"),
@@ -89,6 +91,7 @@ const EXCEPTIONS: &[(&str, &str, Reach)] = &[
 
 /// Commands, and the id of an argument that names a file of the client.
 const FILES: &[(&str, &str, SentFile)] = &[
+    ("apply", "file", SentFile::Declaration),
     ("policy put", "file", SentFile::Document),
     ("role put", "trust", SentFile::Document),
     ("oidc put", "keys_file", SentFile::Unlogged),

@@ -3,9 +3,10 @@
 //!
 //! Always holds: what an editor adds to a file changes neither its meaning nor its size against the limit for its kind.
 
-mod syntax;
+pub mod syntax;
 
-use crate::cli::served;
+use crate::cli::leniency::Leniency;
+use crate::cli::{served, variables};
 use node::config::{self, ClusterFile, Credentials, Encryption, NodeFile};
 use node::secrets::Secrets;
 use runtime::rpc::Secret;
@@ -21,10 +22,14 @@ use std::sync::Arc;
 /// The name of a node file that `init` or `node join` writes into a folder, and its place by default.
 pub const NODE_FILE: &str = "node.toml";
 pub const STANDARD_NODE_FILE: &str = "/etc/keepstone/node.toml";
+/// Where container engines mount secrets, for all users of the container.
+pub const MOUNTED_SECRETS: &str = "/run/secrets";
 /// Most bytes of a certificate chain or a key.
 const PEM_BYTES_MAX: usize = 256 << 10;
 /// Most bytes of any file, blanks included.
 const FILE_BYTES_MAX: u64 = 16 << 20;
+/// The variable that turns the checks of modes off, for file systems that have none.
+const ALLOW_EXPOSED: &str = "KEEPSTONE_ALLOW_EXPOSED_SECRETS";
 
 /// A file of the operator cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -35,8 +40,16 @@ pub enum Error {
     Read { path: PathBuf, reason: String },
     #[error("cannot write {path}: {reason}")]
     Write { path: PathBuf, reason: String },
-    #[error("{path} has mode {mode:04o}, so others can read or change it; run: chmod 600 {path}, or mount it with mode 0440 as root")]
+    #[error(
+        "{path} has mode {mode:04o}, so others can read or change it; run: chmod 600 {path}, or mount it with mode 0440 as root. \
+         If its file system has fixed modes, set {ALLOW_EXPOSED}=1"
+    )]
     Exposed { path: PathBuf, mode: u32 },
+    #[error(
+        "{path} would hold a secret, but its file system fixes the mode at {mode:04o}, so others could read it. Use a folder on \
+         another file system, or mount this one with umask=077. If no one else can reach the folder, set {ALLOW_EXPOSED}=1"
+    )]
+    FixedMode { path: PathBuf, mode: u32 },
     #[error("{path}: {reason}")]
     Content { path: PathBuf, reason: String },
 }
@@ -194,14 +207,20 @@ pub fn is_guessable(secret: &Secret) -> bool {
 
 /// Whether what this process prints goes to systemd's journal, which keeps it and shows it to others.
 pub fn prints_to_journal() -> bool {
+    is_journal(1)
+}
+
+/// Whether this file descriptor leads to systemd's journal.
+pub fn is_journal(descriptor: u8) -> bool {
     let Ok(journal) = std::env::var("JOURNAL_STREAM") else { return false };
     // Inherited by whatever a service starts: it counts only if it names our output.
-    fs::metadata("/proc/self/fd/1").is_ok_and(|output| format!("{}:{}", output.dev(), output.ino()) == journal)
+    fs::metadata(format!("/proc/self/fd/{descriptor}")).is_ok_and(|output| format!("{}:{}", output.dev(), output.ino()) == journal)
 }
 
 /// A node's configuration with every path resolved and every file read.
 pub struct NodeConfig {
     pub file: NodeFile,
+    pub leniency: Leniency,
     pub cluster: ClusterFile,
     pub secrets: Secrets,
     pub secret_files: SecretFiles,
@@ -233,7 +252,7 @@ pub fn read_node_config_to_watch(path: &Path) -> Result<NodeConfig, Error> {
 }
 
 fn read_node_config_with(path: &Path, read_secrets: fn(&SecretFiles) -> Result<Secrets, Error>) -> Result<NodeConfig, Error> {
-    let file: NodeFile = read_toml(path)?;
+    let (file, leniency) = Leniency::split(path, &read(path)?)?;
     let cluster_path = beside(path, &file.cluster_file);
     let cluster_text = read(&cluster_path)?;
     let cluster: ClusterFile = config::parse(&cluster_path, &cluster_text)?;
@@ -251,7 +270,7 @@ fn read_node_config_with(path: &Path, read_secrets: fn(&SecretFiles) -> Result<S
             return Err(Error::Content { path: path.to_path_buf(), reason });
         }
     };
-    Ok(NodeConfig { file, cluster, secrets, secret_files, credentials, credentials_fault, drives, state, host_names, tls })
+    Ok(NodeConfig { file, leniency, cluster, secrets, secret_files, credentials, credentials_fault, drives, state, host_names, tls })
 }
 
 /// The node file that `KEEPSTONE_CONFIG` names.
@@ -291,7 +310,7 @@ pub fn new_credentials() -> String {
 }
 
 /// `relative` as seen from the folder of `file`.
-fn beside(file: &Path, relative: &Path) -> PathBuf {
+pub fn beside(file: &Path, relative: &Path) -> PathBuf {
     file.parent().unwrap_or(Path::new(".")).join(relative)
 }
 
@@ -305,7 +324,12 @@ pub fn write_durably(path: &Path, content: &(impl AsRef<[u8]> + ?Sized), mode: u
     let failed = |error: std::io::Error| Error::Write { path: path.to_path_buf(), reason: error.to_string() };
     let draft = path.with_extension("draft");
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft).map_err(failed)?;
-    file.set_permissions(fs::Permissions::from_mode(mode)).map_err(failed)?;
+    // Some file systems refuse this and others ignore it, so only the result counts.
+    let _ = file.set_permissions(fs::Permissions::from_mode(mode));
+    if let Some(mode) = exposed_mode(&file.metadata().map_err(failed)?).filter(|_| mode & 0o077 == 0) {
+        let _ = fs::remove_file(&draft);
+        return Err(Error::FixedMode { path: path.to_path_buf(), mode });
+    }
     file.write_all(content.as_ref()).and_then(|()| file.sync_all()).map_err(failed)?;
     fs::rename(&draft, path).map_err(failed)?;
     sync_name(path).map_err(failed)
@@ -346,6 +370,26 @@ pub fn create_folder(folder: &Path) -> Result<(), Error> {
     let missing: Vec<&Path> = folder.ancestors().take_while(|path| !path.as_os_str().is_empty() && !path.exists()).collect();
     fs::create_dir_all(folder).map_err(failed)?;
     missing.into_iter().try_for_each(sync_name).map_err(failed)
+}
+
+/// The folders in `folder`, without links, in order. There are none if it cannot be read.
+pub fn subfolders(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).into_iter().flatten().map_while(Result::ok);
+    let mut found = Vec::from_iter(entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path()));
+    found.sort();
+    found
+}
+
+/// Whether `folder` is known to hold nothing.
+pub fn is_empty(folder: &Path) -> bool {
+    fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none())
+}
+
+/// Deletes a file, durably.
+pub fn remove(path: &Path) -> Result<(), Error> {
+    fs::remove_file(path)
+        .and_then(|()| sync_name(path))
+        .map_err(|error| Error::Write { path: path.to_path_buf(), reason: error.to_string() })
 }
 
 /// Whether `path` exists.
@@ -393,19 +437,22 @@ pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
     Ok(text::to_utf8(bytes))
 }
 
-/// Kubernetes and systemd mount secrets as root's, with mode 0440. So the group may read if root chose it, or if the file is read-only and
-/// the group is this process's. A user's own 0640 is more likely an accident of the umask.
+/// Fails if others may read or change the file.
 pub fn check_private(path: &Path) -> Result<(), Error> {
     // The file is on the client's machine, which has checked it.
     if served::current().is_some() {
         return Ok(());
     }
     let metadata = fs::metadata(path).map_err(|error| Error::Read { path: path.to_path_buf(), reason: error.to_string() })?;
+    exposed_mode(&metadata).map_or(Ok(()), |mode| Err(Error::Exposed { path: path.to_path_buf(), mode }))
+}
+
+/// Kubernetes and systemd mount secrets as root's, with mode 0440. So the group may read if root chose it, or if the file is read-only and
+/// the group is this process's. A user's own 0640 is more likely an accident of the umask.
+fn exposed_mode(metadata: &fs::Metadata) -> Option<u32> {
+    let is_allowed = || variables::get(ALLOW_EXPOSED).is_some_and(|value| variables::switch(&value) == Some(true));
     let forbidden = if metadata.uid() == 0 || metadata.mode() & 0o200 == 0 && is_own_group(metadata.gid()) { 0o027 } else { 0o077 };
-    if metadata.mode() & forbidden != 0 {
-        return Err(Error::Exposed { path: path.to_path_buf(), mode: metadata.mode() & 0o777 });
-    }
-    Ok(())
+    (metadata.mode() & forbidden != 0 && !is_allowed()).then_some(metadata.mode() & 0o777)
 }
 
 fn is_own_group(group: u32) -> bool {

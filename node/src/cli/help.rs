@@ -15,6 +15,9 @@ const TASKS: [(&str, &str); 7] = [
     ("Shell and manual", "completions"),
 ];
 
+/// The ids of the arguments that `-h` shows for `up` and `server`.
+const FOR_NEWCOMERS: [&str; 10] = ["data", "folders", "listen", "admin", "tls", "access_key", "secret_key", "region", "bucket", "apply"];
+
 /// Each task's heading, and its commands.
 pub fn tasks(keepstone: &Command) -> Vec<(&'static str, Vec<&Command>)> {
     let mut tasks: Vec<(_, Vec<_>)> = Vec::new();
@@ -45,5 +48,10 @@ pub fn by_task(keepstone: Command) -> Command {
          To try it on this machine, run `keepstone up`. `keepstone COMMAND --help` explains a command.\n\
          Former names still work: {former}.\n"
     );
-    keepstone.help_template(page)
+    let global = Vec::from_iter(keepstone.get_arguments().filter(|flag| flag.is_global_set()).cloned());
+    let shorten = |flag: clap::Arg| if FOR_NEWCOMERS.contains(&flag.get_id().as_str()) { flag } else { flag.hide_short_help(true) };
+    keepstone.help_template(page).mut_subcommands(|command| match command.get_name() {
+        "up" | "server" => command.args(&global).mut_args(shorten),
+        _ => command,
+    })
 }

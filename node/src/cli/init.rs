@@ -15,6 +15,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 const COMMAND: &str = "init";
+const SSD_ADVICE: &str =
+    "if these are hard disks, give the metadata SSDs as the store grows: see `--holds` in `keepstone drive add --help`";
 
 /// Set up the first machine of a NEW cluster. It creates secrets and configuration files, and formats the drives
 ///
@@ -96,11 +98,7 @@ impl Init {
     /// The cluster file, and what a node will read from it.
     fn cluster(&self, cluster: ClusterId, best_effort: bool) -> Result<(String, Bootstrap), Failure> {
         let drives = self.folders.len();
-        let scheme = self.scheme.unwrap_or(match u8::try_from(drives) {
-            Ok(n @ ..=3) => Scheme::Replicas { n },
-            Ok(4 | 5) => Scheme::ReedSolomon { k: 2, m: 2 },
-            _ => Scheme::ReedSolomon { k: 4, m: 2 },
-        });
+        let scheme = self.scheme.unwrap_or(startup::default_scheme(drives));
         let (map, partitions) =
             (ClusterMap { cluster, version: 1, nodes: Vec::new() }, (1..=self.partitions.into()).map(GroupId).collect());
         let rack = self.setup.rack.as_ref().map_or(String::new(), |rack| format!("rack = {}\n", quoted(rack)));
@@ -119,7 +117,7 @@ impl Init {
         let (setup, scheme, cluster) = (&self.setup, bootstrap.scheme, bootstrap.map.cluster.to_string());
         let tolerance = Tolerance::at_bootstrap(bootstrap, StandIns::Any);
         let survival = Survival::at_bootstrap(bootstrap);
-        let protection = format!("with {scheme} on {}, {survival}\n{tolerance}", count(self.folders.len() as u64, "drive"));
+        let protection = format!("with {scheme} on {}, {survival}\n{tolerance}\n{SSD_ADVICE}", count(self.folders.len() as u64, "drive"));
         let text = if setup.dry_run {
             format!("{protection}\nnothing was changed; without --dry-run, {} is written", setup.node_file().display())
         } else {

@@ -18,7 +18,7 @@ Every command of `keepstone`, as its `--help` describes it. The [index](../READM
 
 ## Conventions
 - **The store.** A command finds a running store by `--config` or `--data`. Without either, it uses the file that `KEEPSTONE_CONFIG` names,
-  else `./keepstone-data`, else `/etc/keepstone/node.toml`. The node of that file need not be running.
+  else the folder that `KEEPSTONE_UP_DATA` names, else `./keepstone-data`, else `/etc/keepstone/node.toml`. The node of that file need not be running.
 - **From another machine**, `--endpoint` or `KEEPSTONE_ADMIN_ENDPOINT` has [a node run the command](../operating/admin.md#commands-from-another-machine).
   Each command below says which scope its token needs.
 - **`DURATION`** is a whole number with `ms`, `s`, `m`, `h` or `d`, such as `90s` or `7d`. `--wait`, `--stop-delay`, `--stop-wait`,

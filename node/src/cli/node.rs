@@ -5,13 +5,14 @@ use crate::cli::certificate::{self, CertificateFiles};
 use crate::cli::files::{self, NodeConfig};
 use crate::cli::running::{StopFlags, run_until, shut_down};
 use crate::cli::secret_watch::SecretWatch;
-use crate::cli::{Failure, first_login, served, startup};
+use crate::cli::{Failure, first_login, journal, served, startup};
 use node::discovery::Contacts;
 use node::settings::{self, Bootstrap, LocalSettings, Settings};
 use protocol::NodeId;
 use runtime::process::stop_requested;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tracing::Level;
 
 /// Serves until a signal asks the process to stop.
 pub async fn run(config: &Path, status_file: Option<PathBuf>, stop_flags: StopFlags) -> Result<(), Failure> {
@@ -41,7 +42,7 @@ pub async fn run(config: &Path, status_file: Option<PathBuf>, stop_flags: StopFl
     // A new cluster waits here for all of its nodes.
     let mut running = runtime::select! {
         stopped = &mut stop => return Ok(stopped?),
-        started = node::Node::start_with(settings, slots, local) => started?,
+        started = node::Node::start_with_options(settings, slots, local, config.leniency.options()) => started?,
     };
     if let Some(url) = running.serve_admin(admin).await.map_err(|error| format!("{error}; see `[admin]` in the node's file"))?.url() {
         println!("node {node} has its console at {url}; `keepstone console` prints a link that logs in");
@@ -64,7 +65,10 @@ pub async fn run(config: &Path, status_file: Option<PathBuf>, stop_flags: StopFl
         println!("node {node} serves S3 at {scheme}://{endpoint}");
         running.metrics_address().filter(|_| told.is_none()).into_iter().for_each(tell_metrics);
         if let Some(founded) = running.region().filter(|founded| *founded != configured) {
-            eprintln!("keepstone: the cluster's file says region {configured}: the cluster keeps its original region, {founded}");
+            journal::say(
+                Level::WARN,
+                format!("the cluster's file says region {configured}: the cluster keeps its original region, {founded}"),
+            );
         }
         Ok::<(), String>(())
     };

@@ -4,7 +4,7 @@ use crate::cli::files;
 use node::config::Credentials;
 use node::drives::{self, DriveFolder, OpenFolder, RefusedDrive};
 use node::settings;
-use protocol::NodeId;
+use protocol::{NodeId, Scheme};
 use runtime::rpc::Secret;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -25,13 +25,22 @@ pub fn gateway_settings(
         secret_key: Secret(Arc::from(credentials.secret_key.as_bytes())),
         tls: None,
         presigned_v2,
-        bytes_max: protocol::limits::GATEWAY_BYTES_MAX,
+        bytes_max: settings::DefaultMemory::of_process().body_bytes,
         connections_max: settings::CONNECTIONS_MAX,
         domains,
         trusted_proxies: Vec::new(),
         inline_bytes_max: protocol::limits::INLINE_BYTES_MAX,
         day_ms: protocol::lifecycle::DAY_MS,
         blob_bytes: protocol::limits::BLOB_BYTES,
+    }
+}
+
+/// The scheme of a new store on this many drives of one machine.
+pub fn default_scheme(drives: usize) -> Scheme {
+    match u8::try_from(drives) {
+        Ok(n @ ..=3) => Scheme::Replicas { n },
+        Ok(4 | 5) => Scheme::ReedSolomon { k: 2, m: 2 },
+        _ => Scheme::ReedSolomon { k: 4, m: 2 },
     }
 }
 

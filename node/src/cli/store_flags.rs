@@ -47,7 +47,7 @@ impl StoreFlags {
 
     /// The folders of the node that the flags name.
     pub fn folders(&self) -> Result<NodeFolders, Failure> {
-        let Some(config) = &self.config else { return Ok(up::node_folders(&self.data)) };
+        let Some(config) = &self.config else { return Ok(up::node_folders(&self.data)?) };
         Ok(files::read_node_config(config)?.folders())
     }
 
@@ -68,7 +68,7 @@ impl StoreFlags {
         if let Some(served) = served::current() {
             return Ok((served.setting.node, served.setting.contacts.clone()));
         }
-        let Some(config) = &self.config else { return Ok((up::node_folders(&self.data).node, up::contacts(&self.data)?)) };
+        let Some(config) = &self.config else { return Ok((up::THIS, up::contacts(&self.data)?)) };
         let config = files::read_node_config_to_watch(config)?;
         Ok((NodeId(config.file.node), config.contacts()?.0))
     }

@@ -1,28 +1,34 @@
-//! `keepstone up`: one process with every role on six drive folders of one machine.
+//! `keepstone up`: one process with every role on drive folders of one machine. `keepstone server` starts the same [`Store`].
 
 mod banner;
 mod key_flags;
+pub mod layout;
 mod tls_flags;
 mod website_flags;
 
+pub use banner::warnings;
+
 use crate::cli::admin_flags::{AdminFlags, NEEDS_TLS};
+use crate::cli::apply::{self, Declaration, DeclaredBucket};
 use crate::cli::certificate::CertificateFiles;
+use crate::cli::leniency::Leniency;
 use crate::cli::node_folders::NodeFolders;
 use crate::cli::running::{StopFlags, run_until};
-use crate::cli::startup::{gateway_settings, open_folders};
-use crate::cli::{Failure, author, duration, files, first_login, served};
-use banner::{Endpoint, banner};
+use crate::cli::startup::{default_scheme, gateway_settings, open_folders};
+use crate::cli::{Failure, author, duration, files, first_login, minio_data, served, variables};
+use banner::{Circumstances, Endpoint, banner};
 use clap::Args;
 use gateway::admin::AdminScope;
 use key_flags::KeyFlags;
+use layout::{FOLDERS_MAX, IDENTITY, Layout};
 use node::Node;
-use node::config::{Credentials, MetricsAddress, Website};
+use node::config::{AdminSection, Credentials, MetricsAddress, Website};
 use node::discovery::{AddressBook, Contacts};
 use node::drives;
 use node::map_note::MapNote;
 use node::secrets::Secrets;
 use node::settings::{self, ListenPolicy, LocalSettings, Settings};
-use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, NodeId, Scheme};
+use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, NodeId};
 use runtime::process::stop_requested;
 use runtime::rpc::Secret;
 use serde::Deserialize;
@@ -36,11 +42,9 @@ use website_flags::WebsiteFlags;
 
 /// The data folder, unless another one is named.
 pub const DATA: &str = "./keepstone-data";
-/// Folders, and so drives, of a one-machine cluster.
-const FOLDERS: u16 = 6;
-const SCHEME: Scheme = Scheme::ReedSolomon { k: 4, m: 2 };
 const PARTITIONS: u64 = 4;
-const THIS: NodeId = NodeId(1);
+/// The id of the node.
+pub const THIS: NodeId = NodeId(1);
 /// On this machine alone.
 const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 /// A file in the data folder with the address for `keepstone status`. It also identifies the folder, because a copy has this file too.
@@ -48,35 +52,54 @@ const ADDRESS: &str = "rpc-address";
 
 /// Run a complete store on this machine, without any setup
 ///
-/// One process serves S3 and the web console from six folders, and prints the keys to use. For real disks, see `keepstone init`
-#[derive(Args, Debug, Clone)]
+/// One process serves S3 and the web console from six folders, and prints the keys to use. For real disks, see `keepstone init`.
+/// Each flag has a variable, such as KEEPSTONE_UP_TLS_KEY for --tls-key; only those of the two keys have other names
+#[derive(Args)]
 pub struct Up {
-    /// Folder for the six drives, the store's secret and its first keys; created if missing
+    /// Folder for the drives, the store's secret and its first keys; created if missing
     #[arg(long, default_value = DATA, value_name = "DIR")]
     data: PathBuf,
+    /// Number of drive folders of a new store. One takes the least space, but cannot repair damage. Default: 6
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=i64::from(FOLDERS_MAX)))]
+    folders: Option<u16>,
     /// Address of the S3 endpoint. A port alone listens on localhost; `:PORT` listens on all interfaces
     #[arg(long, default_value = "127.0.0.1:9000", value_name = "ADDRESS:PORT", value_parser = node::config::listen_address)]
     listen: SocketAddr,
     #[command(flatten)]
-    tls: TlsFlags,
+    admin: AdminFlags,
     #[command(flatten)]
-    keys: KeyFlags,
+    flags: ServeFlags,
+}
+
+// What `up` and `server` have in common. No doc comment: clap would show it as their description.
+#[derive(Args)]
+pub struct ServeFlags {
+    #[command(flatten)]
+    pub tls: TlsFlags,
+    #[command(flatten)]
+    pub keys: KeyFlags,
+    /// Create this bucket if it is missing, before clients are served. With `:public`, anybody may read its objects. May be repeated
+    #[arg(long, value_name = "NAME[:public]", value_delimiter = ',', value_parser = DeclaredBucket::of_flag)]
+    pub bucket: Vec<DeclaredBucket>,
+    /// Apply this file of buckets, users and keys before clients are served, as `keepstone apply` does
+    #[arg(long, value_name = "FILE")]
+    apply: Option<PathBuf>,
+    #[command(flatten)]
+    pub leniency: Leniency,
     #[command(flatten)]
     websites: WebsiteFlags,
-    #[command(flatten)]
-    admin: AdminFlags,
     /// Where others reach S3, for the links that the console shares. Default: the address of --listen
     #[arg(long, value_name = "URL", value_parser = node::config::origin)]
-    public_url: Option<String>,
+    pub public_url: Option<String>,
     /// Trust `X-Forwarded-For` and `X-Forwarded-Proto` from these IP addresses or networks. Separate them by commas, or repeat the flag
     #[arg(long, alias = "trusted-proxy", value_name = "NETWORK", value_delimiter = ',', value_parser = node::config::network)]
     trusted_proxies: Vec<gateway::Network>,
     /// Serve virtual-host requests (BUCKET.DOMAIN) under these domains. Separate them by commas, or repeat the flag
     #[arg(long, alias = "domain", value_name = "DOMAIN", value_delimiter = ',', value_parser = node::config::domain)]
-    domains: Vec<String>,
+    pub domains: Vec<String>,
     /// Region that clients must sign for. It cannot change after the first start. Default: us-east-1
     #[arg(long)]
-    region: Option<String>,
+    pub region: Option<String>,
     /// Where other machines reach this one, so that they can join. It is remembered after the first one has joined
     #[arg(long, value_name = "HOST:PORT", value_parser = node::config::dial_address)]
     rpc: Option<String>,
@@ -112,6 +135,17 @@ pub struct Up {
     scrub_within: Option<Duration>,
 }
 
+/// A store on this machine, as a command line describes it.
+pub struct Store {
+    pub data: PathBuf,
+    pub layout: Layout,
+    pub listen: SocketAddr,
+    pub admin: AdminSection,
+    /// It is applied before clients are served.
+    pub declaration: Declaration,
+    pub flags: ServeFlags,
+}
+
 /// `up` cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -119,19 +153,6 @@ pub enum Error {
     Files(#[from] files::Error),
     #[error(transparent)]
     Settings(#[from] settings::Error),
-    #[error(transparent)]
-    Keys(#[from] key_flags::Error),
-    #[error(transparent)]
-    Tls(#[from] tls_flags::Error),
-    #[error(transparent)]
-    Drives(#[from] drives::Error),
-    #[error(transparent)]
-    Node(#[from] node::node::Error),
-    #[error(
-        "{} is missing, but the drives hold the store with the id {cluster}. Nothing was changed. Put the file back: encrypted objects \
-         and identities need its secret. docs/s3/encryption.md says how to recreate it", path.display()
-    )]
-    IdentityLost { path: PathBuf, cluster: ClusterId },
     #[error("{0}; --listen takes another address")]
     Listen(node::node::Error),
     #[error("{0}; --website takes another address")]
@@ -171,7 +192,7 @@ impl Identity {
 
 /// The address and secret needed to reach the `keepstone up` that runs on `data`.
 pub fn running_on(data: &Path) -> Result<(placement::Bootstrap, Secrets), Error> {
-    let identity = data.join("cluster.toml");
+    let identity = data.join(IDENTITY);
     if !files::exists(&identity) {
         return Err(Error::NotRunning { data: data.to_path_buf(), why: "the folder has no cluster.toml" });
     }
@@ -184,19 +205,24 @@ pub fn running_on(data: &Path) -> Result<(placement::Bootstrap, Secrets), Error>
         return Err(not_running("the folder is a copy, and its address file belongs to the original"));
     }
     let address = address.parse().map_err(|_| not_running("its address file is invalid"))?;
-    Ok((bootstrap(cluster, address, &folders_of(data), &identity.region), secrets))
+    Ok((bootstrap(cluster, address, &layout::read(data)?, &identity.region), secrets))
 }
 
 /// As [`running_on`], with the nodes that have joined.
 pub fn contacts(data: &Path) -> Result<Contacts, Error> {
     let (configured, secrets) = running_on(data)?;
     let addresses = AddressBook { overrides: [(THIS, configured.map.nodes[0].address.to_string())].into(), ..AddressBook::default() };
-    Ok(Contacts { note: node_folders(data).read_note(configured.map.cluster), configured, secrets, addresses })
+    Ok(Contacts { note: node_folders(data)?.read_note(configured.map.cluster), configured, secrets, addresses })
 }
 
 /// The folders of the `keepstone up` on `data`.
-pub fn node_folders(data: &Path) -> NodeFolders {
-    NodeFolders { node: THIS, state: data.join("state"), listed: folders_of(data) }
+pub fn node_folders(data: &Path) -> Result<NodeFolders, files::Error> {
+    Ok(NodeFolders { node: THIS, state: data.join("state"), listed: layout::read(data)? })
+}
+
+/// The region of the store in `data`, if there is one.
+pub fn region_of(data: &Path) -> Option<String> {
+    files::read_secret_toml::<Identity>(&data.join(IDENTITY)).ok().map(|identity| identity.region)
 }
 
 /// Records in `data` how `keepstone status` reaches this process.
@@ -205,10 +231,12 @@ fn leave_address(data: &Path, address: SocketAddr) -> Result<(), files::Error> {
 }
 
 /// A started one-machine cluster.
-struct RunningCluster {
-    node: Node,
+pub struct RunningCluster {
+    status_file: Option<PathBuf>,
+    stop: StopFlags,
+    pub node: Node,
     /// For people: endpoint, keys, protection, snippets.
-    banner: String,
+    pub banner: String,
     /// With TLS: the files to watch.
     certificate: Option<CertificateFiles>,
     identity: IdentityFile,
@@ -242,9 +270,26 @@ impl IdentityFile {
 }
 
 /// Serves until a signal asks the process to stop.
-pub async fn run(up: Up) -> Result<(), Failure> {
-    let (status_file, stop) = (up.status_file.clone(), up.stop);
-    let running = up.start().await?;
+pub async fn run(Up { data, folders, listen, admin, flags }: Up) -> Result<(), Failure> {
+    if let Some(drive) = minio_data::find(&data) {
+        tracing::warn!("this store does not show MinIO's buckets. {}", minio_data::advice(&drive));
+    }
+    if !layout::has_identity(&data)
+        && let Some(outer) = data.parent().filter(|outer| layout::has_identity(outer) && files::exists(&outer.join(ADDRESS)))
+    {
+        tracing::warn!("founding a new store inside the folder of another. To serve that one, add --data {}", outer.display());
+    }
+    if variables::get("MINIO_ROOT_USER").is_some() {
+        tracing::warn!("`up` ignores MINIO_ROOT_USER and MinIO's other variables. `keepstone server` reads them");
+    }
+    let declaration = flags.declaration()?;
+    serve(Store { data, layout: Layout::Within(folders), listen, admin: admin.section(), declaration, flags }.start().await?).await
+}
+
+/// Lets clients in, prints the banner, and serves until a signal asks the process to stop.
+pub async fn serve(running: RunningCluster) -> Result<(), Failure> {
+    let (status_file, stop) = (running.status_file, running.stop);
+    running.node.open();
     // Polled second, when signals are listened for: a script may answer the banner with one at once.
     let announced = async {
         print!("{}", running.banner);
@@ -256,19 +301,32 @@ pub async fn run(up: Up) -> Result<(), Failure> {
     }
 }
 
-impl Up {
-    /// Start everything and wait until S3 is served.
-    async fn start(self) -> Result<RunningCluster, Error> {
+impl ServeFlags {
+    /// What `--apply` and `--bucket` ask for.
+    pub fn declaration(&self) -> Result<Declaration, Failure> {
+        let mut declaration = self.apply.as_deref().map(Declaration::read).transpose()?.unwrap_or_default();
+        declaration.add_buckets(self.bucket.clone());
+        Ok(declaration)
+    }
+}
+
+impl Store {
+    /// Starts everything, and applies the declaration. Clients wait until [`serve`].
+    pub async fn start(self) -> Result<RunningCluster, Failure> {
         files::create_folder(&self.data)?;
+        self.layout.settle(&self.data)?;
         let identity = self.identity()?;
-        let (credentials, placeholder) = self.keys.credentials(&self.data)?;
-        let certificate =
-            self.tls.certificate(&self.data, self.listen, &[&self.domains[..], &self.websites.website_domains[..]].concat())?;
+        let (credentials, placeholder) = self.flags.keys.credentials(&self.data)?;
+        let certificate = self.flags.tls.certificate(
+            &self.data,
+            self.listen,
+            &[&self.flags.domains[..], &self.flags.websites.website_domains[..]].concat(),
+        )?;
         let (cluster, secrets) = identity.proved()?;
-        let identity_file = IdentityFile { path: self.data.join("cluster.toml"), in_use: (cluster, secrets.clone()) };
-        let paths = folders_of(&self.data);
+        let identity_file = IdentityFile { path: self.data.join(IDENTITY), in_use: (cluster, secrets.clone()) };
+        let folders = node_folders(&self.data)?;
+        let paths = folders.listed.clone();
         let bootstrap = bootstrap(cluster, ANY_PORT, &paths, &identity.region);
-        let folders = node_folders(&self.data);
         let note = folders.read_note(cluster);
         // Data may lie on added drives, or on other nodes that are to refill these folders.
         let is_replaced =
@@ -283,18 +341,23 @@ impl Up {
                 files::create_folder(path)?;
             }
         }
+        self.layout.copy_identity(&self.data);
+        let is_on_one_disk = paths.iter().all(|path| path.starts_with(&self.data));
+        if !is_on_one_disk {
+            folders.disk_warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+        }
         let slots = open_folders(THIS, &folders.drives());
         if first_start && drives::is_first_start(&slots) {
             drives::bootstrap(cluster, THIS, &slots)?;
         }
         let (local, listens) = self.local_settings(&folders, note.as_ref());
-        let mut gateway = gateway_settings(self.listen, &identity.region, &credentials, self.domains, !self.no_presigned_v2);
-        gateway.trusted_proxies = self.trusted_proxies;
-        gateway.connections_max = self.connections_max;
-        gateway.day_ms = self.test_day_ms;
+        let mut gateway = gateway_settings(self.listen, &identity.region, &credentials, self.flags.domains, !self.flags.no_presigned_v2);
+        gateway.trusted_proxies = self.flags.trusted_proxies;
+        gateway.connections_max = self.flags.connections_max;
+        gateway.day_ms = self.flags.test_day_ms;
         gateway.tls = certificate.as_ref().map(CertificateFiles::acceptor);
-        let website = self.websites.section();
-        let admin = node::admin::Settings::new(&self.admin.section(), &gateway, self.public_url, website.as_ref().map(|one| one.listen));
+        let website = self.flags.websites.section();
+        let admin = node::admin::Settings::new(&self.admin, &gateway, self.flags.public_url, website.as_ref().map(|one| one.listen));
         let admin = admin.ok_or(Error::AdminExposed)?.with_commands(served::calls());
         let admin = first_login::add_to(admin, &self.data.join(first_login::FILE));
         let settings = Settings {
@@ -304,18 +367,20 @@ impl Up {
             faults: Vec::new(),
             listens,
             gateway,
-            metrics: self.metrics.unwrap_or_default(),
-            consensus: Default::default(),
-            lifecycle_every: self.lifecycle_every,
+            metrics: self.flags.metrics.unwrap_or_default(),
+            consensus: consensus::Settings::within(node::settings::DefaultMemory::of_process().metadata_bytes),
+            lifecycle_every: self.flags.lifecycle_every,
             rebuild_after: settings::REBUILD_AFTER.into(),
             stand_ins: Default::default(),
-            scrub_within: self.scrub_within.map_or(settings::SCRUB_WITHIN, |time| time.max(Duration::from_secs(1))),
+            scrub_within: self.flags.scrub_within.map_or(settings::SCRUB_WITHIN, |time| time.max(Duration::from_secs(1))),
             collect_after: settings::COLLECT_AFTER,
             audit_after: settings::AUDIT_AFTER,
             open_folder: folders.opener(),
             machine: node::raft_groups::machine,
         };
-        let mut node = Node::start_with(settings, slots, local).await?;
+        let mut options = self.flags.leniency.options();
+        options.starts_closed = true;
+        let mut node = Node::start_with_options(settings, slots, local, options).await?;
         let admin = node.serve_admin(admin).await.map_err(Error::Admin)?;
         // Before S3 is served: with too many folders missing it never is, and `keepstone status` says which.
         if let Some(address) = node.rpc_address()
@@ -327,12 +392,19 @@ impl Up {
         let endpoint = Endpoint {
             scheme: if certificate.is_some() { "https" } else { "http" },
             address: node.ready().await.map_err(Error::Listen)?,
-            self_signed: certificate.as_ref().filter(|_| self.tls.is_self_signed()).map(CertificateFiles::path),
+            self_signed: certificate.as_ref().filter(|_| self.flags.tls.is_self_signed()).map(CertificateFiles::path),
             websites: match website {
                 Some(website) => Some(Website { listen: node.serve_websites(&website).await.map_err(Error::Website)?, ..website }),
                 None => None,
             },
         };
+        if let Err(why) = apply::at_start(&self.data, &self.declaration, &credentials.access_key).await {
+            // A file may ask for protection. A mere bucket must not keep clients from their data, or from deleting on a full disk.
+            if first_start || self.flags.apply.is_some() {
+                return Err(format!("{why}\nThe store has stopped. To work on it, start it without --apply").into());
+            }
+            tracing::warn!("a bucket may be missing: {why}");
+        }
         // Programs read the keys from what is printed; but a journal or a container's log keeps them, and others read it.
         let is_kept = std::env::var_os("KEEPSTONE_HIDE_SECRET_KEY").is_some() || files::prints_to_journal();
         let hidden = is_kept.then(|| "(in credentials.toml of the data folder, or as given)".to_string());
@@ -341,41 +413,45 @@ impl Up {
             false => admin.url(),
         };
         let shown = Credentials { secret_key: placeholder.or(hidden).unwrap_or(credentials.secret_key), ..credentials };
-        let banner = banner(&self.data, &endpoint, &shown, &bootstrap, &node, console);
-        Ok(RunningCluster { node, banner, certificate, identity: identity_file })
+        let circumstances = Circumstances { is_new: first_start, is_on_one_disk, leniency: &self.flags.leniency };
+        let banner = banner(&self.data, &endpoint, &shown, &bootstrap, &node, console, &circumstances);
+        Ok(RunningCluster {
+            status_file: self.flags.status_file,
+            stop: self.flags.stop,
+            node,
+            banner,
+            certificate,
+            identity: identity_file,
+        })
     }
 
     fn local_settings(&self, folders: &NodeFolders, note: Option<&MapNote>) -> (LocalSettings, ListenPolicy) {
         let stored = note.and_then(|note| note.map.nodes.get(&THIS)?.address.as_ref());
-        if let Some((given, stored)) = self.rpc.as_ref().zip(stored).filter(|(given, stored)| given != stored) {
+        if let Some((given, stored)) = self.flags.rpc.as_ref().zip(stored).filter(|(given, stored)| given != stored) {
             tracing::warn!("other nodes still dial {stored}; to change that, run `keepstone node set {THIS} --address {given}`");
         }
         let addresses =
-            AddressBook { overrides: self.rpc.iter().map(|address| (THIS, address.clone())).collect(), ..AddressBook::default() };
+            AddressBook { overrides: self.flags.rpc.iter().map(|address| (THIS, address.clone())).collect(), ..AddressBook::default() };
         // Without other machines, only commands need the port.
-        let listens = if self.rpc.is_some() || stored.is_some() { ListenPolicy::Always } else { ListenPolicy::IfPossible };
-        (LocalSettings { listen: self.rpc_listen, zone: self.zone.clone(), ..folders.local_settings(addresses) }, listens)
+        let listens = if self.flags.rpc.is_some() || stored.is_some() { ListenPolicy::Always } else { ListenPolicy::IfPossible };
+        (LocalSettings { listen: self.flags.rpc_listen, zone: self.flags.zone.clone(), ..folders.local_settings(addresses) }, listens)
     }
 
     /// Read or make the cluster's identity.
     fn identity(&self) -> Result<Identity, Error> {
-        let path = self.data.join("cluster.toml");
+        let path = self.data.join(IDENTITY);
         if !files::exists(&path) {
-            // A new secret would hide the loss, and a backup would then copy it over the real one.
-            if let Some(cluster) = cluster_on(&folders_of(&self.data)) {
-                return Err(Error::IdentityLost { path, cluster });
-            }
             let (mut id, mut secret) = ([0; 16], [0; 32]);
             runtime::entropy::fill(&mut id);
             runtime::entropy::fill(&mut secret);
-            let region = self.region.clone().unwrap_or_else(node::config::default_region);
+            let region = self.flags.region.clone().unwrap_or_else(node::config::default_region);
             // The region is permanent, so check it before it is written.
             placement::root::map::check_region(&region).map_err(Error::Region)?;
             let (id, secret) = (hex::encode(id), hex::encode(secret));
             files::write_secret(&path, &format!("id = \"{id}\"\nsecret = \"{secret}\"\nregion = \"{region}\"\n"))?;
         }
         let identity: Identity = files::read_secret_toml(&path)?;
-        match &self.region {
+        match &self.flags.region {
             Some(region) if *region != identity.region => {
                 Err(Error::Region(format!("--region {region}: this cluster's region is {}, and it cannot change", identity.region)))
             }
@@ -396,23 +472,11 @@ fn is_unused(paths: &[PathBuf]) -> bool {
     })
 }
 
-/// The cluster that the first formatted one of these drives belongs to.
-fn cluster_on(paths: &[PathBuf]) -> Option<ClusterId> {
-    paths.iter().filter(|path| files::exists(path)).find_map(|path| match drive::inspect(&runtime::disk::open_folder(path).ok()?) {
-        Ok(drive::Inspection::Formatted(identity)) => Some(identity.cluster),
-        Ok(_) | Err(_) => None,
-    })
-}
-
-fn folders_of(data: &Path) -> Vec<PathBuf> {
-    (1..=FOLDERS).map(|number| data.join(format!("drive-{number}"))).collect()
-}
-
 fn bootstrap(cluster: ClusterId, address: SocketAddr, paths: &[PathBuf], region: &str) -> placement::Bootstrap {
     placement::Bootstrap {
         map: map(cluster, address, paths),
         partitions: (1..=PARTITIONS).map(GroupId).collect(),
-        scheme: SCHEME,
+        scheme: default_scheme(paths.len()),
         best_effort: true,
         region: region.to_string(),
     }
@@ -443,7 +507,7 @@ mod tests {
         let identity = format!("id = \"{}\"\nsecret = \"{}\"\nregion = \"here\"\n", "0a".repeat(16), "0b".repeat(32));
         for data in [&original, &copy] {
             files::create_folder(data).unwrap();
-            files::write_secret(&data.join("cluster.toml"), &identity).unwrap();
+            files::write_secret(&data.join(IDENTITY), &identity).unwrap();
         }
         assert!(running_on(&original).is_err_and(|error| error.to_string().contains("has no address file")));
         for port in [40_000, 400] {

@@ -7,6 +7,7 @@
 
 mod accounts;
 mod admin;
+mod apply;
 mod audit;
 mod backups;
 mod bucket_settings;
@@ -23,6 +24,7 @@ mod fences;
 mod few_files;
 mod files;
 mod first_minutes;
+mod from_minio;
 mod frozen;
 mod full;
 mod identities;

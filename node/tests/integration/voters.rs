@@ -18,6 +18,10 @@ fn init_and_plan_state_the_weaker_of_shards_and_metadata() {
         let plan = machines.run("a1", &format!("keepstone plan --drives-per-node {drives} --drive-size 1TB"));
         assert!(plan.contains(statement), "{plan}");
     }
+    for (flags, has_hard_disks) in [("1TB", false), ("12TB", true), ("12TB --drive-kind ssd", false), ("12TB --rebuild-rate 90MB", false)] {
+        let plan = machines.run("a1", &format!("keepstone plan --drives-per-node 6 --drive-size {flags}"));
+        assert_eq!(plan.contains("Give the metadata SSDs"), has_hard_disks, "{plan}");
+    }
 }
 
 mod slow {

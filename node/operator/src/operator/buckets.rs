@@ -4,14 +4,17 @@
 //! rules for names, quotas, policies and emptiness apply.
 
 use super::{DetailedUsage, Error, Operator, Quota, UsageScope, bucket_facts};
-use crate::admin_rpc::{AdminQuestion, BucketRequest, S3Refusal};
+use crate::admin_rpc::{self, AdminQuestion, BucketRequest, S3Refusal, SettingQuestion};
 use access::{AccountId, Acl, Policy};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
+use md5::{Digest, Md5};
 use node_server::discovery;
 use placement::{BucketView, Directory};
 use protocol::{NodeId, Versioning};
+use runtime::rpc::Class;
 use runtime::time::now;
 use serde::Serialize;
 use std::time::Duration;
@@ -115,6 +118,36 @@ impl Operator {
         self.request(self.fetch_owner(name, wait).await?, name, BucketRequest::Remove, wait).await
     }
 
+    /// S3's document of the setting `subresource`, such as `cors`; `None` if it is not set. Each query may take `wait`.
+    #[runtime::boxed]
+    pub async fn bucket_setting(&self, name: &str, subresource: &str, wait: Duration) -> Result<Option<String>, Error> {
+        match self.ask_setting(name, subresource, None, wait).await? {
+            Ok(document) => Ok(Some(document)),
+            Err(S3Refusal { status: 404, .. }) => Ok(None),
+            Err(S3Refusal { status: 500.., message, .. }) => Err(Error::Incomplete(message)),
+            Err(refusal) => Err(explain(refusal, name)),
+        }
+    }
+
+    /// Replaces that document. Fails as [`Self::remove_bucket`] does.
+    #[runtime::boxed]
+    pub async fn put_bucket_setting(&self, name: &str, subresource: &str, document: &str, wait: Duration) -> Result<(), Error> {
+        self.ask_setting(name, subresource, Some(document), wait).await?.map(drop).map_err(|refusal| explain(refusal, name))
+    }
+
+    async fn ask_setting(
+        &self,
+        name: &str,
+        subresource: &str,
+        document: Option<&str>,
+        wait: Duration,
+    ) -> Result<Result<String, S3Refusal>, Error> {
+        let (account, node) = (self.fetch_owner(name, wait).await?, self.find_gateway(wait).await?);
+        let replacement = document.map(|document| (document.to_owned(), BASE64_STANDARD.encode(Md5::digest(document))));
+        let question = SettingQuestion { account, bucket: name.to_owned(), subresource: subresource.to_owned(), replacement };
+        admin_rpc::ask(&question, Class::Bulk, &self.view.rpc, node, now() + CHANGE_WAIT).await.map_err(Error::Incomplete)
+    }
+
     async fn fetch_owner(&self, name: &str, wait: Duration) -> Result<AccountId, Error> {
         match self.placement.bucket_now(name, now() + wait).await {
             Err(placement::Error::NoSuchBucket) => {
@@ -127,18 +160,8 @@ impl Operator {
     /// Sends the request once, to one node: a second try could not tell what the first has done.
     async fn request(&self, account: AccountId, name: &str, request: BucketRequest, wait: Duration) -> Result<(), Error> {
         let (node, question) = (self.find_gateway(wait).await?, AdminQuestion::Bucket { account, name: name.to_owned(), request });
-        let unknown = |why: String| Error::Incomplete(format!("{why}. The change may have been made: see `keepstone bucket list`"));
         let answer: Result<(), S3Refusal> = question.ask(&self.view.rpc, node, now() + CHANGE_WAIT).await.map_err(unknown)?;
-        let Err(S3Refusal { status, code, message }) = answer else { return Ok(()) };
-        let message = message.trim_end_matches('.');
-        Err(match code.as_str() {
-            _ if status >= 500 => unknown(message.to_owned()),
-            "BucketNotEmpty" => {
-                Error::Invalid(format!("{message}. `keepstone bucket show {name}` counts its objects, old versions and delete markers"))
-            }
-            "AccessDenied" => Error::Invalid(format!("{message}. The bucket's policy may deny this even to the root of its account")),
-            _ => Error::Invalid(message.to_owned()),
-        })
+        answer.map_err(|refusal| explain(refusal, name))
     }
 
     /// The first node to say that it serves S3.
@@ -155,5 +178,21 @@ impl Operator {
             }
         }
         Err(placement::Error::Unavailable(format!("no node serves S3 ({why}): see `keepstone status`")).into())
+    }
+}
+
+fn unknown(why: String) -> Error {
+    Error::Incomplete(format!("{why}. The change may have been made: see `keepstone bucket list`"))
+}
+
+fn explain(S3Refusal { status, code, message }: S3Refusal, name: &str) -> Error {
+    let message = message.trim_end_matches('.');
+    match code.as_str() {
+        _ if status >= 500 => unknown(message.to_owned()),
+        "BucketNotEmpty" => {
+            Error::Invalid(format!("{message}. `keepstone bucket show {name}` counts its objects, old versions and delete markers"))
+        }
+        "AccessDenied" => Error::Invalid(format!("{message}. The bucket's policy may deny this even to the root of its account")),
+        _ => Error::Invalid(message.to_owned()),
     }
 }

@@ -20,6 +20,12 @@ pub struct ExistingKeys {
 }
 
 impl Operator {
+    /// Whether `directory` has `access_key` as an imported key with this secret key.
+    pub fn is_imported(&self, directory: &placement::Directory, access_key: &str, secret_key: &str) -> bool {
+        let row = directory.get::<ImportedSecret>(access_key);
+        row.and_then(|row| imported_keys::decrypt(&self.secret_keys, access_key, &row)).as_deref() == Some(secret_key)
+    }
+
     /// Creates an identity with these keys, at level 6. Returns false, and changes nothing, if the account has them already.
     /// [`Error::Invalid`] if the keys break a rule, the access key is taken, or their rights were not stated.
     #[runtime::boxed]
@@ -31,9 +37,7 @@ impl Operator {
         let account = self.account_id(owner.account.as_deref(), deadline).await?;
         let directory = self.placement.directory_now(deadline).await?;
         if let Some(present) = directory.get::<KeyOwner>(&access_key) {
-            let row = directory.get::<ImportedSecret>(&access_key);
-            let is_same = row.and_then(|row| imported_keys::decrypt(&self.secret_keys, &access_key, &row)) == Some(secret_key);
-            return match is_same && present.account == account {
+            return match self.is_imported(&directory, &access_key, &secret_key) && present.account == account {
                 true => Ok(false),
                 false => {
                     Err(invalid("it exists with another secret key or account: to replace it, run `keepstone access-key remove` first"))

@@ -43,6 +43,7 @@ pub(crate) struct Local {
     pub leads_root: Box<dyn Fn() -> bool + Send + Sync>,
     /// What the node's lifecycle walks expire, for access logs.
     pub expiries: repair::Expiries,
+    pub options: gateway::Options,
     pub identity: Arc<IdentityCheck>,
 }
 
@@ -77,7 +78,7 @@ pub(crate) async fn serve_s3(
     groups: consensus::Client,
     storage: storage::Client,
     secret_keys: gateway::secret_keys::SecretKeys,
-    Local { pace, drive_table, state, led, leads_root, expiries, identity }: Local,
+    Local { pace, drive_table, state, led, leads_root, expiries, options, identity }: Local,
     ready: watch::Sender<Option<Result<S3Endpoint, String>>>,
 ) {
     let writer = loop {
@@ -104,7 +105,7 @@ pub(crate) async fn serve_s3(
     let jobs = placement.clone();
     let cluster = gateway::Cluster { placement, metadata, storage, writer, partitions, secret_keys };
     let tls = settings.tls.clone();
-    match gateway::Gateway::start(settings, cluster).await {
+    match gateway::Gateway::start_with(settings, options, cluster).await {
         Ok(gateway) => {
             let moving_pace = pace.clone();
             // Small objects reach no slot, so only the gateway knows their latency.

@@ -1,6 +1,7 @@
 //! What `keepstone up` prints once it serves S3: endpoint, keys, protection, and lines to paste.
 
 use crate::cli::first_login;
+use crate::cli::leniency::Leniency;
 use node::Node;
 use node::config::{Credentials, Website};
 use std::fmt::Write;
@@ -17,6 +18,14 @@ pub struct Endpoint<'a> {
     pub websites: Option<Website>,
 }
 
+/// What else there is to say about this start.
+pub struct Circumstances<'a> {
+    pub is_new: bool,
+    /// All founding drives lie in the data folder.
+    pub is_on_one_disk: bool,
+    pub leniency: &'a Leniency,
+}
+
 /// The whole text, for the store in the folder `data`.
 pub fn banner(
     data: &Path,
@@ -25,12 +34,16 @@ pub fn banner(
     bootstrap: &placement::Bootstrap,
     node: &Node,
     console: Option<String>,
+    &Circumstances { is_new, is_on_one_disk, leniency }: &Circumstances<'_>,
 ) -> String {
     let operator = first_login::describe(&data.join(first_login::FILE));
     let (access, secret, region, data) = (&credentials.access_key, &credentials.secret_key, &bootstrap.region, data.display());
     let protection = match node.map_note().filter(|note| note.has_grown() || note.map.head.class.scheme != bootstrap.scheme) {
         Some(_) => "see `keepstone status`".to_owned(),
-        None => placement::describe(&bootstrap.map, bootstrap.scheme, true),
+        None if bootstrap.map.nodes[0].drives.len() == 1 => {
+            "NO REDUNDANCY: one copy on one drive. `keepstone drive add` and `keepstone class set` add more".to_owned()
+        }
+        None => placement::describe(&bootstrap.map, bootstrap.scheme, is_on_one_disk),
     };
     let Endpoint { scheme, address, self_signed, websites } = endpoint;
     let mut text = format!(
@@ -41,6 +54,16 @@ pub fn banner(
          \x20 data                  {data}\n\
          \x20 protection            {protection}\n"
     );
+    if is_new {
+        let _ = writeln!(text, "  first start           this store is NEW and empty. If you expected data, check the folder and its mount");
+    }
+    if leniency.any_region {
+        let _ = writeln!(text, "  signatures            accepted for any region");
+    }
+    if !leniency.cors_origin.is_empty() {
+        let origins = leniency.cors_origin.iter().map(|origin| if origin == "*" { "any origin" } else { origin });
+        let _ = writeln!(text, "  CORS                  buckets without rules allow {}", Vec::from_iter(origins).join(", "));
+    }
     if let Some(file) = self_signed {
         let _ = writeln!(text, "  certificate           {}", file.display());
         let _ = writeln!(text, "                        self-signed: clients must trust this file, as below or with `curl --cacert`");
@@ -65,6 +88,12 @@ pub fn banner(
     }
     let _ = write!(text, "\n{}\nCtrl-C stops it; the data stays in {data}.\n", snippets(endpoint, credentials, region));
     text
+}
+
+/// The lines of a `banner` that a quiet start prints too.
+pub fn warnings(banner: &str) -> String {
+    let labels = ["protection", "first start", "signatures", "CORS", "REFUSED", "WITHOUT METADATA"];
+    banner.split_inclusive('\n').filter(|line| labels.iter().any(|label| line.trim_start().starts_with(label))).collect()
 }
 
 /// Lines to paste into a shell and into Python, one after the other: without indentation, each with a bucket of its own, and with nothing

@@ -12,7 +12,7 @@ const ACCESS_KEY: &str = "KEEPSTONE_ACCESS_KEY";
 const SECRET_KEY: &str = "KEEPSTONE_SECRET_KEY";
 
 // No doc comment: clap would show it as the description of `up`.
-#[derive(Args, Debug, Clone)]
+#[derive(Args, Clone)]
 pub struct KeyFlags {
     /// Access key: 3 to 128 letters, digits, `-` and `_`. Needs --secret-key. Default: generated at the first start and kept in
     /// DIR/credentials.toml [env: KEEPSTONE_ACCESS_KEY]
@@ -24,6 +24,9 @@ pub struct KeyFlags {
     /// Read both keys from this private TOML file, which sets `access_key` and `secret_key`
     #[arg(long, conflicts_with_all = ["access_key", "secret_key"], value_name = "FILE")]
     credentials_file: Option<PathBuf>,
+    /// Keys that were read already, and the text to print in place of the secret key.
+    #[arg(skip)]
+    pub known: Option<(Credentials, Option<String>)>,
 }
 
 /// The keys cannot be used.
@@ -40,19 +43,27 @@ pub enum Error {
 impl KeyFlags {
     /// The keys, and a text to print in place of a secret key that was given privately. Makes keys in `data` if there are no others.
     pub fn credentials(&self, data: &Path) -> Result<(Credentials, Option<String>), Error> {
+        self.given()?.map_or_else(|| Ok((read_or_make(&data.join("credentials.toml"))?, None)), Ok)
+    }
+
+    /// The same, without a look at the data folder. `None`: no keys were given.
+    pub fn given(&self) -> Result<Option<(Credentials, Option<String>)>, Error> {
+        if self.known.is_some() {
+            return Ok(self.known.clone());
+        }
         if let (Some(access_key), Some(secret_key)) = (self.access_key.clone(), self.secret_key.clone()) {
-            return Ok((checked(Credentials { access_key, secret_key }).map_err(Error::Flag)?, None));
+            return Ok(Some((checked(Credentials { access_key, secret_key }).map_err(Error::Flag)?, None)));
         }
         if let Some(file) = &self.credentials_file {
-            return Ok((read(file)?, Some(format!("(in {})", file.display()))));
+            return Ok(Some((read(file)?, Some(format!("(in {})", file.display())))));
         }
         // A value that comes from a file often ends in a line feed.
         let variable = |name| std::env::var_os(name).map(|value| value.to_string_lossy().trim_matches(runtime::text::is_blank).to_owned());
         match (variable(ACCESS_KEY), variable(SECRET_KEY)) {
             (Some(access_key), Some(secret_key)) => {
-                Ok((checked(Credentials { access_key, secret_key }).map_err(Error::Environment)?, Some(format!("(in {SECRET_KEY})"))))
+                Ok(Some((checked(Credentials { access_key, secret_key }).map_err(Error::Environment)?, Some(format!("(in {SECRET_KEY})")))))
             }
-            (None, None) => Ok((read_or_make(&data.join("credentials.toml"))?, None)),
+            (None, None) => Ok(None),
             _ => Err(Error::Environment("set both, or neither")),
         }
     }

@@ -46,6 +46,16 @@ pub enum Error {
 }
 
 impl TlsFlags {
+    /// Whether HTTPS is served.
+    pub fn is_on(&self) -> bool {
+        self.tls || self.tls_certificate.is_some()
+    }
+
+    /// As if `--tls-certificate` and `--tls-key` had named these files.
+    pub fn set_files(&mut self, chain: PathBuf, key: PathBuf) {
+        (self.tls_certificate, self.tls_key) = (Some(chain), Some(key));
+    }
+
     /// Whether the certificate is one that `up` makes.
     pub fn is_self_signed(&self) -> bool {
         self.tls && self.tls_certificate.is_none()

@@ -1,0 +1,160 @@
+//! `keepstone server` in place of `minio server`, and the variables of `up`.
+
+use crate::ports;
+use crate::process::{Process, keepstone};
+use crate::server::{ACCESS_KEY, SECRET_KEY, Up};
+use crate::three_zones::said;
+use jepsen_like::s3::{Auth, Client, Credentials, Request};
+use runtime::process::block_on;
+use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+const OWN_KEYS: [(&str, &str); 2] = [("KEEPSTONE_ACCESS_KEY", ACCESS_KEY), ("KEEPSTONE_SECRET_KEY", SECRET_KEY)];
+
+/// Runs `keepstone server LINE` in `folder`. An empty value unsets one of the root's keys.
+fn server(folder: &Path, line: &str, variables: &[(&str, &str)]) -> Result<Up, String> {
+    let address = SocketAddr::from(([127, 0, 0, 1], ports::reserve()));
+    // One stream, so that all remarks come before the end of the banner.
+    let mut command = std::process::Command::new("sh");
+    command.args(["-c", "exec \"$0\" server \"$@\" 2>&1", crate::process::BINARY]).args(line.split(' '));
+    command.args(["--address", &address.to_string(), "--metrics", "0"]).current_dir(folder).env("HOME", folder);
+    command.env("MINIO_ROOT_USER", ACCESS_KEY).env("MINIO_ROOT_PASSWORD", SECRET_KEY).envs(variables.iter().copied());
+    let (process, printed) = Process::start_until(command, "Ctrl-C")?;
+    Ok(Up { process, address, printed })
+}
+
+/// The status of the answer, and its headers and body as text.
+pub fn ask(up: &Up, region: &str, request: Request) -> (u16, String) {
+    block_on(async {
+        let reply = Client::new(up.address, Credentials::new(ACCESS_KEY, SECRET_KEY), region).send(&request).await.unwrap();
+        let (status, headers) = (reply.status, format!("{:?}", reply.headers));
+        (status, headers + &String::from_utf8_lossy(&reply.bytes(1 << 20).await.unwrap()))
+    })
+}
+
+pub fn anonymous(up: &Up, method: &str, path: &str) -> (u16, String) {
+    ask(up, "", Request::new(method, path).auth(Auth::Anonymous))
+}
+
+pub fn preflight(up: &Up, path: &str, origin: &str) -> u16 {
+    ask(up, "", Request::new("OPTIONS", path).header("origin", origin).header("access-control-request-method", "PUT").auth(Auth::Anonymous))
+        .0
+}
+
+fn buckets(up: &Up) -> Vec<String> {
+    block_on(async { up.client().list_buckets().await.unwrap() })
+}
+
+#[test]
+fn a_set_up_for_minio_gets_its_keys_buckets_regions_and_health_checks() {
+    let folder = tempfile::tempdir().unwrap();
+    for made in ["logs", "state", "No_Bucket", "full/file"] {
+        fs::create_dir_all(folder.path().join("data").join(made)).unwrap();
+    }
+    fs::write(folder.path().join("password"), format!("{SECRET_KEY}\n")).unwrap();
+    let variables = [
+        ("MINIO_ROOT_PASSWORD", ""),
+        ("MINIO_ROOT_PASSWORD_FILE", "password"),
+        ("MINIO_DEFAULT_BUCKETS", "plain, shown:download"),
+        ("MINIO_KMS_AUTO_ENCRYPTION", "off"),
+        ("MINIO_SERVICE_HOST", "192.0.2.1"),
+        ("MINIO_PORT", "tcp://192.0.2.1:9000"),
+        ("MINIO_AUDIT_PORT_9000_TCP_PROTO", "tcp"),
+    ];
+    let up = server(folder.path(), "data --console-address :0", &variables).unwrap();
+    for words in
+        ["ignoring MINIO_KMS_AUTO_ENCRYPTION\n", "NEW and empty", "NO REDUNDANCY", "any region", "any origin", "on loopback", "not served"]
+    {
+        assert!(up.printed.contains(words) && !up.printed.contains(SECRET_KEY), "{words}: {}", up.printed);
+    }
+    assert_eq!(buckets(&up), ["logs", "plain", "shown", "state"]);
+    assert_eq!([("GET", "/shown"), ("PUT", "/shown/a"), ("GET", "/plain")].map(|(how, path)| anonymous(&up, how, path).0), [200, 403, 403]);
+    let located = "<CreateBucketConfiguration><LocationConstraint>auto</LocationConstraint></CreateBucketConfiguration>";
+    assert_eq!(ask(&up, "auto", Request::bucket("PUT", "located").source(located.to_owned())).0, 200);
+    assert_eq!(ask(&up, "eu-central-2", Request::bucket("GET", "logs").auth(Auth::Query { expires_s: 600 })).0, 200);
+    assert_eq!(preflight(&up, "/plain/key", "https://a.test"), 200);
+    assert_eq!(["live", "ready", "cluster"].map(|check| anonymous(&up, "GET", &format!("/minio/health/{check}")).0), [200; 3]);
+    let (status, text) = ask(&up, "", Request::new("PUT", "/minio/admin/v3/add-user").header("user-agent", "MinIO madmin-go/3.0.70"));
+    assert!(status == 501 && text.contains("access-key import"), "{text}");
+
+    assert_eq!(ask(&up, "auto", Request::bucket("DELETE", "logs")).0, 204);
+    up.kill();
+    let up = server(folder.path(), "data --bucket minio:public,plain:public", &[("MINIO_REGION", "us-east-1")]).unwrap();
+    assert!(up.printed.contains("add --bucket logs") && !up.printed.contains("NEW and empty"), "{}", up.printed);
+    assert_eq!(["us-east-1", "auto"].map(|region| ask(&up, region, Request::bucket("GET", "logs")).0), [404, 400]);
+    assert!(up.printed.contains("plain exists and stays private"), "{}", up.printed);
+    for key in ["health/live", "admin/v3/info"] {
+        assert_eq!(ask(&up, "us-east-1", Request::object("PUT", "minio", key).source("mine".to_owned())).0, 200);
+        assert!(anonymous(&up, "GET", &format!("/minio/{key}")).1.ends_with("mine"));
+    }
+    assert_eq!(anonymous(&up, "GET", "/minio/health/ready").0, 200);
+}
+
+#[test]
+fn minios_data_and_a_wish_for_protection_stop_it_before_it_writes() {
+    let folder = tempfile::tempdir().unwrap();
+    let old = folder.path().join("old");
+    fs::create_dir_all(old.join(".minio.sys")).unwrap();
+    for (line, variable, words) in [
+        ("new old", ("KEEPSTONE_RUN_AS", "10001:10001"), "keepstone import"),
+        (".", ("MINIO_UPDATE", "off"), "keepstone import"),
+        ("new", ("MINIO_KMS_SECRET_KEY", "name:hidden"), "MINIO_KMS_SECRET_KEY asks for encryption"),
+        ("new", ("MINIO_API_ROOT_ACCESS", "off"), "disables the root"),
+        ("new{1...4}", ("MINIO_STORAGE_CLASS_STANDARD", "EC:3"), "more parity"),
+        ("new", ("MINIO_ROOT_PASSWORD", "hidden"), "8 to 128"),
+        ("new", ("MINIO_ROOT_USER", ""), "set both"),
+        ("new", ("KEEPSTONE_UP_TSL", "true"), "has no flag --tsl"),
+        ("new", ("KEEPSTONE_UP_BUCKET", "good,Bad"), "KEEPSTONE_UP_BUCKET: \"Bad\""),
+    ] {
+        let printed = server(folder.path(), line, &[variable]).err().unwrap();
+        assert!(printed.contains(words) && !printed.contains("hidden"), "{printed}");
+        assert_eq!([folder.path(), &old].map(|path| fs::read_dir(path).unwrap().count()), [1, 1], "{line}");
+    }
+    // It ends at its first check, after the warning.
+    assert!(Up::try_start_with(&old, &["--region", "?"], &[]).err().unwrap().contains("holds MinIO's data"));
+}
+
+#[test]
+fn a_store_on_several_folders_keeps_their_order_and_survives_the_first() {
+    let folder = tempfile::tempdir().unwrap();
+    let up = server(folder.path(), "d{1...4} --bucket kept", &[]).unwrap();
+    let content = "x".repeat(100_000);
+    let put = Request::object("PUT", "kept", "key").header("x-amz-server-side-encryption", "AES256").source(content.clone());
+    assert_eq!(ask(&up, "auto", put).0, 200);
+    up.stop();
+    for (line, words) in [("d2", "not the first"), ("e d1", "is the first"), ("d1 d3 d2 d4", "same order"), ("d{1...5}", "drive add")] {
+        let printed = server(folder.path(), line, &[]).err().unwrap();
+        assert!(printed.contains(words), "{line}: {printed}");
+    }
+    fs::remove_dir_all(folder.path().join("d1")).unwrap();
+    fs::create_dir_all(folder.path().join("d2/late")).unwrap();
+    let up = server(folder.path(), "d{1...4}", &[]).unwrap();
+    assert!(up.printed.contains("REFUSED") && !up.printed.contains("NEW and empty"), "{}", up.printed);
+    assert!(ask(&up, "auto", Request::object("GET", "kept", "key")).1.ends_with(&content));
+    assert_eq!(buckets(&up), ["kept"]);
+}
+
+#[test]
+fn variables_stand_for_the_flags_of_up_which_keeps_its_defaults() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path();
+    let variables =
+        [("KEEPSTONE_UP_FOLDERS", "1"), ("KEEPSTONE_UP_BUCKET", "one, two"), ("KEEPSTONE_UP_LISTEN", "loses"), ("KEEPSTONE_UP_TLS", "off")];
+    let up = Up::try_start_with(data, &[], &[&OWN_KEYS[..], &variables].concat()).unwrap();
+    assert_eq!((ask(&up, "auto", Request::bucket("GET", "two")).0, preflight(&up, "/one/key", "https://a.test")), (400, 403));
+    assert!(keepstone().args(["bucket", "show", "two"]).env("KEEPSTONE_UP_DATA", data).output().unwrap().status.success());
+    up.kill();
+    assert!(Up::try_start_with(data, &["--folders", "6"], &[]).err().unwrap().contains("founded on 1 folder"));
+
+    // As a file system with fixed modes shows it.
+    fs::set_permissions(data.join("cluster.toml"), fs::Permissions::from_mode(0o777)).unwrap();
+    assert!(Up::try_start(data).err().unwrap().contains("KEEPSTONE_ALLOW_EXPOSED_SECRETS=1"));
+    let variables = [("KEEPSTONE_ALLOW_EXPOSED_SECRETS", "1"), ("KEEPSTONE_UP_ANY_REGION", "true")];
+    let up = Up::try_start_with(data, &[], &[OWN_KEYS, variables].concat()).unwrap();
+    assert!(ask(&up, "auto", Request::bucket("GET", "two")).0 == 200 && !data.join("drive-2").exists());
+
+    let help = said(&["up", "-h"]).stdout;
+    assert_eq!(help.lines().filter(|line| line.trim_start().starts_with("--")).count(), 10, "{help}");
+}
