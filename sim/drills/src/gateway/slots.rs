@@ -132,6 +132,13 @@ pub async fn silence(bench: Bench) -> Verdict {
 /// A write goes to another volume if one slot fails it in any way. It gets 507 if too few drives have room, while reads and deletions go on.
 pub async fn refusals(mut bench: Bench, store: &Store) -> Verdict {
     let drives = store.cluster.machines[0].drives();
+    store.seal_all().await?;
+    let building = side::intercept(&bench.machine, |method, _| match method {
+        CREATE_SLOT | REOPEN => Fate::Held(pause(1_500).boxed()),
+        _ => Fate::Passes,
+    });
+    bench.ask(bench.put("inline", 1)).await.came_within("an inline write while no volume is open", "200", 0..1_100)?;
+    drop(building);
     let failures = ["a busy node", "a lost shard", "a lost reply", "a silent new slot", "sealed volumes"];
     for failure in failures.choose_multiple(&mut bench.random, 3).copied().collect::<Vec<_>>() {
         bench.expect(bench.put("before", BLOB_BYTES), "200").await?;
