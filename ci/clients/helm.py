@@ -16,6 +16,12 @@ if os.geteuid() == 0 and os.getpid() != 1:
 # This folder has a file that is named like the package: it is searched last.
 sys.path.append(sys.path.pop(0))
 
+from pods import DIRECT, Cluster, Pod, make_bridge, until
+
+# Before urllib3 is imported: it uses IPv6 only if it can bind ::1 then.
+if os.geteuid() == 0:
+    make_bridge()
+
 import boto3
 import kubernetes_validate
 import yaml
@@ -23,7 +29,6 @@ from botocore.config import Config
 from cloudcoil.models.prometheus_operator.v1 import ServiceMonitor
 
 from kubernetes_api import Api, Document, of_kind
-from pods import DIRECT, Cluster, Pod, make_bridge, until
 from report import MIDDLE, Failed, bytes_of, documented, must, run, step
 
 TOOLS = Path(os.environ["KEEPSTONE_CONDA"], "bin")
@@ -242,8 +247,6 @@ def run_releases() -> None:
 # Helm uses nothing of the user's own cluster.
 for variable in [name for name in os.environ if name.startswith(("HELM_", "KUBE"))]:
     del os.environ[variable]
-if os.geteuid() == 0:
-    make_bridge()
 for shape, shape_values in SHAPES.items():
     step(f"lint and schemas: {shape}", is_valid, shape_values)
 step("plain manifest", manifest_is_rendered)

@@ -36,7 +36,7 @@ FAULTS = {
 def scrape() -> dict[str, str]:
     with urllib.request.urlopen("http://127.0.0.1:9180/metrics", timeout=60) as reply:
         samples = [line.rsplit(" ", 1) for line in reply.read().decode().splitlines() if line.startswith("keepstone_")]
-    return {series: f"{value}+0x90" for series, value in [*samples, ['up{job="keepstone"}', "1"]] if "_bucket{" not in series}
+    return {series: f"{float(value)}+0x90" for series, value in [*samples, ['up{job="keepstone"}', "1"]] if "_bucket{" not in series}
 
 
 def fires(series: dict[str, str], *alerts: str) -> None:
@@ -70,7 +70,7 @@ with step("none fires on a store that is well"):
     with suppress(s3.exceptions.ClientError):
         s3.get_object_torrent(Bucket=BUCKET, Key="1")
     eventually(run, BINARY, "status")
-    eventually(lambda: must(scrape().get("keepstone_cluster_well") == "1+0x90", "the store is not well"))
+    eventually(lambda: must(scrape().get("keepstone_cluster_well") == "1.0+0x90", "the store is not well"))
     well = scrape()
     fires(well)
 

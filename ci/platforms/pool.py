@@ -36,8 +36,8 @@ def takes_writes(ledger: Ledger, s3: Any) -> None:
         raise Failed(str(error)) from error
 
 
-def check(drives: list[Path], remount: Callable[[], None]) -> None:
-    """`remount` empties the caches of the file system."""
+def check(drives: list[Path], remount: Callable[[], None], enlarge: Callable[[], None] | None = None) -> None:
+    """`remount` empties the caches of the file system. `enlarge` is for one on which deletions do not help a full store."""
 
     def kill(node: subprocess.Popen[bytes]) -> subprocess.Popen[bytes]:
         node.kill()
@@ -67,10 +67,12 @@ def check(drives: list[Path], remount: Callable[[], None]) -> None:
         kill(node)
         ledger.read_back(ledger.client(HOST))
 
-    with step("it deletes, and takes writes again"):
+    with step("it deletes, and takes writes again" + (" once the pool has grown" if enlarge else "")):
         for key in list(ledger.sizes)[::2]:
             s3.delete_object(Bucket=BUCKET, Key=key)
             del ledger.sizes[key]
+        if enlarge:
+            enlarge()
         eventually(takes_writes, ledger, s3)
         ledger.read_back(s3)
         run(BINARY, "scrub", CONFIG)

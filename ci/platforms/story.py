@@ -88,7 +88,8 @@ def eventually(check: Callable[..., object], *arguments: object) -> None:
         try:
             check(*arguments)
             return
-        except Failed:
+        except Failed as failure:
+            print(f"# not yet: {failure!s:.200}", file=LOG)
             if time.monotonic() > deadline or any((daemon.poll() or 0) > 0 for daemon in DAEMONS):
                 raise
         time.sleep(pause)

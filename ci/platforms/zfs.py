@@ -13,6 +13,12 @@ def remount() -> None:
     run("zpool", "import", "-d", Path.cwd(), "pool")
 
 
+def enlarge() -> None:
+    """zfs-fuse punches no holes, and a vacuum finds no room in a full pool."""
+    run("truncate", f"--size={pool.POOL_BYTES}", "second")
+    run("zpool", "add", "pool", Path("second").absolute())
+
+
 # The daemon must not find this machine's pools.
 Path("/var/lib/zfs").mkdir(exist_ok=True)
 run("mount", "-t", "tmpfs", "tmpfs", "/var/lib/zfs")
@@ -23,4 +29,4 @@ run("truncate", f"--size={pool.POOL_BYTES}", "disk")
 run("zpool", "create", "-m", Path("pool").absolute(), "pool", Path("disk").absolute())
 for drive in DRIVES:
     run("zfs", "create", drive)
-pool.check(DRIVES, remount)
+pool.check(DRIVES, remount, enlarge)
