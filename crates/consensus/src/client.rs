@@ -226,7 +226,7 @@ impl Client {
             }
         }
         let reason = reason.unwrap_or_else(|| if calls.is_open() { STALLED } else { "no time was left" }.to_owned());
-        Err(if busy || (calls.was_slow() && !calls.is_open()) { Error::Busy { group } } else { Error::Unavailable { group, reason } })
+        Err(if busy || calls.was_slow() { Error::Busy { group } } else { Error::Unavailable { group, reason } })
     }
 
     fn tour(&self, group: GroupId) -> Result<Tour, Error> {

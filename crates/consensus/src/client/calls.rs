@@ -102,7 +102,7 @@ impl<'a> Calls<'a> {
 
     /// Whether the time ran out while a replica worked.
     pub(super) fn was_slow(&self) -> bool {
-        self.was_slow
+        self.was_slow && time::now() >= self.deadline
     }
 
     fn give_up_at(&self) -> Instant {

@@ -101,7 +101,10 @@ impl Proposals {
         if !is_late && (number.is_none() || self.has_room()) {
             return Some(command);
         }
-        if is_late || self.is_full() || self.held_bytes + command.data.len() > HELD_BYTES_MAX {
+        if let Some(first) = self.held.iter_mut().find(|held| number_of(&held.data) == number) {
+            // The retry takes the first try's place, whose caller learns that the outcome is unknown.
+            (first.waiter, first.arrived, first.patience) = (command.waiter, command.arrived, command.patience);
+        } else if is_late || self.is_full() || self.held_bytes + command.data.len() > HELD_BYTES_MAX {
             command.refuse(Answer::Busy);
         } else {
             runtime::probe!("consensus-command-held");
@@ -231,6 +234,18 @@ mod tests {
         let callers: Vec<_> = (0..=WINDOW_MIN as u64).map(|counter| send(&mut proposals, counter, start)).collect();
         proposals.forget();
         assert_eq!(Vec::from_iter(callers.into_iter().map(answer))[WINDOW_MIN - 1..], [Answer::Unknown, Answer::Dropped]);
+    }
+
+    #[test]
+    fn the_retry_of_a_held_command_takes_its_place() {
+        let (mut proposals, start, last) = (Proposals::default(), now(), WINDOW_MIN as u64);
+        let _callers: Vec<_> = (0..=last).map(|counter| send(&mut proposals, counter, start)).collect();
+        let retry = send(&mut proposals, last, start);
+        apply(&mut proposals, 0);
+        let released = proposals.release().unwrap();
+        log(&mut proposals, released, start);
+        apply(&mut proposals, last);
+        assert_eq!((answer(retry), proposals.held.len()), (Answer::Reply, 0));
     }
 
     #[test]
