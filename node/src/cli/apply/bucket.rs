@@ -202,20 +202,24 @@ impl DeclaredBucket {
     }
 
     fn granting(&self, rights: impl Iterator<Item = PublicRight>) -> Setting {
-        let grants = rights.map(|right| {
-            let (verb, actions, below): (_, &[&str], _) = match right {
-                PublicRight::Read => ("read", &["s3:GetObject"], "/*"),
-                PublicRight::List => ("list", &["s3:GetBucketLocation", "s3:ListBucket"], ""),
+        let (mut verbs, mut statements) = (Vec::new(), Vec::new());
+        for right in rights {
+            // `mc anonymous get` reports a bucket as writable only if it grants all of these actions.
+            let (verb, on_bucket, on_objects): (&str, &[&str], &[&str]) = match right {
+                PublicRight::Read => ("read", &[], &["s3:GetObject"]),
+                PublicRight::List => ("list", &["s3:GetBucketLocation", "s3:ListBucket"], &[]),
                 PublicRight::Write => (
                     "WRITE and DELETE",
+                    &["s3:GetBucketLocation", "s3:ListBucketMultipartUploads"],
                     &["s3:AbortMultipartUpload", "s3:DeleteObject", "s3:ListMultipartUploadParts", "s3:PutObject"],
-                    "/*",
                 ),
             };
-            let resource = format!("arn:aws:s3:::{}{below}", self.name);
-            (verb, json!({"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": actions, "Resource": [resource]}))
-        });
-        let (verbs, statements): (Vec<_>, Vec<_>) = grants.unzip();
+            verbs.push(verb);
+            for (actions, below) in [(on_bucket, ""), (on_objects, "/*")].into_iter().filter(|(actions, _)| !actions.is_empty()) {
+                let resource = format!("arn:aws:s3:::{}{below}", self.name);
+                statements.push(json!({"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": actions, "Resource": [resource]}));
+            }
+        }
         let document = json!({"Version": "2012-10-17", "Statement": statements}).to_string();
         Setting { subresource: "policy", document, effect: format!("ANYBODY may {} its objects", verbs.join(", ")) }
     }

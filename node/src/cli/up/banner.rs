@@ -43,6 +43,11 @@ pub fn banner(
         None if bootstrap.map.nodes[0].drives.len() == 1 => {
             "NO REDUNDANCY: one copy on one drive. `keepstone drive add` and `keepstone class set` add more".to_owned()
         }
+        // A mirror is founded with one voter, and gets its second by itself.
+        None if bootstrap.map.nodes[0].drives.len() == 2 => {
+            let place = if is_on_one_disk { " on one disk" } else { "" };
+            format!("{} over two folders{place}: {}", bootstrap.scheme, node::survival::Survival::at_bootstrap(bootstrap))
+        }
         None => placement::describe(&bootstrap.map, bootstrap.scheme, is_on_one_disk),
     };
     let Endpoint { scheme, address, self_signed, websites } = endpoint;
