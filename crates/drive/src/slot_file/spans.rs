@@ -27,8 +27,6 @@ pub(crate) type Sorted = VecDeque<(BlobId, Entry)>;
 pub(crate) enum Reading {
     Header,
     Record,
-    /// The record as the device has it, whatever the page cache holds.
-    UncachedRecord,
 }
 
 impl Reading {
@@ -66,6 +64,15 @@ impl Reading {
 }
 
 impl SlotFile {
+    /// Drop the records of `shards`, which are sorted by offset, from the page cache. Only these: clients may be reading the rest.
+    pub(super) fn forget_spans(&self, mut shards: &[(BlobId, Entry)]) -> Result<(), Refusal> {
+        while let Some((span, count)) = Reading::Record.first_span(shards) {
+            self.file.forget_cached(span)?;
+            shards = &shards[count..];
+        }
+        Ok(())
+    }
+
     /// Give `visit` the unverified bytes of each of `shards`, which are sorted by offset; `None` if its span is unreadable.
     pub(super) fn read_spans(
         &self,
@@ -74,10 +81,6 @@ impl SlotFile {
         mut visit: impl FnMut(BlobId, Entry, Option<Bytes>) -> Result<(), Refusal>,
     ) -> Result<(), Refusal> {
         while let Some((span, count)) = reading.first_span(shards) {
-            if reading == Reading::UncachedRecord {
-                // Only these bytes: clients may be reading the rest of the slot.
-                self.file.forget_cached(span.clone())?;
-            }
             let bytes = match self.read_bytes(span.start, (span.end - span.start) as usize) {
                 Ok(bytes) => Some(bytes),
                 Err(Refusal::Corrupt { .. }) => None,

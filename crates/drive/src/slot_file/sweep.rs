@@ -74,7 +74,9 @@ impl SlotFile {
                 window = self.window(from)?;
             }
         }
-        self.read_spans(&step, Reading::UncachedRecord, |blob, entry, record| {
+        // All at once: neighbouring spans share a page, and reading that again would cost a turn of the disk.
+        self.forget_spans(&step)?;
+        self.read_spans(&step, Reading::Record, |blob, entry, record| {
             if record.is_some_and(|record| self.check_record(blob, entry, &record).is_ok()) {
                 return Ok(());
             }

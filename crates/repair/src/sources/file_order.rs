@@ -30,9 +30,11 @@ pub(super) struct FileOrder {
     /// So many more bytes are probably left from an interrupted fill, and will not be read.
     reused_bytes: u64,
     window: VecDeque<Position>,
-    /// The next batch's page from each source; `None` from one that has failed.
-    ahead: Option<Task<Vec<Option<Result<Page, Error>>>>>,
+    ahead: Option<Task<BatchPages>>,
 }
+
+/// A batch's page from each source; `None` from one that has failed.
+type BatchPages = Vec<Option<Result<Page, Error>>>;
 
 /// Where a blob lies in the first source that has it.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
