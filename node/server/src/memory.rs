@@ -12,9 +12,9 @@ const BUDGETS_BYTES_MAX: u64 = (GATEWAY_BYTES_MAX + METADATA_BYTES_MAX) as u64;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct DefaultMemory {
-    /// From 16 to 192 MiB.
+    /// From 24 to 192 MiB.
     pub body_bytes: usize,
-    /// From 32 to 384 MiB.
+    /// From 24 to 384 MiB.
     pub metadata_bytes: usize,
 }
 
@@ -27,8 +27,9 @@ impl DefaultMemory {
     /// A third is left for the allocator's slack and the page cache, which count against the limit too.
     fn within(limit_bytes: u64) -> DefaultMemory {
         let both = (limit_bytes.saturating_sub(RESERVED_BYTES) / 3 * 2).clamp(BUDGETS_BYTES_MIN, BUDGETS_BYTES_MAX);
-        let share = |most: usize| (most as u64 * both / BUDGETS_BYTES_MAX) as usize;
-        DefaultMemory { body_bytes: share(GATEWAY_BYTES_MAX), metadata_bytes: share(METADATA_BYTES_MAX) }
+        // A smaller cache only slows requests, while too little memory for bodies refuses them.
+        let body_bytes = GATEWAY_BYTES_MAX.min(both as usize / 2);
+        DefaultMemory { body_bytes, metadata_bytes: both as usize - body_bytes }
     }
 }
 
@@ -41,6 +42,6 @@ mod tests {
         let mib = [0, 256 << 20, 512 << 20, 1 << 30, u64::MAX]
             .map(DefaultMemory::within)
             .map(|it| (it.body_bytes >> 20, it.metadata_bytes >> 20));
-        assert_eq!(mib, [(16, 32), (28, 56), (85, 170), (192, 384), (192, 384)]);
+        assert_eq!(mib, [(24, 24), (42, 42), (128, 128), (192, 384), (192, 384)]);
     }
 }
