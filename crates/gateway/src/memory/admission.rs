@@ -275,9 +275,11 @@ impl Admission {
         }
     }
 
-    /// Whether over half of the share of reads waits for clients, if `fetching_bytes` of it wait for drives.
-    pub(crate) fn do_clients_hold_reads(&self, fetching_bytes: usize) -> bool {
-        self.reads.leased.count.load(Ordering::Relaxed).saturating_sub(fetching_bytes / UNIT) > self.reads.units as usize / 2
+    /// Whether reads lack memory because of the `fetching_bytes` that wait for drives, and not because of clients or uploads.
+    pub(crate) fn do_reads_wait_for_drives(&self, fetching_bytes: usize) -> bool {
+        let (reads, large) = (self.reads.leased.count.load(Ordering::Relaxed), self.large.leased.count.load(Ordering::Relaxed));
+        let (unsent, of_uploads) = (reads.saturating_sub(fetching_bytes / UNIT), large.saturating_sub(reads));
+        unsent <= self.reads.units as usize / 2 && of_uploads <= self.large.units as usize / 2
     }
 
     /// Bytes that are admitted at present.
@@ -467,6 +469,15 @@ mod tests {
         let deadline = runtime::time::now();
         let _read = admission.read(Share::Reads, 100 << 20, deadline).now_or_never().expect("cut to the share").expect("free");
         assert!(admission.try_write(7 << 20, 0).is_some());
+    }
+
+    #[test]
+    fn reads_wait_for_drives_unless_clients_or_uploads_hold_the_memory() {
+        let admission = Admission::new(16 << 20, 1 << 20);
+        let _read = admission.try_read(Share::Reads, 6 << 20).expect("free");
+        assert!(admission.do_reads_wait_for_drives(4 << 20) && !admission.do_reads_wait_for_drives(2 << 20));
+        let _uploads = admission.try_write(8 << 20, 0).expect("free");
+        assert!(!admission.do_reads_wait_for_drives(6 << 20));
     }
 
     #[test]

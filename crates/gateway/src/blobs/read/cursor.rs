@@ -22,7 +22,9 @@ use std::time::Duration;
 
 /// The longest wait for memory and for room in the window, between blobs.
 const NEXT_ADMISSION_WAIT: Duration = Duration::from_secs(30);
-/// At most so much is read at a time while memory is short because clients are slow to take their bytes.
+/// The longest wait for the memory of a whole blob.
+const WHOLE_BLOB_WAIT: Duration = Duration::from_secs(3);
+/// What a response reads at a time if it cannot have that.
 const RATION_BYTES: usize = 1 << 20;
 /// Rows of parts fetched at a time.
 const PART_ROWS: u32 = 16;
@@ -180,7 +182,7 @@ impl Cursor {
         deadline: Instant,
     ) -> Option<(Ticket<'_>, AdmittedMemory)> {
         let (path, is_favoured) = (&*self.path, admission.is_favoured());
-        let backlog = if is_new && !is_favoured {
+        let mut backlog = if is_new && !is_favoured {
             path.throttle.admit(range.len(), deadline).await?
         } else {
             path.throttle.admit_at_once(range.len())
@@ -188,14 +190,21 @@ impl Cursor {
         if let Some(admitted) = admission.try_read(share, range.len() * 2) {
             return Some((backlog, admitted));
         }
-        let mut turn = None;
-        if range.len() > RATION_BYTES && !is_favoured {
-            turn = Some(timeout_at(deadline, path.whole_blobs.lock()).await.ok()?);
-        }
-        // Where the drives set the pace, whole blobs spare them seeks. Where clients do, whole blobs would serve only a few at a time.
-        if turn.is_none() || admission.do_clients_hold_reads(path.fetching_bytes.load(Ordering::Relaxed)) {
-            drop(turn.take());
-            range.end = range.end.min(range.start + RATION_BYTES);
+        if range.len() > RATION_BYTES {
+            let whole_bytes = range.len() * 2;
+            let in_turn = async {
+                let _turn = path.whole_blobs.lock().await;
+                // Where the drives set the pace, whole blobs spare them seeks. Elsewhere they would serve only a few clients at a time.
+                if !admission.do_reads_wait_for_drives(path.fetching_bytes.load(Ordering::Relaxed)) {
+                    return None;
+                }
+                admission.read(share, whole_bytes, deadline).await.ok()
+            };
+            if !is_favoured && let Ok(Some(admitted)) = Box::pin(timeout_at(deadline.min(now() + WHOLE_BLOB_WAIT), in_turn)).await {
+                return Some((backlog, admitted));
+            }
+            range.end = range.start + RATION_BYTES;
+            backlog = path.throttle.admit_at_once(RATION_BYTES);
         }
         Some((backlog, admission.read(share, range.len() * 2, deadline).await.ok()?))
     }
