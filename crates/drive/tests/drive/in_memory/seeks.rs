@@ -74,7 +74,10 @@ fn a_scrub_follows_the_file_and_skips_nothing_when_its_last_shard_is_deleted() {
 #[test]
 fn an_unreadable_sector_harms_only_its_own_shard() {
     block_on(async {
-        let (disk, drive, slot) = written().await;
+        // An open file keeps the name that it was created by.
+        let disk = written().await.0.after_kill();
+        let drive = Arc::new(Drive::open(disk.disk()).unwrap());
+        let slot = drive.recovered_slot(AT).await.unwrap();
         disk.unreadable(&file_name(AT), (RECORDS_START + 20 * RECORD_BYTES) / 512);
         for (shards, is_intact) in [(SHARDS, false), (SHARDS - 1, true)] {
             let page = slot.list(Epoch(2), None).await.unwrap();
