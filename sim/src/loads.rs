@@ -43,7 +43,7 @@ pub async fn run(
         if let Some(how) = load.after
             && restart(&cluster, &judge, how, &mut random).await.is_none()
         {
-            violations.push(Violation::new("serves-at-start", format!("before load {number}, not all nodes stop and start in time")));
+            violations.push(Violation::new("answered-in-time", format!("before load {number}, not all nodes stop in time")));
             break;
         }
         let before = judge.reactions();
@@ -59,29 +59,24 @@ pub async fn run(
     (violations, tally)
 }
 
-/// Restarts all machines with empty page caches, and waits until their nodes listen. `None` if that takes too long.
+/// Restarts all machines with empty page caches. `None` if a node does not stop in time.
 async fn restart(cluster: &Cluster, judge: &Judge, how: ColdStart, random: &mut ChaCha12Rng) -> Option<()> {
     for index in cluster.members() {
         if how == ColdStart::PowerCut { cluster.cut_power(index, random) } else { cluster.stop(index) }
     }
-    wait_until(|| cluster.members().all(|index| cluster.machines[index].is_dead())).await?;
+    let stopping = async {
+        while !cluster.members().all(|index| cluster.machines[index].is_dead()) {
+            time::sleep(LOOK).await;
+        }
+    };
+    time::timeout(RESTART_MAX, stopping).await.ok()?;
+    time::sleep(LOOK).await;
     for index in cluster.members() {
         cluster.machines[index].drives().iter().for_each(SimDrive::empty_cache);
         judge.before_start(index);
         cluster.machines[index].restart();
     }
-    wait_until(|| cluster.members().all(|index| cluster.node(index).is_some())).await
-}
-
-async fn wait_until(holds: impl Fn() -> bool) -> Option<()> {
-    let deadline = time::now() + RESTART_MAX;
-    while time::now() < deadline {
-        time::sleep(LOOK).await;
-        if holds() {
-            return Some(());
-        }
-    }
-    None
+    Some(())
 }
 
 struct RunningLoad {
@@ -145,7 +140,12 @@ impl RunningLoad {
     async fn insist(&self, client: &Client, request: Request) -> Result<(), Error> {
         for _ in 0..=self.load.retries {
             let sent = time::now();
-            let outcome = self.send(client, request).await;
+            let mut outcome = self.send(client, request).await;
+            // The wait for a starting node's port is part of the request's time.
+            while matches!(outcome, Err(Error::Unsent(_))) && self.load.after.is_some() && time::since(self.begun) < RESTART_MAX {
+                time::sleep(LOOK).await;
+                outcome = self.send(client, request).await;
+            }
             let backoff = {
                 let State { random, service, .. } = &mut *self.state();
                 service.longest = service.longest.max(time::since(sent));
