@@ -48,9 +48,9 @@ fn hard_disks_and_slow_links_lengthen_a_rebuild_and_cost_nines() {
         let speeds = Speeds { drive_kind: Some(kind), link_bits_per_s: Some(bits) };
         ClusterPlan::new(hardware, speeds, assumed, "rs(4,2)".parse().ok()).unwrap().sizing.selected
     };
-    // 11.4 TB at 170 and at 50 MiB/s. One machine needs no link.
+    // 11.4 TB at 170 and at 30.3 MiB/s. One machine needs no link.
     let [ssd, hdd] = [DriveKind::Ssd, DriveKind::Hdd].map(|kind| plan(machines(1, 1, 6, 12 * TB), kind, 1_000_000));
-    assert_eq!((ssd.rebuild_s / 3600, hdd.rebuild_s / 3600), (17, 60));
+    assert_eq!((ssd.rebuild_s / 3600, hdd.rebuild_s / 3600), (17, 99));
     assert!(hdd.data_nines < ssd.data_nines && hdd.metadata_nines < ssd.metadata_nines);
     // Four times those bytes at 11.75 MB/s.
     let linked = plan(machines(3, 1, 2, 12 * TB), DriveKind::Hdd, 100_000_000);

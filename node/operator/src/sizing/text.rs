@@ -165,6 +165,7 @@ CHOSEN BY      `init` sees only the first machine; `status` advises for all. `bo
                     f,
                     "  The drives are hard disks (--drive-kind), also for metadata. Each takes {large}/s, or {small}/s in shards of 16 KiB."
                 )?;
+                writeln!(f, "  Beside busy clients, a rebuild can take three times as long.")?;
             }
             Some(DriveKind::Ssd) => writeln!(f, "  The drives are SSDs (--drive-kind), and do not slow it.")?,
             None => {}
