@@ -16,9 +16,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Shards that a filling verifies in one turn, as in `drive/src/filling.rs`.
-const PROVEN_AT_ONCE: usize = 4;
-
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
     Sound,
@@ -177,9 +174,9 @@ async fn replace(bench: &mut Bench, drive: &Arc<Drive>, at: SlotAddress, state: 
         let mut filling = done("a filling", drive.begin_filling(at, EPOCH, bench.scheme).await)?;
         done("a filling", filling.add(shards[1..].to_vec()).await)?;
         let turns = AtomicUsize::new(0);
-        let turn = || std::future::ready(turns.fetch_add(1, Ordering::Relaxed));
-        is("a filling that lacks a shard", filling.finish_in_turns(BTreeSet::from([shards[given_up].0]), turn).await, expected)?;
-        demand(turns.into_inner() * PROVEN_AT_ONCE >= shards.len() - 1, || "a filling is verified without waiting for turns".to_owned())?;
+        let turn = || std::future::ready((turns.fetch_add(1, Ordering::Relaxed), 1));
+        is("a filling that lacks a shard", filling.finish_in_steps(BTreeSet::from([shards[given_up].0]), turn).await, expected)?;
+        same("the turns of a verification in steps of one shard", turns.into_inner(), shards.len() - 1)?;
     }
     is("the removal of a slot that was rebuilt since", drive.remove_slot(at, Some(slot), at.volume).await, "invalid")
 }
