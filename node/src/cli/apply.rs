@@ -6,14 +6,16 @@
 mod bucket;
 mod declaration;
 mod document;
+mod inputs;
 mod plan;
+mod quota;
 mod step;
 
 pub use bucket::{DeclaredBucket, PublicRight};
 pub use declaration::Declaration;
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, output, up};
+use crate::cli::{Failure, data_folder, output};
 use node::operator::Operator;
 use node::plural::count;
 use plan::Plan;
@@ -70,7 +72,7 @@ pub async fn at_start(data: &Path, declaration: &Declaration, own_key: &str) -> 
     if declaration.is_empty() {
         return Ok(());
     }
-    let operator = Operator::at(up::contacts(data)?);
+    let operator = Operator::at(data_folder::contacts(data)?);
     let plan = Plan::make(&operator, declaration, Some(own_key)).await?;
     plan.print();
     plan.carry_out(&operator).await

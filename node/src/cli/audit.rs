@@ -3,7 +3,7 @@
 //! Always holds: a new command is logged unless it is exempted here. The log never stops a command: one may be needed to repair the nodes.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{FIND_WAIT, Failure, author, up};
+use crate::cli::{FIND_WAIT, Failure, author, data_folder};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 use node::operator::Operator;
@@ -43,7 +43,7 @@ impl AuditedCommand {
         let path = |id| matches.try_get_one::<PathBuf>(id).ok().flatten().cloned();
         // A command that names no store must not reach the default one.
         path("config").or(path("data"))?;
-        let store = StoreFlags { config: path("config"), data: path("data").unwrap_or_else(|| up::DATA.into()) };
+        let store = StoreFlags { config: path("config"), data: path("data").unwrap_or_else(|| data_folder::DATA.into()) };
         Some(AuditedCommand { text, store })
     }
 }

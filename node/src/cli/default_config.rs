@@ -3,7 +3,7 @@
 //! Always holds: a flag beats the environment, and `./keepstone-data` beats the standard file. So no command that worked without a default
 //! reaches another store.
 
-use crate::cli::{files, up, variables};
+use crate::cli::{data_folder, files, variables};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command, Parser};
@@ -19,7 +19,7 @@ pub fn parse<T: Parser>(command: Command) -> (T, ArgMatches) {
     let existing = |file: PathBuf| files::exists(&file).then_some(file);
     let file = match data {
         Some(data) => existing(data.join(files::NODE_FILE)),
-        None if named_data.is_some() || files::exists(&Path::new(up::DATA).join("cluster.toml")) => files::named_by_environment(),
+        None if named_data.is_some() || files::exists(&Path::new(data_folder::DATA).join("cluster.toml")) => files::named_by_environment(),
         None => files::named_by_environment().or_else(|| existing(files::STANDARD_NODE_FILE.into())),
     };
     let command = [("config", file), ("data", named_data)].into_iter().fold(command, |command, (id, path)| match path {

@@ -3,7 +3,7 @@
 
 use crate::cli::node_folders::{NodeFolders, resolved};
 use crate::cli::waiting::RequestWatch;
-use crate::cli::{duration, files, up};
+use crate::cli::{data_folder, duration, files};
 use clap::Subcommand;
 use node::replacement::{LEFT, LOST, REFUSED, is_begun, print};
 use protocol::DriveId;
@@ -84,7 +84,7 @@ fn node_of(folder: &Path) -> Option<NodeFolders> {
     let configured = files::read_node_config_to_watch(&file).ok().map(|config| config.folders());
     configured
         .into_iter()
-        .chain(resolved(folder).parent().and_then(|data| up::node_folders(data).ok()))
+        .chain(resolved(folder).parent().and_then(|data| data_folder::node_folders(data).ok()))
         .find(|folders| folders.find(folder).is_some())
 }
 

@@ -2,7 +2,7 @@
 
 use crate::cli::list::{ListFlags, Listed};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, files, soon, up};
+use crate::cli::{Failure, data_folder, files, soon};
 use clap::Subcommand;
 use gateway::gate::signing::format_iso;
 use node::answers::EncryptionKeyRow;
@@ -116,7 +116,7 @@ async fn export(store: &StoreFlags) -> Result<(), Failure> {
     }
     let secrets = match &store.config {
         Some(config) => files::read_node_config(config)?.secrets,
-        None => up::running_on(&store.data)?.1,
+        None => data_folder::running_on(&store.data)?.1,
     };
     println!("{}", hex::encode(&secrets.store.0));
     eprintln!("This is the store secret of the cluster with the id {}. Keep both on another machine", operator.founded().map.cluster);

@@ -5,9 +5,9 @@
 mod environment;
 mod folders;
 
-use crate::cli::up::layout::{Layout, has_identity};
+use crate::cli::data_folder::layout::{Layout, has_identity};
 use crate::cli::up::{self, ServeFlags, Store};
-use crate::cli::{Failure, files, leniency, run_as, variables};
+use crate::cli::{Failure, data_folder, files, leniency, run_as, variables};
 use environment::Environment;
 use node::config::{self, AdminSection, MetricsAddress};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -111,7 +111,7 @@ impl Server {
 
     /// MinIO's region can change. Ours cannot, but clients of the new one must work.
     fn settle_region(&mut self, data: &Path) {
-        if let Some(stored) = up::region_of(data)
+        if let Some(stored) = data_folder::region_of(data)
             && let Some(given) = self.flags.region.take_if(|given| *given != stored)
         {
             tracing::warn!("the store keeps the region of its first start, {stored}. It accepts {given} too, and any other");

@@ -2,7 +2,7 @@
 
 use crate::cli::node_folders::NodeFolders;
 use crate::cli::waiting::explain_silence;
-use crate::cli::{FIND_WAIT, Failure, files, served, soon, up};
+use crate::cli::{FIND_WAIT, Failure, data_folder, files, served, soon};
 use access::AccountId;
 use clap::Args;
 use node::config::Credentials;
@@ -18,7 +18,7 @@ pub struct StoreFlags {
     #[arg(long, value_name = "FILE", conflicts_with = "data")]
     pub config: Option<PathBuf>,
     /// The data folder of a running `keepstone up`
-    #[arg(long, value_name = "DIR", default_value = up::DATA)]
+    #[arg(long, value_name = "DIR", default_value = data_folder::DATA)]
     pub data: PathBuf,
 }
 
@@ -47,7 +47,7 @@ impl StoreFlags {
 
     /// The folders of the node that the flags name.
     pub fn folders(&self) -> Result<NodeFolders, Failure> {
-        let Some(config) = &self.config else { return Ok(up::node_folders(&self.data)?) };
+        let Some(config) = &self.config else { return Ok(data_folder::node_folders(&self.data)?) };
         Ok(files::read_node_config(config)?.folders())
     }
 
@@ -68,7 +68,7 @@ impl StoreFlags {
         if let Some(served) = served::current() {
             return Ok((served.setting.node, served.setting.contacts.clone()));
         }
-        let Some(config) = &self.config else { return Ok((up::THIS, up::contacts(&self.data)?)) };
+        let Some(config) = &self.config else { return Ok((data_folder::THIS, data_folder::contacts(&self.data)?)) };
         let config = files::read_node_config_to_watch(config)?;
         Ok((NodeId(config.file.node), config.contacts()?.0))
     }

@@ -1,7 +1,8 @@
 //! A declared bucket, and S3's documents for its settings.
 
-use super::declaration::{DeclaredQuota, Inputs, require};
 use super::document::{element, is_same, leaves};
+use super::inputs::{Inputs, require};
+use super::quota::DeclaredQuota;
 use crate::cli::{Failure, leniency};
 use access::{Kind, Policy};
 use node::plural::count;

@@ -1,14 +1,14 @@
 //! The file of `keepstone apply`, with the policies and secret keys that it names.
 //!
-//! Always holds: no error quotes a line of the file, which may hold a secret by mistake. A served command reads no variable of its node.
+//! Always holds: no error quotes a line of the file, which may hold a secret by mistake.
 
 use super::bucket::DeclaredBucket;
-use crate::cli::files::{self, syntax};
-use crate::cli::maximum::{Maximum, changed};
-use crate::cli::{Failure, served, variables};
+use super::inputs::{Inputs, require};
+use super::quota::DeclaredQuota;
+use crate::cli::Failure;
+use crate::cli::files::syntax;
 use access::{Kind, Policy};
-use node::operator::Quota;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -69,24 +69,6 @@ pub(super) struct DeclaredKey {
     secret_key_variable: Option<String>,
     #[serde(skip)]
     pub secret_key: String,
-}
-
-/// A limit that is not named stays.
-#[derive(Deserialize, Default, Clone, Copy)]
-#[serde(deny_unknown_fields, default)]
-pub(super) struct DeclaredQuota {
-    #[serde(deserialize_with = "bytes")]
-    bytes: Option<Maximum>,
-    #[serde(deserialize_with = "number")]
-    objects: Option<Maximum>,
-    #[serde(deserialize_with = "number")]
-    pub buckets: Option<Maximum>,
-}
-
-/// Reads what the declaration at `path` names, each once: it may be a pipe.
-pub(super) struct Inputs<'a> {
-    path: &'a Path,
-    read: BTreeMap<String, Vec<u8>>,
 }
 
 impl Declaration {
@@ -166,76 +148,11 @@ impl DeclaredKey {
     }
 }
 
-impl DeclaredQuota {
-    /// `old` with the limits that are declared.
-    pub fn over(self, old: Quota) -> Quota {
-        Quota {
-            bytes: changed(self.bytes, old.bytes),
-            objects: changed(self.objects, old.objects),
-            buckets: changed(self.buckets, old.buckets),
-        }
-    }
-}
-
-impl Inputs<'_> {
-    /// The text of a file that the declaration names.
-    pub fn document(&mut self, file: &Path) -> Result<String, Failure> {
-        self.text(&files::beside(self.path, file))
-    }
-
-    fn secret(&mut self, file: &Path) -> Result<Vec<u8>, Failure> {
-        let path = files::beside(self.path, file);
-        if !path.starts_with(files::MOUNTED_SECRETS) {
-            files::check_private(&path)?;
-        }
-        self.bytes(&path)
-    }
-
-    fn variable(&mut self, name: &str) -> Result<Vec<u8>, Failure> {
-        let sent_as = format!("${name}");
-        if served::current().is_none() {
-            // The name is not repeated: it may be the secret itself.
-            let value = variables::get(name).ok_or("the variable that `secret_key_variable` names is not set")?;
-            self.read.insert(sent_as.clone(), value.into_bytes());
-        }
-        self.bytes(Path::new(&sent_as))
-    }
-
-    fn text(&mut self, path: &Path) -> Result<String, Failure> {
-        Ok(syntax::decode(&self.bytes(path)?).map_err(|why| format!("{}: {why}", path.display()))?)
-    }
-
-    fn bytes(&mut self, path: &Path) -> Result<Vec<u8>, Failure> {
-        let name = path.to_string_lossy().into_owned();
-        let content = self.read.remove(&name).map_or_else(|| files::read_bytes(path), Ok)?;
-        self.read.insert(name, content.clone());
-        Ok(content)
-    }
-}
-
 /// The words that follow the name of a thing in `account`.
 pub(super) fn in_account(account: Option<&str>) -> String {
     account.map(|account| format!(" in account {account}")).unwrap_or_default()
 }
 
-/// Fails with `rule` unless it holds.
-pub(super) fn require(holds: bool, rule: &str) -> Result<(), Failure> {
-    if holds { Ok(()) } else { Err(rule.into()) }
-}
-
 fn check_name(name: &str) -> Result<(), Failure> {
     require(access::is_valid_name(name), "a name has 1 to 64 letters, digits and characters of +=,.@_-")
-}
-
-fn bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Maximum>, D::Error> {
-    Maximum::bytes(&spelling(deserializer)?).map(Some).map_err(serde::de::Error::custom)
-}
-
-fn number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Maximum>, D::Error> {
-    Maximum::count(&spelling(deserializer)?).map(Some).map_err(serde::de::Error::custom)
-}
-
-/// A value as a flag would have it.
-fn spelling<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    toml::Value::deserialize(deserializer).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
 }

@@ -3,8 +3,10 @@
 //! Always holds: users come before the bucket policies that may name them. Keys come last, so a new key finds its buckets protected.
 
 use super::bucket::{DeclaredBucket, Setting};
-use super::declaration::{Declaration, DeclaredAccount, DeclaredKey, DeclaredPolicy, DeclaredQuota, DeclaredUser, in_account, require};
+use super::declaration::{Declaration, DeclaredAccount, DeclaredKey, DeclaredPolicy, DeclaredUser, in_account};
 use super::document::{element, is_same, leaves};
+use super::inputs::require;
+use super::quota::DeclaredQuota;
 use super::step::Step;
 use crate::cli::{ANSWER_WAIT, Failure, quota, soon};
 use access::AccountId;

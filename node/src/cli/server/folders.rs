@@ -1,9 +1,9 @@
 //! The folders that `keepstone server` is given, and the empty folders in them that stand for buckets.
 
 use crate::cli::apply::DeclaredBucket;
+use crate::cli::data_folder::layout::{self, FOLDERS_MAX, IDENTITY};
 use crate::cli::node_folders::name_apart;
-use crate::cli::up::layout::{self, FOLDERS_MAX, IDENTITY};
-use crate::cli::{Failure, drive, files, minio_data, soon};
+use crate::cli::{Failure, drive, files, minio_drives, soon};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
@@ -45,8 +45,8 @@ fn expand_first(pattern: &str) -> Option<Vec<String>> {
 
 /// Fails if `folder` holds data that a store on it would not show.
 pub fn check(folder: &Path) -> Result<(), String> {
-    if let Some(drive) = minio_data::find(folder) {
-        return Err(minio_data::advice(&drive));
+    if let Some(drive) = minio_drives::find(folder) {
+        return Err(minio_drives::advice(&drive));
     }
     if drive::has_superblock(folder) || files::exists(&folder.join(files::NODE_FILE)) {
         return Err(format!("{} is a drive or a node's folder. Start its store as before, or name an empty folder", folder.display()));

@@ -1,0 +1,41 @@
+//! The declared quota of an account or a bucket.
+
+use crate::cli::maximum::{Maximum, changed};
+use node::operator::Quota;
+use serde::{Deserialize, Deserializer};
+
+/// A limit that is not named stays.
+#[derive(Deserialize, Default, Clone, Copy)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct DeclaredQuota {
+    #[serde(deserialize_with = "bytes")]
+    bytes: Option<Maximum>,
+    #[serde(deserialize_with = "number")]
+    objects: Option<Maximum>,
+    #[serde(deserialize_with = "number")]
+    pub buckets: Option<Maximum>,
+}
+
+impl DeclaredQuota {
+    /// `old` with the limits that are declared.
+    pub fn over(self, old: Quota) -> Quota {
+        Quota {
+            bytes: changed(self.bytes, old.bytes),
+            objects: changed(self.objects, old.objects),
+            buckets: changed(self.buckets, old.buckets),
+        }
+    }
+}
+
+fn bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Maximum>, D::Error> {
+    Maximum::bytes(&spelling(deserializer)?).map(Some).map_err(serde::de::Error::custom)
+}
+
+fn number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Maximum>, D::Error> {
+    Maximum::count(&spelling(deserializer)?).map(Some).map_err(serde::de::Error::custom)
+}
+
+/// A value as a flag would have it.
+fn spelling<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    toml::Value::deserialize(deserializer).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+}
