@@ -15,7 +15,6 @@ use runtime::side::{Machine, SimDrive, stream_for};
 use runtime::task;
 use runtime::time::{self, Instant};
 use std::collections::BTreeSet;
-use std::iter::repeat_n;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -27,7 +26,9 @@ const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// The longest stop or start of all nodes, and the pause between two looks.
 const RESTART_MAX: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(50);
-const PAGE_KEYS: usize = 1000;
+/// Between the starts of two clients. At once, they would overflow a listener's backlog, and wait for TCP's retries.
+const STAGGER: Duration = Duration::from_millis(1);
+const LISTED_KEYS_MAX: usize = 1_000_000;
 
 /// Runs `loads` from the clients' `machine`. Returns the violations, and each load's figures.
 pub async fn run(
@@ -110,10 +111,14 @@ impl RunningLoad {
             (self.load.readers, |this, random| this.stored.choose(random).copied().map(Request::Get)),
             (self.load.listers, |_, _| Some(Request::List)),
         ];
-        let gateways = (0..self.load.gateways.unwrap_or(cluster.machines.len())).cycle();
-        let clients: Vec<_> = (kinds.into_iter().flat_map(|(count, draw)| repeat_n(draw, count)).zip(gateways))
-            .map(|(draw, gateway)| task::spawn(self.clone().work(cluster.client(gateway).with_timeout(TIMEOUT), draw)))
-            .collect();
+        let (gateways, mut clients) = (self.load.gateways.unwrap_or(cluster.machines.len()), Vec::new());
+        for (count, draw) in kinds {
+            for _ in 0..count {
+                let client = cluster.client(clients.len() % gateways).with_timeout(TIMEOUT);
+                clients.push(task::spawn(self.clone().work(client, draw)));
+                time::sleep(STAGGER).await;
+            }
+        }
         for client in clients {
             client.await;
         }
@@ -166,7 +171,7 @@ impl RunningLoad {
             Request::Put(content) => client.put(BUCKET, &key(&content), content).await.map(|_| self.state().written.push(content)),
             Request::Get(content) => client.get_stream(BUCKET, &key(&content)).await?.verify(content).await,
             Request::List => {
-                let listed: BTreeSet<String> = client.list_all(BUCKET, "", PAGE_KEYS).await?.into_iter().map(|row| row.key).collect();
+                let listed: BTreeSet<String> = client.list_all(BUCKET, "", LISTED_KEYS_MAX).await?.into_iter().map(|row| row.key).collect();
                 let missing = self.stored.iter().map(key).find(|key| !listed.contains(key));
                 missing.map_or(Ok(()), |key| Err(Error::BadReply(format!("the listing lacks {key}"))))
             }
