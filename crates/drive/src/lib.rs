@@ -40,6 +40,8 @@ use protocol::Epoch;
 
 /// Unit of writing: a drive writes a sector wholly or not at all. Part of the formats.
 pub const SECTOR_BYTES: usize = 512;
+/// A hard disk passes over so many bytes in the time of a seek.
+const SEEK_BYTES: u64 = 1 << 20;
 
 /// Why a drive is refused.
 #[derive(Debug, Clone, thiserror::Error)]

@@ -12,14 +12,13 @@
 //!
 //! Invariant: every record in the catalog was durable or was verified here, and is durable when recovery returns.
 
-use crate::SECTOR_BYTES;
 use crate::catalog::Catalog;
 use crate::entry::{BlobState, Entry};
 use crate::index::Index;
 use crate::read_error::ReadErrorPolicy;
 use crate::record::{self, Content, Frame, HEADER_BYTES_MAX, Record};
-use crate::slot_file::SEEK_BYTES;
 use crate::slot_header::RECORDS_START;
+use crate::{SECTOR_BYTES, SEEK_BYTES};
 use protocol::BlobId;
 use protocol::limits::SHARD_BLOCK_BYTES;
 use runtime::disk::{self, DiskFile};

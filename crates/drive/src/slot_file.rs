@@ -16,8 +16,8 @@ mod sweep;
 mod upkeep;
 
 pub(crate) use resuming::EarlierShards;
+pub(crate) use spans::Reading;
 pub use spans::STEP_BYTES_MAX;
-pub(crate) use spans::{Reading, SEEK_BYTES};
 pub use sweep::Sweep;
 
 use crate::catalog::Catalog;

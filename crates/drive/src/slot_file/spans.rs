@@ -3,15 +3,13 @@
 //! Invariant: a span that cannot be read condemns none of its records. Each is then read alone.
 
 use super::{Page, SlotFile};
-use crate::Refusal;
 use crate::entry::{BlobState, Entry};
+use crate::{Refusal, SEEK_BYTES};
 use bytes::Bytes;
 use protocol::BlobId;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// A hard disk passes over so many bytes in the time of a seek.
-pub(crate) const SEEK_BYTES: u64 = 1 << 20;
 /// Most bytes of one step of background reading. Others wait for the drive meanwhile.
 pub const STEP_BYTES_MAX: usize = 8 << 20;
 /// Most bytes of a span with several records. It is held in memory.
