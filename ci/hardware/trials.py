@@ -72,6 +72,8 @@ def listing(rig: Rig) -> None:
     for size in sizes:
         store.chill(hardware)
         rig.measure(f"LIST 1000 of {size} bytes", Load("LIST", [f"{size}/"], 1000))
+        if rig.rows[-1].figures["ok"] and "reads_each" not in rig.rows[-1].figures:
+            raise TrialError("the listing read nothing from the disks, so it was not cold: use an optimised build")
 
 
 def beside(rig: Rig, cell: str, load: Load, others: dict[str, Load]) -> None:
