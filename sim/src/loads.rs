@@ -4,7 +4,7 @@
 //! Each key is written once, in a bucket apart from the workloads. So reads are verified without a history.
 
 use crate::cluster::Cluster;
-use crate::judge::{Judge, Service};
+use crate::judge::{Judge, LoadOutcome};
 use crate::violation::Violation;
 use jepsen_like::s3::{Client, Content, Error};
 use jepsen_like::scenario::{ColdStart, Load};
@@ -48,11 +48,11 @@ pub async fn run(
             break;
         }
         let before = judge.reactions();
-        let state = Mutex::new(State { random, written: Vec::new(), service: Service::default() });
+        let state = Mutex::new(State { random, written: Vec::new(), service: LoadOutcome::default() });
         let running = Arc::new(RunningLoad { load, stored: stored.clone(), begun: time::now(), state });
         machine.spawn(running.clone().run(cluster.clone())).await;
         stored.append(&mut running.state().written);
-        let service = Service { took: time::since(running.begun), ..std::mem::take(&mut running.state().service) };
+        let service = LoadOutcome { took: time::since(running.begun), ..std::mem::take(&mut running.state().service) };
         violations.extend(service.judge(number, &running.load, previous.as_ref(), &judge.reactions().since(&before)));
         tally.extend(service.figures().map(|(name, figure)| (format!("load {number} {name}"), figure)));
         previous = Some(service);
@@ -91,7 +91,7 @@ struct RunningLoad {
 struct State {
     random: ChaCha12Rng,
     written: Vec<Content>,
-    service: Service,
+    service: LoadOutcome,
 }
 
 #[derive(Clone, Copy)]

@@ -74,7 +74,7 @@ pub use held::HeldBlobs;
 pub use panics::{take_panics, watch_panics};
 pub use rollback::Rollback;
 pub use root_log::{PROPOSER, ProposalName};
-pub use slowness::{Service, judge_latency};
+pub use slowness::{LoadOutcome, judge_latency};
 pub use witness::AcceptedCommand;
 
 use crate::cluster::Cluster;

@@ -13,7 +13,7 @@ const SUSPICION_PROBES: [&str; 2] = ["drive-suspected", "node-suspected"];
 
 /// What the clients of one load got.
 #[derive(Default)]
-pub struct Service {
+pub struct LoadOutcome {
     pub served: usize,
     /// Answers, and requests that got no other.
     pub slow_downs: usize,
@@ -58,9 +58,9 @@ impl Reactions {
     }
 }
 
-impl Service {
+impl LoadOutcome {
     /// All that is wrong with the load of this `number`, which followed `previous` and caused `reactions`.
-    pub fn judge(&self, number: usize, load: &Load, previous: Option<&Service>, reactions: &Reactions) -> Vec<Violation> {
+    pub fn judge(&self, number: usize, load: &Load, previous: Option<&LoadOutcome>, reactions: &Reactions) -> Vec<Violation> {
         let mut wrong =
             Vec::from_iter(self.failures.first().map(|first| format!("{} requests failed, first {first}", self.failures.len())));
         wrong.extend((self.served == 0).then(|| "no request was served".to_owned()));
@@ -72,7 +72,7 @@ impl Service {
         ] {
             wrong.extend((count > 0 && !load.allows.contains(&allowance)).then(|| format!("{count} {what}")));
         }
-        if let Some((percent, before)) = load.keeps_percent.zip(previous.map(Service::rate))
+        if let Some((percent, before)) = load.keeps_percent.zip(previous.map(LoadOutcome::rate))
             && self.rate() * 100.0 < before * f64::from(percent)
         {
             wrong.push(format!("{:.1} requests a second were served, under {percent} % of the {before:.1} before", self.rate()));
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn an_overload_may_cost_slow_down_and_neither_throughput_nor_a_suspicion() {
-        let service = |served| Service { served, given_up: 5, took: Duration::from_secs(1), ..Service::default() };
+        let service = |served| LoadOutcome { served, given_up: 5, took: Duration::from_secs(1), ..LoadOutcome::default() };
         let mut load = Load::default();
         load.keeps_percent = Some(80);
         let count = |load: &Load, served, suspicions| {
