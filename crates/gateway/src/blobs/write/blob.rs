@@ -18,7 +18,8 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
 use protocol::{BlobId, BlobRef, DriveId, Home, SlotPlace, Volume};
-use runtime::rpc::flow::{BACKLOG_MAX, TICK, lag_after};
+use runtime::rpc::Class;
+use runtime::rpc::flow::{BACKLOG_MAX, TICK, Target, lag_after};
 use runtime::time::{Instant, now, since, sleep, timeout_at};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -444,7 +445,10 @@ impl BlobWrite<'_> {
         let limps = |place: &SlotPlace| {
             !around.may_be_link(*place, &silent, &answered) && self.path.laggards.limps(place.drive, lag, has_spares, now())
         };
-        silent.iter().any(limps).then_some(silent)
+        // A new connection to a frozen node would need another second to show what the control connection knows.
+        let rpc = self.path.cluster.storage.rpc();
+        let is_away = |place: &SlotPlace| !rpc.is_reachable(place.node) || rpc.is_stalled(Target::node(place.node, Class::Control));
+        silent.iter().any(|place| is_away(place) || limps(place)).then_some(silent)
     }
 
     /// Try a volume without the hedged slots besides.
