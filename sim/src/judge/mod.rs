@@ -420,8 +420,16 @@ impl Judge {
         orphans::find(&self.drives(), &self.advanced().logs)
     }
 
-    /// Cluster time comes as far as most clocks show by now, or one step; where most do not agree it stands.
+    /// Judges cluster time by the clocks of the root voters. If those were replaced meanwhile, the clocks of the new ones decide.
     async fn time_goes_on(&self) -> Option<Violation> {
+        let voters = self.advanced().logs.members(ROOT).voters.clone();
+        let found = self.time_follows_voters().await?;
+        let are_same = self.advanced().logs.members(ROOT).voters == voters;
+        if are_same { Some(found) } else { self.time_follows_voters().await }
+    }
+
+    /// Cluster time comes as far as most clocks show by now, or one step; where most do not agree it stands.
+    async fn time_follows_voters(&self) -> Option<Violation> {
         let (shown, from, agree) = {
             let state = self.advanced();
             let root = state.logs.members(ROOT);
