@@ -5,17 +5,12 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
+use crate::server;
 use crate::workspace::{self, Flavour};
-use crate::{server, tools};
 
 const HARDWARE: &str = "--hardware";
-const HARDWARE_FOLDER: &str = "ci/hardware";
-const LINTERS: [&str; 2] = ["mypy==2.5.0", "ruff==0.17.8"];
 
 pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
-    if arguments == [HARDWARE, "--lint"] {
-        return lint_hardware();
-    }
     let mut passed: Vec<OsString> = arguments.iter().map(OsString::from).collect();
     if let Some(at) = arguments.iter().position(|argument| argument == "--against") {
         let base = arguments.get(at + 1).ok_or("--against needs a commit, or the path of a binary")?;
@@ -26,23 +21,13 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     let target = workspace::target(Flavour::Production);
     let mut driver = if arguments.iter().any(|argument| argument == HARDWARE) {
         let mut python = Command::new("python3");
-        python.arg("-B").arg(Path::new(HARDWARE_FOLDER).join("main.py"));
+        python.args(["-B", "ci/hardware/main.py"]);
         python
     } else {
         Command::new(server::build("dist", "bench")?)
     };
     driver.current_dir(workspace::root()).arg("--keepstone").arg(binary).arg("--out").arg(target.join("bench")).args(passed);
     Ok(workspace::exit_code(workspace::run(&mut driver)?))
-}
-
-fn lint_hardware() -> Result<ExitCode, String> {
-    let venv = tools::python_environment(workspace::target(Flavour::Production).join("bench/linters"), &LINTERS)?;
-    for lint in ["ruff format --check", "ruff check", "mypy --strict"] {
-        let mut python = Command::new(venv.join("bin/python"));
-        python.current_dir(workspace::root().join(HARDWARE_FOLDER)).arg("-m").args(lint.split(' '));
-        workspace::must(lint, python.arg("--cache-dir").arg(venv.join("cache")).arg("."))?;
-    }
-    Ok(ExitCode::SUCCESS)
 }
 
 /// The binary at the path `base`, or the commit `base` as it ships. That is built in a clone, which stays for the next time.

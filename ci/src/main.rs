@@ -22,6 +22,7 @@ mod package;
 mod parallel;
 mod planted;
 mod platforms;
+mod python;
 mod release;
 mod server;
 mod sim;
@@ -51,6 +52,7 @@ Commands:
               --no-nextest     do not use nextest, although it is installed
               --verbose        show the output of passing steps too
   edges     dependencies of crates, import circles, banned names, anchors of planted bugs, references in the docs
+  python    formatting, lints and types of ci/hardware and ci/platforms
   sim ...   the simulator, built for it: `cargo sim` is the same (try `cargo sim --help`)
   planted VERB ...
             `cargo VERB ...` for the simulation, in the copy of this tree that has the planted bugs
@@ -104,13 +106,14 @@ fn main() -> ExitCode {
         "bench" => bench::run(rest),
         "help" | "--help" | "-h" => Ok(help()),
         "test" | "edges" | "exports" | "clients" | "console" | "coverage" | "package" | "platforms" | "release" | "planted"
-        | "invariant-bugs"
+        | "invariant-bugs" | "python"
             if workspace::wants_help(rest) =>
         {
             Ok(help())
         }
         "test" => test::run(rest),
         "edges" => edges::run(rest),
+        "python" => python::run(rest),
         "exports" => exports::run(rest),
         "planted" => planted::run(rest),
         "invariant-bugs" => invariant_bugs::run(rest),

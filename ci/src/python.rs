@@ -1,0 +1,26 @@
+//! `cargo ci python`: formatting, lints and types of the drivers that are written in typed Python.
+
+use std::process::{Command, ExitCode};
+
+use crate::tools;
+use crate::workspace::{self, Flavour};
+
+/// Below `ci/`.
+const FOLDERS: [&str; 2] = ["hardware", "platforms"];
+const LINTERS: [&str; 2] = ["mypy==2.5.0", "ruff==0.17.8"];
+/// boto3 and PyYAML come without types.
+const LINTS: [&str; 3] =
+    ["ruff format --check", "ruff check", "mypy --strict --ignore-missing-imports --disable-error-code import-untyped"];
+
+pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
+    if !arguments.is_empty() {
+        return Err("python takes no options".to_owned());
+    }
+    let venv = tools::python_environment(workspace::target(Flavour::Production).join("ci/linters"), &LINTERS)?;
+    for lint in LINTS {
+        let mut python = Command::new(venv.join("bin/python"));
+        python.current_dir(workspace::root().join("ci")).arg("-m").args(lint.split(' '));
+        workspace::must(lint, python.arg("--cache-dir").arg(venv.join("cache")).args(FOLDERS))?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
