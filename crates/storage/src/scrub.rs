@@ -28,6 +28,10 @@ const REST_MAX: Duration = Duration::from_secs(60);
 const NOTE_EVERY: Duration = Duration::from_secs(60);
 /// On each drive: volume, generation, slot, writer and counter of the last shard that was read, as numbers.
 const NOTE: Note<ScrubCursor> = Note::text("scrubbed", parse, |place| print(*place), note::first);
+/// Follows a blob in the note. Releases up to 0.2.0 read in the order of ids, so their blob is no position in the file.
+const FILE_ORDER: u64 = 1;
+/// No slot holds this blob, so a sweep after it begins at the start of the file.
+const NO_BLOB: BlobId = BlobId { writer: WriterId(0), counter: 0 };
 
 /// The last shard that was read. It has no blob once the slot is finished.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -138,7 +142,7 @@ async fn write_note(drive: &Arc<Drive>, place: Option<ScrubCursor>) -> Instant {
 }
 
 fn print(ScrubCursor { slot, after }: ScrubCursor) -> String {
-    let blob = after.map_or(String::new(), |blob| format!(" {} {}", blob.writer, blob.counter));
+    let blob = after.map_or(String::new(), |blob| format!(" {} {} {FILE_ORDER}", blob.writer, blob.counter));
     format!("{} {} {}{blob}\n", slot.volume, slot.generation, slot.slot)
 }
 
@@ -149,7 +153,8 @@ fn parse(text: &str) -> Option<ScrubCursor> {
     let slot = SlotAddress { volume: VolumeId(place[0]), generation: Generation(generation), slot: SlotIndex(index) };
     let after = match blob {
         [] => None,
-        [writer, counter] => Some(BlobId { writer: WriterId(*writer), counter: *counter }),
+        [_, _] => Some(NO_BLOB),
+        [writer, counter, FILE_ORDER] => Some(BlobId { writer: WriterId(*writer), counter: *counter }),
         _ => return None,
     };
     Some(ScrubCursor { slot, after })
@@ -169,5 +174,10 @@ mod tests {
         for wrong in ["", "7 1", "7 1 5 3", "7 1 300", "7 x 5", "7 1 5 3 4 5"] {
             assert_eq!(parse(wrong), None, "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_slot_that_was_partly_read_in_the_order_of_ids_begins_again() {
+        assert_eq!(parse("7 1 5 3 900\n").map(print).as_deref(), Some("7 1 5 0 0 1\n"));
     }
 }
