@@ -103,7 +103,7 @@ impl Server {
     /// MinIO turns TLS on wherever it finds a certificate, so no flag need show that a set-up relies on it.
     fn find_certificate(&mut self) {
         let usual = variables::get("HOME").map(|home| Path::new(&home).join(".minio/certs"));
-        let usual = usual.filter(|folder| !self.flags.tls.is_on() && files::exists(&folder.join("public.crt")));
+        let usual = usual.filter(|folder| !self.flags.tls.is_on() && may_hold_certificate(folder));
         if let Some(folder) = self.certs_dir.take().or(usual) {
             self.flags.tls.set_files(folder.join("public.crt"), folder.join("private.key"));
         }
@@ -131,5 +131,24 @@ impl Server {
             }
             _ => section,
         }
+    }
+}
+
+/// A folder that cannot be searched counts: the start then fails on the certificate, and does not serve without it.
+fn may_hold_certificate(folder: &Path) -> bool {
+    folder.join("public.crt").try_exists().unwrap_or_else(|_| files::exists(folder))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_certificate_that_is_certainly_absent_leaves_tls_off() {
+        let folder = tempfile::tempdir().unwrap();
+        assert!(!may_hold_certificate(folder.path()));
+        // A loop of links fails for root too.
+        std::os::unix::fs::symlink("public.crt", folder.path().join("public.crt")).unwrap();
+        assert!(may_hold_certificate(folder.path()));
     }
 }
