@@ -28,4 +28,3 @@ pub fn released() -> Result<PathBuf, String> {
     std::fs::remove_dir_all(&sources).map_err(fail)?;
     Ok(binary)
 }
-

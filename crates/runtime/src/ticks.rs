@@ -26,4 +26,3 @@ pub(crate) async fn await_stall(limit: Duration, stall: impl Fn(Duration) -> Dur
         };
     }
 }
-

@@ -53,4 +53,3 @@ impl Inputs<'_> {
 pub(super) fn require(holds: bool, rule: &str) -> Result<(), Failure> {
     if holds { Ok(()) } else { Err(rule.into()) }
 }
-
