@@ -90,7 +90,7 @@ class Keepstone(Store):
         return self.scope.spawn(*self.command(index, "node"))
 
     def command(self, index: int, *words: object) -> list[object]:
-        return [*self.hosts[index].enter, self.binary, *words, "--config", f"node{index + 1}.toml"]
+        return [*self.hosts[index].enter, "env", f"KEEPSTONE_CONFIG=node{index + 1}.toml", self.binary, *words]
 
     def metric(self, name: str) -> float:
         """The sum over all labels, on the first host."""
