@@ -58,6 +58,7 @@ type Excuse = (&'static str, &'static str, &'static str);
 /// The only exceptions from [`RULES`].
 const ALLOWED: &[Excuse] = &[
     ("node/src/cli/allocator.rs", "unsafe", "an allocator is unsafe by its trait"),
+    ("node/src/cli/allocator/thread_cache.rs", "unsafe", "an allocator is unsafe by its trait"),
     ("node/src/cli/files.rs", "files", "configuration, credentials and the status file of the composition root"),
     ("node/src/cli/node_folders.rs", "files", "commands read the state folder while a running node has it locked"),
     ("node/src/cli/waiting.rs", "files", "commands read a note in the state folder while a running node has it locked"),
