@@ -49,14 +49,14 @@ impl Directory {
 
     /// Take in a configuration, if it is one of this group and newer than what is known. Groups that are not known stay so.
     pub(crate) fn learn(&self, group: GroupId, members: &Members) {
-        if members.group != group || !members.is_sound() {
-            tracing::warn!(%group, ?members, "ignored a configuration that is malformed or belongs to another group");
-            return;
-        }
         let mut groups = self.groups.lock().expect("no holder panics");
         // A caller's guess of where a group is can have the same version as the change that first raised its commands.
         if let Some(known) = groups.get_mut(&group).filter(|known| (known.version, known.machine) < (members.version, members.machine)) {
-            *known = members.clone();
+            if members.group == group && members.is_sound() {
+                *known = members.clone();
+            } else {
+                tracing::warn!(%group, ?members, "ignored a configuration that is malformed or belongs to another group");
+            }
         }
     }
 }
