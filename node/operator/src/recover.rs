@@ -3,6 +3,7 @@
 //! Always holds: nothing changes while the given drives could form a quorum, or before the operator has declared every absent voter lost.
 //! The plan says what the recovery would lose.
 
+use crate::recovery_number::{self, OPERATOR_WAIT_S};
 use crate::survey::Survey;
 use consensus::group_recovery::{RecoveredGroup, RecoveryDecision, recover_group};
 use consensus::{ReplicaPlace, Settings, StateMachine};
@@ -97,7 +98,7 @@ pub fn plan(survey: &Survey, wish: &RecoveryRequest, at_s: u64, random: u64) -> 
     let (Some(whole_to), Some(place)) = (survivor.whole_to(), survey.place(survivor.replica)) else { return Err(unfit) };
     let from = ReplicaPlace { drive: survivor.drive, ..place };
     let term = survey.remains.iter().map(|one| one.term.max(one.last.1)).max().unwrap_or(0);
-    let at_s = crate::recovery_number::after(newest.recovery_number(), at_s).unwrap_or(at_s);
+    let at_s = recovery_number::after(newest.recovery_number(), at_s, OPERATOR_WAIT_S).unwrap_or(at_s);
     let refounding = RecoveryDecision { group: survey.group, from, whole_to, newest: newest.clone(), term, at_s, random };
     let (in_doubt, blind) = (survey.in_doubt_beyond(whole_to), survey.is_blind());
     Ok(Plan { refounding, label: survivor.label.clone(), in_doubt, blind })

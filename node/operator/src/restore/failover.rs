@@ -14,6 +14,7 @@
 use super::lease::{self, Leases};
 use super::plan::ClusterSurvey;
 use super::{PROBE_WAIT, RestoreRequest, RestoreRun, soon};
+use crate::recovery_number::{CHECKED_FAILOVER_WAIT_S, OPERATOR_WAIT_S};
 use consensus::restore::Survivor;
 use consensus::{Members, ReplicaPlace};
 use node_server::health::overview::ClusterView;
@@ -223,13 +224,15 @@ impl FailoverSurvey<'_> {
         if let Some(doubt) = doubt.as_ref().filter(|_| !self.is_unchecked) {
             return Err(format!("{doubt}, {IN_DOUBT}"));
         }
-        let at_s = self.cluster.check_clock(lost, &RestoreRequest::default(), now_ms)?;
+        let is_checked = doubt.is_none() && !is_old_copy;
+        let wait_s = if is_checked { CHECKED_FAILOVER_WAIT_S } else { OPERATOR_WAIT_S };
+        let at_s = self.cluster.check_clock(lost, &RestoreRequest::default(), now_ms, wait_s)?;
         let newest =
             Members { last: lost.last.max(source.members.last), machine: lost.machine.max(source.members.machine), ..lost.clone() };
         let members = newest.recovered(place.node, place.drive, at_s, random).ok_or("ids or versions are exhausted")?;
         let former = source.members.with_vote().map(|voter| voter.replica).collect();
         // The failovers since the claim have lost nothing, whether or not they were confirmed.
-        let (source_number, is_checked) = (claim.unwrap_or(source_number), doubt.is_none() && !is_old_copy);
+        let source_number = claim.unwrap_or(source_number);
         let failover = Failover { number: members.recovery_number(), source_number, former_fence: fence, former, is_checked };
         Ok(FailoverPlan { members, from: place.replica, failover, is_old_copy })
     }
@@ -342,6 +345,13 @@ mod tests {
             node.unreadable.push((ROOT, String::new()));
         };
         refuses(plan(1, true, with_a_damaged_copy), "left behind");
+    }
+
+    #[test]
+    fn only_a_checked_failover_goes_on_while_the_clock_is_behind_the_last_one() {
+        const LAST: u64 = NOW_MS / 1000 + 300;
+        assert!(plan(1, false, |node, _| node.last_restore = LAST).unwrap().failover.number > LAST + 86_400);
+        refuses(plan(2, true, |node, _| node.last_restore = LAST), "300 s behind");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use super::sources::{self, RowCopy};
 use super::{AbsentPolicy, RestoreRequest, splits};
+use crate::recovery_number::{self, OPERATOR_WAIT_S};
 use consensus::restore::Survivor;
 use consensus::{Members, ReplicaPlace};
 use metadata::staging::SurvivingRange;
@@ -99,7 +100,7 @@ impl ClusterSurvey {
         let (mut at_s, unchanged) = (0, |why: String| format!("nothing was changed: {why}"));
         for members in lost {
             self.check_absent(request.absent).map_err(unchanged)?;
-            at_s = self.check_clock(members, request, now_ms).map_err(unchanged)?.max(at_s);
+            at_s = self.check_clock(members, request, now_ms, OPERATOR_WAIT_S).map_err(unchanged)?.max(at_s);
         }
         for members in lost {
             plans.push(self.plan_group(members, request, &copies, &plans, at_s, random).map_err(unchanged)?);
@@ -225,8 +226,8 @@ impl ClusterSurvey {
         Err(format!("{absent}. Start their nodes and mount their disks. Only if they are gone for good, add {flag}"))
     }
 
-    /// All ids restart from the time of the restore, which this returns in seconds.
-    pub fn check_clock(&self, lost: &Members, request: &RestoreRequest<'_>, now_ms: u64) -> Result<u64, String> {
+    /// All ids restart from the time of the restore, which this returns in seconds. `wait_s`: see [`recovery_number::after`].
+    pub fn check_clock(&self, lost: &Members, request: &RestoreRequest<'_>, now_ms: u64, wait_s: u64) -> Result<u64, String> {
         let mut clocks: Vec<_> = self.nodes.values().map(|node| node.clock_ms).collect();
         clocks.sort_unstable();
         if clocks.get(clocks.len() / 2).is_some_and(|median| median.abs_diff(now_ms) > CLOCK_MS_MAX) {
@@ -238,7 +239,7 @@ impl ClusterSurvey {
         past_s.extend(manifest.iter().flat_map(|manifest| &manifest.groups).map(|file| file.head.members.recovery_number()));
         let (past_s, started_s) = (past_s.into_iter().max().unwrap_or(0), manifest.map_or(0, |manifest| manifest.started_ms / 1000));
         // A clock before the backup is most likely slow, and may be before a restore that only absent drives know.
-        crate::recovery_number::after(past_s, now_ms / 1000).filter(|_| started_s < now_ms / 1000).ok_or_else(|| {
+        recovery_number::after(past_s, now_ms / 1000, wait_s).filter(|_| started_s < now_ms / 1000).ok_or_else(|| {
             let behind_s = past_s.max(started_s) - now_ms / 1000;
             format!("this machine's clock is {behind_s} s behind the backup, or an earlier restore or failover: set it, or wait")
         })
