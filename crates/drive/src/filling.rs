@@ -186,6 +186,22 @@ impl Filling {
         Ok(())
     }
 
+    /// The blobs of the slot's present file that were not added, and that its list leaves out because their headers are damaged.
+    /// Unless they are given up, that file cannot be replaced.
+    pub async fn unlisted(&mut self) -> Result<BTreeSet<BlobId>, Refusal> {
+        let Some(former) = self.former().await? else { return Ok(BTreeSet::new()) };
+        let (mut unlisted, mut page) = (BTreeSet::new(), former.ids(None).await?);
+        while let Some(last) = page.last().copied() {
+            for blob in self.run(move |file| file.without(page)).await? {
+                if !former.has_header(blob).await? {
+                    unlisted.insert(blob);
+                }
+            }
+            page = former.ids(Some(last)).await?;
+        }
+        Ok(unlisted)
+    }
+
     /// Take over what the slot's present file has of `lost`: blobs that cannot be rebuilt, and were not added. Their damaged blocks stay
     /// refused, and need no further rebuild. Call it last: a fill that reuses such a record fails its verification, and begins anew.
     /// Awaits `turn` before each blob, and holds its result meanwhile.

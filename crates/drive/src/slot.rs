@@ -310,6 +310,11 @@ impl Slot {
         Ok(Some((shard, bytes.into())))
     }
 
+    /// Whether `blob` has a record here whose header can be read.
+    pub(crate) async fn has_header(&self, blob: BlobId) -> Result<bool, Refusal> {
+        self.ask(move |file| Ok(file.read_record_header(blob)?.is_some())).await
+    }
+
     /// Record whether this is a stray slot: one that the layout places on another drive. Writers cannot use it.
     pub fn note_stray(&self, is_stray: bool) {
         self.is_stray.store(is_stray, Ordering::Relaxed);

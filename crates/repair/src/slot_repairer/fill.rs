@@ -146,6 +146,9 @@ impl SlotRepairer {
             return Err(stuck(format!("{} blobs of it cannot be read now", later.len())));
         }
         let is_in_place = volume.slots[usize::from(slot.0)].drive == to.drive;
+        if is_in_place && !sources.has_whole_list(slot) {
+            missing.gaps.extend(filling.unlisted().await.map_err(refused)?.difference(&missing.dead));
+        }
         // A move for last copies must also gain something, which `may_lack` covers.
         let loses_nothing = is_in_place || (!saves && !missing.is_gap_listed && sources.has_whole_list(slot));
         let left_out = self.check_gaps(&volume, slot, &missing.gaps, &sources, may_lack, loses_nothing).await?;

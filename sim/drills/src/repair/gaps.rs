@@ -98,6 +98,27 @@ impl Bench {
         self.within(70, "it asks for a rebuild", |bench| !bench.keeper.damaged().is_empty()).await
     }
 
+    /// No list shows a blob whose header is rotten wherever it lies, be it lost or left by a broken write. It holds up no repair in place.
+    pub async fn mends_beside_an_unlisted_blob(&mut self, is_lost: bool) -> Verdict {
+        self.place_slot(HOME);
+        let (layout, own) = (self.layout(), self.own());
+        let (former, mended) = (self.file(own).await, self.put_sized(512, &layout).await);
+        self.reference(mended);
+        let (holders, end) = (if is_lost { layout } else { vec![own] }, former.used_bytes());
+        let unlisted = self.put_sized(512, &holders).await;
+        if is_lost {
+            self.reference(unlisted);
+        }
+        for ((drive, slot), blob, at) in holders.into_iter().map(|file| (file, unlisted, end)).chain([(own, mended, end - 512)]) {
+            done("rot", self.platter(drive).clone().rot(&drive::file_name(self.address(slot)), at, 1, &mut self.random))?;
+            same("whether a rotten shard is served", self.file((drive, slot)).await.read(blob, 0, 1).await.is_ok(), false)?;
+        }
+        self.fill().await;
+        self.outcome().await?.map_err(|failure| format!("the fill is abandoned: {}", failure.why))?;
+        done("a read of the other shard", self.file(own).await.read(mended, 0, 1).await)?;
+        same("whether lost objects are sought", self.keeper.losses().is_seeking(), is_lost)
+    }
+
     /// A slot leaves a drive that answers without a lost blob, unless its file has remains of it.
     pub async fn moves_without_a_lost_blob(&mut self) -> Verdict {
         self.stock_with(2, &self.layout()).await;

@@ -60,6 +60,8 @@ enum Case {
     GapOfStrays,
     Remains,
     GapOfAMove,
+    UnlistedLoss,
+    UnlistedOrphan,
     Deletion,
     StraySources,
     Salvage,
@@ -88,7 +90,7 @@ enum Case {
 }
 
 /// Each case, and how often a run goes through it.
-const CASES: [(Case, usize); 33] = [
+const CASES: [(Case, usize); 35] = [
     (Case::Fill, 8),
     (Case::Quorum, 6),
     (Case::Lists, 8),
@@ -122,6 +124,8 @@ const CASES: [(Case, usize); 33] = [
     (Case::Removal, 1),
     (Case::Remains, 3),
     (Case::GapOfAMove, 2),
+    (Case::UnlistedLoss, 1),
+    (Case::UnlistedOrphan, 1),
 ];
 
 /// These come once more, each alone: only then does a warning in the log tell something about them.
@@ -163,6 +167,8 @@ async fn go_through(case: Case, mut bench: Bench) -> Verdict {
         Case::GapInDoubt => bench.doubts_a_gap().await,
         Case::GapOfStrays => bench.moves_past_a_gap().await,
         Case::Remains => bench.mends_beside_lost_blobs().await,
+        Case::UnlistedLoss => bench.mends_beside_an_unlisted_blob(true).await,
+        Case::UnlistedOrphan => bench.mends_beside_an_unlisted_blob(false).await,
         Case::GapOfAMove => bench.moves_without_a_lost_blob().await,
         Case::Deletion => bench.meets_a_deletion().await,
         Case::StraySources => bench.reads_stray_slots().await,
