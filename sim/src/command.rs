@@ -96,10 +96,10 @@ struct Run {
 #[derive(Args)]
 struct Swarm {
     /// Run only this seed, as `run swarm --seed N` does
-    #[arg(long, conflicts_with_all = ["seeds", "from", "commit", "fresh", "strict", "unguided", "no_past", "wall", "jobs", "limit", "json"])]
+    #[arg(long, conflicts_with_all = ["seeds", "from", "commit", "fresh", "strict", "unguided", "with", "count", "no_past", "wall", "jobs", "limit", "json"])]
     seed: Option<u64>,
     /// Print the scenario of --seed and stop; `run FILE.toml --seed N` replays it. Without --seed: the seeds that --unguided would run
-    #[arg(long, conflicts_with_all = ["wall", "json"])]
+    #[arg(long, conflicts_with_all = ["wall", "count", "json"])]
     print: bool,
     #[command(flatten)]
     extent: sweep::Extent,

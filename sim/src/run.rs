@@ -23,7 +23,7 @@ use crate::violation::Violation;
 use jepsen_like::history::{History, Recorder};
 use jepsen_like::margin::MarginCheck;
 use jepsen_like::s3::Client;
-use jepsen_like::scenario::{Fault, Protection, SlowHardware};
+use jepsen_like::scenario::{Fault, Protection, SlowHardware, SplitSchedule};
 use jepsen_like::workload::{self, Work};
 use rand::Rng;
 use runtime::side::{self, Machine, stream_for};
@@ -158,8 +158,8 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let guarding = clients_machine.spawn(guard.under_faults());
     let ranking = scenario.knobs.ranked.then(|| clients_machine.spawn(rank_buckets(cluster.clone())));
     let mut callers = if plan.knobs.runs(Phase::Callers) { Callers::start(&cluster, &judge, &plan) } else { Callers::default() };
-    let split_every = plan.knobs.chores(&scenario).splits.map(|splits| splits.every);
-    let _steadying = task::spawn(steady_leaders(plan.knobs.small_limits.clone(), split_every, plan.seed, scenario.until()));
+    let splits = plan.knobs.chores(&scenario).splits;
+    let _steadying = task::spawn(steady_leaders(plan.knobs.small_limits.clone(), splits, plan.seed, scenario.until()));
     // An acceptance would end the invitation of a change.
     let accepting = (first_clock_days > 0 && scenario.changes.is_empty()).then(|| {
         let after = stream_for(plan.seed, "acceptance", 0, 0).random_range(Duration::ZERO..=scenario.until());
@@ -339,9 +339,17 @@ fn refused_without_reason(cluster: &Cluster, deeds: &FaultLog) -> Vec<Violation>
 
 /// Lifts the limit `large-state` when the faults end. Under it leaders hand over for a compaction every few seconds, and each begins anew
 /// the minute for which it waits for a closed drive. From then on no split begins either.
-async fn steady_leaders(small_limits: BTreeSet<String>, split_every: Option<Duration>, seed: u64, after: Duration) {
-    match split_every {
-        Some(every) => _ = time::timeout(after, provoke_splits(&small_limits, every, seed)).await,
+async fn steady_leaders(mut small_limits: BTreeSet<String>, splits: Option<SplitSchedule>, seed: u64, after: Duration) {
+    match splits {
+        Some(splits) => {
+            let from = splits.size_counts_from(after);
+            if !from.is_zero() {
+                time::sleep(from).await;
+                small_limits.insert(SPLIT_LIMIT.to_owned());
+                side::shrink_limits(small_limits.clone());
+            }
+            _ = time::timeout(after - from, provoke_splits(&small_limits, splits.every, seed)).await;
+        }
         None => time::sleep(after).await,
     }
     side::shrink_limits(steady(&small_limits));

@@ -94,6 +94,13 @@ pub struct SplitSchedule {
     pub by_load: bool,
 }
 
+impl SplitSchedule {
+    /// From when the threshold applies, if the clients work `until`. Splits by size would leave load nothing to split, so they come last.
+    pub fn size_counts_from(&self, until: Duration) -> Duration {
+        if self.by_load { until * 3 / 4 } else { Duration::ZERO }
+    }
+}
+
 impl Chores {
     /// Whether groups begin again from one replica.
     pub fn restarts_groups(&self) -> bool {

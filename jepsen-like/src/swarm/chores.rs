@@ -48,11 +48,11 @@ pub(super) fn upgrade(chores: &Chores, level_min: u32, seconds: u64, random: &mu
     (!levels.is_empty() && random.random_ratio(1, 5)).then(|| Upgrade { at, from_level: random.random_range(levels) })
 }
 
-pub(super) fn splits(random: &mut ChaCha12Rng) -> SplitSchedule {
+pub(super) fn splits(has_idle_drives: bool, random: &mut ChaCha12Rng) -> SplitSchedule {
     SplitSchedule {
         above_kib: one(random, &SPLIT_KIB),
         every: Duration::from_secs(one(random, &[15, 30, 60])),
-        by_load: random.random_ratio(2, 3),
+        by_load: random.random_ratio(2, 3) && has_idle_drives,
     }
 }
 

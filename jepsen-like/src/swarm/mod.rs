@@ -89,7 +89,7 @@ fn draw(world: RunsOn, has_splits: bool, seed: u64) -> String {
         RunsOn::Sim => Settings::draw(&layout, &changes, seconds, &mut stream("settings")),
         RunsOn::Processes => Settings::plain(&mut stream("settings")),
     };
-    settings.chores.splits = has_splits.then(|| chores::splits(&mut stream("splits")));
+    settings.chores.splits = has_splits.then(|| chores::splits(settings.leaves_drives_idle(&layout), &mut stream("splits")));
     settings.chores.attended = is_simulated;
     let mix = Mix { world, seconds, is_beyond, layout, changes, settings };
     let kinds = nemeses::kinds(&mix, &mut stream("kinds"));

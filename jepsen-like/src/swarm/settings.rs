@@ -100,6 +100,12 @@ impl Settings {
         needs.into_iter().filter_map(|(is_used, level)| is_used.then_some(level)).max().unwrap_or(1)
     }
 
+    /// Whether a split can spread the load of the first partitions. The product makes none otherwise.
+    pub fn leaves_drives_idle(&self, layout: &Layout) -> bool {
+        let drives = layout.cluster.nodes() * layout.cluster.drives_per_node;
+        drives > crate::plan::budget::voters(drives).max(2 * self.partitions as usize)
+    }
+
     pub fn has_locks(&self) -> bool {
         self.protection == Some("lock") || self.chores.second_protection == Some(Protection::Lock)
     }
@@ -150,9 +156,10 @@ pub(super) fn workloads(mix: &Mix, random: &mut ChaCha12Rng) -> Vec<String> {
         1 if makes_buckets => tables.push(table(("many-buckets", 90, "20KiB"), 3, 600, 40)),
         _ => {}
     }
-    // The light load alone seldom makes a partition busy. This one lasts into the bursts of faults.
-    if mix.settings.chores.splits.is_some_and(|splits| splits.by_load) {
-        tables.push(table(("put-get-delete", 40, "1KiB"), 2, 250, 80));
+    // The light load alone seldom makes a partition busy.
+    if let Some(splits) = mix.settings.chores.splits.filter(|splits| splits.by_load) {
+        let until = splits.size_counts_from(std::time::Duration::from_secs(mix.seconds));
+        tables.push(table(("put-get-delete", 60, "1KiB"), 3, 400, until.as_secs()));
     }
     tables
 }

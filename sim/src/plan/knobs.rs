@@ -18,13 +18,14 @@ use std::time::Duration;
 pub const DRIVE_BYTES: u64 = 64 << 30;
 
 /// Limits whose small values change what clients see. Only drills shrink them.
-pub const DRILL_LIMITS: [&str; 13] = [
+pub const DRILL_LIMITS: [&str; 14] = [
     "completed-results",
     "event-retry-pause",
     "listing-time",
     "listing-work",
     "named-losses",
     "queued-events",
+    "quota-buckets",
     "spool-file",
     // These change how soon repair and reclaiming get to their work.
     "audit-candidates",
@@ -252,8 +253,8 @@ impl Knobs {
         if scenario.nemeses.iter().any(|nemesis| is_at_compaction(&nemesis.when)) {
             knobs.small_limits.insert("compaction-gain".to_owned());
         }
-        knobs.small_limits.extend(scenario.has_splits().then(|| SPLIT_LIMIT.to_owned()));
-        knobs.small_limits.extend(scenario.chores.splits.is_some_and(|splits| splits.by_load).then(|| LOAD_LIMIT.to_owned()));
+        let first_limit = if scenario.chores.splits.is_some_and(|splits| splits.by_load) { LOAD_LIMIT } else { SPLIT_LIMIT };
+        knobs.small_limits.extend(scenario.has_splits().then(|| first_limit.to_owned()));
         knobs.small_limits.extend(scenario.chores.auto_failover.then(|| "failover-after-s".to_owned()));
         let above_kib = scenario.chores.splits.map(|splits| splits.above_kib);
         knobs.small_limits.extend(matches!(above_kib, Some(16 | 32)).then(|| format!("{SPLIT_LIMIT}-quarter")));

@@ -9,7 +9,7 @@ use jepsen_like::scenario::{Fault, Scenario};
 use jepsen_like::swarm::{self, FEATURES};
 
 /// Seeds that are drawn for each one that runs.
-const DRAWN_PER_RUN: usize = 250;
+const DRAWN_PER_RUN: u64 = 250;
 /// Of the seeds that were not chosen, so many of the best wait for a later turn.
 const WAITING_MAX: usize = 4000;
 /// One seed in so many runs as it was drawn. The choice prefers crowded mixes, and some bugs show only in plain ones.
@@ -46,6 +46,8 @@ impl Candidate {
 
 /// What a sweep has drawn, run and reached.
 pub struct SeedChoice {
+    /// Only seeds with this feature run.
+    required: Option<usize>,
     drawn: u64,
     chosen: u64,
     waiting: Vec<Candidate>,
@@ -60,18 +62,26 @@ pub struct SeedChoice {
 impl SeedChoice {
     pub fn new() -> SeedChoice {
         let tried = vec![[0; TRAITS]; TRAITS];
-        SeedChoice { drawn: 0, chosen: 0, waiting: Vec::new(), tried, possible: BTreeSet::new(), probes: BTreeMap::new() }
+        SeedChoice { required: None, drawn: 0, chosen: 0, waiting: Vec::new(), tried, possible: BTreeSet::new(), probes: BTreeMap::new() }
+    }
+
+    /// Chooses only seeds with `feature`. Panics unless it is one of [`FEATURES`].
+    pub fn require(&mut self, feature: &str) {
+        self.required = Some(FEATURES.iter().position(|(name, _)| *name == feature).expect("the command line takes no other"));
     }
 
     /// The next seed to run, among those that `nth_seed` gives. None comes twice.
     pub fn next(&mut self, nth_seed: impl Fn(u64) -> u64) -> u64 {
-        for _ in 0..DRAWN_PER_RUN {
+        let enough = self.drawn + DRAWN_PER_RUN;
+        while self.drawn < enough || self.waiting.is_empty() {
             let seed = nth_seed(self.drawn);
             self.drawn += 1;
             // Its run says what is wrong with it.
             let Some(candidate) = Candidate::draw(seed) else { return seed };
-            self.possible.extend(pairs(&candidate.features));
-            self.waiting.push(candidate);
+            if self.required.is_none_or(|feature| candidate.features.contains(&feature)) {
+                self.possible.extend(pairs(&candidate.features));
+                self.waiting.push(candidate);
+            }
         }
         self.take()
     }
@@ -165,6 +175,13 @@ mod tests {
         let chosen: BTreeSet<u64> = (0..12).map(|_| choice.next(|nth| nth)).collect();
         assert_eq!(chosen.len(), 12);
         assert!(2 * met(&chosen) > 3 * met(&(0..12).collect()), "{}", choice.coverage());
+    }
+
+    #[test]
+    fn every_chosen_seed_has_a_required_feature() {
+        let mut choice = SeedChoice::new();
+        choice.require("splits by load");
+        assert!((0..UNCHOSEN_EVERY).all(|_| swarm::scenario(choice.next(|nth| nth)).contains("by_load = true")));
     }
 
     #[test]

@@ -18,7 +18,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use clap::builder::PossibleValuesParser;
 use clap::{Args, ValueEnum};
+use jepsen_like::swarm::FEATURES;
 
 use crate::canary::Canary;
 use crate::defects::Defects;
@@ -47,7 +49,7 @@ pub struct Arguments {
     #[arg(required_unless_present = "suite")]
     scenarios: Vec<String>,
     /// Run a fixed suite: past failures, the canaries, and one seed of each drill and of the suite's scenarios
-    #[arg(long, conflicts_with_all = ["scenarios", "seeds", "from", "commit", "fresh", "strict", "unguided", "wall"])]
+    #[arg(long, conflicts_with_all = ["scenarios", "seeds", "from", "commit", "fresh", "strict", "unguided", "with", "wall"])]
     suite: Option<Suite>,
     #[command(flatten)]
     extent: Extent,
@@ -81,6 +83,13 @@ pub struct Extent {
     /// Choose the swarm's seeds, but let no run depend on what others reached: the same runs after a change of the product
     #[arg(long)]
     unguided: bool,
+    /// Choose only seeds of the swarm that have this feature
+    #[arg(long, value_name = "FEATURE", conflicts_with = "strict")]
+    #[arg(value_parser = PossibleValuesParser::new(FEATURES.iter().map(|(name, _)| *name)))]
+    with: Option<String>,
+    /// Print how many seeds reached each probe that has TEXT in its name
+    #[arg(long, value_name = "TEXT", value_parser = part_of_a_probe)]
+    count: Option<String>,
     /// Leave out the past failures, which the suites also run
     #[arg(long)]
     no_past: bool,
@@ -98,6 +107,11 @@ pub struct Extent {
     json: Option<PathBuf>,
     #[command(flatten)]
     pub defects: Defects,
+}
+
+fn part_of_a_probe(text: &str) -> Result<String, &'static str> {
+    let is_known = crate::inventory::PROBES.iter().any(|(name, _)| name.contains(text));
+    is_known.then(|| text.to_owned()).ok_or("no probe has that in its name; `cargo sim probes` lists them")
 }
 
 /// Run the sweep.
@@ -132,6 +146,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let scenarios_total = sweep.scenarios.len() + usize::from(arguments.suite.is_some());
     let summary = Summary::of(sweep.findings, scenarios_total, canary_found, sweep.progress.elapsed());
     sweep.schedule.order.coverage().iter().for_each(|line| println!("{line}"));
+    arguments.extent.count.iter().for_each(|text| summary.print_probes(text));
     summary.print();
     if let Some(path) = &arguments.extent.json {
         summary.save(path)?;
@@ -157,6 +172,7 @@ fn schedule(arguments: &Arguments, chosen: &[String], has_drills: bool) -> Resul
     }
     let each = arguments.extent.seeds.unwrap_or(if arguments.extent.wall.is_some() { u64::MAX } else { SEEDS });
     let order = Order::new(chosen.to_vec(), firsts, each.saturating_mul(chosen.len() as u64), arguments.extent.strict);
+    let order = order.requiring(arguments.extent.with.as_deref())?;
     let order = if arguments.extent.unguided { order.unguided() } else { order };
     Ok(Schedule::new(past, if has_drills { order.with_drills() } else { order }))
 }
@@ -164,7 +180,9 @@ fn schedule(arguments: &Arguments, chosen: &[String], has_drills: bool) -> Resul
 /// Prints the seeds of an unguided sweep of the swarm, each with its features, and runs none.
 pub fn print_choice(extent: &Extent) -> Result<ExitCode, String> {
     let names = vec![jepsen_like::swarm::NAME.to_owned()];
-    let mut order = Order::new(names, first_seeds(extent)?, extent.seeds.unwrap_or(SEEDS), extent.strict).unguided();
+    let mut order = Order::new(names, first_seeds(extent)?, extent.seeds.unwrap_or(SEEDS), extent.strict)
+        .unguided()
+        .requiring(extent.with.as_deref())?;
     while let Some((_, order::Turn::Seed { scenario, seed, .. })) = order.next() {
         let scenario =
             jepsen_like::scenario::Scenario::parse(&scenario, &jepsen_like::swarm::scenario(seed)).map_err(|error| error.to_string())?;

@@ -133,6 +133,15 @@ impl Order {
         Order { is_guided: false, ..self }
     }
 
+    /// The same order with only such seeds of the swarm as have `feature`, if one is given. Fails if it would run any others.
+    pub(super) fn requiring(mut self, feature: Option<&str>) -> Result<Order, String> {
+        if let Some(feature) = feature {
+            let choice = self.choice.as_mut().filter(|_| self.scenarios.len() == 1);
+            choice.ok_or("--with chooses seeds of the swarm alone: use `cargo sim swarm --with FEATURE`")?.require(feature);
+        }
+        Ok(self)
+    }
+
     /// For people: what the chosen seeds of the swarm cover, if any are chosen.
     pub fn coverage(&self) -> Option<String> {
         self.choice.as_ref().map(SeedChoice::coverage)

@@ -140,6 +140,21 @@ impl Summary {
         );
     }
 
+    /// For people: how many seeds reached each probe that has `text` in its name.
+    pub fn print_probes(&self, text: &str) {
+        let seeds = || self.runs.iter().filter(|finding| finding.purpose == Purpose::Seed).map(|finding| &finding.outcome);
+        for (name, _) in inventory::PROBES.iter().filter(|(name, _)| name.contains(text)) {
+            let reached = || seeds().filter(|outcome| outcome.probes.contains_key(*name));
+            let times: u64 = reached().map(|outcome| outcome.probes[*name]).sum();
+            let seconds = reached().fold(0.0, |sum, outcome| sum + outcome.processor_seconds);
+            println!(
+                "{name}: {times} times in {} of {} seeds, which took {seconds:.0} processor seconds",
+                reached().count(),
+                seeds().count()
+            );
+        }
+    }
+
     fn print_exposure(&self) {
         let (unmet, pairs) = (self.never_met.values().map(Vec::len).sum::<usize>(), FEATURES.len() * Fault::ALL.len());
         println!("{unmet} of {pairs} pairs of a feature and a fault never met in a run; --json has them all");
