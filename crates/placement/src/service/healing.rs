@@ -158,12 +158,13 @@ impl RootLeader {
     /// Begin in-place rebuilds of damaged slots. Unsealed volumes are sealed first, one at a time. `chosen` selects volumes by the kind
     /// of work that goes first on them.
     async fn mend_damaged(&self, chosen: fn(WorkKind) -> bool) -> Result<(), Error> {
-        // A drain rebuilds its damaged slots elsewhere.
         let shedding = self.cluster()?.shedding.clone();
         let damaged: Vec<_> = {
-            let healing = &self.state().healing;
+            let state = self.state();
+            let healing = &state.healing;
             let all = healing.damaged.iter().flat_map(|(node, slots)| slots.iter().map(|slot| (*node, *slot)));
-            let all = all.filter(|(_, (drive, ..))| !shedding.contains(drive));
+            // A drain rebuilds its damaged slots elsewhere, if it can.
+            let all = all.filter(|(_, (drive, volume, _))| !shedding.contains(drive) || state.is_drain_stuck(*volume));
             let is_due = |volume: VolumeId| chosen(healing.goes_first(volume)) && healing.is_free(volume);
             all.filter(|(node, (drive, volume, _))| is_due(*volume) && healing.takes(*node, *drive)).take(CHOSEN_MAX).collect()
         };

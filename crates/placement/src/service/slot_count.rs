@@ -249,7 +249,10 @@ impl<'a> Walk<'a> {
         if (is_uneven || !shed.is_empty()) && obstacle.is_none() && self.counted.due.len() < DUE_MAX {
             let reason = if shed.is_empty() { MoveReason::Spread } else { MoveReason::Drain };
             match reason.next_move(cluster, used.class, &volume, targets) {
-                NextMove::Nothing if planned.is_none() => obstacle = Some(no_drive(volume.scheme)),
+                NextMove::Nothing if planned.is_none() => {
+                    self.counted.without_target.push(volume.id);
+                    obstacle = Some(no_drive(volume.scheme));
+                }
                 _ => self.counted.due.push((volume.id, reason)),
             }
         }
@@ -355,6 +358,23 @@ mod tests {
         let cluster = &StoredCluster::new(founding, live);
         let mut walk = Walk::new(cluster, SlotCount::default(), SlotSizes::default(), &[], 0);
         assert_eq!([false, true].map(|at_risk| walk.correction(&Volume { at_risk, ..spread.clone() })), [None, Some(false)]);
+    }
+
+    #[test]
+    fn a_drain_is_stuck_for_a_volume_without_a_target() {
+        let are_stuck = [6, 7].map(|drives| {
+            let founding = bootstrap(1, 1, drives);
+            let volume = sealed_volume(1, std::array::from_fn(|slot| founding.map.nodes[0].drives[slot].id.0));
+            let targets = Targets { shedding: [volume.slots[0].drive].into(), ..Targets::default() };
+            let live = LiveMap::founded(&founding, &[], &[]);
+            let cluster = &StoredCluster::new(founding, live);
+            let mut walk = Walk::new(cluster, SlotCount::default(), SlotSizes::default(), &[], 0);
+            walk.take(volume.clone(), |_, _| None, &targets);
+            let mut state = crate::service::State::default();
+            state.slot_moves.counted = walk.counted;
+            state.is_drain_stuck(volume.id)
+        });
+        assert_eq!(are_stuck, [true, false]);
     }
 
     #[test]

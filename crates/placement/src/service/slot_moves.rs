@@ -4,7 +4,7 @@
 //! free, and one on a volume that comes to need repair is abandoned.
 
 use super::following::StoredCluster;
-use super::healing::{CHOSEN_MAX, STEP};
+use super::healing::{CHOSEN_MAX, STEP, WorkKind};
 use super::{RootLeader, State};
 use crate::commands::{Command, Reply, unexpected};
 use crate::messages::movement::{BalanceState, DriveFiles, DriveLoad, Movement};
@@ -68,6 +68,8 @@ pub(super) struct SlotCount {
     pub sizes: Vec<(VolumeId, u64)>,
     /// The moves that have not begun, the most urgent first.
     pub due: Vec<(VolumeId, MoveReason)>,
+    /// The volumes that should move, and for which no drive was found, in the order of the ids.
+    pub without_target: Vec<VolumeId>,
     /// Some node removes no stray slots.
     pub keeps_strays: bool,
     /// Why the fill of the drives is unknown.
@@ -169,6 +171,12 @@ impl State {
         is_damaged || drives(&volume.slots).any(|drive| targets.gone.contains(&drive)) || !self.last_copies.of(volume.id).is_empty()
     }
 
+    /// Whether damage on a draining drive should no longer wait for the drain of `volume`: that has no target, or keeps failing. The drive
+    /// itself may be failing, so a rebuild in place only takes turns with the drain.
+    pub(super) fn is_drain_stuck(&self, volume: VolumeId) -> bool {
+        self.healing.goes_first(volume) == WorkKind::InPlace || self.slot_moves.counted.without_target.binary_search(&volume).is_ok()
+    }
+
     /// Why only repair may move a slot of the volume now.
     pub(super) fn obstacle_to_moving(&self, volume: &Volume, targets: &Targets) -> Option<String> {
         match self.healing.last_failure(volume.id) {
@@ -182,7 +190,7 @@ impl State {
         let Plan::Move { slot, to, .. } = work.plan;
         let from = volume.slots[usize::from(slot.0)].drive;
         // The root group would refuse to finish it.
-        if cluster.live.drives.get(&to.drive).is_some_and(|drive| !drive.takes_shards()) {
+        if cluster.live.drives.get(&to.drive).is_some_and(|drive| if from == to.drive { drive.lost } else { !drive.takes_shards() }) {
             return true;
         }
         if from == to.drive || targets.gone.contains(&from) {
