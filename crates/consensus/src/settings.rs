@@ -42,7 +42,7 @@ pub struct Settings {
     pub mark_interval: u64,
     /// Bytes of rows in one page of a snapshot, about.
     pub snapshot_page_bytes: usize,
-    /// Time after which an offered snapshot that no peer reads is released.
+    /// Time after which an offered snapshot that no peer reads is released. A leader releases it earlier if all peers have caught up.
     pub snapshot_idle: Duration,
 }
 

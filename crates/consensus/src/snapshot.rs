@@ -29,6 +29,8 @@ struct HeldSnapshot {
     proof: Option<(u64, u64)>,
     disk: Arc<dyn Disk>,
     last_used: Instant,
+    /// A damaged peer has its token. Raft does not know how far that peer has come.
+    is_for_healing: bool,
 }
 
 impl HeldSnapshot {
@@ -58,7 +60,7 @@ impl Offers {
             state_hash: meta.state_hash,
             marks: meta.marks.clone(),
         };
-        let one = HeldSnapshot { frozen, proof: None, disk, last_used: time::now() };
+        let one = HeldSnapshot { frozen, proof: None, disk, last_used: time::now(), is_for_healing: false };
         self.held.lock().expect("no holder panics").insert(token, one);
         offer
     }
@@ -90,6 +92,18 @@ impl Offers {
     pub(crate) fn expire(&self, idle: Duration) {
         let now = time::now();
         self.release_those(|one| now.saturating_duration_since(one.last_used) >= idle);
+    }
+
+    /// Keep the snapshot until it is idle, whatever Raft needs.
+    pub(crate) fn keep_for_healing(&self, token: u64) {
+        if let Some(one) = self.held.lock().expect("no holder panics").get_mut(&token) {
+            one.is_for_healing = true;
+        }
+    }
+
+    /// Raft needs none of a replica's snapshots any more. While one is held, the replica's file grows with each write.
+    pub(crate) fn release_delivered(&self, key: Key) {
+        self.release_those(|one| one.frozen.meta.key == key && !one.is_for_healing);
     }
 
     /// Release a replica's snapshots: its state will be reopened, and the old pages may be overwritten.

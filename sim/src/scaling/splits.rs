@@ -3,7 +3,7 @@
 //! Minutes of full load would take hours to simulate. So a light, steady load comes first, under [`LOAD_LIMIT`]. When nothing has split or
 //! moved for a while, the full load is measured on that layout.
 //!
-//! The objects are stored inline, so no shard is written. Only the Raft logs and states are slow, and no checkpoint falls into a measurement.
+//! The objects are stored inline, so no shard is written. Only the Raft logs and states are slow. Their timers are the product's.
 //! A majority commits, so the replicas on the busiest drives may fall behind. Only the rate at which all replicas follow can last.
 
 use super::hardware::{Hardware, Measurement, Stopwatch};
@@ -51,6 +51,10 @@ pub struct PutBurst {
     /// For `--only metadata`: partitions at the start
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = value_parser!(u16).range(1..=64))]
     partitions: u16,
+    /// For `--only metadata`: the time between a replica's checkpoints. A long one shows the rate without them
+    #[arg(long, value_name = "SECONDS", default_value_t = ConsensusSettings::default().checkpoint_after.as_secs())]
+    #[arg(value_parser = value_parser!(u64).range(1..=3600))]
+    checkpoint_after: u64,
 }
 
 /// One row of the result.
@@ -74,9 +78,7 @@ impl PutBurst {
         let (shape, usual, at_once) = (hardware.shape(nodes), ConsensusSettings::default(), usize::from(self.puts_at_once));
         let knobs = Knobs {
             partitions: self.partitions,
-            checkpoint_after_ms: 3_600_000,
-            // As much shorter as the windows of load are. A split ends with a compaction once its snapshot is released.
-            snapshot_idle_ms: 2_000,
+            checkpoint_after_ms: self.checkpoint_after * 1000,
             segment_bytes: usual.segment_bytes,
             cache_bytes: usual.cache_bytes,
             ..Knobs::usual(&shape)

@@ -5,7 +5,7 @@
 
 use super::{Driver, FinishedJob};
 use crate::log::Key;
-use crate::replica::compaction::{SMALL_BYTES_MAX, SizeHistory, StateSize, free_bytes_min, is_worth_compacting};
+use crate::replica::compaction::{ENTRY_LOAD, SMALL_BYTES_MAX, SizeHistory, StateSize, free_bytes_min, is_worth_compacting};
 use crate::replica::{QUERY_JOBS_MAX, Replica};
 use crate::state::{Error, Meta, State, catching};
 use protocol::limits::takes_slots;
@@ -28,25 +28,32 @@ const READER_PAUSE: Duration = Duration::from_millis(10);
 /// The outcome of a job of this file.
 pub(super) enum CompactionStep {
     /// `used` is the bytes in use, if a compaction is due.
-    Measured { history: SizeHistory, used: Option<u64>, begun: Instant },
+    Measured { history: SizeHistory, used: Option<u64>, is_short: bool, begun: Instant },
     /// With the bytes that the file takes now. `None` if a reader prevented it.
     Compacted(Option<(Meta, u64)>),
 }
 
-fn measure(state: &State, disk: &dyn Disk, mut history: SizeHistory, begun: Instant, has_rested: bool) -> Result<CompactionStep, Error> {
-    let (allocated, mut used) = (state.allocated_bytes()?, None);
+fn measure(
+    state: &State,
+    disk: &dyn Disk,
+    mut history: SizeHistory,
+    load: u64,
+    begun: Instant,
+    has_rested: bool,
+) -> Result<CompactionStep, Error> {
+    let (allocated, mut used, mut is_short) = (state.allocated_bytes()?, None, false);
     if allocated > free_bytes_min() {
         // By half the free space, so that it comes back before writes are refused.
-        let is_short = disk.space().is_ok_and(|space| !takes_slots(space.free / 2, space.total));
+        is_short = disk.space().is_ok_and(|space| !takes_slots(space.free / 2, space.total));
         if history.note(
-            StateSize { rows: state.row_count()?, allocated_bytes: allocated, applied: state.meta().applied },
+            StateSize { rows: state.row_count()?, allocated_bytes: allocated, applied: state.meta().applied, load },
             is_short,
             has_rested,
         ) {
             used = Some(state.used_bytes()?).filter(|used| is_worth_compacting(allocated, *used, is_short));
         }
     }
-    Ok(CompactionStep::Measured { history, used, begun })
+    Ok(CompactionStep::Measured { history, used, is_short, begun })
 }
 
 async fn compact(state: Arc<State>, disk: Arc<dyn Disk>, _memory: OwnedSemaphorePermit) -> Result<CompactionStep, Error> {
@@ -67,7 +74,11 @@ impl Driver {
         if self.running.long > 0 || self.closing.is_some() {
             return;
         }
-        self.dirty.extend(self.replicas.values().filter(|replica| replica.compaction.due.is_some()).map(|replica| replica.key));
+        for replica in self.replicas.values_mut().filter(|replica| replica.compaction.due.is_some()) {
+            let load = load_of(replica);
+            replica.compaction.note_load(load, now);
+            self.dirty.insert(replica.key);
+        }
         // A conversion would have to wait for it, while the parent takes no writes.
         let (children, drive) = (&self.shared.children, self.drive);
         let is_awaited = |replica: &Replica| replica.members.is_learner(replica.key.replica) && children.awaits(replica.key, drive);
@@ -82,17 +93,17 @@ impl Driver {
             replica.hand_over();
         }
         let (key, state, history, disk) = (replica.key, replica.state.clone(), replica.compaction.history, self.disk.clone());
-        let (origin, has_rested) = (Arc::downgrade(&state), replica.compaction.rested_at <= Some(now));
+        let (origin, load, has_rested) = (Arc::downgrade(&state), load_of(replica), replica.compaction.rested_at <= Some(now));
         self.running.long += 1;
         self.jobs.push(Box::pin(async move {
-            let result = disk::run(&disk.clone(), move || catching(|| measure(&state, &*disk, history, now, has_rested))).await;
+            let result = disk::run(&disk.clone(), move || catching(|| measure(&state, &*disk, history, load, now, has_rested))).await;
             FinishedJob::Compaction { key, origin, result }
         }));
     }
 
     /// The memory for a compaction, if a replica without a job is to be compacted now.
     pub(super) fn may_compact(&self, replica: &Replica) -> Option<OwnedSemaphorePermit> {
-        let (used, _) = replica.compaction.due?;
+        let used = replica.compaction.ready(replica.applied < replica.raw.store().last())?;
         let stalls_group = used > runtime::shrinkable("large-state", SMALL_BYTES_MAX, 0) && replica.leads() && !replica.votes_alone();
         let is_idle = is_free(replica) && !self.shared.exports.holds(&replica.state) && self.running.long == 0;
         (!stalls_group && is_idle && self.closing.is_none()).then(|| self.shared.budget.compaction(used))?
@@ -116,16 +127,18 @@ impl Driver {
         let is_current = self.runs_on(key, origin);
         let Some(replica) = self.replicas.get_mut(&key).filter(|_| is_current) else { return };
         self.dirty.insert(key);
-        let next = &mut replica.compaction;
+        let (load, next) = (load_of(replica), &mut replica.compaction);
         match result {
-            Ok(CompactionStep::Measured { history, used, begun }) => {
+            Ok(CompactionStep::Measured { history, used, is_short, begun }) => {
                 next.look_at = Some(time::now() + LOOK_EVERY);
                 // A look during the rest must not prolong it: on a slow drive it would never end.
                 if next.rested_at <= Some(begun) {
                     next.rested_at = Some(time::now() + time::since(begun) * PAUSE_FACTOR);
                 }
-                let since = next.due.map_or(begun, |(_, since)| since);
-                (next.history, next.due) = (history, used.map(|used| (used, since)).or(next.due));
+                next.history = history;
+                if let Some(used) = used {
+                    next.note_due(used, is_short, load, time::now());
+                }
             }
             Ok(CompactionStep::Compacted(Some((meta, allocated)))) => {
                 next.is_running = false;
@@ -136,6 +149,11 @@ impl Driver {
             Err(error) => self.stop_of(key, &error),
         }
     }
+}
+
+/// A count that rises with the replica's writes and reads.
+fn load_of(replica: &Replica) -> u64 {
+    replica.raw.store().last().saturating_mul(ENTRY_LOAD).saturating_add(replica.reads.requests())
 }
 
 /// Whether no snapshot holds the replica's rows.

@@ -72,9 +72,12 @@ impl Driver {
             }
             if let Some(index) = asked.state {
                 offer = store.offer.clone().filter(|offer| offer.index >= index);
-                if offer.is_none() && replica.applied >= index {
+                if let Some(offer) = &offer {
+                    self.shared.offers.keep_for_healing(offer.token);
+                } else if replica.applied >= index {
                     // Ready when it asks again.
                     replica.raw.store().want_offer();
+                    replica.offers.asked_at = Some(time::now());
                     self.dirty.insert(key);
                 }
             }

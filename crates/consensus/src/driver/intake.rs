@@ -12,7 +12,7 @@ use raft::eraftpb::{Message, MessageType};
 use raft::{ProgressState, SnapshotStatus};
 use runtime::rpc::Class;
 use runtime::rpc::flow::Target;
-use runtime::time;
+use runtime::time::{self, Instant};
 use std::time::Duration;
 
 /// Inputs taken in one turn at most.
@@ -292,8 +292,6 @@ impl Driver {
     pub(super) fn tick(&mut self) {
         self.assert_replicas_are_in_order();
         let now = time::now();
-        // Ticks missed in a pause are skipped: replaying them would depose healthy leaders.
-        self.next_tick = (self.next_tick + self.shared.settings.tick).max(now);
         self.ticks += 1;
         let (mut tell, mut at_rest) = (Vec::new(), Vec::new());
         let (tail, kept) = (self.tail_bytes(), self.kept_bytes(now));
@@ -332,6 +330,9 @@ impl Driver {
                 replica.raw.report_snapshot(peer, SnapshotStatus::Failure);
                 self.dirty.insert(replica.key);
             }
+            if replica.has_needless_offer(self.shared.settings.snapshot_idle, now) {
+                self.shared.offers.release_delivered(replica.key);
+            }
             let gone = replica.raw.store().offer.as_ref().is_some_and(|offer| self.shared.offers.idle(offer.token).is_none());
             if gone {
                 replica.raw.mut_store().offer = None;
@@ -368,7 +369,28 @@ impl Driver {
         if self.ticks % RELIEF_TICKS == self.drive.0 % RELIEF_TICKS * 3 % RELIEF_TICKS || self.shared.budget.is_short() {
             self.relieve(now);
         }
-        // Ticks go before all other work. Slow ones, as of thousands of replicas, must leave time for that.
-        self.next_tick = self.next_tick.max(time::now() + time::since(now).min(self.shared.settings.tick));
+        self.next_tick = tick_after(self.next_tick, now, time::now(), self.shared.settings.tick);
+    }
+}
+
+/// When the next tick is due, after one that was `due` and ran from `begun` until `ended`.
+///
+/// Ticks missed in a pause are skipped: replaying them would depose healthy leaders. And ticks go before all other work, so slow ones, as
+/// of thousands of replicas, must leave time for that.
+fn tick_after(due: Instant, begun: Instant, ended: Instant, period: Duration) -> Instant {
+    (due + period).max(ended + ended.saturating_duration_since(begun).min(period))
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ticks_keep_their_period_skip_a_pause_and_leave_time_for_other_work() {
+        let due = time::now();
+        let at = |millis: u64| due + Duration::from_millis(millis);
+        let next = |(begun, ended)| tick_after(due, at(begun), at(ended), Duration::from_millis(100));
+        assert_eq!([(5, 6), (900, 900), (0, 80), (0, 300)].map(next), [100, 900, 160, 400].map(at));
     }
 }

@@ -217,7 +217,10 @@ impl Driver {
         self.running.long -= 1;
         let waiting = self.replicas.values().filter(|replica| replica.checkpoint.wanted && replica.applied > replica.durable);
         let free = waiting.filter(|replica| !replica.job && replica.ending.is_none() && replica.incoming.switching.is_none());
-        self.dirty.extend(free.take(order::LONG_JOBS_MAX).map(|replica| replica.key));
+        for replica in free.take(order::LONG_JOBS_MAX) {
+            runtime::probe!("consensus-woken-for-checkpoint");
+            self.dirty.insert(replica.key);
+        }
     }
 
     /// Whether the replica still runs on the state that a job worked on. A replica can stop and be healed while the job is stalled.

@@ -58,6 +58,11 @@ impl Reads {
         Reads { key, incarnation, sequence: 0, new: Vec::new(), under_way: BTreeMap::new(), known: BTreeMap::new(), turns }
     }
 
+    /// How many read indexes were requested so far.
+    pub(crate) fn requests(&self) -> u64 {
+        self.sequence
+    }
+
     /// Queue a query, or refuse it as busy.
     pub(super) fn push(&mut self, query: Query) {
         if self.new.len() >= READS_MAX {

@@ -62,6 +62,8 @@ pub(crate) struct SnapshotOffers {
     pub offered: BTreeMap<u64, Instant>,
     /// When the snapshot was made that is offered.
     pub offered_at: Option<Instant>,
+    /// When a damaged peer last asked for one. It comes back for the offer later.
+    pub asked_at: Option<Instant>,
     /// For each peer that fetches a snapshot: the last entry that it has, and when it reported that.
     fetched_by: BTreeMap<ReplicaId, (u64, Instant)>,
 }
@@ -83,6 +85,16 @@ impl SnapshotOffers {
 }
 
 impl Replica {
+    /// Whether it leads, and all peers have come as far as the snapshot on offer. A damaged peer's request holds for `idle`.
+    pub(crate) fn has_needless_offer(&self, idle: Duration, now: Instant) -> bool {
+        let Some(offer) = &self.raw.store().offer else { return false };
+        let has_it = |peer: &raft::Progress| {
+            peer.matched >= offer.index && peer.state != raft::ProgressState::Snapshot && peer.pending_request_snapshot == 0
+        };
+        let is_asked_for = self.offers.asked_at.is_some_and(|at| now.saturating_duration_since(at) < idle);
+        self.leads() && !self.offers.freezing && !is_asked_for && self.raw.raft.prs().iter().all(|(_, peer)| has_it(peer))
+    }
+
     /// The index after which all entries are kept, for peers that fetch a snapshot or are about to.
     pub(crate) fn kept_from(&self, now: Instant) -> Option<u64> {
         let lately = |at: Instant| now.saturating_duration_since(at) < KEPT_FOR;

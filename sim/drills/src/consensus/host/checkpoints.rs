@@ -126,3 +126,19 @@ pub async fn largest_goes_first(bench: &mut Bench) -> Verdict {
     }
     Ok(())
 }
+
+/// Many checkpoints are due at once. The end of one wakes only the replicas that can begin theirs, and none is forgotten.
+pub async fn checkpoints_queue(bench: &mut Bench) -> Verdict {
+    const GROUPS: u64 = 24;
+    let woken = || side::probes().get("consensus-woken-for-checkpoint").copied().unwrap_or(0);
+    bench.clear(Settings { checkpoint_bytes: KIB, ..small() }, (1..=GROUPS).map(|group| spec(GroupId(group), 1)).collect());
+    bench.start([0]).await?;
+    let (made, mut armed) = (begun(), [1, 2].map(|nth| side::arm_waypoint(BEGUN, nth)));
+    for group in 1..=GROUPS {
+        bench.write(GroupId(group), KIB).await?;
+    }
+    let before = woken();
+    armed.iter_mut().for_each(|one| drop(one.reached().now_or_never()));
+    bench.until(LOOK * 2, "all checkpoints begin", || begun() - made >= GROUPS).await?;
+    demand((1..=2 * GROUPS).contains(&(woken() - before)), || format!("{GROUPS} checkpoints woke {} replicas", woken() - before))
+}

@@ -13,6 +13,7 @@
 //! - The drill plays the receiver of snapshots, and a sender with a drawn flaw. The rows end up right and durable, with no file left over.
 //! - Crowds meet a silent quorum or a stuck drive. What fits in memory is served, and the rest is refused at once and never applied.
 //! - Checkpoints come when they are due, two at a time. A leader leaves a slow drive, and steps down when it is alone.
+//! - A snapshot is released once it is delivered, and a compaction waits until its group is quiet.
 //!
 //! Always holds: each trial begins with empty drives.
 
@@ -21,6 +22,7 @@ mod budget;
 mod checkpoints;
 mod flood;
 mod followers;
+mod free_pages;
 mod leaders;
 mod limits;
 mod moves;
@@ -78,10 +80,13 @@ enum Trial {
     LeaderIsAlone,
     LearnerLags,
     LogsStall,
+    CheckpointsQueue,
+    SnapshotIsReleased,
+    CompactionWaitsForQuiet,
 }
 
 /// Every seed goes through these.
-const TRIALS: [Trial; 20] = [
+const TRIALS: [Trial; 23] = [
     Trial::ClientIsAnswered,
     Trial::QuorumIsLost,
     Trial::LogIsModelled,
@@ -102,6 +107,9 @@ const TRIALS: [Trial; 20] = [
     Trial::MemoryIsCounted,
     Trial::MembersChange,
     Trial::LogsStall,
+    Trial::CheckpointsQueue,
+    Trial::SnapshotIsReleased,
+    Trial::CompactionWaitsForQuiet,
 ];
 /// Of these, a seed draws two.
 const TRIALS_OF_LOAD: [Trial; 9] = [
@@ -162,6 +170,9 @@ async fn trials(bench: &mut Bench, machine: &Machine) -> Verdict {
             Trial::CheckpointsTakeTurns => checkpoints::checkpoints_take_turns(bench).await,
             Trial::LargestGoesFirst => checkpoints::largest_goes_first(bench).await,
             Trial::LogsStall => stalls::logs_stall(bench).await,
+            Trial::CheckpointsQueue => checkpoints::checkpoints_queue(bench).await,
+            Trial::SnapshotIsReleased => free_pages::snapshot_is_released(bench).await,
+            Trial::CompactionWaitsForQuiet => free_pages::compaction_waits_for_quiet(bench).await,
             Trial::DriveIsSlow => leaders::drive_is_slow(bench).await,
             Trial::LeaderIsAlone => leaders::leader_is_alone(bench).await,
             Trial::LearnerLags => leaders::learner_lags(bench).await,
