@@ -258,11 +258,11 @@ impl Quotas {
         let (asked, is_due) = (now(), ledger.state().owned.as_ref().is_none_or(|owned| since(owned.asked) >= AGE_MAX));
         let (mut buckets, mut after) = (Vec::new(), String::new());
         while is_due
-            && let Ok(part) = self.placement.buckets_of(account, &after, BUCKETS_A_WAIT, halfway_to(patience.deadline(ledger))).await
+            && let Ok(part) = self.placement.buckets_of(account, &after, buckets_a_wait(), halfway_to(patience.deadline(ledger))).await
         {
             buckets.extend(part.iter().map(reference));
             let mut state = ledger.state();
-            let Some(last) = part.get(BUCKETS_A_WAIT - 1) else {
+            let Some(last) = part.get(buckets_a_wait() - 1) else {
                 (state.bucket_count, state.owned) = (buckets.len(), Some(OwnedBuckets { asked, buckets }));
                 break;
             };
@@ -279,6 +279,10 @@ impl Quotas {
         }
         ledgers.entry(scope).or_default().clone()
     }
+}
+
+fn buckets_a_wait() -> usize {
+    runtime::shrinkable("quota-buckets", BUCKETS_A_WAIT, 2)
 }
 
 /// A deadline that leaves half of the time to what follows.
@@ -323,7 +327,7 @@ impl AddAssign for Load {
 impl Ledger {
     /// What a sum may take beyond [`SUM_WAIT`].
     fn extra_wait(&self) -> Duration {
-        SUM_WAIT * u32::try_from(self.state().bucket_count / BUCKETS_A_WAIT).unwrap_or(0)
+        SUM_WAIT * u32::try_from(self.state().bucket_count / buckets_a_wait()).unwrap_or(0)
     }
 
     fn take(self: &Arc<Ledger>, claim: QuotaClaim<'_>) -> Result<QuotaReservation, Error> {

@@ -80,20 +80,20 @@ pub fn misplaced(map: &ClusterMap, voters: &[ReplicaPlace], all: &[ReplicaPlace]
         let evens_nodes = in_node > in_other_node + 1 && (location.rack == other.rack || in_rack > in_other_rack);
         in_zone > in_other_zone + 1 || (location.zone == other.zone && (in_rack > in_other_rack + 1 || evens_nodes))
     };
-    // One drive of each node shows cheaply whether any move could help. Mostly none does.
-    let takes = |drive: &&protocol::Drive| drive.state == DriveState::In && !barred.contains(&drive.id);
-    let mut taking: Vec<_> = map.nodes.iter().filter_map(|node| Some((&node.zone, node.drives.iter().find(takes)?.id))).collect();
-    // Unless two voters share a rack, one of each zone does.
-    if own.racks.len() == voters.len() {
-        let mut zones = BTreeSet::new();
-        taking.retain(|(zone, _)| zones.insert(*zone));
-    }
-    let nodes: Vec<_> = taking.into_iter().filter_map(|(_, drive)| location_of(drive)).collect();
+    let nodes = sample_targets(map, barred, own.racks.len() < voters.len());
     let is_misplaced = |(replica, location): &(ReplicaId, DriveLocation)| {
         let target = || replacement(map, voters, Some(*replica), all, barred).and_then(|(_, drive)| location_of(drive));
         nodes.iter().any(|other| evens(location, other)) && target().is_some_and(|other| evens(location, &other))
     };
     placed.iter().find(|placed| is_misplaced(placed)).map(|(replica, _)| *replica)
+}
+
+/// Drives that show cheaply whether any move could help: one of each zone, or of each node if two voters share a rack.
+fn sample_targets<'a>(map: &'a ClusterMap, barred: &BTreeSet<DriveId>, is_rack_shared: bool) -> Vec<DriveLocation<'a>> {
+    let takes = |drive: &&protocol::Drive| drive.state == DriveState::In && !barred.contains(&drive.id);
+    let taking = map.nodes.iter().filter_map(|node| Some((&node.zone, node.drives.iter().find(takes)?.id)));
+    let mut zones = BTreeSet::new();
+    taking.filter(|(zone, _)| is_rack_shared || zones.insert(*zone)).filter_map(|(_, drive)| locate(map, drive)).collect()
 }
 
 fn locate(map: &ClusterMap, drive: DriveId) -> Option<DriveLocation<'_>> {
@@ -370,5 +370,12 @@ mod tests {
             }
         }
         quickcheck::quickcheck(property as fn(Vec<u8>));
+    }
+
+    #[test]
+    fn voters_in_racks_of_their_own_are_compared_with_one_usable_drive_of_each_zone() {
+        let map = map(3, 20, 2);
+        let barred = map.nodes[0].drives.iter().map(|drive| drive.id).collect();
+        assert_eq!([false, true].map(|is_rack_shared| sample_targets(&map, &barred, is_rack_shared).len()), [3, 59]);
     }
 }

@@ -655,6 +655,12 @@ mod tests {
     }
 
     #[test]
+    fn the_partitions_of_a_wide_id_never_change() {
+        let chosen = choose_partitions(BucketId(0x0010_0000_0000_0001), &Vec::from_iter((1..=20).map(GroupId)));
+        assert_eq!(chosen, [1, 2, 3, 6, 8, 9, 10, 11, 12, 13, 14, 15, 17, 18, 19, 20].map(GroupId));
+    }
+
+    #[test]
     fn the_indexes_answer_as_a_scan_does() {
         fn holds(steps: Vec<(u8, u8)>, raised_at: u8) {
             let mut models = [Model::founded(1, 1, 6), Model::founded(1, 1, 6)];

@@ -546,6 +546,7 @@ mod tests {
         assert!(spent.has(group, &place(1, 0)) && spent.has(GroupId(5), &place(1, 1)));
         assert!(!spent.has(group, &place(2, 0)) && !spent.has(GroupId(5), &place(1, 0)));
         assert_eq!(spent.drives().collect::<Vec<_>>(), [place(1, 1).drive]);
+        assert_eq!([1, 2].map(|node| liveness.spent_on([NodeId(node)].into_iter()).is_empty()), [false, true]);
         led(&mut liveness, 60);
         liveness.begin_term(&map);
         assert!(liveness.spent().has(group, &place(1, 0)), "silence heals nothing");

@@ -1,10 +1,14 @@
 //! The drill of splits by load. One partition has its voters on five of twelve drives. A burst, one hot key and ascending keys must leave
 //! it whole. Spread keys must split it until its load lies on most drives, although a node freezes in the first split.
 //! Then two partitions that share a drive get a hot key each, and a voter must make way.
+//! Last, a write waits for the slow sum of an account with many buckets.
 
 use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine};
 use crate::{Verdict, demand};
+use access::AccountId;
 use jepsen_like::s3::Content;
+use node::operator::QuotaTarget;
+use placement::tenants::Quota;
 use protocol::{GroupId, ROOT, Scheme};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -20,6 +24,8 @@ const NODES: usize = 6;
 const PUTS_A_SECOND: u32 = 16;
 /// Twice the time for which a load must last.
 const LASTING: Duration = Duration::from_secs(12);
+/// Longer than a write waits for the sum of a few buckets.
+const SLOW_SUM: Duration = Duration::from_secs(3);
 /// Longer than the pause after a move.
 const SPREAD_WITHIN: Duration = Duration::from_secs(240);
 
@@ -27,7 +33,7 @@ pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
     let scheme = Scheme::ReedSolomon { k: DATA, m: PARITY };
     let shape = Shape { zones: 3, nodes_per_zone: NODES / 3, drives_per_node: 2, scheme };
     let knobs = Knobs { partitions: 1, ..Knobs::usual(&shape) };
-    side::shrink_limits([LOAD_LIMIT.to_owned()].into());
+    side::shrink_limits([LOAD_LIMIT, "quota-buckets"].map(str::to_owned).into());
     on_own_machine("load-drill", Outsider::StoreDrill, async move {
         let mut store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
         let verdict = store.split_by_load(seed).await;
@@ -64,7 +70,30 @@ impl Store {
         let spread = writers.pace(KeyPattern::Even, PUTS_A_SECOND, time::timeout(SPREAD_WITHIN, spreading)).await?;
         demand(spread.is_ok(), || format!("the load is not spread after {SPREAD_WITHIN:?}"))?;
         writers.check_listing().await?;
-        self.part_two_busy_partitions().await
+        self.part_two_busy_partitions().await?;
+        self.sum_many_buckets_slowly().await
+    }
+
+    /// The objects lie in the account's last bucket, so only a complete list exceeds the quota.
+    async fn sum_many_buckets_slowly(&self) -> Verdict {
+        let (client, deadline) = (self.cluster.client(0), time::now() + PATIENCE);
+        let names = Vec::from_iter((0..20).map(|number| format!("a-{number}")));
+        create_buckets(client.clone(), names.clone(), deadline).await?;
+        let (target, quota) = (QuotaTarget::Account(AccountId::FIRST), Quota { objects: Some(1), ..Quota::default() });
+        self.cluster.operator().set_quota(&target, quota, deadline).await.map_err(|error| error.to_string())?;
+        time::sleep(LASTING).await;
+        for delay in [Duration::ZERO, SLOW_SUM] {
+            let others = &self.cluster.machines[1..];
+            others.iter().for_each(side::Machine::pause);
+            let resuming = async {
+                time::sleep(delay).await;
+                others.iter().for_each(side::Machine::resume);
+            };
+            let error = futures::join!(client.put(&names[0], "beyond", Content::repeating(0, 16)), resuming).0.err();
+            let is_refused = error.as_ref().is_some_and(|error| error.code() == Some("QuotaExceeded"));
+            demand(is_refused, || format!("a PUT beyond a quota got {error:?} while partitions answered after {delay:?}"))?;
+        }
+        Ok(())
     }
 
     async fn part_two_busy_partitions(&self) -> Verdict {
