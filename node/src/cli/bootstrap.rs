@@ -6,6 +6,7 @@ use node::plural::count;
 use node::survival::Survival;
 use node::tolerance::Tolerance;
 use node::{drives, founding, settings};
+use placement::root::buckets::{PARTITIONS_PER_WIDE_BUCKET, WIDE_FROM_NODES};
 use protocol::NodeId;
 use std::path::Path;
 
@@ -33,5 +34,27 @@ pub async fn run(config: &Path) -> Result<(), Failure> {
     println!("{} of node {node} {verb} to cluster {}", count(config.drives.len() as u64, "drive"), bootstrap.map.cluster);
     println!("with {}, {}", bootstrap.scheme, Tolerance::at_bootstrap(&bootstrap, config.cluster.stand_ins));
     println!("{}", Survival::at_bootstrap(&bootstrap));
+    if let Some(advice) = partition_advice(bootstrap.map.nodes.len(), bootstrap.partitions.len()) {
+        eprintln!("keepstone: {advice}");
+    }
     Ok(())
+}
+
+fn partition_advice(nodes: usize, partitions: usize) -> Option<String> {
+    (nodes >= WIDE_FROM_NODES && partitions < PARTITIONS_PER_WIDE_BUCKET).then(|| {
+        format!(
+            "a bucket's ascending keys will use only {} among {nodes} nodes. Set `partitions = {PARTITIONS_PER_WIDE_BUCKET}` in every \
+             node's cluster file before the first start: it cannot change later",
+            count(partitions as u64, "partition")
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_a_large_cluster_with_few_partitions_gets_advice() {
+        let is_advised = |(nodes, partitions)| super::partition_advice(nodes, partitions).is_some();
+        assert_eq!([(12, 4), (11, 4), (12, 16)].map(is_advised), [true, false, false]);
+    }
 }
