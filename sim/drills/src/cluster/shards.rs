@@ -24,12 +24,12 @@ pub struct Shard {
     pub file: String,
     pub volume: VolumeId,
     pub blob: BlobId,
-    slot: SlotIndex,
-    bytes: Range<u64>,
+    pub slot: SlotIndex,
+    pub bytes: Range<u64>,
 }
 
 impl Shard {
-    fn is_intact(&self) -> bool {
+    pub fn is_intact(&self) -> bool {
         !self
             .drive
             .fault_marks()

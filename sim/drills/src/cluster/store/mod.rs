@@ -4,6 +4,7 @@
 //! - Objects lose more shards than there is parity. They fail without a wrong byte, and are reported until they are deleted, also after
 //!   power cuts. Rot in different stripes loses nothing, and is repaired.
 //! - A lost drive takes objects along. The partitions record exactly those, through power cuts and a split.
+//! - A drain waits for a lost object. Rot of another object on that drive is repaired all the same.
 //! - A drive refuses a rebuilt slot or a spool file, or a node has the wrong store secret.
 //! - Clients take all seats or all memory of a gateway. Of many transfers at mixed paces, only the slow ones may be ended.
 //! - A client closes its sending side, and reads late. Another reads a multipart object slowly while it is re-encoded.
@@ -13,6 +14,7 @@
 //! - A gateway serves TLS. Policies see it, plain HTTP is told so, and a stalled handshake is ended.
 
 mod clients;
+mod drain;
 mod listing;
 mod loss_rows;
 mod losses;
@@ -41,6 +43,7 @@ enum Trial {
     ObjectsAreLostBelowLevel9,
     LossesOutlastFaults,
     TargetRefuses,
+    DrainWaits,
     SeatsRunOut,
     ReadersStall,
     TransfersCrowd,
@@ -75,6 +78,7 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let (trial, _) = *WEIGHTS.choose_weighted(&mut random, |(_, weight)| *weight).expect("there are some");
     let of_losses = [Trial::LossesOutlastFaults, Trial::ObjectsAreLost, Trial::ObjectsAreLostBelowLevel9];
     let trial = if trial == Trial::ObjectsAreLost { of_losses[(seed % 3) as usize] } else { trial };
+    let trial = if trial == Trial::TargetRefuses && seed % 3 == 2 { Trial::DrainWaits } else { trial };
     tracing::info!(?trial, "the trial begins");
     on_own_machine("store-drill", Outsider::StoreDrill, async move {
         let mut store = Store::start(trial, seed, random);
@@ -93,6 +97,7 @@ impl Store {
             | Trial::ReaderHalfCloses
             | Trial::ListingsAreCut
             | Trial::ListingsAreSlow => (1, 6),
+            Trial::DrainWaits => (1, 7),
             Trial::TargetRefuses | Trial::NodeIsOlder | Trial::LossesOutlastFaults => (3, 4),
             Trial::ObjectsAreLost
             | Trial::ObjectsAreLostBelowLevel9
@@ -122,7 +127,7 @@ impl Store {
         match trial {
             Trial::ListingsAreCut => side::shrink_limits(["listing-work", "listing-time"].map(str::to_owned).into()),
             Trial::ListingsAreSlow => side::shrink_limits(["listing-work".to_owned()].into()),
-            Trial::RootIsAway => side::shrink_limits(BTreeSet::new()),
+            Trial::RootIsAway | Trial::DrainWaits => side::shrink_limits(BTreeSet::new()),
             Trial::SpoolsFail => side::shrink_limits(["spool-file".to_owned()].into()),
             Trial::LossesOutlastFaults => side::shrink_limits(loss_rows::SMALL_LIMITS.map(str::to_owned).into()),
             _ => {}
@@ -143,6 +148,7 @@ impl Store {
             Trial::ObjectsAreLostBelowLevel9 => self.objects_are_lost(true).await,
             Trial::LossesOutlastFaults => self.losses_outlast_faults().await,
             Trial::TargetRefuses => self.target_refuses().await,
+            Trial::DrainWaits => self.drain_waits().await,
             Trial::SeatsRunOut => self.seats_run_out().await,
             Trial::ReadersStall => self.readers_stall().await,
             Trial::TransfersCrowd => self.transfers_crowd().await,
