@@ -54,6 +54,14 @@ pub fn building() -> Option<String> {
     (!units.is_empty()).then(|| format!("building {}", units.join(", ")))
 }
 
+/// The processor time of all children that have ended, with the descendants that they waited for. 0 without `/proc`.
+pub fn processor_seconds() -> u64 {
+    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    // `cutime` and `cstime`, in hundredths of a second.
+    let times = stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(13).take(2);
+    times.filter_map(|time| time.parse::<u64>().ok()).sum::<u64>() / 100
+}
+
 /// What a command line compiles, if it is a compiler's.
 fn unit(command_line: &str) -> Option<String> {
     let words: Vec<&str> = command_line.split('\0').collect();

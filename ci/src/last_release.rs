@@ -11,6 +11,7 @@ const RELEASED: &str = "2e20483";
 pub fn released() -> Result<PathBuf, String> {
     let folder = workspace::root().join("target/ci/release");
     let (binary, sources) = (folder.join(format!("keepstone-{RELEASED}")), folder.join(RELEASED));
+    let _lock = workspace::lock(&folder, RELEASED)?;
     if binary.exists() {
         return Ok(binary);
     }

@@ -82,7 +82,8 @@ Commands:
               --binary FILE    another keepstone than this checkout in the profile dist
               --released FILE  where upgrades begin, instead of a build of the last release
   release [PART...]
-            all that a release must pass and has not passed on this commit. Named parts run again after a failure, too
+            all that a release must pass and has not passed on this commit. Named parts run in that order, and again
+            after a failure. Several such commands may run side by side
               --list           run nothing; show each part and its result
               --minutes N      begin no run after so many minutes
               --record FILE    where the results are kept (default: target/ci/release/record.txt)

@@ -1,5 +1,6 @@
 //! The workspace's folders, and cargo in the environment of one of its two flavours.
 
+use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, ExitStatus};
 
@@ -94,6 +95,20 @@ pub fn cargo(flavour: Flavour) -> Command {
         command.env_remove("RUSTDOCFLAGS").env("CARGO_ENCODED_RUSTDOCFLAGS", "--cfg\u{1f}madsim");
     }
     command
+}
+
+/// Locks `name` in `folder` until the result is dropped. If another process has it, this says so and waits.
+pub fn lock(folder: &Path, name: &str) -> Result<File, String> {
+    let path = folder.join(format!("{name}.lock"));
+    let lock = || {
+        std::fs::create_dir_all(folder)?;
+        let file = File::create(&path)?;
+        if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
+            println!("waiting for another command that works on {name}");
+        }
+        file.lock().map(|()| file)
+    };
+    lock().map_err(|error| format!("{}: {error}", path.display()))
 }
 
 pub fn wants_help(arguments: &[String]) -> bool {

@@ -1,7 +1,7 @@
 //! `cargo ci release`: runs the [`parts`] that have not passed on this commit, and adds each result to the [`record`].
 //!
 //! Always holds: the exit code is 0 only if all chosen parts have passed on the commit that is checked out, without changes, or on one
-//! that differs from it only in [`pages`] that no test reads.
+//! that differs from it only in [`pages`] that no test reads. Commands that run side by side with one record repeat no run.
 
 mod pages;
 mod parts;
@@ -17,13 +17,16 @@ use std::time::{Duration, Instant, SystemTime};
 
 use crate::test::failures;
 use crate::test::log::Log;
-use crate::{package, workspace};
+use crate::{children, package, workspace};
 use parts::{Kind, Part};
 use record::{CHANGED, Entry, NO_DRAW, Outcome, Record};
 use standing::{Next, Standing};
 
 /// The note on a run of chaos that could not judge durability. Its time does not count.
 const NO_WRITES: &str = "no write was acknowledged";
+
+/// Ends a hang. A step with all its builds takes half as long on one processor.
+const RUN_TIME_MAX: Duration = Duration::from_secs(4 * 3600);
 
 struct Options {
     names: Vec<String>,
@@ -38,8 +41,7 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     if let Some(unknown) = options.names.iter().find(|name| !all.iter().any(|part| part.is_named(name))) {
         return Err(format!("no part \"{unknown}\"; `cargo ci release --list` names them"));
     }
-    let is_chosen = |part: &&Part| options.names.is_empty() || options.names.iter().any(|name| part.is_named(name));
-    let chosen: Vec<&Part> = all.iter().filter(is_chosen).collect();
+    let chosen = choose(&all, &options.names);
     if !options.list {
         if commit.ends_with(CHANGED) && options.names.is_empty() {
             return Err("the working tree has changes, so no result would count: commit them, or name the parts to try".to_owned());
@@ -56,6 +58,14 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     let scope = if options.names.is_empty() { "parts" } else { "named parts" };
     println!("{passed} of {} {scope} have passed on {commit}; the record is {}", chosen.len(), options.record.display());
     Ok(if passed == chosen.len() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// In the order of `names`, and each once. No name stands for all.
+fn choose<'a>(all: &'a [Part], names: &[String]) -> Vec<&'a Part> {
+    let place = |part: &&Part| names.iter().position(|name| part.is_named(name));
+    let mut chosen: Vec<&Part> = all.iter().filter(|part| names.is_empty() || place(part).is_some()).collect();
+    chosen.sort_by_key(place);
+    chosen
 }
 
 fn parse(arguments: &[String]) -> Result<Options, String> {
@@ -96,15 +106,16 @@ fn read_record(path: &Path, commit: &str) -> Result<Record, String> {
 
 /// A part that fails does not stop the others.
 fn run_parts(parts: &[&Part], commit: &str, options: &Options) -> Result<(), String> {
-    let (folder, begun) = (parts::folder(), Instant::now());
-    let lock = std::fs::create_dir_all(&folder).and_then(|()| File::create(folder.join("lock")));
-    let lock = lock.map_err(|error| format!("{}: {error}", folder.display()))?;
-    lock.try_lock().map_err(|error| format!("another `cargo ci release` seems to run in this checkout: {error}"))?;
+    let begun = Instant::now();
     // Now: a later build may replace the file, and the system then names it as deleted.
     let ci = std::env::current_exe().map_err(|error| format!("where this program lies: {error}"))?;
-    let mut record = read_record(&options.record, commit)?;
+    let earlier = Record::read(&options.record)?.entries.len();
     for part in parts {
-        let mut tried = Vec::new();
+        let _lock = workspace::lock(&parts::folder(), part.lock_name())?;
+        let mut record = read_record(&options.record, commit)?;
+        // By another command, since this one began.
+        let ended = record.entries.iter().skip(earlier).filter(|entry| entry.part == part.name && entry.outcome != Outcome::Begun);
+        let mut tried: Vec<String> = ended.map(|entry| entry.draw.clone()).collect();
         while let Some(next) = Standing::of(part, &record.entries, commit).next(!options.names.is_empty(), &tried) {
             if begun.elapsed() >= options.time_max {
                 println!("the time is over; the same command goes on from here");
@@ -115,7 +126,10 @@ fn run_parts(parts: &[&Part], commit: &str, options: &Options) -> Result<(), Str
                 Next::New => part.draw(fresh_seed()?, &record.entries)?,
             };
             println!("{}{}", part.name, if draw == NO_DRAW { String::new() } else { format!(", seed {draw}") });
+            let (started, used) = (Instant::now(), children::processor_seconds());
             run_once(part, &draw, part.prepare(&draw, &ci)?, commit, &mut record)?;
+            let used = children::processor_seconds().saturating_sub(used);
+            println!("      with its builds: {} s, and {used} s of processor time", started.elapsed().as_secs());
             tried.push(draw);
         }
     }
@@ -136,7 +150,7 @@ fn run_once(part: &Part, draw: &str, command: Command, commit: &str, record: &mu
     let path = parts::folder().join(format!("{}-{time_s}.log", part.name.replace('/', "-")));
     let (log, begun) = (Log::create(&path, false)?, Instant::now());
     log.append(&format!("{command:?}"));
-    let succeeded = log.with_progress(|| log.run(command))?;
+    let succeeded = log.with_progress(|| log.run_within(command, RUN_TIME_MAX))?;
     entry.seconds = begun.elapsed().as_secs();
     let output = log.into_text();
     (entry.outcome, entry.note) = judge(part.kind, succeeded, &output);
@@ -191,6 +205,14 @@ fn fresh_seed() -> Result<u64, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn parts_run_once_and_in_the_order_in_which_they_are_named() {
+        let all = parts::all().unwrap();
+        let chosen = choose(&all, &["soak", "test/edges", "test"].map(String::from));
+        assert!(chosen.iter().take(4).map(|part| &part.name).eq(["soak", "test/edges", "test/fmt", "test/scripts"]));
+        assert_eq!(choose(&all, &[]).len(), all.len());
+    }
 
     #[test]
     fn a_command_that_succeeds_has_not_passed_if_it_left_something_out() {

@@ -14,9 +14,12 @@ use crate::{chaos, clients, platforms, server};
 
 /// These read all pages of the manual, or name their commit.
 pub const OF_EACH_COMMIT: [&str; 2] = ["test/edges", "package"];
-/// Seeds of one slice of the swarm: enough for its choice to cover the pairs of features.
-const SWARM_SEEDS: &str = "100";
+/// Seeds of one slice of the swarm: a good third of its processor hour, so that the last slice exceeds the hour by little.
+const SWARM_SEEDS: &str = "60";
 const SWARM_SUMMARY: &str = "swarm.json";
+/// It sends the largest object that one PUT takes. The other clients stop just above what a server may keep in memory.
+const LARGEST_CLIENT: &str = "boto3";
+const OTHER_CLIENTS_SIZE_MAX: &str = "512MiB";
 /// The operator's named sequences.
 const SEQUENCES: [&str; 7] =
     ["nodes-added", "drives-edited", "node-only-listed", "machines-renewed", "unedited", "replacements", "upgrade"];
@@ -48,7 +51,7 @@ pub enum Kind {
     Platform(&'static str),
 }
 
-/// In the order in which they run.
+/// In the order in which they run unless they are named.
 pub fn all() -> Result<Vec<Part>, String> {
     let part = |name: &str, need, kind| Part { name: name.to_owned(), need, kind };
     let once = |name: &str, kind| part(name, Need::Runs(1), kind);
@@ -73,6 +76,16 @@ impl Part {
     pub fn is_named(&self, name: &str) -> bool {
         let name = if name == "upgrade" { "test/tests" } else { name };
         self.name.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
+    /// Parts with the same lock share files, and cannot run side by side.
+    pub fn lock_name(&self) -> &str {
+        match self.kind {
+            Kind::Client(_) => "clients",
+            Kind::Platform(_) => "platforms",
+            Kind::Step("scripts") => "console",
+            _ => self.name.rsplit('/').next().unwrap_or(&self.name),
+        }
     }
 
     /// The draw of a new run. Chaos takes one of the scenarios that `entries` have least often.
@@ -129,7 +142,8 @@ impl Part {
             Kind::Operator(Some("upgrade")) => chaos(&["operator", "upgrade", "--or-skip", "--released", &released()?.to_string_lossy()])?,
             Kind::Operator(Some(name)) => chaos(&["operator", name, "--or-skip"])?,
             Kind::Operator(None) => chaos(&["operator", "--seed", draw, "--or-skip"])?,
-            Kind::Client(name) => on_dist(command(ci, &["clients", "--only", name]))?,
+            Kind::Client(LARGEST_CLIENT) => on_dist(command(ci, &["clients", "--only", LARGEST_CLIENT]))?,
+            Kind::Client(name) => on_dist(command(ci, &["clients", "--only", name, "--max-size", OTHER_CLIENTS_SIZE_MAX]))?,
             Kind::Platform(name) => on_dist(command(ci, &["platforms", "--only", name]))?,
         };
         if self.kind == Kind::Step("tests") {

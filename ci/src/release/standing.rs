@@ -1,7 +1,7 @@
 //! What the record says of one part at one commit. Pure.
 //!
 //! Always holds: only a run on that commit, without changes, counts as a pass. A draw that failed or did not end, on any commit, must
-//! pass too: no other draw takes its place.
+//! pass too: no other draw takes its place. A later commit repeats the recorded draws before any new one.
 
 use super::parts::{Need, Part};
 use super::record::{CHANGED, Entry, NO_DRAW, Outcome};
@@ -60,7 +60,11 @@ impl<'a> Standing<'a> {
         }
         // On a changed tree nothing adds up, so one run is all.
         let is_futile = self.commit.ends_with(CHANGED) && !tried.is_empty();
-        (self.owed.is_empty() && self.failures().next().is_none() && !self.has_enough() && !is_futile).then_some(Next::New)
+        if !self.owed.is_empty() || self.failures().next().is_some() || self.has_enough() || is_futile {
+            return None;
+        }
+        let is_left = |draw: &&String| *draw != NO_DRAW && !self.ended.iter().any(|entry| entry.draw == **draw);
+        Some(self.entries.iter().map(|entry| &entry.draw).find(is_left).cloned().map_or(Next::New, Next::Again))
     }
 
     /// The verdict, and what explains it.
@@ -73,7 +77,7 @@ impl<'a> Standing<'a> {
         };
         let mut notes = Vec::new();
         if let Need::Seconds(needed) = self.need {
-            notes.push(format!("{} of {} minutes", self.passes().map(|entry| entry.seconds).sum::<u64>() / 60, needed / 60));
+            notes.push(format!("{} of {} minutes", self.seconds() / 60, needed / 60));
         }
         notes.extend(self.failures().chain(self.owed.iter().copied()).map(|entry| self.tell(entry)));
         if self.has_passed() {
@@ -108,8 +112,17 @@ impl<'a> Standing<'a> {
     fn has_enough(&self) -> bool {
         match self.need {
             Need::Runs(runs) => self.passes().count() >= runs,
-            Need::Seconds(seconds) => self.passes().map(|entry| entry.seconds).sum::<u64>() >= seconds,
+            Need::Seconds(seconds) => self.seconds() >= seconds,
         }
+    }
+
+    /// A draw counts with its longest pass on any commit, so that a faster replay calls for no new one. A pass of 0 s adds nothing.
+    fn seconds(&self) -> u64 {
+        let longest = |pass: &Entry| {
+            let same = self.entries.iter().filter(|entry| entry.draw == pass.draw && entry.outcome == Outcome::Passed && is_clean(entry));
+            same.map(|entry| entry.seconds).max()
+        };
+        self.passes().filter(|pass| pass.seconds > 0).filter_map(longest).sum()
     }
 
     fn passes(&self) -> impl Iterator<Item = &'a Entry> {
@@ -168,11 +181,19 @@ mod tests {
     #[test]
     fn slices_add_up_once_each_and_an_interrupted_one_is_repeated() {
         let some = ["old 9 passed 3500", "a 1 passed 1800", "a 1 passed 1800"];
-        assert_eq!(judge("swarm", "a", &some), ("open    30 of 60 minutes".into(), Some(Next::New)));
+        assert_eq!(judge("swarm", "a", &some), ("open    30 of 60 minutes".into(), again("9")));
         assert_eq!(judge("swarm", "a", &[&some[..], &["old 2 begun 0"]].concat()).1, again("2"));
         assert_eq!(judge("swarm", "a", &[&some[..], &["a 2 passed 1800"]].concat()), ("passed  60 of 60 minutes".into(), None));
         let later = judge("swarm", "b", &["a 1 passed 3600", "b 2 passed 60"]).0;
         assert_eq!(later, "open    1 of 60 minutes; passed on a, which does not count");
+    }
+
+    #[test]
+    fn after_a_mend_the_recorded_seeds_are_enough() {
+        let after = |lines: &[&str]| judge("chaos", "b", &[&["a 1 passed 900", "a 2 passed 900"], lines].concat()).1;
+        assert_eq!((after(&[]), after(&["b 1 passed 800"])), (again("1"), again("2")));
+        assert_eq!(after(&["b 1 passed 800", "b 2 passed 800"]), None);
+        assert_eq!(after(&["b 1 passed 800", "b 2 passed 0"]), Some(Next::New));
     }
 
     #[test]
