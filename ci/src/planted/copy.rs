@@ -15,7 +15,20 @@ fn folder() -> PathBuf {
 
 /// Makes the copy equal to the working tree `tree`, with the texts of `edited` in place of their files.
 pub fn update(tree: &Tree, edited: &BTreeMap<String, String>) -> Result<(), String> {
+    if !folder().join("tree").exists() && !folder().join("build").exists() && workspace::simulator().exists() {
+        copy_build()?;
+    }
     mirror(tree, edited, workspace::root(), &folder().join("tree"))
+}
+
+/// Begins with the simulator's build, so that its dependencies are not built again. Our own crates are, as their sources are written
+/// afterwards. Fingerprints come first: beside a running build, none is newer than what it describes.
+fn copy_build() -> Result<(), String> {
+    const COPY: &str = r#"rm -rf "$1.part"; mkdir -p "$1.part/sim/deps"; cp -pR .fingerprint build "$1.part/sim"
+        cp -p deps/lib* "$1.part/sim/deps"; mv "$1.part" "$1""#;
+    let mut shell = Command::new("sh");
+    shell.current_dir(workspace::target(Flavour::Simulation).join("sim")).args(["-ec", COPY, "sh"]).arg(folder().join("build"));
+    workspace::must("copying the simulator's dependencies", &mut shell)
 }
 
 /// The cargo command `command`, redirected to the copy.
