@@ -5,8 +5,8 @@ use std::process::{Command, ExitCode};
 use crate::tools;
 use crate::workspace::{self, Flavour};
 
-/// Below `ci/`.
-const FOLDERS: [&str; 3] = ["book", "hardware", "platforms"];
+/// From `ci/`.
+const FOLDERS: [&str; 4] = ["book", "hardware", "platforms", "../node/tests/released/make"];
 const LINTERS: [&str; 2] = ["mypy==2.5.0", "ruff==0.17.8"];
 /// boto3 and PyYAML come without types.
 const LINTS: [&str; 3] =

@@ -80,7 +80,7 @@ pub fn all(tier: Tier, wall: Option<u32>, may_use_nextest: bool) -> Result<Vec<S
         Step { needs: vec![has_npm()], ..Step::new("scripts", "lints and types of the console's scripts", [ci(&["console", "--lint"])]) },
         Step {
             needs: vec![(with(Command::new("python3"), &["-m", "ensurepip", "--version"]), "python3 with venv is not installed")],
-            ..Step::new("python", "lints and types of ci/hardware and ci/platforms", [ci(&["python"])])
+            ..Step::new("python", "lints and types of the typed Python scripts", [ci(&["python"])])
         },
         Step {
             needs: vec![has_deny()],

@@ -6,27 +6,16 @@ use protocol::lifecycle::DAY_MS;
 use runtime::process::block_on;
 use runtime::time::wall_ms;
 
-/// Shifts the wall clock of a process into which it is preloaded.
-const SHIM: &str = "#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <time.h>
-int clock_gettime(clockid_t id, struct timespec *now) {
-    static int (*true_clock)(clockid_t, struct timespec *);
-    if (!true_clock) true_clock = dlsym(RTLD_NEXT, \"clock_gettime\");
-    int result = true_clock(id, now);
-    if (id == CLOCK_REALTIME) now->tv_sec += DAYS * 86400L;
-    return result;
-}";
 const DEFAULT: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
     <Mode>COMPLIANCE</Mode><Days>30</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
 
 /// A store that got its cluster time from a clock that was off by `days`, and runs with the true one.
-fn founded_off_by(days: i32) -> Machines {
+fn founded_off_by(days: i64) -> Machines {
     let mut machines = Machines::new();
-    std::fs::write(machines.path("a1", "shim.c"), SHIM).unwrap();
-    machines.run("a1", &format!("cc -shared -fPIC -DDAYS={days} -o shim.so /shim.c -ldl"));
     machines.run("a1", "keepstone init --address a1.example.com:7100 --zone a /disks/1");
-    machines.serve("a1", "env LD_PRELOAD=./shim.so keepstone node");
+    machines.shift_clocks(days);
+    machines.serve("a1", "keepstone node");
+    machines.shift_clocks(0);
     machines.until("a1", "keepstone clock accept", "cluster time: 2");
     machines.stop("a1", "TERM");
     machines.serve("a1", "keepstone node");

@@ -11,17 +11,29 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 const NAMES: [&str; 5] = ["a1", "b1", "c1", "a2", "g1"];
+/// Shifts the wall clock of a process into which it is preloaded.
+const SHIM: &str = "#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <time.h>
+int clock_gettime(clockid_t id, struct timespec *now) {
+    static int (*true_clock)(clockid_t, struct timespec *);
+    if (!true_clock) true_clock = dlsym(RTLD_NEXT, \"clock_gettime\");
+    int result = true_clock(id, now);
+    if (id == CLOCK_REALTIME) now->tv_sec += DAYS * 86400L;
+    return result;
+}";
 
 /// All servers are killed when it is dropped.
 pub struct Machines {
     root: tempfile::TempDir,
     first_port: u16,
     servers: BTreeMap<String, Process>,
+    clock_shim: Option<PathBuf>,
 }
 
 impl Machines {
     pub fn new() -> Machines {
-        let machines = Machines { root: roomy_folder(), first_port: ports::reserve(), servers: BTreeMap::new() };
+        let machines = Machines { root: roomy_folder(), first_port: ports::reserve(), servers: BTreeMap::new(), clock_shim: None };
         NAMES.iter().for_each(|name| (1..=4).for_each(|disk| fs::create_dir_all(machines.path(name, &format!("disks/{disk}"))).unwrap()));
         machines
     }
@@ -33,6 +45,15 @@ impl Machines {
     /// The RPC port. S3 has the next one.
     pub fn port(&self, machine: &str) -> u16 {
         self.first_port + 2 * NAMES.iter().zip(0..).find(|(name, _)| **name == machine).unwrap().1
+    }
+
+    /// Shifts the wall clock of all that starts from now on. With 0 it is true again.
+    pub fn shift_clocks(&mut self, days: i64) {
+        self.clock_shim = (days != 0).then(|| {
+            fs::write(self.path("a1", "shim.c"), SHIM).unwrap();
+            self.run("a1", &format!("cc -shared -fPIC -DDAYS={days} -o /shim{days}.so /shim.c -ldl"));
+            self.path("a1", &format!("shim{days}.so"))
+        });
     }
 
     /// `line` with the machine's paths, and with local ports for all hosts.
@@ -50,6 +71,7 @@ impl Machines {
         command.arg("-c").arg(format!("exec {line}")).current_dir(self.root.path()).stdin(Stdio::null());
         command.env("PATH", format!("{}:/usr/bin:/bin", binaries.display()));
         command.env("KEEPSTONE_CONFIG", self.path(machine, "etc/keepstone/node.toml"));
+        command.envs(self.clock_shim.iter().map(|shim| ("LD_PRELOAD", shim)));
         command
     }
 

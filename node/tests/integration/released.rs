@@ -140,17 +140,40 @@ fn permissions_and_locks_still_hold_and_encrypted_objects_are_read_back() {
 }
 
 #[test]
+fn a_damaged_store_remembers_what_it_has_lost_and_serves_the_rest() {
+    for release in releases("want-damaged.json") {
+        let folder = tempfile::tempdir().unwrap();
+        archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
+        let (want, data) = (ExpectedAnswers::read(&release.join("want-damaged.json")), folder.path().join("data"));
+        let up = Up::start(&data);
+        want.assert_reports(&data);
+        block_on(async { nothing_wrong(&release, &want.check(&up.client()).await) });
+    }
+}
+
+#[test]
 fn a_backup_is_restored() {
-    for release in releases("backups.tar.zst") {
+    restore_each("backups.tar.zst", "--backup /backups");
+}
+
+#[test]
+fn a_metadata_copy_is_restored() {
+    restore_each("metadata-copy.txt", "--copy");
+}
+
+/// Each release that has the file `name` loses its metadata, and gets it back from what the flag `source` names.
+fn restore_each(name: &str, source: &str) {
+    for release in releases(name) {
         features::hold_remote(&release);
         let mut machines = crate::machines::Machines::new();
-        for name in ["one-process-killed.tar.zst", "backups.tar.zst"] {
-            archive::unpack(&release.join(name), &machines.path("a1", ""));
-        }
+        let unpack = |name| archive::unpack(&release.join(name), &machines.path("a1", ""));
+        let made_s = unpack("one-process-killed.tar.zst").max(unpack("backups.tar.zst"));
+        // No backup is restored before its date.
+        machines.shift_clocks(made_s.saturating_sub(runtime::time::wall_ms() / 1000).div_ceil(86_400) as i64);
         machines.run("a1", "rm -r /data/drive-*/raft");
         machines.start("a1", "keepstone up --data /data");
-        machines.until("a1", "keepstone group restore --backup /backups --data /data", "has no quorum");
-        machines.run("a1", "keepstone group restore --backup /backups --data /data --apply");
+        machines.until("a1", &format!("keepstone group restore {source} --data /data"), "has no quorum");
+        machines.run("a1", &format!("keepstone group restore {source} --data /data --apply"));
         machines.run("a1", "keepstone policy confirm --data /data --apply");
         machines.stop("a1", "TERM");
         machines.refuses("a1", "keepstone export /data --to /exported", "restore is not confirmed");

@@ -1,5 +1,5 @@
 //! Requests on the accounts, permissions, locks and encrypted objects of a release, with the answers that `fill-access.py` or
-//! `make-level-8.py` wrote down.
+//! a script of `make/` wrote down.
 
 use crate::accounts::Commands;
 use crate::admin::port::Port;

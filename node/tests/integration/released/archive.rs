@@ -9,18 +9,20 @@ const BLOCK: usize = 512;
 /// Zeros become holes in pieces of this size: most of what is stored is room that is kept.
 const PIECE: usize = 4096;
 
-/// Unpack a tar file, compressed with zstd, below `folder`.
-pub fn unpack(archive: &Path, folder: &Path) {
+/// Unpack a tar file, compressed with zstd, below `folder`. Returns the time of its newest entry, in seconds since 1970.
+pub fn unpack(archive: &Path, folder: &Path) -> u64 {
     let file = BufReader::new(File::open(archive).unwrap());
     let mut tar = ruzstd::decoding::StreamingDecoder::new(file).unwrap();
+    let mut newest_s = 0;
     loop {
         let mut header = [0; BLOCK];
         tar.read_exact(&mut header).unwrap();
         if header == [0; BLOCK] {
-            return;
+            return newest_s;
         }
         let text = |from: usize, to: usize| std::str::from_utf8(&header[from..to]).unwrap().trim_matches(['\0', ' ']).to_string();
         let number = |from: usize, to: usize| u64::from_str_radix(&text(from, to), 8).unwrap();
+        newest_s = newest_s.max(number(136, 148));
         let path = folder.join(text(0, 100));
         match header[156] {
             b'5' => fs::create_dir_all(&path).unwrap(),

@@ -5,133 +5,24 @@ Argument: the folder in which to make them. `keepstone`, `minio`, `tar` and `zst
 """
 
 import hashlib
-import http.server
 import json
 import os
-import re
-import shlex
 import shutil
 import socket
 import subprocess
-import sys
-import tempfile
-import threading
 import time
-import urllib.request
-from collections.abc import Callable
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-import boto3
 from botocore.awsrequest import AWSRequest
 
-KEYS = ("released", "released-secret")
-PASSWORD = "the-password-of-ann"
-ENABLED = {"Status": "Enabled"}
-processes = ExitStack()
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return server.getsockname()[1]
-
-
-def client(port: int, service: str = "s3") -> Any:
-    return boto3.client(service, "us-east-1", endpoint_url=f"http://127.0.0.1:{port}", aws_access_key_id=KEYS[0], aws_secret_access_key=KEYS[1])
-
-
-def until(is_so: Callable[[], object]) -> None:
-    end = time.monotonic() + 240
-    while not is_so():
-        assert time.monotonic() < end
-        time.sleep(0.5)
-
-
-def spawn(line: str, **variables: str) -> subprocess.Popen[bytes]:
-    process = processes.enter_context(subprocess.Popen(line.split(), env=os.environ | variables, stdout=subprocess.DEVNULL))
-    processes.callback(process.kill)
-    return process
-
-
-def is_ready(url: str) -> bool:
-    try:
-        return urllib.request.urlopen(url).status == 200
-    except OSError:
-        return False
-
-
-def private(name: str, text: str) -> str:
-    Path(name).write_text(text)
-    Path(name).chmod(0o600)
-    return name
-
-
-def pack(folder: str, archive: Path) -> None:
-    subprocess.run(["bash", "-o", "pipefail", "-c", f"tar --format=ustar -c {folder} | zstd -19 > {shlex.quote(str(archive))}"], check=True)
-
-
-class Store:
-    """A `keepstone up`, and what `integration/released/answers.rs` will expect of it."""
-
-    def __init__(self, data: str) -> None:
-        self.data, self.port, self.admin = data, free_port(), free_port()
-        self.s3 = client(self.port)
-        self.want: dict[str, Any] = dict(keys={}, passwords={}, commands=[], cases=[])
-        self.start()
-        until(lambda: self.report("status").get("level") == 8)
-
-    def start(self, flags: str = "", is_serving: bool = True) -> None:
-        line = f"keepstone up --data {self.data} --listen {self.port} --admin {self.admin} --metrics off {flags}"
-        self.process = spawn(line, KEEPSTONE_ACCESS_KEY=KEYS[0], KEEPSTONE_SECRET_KEY=KEYS[1])
-        until(lambda: is_ready(f"http://127.0.0.1:{self.port}/health/ready") if is_serving else self.report("status").get("nodes"))
-
-    def stop(self) -> None:
-        self.process.terminate()
-        self.process.wait()
-
-    def run(self, line: str, check: bool = True) -> str:
-        return subprocess.run(["keepstone", *line.split(), "--data", self.data], check=check, stdout=subprocess.PIPE, text=True).stdout
-
-    def report(self, line: str) -> Any:
-        return json.loads(self.run(f"{line} --json", check=False) or "{}")
-
-    def expect(self, caller: str, method: str, path: str, status: int = 200, **more: object) -> None:
-        self.want["cases"].append(dict(caller=caller, method=method, path=path, status=status, **more))
-
-    def expect_report(self, line: str, *keys: str) -> None:
-        """What the command prints now, reduced to these keys at any depth."""
-
-        def reduced(value: Any) -> Any:
-            if isinstance(value, dict):
-                return {key: reduced(field) for key, field in value.items() if key in keys}
-            return list(map(reduced, value)) if isinstance(value, list) else value
-
-        report = reduced(self.report(line))
-        assert all(f'"{key}":' in json.dumps(report) for key in keys), report
-        self.want["commands"].append(dict(line=line, json=report))
-
-    def put(self, bucket: str, key: str, size: int, **more: object) -> str:
-        body = (hashlib.sha256(f"{key} {len(self.want['cases'])}".encode()).digest() * size)[:size]
-        version = self.s3.put_object(Bucket=bucket, Key=key, Body=body, **more).get("VersionId")
-        self.expect("owner", "GET", f"/{bucket}/{key}", query={"versionId": version or "null"}, sha256=hashlib.sha256(body).hexdigest())
-        return version
-
-    def save(self, folder: Path) -> None:
-        self.process.kill()
-        self.process.wait()
-        folder.mkdir(exist_ok=True)
-        pack(self.data, folder / "one-process-killed.tar.zst")
-        lists = {name: ",\n".join(map(json.dumps, self.want.pop(name))) for name in ("commands", "cases")}
-        text = json.dumps(self.want)[:-1] + "".join(f', "{name}": [\n{rows}\n]' for name, rows in lists.items())
-        (folder / "want-access.json").write_text(text + "}\n")
-        shutil.rmtree(self.data)
+from store import ENABLED, KEYS, Store, client, free_port, is_ready, make, pack, private, processes, sign_in, spawn, until
 
 
 def takeover(store: Store) -> None:
-    other = Store("other")
+    other = Store("other", 8)
     other.s3.create_bucket(Bucket="taken")
-    store.want["keys"]["taken"] = re.findall(r'(?m)^(?:access|secret)_key = "(.*)"', other.run("access-key create --user taken --policy read-only"))
+    store.want["keys"]["taken"] = other.access_key("--user taken --policy read-only")
     other.run("backup create other-backups")
     secret = private("other.secret", other.run("encryption-key export"))
     other.stop()
@@ -173,37 +64,12 @@ def iam(store: Store) -> None:
         store.expect("gallery", "PUT", path, status)
     store.expect("expired", "PUT", "/managed/inline", 403)
     for query, shown in (
-        (dict(Action="GetUser", UserName="gallery"), [">/apps/<", ">red<"]),
-        (dict(Action="ListAccessKeys", UserName="gallery"), [">2100-01-01T"]),
-        (dict(Action="GetPolicy", PolicyArn=arn), [">v2<", ">has two versions<"]),
-        (dict(Action="GetPolicyVersion", PolicyArn=arn, VersionId="v1"), ["former"]),
+        ({"Action": "GetUser", "UserName": "gallery"}, [">/apps/<", ">red<"]),
+        ({"Action": "ListAccessKeys", "UserName": "gallery"}, [">2100-01-01T"]),
+        ({"Action": "GetPolicy", "PolicyArn": arn}, [">v2<", ">has two versions<"]),
+        ({"Action": "GetPolicyVersion", "PolicyArn": arn, "VersionId": "v1"}, ["former"]),
     ):
         store.expect("owner", "POST", "/", service="iam", query=dict(query, Version="2010-05-08"), contains=shown)
-
-
-def sign_in(store: Store) -> None:
-    """A password, a sign-out, and a sign-on whose provider has fixed keys, so that the tests fetch nothing."""
-
-    class Provider(http.server.BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            self.send_response_only(200)
-            self.end_headers()
-            self.wfile.write(json.dumps(dict(issuer=issuer, authorization_endpoint=f"{issuer}/a", token_endpoint=f"{issuer}/t")).encode())
-
-    store.run(f"operator create ann --scope view --password-file {private('password', PASSWORD)}")
-    store.want["passwords"]["ann"] = PASSWORD
-    url, login = f"http://127.0.0.1:{store.admin}/admin/v1/session", json.dumps(dict(name="ann", password=PASSWORD)).encode()
-    token = json.load(urllib.request.urlopen(urllib.request.Request(f"{url}/password", login, {"content-type": "application/json"})))["token"]
-    urllib.request.urlopen(urllib.request.Request(url, headers={"authorization": f"Bearer {token}"}, method="DELETE"))
-
-    provider = http.server.HTTPServer(("127.0.0.1", 0), Provider)
-    threading.Thread(target=provider.serve_forever, daemon=True).start()
-    issuer = f"http://127.0.0.1:{provider.server_port}"
-    store.run(f"oidc put {issuer} --audience console --keys-file {OIDC_KEYS}")
-    flags = "--client-id console --client-secret-file password --console-url https://console.test --admin-claim groups=storage"
-    store.run(f"sign-on put corp --issuer {issuer} {flags}")
-    store.expect_report("operator list", "operators", "name", "scope")
-    store.expect_report("sign-on list", "sign_ons", "name", "usable", "client_id", "operators", "scope", "claim", "value")
 
 
 def tiers(store: Store) -> None:
@@ -215,7 +81,10 @@ def tiers(store: Store) -> None:
     store.put("tiered", "archived", 150_000, StorageClass="INTELLIGENT_TIERING")
     store.stop()
     store.start("--lifecycle-every 1 --test-day-ms 100")
-    usage = lambda: store.report("usage --bucket tiered")["buckets"][0]["usage"]["tiers"]
+
+    def usage() -> Any:
+        return store.report("usage --bucket tiered")["buckets"][0]["usage"]["tiers"]
+
     until(lambda: [tier["bytes"] for name, tier in sorted(usage().items())] == [150_000, 0, 140_000])
     store.stop()
     store.start()
@@ -252,16 +121,24 @@ def recovered_child(store: Store) -> None:
 def copies(store: Store) -> None:
     """Versions with MinIO's ids, and an event that waits with one. A link to MinIO that knows of deletions by id."""
     port = free_port()
-    spawn(f"minio server --address 127.0.0.1:{port} minio", MINIO_ROOT_USER=KEYS[0], MINIO_ROOT_PASSWORD=KEYS[1], MINIO_BROWSER="off", MINIO_UPDATE="off")
+    spawn(
+        f"minio server --address 127.0.0.1:{port} minio",
+        MINIO_ROOT_USER=KEYS[0],
+        MINIO_ROOT_PASSWORD=KEYS[1],
+        MINIO_BROWSER="off",
+        MINIO_UPDATE="off",
+    )
     until(lambda: is_ready(f"http://127.0.0.1:{port}/minio/health/cluster"))
     minio, s3 = client(port), store.s3
-    keys = private("minio.toml", 'access_key = "%s"\nsecret_key = "%s"\n' % KEYS)
+    keys = private("minio.toml", 'access_key = "{}"\nsecret_key = "{}"\n'.format(*KEYS))
     for bucket in ("imported", "copy"):
         minio.create_bucket(Bucket=bucket)
         minio.put_bucket_versioning(Bucket=bucket, VersioningConfiguration=ENABLED)
     for text in ("older", "newer"):
         version = minio.put_object(Bucket="imported", Key="key", Body=text * 3000)["VersionId"]
-        store.expect("owner", "GET", "/imported/key", query={"versionId": version}, contains=[text], reply_headers={"x-amz-version-id": version})
+        store.expect(
+            "owner", "GET", "/imported/key", query={"versionId": version}, contains=[text], reply_headers={"x-amz-version-id": version}
+        )
     store.run(f"import http://127.0.0.1:{port}/imported --credentials-file {keys} --finish --accept uncounted")
 
     hook = processes.enter_context(socket.create_server(("127.0.0.1", 0)))
@@ -312,7 +189,7 @@ def splits(store: Store) -> None:
 
 
 def make_store(folder: Path) -> None:
-    store = Store("data")
+    store = Store("data", 8)
     for fill in (takeover, iam, sign_in, weights, tiers, recovered_child, copies, splits):
         fill(store)
     amounts = ("objects", "bytes", "uploads", "part_bytes", "metadata_bytes")
@@ -324,7 +201,7 @@ def make_store(folder: Path) -> None:
 
 def make_mirror(folder: Path) -> None:
     """Five voters fall to two. Then the store goes on from one drive, and the other returns."""
-    store = Store("data")
+    store = Store("data", 8)
     store.run("class set STANDARD replicas(2) --weaken")
     store.s3.create_bucket(Bucket="mirror")
     store.put("mirror", "before", 20_000)
@@ -349,9 +226,4 @@ def make_mirror(folder: Path) -> None:
     store.save(folder)
 
 
-OIDC_KEYS = Path(__file__).resolve().parents[3] / "crates/gateway/tests/oidc/sizes.json"
-out = Path(sys.argv[1]).resolve()
-with tempfile.TemporaryDirectory() as work, processes:
-    os.chdir(work)
-    make_store(out / "level-8")
-    make_mirror(out / "level-8-mirror")
+make({"level-8": make_store, "level-8-mirror": make_mirror})
