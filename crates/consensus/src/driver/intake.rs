@@ -2,6 +2,7 @@
 
 use super::upkeep::StopCause;
 use super::{Driver, TURN_BYTES_MAX};
+use crate::history::Comparison;
 use crate::input::Input;
 use crate::log::Key;
 use crate::replica::{Command, Replica};
@@ -244,9 +245,11 @@ impl Driver {
         }
         // Two branches may differ in their members, so these two pass even if the sender has left.
         if let Note::Compare { group, to, from: asker, id, recovery_number, position } = note {
-            let Some(comparison) = self.replicas.get(&key).and_then(|replica| replica.compare_with(id, recovery_number, &position)) else {
-                return;
-            };
+            let Some(replica) = self.replicas.get_mut(&key) else { return };
+            let Some(comparison) = replica.compare_with(id, recovery_number, &position) else { return };
+            if comparison == Comparison::Lacks && replica.yield_to_term(recovery_number, position.term) {
+                self.dirty.insert(key);
+            }
             return self.send_note(from, Note::Compared { group, to: asker, from: to, id, comparison });
         }
         if let Note::Compared { from: peer, id, comparison, .. } = note {

@@ -168,12 +168,26 @@ impl Replica {
         // This also finds branches that are older than the history.
         let has_other_entry = peer.index <= own.index && store.term(peer.index).is_ok_and(|term| term != peer.term);
         let comparison = if has_other_entry { Comparison::Diverged } else { store.history.compare(&own, store.last(), peer) };
-        // An old copy of a node that had all voters elects itself, so only its term can show that it is the group.
-        let is_spread = self.members.voters.windows(2).any(|pair| pair[0].node != pair[1].node);
-        let speaks_for_group = self.leads() && own.term == self.raw.raft.term && (is_spread || own.term >= peer.term);
+        let speaks_for_group = self.leads() && own.term == self.raw.raft.term && (self.is_spread() || own.term >= peer.term);
         // Replicas from before a recovery are left to its own rules.
         let may_prove = recovery_number == self.members.recovery_number() && (id != UNSIGNED || speaks_for_group);
         Some(if comparison == Comparison::Diverged && !may_prove { Comparison::Lacks } else { comparison })
+    }
+
+    /// A leader steps down for a peer that has committed in a later `term`, and returns true. The next one can prove that the peer has
+    /// diverged, even if the group is idle. Raft does the same, but not for a peer on whose branch this leader has left.
+    pub(crate) fn yield_to_term(&mut self, recovery_number: u64, term: u64) -> bool {
+        let yields = self.leads() && term > self.raw.raft.term && self.is_spread() && recovery_number == self.members.recovery_number();
+        if yields {
+            runtime::probe!("consensus-leader-yielded-to-a-question");
+            self.raw.raft.become_follower(term, raft::INVALID_ID);
+        }
+        yields
+    }
+
+    /// Whether several nodes have voters. An old copy of a node that had all elects itself, so only its term can show that it is the group.
+    fn is_spread(&self) -> bool {
+        self.members.voters.windows(2).any(|pair| pair[0].node != pair[1].node)
     }
 
     /// By the store alone: Raft's commit index may refer to entries that have not reached it.

@@ -249,6 +249,17 @@ fn a_newer_version_is_reported_to_each_new_leader_at_once_and_raised_at_once() {
 }
 
 #[test]
+fn a_leader_yields_to_a_later_term_unless_a_recovery_lies_between_or_its_node_has_all_voters() {
+    for (recovery_number, term, is_alone, yields) in [(0, 3, false, true), (0, 1, false, false), (1, 3, false, false), (0, 3, true, false)]
+    {
+        let mut replica = lonely_leader();
+        replica.members.voters.iter_mut().filter(|_| is_alone).for_each(|voter| voter.node = NodeId(1));
+        assert_eq!(replica.yield_to_term(recovery_number, term), yields);
+        assert_eq!((replica.leads(), replica.raw.raft.term), (!yields, if yields { term } else { 1 }));
+    }
+}
+
+#[test]
 fn a_command_whose_caller_is_gone_is_not_taken() {
     let mut replica = lonely_leader();
     let last = replica.raw.raft.raft_log.last_index();
