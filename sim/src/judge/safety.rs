@@ -45,7 +45,7 @@ struct Holding {
     lacking: BTreeMap<DriveId, String>,
 }
 
-#[derive(Debug)]
+#[derive(PartialEq, Debug)]
 enum Claim {
     AllIsWell,
     /// All is kept without so many drives, whichever they are.
@@ -99,7 +99,7 @@ impl<'a> StatusAudit<'a> {
         let stopping: Vec<NodeId> = cluster.members().filter_map(|index| cluster.id(index)).choose_multiple(&mut self.random, count);
         let lives = || (0..cluster.machines.len()).map(|index| cluster.starts(index)).sum::<u64>();
         let (before, earlier) = (lives(), std::mem::replace(&mut self.earlier, judge.holdings()));
-        let (asking, nodes) = (cluster.clone(), stopping.clone());
+        let (asking, nodes, former_drives) = (cluster.clone(), stopping.clone(), judge.drives());
         let question = async move {
             let overview = asking.following_operator().brief_overview(&nodes, now() + ANSWER).await;
             (overview.json(), overview.ok_to_stop(&nodes).is_ok())
@@ -109,6 +109,9 @@ impl<'a> StatusAudit<'a> {
         let (problems, drives) = (problems(&status), judge.drives());
         let are_drives_well = problems.keys().all(|code| OF_CLOCKS.contains(&code.as_str()));
         let mut claims = if are_drives_well { claims_when_well(&status["survival"], &drives) } else { Vec::new() };
+        // The answer may rest on the zones from before a change that came meanwhile.
+        let former_claims = claims_when_well(&status["survival"], &former_drives);
+        claims.retain(|claim| former_claims.contains(claim));
         let stopped = drives.iter().filter(|(_, place)| stopping.contains(&place.node)).map(|(id, _)| id);
         claims.extend(may_stop.then(|| Claim::OkToStop(stopped.collect())));
         if !claims.is_empty() && lives() == before {
