@@ -499,11 +499,13 @@ impl Logs {
         changes.min().map_or(end, |change| end.min(change))
     }
 
+    /// The entry at a committed `index`. A quorum goes first: a deposed leader and the learners of a split may outnumber it.
     fn held_by_most(&self, group: GroupId, index: u64) -> Option<LoggedEntry> {
         let mut terms: BTreeMap<u64, (usize, &LoggedEntry)> = BTreeMap::new();
         for entry in self.logs(group).filter_map(|log| log.entries.get(&index)) {
             terms.entry(entry.term).or_insert((0, entry)).0 += 1;
         }
-        terms.into_iter().max_by_key(|(term, (count, _))| (*count, *term)).map(|(_, (_, entry))| entry.clone())
+        let has_quorum = |term: u64| self.is_quorum(self.members(group), group, |log| log.is_some_and(|log| log.holds(index, term)));
+        terms.into_iter().max_by_key(|(term, (count, _))| (has_quorum(*term), *count, *term)).map(|(_, (_, entry))| entry.clone())
     }
 }
