@@ -6,7 +6,7 @@ use rand_chacha::ChaCha12Rng;
 
 use super::layout::{Layout, Lineup};
 use super::one;
-use crate::scenario::{Cluster, Hardware};
+use crate::scenario::Hardware;
 
 pub(super) struct Changes {
     /// `[[change]]` tables, in order.
@@ -64,12 +64,12 @@ impl Changes {
         }
         if let Some(late) = layout.late {
             changes.goes_through(Lineup::of(cluster).without(late, cluster));
-            changes.push(changes.bring_in(late, cluster), random);
+            changes.push(changes.bring_in(late, layout), random);
         }
         for _ in 0..count {
             let steps =
                 [Step::NewScheme, Step::NewScheme, Step::Renew, Step::Renew, Step::CancelledDrain, Step::NewAddress, Step::WrongZone];
-            changes.take(one(random, &steps), cluster, random);
+            changes.take(one(random, &steps), layout, random);
         }
         if pauses_balance {
             changes.push(vec!["resume balance".to_owned()], random);
@@ -78,7 +78,8 @@ impl Changes {
     }
 
     /// Does nothing if the cluster is too small for the step.
-    fn take(&mut self, step: Step, cluster: &Cluster, random: &mut ChaCha12Rng) {
+    fn take(&mut self, step: Step, layout: &Layout, random: &mut ChaCha12Rng) {
+        let cluster = &layout.cluster;
         let (whole, node) = (Lineup::of(cluster), random.random_range(0..cluster.nodes()));
         match step {
             Step::NewScheme => {
@@ -99,7 +100,7 @@ impl Changes {
                 self.goes_through(rest);
                 if matches!(step, Step::Renew) {
                     commands.push(format!("remove {hardware}"));
-                    commands.extend(self.bring_in(hardware, cluster));
+                    commands.extend(self.bring_in(hardware, layout));
                 }
                 self.push(commands, random);
                 self.drains.push((self.at, hardware));
@@ -123,10 +124,17 @@ impl Changes {
         }
     }
 
-    /// New drives may wait until a class is set.
-    fn bring_in(&self, hardware: Hardware, cluster: &Cluster) -> Vec<String> {
-        let verb = if matches!(hardware, Hardware::Drive { .. }) { "add" } else { "join" };
-        vec![format!("{verb} {hardware}"), self.set_class(Lineup::of(cluster).promise(self.scheme))]
+    /// A machine joins with its first drives, so a late one is added again. New drives may wait until a class is set.
+    fn bring_in(&self, hardware: Hardware, Layout { cluster, late, .. }: &Layout) -> Vec<String> {
+        let mut commands = match (hardware, *late) {
+            (Hardware::Drive { .. }, _) => vec![format!("add {hardware}")],
+            (_, Some(late @ Hardware::Drive { node, drive })) if hardware.drives(cluster).contains(&(node, drive)) => {
+                vec![format!("join {hardware}"), format!("add {late}")]
+            }
+            _ => vec![format!("join {hardware}")],
+        };
+        commands.push(self.set_class(Lineup::of(cluster).promise(self.scheme)));
+        commands
     }
 
     fn set_class(&self, promise: &str) -> String {

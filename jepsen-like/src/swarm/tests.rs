@@ -12,7 +12,8 @@ fn parsed(seed: u64) -> Scenario {
 
 #[test]
 fn every_seed_draws_the_same_sound_scenario_with_minutes_of_faults() {
-    for seed in (0..150).chain(u64::MAX - 10..=u64::MAX) {
+    let renews_a_late_drive_and_its_zone = 60_568_690_077;
+    for seed in (0..150).chain([renews_a_late_drive_and_its_zone]).chain(u64::MAX - 10..=u64::MAX) {
         assert_eq!(scenario(seed), scenario(seed));
         let scenario = parsed(seed);
         let planned = faults(&scenario, &Shape::of(&scenario), seed).unwrap();
