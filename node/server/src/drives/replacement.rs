@@ -49,6 +49,9 @@ pub const REFUSED: &str = "refused: ";
 pub const NO_REQUEST: &str = "it holds no request";
 /// How the cause begins while a request waits for a quorum.
 const NO_ROOT_GROUP: &str = "the root group does not answer";
+/// Why a request waits in a process that stands aside. A clone has its original's requests, and would put its own disk into the map.
+const MAY_BE_A_CLONE: &str =
+    "no other node has reached this process at the node's address, so it may be a clone: check the address and the port";
 /// A further line of a request, which the node adds before it gives up a drive.
 const BEGUN: &str = "begun";
 /// Any text counts: a crash while the mark is added may leave other bytes behind a request.
@@ -163,6 +166,9 @@ impl DriveReplacer {
 
     /// Returns the cause if the request must wait.
     async fn add(&self, place: usize, disk: &Arc<dyn Disk>, request: &AdditionRequest) -> Option<String> {
+        if self.rpc.stands_aside() {
+            return Some(MAY_BE_A_CLONE.to_owned());
+        }
         match addition::add(&self.follower, place, disk, request).await {
             Ok(new) => match self.take_in(place, disk, new).await {
                 Ok(()) => tracing::info!(drive = disk.label(), id = %new, "a drive was added"),
@@ -276,6 +282,10 @@ pub(crate) async fn replace(
             return ready;
         }
     };
+    if placement.stands_aside() {
+        causes.extend(asked.iter().map(|(_, request)| (request.place, MAY_BE_A_CLONE.to_owned())));
+        return ready;
+    }
     // The root group may have taken long.
     let mut standing = Vec::new();
     for (disk, request) in asked {
