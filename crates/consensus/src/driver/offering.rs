@@ -63,8 +63,12 @@ impl Driver {
         replica.offers.offered_at = Some(time::now());
         let disk = self.disk.clone();
         self.jobs.push(Box::pin(async move {
-            let rows = frozen.frozen.clone();
-            let result = disk::run(&disk, move || catching(|| rows.digest())).await;
+            // The job owns the state. If this task were cancelled and closed it, that would wait for the job's read of the drive.
+            let prove = move || {
+                let result = catching(|| frozen.frozen.digest());
+                (frozen, result)
+            };
+            let (frozen, result) = disk::run(&disk, prove).await;
             FinishedJob::Proved { key, frozen, result }
         }));
     }
