@@ -174,7 +174,7 @@ fn restore_each(name: &str, source: &str) {
         machines.start("a1", "keepstone up --data /data");
         machines.until("a1", &format!("keepstone group restore {source} --data /data"), "has no quorum");
         machines.run("a1", &format!("keepstone group restore {source} --data /data --apply"));
-        machines.run("a1", "keepstone policy confirm --data /data --apply");
+        machines.until("a1", "keepstone policy confirm --data /data --apply", "");
         machines.stop("a1", "TERM");
         machines.refuses("a1", "keepstone export /data --to /exported", "restore is not confirmed");
         let up = Up::start(&machines.path("a1", "data"));

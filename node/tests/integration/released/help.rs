@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-/// A default that was a wrong measurement: it counted the wait before a rebuild.
-const CORRECTED: &str = "--rebuild-rate by default 19MiB";
+/// Wrong estimates of `plan`. The first counted the wait before a rebuild, and the second ignored the drives and links.
+const CORRECTED: [&str; 2] = ["--rebuild-rate by default 19MiB", "--rebuild-rate by default 170MiB"];
 
 /// What `released` (each command's `--help` behind a line `$ keepstone COMMAND --help`) offers and `today` does not, and what is asked for
 /// only today.
@@ -24,7 +24,8 @@ pub fn missing(released: &str, today: impl Fn(&[&str]) -> String) -> Vec<String>
         let hidden: Vec<&str> =
             gone().filter_map(|gone| gone.strip_suffix(" VALUE")).filter(|flag| has_help(&format!("{flag} 1"))).collect();
         let is_hidden = |offer: &str| offer.split(' ').next().is_some_and(|flag| hidden.contains(&flag));
-        let gone = gone().filter(|gone| *gone != CORRECTED && !is_hidden(gone) && !gone.strip_prefix("command ").is_some_and(has_help));
+        let gone = gone()
+            .filter(|gone| !CORRECTED.contains(&gone.as_str()) && !is_hidden(gone) && !gone.strip_prefix("command ").is_some_and(has_help));
         wrong.extend(gone.map(|gone| format!("{command}: no {gone}")));
         let renamed = before.needed.iter().filter(|needed| is_hidden(needed)).count();
         wrong.extend(now.needed.difference(&before.needed).skip(renamed).map(|new| format!("{command}: needs {new}")));
