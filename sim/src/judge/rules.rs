@@ -295,6 +295,7 @@ impl Rules {
             };
             let standing = self.buckets.entry(id).or_insert(BucketState::new(id, state, row.attempt, row.share));
             (standing.state, standing.attempt, standing.versioning) = (state, row.attempt, row.versioning);
+            standing.last_rank = standing.last_rank.or(amended.rows().get(&metadata::keys::ranking(id)).map(|_| 0));
         }
     }
 
