@@ -204,13 +204,21 @@ impl KeyInspector<'_> {
         let mut compared = Vec::new();
         for version in versions {
             let mut it = self.look_at(version, theirs).await?;
-            if version.is_current && version.state == VersionState::Pending && self.facts.serves_lost_version(versions, theirs) {
+            let is_queued = version.is_current && version.state == VersionState::Pending;
+            if is_queued && self.facts.serves_lost_version(versions, theirs) && !self.has_served_version(&version.key, theirs).await? {
                 it.comparison = Comparison::Different(GapKind::NotCurrent);
                 it.reason = Some("it is still queued, and the remote has a version that the restore may have lost".to_owned());
             }
             compared.push(it);
         }
         Ok(compared)
+    }
+
+    /// Whether this side has the current version of a Keepstone remote. A page may end before that version of the key.
+    async fn has_served_version(&self, key: &str, theirs: &[Entry]) -> Result<bool, Error> {
+        let id = latest(theirs).and_then(|entry| RankedId::parse(entry.version_id.as_deref()?));
+        let Some(id) = id.filter(|_| self.facts.kind == RemoteKind::Keepstone) else { return Ok(false) };
+        Ok(self.fetch_version(key, Some(VersionId::Ranked(id))).await?.is_some())
     }
 
     fn look_at_listing(&self, version: &LocalVersion, theirs: &[Entry]) -> ComparedVersion {
