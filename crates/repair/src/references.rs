@@ -34,17 +34,22 @@ pub(crate) async fn check_founding(placement: &placement::Client, lineages: &[Gr
 /// Fails if the root group or one of `partitions` may have lost commands, and no operator has accepted that. Call it after the answers
 /// that it is to vouch for: only they reveal a group recovery.
 pub(crate) async fn check_trusted(placement: &placement::Client, partitions: &Partitions) -> Result<(), String> {
+    why_untrusted(placement, partitions).await.map_err(|error| error.to_string())?.map_or(Ok(()), |why| Err(why.to_owned()))
+}
+
+/// As [`check_trusted`], but fails only if the root group does not answer.
+pub(crate) async fn why_untrusted(
+    placement: &placement::Client,
+    partitions: &Partitions,
+) -> Result<Option<&'static str>, placement::Error> {
     if partitions.has_gone_back() {
-        return Err("a partition has gone back to an earlier state, and may have lost references".to_owned());
+        return Ok(Some("a partition has gone back to an earlier state, and may have lost references"));
     }
-    if !placement.diverged_groups(now() + WAIT).await.map_err(|error| error.to_string())?.is_empty() {
-        return Err("a diverged replica may hold references that its group has lost: see `keepstone metadata-group confirm`".to_owned());
+    if !placement.diverged_groups(now() + WAIT).await?.is_empty() {
+        return Ok(Some("a diverged replica may hold references that its group has lost: see `keepstone metadata-group confirm`"));
     }
-    match placement.are_confirmed(partitions.recoveries(), now() + WAIT).await {
-        Ok(true) => Ok(()),
-        Ok(false) => Err("a recovered group may have lost references: see `keepstone metadata-group confirm`".to_owned()),
-        Err(error) => Err(error.to_string()),
-    }
+    let are_confirmed = placement.are_confirmed(partitions.recoveries(), now() + WAIT).await?;
+    Ok((!are_confirmed).then_some("a recovered group may have lost references: see `keepstone metadata-group confirm`"))
 }
 
 /// Whether `partition` was recovered, as far as its answers have shown, and no operator has confirmed that.

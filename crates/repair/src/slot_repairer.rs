@@ -6,9 +6,11 @@
 mod beyond_repair;
 mod comparing;
 mod fill;
+mod fill_error;
 mod following;
 mod holders;
 mod last_copies;
+mod left_behind;
 mod passes;
 mod progress;
 mod proving;
@@ -18,7 +20,7 @@ mod shard;
 mod vacuum;
 
 use crate::losses::Losses;
-use fill::FillError;
+use fill_error::FillError;
 use last_copies::NeededStrays;
 use metadata::{Partitions, Walks};
 use placement::{DriveRoom, Error, RoomySlot, Work};

@@ -2,16 +2,19 @@
 //!
 //! Always holds (I7): a rebuilt shard is written only if it matches its writer's checksum. The slot counts only after all of it was read
 //! back. It holds every referenced blob, with two exceptions (see `check_gaps`): the sources are lost for good, or they have too few
-//! shards while stray slots hold last copies. A rebuild in place keeps what its file had of such a blob.
+//! shards while stray slots hold last copies. A rebuild in place keeps what its file had of such a blob. Garbage that
+//! the layout has deleted [does not return](super::left_behind).
 
 use super::SlotRepairer;
+use super::fill_error::{FillError, refused, stuck};
+use super::left_behind::Urgency;
 use super::shard::{RebuildOutcome, agreed, shard_bytes};
 use crate::loss_survey::{request_searches, uses_rows};
 use crate::sources::{ListedBlob, Sources, reported_copies};
 use futures::stream::{StreamExt, iter};
 use placement::{FillFailure, Plan, Work};
 use protocol::layout::SlotAddress;
-use protocol::{BlobId, Epoch, SlotIndex, SlotPlace, Volume, VolumeState};
+use protocol::{BlobId, SlotIndex, SlotPlace, Volume, VolumeState};
 use runtime::sync::Semaphore;
 use runtime::time::{now, sleep};
 use std::collections::BTreeSet;
@@ -33,29 +36,6 @@ const NAMED_AT_ONCE: usize = 10_000;
 const LATER_MAX: usize = 10_000;
 const LATER_TRIES: usize = 5;
 const LATER_PAUSE: Duration = Duration::from_secs(3);
-
-/// Why a slot was not filled.
-#[derive(Debug)]
-pub(crate) enum FillError {
-    /// The work was finished or abandoned.
-    Over,
-    /// It cannot be done there, or not now.
-    Stuck(FillFailure),
-}
-
-/// A failure for which the target drive is not at fault.
-fn stuck(why: impl ToString) -> FillError {
-    FillError::Stuck(FillFailure { why: why.to_string(), target: false, seen: Epoch(0) })
-}
-
-/// A failure of the target drive.
-fn refused(error: impl Into<storage::Error>) -> FillError {
-    let why = match error.into() {
-        storage::Error::Full => placement::NO_ROOM.to_owned(),
-        error => error.to_string(),
-    };
-    FillError::Stuck(FillFailure { why, target: true, seen: Epoch(0) })
-}
 
 /// Blobs that the new slot does not get, and how it compares with the current one.
 #[derive(Default)]
@@ -116,11 +96,13 @@ impl SlotRepairer {
                 return Err(stuck(format!("{} blobs of it cannot be read now", later.len())));
             }
         }
-        let named = self.named(left_behind.iter().map(|found| found.blob)).await?;
-        // After a group recovery, an unreferenced blob may be all that is left of an acknowledged write.
-        let keeps_all = crate::references::check_trusted(&self.placement, &self.partitions()).await.is_err();
-        let (living, dead): (Vec<ListedBlob>, Vec<ListedBlob>) =
-            left_behind.into_iter().partition(|found| keeps_all || named.contains(&found.blob));
+        let urgency = match sources.are_complete() {
+            true if !saves && sources.has_whole_list(slot) => Urgency::Move,
+            true => Urgency::Rebuild,
+            false => Urgency::Rescue,
+        };
+        let kept = self.still_needed(volume.id, left_behind.iter().map(|found| found.blob).collect(), urgency).await?;
+        let (living, dead): (Vec<ListedBlob>, Vec<ListedBlob>) = left_behind.into_iter().partition(|found| kept.contains(&found.blob));
         missing.dead.extend(dead.into_iter().map(|found| found.blob));
         for chunk in chunks(living.into_iter(), &volume) {
             later.extend(self.rebuild(&volume, slot, to, chunk, &mut filling, &mut missing).await?);

@@ -20,8 +20,6 @@ use storage::Slot;
 const PATIENCE: Duration = Duration::from_secs(8);
 /// Most slots in one report.
 const TOLD_MAX: usize = 256;
-/// Entries per page of a garbage queue.
-const GARBAGE_PAGE: u32 = 256;
 
 /// This node's stray slots with last copies: when each was first found, and the volume's epoch at the latest check.
 pub(crate) type NeededStrays = BTreeMap<(DriveId, SlotAddress), (Instant, Epoch)>;
@@ -53,7 +51,7 @@ impl SlotRepairer {
             if !named.is_empty() && !counts_garbage {
                 let queued = match garbage.take() {
                     Some(queued) => queued,
-                    None => self.fetch_garbage(volume.id).await,
+                    None => self.certain_garbage(volume.id).await,
                 };
                 named.retain(|blob| !queued.contains(blob));
                 garbage = Some(queued);
@@ -70,22 +68,9 @@ impl SlotRepairer {
         }
     }
 
-    /// Blobs of `volume` that are certainly garbage, as far as the queues can be read within [`ANSWER_WAIT`]. A queue shows only the next
-    /// step of each entry, but later steps have no tombstones yet.
-    async fn fetch_garbage(&self, volume: VolumeId) -> BTreeSet<BlobId> {
-        let (deadline, mut garbage) = (now() + ANSWER_WAIT, BTreeSet::new());
-        let mut cover = self.partitions().cover_in_turn();
-        while let Ok(Some(visit)) = cover.next_visit() {
-            let mut after = None;
-            while now() < deadline
-                && let Ok(entries) =
-                    visit.walks.garbage(visit.partition, after, runtime::shrinkable("garbage-page", GARBAGE_PAGE, 16), deadline).await
-                && let Some(last) = entries.last()
-            {
-                after = Some(last.id);
-                garbage.extend(entries.iter().flat_map(|entry| &entry.blobs).filter(|blob| blob.volume == volume).map(|blob| blob.blob));
-            }
-        }
+    /// Blobs of `volume` that are certainly garbage, as far as the queues can be read.
+    async fn certain_garbage(&self, volume: VolumeId) -> BTreeSet<BlobId> {
+        let mut garbage = self.fetch_garbage(volume).await.blobs;
         // A command that a group recovery has lost may have locked their objects.
         if !garbage.is_empty() && crate::references::check_trusted(&self.placement, &self.partitions()).await.is_err() {
             garbage.clear();

@@ -3,9 +3,9 @@
 use super::bench::{Bench, EPOCH, EncodedBlob, File};
 use super::groups::BUCKETS;
 use erasure::Code;
-use metadata::{StoredEntry, StoredPosition};
+use metadata::{Garbage, GarbageId, StoredEntry, StoredPosition};
 use protocol::layout::ShardHeader;
-use protocol::{BlobId, BlobRef, BucketId, Epoch, GroupId, Home, WriterId};
+use protocol::{BlobId, BlobRef, BucketId, Epoch, GroupId, Home, Revision, WriterId};
 use rand::Rng;
 
 pub type RecordKey = (GroupId, StoredPosition);
@@ -76,6 +76,13 @@ impl Bench {
     pub fn reference(&mut self, blob: BlobId) -> RecordKey {
         let partition = self.some_partition();
         self.record(partition, &[blob])
+    }
+
+    /// A garbage entry of one step.
+    pub fn queue_blob(&self, partition: GroupId, ordinal: u8, blob: BlobId) {
+        let (id, home) = (GarbageId { revision: Revision(1), ordinal }, Home { bucket: BucketId(1), key_hash: 1 });
+        let entry = Garbage { id, home, blobs: vec![self.blob_ref(blob)], through: 0, more: false };
+        self.state().queue.push((partition, entry));
     }
 
     /// A new object of these blobs.

@@ -24,6 +24,16 @@ pub enum Ending<'a> {
     Abandoned,
 }
 
+/// The state of a garbage queue while a slot moves back.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Queue {
+    Readable,
+    EmptiedMeanwhile,
+    Unreadable,
+    UnreadableInARebuild,
+    Recovered,
+}
+
 use Ending::{Abandoned, Filled, FilledInDoubt, FilledWithLoss};
 
 impl Bench {
@@ -223,6 +233,48 @@ impl Bench {
         self.lose_own(true);
         self.fill().await;
         self.ends(Filled(&[deleted])).await
+    }
+
+    /// The target's old file has a blob that the layout has deleted, and whose entry has not left the queue yet.
+    pub async fn moves_back_to_garbage(&mut self, queue: Queue) -> Verdict {
+        let (old, partition) = ((HOME, self.slot), self.some_partition());
+        self.stock().await;
+        self.store(&[old]).await;
+        // A read may still need garbage that the layout has.
+        let (deleted, waiting) = ([self.put(&[old]).await], self.put(&self.layout()).await);
+        self.queue_blob(partition, 0, waiting);
+        self.queue_blob(partition, 1, deleted[0]);
+        if queue == Queue::UnreadableInARebuild || (queue != Queue::Unreadable && self.maybe("a rebuild", 2)) {
+            self.lose_own(true);
+        }
+        match queue {
+            Queue::Unreadable | Queue::UnreadableInARebuild => _ = self.state().refused.insert((Call::Garbage, Some(partition.0))),
+            Queue::Recovered => self.recover(partition),
+            Queue::Readable | Queue::EmptiedMeanwhile => {}
+        }
+        self.fill().await;
+        if queue == Queue::EmptiedMeanwhile {
+            self.hold(Call::Garbage).await?;
+            self.state().queue.pop();
+            self.release();
+        }
+        let ending = match queue {
+            Queue::Readable | Queue::EmptiedMeanwhile => Filled(&deleted),
+            Queue::Unreadable => Abandoned,
+            Queue::UnreadableInARebuild | Queue::Recovered => Filled(&[]),
+        };
+        self.ends(ending).await
+    }
+
+    /// The slot was never created: its drive has the file of a forgotten volume with the same id.
+    pub async fn leaves_a_file_of_another_scheme(&mut self) -> Verdict {
+        self.stock_with(0, &self.others.clone()).await;
+        let (present, n) = ((self.scheme, self.k, self.m), self.scheme.total());
+        (self.scheme, self.k, self.m) = (protocol::Scheme::Replicas { n: n as u8 }, 1, n - 1);
+        let forgotten = self.put(&[self.own()]).await;
+        (self.scheme, self.k, self.m) = present;
+        self.fill().await;
+        self.ends(Filled(&[forgotten])).await
     }
 
     /// What cannot be done now is retried without a new start, and work that is over ends.

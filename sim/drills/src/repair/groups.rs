@@ -240,6 +240,7 @@ async fn query_partition(script: &Script, group: GroupId, query: partition::Quer
     use partition::Query;
     let call = match query {
         Query::Named { .. } => Call::Named,
+        Query::Garbage { .. } => Call::Garbage,
         Query::Stored { .. } => Call::Stored,
         Query::Lifecycles { .. } => Call::Lifecycles,
         Query::Ahead { .. } => Call::Walk,

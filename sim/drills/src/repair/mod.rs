@@ -30,6 +30,7 @@ mod strays;
 use crate::Verdict;
 use crate::cluster::on_own_machine;
 use bench::{Bench, DRIVE_BYTES, DRIVES};
+use fills::Queue;
 use futures::future::join_all;
 use protocol::Scheme;
 use rand::seq::IndexedRandom;
@@ -87,10 +88,12 @@ enum Case {
     UnconfirmedExpiry,
     BulkAudit,
     Removal,
+    OtherScheme,
+    MoveBack(Queue),
 }
 
 /// Each case, and how often a run goes through it.
-const CASES: [(Case, usize); 35] = [
+const CASES: [(Case, usize); 41] = [
     (Case::Fill, 8),
     (Case::Quorum, 6),
     (Case::Lists, 8),
@@ -126,6 +129,12 @@ const CASES: [(Case, usize); 35] = [
     (Case::GapOfAMove, 2),
     (Case::UnlistedLoss, 1),
     (Case::UnlistedOrphan, 1),
+    (Case::MoveBack(Queue::Readable), 1),
+    (Case::MoveBack(Queue::EmptiedMeanwhile), 1),
+    (Case::MoveBack(Queue::Unreadable), 1),
+    (Case::MoveBack(Queue::UnreadableInARebuild), 1),
+    (Case::MoveBack(Queue::Recovered), 1),
+    (Case::OtherScheme, 1),
 ];
 
 /// These come once more, each alone: only then does a warning in the log tell something about them.
@@ -172,6 +181,8 @@ async fn go_through(case: Case, mut bench: Bench) -> Verdict {
         Case::GapOfAMove => bench.moves_without_a_lost_blob().await,
         Case::Deletion => bench.meets_a_deletion().await,
         Case::StraySources => bench.reads_stray_slots().await,
+        Case::MoveBack(queue) => bench.moves_back_to_garbage(queue).await,
+        Case::OtherScheme => bench.leaves_a_file_of_another_scheme().await,
         Case::Salvage => bench.goes_stripe_by_stripe().await,
         Case::Delay => bench.is_delayed().await,
         Case::Target => bench.blames_its_target().await,

@@ -38,6 +38,7 @@ pub enum Call {
     // To a partition.
     Named,
     Stored,
+    Garbage,
     Settle,
     Collect,
     Lifecycles,

@@ -3,10 +3,9 @@
 use super::bench::{Bench, EPOCH, HOME, NEVER, SPARE, place};
 use super::script::Call;
 use crate::{Verdict, demand};
-use metadata::{Garbage, GarbageId};
 use placement::LastCopy;
 use placement::root::volumes::FIRST;
-use protocol::{BucketId, Epoch, Home, Revision, VolumeId, VolumeState};
+use protocol::{Epoch, VolumeId, VolumeState};
 use sim::log;
 
 /// In seconds.
@@ -133,9 +132,7 @@ impl Bench {
         self.stock_with(2, &[&layout[..], &[stray]].concat()).await;
         for ordinal in 0..self.pick(&[1, 15]) {
             let blob = self.put(&[layout[0], stray]).await;
-            let (id, home) = (GarbageId { revision: Revision(1), ordinal }, Home { bucket: BucketId(1), key_hash: 1 });
-            let entry = Garbage { id, home, blobs: vec![self.blob_ref(blob)], through: 0, more: false };
-            self.state().queue.push((partition, entry));
+            self.queue_blob(partition, ordinal, blob);
         }
         self.silence(layout[0].0);
         self.keep(NEVER, STAY).await;
@@ -144,7 +141,7 @@ impl Bench {
         match self.pick(&["a last copy", "a group recovery", "an unreadable queue", "too few slots"]) {
             "a last copy" => _ = self.store(&[stray]).await,
             "a group recovery" => self.recover(partition),
-            "an unreadable queue" => _ = self.state().refused.insert((Call::Other, Some(partition.0))),
+            "an unreadable queue" => _ = self.state().refused.insert((Call::Garbage, Some(partition.0))),
             _ => {
                 self.state().records.clear();
                 self.state().damaged.extend(layout[self.k - 1..].iter().chain([&own]).map(|(drive, _)| *drive));
