@@ -10,7 +10,7 @@ mod tail;
 pub(crate) use fetch::{Source, Target, fetch};
 
 use crate::log::Key;
-use crate::state::FrozenRows;
+use crate::state::{FrozenRows, State};
 use crate::wire::{Page, PageRequest, Proof, SnapshotOffer};
 use bytes::{BufMut, BytesMut};
 use protocol::wire::encode;
@@ -18,13 +18,14 @@ use runtime::disk::{self, Disk};
 use runtime::rpc::Reply;
 use runtime::time::{self, Instant};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 /// Most snapshots that a node holds frozen; each keeps old pages of its database from being reused.
 const FROZEN_MAX: usize = 64;
 struct HeldSnapshot {
     frozen: Arc<FrozenRows>,
+    state: Weak<State>,
     /// Number of its rows, and the hash over them, when all were read.
     proof: Option<(u64, u64)>,
     disk: Arc<dyn Disk>,
@@ -48,8 +49,8 @@ pub(crate) struct Offers {
 }
 
 impl Offers {
-    /// Offer frozen rows under a new token. Their proof is owed, see [`prove`](Self::prove).
-    pub(crate) fn add(&self, disk: Arc<dyn Disk>, frozen: Arc<FrozenRows>) -> SnapshotOffer {
+    /// Offer frozen rows of `state` under a new token. Their proof is owed, see [`prove`](Self::prove).
+    pub(crate) fn add(&self, disk: Arc<dyn Disk>, state: &Arc<State>, frozen: Arc<FrozenRows>) -> SnapshotOffer {
         let token = runtime::entropy::u64();
         let meta = &frozen.meta;
         let offer = SnapshotOffer {
@@ -60,7 +61,7 @@ impl Offers {
             state_hash: meta.state_hash,
             marks: meta.marks.clone(),
         };
-        let one = HeldSnapshot { frozen, proof: None, disk, last_used: time::now(), is_for_healing: false };
+        let one = HeldSnapshot { frozen, state: Arc::downgrade(state), proof: None, disk, last_used: time::now(), is_for_healing: false };
         self.held.lock().expect("no holder panics").insert(token, one);
         offer
     }
@@ -134,13 +135,17 @@ impl Offers {
             let mut held = self.held.lock().expect("no holder panics");
             held.get_mut(&request.token).map(|one| {
                 one.last_used = time::now();
-                (one.frozen.clone(), one.disk.clone())
+                (one.frozen.clone(), one.state.clone(), one.disk.clone())
             })
         };
         let gone = Reply { meta: encode(&Page::Gone).into(), body: Vec::new() };
-        let Some((frozen, disk)) = found else { return gone };
-        let page = disk::run(&disk, move || frozen.page(request.table, request.after.as_deref(), bytes_max)).await;
-        let Ok((rows, done)) = page else { return gone };
+        let Some((frozen, state, disk)) = found else { return gone };
+        let read = move || {
+            // Closing the state waits for this read, so a task that drops it meanwhile must not be its last owner.
+            let _open = state.upgrade()?;
+            frozen.page(request.table, request.after.as_deref(), bytes_max).ok()
+        };
+        let Some((rows, done)) = disk::run(&disk, read).await else { return gone };
         let mut body = BytesMut::new();
         for (key, value) in &rows {
             body.put_u32_le(u32::try_from(key.len()).expect("rows are bounded"));
@@ -159,22 +164,40 @@ mod tests {
     use super::*;
     use crate::log::FOLDER;
     use crate::members::Members;
-    use crate::state::{Meta, State};
+    use crate::state::Meta;
     use crate::{GroupSpec, ReplicaPlace};
     use protocol::{DriveId, GroupId, NodeId, ReplicaId};
 
-    #[test]
-    fn the_read_of_a_stopped_replica_ends_on_a_thread_of_its_drive() {
-        let folder = tempfile::tempdir().unwrap();
+    fn empty_state(folder: &tempfile::TempDir) -> (Arc<dyn Disk>, Key, Arc<State>) {
         let (disk, key) = (disk::open_folder(folder.path()).unwrap(), Key { group: GroupId(1), replica: ReplicaId(1) });
         let voters = vec![ReplicaPlace { replica: key.replica, node: NodeId(1), drive: DriveId(1) }];
         let members = Members::founding(&GroupSpec { group: key.group, voters });
         let meta = Meta { key, applied: 0, term: 0, members, state_hash: 0, marks: Vec::new() };
         disk.create_folder(FOLDER).unwrap();
         let state = State::create(&disk, &format!("{FOLDER}/state"), 1 << 20, 1, meta).unwrap();
+        (disk, key, Arc::new(state))
+    }
+
+    #[test]
+    fn a_page_is_read_only_by_an_owner_of_its_state() {
+        let (folder, offers) = (tempfile::tempdir().unwrap(), Offers::default());
+        let (disk, _, state) = empty_state(&folder);
+        let token = offers.add(disk, &state, Arc::new(state.freeze().unwrap())).token;
+        runtime::process::block_on(async move {
+            let page = || offers.serve(PageRequest { token, table: 0, after: None }, 1);
+            assert_eq!(page().await.meta, encode(&Page::Rows { count: 0, done: true }));
+            let _still_open = Arc::into_inner(state).unwrap();
+            assert_eq!(page().await.meta, encode(&Page::Gone));
+        });
+    }
+
+    #[test]
+    fn the_read_of_a_stopped_replica_ends_on_a_thread_of_its_drive() {
+        let folder = tempfile::tempdir().unwrap();
+        let (disk, key, state) = empty_state(&folder);
         let (offers, frozen) = (Offers::default(), Arc::new(state.freeze().unwrap()));
         let read = Arc::downgrade(&frozen);
-        let token = offers.add(disk.clone(), frozen).token;
+        let token = offers.add(disk.clone(), &state, frozen).token;
 
         // More jobs than the drive has threads wait at the gate.
         let gate = Arc::new(Mutex::new(()));

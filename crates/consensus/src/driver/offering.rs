@@ -30,7 +30,7 @@ pub(super) async fn freeze(key: Key, state: Arc<State>, shared: Arc<Switchboard>
     let held = disk.clone();
     let freeze = move || {
         let frozen = Arc::new(state.freeze()?);
-        let offer = shared.offers.add(held, frozen.clone());
+        let offer = shared.offers.add(held, &state, frozen.clone());
         Ok(OfferedSnapshot { offer, frozen, state })
     };
     FinishedJob::Frozen { key, result: disk::run(&disk, move || catching(freeze)).await }
