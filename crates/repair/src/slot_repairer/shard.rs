@@ -60,6 +60,10 @@ impl SlotRepairer {
     /// This slot's shard of a blob: copied if a source has it, otherwise computed from any k others.
     pub(super) async fn shard(&self, volume: &Volume, slot: SlotIndex, found: &ListedBlob) -> RebuildOutcome {
         let Some((header, holders)) = agreed(found) else { return RebuildOutcome::Gap };
+        if header.scheme != volume.scheme && holders.iter().any(|holder| !holder.is_former) {
+            // The root group was set back, and has reused the volume's id. This file has refused all shards of the present volume.
+            return RebuildOutcome::Gap;
+        }
         let (mut is_later, mut dead) = (false, 0);
         for holder in holders.iter().filter(|holder| holder.slot == slot) {
             match self.read(volume, found.blob, holder).await {
