@@ -89,6 +89,9 @@ impl<T> CommandOutcome<T> {
     }
 }
 
+/// More commands for one partition, and more blobs, than a writer averages in a millisecond.
+const NUMBERS_PER_MS: u64 = 64;
+
 struct Numbers {
     writer: WriterId,
     sessions: Sessions,
@@ -103,10 +106,17 @@ impl Client {
     }
 
     /// `writer` was given by the root group to this start of this gateway. Call it once for each writer id, and clone
-    /// the client: a second one would count its commands from 1 again, and be refused.
+    /// the client: of two that count their commands apart, one would be refused.
     pub fn new(groups: consensus::Client, writer: WriterId) -> Client {
-        let numbers = Arc::new(Numbers { writer, sessions: Sessions::new(writer), uploads: AtomicU64::new(0) });
+        let base = runtime::time::wall_ms().wrapping_mul(NUMBERS_PER_MS);
+        let numbers = Arc::new(Numbers { writer, sessions: Sessions::new(writer, base), uploads: AtomicU64::new(0) });
         Client { router: Router::new(groups), numbers, terms: None, naming: Naming::default(), drops_part_bodies: false }
+    }
+
+    /// The writer numbers its commands and blobs upwards from this, which follows the time of its start. A root group that was set back to
+    /// a snapshot gives writer ids out again, while partitions may still have the replies to their commands, and slots their tombstones.
+    pub fn counter_base(&self) -> u64 {
+        self.numbers.sessions.base
     }
 
     /// The same client, whose commands bring `terms`. Unless those are the default, a partition with a replica of an older release refuses

@@ -1,6 +1,6 @@
 //! The command numbers of one writer in its partitions.
 //!
-//! Always holds: **Commands apply at most once.** They are numbered from 1 per writer and partition, and no number is reused. A command
+//! Always holds: **Commands apply at most once.** They are numbered in order per writer and partition, and no number is reused. A command
 //! that reports `lowest_unfinished = n` promises that no command below n will be retried. The partition can then forget their replies, and
 //! refuse them if they arrive late.
 //!
@@ -21,10 +21,12 @@ const AHEAD_MAX: u64 = 1000;
 #[derive(Debug)]
 pub(crate) struct Sessions {
     writer: WriterId,
+    /// The number before the first, in each group.
+    pub base: u64,
     groups: Mutex<BTreeMap<GroupId, Arc<Mutex<Numbers>>>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Numbers {
     last: u64,
     unfinished: BTreeSet<u64>,
@@ -38,13 +40,14 @@ pub(crate) struct PendingCommand {
 }
 
 impl Sessions {
-    pub fn new(writer: WriterId) -> Sessions {
-        Sessions { writer, groups: Mutex::default() }
+    pub fn new(writer: WriterId, base: u64) -> Sessions {
+        Sessions { writer, base, groups: Mutex::default() }
     }
 
     /// The next number in `group`.
     pub fn begin(&self, group: GroupId) -> Result<PendingCommand, Error> {
-        let numbers = Arc::clone(lock(&self.groups).entry(group).or_default());
+        let unused = || Arc::new(Mutex::new(Numbers { last: self.base, unfinished: BTreeSet::new() }));
+        let numbers = Arc::clone(lock(&self.groups).entry(group).or_insert_with(unused));
         let mut state = lock(&numbers);
         let lowest = state.unfinished.first().copied();
         if lowest.is_some_and(|lowest| state.last - lowest >= AHEAD_MAX) {
@@ -55,7 +58,7 @@ impl Sessions {
         let counter = state.last;
         state.unfinished.insert(counter);
         let id = CommandId { writer: self.writer, counter };
-        runtime::probe::never_twice("command", &[group.0, id.writer.0, id.counter]);
+        runtime::probe::never_twice("command", &[group.0, id.writer.0, counter - self.base]);
         let session = consensus::client::Session { id, lowest_unfinished: lowest.unwrap_or(counter) };
         drop(state);
         assert!(session.lowest_unfinished <= counter, "numbers only rise, so a command never declares itself finished");
@@ -85,8 +88,8 @@ mod tests {
     }
 
     #[test]
-    fn numbers_count_from_one_in_each_group() {
-        let sessions = Sessions::new(WriterId(5));
+    fn numbers_count_from_the_base_in_each_group() {
+        let sessions = Sessions::new(WriterId(5), 0);
         assert_eq!(numbers(&sessions.begin(GROUP).unwrap()), (1, 1));
         assert_eq!(numbers(&sessions.begin(GROUP).unwrap()), (2, 2));
         assert_eq!(numbers(&sessions.begin(GroupId(4)).unwrap()), (1, 1));
@@ -94,7 +97,7 @@ mod tests {
 
     #[test]
     fn the_lowest_unfinished_is_that_of_the_oldest_command_under_way() {
-        let sessions = Sessions::new(WriterId(5));
+        let sessions = Sessions::new(WriterId(5), 0);
         let first = sessions.begin(GROUP).unwrap();
         let second = sessions.begin(GROUP).unwrap();
         assert_eq!(numbers(&second), (2, 1));
@@ -109,7 +112,7 @@ mod tests {
 
     #[test]
     fn an_abandoned_command_is_never_reported_as_unfinished_again() {
-        let sessions = Arc::new(Sessions::new(WriterId(5)));
+        let sessions = Arc::new(Sessions::new(WriterId(5), 0));
         let abandoned = {
             let sessions = Arc::clone(&sessions);
             Box::pin(async move {
@@ -126,7 +129,7 @@ mod tests {
 
     #[test]
     fn a_stuck_command_bounds_how_many_results_the_group_must_keep() {
-        let sessions = Sessions::new(WriterId(5));
+        let sessions = Sessions::new(WriterId(5), 0);
         let _stuck = sessions.begin(GROUP).unwrap();
         for _ in 0..AHEAD_MAX {
             drop(sessions.begin(GROUP).unwrap());

@@ -110,7 +110,7 @@ impl fmt::Debug for ClusterId {
     }
 }
 
-/// A blob: (writer, counter). The counter starts at 1 in each writer and is shared with nothing else.
+/// A blob: (writer, counter). The counter is above 0, rises in each writer and is shared with nothing else.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct BlobId {
     pub writer: WriterId,

@@ -69,7 +69,7 @@ pub struct WritePath {
     _deleting: Task<()>,
     blob_bytes: usize,
     inline_bytes_max: usize,
-    /// The last blob counter of this gateway's writer id.
+    /// Blob ids given out so far.
     counter: AtomicU64,
     throttle: Throttle,
     laggards: Laggards,

@@ -44,6 +44,7 @@ pub struct Cluster {
     pub parts: (Settings, gateway::Cluster),
     /// How far the clock that the node reports as a root voter is behind the gateway's.
     pub clock_lag_ms: Arc<AtomicU64>,
+    groups: consensus::Client,
     folders: Vec<TempDir>,
     /// Ends before the folders go.
     _running: (placement::Service, Vec<Task<()>>),
@@ -148,7 +149,7 @@ impl Cluster {
         placement.require_level_of(level, now() + Duration::from_secs(60)).await.unwrap();
         let asked = placement.clone();
         let clients = gateway::Cluster {
-            metadata: metadata::Client::new(groups, writer),
+            metadata: metadata::Client::new(groups.clone(), writer),
             storage: storage::Client::new(rpc.clone()),
             placement,
             writer,
@@ -180,9 +181,18 @@ impl Cluster {
             server,
             parts,
             clock_lag_ms,
+            groups,
             folders,
             _running: (service, vec![listening, heart, room_reports]),
         }
+    }
+
+    /// Start the gateway again under its former writer id, as a root group that was set back would have it.
+    pub async fn restart_as_the_same_writer(&mut self) {
+        sleep(Duration::from_millis(10)).await;
+        self.metadata = metadata::Client::new(self.groups.clone(), self.parts.1.writer);
+        self.parts.1.metadata = self.metadata.clone();
+        self.operations = Operations::new(self.parts.0.clone(), self.parts.1.clone()).on_behalf_of(access::AccountId::FIRST);
     }
 
     pub fn folder(&self, ordinal: usize) -> &Path {

@@ -522,3 +522,17 @@ fn many_writers_and_readers_at_once_stay_within_the_bound() {
         }
     });
 }
+
+#[test]
+fn a_writer_id_that_is_given_out_again_repeats_no_command_and_no_blob() {
+    block_on(async {
+        let mut cluster = Cluster::start().await;
+        cluster.create_bucket("bucket").await.unwrap();
+        for life in 1..=3 {
+            let body = noise(100_000, life);
+            cluster.put("bucket", "key", &body).await.unwrap();
+            assert!(cluster.get("bucket", "key").await.unwrap() == body);
+            cluster.restart_as_the_same_writer().await;
+        }
+    });
+}

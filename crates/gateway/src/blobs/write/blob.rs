@@ -331,8 +331,9 @@ impl BlobWrite<'_> {
         let code = code_of(volume.scheme);
         path.codes().insert(self.to.volumes.class(), code);
         self.shards.encode(code);
-        let blob = BlobId { writer: path.cluster.writer, counter: path.counter.fetch_add(1, Ordering::Relaxed) + 1 };
-        runtime::probe::never_twice("blob", &[blob.writer.0, blob.counter]);
+        let nth = path.counter.fetch_add(1, Ordering::Relaxed) + 1;
+        let blob = BlobId { writer: path.cluster.writer, counter: path.cluster.metadata.counter_base() + nth };
+        runtime::probe::never_twice("blob", &[blob.writer.0, nth]);
         let header = ShardHeader {
             home: self.home,
             scheme: volume.scheme,
