@@ -90,6 +90,9 @@ impl Steps {
             self.finish_spreading(self.placement.bucket_view_now(&bucket.name, soon()).await.map_err(error::of_placement)?).await?;
             return versioning.map(drop);
         }
+        if taken.state == BucketState::Creating && self.give_up_used_id(&taken, deadline).await? {
+            return Ok(());
+        }
         let partitions = reference(&taken);
         if taken.state == BucketState::Deleting && self.was_reopened_somewhere(bucket, deadline).await {
             // It was found not to be empty: writers need not wait again for partitions that are out of reach.
@@ -102,6 +105,41 @@ impl Steps {
             return self.remove(&taken, soon()).await;
         }
         self.reopen(&taken, soon()).await
+    }
+
+    /// If the partitions have another bucket under the id of `creating`, end that creation in the root group alone, and return true.
+    /// A root group that was set back further than a partition gives ids out again. The other bucket's rows stay as they are.
+    #[runtime::boxed]
+    pub(super) async fn give_up_used_id(&self, creating: &Bucket, deadline: Instant) -> S3Result<bool> {
+        if !self.is_id_used(creating, deadline).await.map_err(error::of_metadata)? {
+            return Ok(false);
+        }
+        // The root group refuses if the rows were those of a later attempt at the same bucket.
+        match self.placement.finish_delete_bucket(&creating.name, creating.attempt, true, deadline).await {
+            Err(placement::Error::NoSuchBucket) => return Err(error::of_placement(placement::Error::StaleAttempt)),
+            finished => finished.map_err(error::of_placement)?,
+        }
+        tracing::error!(id = %creating.id, "partitions hold a bucket that the root group has forgotten; its rows stay, and its id is skipped");
+        Ok(true)
+    }
+
+    async fn is_id_used(&self, creating: &Bucket, deadline: Instant) -> Result<bool, metadata::Error> {
+        let (walks, id, mut has_keys) = (self.metadata.walks(), creating.id, false);
+        let ask =
+            |visit: Visit| async move { Ok(visit.walks.usage(visit.partition, id, deadline).await?.map(|usage| (visit.partition, usage))) };
+        let rows = Partitions::of_bucket(&walks, &reference(creating)).try_cover(ask).await?;
+        if rows.iter().flatten().any(|(_, usage)| usage.attempt > creating.attempt) {
+            return Ok(true);
+        }
+        for row in rows {
+            let Some((partition, usage)) = row else { continue };
+            if let Some(stored) = walks.bucket_name(partition, id, deadline).await? {
+                let account = access::AccountId::of_bucket_owner;
+                return Ok(stored.name != creating.name || account(&stored.owner) != account(&creating.owner));
+            }
+            has_keys |= usage.objects > 0 || usage.uploads > 0;
+        }
+        Ok(has_keys)
     }
 
     /// Whether the deletion under the attempt of `bucket` got as far as reopening. If so, the bucket was not empty, and no partition

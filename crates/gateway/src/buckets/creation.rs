@@ -30,18 +30,23 @@ impl Steps {
     }
 
     async fn try_create(&self, name: &str, owner: AccountId, settings: &BucketAccess, deadline: Instant) -> S3Result<Bucket> {
-        let begun = self.placement.begin_bucket(name, owner, runtime::time::wall_ms(), settings.clone(), deadline).await;
-        let bucket = match begun {
-            Ok(bucket) => bucket,
-            Err(placement::Error::BucketExists { owner: other }) if AccountId::of_bucket_owner(&other) == owner => {
-                return Err(s3_error!(
-                    BucketAlreadyOwnedByYou,
-                    "Your previous request to create the named bucket succeeded and you already own it."
-                ));
+        let bucket = loop {
+            let begun = self.placement.begin_bucket(name, owner, runtime::time::wall_ms(), settings.clone(), deadline).await;
+            let bucket = match begun {
+                Ok(bucket) => bucket,
+                Err(placement::Error::BucketExists { owner: other }) if AccountId::of_bucket_owner(&other) == owner => {
+                    return Err(s3_error!(
+                        BucketAlreadyOwnedByYou,
+                        "Your previous request to create the named bucket succeeded and you already own it."
+                    ));
+                }
+                Err(other) => return Err(error::of_placement(other)),
+            };
+            waypoint("bucket-creation-begun").await;
+            if !self.give_up_used_id(&bucket, deadline).await.map_err(|error| half_done(error, WHAT))? {
+                break bucket;
             }
-            Err(other) => return Err(error::of_placement(other)),
         };
-        waypoint("bucket-creation-begun").await;
         let opened = self.metadata.open_bucket(&reference(&bucket), bucket.attempt, deadline).await;
         if let Err(metadata::Error::StaleAttempt) = opened {
             self.clear(&bucket, deadline).await.map_err(|error| half_done(error, WHAT))?;

@@ -536,3 +536,29 @@ fn a_writer_id_that_is_given_out_again_repeats_no_command_and_no_blob() {
         }
     });
 }
+
+#[test]
+fn a_new_bucket_skips_the_ids_of_forgotten_ones_and_leaves_their_rows() {
+    use protocol::{BucketId, GroupId};
+    block_on(async {
+        let cluster = Cluster::start().await;
+        let (walks, soon) = (cluster.metadata.walks(), || runtime::time::now() + Duration::from_secs(20));
+        let forgotten = |id| metadata::BucketRef { id: BucketId(id), partitions: [1, 2, 3].map(GroupId).into() };
+        // They are known by a later attempt, another name, another owner, and an upload.
+        let attempts = [(1, 1000), (2, 1), (3, 1), (4, 1)];
+        for (id, attempt) in attempts {
+            cluster.metadata.open_bucket(&forgotten(id), attempt, soon()).await.unwrap();
+        }
+        for (id, name, owner) in [(2, "other", "keepstone"), (3, "bucket", "123456789012")] {
+            let name = metadata::BucketName { name: name.into(), owner: owner.into(), created_ms: 1 };
+            walks.name_bucket(GroupId(2), BucketId(id), name, soon()).await.unwrap();
+        }
+        cluster.metadata.create_upload(&forgotten(4), "key", Default::default(), Vec::new(), None, 1, soon()).await.unwrap();
+        cluster.create_bucket("bucket").await.unwrap();
+        assert_eq!(cluster.placement.bucket_now("bucket", soon()).await.unwrap().id, BucketId(5));
+        for (id, attempt) in attempts {
+            let row = walks.usage(GroupId(1), BucketId(id), soon()).await.unwrap().unwrap();
+            assert_eq!((row.open, row.attempt), (true, attempt));
+        }
+    });
+}

@@ -23,6 +23,16 @@ impl Walks {
         }
     }
 
+    /// A bucket's name and owner. `None` if the partition was not told, or a replica of an older release answers.
+    #[runtime::boxed]
+    pub async fn bucket_name(&self, partition: GroupId, bucket: BucketId, deadline: Instant) -> Result<Option<BucketName>, Error> {
+        let page: Vec<CatalogEntry> = match self.ask(partition, &Query::Catalog { from: bucket }, deadline).await {
+            Err(Error::Malformed(_)) => return Ok(None),
+            answer => answer?.0,
+        };
+        Ok(page.into_iter().find(|entry| entry.id == bucket).and_then(|entry| entry.name))
+    }
+
     /// Store a bucket's name and owner. [`Error::NotOpen`] if the partition does not have the bucket. Needs level 6.
     #[runtime::boxed]
     pub async fn name_bucket(&self, partition: GroupId, bucket: BucketId, name: BucketName, deadline: Instant) -> Result<(), Error> {
