@@ -48,26 +48,31 @@ struct SnapshotTrial<'a> {
     forked: Vec<(GroupId, ReplicaId)>,
 }
 
-/// Call it on the operator's machine. Returns the numbers of diverged replicas and of orphans.
+/// Call it on the operator's machine. Returns the numbers of diverged replicas and, if some are due, of orphans.
 /// `None`, and nothing is restored, unless the cluster is well and can do without some node.
 /// The newest snapshot boots after `absence`.
-pub async fn restore_together(cluster: &Cluster, absence: Duration, mut random: ChaCha12Rng) -> Result<Option<(usize, u64)>, String> {
+pub async fn restore_together(
+    cluster: &Cluster,
+    absence: Duration,
+    mut random: ChaCha12Rng,
+) -> Result<Option<(usize, Option<u64>)>, String> {
     let (status, mut others) = (cluster.following_operator().overview(soon()).await, Vec::from_iter(cluster.members()));
     others.shuffle(&mut random);
     let all_run = others.iter().all(|index| cluster.node(*index).is_some());
     let is_spare = |index: &usize| !running(cluster, *index).is_empty() && status.ok_to_stop(cluster.id(*index).as_slice()).is_ok();
     let Some(at) = others.iter().position(is_spare).filter(|_| others.len() >= 3 && all_run && status.is_well()) else { return Ok(None) };
     let mut trial = SnapshotTrial { cluster, random, late: others.remove(at), others, forked: Vec::new() };
-    trial.fork().await?;
+    let elections = trial.fork().await?;
     sleep(absence).await;
     let diverged = trial.boot_late().await?;
     trial.do_without_another().await?;
-    trial.confirm(&diverged).await.map(|orphans| Some((diverged.len(), orphans)))
+    // After a restart both branches create volumes under the same ids. The lost blobs then lie in stray slots, which no review counts.
+    trial.confirm(&diverged).await.map(|orphans| Some((diverged.len(), (elections == 0).then_some(orphans))))
 }
 
 impl SnapshotTrial<'_> {
-    /// Leaves the other machines running on a branch of their own.
-    async fn fork(&mut self) -> Verdict {
+    /// Leaves the other machines running on a branch of their own. Returns how often all have restarted on the lost one.
+    async fn fork(&mut self) -> Result<i32, String> {
         create_buckets(self.cluster.client(self.others[0]), vec![BUCKET.to_owned()], now() + PATIENCE).await?;
         self.write(0).await?;
         sleep(PAUSE).await;
@@ -107,7 +112,7 @@ impl SnapshotTrial<'_> {
         if self.random.random() {
             self.write(3).await?;
         }
-        self.write(4).await
+        self.write(4).await.map(|()| elections)
     }
 
     /// Gives the branches of one partition different members.

@@ -43,8 +43,8 @@ async fn go_through(store: &Store, absence: Duration) -> Verdict {
     while now() < deadline {
         if let Some((replicas, orphans)) = sim::snapshots::restore_together(&store.cluster, absence, store.random.clone()).await? {
             // The review does not count the shards in slots that have moved away.
-            let is_kept = replicas > 0 && (orphans > 0 || !absence.is_zero());
-            demand(is_kept, || format!("{replicas} replicas and {orphans} orphans were left to confirm"))?;
+            let is_kept = replicas > 0 && (orphans != Some(0) || !absence.is_zero());
+            demand(is_kept, || format!("{replicas} replicas and {orphans:?} orphans were left to confirm"))?;
             return audits_wait(store).await;
         }
         sleep(Duration::from_secs(2)).await;
