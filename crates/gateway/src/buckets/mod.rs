@@ -28,6 +28,8 @@ use std::time::Duration;
 
 /// Most changes in progress at once, including those whose client hung up.
 const UNDER_WAY_MAX: usize = 256;
+/// How often a setting may be overtaken by other changes of the bucket. Tools set several things at once.
+const TRIES_MAX: usize = 8;
 /// The time for one step. Other gateways take a change for [`abandoned`] after a few times this.
 const STEP_WAIT: Duration = Duration::from_secs(5);
 

@@ -4,7 +4,7 @@
 //! that is sent under one attempt is the same, and any gateway may send it.
 
 use super::setting::half_set;
-use super::{Buckets, Steps, reference, soon};
+use super::{Buckets, Steps, TRIES_MAX, reference, soon};
 use crate::error;
 use crate::events::configuration;
 use crate::values::lock;
@@ -13,9 +13,6 @@ use placement::{AccessPart, Bucket, BucketAccess, BucketState, BucketView};
 use protocol::BucketId;
 use runtime::time::Instant;
 use s3s::{S3ErrorCode, S3Result};
-
-/// How often spreading may be overtaken by other changes of the bucket. Tools set several things at once.
-const TRIES_MAX: usize = 8;
 
 impl Buckets {
     /// Set a part of the bucket `id` that partitions keep. 501 while a node runs an older release.

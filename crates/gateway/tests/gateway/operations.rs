@@ -562,3 +562,19 @@ fn a_new_bucket_skips_the_ids_of_forgotten_ones_and_leaves_their_rows() {
         }
     });
 }
+
+#[test]
+fn versioning_and_the_lifecycle_can_be_set_at_once() {
+    block_on(async {
+        let cluster = Cluster::start().await;
+        cluster.create_bucket("bucket").await.unwrap();
+        for status in ["Enabled", "Suspended", "Enabled"] {
+            let configuration = VersioningConfiguration { status: Some(status.to_owned().into()), ..Default::default() };
+            let set = PutBucketVersioningInput::builder().bucket("bucket".into()).versioning_configuration(configuration).build().unwrap();
+            let delete = DeleteBucketLifecycleInput::builder().bucket("bucket".into()).build().unwrap();
+            let s3 = &cluster.operations;
+            let both = futures::future::join(s3.put_bucket_versioning(request(set)), s3.delete_bucket_lifecycle(request(delete))).await;
+            assert_eq!([code(both.0), code(both.1)], ["no error"; 2]);
+        }
+    });
+}
