@@ -9,6 +9,7 @@ mod forgotten_volumes;
 mod inventory;
 mod loss_survey;
 mod losses;
+mod missing_shards;
 mod orphans;
 mod reattachment;
 mod references;

@@ -94,6 +94,10 @@ impl Recovery<'_> {
         plan.causes.extend(missed.iter().map(ToString::to_string).chain(diverged.iter().map(ToString::to_string)));
         let save = "See what is lost, and save the data that has no name any more. Set lost object ACLs, locks and lifecycle rules again.";
         plan.advise(StepKind::Review, save, &["lost-objects list", "lost-objects salvage DIR"]);
+        if !diverged.is_empty() {
+            let text = "See which objects lack shards because their deletion was undone. Upload them again, or delete them.";
+            plan.advise(StepKind::Review, text, &["metadata-group confirm"]);
+        }
         for one in &diverged {
             let text = format!("To keep what only the diverged replica of group {} names, stop its node, and export it.", one.group);
             plan.advise(StepKind::Export, text, &[&format!("export DIR... --replica {}:{} --to OUT", one.group, one.place.replica)]);

@@ -4,7 +4,7 @@ use crate::cli::lost_objects::BucketNames;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, soon};
 use node::plural::count;
-use repair::RecoveryReview;
+use repair::{Inventory, RecoveryReview};
 
 #[derive(clap::Args)]
 pub struct Flags {
@@ -24,6 +24,8 @@ pub async fn run(Flags { store, apply }: Flags) -> Result<(), Failure> {
     let review = operator.inventory(soon()).await?.review().await;
     let review =
         review.map_err(|error| format!("nothing was confirmed, as the store could not be checked; see `keepstone status`: {error}"))?;
+    let buckets = BucketNames::fetch(&operator).await?;
+    print_missing_shards(&operator.inventory(soon()).await?, &buckets).await?;
     missed.iter().for_each(|missed| println!("{missed}"));
     diverged.iter().for_each(|diverged| println!("{diverged}"));
     if diverged.iter().any(|diverged| diverged.group == protocol::ROOT) {
@@ -33,7 +35,7 @@ pub async fn run(Flags { store, apply }: Flags) -> Result<(), Failure> {
         println!("nothing waits for a confirmation");
         return Ok(());
     }
-    print_review(&review, &BucketNames::fetch(&operator).await?);
+    print_review(&review, &buckets);
     if !diverged.is_empty() {
         println!(
             "- the files of {}, with the names and small objects that only they hold",
@@ -72,6 +74,22 @@ pub async fn run(Flags { store, apply }: Flags) -> Result<(), Failure> {
         println!(
             "nothing was deleted. Check `keepstone lost-objects list`, and set lost locks and lifecycle rules again; then add --apply"
         );
+    }
+    Ok(())
+}
+
+async fn print_missing_shards(inventory: &Inventory, buckets: &BucketNames) -> Result<(), Failure> {
+    let mut last = None;
+    let search = inventory.find_missing_shards(|entry| {
+        let line = format!("LACKS SHARDS: {:?} in {}", entry.key, buckets.of(entry.bucket));
+        if last.as_ref() != Some(&line) {
+            println!("{}", last.insert(line));
+        }
+    });
+    search.await.map_err(|error| format!("nothing was confirmed, as the objects could not be checked; see `keepstone status`: {error}"))?;
+    if last.is_some() {
+        println!("shards that an undone deletion has freed are not rebuilt. Repeat this command after any confirmation, once");
+        println!("  `keepstone status` is well. Upload the objects that it still names again, or delete them");
     }
     Ok(())
 }

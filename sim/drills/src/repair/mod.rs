@@ -89,11 +89,12 @@ enum Case {
     BulkAudit,
     Removal,
     OtherScheme,
+    UndoneDeletion,
     MoveBack(Queue),
 }
 
 /// Each case, and how often a run goes through it.
-const CASES: [(Case, usize); 41] = [
+const CASES: [(Case, usize); 42] = [
     (Case::Fill, 8),
     (Case::Quorum, 6),
     (Case::Lists, 8),
@@ -135,6 +136,7 @@ const CASES: [(Case, usize); 41] = [
     (Case::MoveBack(Queue::UnreadableInARebuild), 1),
     (Case::MoveBack(Queue::Recovered), 1),
     (Case::OtherScheme, 1),
+    (Case::UndoneDeletion, 1),
 ];
 
 /// These come once more, each alone: only then does a warning in the log tell something about them.
@@ -183,6 +185,7 @@ async fn go_through(case: Case, mut bench: Bench) -> Verdict {
         Case::StraySources => bench.reads_stray_slots().await,
         Case::MoveBack(queue) => bench.moves_back_to_garbage(queue).await,
         Case::OtherScheme => bench.leaves_a_file_of_another_scheme().await,
+        Case::UndoneDeletion => bench.names_what_lacks_shards().await,
         Case::Salvage => bench.goes_stripe_by_stripe().await,
         Case::Delay => bench.is_delayed().await,
         Case::Target => bench.blames_its_target().await,

@@ -3,7 +3,7 @@
 use super::bench::{Bench, HOME, PARTITIONS, secs};
 use super::fills::Ending::Filled;
 use super::script::Lifecycle;
-use crate::Verdict;
+use crate::{Verdict, done, same};
 use protocol::BucketId;
 use runtime::time::now;
 
@@ -15,6 +15,23 @@ impl Bench {
         self.recover_partition();
         self.fill().await;
         self.ends(Filled(&[])).await
+    }
+
+    /// An object with tombstones is named, unless it is lost. A silent drive adds none.
+    pub async fn names_what_lacks_shards(&mut self) -> Verdict {
+        let layout = self.layout();
+        self.stock_with(60, &layout).await;
+        let (short, lost) = (self.store(&layout).await, self.store(&layout).await);
+        for (blob, tombstones) in [(short, self.pick(&[1, self.m])), (lost, self.m + 1)] {
+            for file in &layout[..tombstones] {
+                done("a deletion", self.file(*file).await.delete(vec![blob]).await)?;
+            }
+        }
+        self.lose_own(false);
+        let (placement, storage, walks) = (self.placement.clone(), self.storage.clone(), self.walks.clone());
+        let (inventory, mut named) = (repair::Inventory { placement, storage, walks, partitions: PARTITIONS.to_vec() }, Vec::new());
+        done("the search", inventory.find_missing_shards(|entry| named.push(entry.blobs[0].blob)).await)?;
+        same("the blobs of the named objects", named, vec![short])
     }
 
     pub async fn expires_once_confirmed(&mut self) -> Verdict {
