@@ -13,8 +13,8 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 impl Inventory {
     /// Calls `found` for each version or part with a blob that some intact slots lack, but no more than it has parity. Changes nothing.
-    /// Drives that do not answer are left out. Fails if a group does not answer.
-    pub async fn find_missing_shards(&self, mut found: impl FnMut(&StoredEntry)) -> Result<(), Failure> {
+    /// Returns the drives that did not answer. Fails if a group does not answer.
+    pub async fn find_missing_shards(&self, mut found: impl FnMut(&StoredEntry)) -> Result<BTreeSet<DriveId>, Failure> {
         let (mut cover, mut silent) = (self.partitions().cover_in_turn(), BTreeSet::new());
         while let Some(visit) = cover.next_visit()? {
             let mut next = Some(StoredPosition::default());
@@ -29,7 +29,7 @@ impl Inventory {
                 next = page.next;
             }
         }
-        Ok(())
+        Ok(silent)
     }
 
     /// A drive that fails joins `silent`, and is not asked again.

@@ -86,7 +86,10 @@ async fn print_missing_shards(inventory: &Inventory, buckets: &BucketNames) -> R
             println!("{}", last.insert(line));
         }
     });
-    search.await.map_err(|error| format!("nothing was confirmed, as the objects could not be checked; see `keepstone status`: {error}"))?;
+    let silent = search
+        .await
+        .map_err(|error| format!("nothing was confirmed, as the objects could not be checked; see `keepstone status`: {error}"))?;
+    silent.iter().for_each(|drive| println!("drive {drive} does not answer, so its shards were not counted"));
     if last.is_some() {
         println!("shards that an undone deletion has freed are not rebuilt. Repeat this command after any confirmation, once");
         println!("  `keepstone status` is well. Upload the objects that it still names again, or delete them");

@@ -6,6 +6,7 @@ use super::script::Lifecycle;
 use crate::{Verdict, done, same};
 use protocol::BucketId;
 use runtime::time::now;
+use std::collections::BTreeSet;
 
 impl Bench {
     /// A fill keeps an unreferenced blob that only a stray slot has.
@@ -27,11 +28,11 @@ impl Bench {
                 done("a deletion", self.file(*file).await.delete(vec![blob]).await)?;
             }
         }
-        self.lose_own(false);
+        let away = self.lose_own(false);
         let (placement, storage, walks) = (self.placement.clone(), self.storage.clone(), self.walks.clone());
         let (inventory, mut named) = (repair::Inventory { placement, storage, walks, partitions: PARTITIONS.to_vec() }, Vec::new());
-        done("the search", inventory.find_missing_shards(|entry| named.push(entry.blobs[0].blob)).await)?;
-        same("the blobs of the named objects", named, vec![short])
+        let silent = done("the search", inventory.find_missing_shards(|entry| named.push(entry.blobs[0].blob)).await)?;
+        same("the blobs of the named objects, and the silent drives", (named, silent), (vec![short], BTreeSet::from([away])))
     }
 
     pub async fn expires_once_confirmed(&mut self) -> Verdict {
