@@ -91,6 +91,13 @@ impl Drives {
         let has_moved = places.values().any(|place| map.nodes[&place.node].zone != place.zone);
         for row in map.drives.values() {
             let node = &map.nodes[&row.node];
+            if !places.contains_key(&row.id) {
+                // A drive that was removed as lost stays in its place until another is added there.
+                let has_left = |id: &DriveId| map.drives.get(id).is_some_and(|former| former.state == Membership::Removed);
+                for (_, former) in places.iter_mut().filter(|(id, former)| has_left(id) && former.drive.label() == row.label) {
+                    *former = former.emptied("wiped");
+                }
+            }
             let place = places.entry(row.id).or_insert_with(|| {
                 let machine = cluster.machine_of(node.id).expect("only a node that has started adds drives");
                 let drive = cluster.machines[machine].drives().iter().find(|drive| drive.label() == row.label);
