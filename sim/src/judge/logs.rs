@@ -475,25 +475,12 @@ impl Logs {
         }
     }
 
-    /// The last entry of the greatest term that a majority holds: by Raft's rule, it is committed with all before it. No further
-    /// than to the next change of membership: what follows may need other majorities.
+    /// The last entry that a majority holds, and that no election can take back. No further than to the next change of membership: what
+    /// follows may need other majorities.
     fn surely_committed(&self, group: GroupId) -> u64 {
-        let members = self.members(group);
-        let term = self.logs(group).map(|log| log.term).max().unwrap_or(0);
-        let end_of = |voter: &ReplicaPlace| {
-            let (index, entry) = self.log(group, voter.replica, voter.drive)?.entries.iter().next_back()?;
-            (entry.term == term).then_some(*index)
-        };
-        let end_of_most = |voters: &[ReplicaPlace]| {
-            let mut ends: Vec<u64> = voters.iter().filter_map(end_of).collect();
-            ends.sort_unstable_by(|a, b| b.cmp(a));
-            ends.get(voters.len() / 2).copied().unwrap_or(0)
-        };
-        let mut end = end_of_most(&members.voters);
-        if members.is_joint() {
-            end = end.min(end_of_most(&members.outgoing));
-        }
-        let applied = self.witnesses[&group].applied();
+        let (members, applied) = (self.members(group), self.witnesses[&group].applied());
+        let has_quorum = |index, term| self.is_quorum(members, group, |log| log.is_some_and(|log| log.holds(index, term)));
+        let end = last_irrevocable(&Vec::from_iter(self.logs(group)), applied, has_quorum);
         let changes =
             self.logs(group).flat_map(|log| log.entries.range(applied + 1..).filter(|(_, entry)| entry.change).map(|(index, _)| *index));
         changes.min().map_or(end, |change| end.min(change))
@@ -507,5 +494,36 @@ impl Logs {
         }
         let has_quorum = |term: u64| self.is_quorum(self.members(group), group, |log| log.is_some_and(|log| log.holds(index, term)));
         terms.into_iter().max_by_key(|(term, (count, _))| (has_quorum(*term), *count, *term)).map(|(_, (_, entry))| entry.clone())
+    }
+}
+
+/// The last index after `applied` whose entry has a quorum, or 0. A log that lacks the entry and ends in a later term could still win an
+/// election. A later term alone says nothing: a leader may commit, hand over and stop before any other replica has learned of the commit.
+fn last_irrevocable(logs: &[&ReplicaLog], applied: u64, has_quorum: impl Fn(u64, u64) -> bool) -> u64 {
+    let is_safe = |index: u64, term: u64| {
+        let is_rival =
+            |log: &&ReplicaLog| log.entries.last_key_value().is_some_and(|(_, last)| last.term > term) && !log.holds(index, term);
+        has_quorum(index, term) && !logs.iter().any(is_rival)
+    };
+    let ends = logs.iter().filter_map(|log| log.entries.range(applied + 1..).rfind(|(index, entry)| is_safe(**index, entry.term)));
+    ends.map(|(index, _)| *index).max().unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_election_hides_no_entry_that_it_cannot_take_back() {
+        let end = |terms: [&[u64]; 3]| {
+            let entry = |term: &u64| LoggedEntry { term: *term, change: false, data: bytes::Bytes::new() };
+            let logs =
+                terms.map(|terms| ReplicaLog { term: 3, entries: (1..).zip(terms.iter().map(entry)).collect(), ..ReplicaLog::default() });
+            last_irrevocable(&logs.each_ref(), 0, |index, term| logs.iter().filter(|log| log.holds(index, term)).count() >= 2)
+        };
+        assert_eq!(end([&[1, 1], &[1, 1], &[1]]), 2);
+        assert_eq!(end([&[1, 1], &[1, 1, 3], &[1]]), 2);
+        assert_eq!(end([&[1, 1], &[1], &[1]]), 1);
+        assert_eq!(end([&[1, 1], &[1, 1], &[1, 2]]), 1);
     }
 }
