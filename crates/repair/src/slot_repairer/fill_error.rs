@@ -25,4 +25,3 @@ pub(super) fn refused(error: impl Into<storage::Error>) -> FillError {
     };
     FillError::Stuck(FillFailure { why, target: true, seen: Epoch(0) })
 }
-
