@@ -13,9 +13,13 @@ use drive::file_name;
 use drive::inspect::{SlotView, address_of};
 use node::inspect;
 use protocol::layout::SlotAddress;
-use protocol::{DriveId, Epoch, ROOT, SlotIndex, SlotPlace, Volume, VolumeId};
+use protocol::{DriveId, Epoch, ROOT, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::disk::{Disk, Entry, Open};
+use runtime::side::elapsed_ns;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The root leader seals a volume that no writer has built for a minute. The judge may first see it a little later than the leader.
+const ABANDONED_NS: u64 = 59_000_000_000;
 
 /// The volumes that were looked at.
 #[derive(Default)]
@@ -29,6 +33,9 @@ pub struct Volumes {
     removed: BTreeSet<VolumeId>,
     /// Those for which a vacuum was wanted before their first seal.
     vacuumed: BTreeSet<VolumeId>,
+    /// Since when each has been in its first build, and those that were sealed as abandoned in it.
+    unbuilt: BTreeMap<VolumeId, u64>,
+    abandoned: BTreeSet<VolumeId>,
     /// Of the root group, as far as they were looked for.
     applied: u64,
     /// Something wrong with them was told: it stays so, and is told once.
@@ -48,14 +55,24 @@ impl Volumes {
                 found.extend(missing_slots(&volume, drives));
             }
         }
+        let all = inspect::volumes(logs.root().rows());
+        all.iter().for_each(|volume| self.follow_first_build(volume));
         let mut wrong = self.moved(logs);
         if !self.disagrees {
             wrong.extend(rows::judge_volumes(logs.root().rows()));
-            wrong.extend(inspect::volumes(logs.root().rows()).iter().find_map(|volume| unmarked_risk(volume, drives, logs.root().rows())));
+            wrong.extend(all.iter().find_map(|volume| unmarked_risk(volume, drives, logs.root().rows())));
             self.disagrees = !wrong.is_empty();
         }
         wrong.extend(removals::judge(logs, &mut self.removed));
         (found, wrong)
+    }
+
+    fn follow_first_build(&mut self, volume: &Volume) {
+        if (volume.state, volume.epoch) == (VolumeState::Building, Epoch(1)) {
+            self.unbuilt.entry(volume.id).or_insert_with(elapsed_ns);
+        } else if self.unbuilt.remove(&volume.id).is_some_and(|since| elapsed_ns() >= since + ABANDONED_NS) && volume.epoch > Epoch(1) {
+            self.abandoned.insert(volume.id);
+        }
     }
 
     /// A node wants a slot of volume `id` vacuumed, which needs a seal.
@@ -65,10 +82,11 @@ impl Volumes {
         }
     }
 
-    /// Volumes that were sealed at some time, except for a vacuum. Each seal raises the epoch, and only sealed volumes are removed.
+    /// Volumes that were sealed at some time, except for a vacuum or as abandoned. Each seal raises the epoch, and only
+    /// sealed volumes are removed.
     pub fn sealed(&self, root: &MemoryRows) -> Vec<Violation> {
         let sealed = inspect::volumes(root).into_iter().filter(|volume| volume.epoch > Epoch(1)).map(|volume| volume.id);
-        let needless = sealed.chain(removals::removed(root)).filter(|id| !self.vacuumed.contains(id));
+        let needless = sealed.chain(removals::removed(root)).filter(|id| !self.vacuumed.contains(id) && !self.abandoned.contains(id));
         needless.map(|id| Violation::new("sealed-for-nothing", format!("volume {id} was sealed"))).collect()
     }
 
