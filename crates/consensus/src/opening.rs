@@ -412,7 +412,11 @@ impl OpenedDrive {
             let (hard, start, entries) = (log.hard, log.start, log.entries.values().cloned().collect());
             let opened = ReplicaParts { key, machine: (shared.machine)(key.group), state, file, hard, start, entries };
             match Replica::new(opened, &shared.settings, &shared.budget) {
-                Ok(replica) => replicas.push(replica),
+                Ok(replica) => {
+                    // The driver's first turn may come late, and a replica without a status passes for missing.
+                    shared.statuses().insert(key, (replica.status(drive), false));
+                    replicas.push(replica);
+                }
                 Err(error) => {
                     // What it has stays in the log, and must not pin it.
                     tracing::error!(replica = %key, %drive, %error, "cannot start a replica; its group continues without it");

@@ -54,6 +54,7 @@ async fn node(number: u64, drive: SimDrive, seen: Statuses) {
     let drives = vec![HostDrive { drive: DriveId(number), disk: drive.mount(), bootstrap: Bootstrap::First }];
     let (host, failed) = Host::open_with(settings(), rpc.clone(), drives, groups(1, NODES), |_| Arc::new(Lists)).await;
     assert!(failed.is_empty(), "{failed:?}");
+    assert_eq!(host.status().len(), 1, "a replica is listed before its driver has run");
     let _listening = rpc.listen().await.expect("its own port");
     loop {
         if let Some(status) = host.status().into_iter().next() {
