@@ -59,6 +59,8 @@ clients = 1
 keys = 40
 object_bytes = "2..3KiB"
 pause = "100ms"
+# A drawn lull would put the split off until the fault no longer waits for it.
+lull = "1ms..2ms"
 until = "12s"
 
 [[workload]]
