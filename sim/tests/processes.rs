@@ -223,7 +223,8 @@ fn the_scaling_study_lets_a_bucket_split_and_is_bound_by_its_logs() {
     let table = succeeds(&["scaling", "--only", "metadata", "--nodes", "6"]);
     let figure = |row: &str, cell| row.split('|').nth(cell).unwrap().split(',').next().unwrap().trim().parse::<u64>().unwrap();
     let rows: Vec<&str> = table.lines().skip(2).collect();
-    assert_eq!(rows.iter().map(|row| figure(row, 3)).collect::<Vec<_>>(), [4, 6], "{table}");
+    let (partitions, splits) = (figure(rows[0], 2), figure(rows[0], 3));
+    assert!(rows.len() == 1 && splits > 0 && partitions == 4 + splits, "{table}");
     // Twelve drives of 1 MiB/s, and five replicas of 1 KiB.
     assert!(rows.iter().all(|row| (1..2458).contains(&figure(row, 5))), "{table}");
 }
