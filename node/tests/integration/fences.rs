@@ -1,7 +1,7 @@
 //! Former replicas of restored groups come back: after an interrupted restore, and as a majority that has missed one.
 
 mod slow {
-    use crate::machines::eventually;
+    use crate::machines::{eventually, roomy_folder};
     use crate::small_clusters::{put_with_retries, three_machines};
     use crate::takeover::{operator, read_secret};
     use crate::three_zones::Zones;
@@ -124,7 +124,7 @@ mod slow {
 
     #[test]
     fn a_second_majority_stops_before_an_informed_node_listens_and_is_reported_until_it_is_confirmed() {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = roomy_folder();
         let zones = cluster(folder.path());
         (2..=3).for_each(|node| zones.kill(node));
         succeeds(&zones, &["group", "restore", "--allow-absent=most", "--apply"]);
