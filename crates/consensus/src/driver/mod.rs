@@ -243,7 +243,7 @@ impl Driver {
                     Ok(held) => {
                         self.logged(batch, held);
                         self.batch_durable();
-                        if self.relief_missed && self.log.as_ref().is_some_and(|log| log.is_short()) {
+                        if self.relief_missed && self.crowded_log().is_some() {
                             self.relieve(time::now());
                         }
                     }

@@ -2,7 +2,7 @@
 
 use super::room::WaitingRecords;
 use super::{Driver, FinishedJob, Remedy, StoppedReplica};
-use crate::log::{Key, Record};
+use crate::log::{Key, Log, Record};
 use crate::refetch::DamagedLog;
 use crate::replica::Replica;
 use crate::settings::Settings;
@@ -83,8 +83,7 @@ impl Driver {
     pub(super) fn relieve(&mut self, now: Instant) {
         self.relief_missed = self.log.is_none();
         let settings = &self.shared.settings;
-        let crowded = self.log.as_ref().is_some_and(|log| log.segments() > settings.segments_max || log.is_short());
-        let pinning = if crowded { self.log.as_ref().map(|log| log.pinned_by()).unwrap_or_default() } else { Vec::new() };
+        let pinning = self.crowded_log().map(Log::pinned_by).unwrap_or_default();
         let (heaviest, tail) = (self.heaviest(now), self.tail_bytes());
         let mut room = ForwardRoom::beside(&self.batch.forward, self.log_room);
         for replica in self.replicas.values_mut() {
@@ -98,6 +97,16 @@ impl Driver {
             if old || full || heavy || (pins && ahead) {
                 replica.checkpoint.wanted = true;
                 self.dirty.insert(replica.key);
+                // Each checkpoint leaves a tail. A group with a trickle of commands is ahead at every relief, and its tail would pin the
+                // segment for minutes.
+                if pins
+                    && ahead
+                    && replica.incoming.switching.is_none()
+                    && let Some(start) = replica.raw.mut_store().cut(replica.durable, 0)
+                {
+                    self.batch.record_of(replica.key).start = Some(start);
+                    self.batch.urgent = true;
+                }
             } else if pins
                 && replica.incoming.switching.is_none()
                 // A checkpoint will cut what is about to be applied.
@@ -135,6 +144,11 @@ impl Driver {
                 }
             }
         }
+    }
+
+    /// The log, if it should let go of its oldest segment. `None` also while a batch is being written.
+    pub(super) fn crowded_log(&self) -> Option<&Log> {
+        self.log.as_deref().filter(|log| log.segments() > self.shared.settings.segments_max || log.is_short())
     }
 
     /// Replicas, those with most entries first, whose checkpoints bring the entries of this drive back to the memory that they may take.

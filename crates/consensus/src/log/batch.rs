@@ -217,7 +217,8 @@ impl EncodedBatch {
     pub(crate) fn place(&self, place: BatchPosition) -> Vec<u8> {
         let count = u32::try_from(self.sectors()).expect("entries and heads are bounded");
         let head = u16::try_from(self.head_sectors()).expect("a head of 31 MB names more replicas than a drive can hold");
-        let mut bytes = Vec::with_capacity(self.sectors() * SECTOR_BYTES);
+        // The spare page lets the log pad the batch without a copy.
+        let mut bytes = Vec::with_capacity(self.sectors() * SECTOR_BYTES + sector::PAGE_BYTES);
         let parts = [(Kind::Head, &self.head_bytes), (Kind::Entries, &self.entries), (Kind::Tail, &self.head_bytes)];
         for (kind, part) in parts {
             for payload in part.chunks(PAYLOAD_BYTES) {

@@ -29,7 +29,7 @@ use protocol::DriveId;
 use recovery::{ReplayedLog, Segment, forget_live, note_live, replay};
 use runtime::disk::{self, Disk, DiskFile, Open};
 use runtime::probe::blocking_waypoint;
-use sector::SECTOR_BYTES;
+use sector::{PAGE_BYTES, SECTOR_BYTES};
 use spares::Spares;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,7 +44,7 @@ const LIGHT_PARTS: usize = 16;
 /// A new segment is filled with zeros in this many steps, ahead of its batches.
 const ZEROED_PARTS: u32 = 64;
 /// The zeros are written a page at a time. Linux caches a longer write as one unit, and counts all of it for each later write into it.
-const ZERO_PAGE: [u8; 4096] = [0; 4096];
+const ZERO_PAGE: [u8; PAGE_BYTES] = [0; PAGE_BYTES];
 
 /// What every segment's first batch repeats of a replica.
 #[derive(Clone, Debug, Default)]
@@ -98,16 +98,22 @@ impl ActiveSegment {
         self.left().saturating_sub(self.sectors as usize / LIGHT_PARTS)
     }
 
+    /// Round `sector` up to a page boundary, or to the segment's end if that comes first: a write must not grow the file.
+    fn page_end(&self, sector: u32) -> u32 {
+        sector.next_multiple_of((PAGE_BYTES / SECTOR_BYTES) as u32).min(self.sectors)
+    }
+
     /// Write zeros behind the batch of `sectors` that was just written, if it is small and has reached new blocks.
     ///
     /// The first write to a reserved block changes the file system's own tables, and its sync takes about twice as long. One such sync
     /// then serves many small batches. Zeros behind the last batch are unwritten sectors, whichever of them a power cut keeps.
     fn zero_behind(&mut self, sectors: u32) -> disk::Result<()> {
-        let (end, step) = (self.next_sector + sectors, self.sectors / ZEROED_PARTS);
+        let end = self.page_end(self.next_sector + sectors);
+        let step = self.sectors / ZEROED_PARTS;
         if sectors >= step / 4 || end <= self.written || end >= self.sectors {
             return Ok(());
         }
-        self.written = self.sectors.min(end + step);
+        self.written = self.page_end(end + step);
         let (from, to) = (end as usize * SECTOR_BYTES, self.written as usize * SECTOR_BYTES);
         let zero = |at: usize| self.file.write_at(at as u64, &ZERO_PAGE[..ZERO_PAGE.len().min(to - at)]);
         match (from..to).step_by(ZERO_PAGE.len()).try_for_each(zero) {
@@ -284,8 +290,13 @@ impl Log {
     fn put(&mut self, encoded: &EncodedBatch, records: &[Record]) -> Result<(), Error> {
         let generation = *self.generations.last().expect("the active one is the last");
         let active = self.active.as_mut().expect("one was begun");
-        let bytes = encoded.place(BatchPosition { generation, sector: active.next_sector, batch: active.next_batch });
+        let mut bytes = encoded.place(BatchPosition { generation, sector: active.next_sector, batch: active.next_batch });
         let sectors = u32::try_from(encoded.sectors()).expect("batches are bounded");
+        // The kernel reads an uncached page before it changes a part of it, so the write is padded to its page's end. The zeros replace
+        // only unwritten sectors, and count as such. The next batch overwrites them: recovery looks for it right behind this one.
+        let end = active.next_sector + sectors;
+        let padding = active.page_end(end).saturating_sub(end);
+        bytes.resize((sectors + padding) as usize * SECTOR_BYTES, 0);
         let written = match active.file.write_at(u64::from(active.next_sector) * SECTOR_BYTES as u64, &bytes) {
             Err(error @ disk::Error::Full { .. }) => return Err(error.into()),
             Err(error) => Err(error),

@@ -8,6 +8,8 @@ use crc_fast::{CrcAlgorithm, checksum};
 
 /// Bytes of a sector: the unit that a drive writes whole or not at all.
 pub(crate) const SECTOR_BYTES: usize = 512;
+/// Bytes of a page: the unit in which the kernel caches a file.
+pub(crate) const PAGE_BYTES: usize = 4096;
 const HEADER_BYTES: usize = 32;
 /// Bytes of payload in a sector.
 pub(crate) const PAYLOAD_BYTES: usize = SECTOR_BYTES - HEADER_BYTES;

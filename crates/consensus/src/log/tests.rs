@@ -76,6 +76,24 @@ fn zeros_are_written_a_page_at_a_time() {
     assert_eq!(disk.longest_write.load(std::sync::atomic::Ordering::Relaxed), 4096);
 }
 
+#[test]
+fn a_batch_is_padded_to_the_end_of_its_page_but_not_beyond_its_segment() {
+    // The segments end inside a page. Once they are reused, sectors of older generations show where no zeros were written.
+    const BYTES: usize = 39 * SECTOR_BYTES;
+    let disk = Arc::new(MemoryDisk::default());
+    let open = |disk: Arc<MemoryDisk>| Log::open(disk, DriveId(3), BYTES as u64, true, &[A]).unwrap();
+    let (mut log, _) = open(disk.clone());
+    for index in 1..=100 {
+        let start = Some(Start { index: index - 1, term: 1 });
+        log.write(&[Record { start, ..record(A, 1, vec![entry(index, 1, 100)]) }]).unwrap();
+        let bytes = disk.bytes(&segment_name(*log.generations.last().unwrap()));
+        let end = log.active.as_ref().unwrap().next_sector as usize * SECTOR_BYTES;
+        assert_eq!(bytes.len(), BYTES);
+        assert!(bytes[end..end.next_multiple_of(PAGE_BYTES).min(BYTES)].iter().all(|byte| *byte == 0), "batch {index}");
+        assert_eq!(indexes(&open(disk.copy()).1, A), [index]);
+    }
+}
+
 /// Sectors in use of the only segment.
 fn used_sectors(disk: &MemoryDisk) -> usize {
     let bytes = disk.bytes(&disk.segments()[0]);

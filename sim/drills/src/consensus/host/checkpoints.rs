@@ -1,9 +1,10 @@
 //! Trials of when checkpoints are made, how many at once, and what they leave in memory (`docs/internals/consensus.md`, "Checkpoints").
 
 use super::bench::{Bench, GROUP, MOMENT, patiently, small};
+use super::flood::counting;
 use super::node::{drive_id, spec};
 use super::table::Command;
-use crate::{Verdict, demand, same};
+use crate::{Verdict, demand, done, same};
 use consensus::Settings;
 use consensus::inspect::read_checkpoint;
 use futures::FutureExt;
@@ -11,7 +12,8 @@ use protocol::{GroupId, ReplicaId};
 use rand::Rng;
 use rand::seq::SliceRandom;
 use runtime::side;
-use runtime::time;
+use runtime::{task, time};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 const BEGUN: &str = "consensus-before-checkpoint";
@@ -141,4 +143,40 @@ pub async fn checkpoints_queue(bench: &mut Bench) -> Verdict {
     armed.iter_mut().for_each(|one| drop(one.reached().now_or_never()));
     bench.until(LOOK * 2, "all checkpoints begin", || begun() - made >= GROUPS).await?;
     demand((1..=2 * GROUPS).contains(&(woken() - before)), || format!("{GROUPS} checkpoints woke {} replicas", woken() - before))
+}
+
+/// A batch is always being written. Neither an idle group nor one with a trickle of commands keeps the log from being cut.
+pub async fn busy_log_is_cut(bench: &mut Bench) -> Verdict {
+    const SEGMENTS_MAX: usize = 4;
+    const SEGMENTS_WRITTEN: usize = 10;
+    let groups =
+        found_five(bench, Settings { segment_bytes: 128 << 10, segments_max: SEGMENTS_MAX, tail_bytes: 16 * KIB, ..small() }).await?;
+    for group in &groups {
+        bench.write(*group, 0).await?;
+    }
+    let drive = bench.nodes[0].drives[0].clone();
+    // A sync takes 80 ms, in which two more commands arrive.
+    drive.set_slow(200);
+    let mut proposals = Vec::new();
+    let mut written = BTreeSet::new();
+    while written.len() < SEGMENTS_WRITTEN {
+        let group = groups[usize::from(proposals.len().is_multiple_of(8))];
+        let client = bench.client.clone();
+        proposals.push(task::spawn(async move { client.propose(group, None, counting().encode(0), patiently()).await }));
+        time::sleep(Duration::from_millis(40)).await;
+        let segments = Vec::from_iter(drive.files().into_iter().map(|file| file.name).filter(|name| name.starts_with("raft/log-")));
+        demand(segments.len() <= SEGMENTS_MAX + 2, || format!("a busy log has {} segments", segments.len()))?;
+        demand(proposals.len() < 10_000, || format!("a busy log stands still: {}", bench.troubles()))?;
+        written.extend(segments);
+    }
+    drive.set_slow(1);
+    for proposal in proposals {
+        done("a command to a busy log", proposal.await)?;
+    }
+    // The idle groups have lost nothing with their segments.
+    bench.start([0]).await?;
+    for group in &groups[2..] {
+        bench.read(*group).await?;
+    }
+    Ok(())
 }

@@ -13,6 +13,7 @@
 //! - The drill plays the receiver of snapshots, and a sender with a drawn flaw. The rows end up right and durable, with no file left over.
 //! - Crowds meet a silent quorum or a stuck drive. What fits in memory is served, and the rest is refused at once and never applied.
 //! - Checkpoints come when they are due, two at a time. A leader leaves a slow drive, and steps down when it is alone.
+//! - A log that is never idle is cut, beside groups with few commands or none.
 //! - A snapshot is released once it is delivered, and a compaction waits until its group is quiet.
 //!
 //! Always holds: each trial begins with empty drives.
@@ -76,6 +77,7 @@ enum Trial {
     CheckpointsAreDue,
     CheckpointsTakeTurns,
     LargestGoesFirst,
+    LogIsNeverIdle,
     DriveIsSlow,
     LeaderIsAlone,
     LearnerLags,
@@ -112,13 +114,14 @@ const TRIALS: [Trial; 23] = [
     Trial::CompactionWaitsForQuiet,
 ];
 /// Of these, a seed draws two.
-const TRIALS_OF_LOAD: [Trial; 9] = [
+const TRIALS_OF_LOAD: [Trial; 10] = [
     Trial::CrowdWaits,
     Trial::QuorumIsSilent,
     Trial::DriveStandsStill,
     Trial::CheckpointsAreDue,
     Trial::CheckpointsTakeTurns,
     Trial::LargestGoesFirst,
+    Trial::LogIsNeverIdle,
     Trial::DriveIsSlow,
     Trial::LeaderIsAlone,
     Trial::LearnerLags,
@@ -169,6 +172,7 @@ async fn trials(bench: &mut Bench, machine: &Machine) -> Verdict {
             Trial::CheckpointsAreDue => checkpoints::checkpoints_are_due(bench).await,
             Trial::CheckpointsTakeTurns => checkpoints::checkpoints_take_turns(bench).await,
             Trial::LargestGoesFirst => checkpoints::largest_goes_first(bench).await,
+            Trial::LogIsNeverIdle => checkpoints::busy_log_is_cut(bench).await,
             Trial::LogsStall => stalls::logs_stall(bench).await,
             Trial::CheckpointsQueue => checkpoints::checkpoints_queue(bench).await,
             Trial::SnapshotIsReleased => free_pages::snapshot_is_released(bench).await,
