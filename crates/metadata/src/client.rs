@@ -422,6 +422,17 @@ impl Client {
     }
 }
 
+impl Partitions {
+    /// The partition that holds `key`, perhaps with some that precede it. Fails if `bucket` has no partitions.
+    pub fn around_key(walks: &crate::Walks, bucket: &BucketRef, key: &str) -> Result<Partitions, Error> {
+        // A range excludes its lower limit, and a key has no direct predecessor.
+        let mut below = Position::new(bucket.id, key);
+        below.key.pop();
+        let span = Range::new(Some(below), Some(Position::new(bucket.id, key)));
+        Ok(Partitions::new(walks, &[partition_of(bucket, key)?]).within(span))
+    }
+}
+
 /// The partition that holds `key`.
 pub(crate) fn owner_of<'a>(bucket: &BucketRef, key: &'a str) -> Result<Target<'a>, Error> {
     Ok(Target::Owner { lineage: partition_of(bucket, key)?, bucket: bucket.id, key })

@@ -87,6 +87,11 @@ impl LossPage {
     }
 }
 
+/// The cursor of the [`LossPage`] that begins with the loss of the version or upload at `at`, if that is recorded.
+pub fn cursor_at(at: &StoredPosition) -> Vec<u8> {
+    loss_row::key(&at.row)
+}
+
 pub(crate) fn apply(rows: &mut RowsMut<'_>, command: LossCommand, rows_max: u64) -> Result<bool, Error> {
     let search = SearchRow::of(rows)?;
     let changed = match command {

@@ -55,6 +55,8 @@ struct State {
     /// The request for what an earlier process knew; 0 if there was none.
     resumed: u64,
     hurried: Option<Instant>,
+    /// A read found too few shards, and its object could not be checked yet.
+    has_undecided_reads: bool,
     held_orphans: u64,
 }
 
@@ -82,10 +84,10 @@ impl Losses {
         all
     }
 
-    /// Whether a search is pending: objects may be lost that are not known yet.
+    /// Whether a search or the check of a failed read is pending: objects may be lost that are not known yet.
     pub fn is_seeking(&self) -> bool {
         let state = self.state();
-        state.looked < state.sought || state.recorded.values().any(|(_, is_owed)| *is_owed)
+        state.looked < state.sought || state.has_undecided_reads || state.recorded.values().any(|(_, is_owed)| *is_owed)
     }
 
     /// Whether a loss or a pending search is known that no partition has recorded.
@@ -167,6 +169,16 @@ impl Losses {
 
     pub(crate) fn has_recorded(&self, partition: GroupId) -> bool {
         self.state().recorded.get(&partition).is_some_and(|(losses, _)| losses.is_some())
+    }
+
+    pub(crate) fn note_undecided_reads(&self, are_some: bool) {
+        self.state().has_undecided_reads = are_some;
+    }
+
+    /// Whether this node remembers the loss of the object at `at`, or has more losses in its partition than it can name.
+    pub(crate) fn covers(&self, partition: GroupId, at: &StoredPosition) -> bool {
+        let covers = |found: &LossTally| found.more.max(found.more_before) > 0 || found.kept.keys().any(|kept| kept.row == at.row);
+        self.state().found.get(&partition).is_some_and(covers)
     }
 
     /// A walk over the partition begins.

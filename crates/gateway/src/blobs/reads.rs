@@ -1,13 +1,23 @@
 //! Tracks the object reads in progress. Their blobs must not be reclaimed, even if the object was deleted after the read began.
+//!
+//! It also keeps the reads that found too few shards, until the node checks them for lost objects.
 
+use metadata::BucketRef;
+use protocol::BlobRef;
 use runtime::time::{Instant, now};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+/// Most failed reads that wait for their check. One lost object among them starts a search for all others.
+const FAILED_MAX: usize = 16;
+
 /// The reads in progress on one gateway.
 #[derive(Default)]
-pub struct Reads(Mutex<ReadStarts>);
+pub struct Reads {
+    starts: Mutex<ReadStarts>,
+    failed: Mutex<Vec<(BucketRef, String, BlobRef)>>,
+}
 
 #[derive(Default)]
 struct ReadStarts {
@@ -36,8 +46,22 @@ impl Reads {
         self.begun().since.values().next().map_or(Duration::ZERO, |since| now().saturating_duration_since(*since))
     }
 
+    /// Too many shards of `blob` are missing or damaged, not merely out of reach.
+    pub(crate) fn note_failed(&self, bucket: &BucketRef, key: &str, blob: BlobRef) {
+        let mut failed = self.failed.lock().expect("nothing panics under this lock");
+        if failed.len() < FAILED_MAX && !failed.iter().any(|(.., known)| *known == blob) {
+            failed.push((bucket.clone(), key.to_owned(), blob));
+        }
+    }
+
+    /// The bucket, key and blob of the first reads that have found too few shards since the last call. That proves no loss: the blob may
+    /// have been deleted or moved.
+    pub fn take_failed(&self) -> Vec<(BucketRef, String, BlobRef)> {
+        std::mem::take(&mut self.failed.lock().expect("nothing panics under this lock"))
+    }
+
     fn begun(&self) -> MutexGuard<'_, ReadStarts> {
-        self.0.lock().expect("nothing panics under this lock")
+        self.starts.lock().expect("nothing panics under this lock")
     }
 }
 

@@ -11,6 +11,7 @@
 //! So a blob that is moving, just deleted, or on silent drives of its layout never counts as lost. One that only stray slots on missing
 //! drives can complete does, because nothing knows of those slots. Telling a slot that it lacks a blob needs the same proof.
 
+mod failed_reads;
 pub(super) mod listing;
 mod recording;
 

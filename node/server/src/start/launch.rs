@@ -158,6 +158,9 @@ impl<'a> Launch<'a> {
         self.tasks.push(task::spawn(diverged::watch(self.job("watch-diverged-replicas"), self.follower.clone())));
         self.tasks.push(task::spawn(repairer.inventory().name_buckets(self.led())));
         self.tasks.push(repairer.prove_records(settings.scrub_within, self.led()));
+        let served = ready.clone();
+        let failed_reads = move || served.borrow().iter().flatten().flat_map(|served: &S3Endpoint| served.reads.take_failed()).collect();
+        self.tasks.push(repairer.check_failed_reads(failed_reads));
         let collector = repair::Collector { placement: self.placement(), storage: shards.clone(), walks, after: settings.collect_after };
         self.tasks.push(collector.run(self.led(), BTreeSet::new));
         self.tasks

@@ -131,7 +131,11 @@ impl Cursor {
         let stored = segment.decryptor.as_ref().map_or(range.clone(), |decryptor| decryptor.stored(&range));
         let pieces = match &segment.stored {
             StoredBytes::Inline(inline) => vec![inline.slice(stored)],
-            StoredBytes::Blob(blob) => self.path.fetch(self.home, blob, stored, launch_by).await?,
+            StoredBytes::Blob(blob) => self.path.fetch(self.home, blob, stored, launch_by).await.inspect_err(|error| {
+                if matches!(error, Error::TooFew { lost: true, .. }) {
+                    self.path.under_way.note_failed(&self.source.bucket, &self.source.key, *blob);
+                }
+            })?,
         };
         let Some(decryptor) = &segment.decryptor else { return Ok(pieces) };
         decryptor.decrypt(&range, pieces).map_err(|_| {

@@ -4,6 +4,7 @@
 //! - Objects lose more shards than there is parity. They fail without a wrong byte, and are reported until they are deleted, also after
 //!   power cuts. Rot in different stripes loses nothing, and is repaired.
 //! - A lost drive takes objects along. The partitions record exactly those, through power cuts and a split.
+//! - Shards vanish from intact slots. One failed read has all lost objects named, and no other read starts a search.
 //! - A drain waits for a lost object. Rot of another object on that drive is repaired all the same.
 //! - A drive refuses a rebuilt slot or a spool file, or a node has the wrong store secret.
 //! - Clients take all seats or all memory of a gateway. Of many transfers at mixed paces, only the slow ones may be ended.
@@ -15,6 +16,7 @@
 
 mod clients;
 mod drain;
+mod failed_reads;
 mod listing;
 mod loss_rows;
 mod losses;
@@ -42,6 +44,8 @@ enum Trial {
     ObjectsAreLost,
     ObjectsAreLostBelowLevel9,
     LossesOutlastFaults,
+    ReadsFindLosses,
+    ReadsFindLossesBelowLevel9,
     TargetRefuses,
     DrainWaits,
     SeatsRunOut,
@@ -58,7 +62,7 @@ enum Trial {
 }
 
 /// Each trial, and how often it is drawn.
-const WEIGHTS: [(Trial, u32); 13] = [
+const WEIGHTS: [(Trial, u32); 15] = [
     (Trial::ObjectsAreLost, 4),
     (Trial::TargetRefuses, 2),
     (Trial::SeatsRunOut, 1),
@@ -72,6 +76,8 @@ const WEIGHTS: [(Trial, u32); 13] = [
     (Trial::RootIsAway, 1),
     (Trial::NodeIsOlder, 1),
     (Trial::GatewayServesTls, 1),
+    (Trial::ReadsFindLosses, 2),
+    (Trial::ReadsFindLossesBelowLevel9, 1),
 ];
 
 pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
@@ -101,6 +107,8 @@ impl Store {
             Trial::TargetRefuses | Trial::NodeIsOlder | Trial::LossesOutlastFaults => (3, 4),
             Trial::ObjectsAreLost
             | Trial::ObjectsAreLostBelowLevel9
+            | Trial::ReadsFindLosses
+            | Trial::ReadsFindLossesBelowLevel9
             | Trial::SpoolsFail
             | Trial::SecretDiffers
             | Trial::RootIsAway
@@ -108,6 +116,7 @@ impl Store {
         };
         let shape = Shape { zones, nodes_per_zone: 1, drives_per_node, scheme: Scheme::ReedSolomon { k: DATA, m: PARITY } };
         let drawn = Knobs::draw_all(seed, &shape);
+        let only_reads_find = matches!(trial, Trial::ReadsFindLosses | Trial::ReadsFindLossesBelowLevel9);
         let knobs = Knobs {
             partitions: drawn.partitions.min(if trial == Trial::LossesOutlastFaults { 1 } else { 2 }),
             // A stalled sync would get a blob written twice.
@@ -118,8 +127,8 @@ impl Store {
                 _ => protocol::limits::GATEWAY_BYTES_MAX,
             },
             connections_max: if trial == Trial::SeatsRunOut { clients::SEATS } else { drawn.connections_max },
-            rebuild_after_ms: 2_000,
-            scrub_within_ms: if trial == Trial::LossesOutlastFaults { 86_400_000 } else { 8_000 },
+            rebuild_after_ms: if only_reads_find { 600_000 } else { 2_000 },
+            scrub_within_ms: if trial == Trial::LossesOutlastFaults || only_reads_find { 86_400_000 } else { 8_000 },
             collect_after_ms: 500,
             audit_after_ms: 20_000,
             ..drawn
@@ -127,7 +136,7 @@ impl Store {
         match trial {
             Trial::ListingsAreCut => side::shrink_limits(["listing-work", "listing-time"].map(str::to_owned).into()),
             Trial::ListingsAreSlow => side::shrink_limits(["listing-work".to_owned()].into()),
-            Trial::RootIsAway | Trial::DrainWaits => side::shrink_limits(BTreeSet::new()),
+            Trial::RootIsAway | Trial::DrainWaits | Trial::ReadsFindLosses => side::shrink_limits(BTreeSet::new()),
             Trial::SpoolsFail => side::shrink_limits(["spool-file".to_owned()].into()),
             Trial::LossesOutlastFaults => side::shrink_limits(loss_rows::SMALL_LIMITS.map(str::to_owned).into()),
             _ => {}
@@ -135,7 +144,7 @@ impl Store {
         let cluster = Cluster::start_at(Site::Drill, seed, &shape, &knobs);
         if trial == Trial::NodeIsOlder {
             cluster.machines[older::OLDER].set_unknown_methods(&older::LATER_METHODS);
-        } else if trial == Trial::ObjectsAreLostBelowLevel9 {
+        } else if matches!(trial, Trial::ObjectsAreLostBelowLevel9 | Trial::ReadsFindLossesBelowLevel9) {
             cluster.machines[older::OLDER].set_unknown_methods(&[crate::methods::LEVEL]);
         }
         Store { cluster, random }
@@ -147,6 +156,8 @@ impl Store {
             Trial::ObjectsAreLost => self.objects_are_lost(false).await,
             Trial::ObjectsAreLostBelowLevel9 => self.objects_are_lost(true).await,
             Trial::LossesOutlastFaults => self.losses_outlast_faults().await,
+            Trial::ReadsFindLosses => self.reads_find_losses().await,
+            Trial::ReadsFindLossesBelowLevel9 => self.reads_find_losses_without_rows().await,
             Trial::TargetRefuses => self.target_refuses().await,
             Trial::DrainWaits => self.drain_waits().await,
             Trial::SeatsRunOut => self.seats_run_out().await,
