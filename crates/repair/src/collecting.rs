@@ -112,6 +112,11 @@ impl Collector {
                 Err(error) if error.awaits_split() => return Ok(()),
                 listed => listed.map_err(|error| error.to_string())?,
             };
+            // A paused mirror may yet go on from its absent drive, which may lack these deletions, and a tombstone is final. This is asked
+            // after the listing, because a failover may have come in between.
+            if self.placement.are_writes_paused() {
+                return Ok(());
+            }
             let last = entries.last().map(|last| last.id);
             led.after = last.filter(|last| last.revision <= due);
             entries.retain(|entry| entry.id.revision <= due);

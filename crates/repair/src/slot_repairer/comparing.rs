@@ -337,6 +337,10 @@ impl SlotRepairer {
         if then.epoch != volume.epoch || work.is_some() {
             return Err("its volume is being changed".to_owned());
         }
+        if self.placement.are_writes_paused() {
+            // The mirror may yet go on from its absent drive, whose layout may still have the slot here.
+            return Ok(SlotFinding::Stray);
+        }
         probe::tell("repair-removes-a-stray", &[at.volume.0]);
         probe::waypoint("repair-before-removing-a-stray").await;
         drive.remove_slot(at, slot, horizon).await.map_err(|error| error.to_string())?;

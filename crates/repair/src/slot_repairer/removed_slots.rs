@@ -38,7 +38,8 @@ impl SlotRepairer {
     async fn delete_on(&self, id: DriveId, drive: Arc<Drive>, removed: &RemovedVolumes) -> Result<(), Failure> {
         let mut slots = drive.read_slots();
         slots.retain(|(at, _)| removed.contains(at.volume));
-        if slots.is_empty() {
+        // The absent drive of a paused mirror may lack the removal.
+        if slots.is_empty() || self.placement.are_writes_paused() {
             return Ok(());
         }
         let has = |at| !matches!(drive.slot(at), Err(storage::Refusal::NotFound));
