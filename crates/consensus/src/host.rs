@@ -41,6 +41,21 @@ pub struct Host {
     renewing: futures::lock::Mutex<()>,
     /// Holds the election floors, for the first seconds.
     floors: Mutex<Option<Task<()>>>,
+    /// The groups whose logs fell short of [`HostMemory::progress`] at the start, with the recovery number of those logs.
+    set_back: BTreeMap<GroupId, u64>,
+}
+
+/// What a node has noted of its groups outside their logs. The default knows nothing.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct HostMemory {
+    /// See [`Host::learn_children`]. Their replicas run, but none is created.
+    pub children: Vec<ChildGroup>,
+    /// See [`Host::raise_fences`].
+    pub fences: BTreeMap<GroupId, u64>,
+    /// For each group, a recovery number and an index that was committed under it. If the node has a quorum of the group, and none of
+    /// its logs reaches that far, the group [is set back](Host::is_set_back).
+    pub progress: BTreeMap<GroupId, (u64, u64)>,
 }
 
 /// The driver of a drive as it runs, and where its input goes.
@@ -102,6 +117,19 @@ impl Host {
         fences: BTreeMap<GroupId, u64>,
         machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync + 'static,
     ) -> (Host, Vec<(DriveId, Error)>) {
+        Host::open_with_memory(settings, rpc, drives, groups, HostMemory { children, fences, ..HostMemory::default() }, machine).await
+    }
+
+    /// [`Host::open_with`], which obeys `memory` before any replica runs.
+    pub async fn open_with_memory(
+        settings: Settings,
+        rpc: Rpc,
+        drives: Vec<HostDrive>,
+        groups: Vec<GroupSpec>,
+        memory: HostMemory,
+        machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync + 'static,
+    ) -> (Host, Vec<(DriveId, Error)>) {
+        let HostMemory { children, fences, progress } = memory;
         let (node, peers) = (rpc.node(), rpc.known_peers());
         let founding: BTreeMap<GroupId, GroupSpec> = groups.into_iter().map(|spec| (spec.group, spec)).collect();
         let founded_here = founding.values().flat_map(|spec| &spec.voters).filter(|voter| voter.node == node).count();
@@ -110,11 +138,12 @@ impl Host {
         let cache_bytes = settings.cache_bytes;
         let (settings, drive_count) = (settings.shared_by(replicas, drives.len()), drives.len());
         let shared = Arc::new(Switchboard::new(rpc, founding, settings, cache_bytes, Box::new(machine)));
-        let host = Host {
+        let mut host = Host {
             shared,
             drivers: Mutex::default(),
             renewing: Default::default(),
             floors: Mutex::default(),
+            set_back: BTreeMap::new(),
             drive_cache_bytes: cache_bytes / drive_count.max(1),
         };
         host.raise_fences(fences);
@@ -158,15 +187,25 @@ impl Host {
         let mut logs: Vec<FoundLog> = opened.iter().flat_map(|(_, found, _)| found.logs()).collect();
         let outdated = old_copies::find(&host.client(), node, &peers, &logs).await;
         logs.retain(|log| !outdated.contains(&log.key));
+        // Before any election: new entries would soon carry an old log past the noted index.
+        host.set_back = old_copies::find_set_back(&logs, &progress);
+        let set_back: BTreeSet<Key> = logs.extract_if(.., |log| host.is_set_back(log.key.group)).map(|log| log.key).collect();
         if !logs.is_empty() {
             host.hold_floors(&logs);
         }
         methods::register(&host.shared);
         for (drive, mut found, inbox) in opened {
             found.stop_those(&outdated, "it is an old copy, and would serve old metadata: it has to be replaced");
+            found.stop_those(&set_back, "it is older than the state folder remembers, as a snapshot would be: see `keepstone recover`");
             host.start_driver(drive, found, inbox);
         }
         (host, failed)
+    }
+
+    /// Whether this node's replicas of `group` are stopped because all of them lack [committed entries](HostMemory::progress). That is
+    /// not stored: it ends with a start on newer logs, or once a restore has fenced these.
+    pub fn is_set_back(&self, group: GroupId) -> bool {
+        self.set_back.get(&group).is_some_and(|number| self.fences().get(&group).is_none_or(|fence| fence <= number))
     }
 
     /// Call it before any of the replicas with these `logs` runs.

@@ -45,7 +45,7 @@ pub use children::{ChildGroup, ChildPhase};
 pub use client::{Client, LearnerCondition, LearnerReport};
 pub use digest::RowsDigest;
 pub use error::Error;
-pub use host::Host;
+pub use host::{Host, HostMemory};
 pub use members::{Change, Members};
 pub use place::{Bootstrap, GroupSpec, HostDrive, ReplicaPlace};
 pub use rows::{Rows, RowsMut};

@@ -130,7 +130,7 @@ impl Roles {
         let mut member = Membership::establish(&mut settings, &mut local, drives).await?;
         let (mut mirror, fences) = recollection::read_mirror(&local, member.note.as_ref(), &member.mounted).await;
         consensus::restore::merge_fences(&mut member.fences, fences);
-        let stores = Stores::open(&settings, &mut member).await;
+        let stores = Stores::open(&settings, &mut member, mirror.record()).await;
         mirror.enforce(&stores.host);
         let stand_ins = placement::stand_in::StandInRules::new(settings.stand_ins, options.single_copy_writes);
         if options.single_copy_writes && !stand_ins.allows_single_copy() {

@@ -256,8 +256,9 @@ mod slow {
         mirror.machines.logs("a1", "the metadata here is outdated");
         mirror.machines.refuses("a1", &format!("{FAILOVER} --unchecked"), "was left behind");
         assert!(mirror.machines.run("a1", "keepstone group restore --allow-absent").contains("predates its restore"));
-        // A state folder without its notes does not vouch for the drive.
+        // A state folder without its notes does not vouch for the drive. The last start has copied its fences there.
         mirror.restart(|mirror| {
+            fs::remove_file(mirror.machines.path("a1", "disks/2/fences")).unwrap();
             let state = mirror.machines.path("a1", "etc/keepstone/node.state");
             ["recoveries", "mirror"].into_iter().for_each(|note| fs::remove_file(state.join(note)).unwrap());
         });

@@ -7,6 +7,7 @@ use super::findings::{Findings, OF_CONFIRMATIONS};
 use super::plan::{Action, Loss, RecoveryPlan, StepKind, listed, numbered, quoted};
 use crate::restore::AbsentPolicy;
 use crate::restore::diagnosis::{GroupTrouble, RestoreOutline, RestoredFrom};
+use node_server::health::mirror::SET_BACK;
 use protocol::{DriveId, GroupId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -125,6 +126,10 @@ fn fail_over(found: &Findings, doubt: Option<&str>, plan: &mut RecoveryPlan) {
 fn restore(found: &Findings, outline: &RestoreOutline, remarks: &[String], plan: &mut RecoveryPlan) {
     let (source, mut by_source) = (&found.source, BTreeMap::<RestoredFrom, Vec<GroupId>>::new());
     outline.sources.iter().for_each(|(group, from)| by_source.entry(*from).or_default().push(*group));
+    if found.problems.iter().any(|(_, line)| line.contains(SET_BACK)) {
+        plan.causes.push("the drives are older than the state folder remembers: their replicas lack ALL writes since".to_owned());
+        plan.advise(StepKind::BringBack, "If a newer state of the drives exists, restart the node on it: that loses nothing.", &[]);
+    }
     plan.causes.push(format!("too few replicas are left of {}", numbered("metadata group", &Vec::from_iter(outline.sources.keys()))));
     // Those on single groups come first.
     let (omitted, shown) = remarks.split_at(remarks.len().saturating_sub(CAUSES_MAX));

@@ -45,7 +45,10 @@ pub const READS_ONLY: &str = "the store serves only reads until its metadata is 
                               restart the node, or swap its disk and run `keepstone drive replace FOLDER`. To accept deletions, small \
                               writes and changes of access keys on one drive, run `keepstone drive failover`";
 const LEFT_BEHIND: &str = "the store went on from the other drive of its mirror, so the metadata here is outdated and is not served: \
-                           bring that drive back, and restart the node";
+                           bring that drive back and restart the node, or else run `keepstone recover`";
+/// What the log and the status say while a group [is set back](consensus::Host::is_set_back).
+pub const SET_BACK: &str = "the drives are older than the state folder remembers, as snapshots would be, so the store has stopped: restart \
+                            it on the newer drives, or give up the later writes by `keepstone recover`";
 const LOST_ON_BOTH: &str = "a metadata group is out of service on both of its drives, so a failover cannot help: fix the cause that \
                             `keepstone status` gives for its replicas. If their files are lost, run `keepstone recover`";
 const IN_DOUBT: &str = "the store has stopped, and the file `failovers` on a drive is damaged, so nothing shows which drive it went on \
@@ -107,7 +110,10 @@ impl MirrorWatch {
             self.read_failovers(follower, host.fences(), working.clone()).await;
         }
 
-        let advice = self.advise(follower, &replicas, &stopped, &record.claims(note.map.head.version)).await;
+        let advice = match stopped.iter().any(|group| host.is_set_back(*group)) {
+            true => Some(SET_BACK),
+            false => self.advise(follower, &replicas, &stopped, &record.claims(note.map.head.version)).await,
+        };
         self.stopped_rounds = advice.map_or(0, |_| self.stopped_rounds + 1);
         let is_automatic = orders.auto_failover
             && advice == Some(STOPPED)
@@ -176,7 +182,9 @@ impl MirrorWatch {
         }
         let mut progress = BTreeMap::new();
         for (replica, members) in replicas.iter().filter_map(|replica| Some((replica, replica.members.as_ref()?))) {
-            let known = progress.entry(replica.group).or_insert((0, 0));
+            // The note never falls: a crash takes the commit index back, and a start without a quorum has not compared the logs with it.
+            let noted = mirror.record().progress.get(&replica.group).copied().unwrap_or_default();
+            let known = progress.entry(replica.group).or_insert(noted);
             *known = (members.recovery_number(), replica.committed).max(*known);
         }
         let has_writes = progress.iter().any(|(group, at)| *group != ROOT && mirror.record().progress.get(group) != Some(at));

@@ -141,13 +141,12 @@ async fn read_fences(node: NodeId, local: &LocalSettings, contacts: &Contacts, m
     }
 }
 
-/// The note `mirror`, and the fences that follow from it. A damaged one counts as having overruled all but the last failover.
+/// The note `mirror`, and the fences that the state folder knows. A damaged note counts as having overruled all but the last failover.
 pub(super) async fn read_mirror(local: &LocalSettings, map: Option<&MapNote>, mounted: &[MountedDrive]) -> (MirrorNote, Fences) {
     let mut mirror = MirrorNote::read(local.state.clone(), map, mounted).await;
-    // A paused failover that the state folder remembers is completed, even if both drives are back. Otherwise the other drive would
-    // later pass for left behind.
-    let needs_numbers = mirror.is_damaged || mirror.record().pause.is_some();
-    let mut fences = match local.state.as_ref().zip(map.and_then(|note| note.map.head.mark)).filter(|_| needs_numbers) {
+    // A drive that missed a failover or restore lacks its fence, and may hold an only voter, which would serve. The fence of an
+    // interrupted failover counts too, even if both drives are back: otherwise the other drive would later pass for left behind.
+    let mut fences = match local.state.as_ref().zip(map.and_then(|note| note.map.head.mark)) {
         Some((state, mark)) => read_recoveries_in(state, mark).await.unwrap_or_default().numbers,
         None => Fences::new(),
     };

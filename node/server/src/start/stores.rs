@@ -2,6 +2,7 @@
 
 use super::membership::Membership;
 use crate::drives::{self, MountedDrive, RefusedDrive};
+use crate::notes::mirror_note::MirrorRecord;
 use crate::notes::table_note;
 use crate::raft_groups;
 use crate::settings::Settings;
@@ -25,18 +26,20 @@ pub(super) struct Stores {
 }
 
 impl Stores {
-    pub async fn open(settings: &Settings, member: &mut Membership) -> Stores {
+    pub async fn open(settings: &Settings, member: &mut Membership, mirror: &MirrorRecord) -> Stores {
         let Membership { rpc, founded, fences, mounted, refused, .. } = member;
-        let fences = std::mem::take(fences);
         let groups = raft_groups::groups(founded);
         let host_drives = mounted.iter().map(host_drive).collect();
         let changes = placement::Changes::default();
         let meters = LoadMeters::default();
         let machine = fed(settings.machine, changes.clone(), meters.clone());
         let noted = table_note::read_all(mounted).await;
-        let (consensus, children) = (settings.consensus.clone(), child_groups(&noted));
+        let mut memory = consensus::HostMemory::default();
+        memory.children = child_groups(&noted);
+        memory.fences = std::mem::take(fences);
+        memory.progress = mirror.progress.clone();
         let (host, failed) =
-            consensus::Host::open_with_children(consensus, rpc.clone(), host_drives, groups, children, fences, machine).await;
+            consensus::Host::open_with_memory(settings.consensus.clone(), rpc.clone(), host_drives, groups, memory, machine).await;
         let host = Arc::new(host);
         let mut without_replicas = Vec::new();
         for (drive, error) in failed {

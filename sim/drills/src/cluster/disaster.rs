@@ -8,7 +8,7 @@
 //! - In the end the store is well, and takes writes. Collector and audit then delete nothing that was brought back.
 
 mod ledger;
-mod operator;
+pub(super) mod operator;
 
 use super::shards::intact_slots;
 use super::{BUCKET, PATIENCE, Store, on_own_machine};

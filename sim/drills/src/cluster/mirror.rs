@@ -6,6 +6,7 @@
 //! - The mirror comes back by itself, without former replicas.
 
 mod automatic;
+mod going_back;
 mod shared_disk;
 pub mod two_sites;
 
@@ -43,8 +44,16 @@ enum DriveFailure {
     LosesItsLog,
 }
 
-/// The keys whose last request was acknowledged, with their content. `None`: deleted.
-type AcknowledgedKeys = BTreeMap<String, Option<Content>>;
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum KeyState {
+    Stored(Content),
+    /// Its DELETE has failed, or is under way. It must be whole or absent.
+    MaybeDeleted(Content),
+    Deleted,
+}
+
+/// The keys whose PUT was acknowledged.
+type AcknowledgedKeys = BTreeMap<String, KeyState>;
 
 struct MirrorTrial<'a> {
     store: &'a mut Store,
@@ -88,12 +97,19 @@ async fn write(client: Client, keys: &Mutex<AcknowledgedKeys>, mut random: ChaCh
         let (key, earlier) = (number.to_string(), random.random_range(0..number).to_string());
         let content = Content::repeating(number, if random.random_bool(0.7) { 100 } else { 20_000 });
         if client.put(BUCKET, &key, content).await.is_ok() {
-            lock(keys).insert(key, Some(content));
+            lock(keys).insert(key, KeyState::Stored(content));
         }
-        let deletes = random.random_bool(0.3) && lock(keys).remove(&earlier).is_some();
-        if deletes && client.delete(BUCKET, &earlier).await.is_ok() {
-            lock(keys).insert(earlier, None);
+        if random.random_bool(0.3) {
+            delete(&client, keys, earlier).await;
         }
+    }
+}
+
+async fn delete(client: &Client, keys: &Mutex<AcknowledgedKeys>, key: String) {
+    let Some(KeyState::Stored(content)) = lock(keys).get(&key).copied() else { return };
+    lock(keys).insert(key.clone(), KeyState::MaybeDeleted(content));
+    if client.delete(BUCKET, &key).await.is_ok() {
+        lock(keys).insert(key, KeyState::Deleted);
     }
 }
 
@@ -110,6 +126,9 @@ impl MirrorTrial<'_> {
         if options.auto_failover && self.store.random.random_bool(0.3) {
             return self.share_a_disk(options.single_copy_writes).await;
         }
+        if options.auto_failover && !options.single_copy_writes {
+            self.undo_deletions().await.map_err(|text| format!("undone deletions: {text}"))?;
+        }
         for _ in 0..ROUNDS {
             use DriveFailure::*;
             let failure = *[WhileRunning, WhileRunning, WhileOff, Hangs, LosesItsLog].choose(&mut self.store.random).expect("some");
@@ -125,6 +144,9 @@ impl MirrorTrial<'_> {
             self.fail_in_a_split(step).await.map_err(|text| format!("at {step}: {text}"))?;
         } else if options.auto_failover && !options.single_copy_writes {
             self.meet_a_snapshot().await.map_err(|text| format!("a snapshot: {text}"))?;
+        } else {
+            self.set_both_back().await.map_err(|text| format!("both drives set back: {text}"))?;
+            self.meet_a_given_up_drive().await.map_err(|text| format!("a drive that was given up: {text}"))?;
         }
         Ok(())
     }
@@ -291,21 +313,26 @@ impl MirrorTrial<'_> {
 
     async fn read_all_by(&self, client: &Client) -> Verdict {
         let keys = lock(self.keys).clone();
-        for (key, content) in keys {
+        for (key, state) in keys {
             let found = match answered(|| client.get(BUCKET, &key)).await {
                 Ok((_, bytes)) => Some(bytes),
                 Err(error) if error.code() == Some("NoSuchKey") => None,
                 Err(error) => return Err(format!("key {key} is not served: {error}")),
             };
-            let is_deleted_meanwhile = lock(self.keys).get(&key).is_none_or(Option::is_none) && found.is_none();
-            demand(is_deleted_meanwhile || found == content.map(|content| content.bytes()), || format!("key {key} is not {content:?}"))?;
+            let is_right = match (found, state) {
+                (Some(bytes), KeyState::Stored(content) | KeyState::MaybeDeleted(content)) => bytes == content.bytes(),
+                (Some(_), KeyState::Deleted) => false,
+                // Its DELETE may have begun since `keys` was copied.
+                (None, _) => !matches!(lock(self.keys)[&key], KeyState::Stored(_)),
+            };
+            demand(is_right, || format!("key {key} is not {state:?}"))?;
         }
         Ok(())
     }
 
     /// Stores a new object that is too large to be inline.
     async fn put_large(&mut self, client: &Client) -> Verdict {
-        self.put_new(client, 20_000).await
+        self.put_new(client, 20_000).await.map(drop)
     }
 
     /// Splits the first partition, once it has enough keys.
@@ -319,15 +346,16 @@ impl MirrorTrial<'_> {
 
     async fn put_small(&mut self) -> Verdict {
         let client = self.store.client();
-        self.put_new(&client, 100).await
+        self.put_new(&client, 100).await.map(drop)
     }
 
-    async fn put_new(&mut self, client: &Client, bytes: u64) -> Verdict {
+    /// Returns the key.
+    async fn put_new(&mut self, client: &Client, bytes: u64) -> Result<String, String> {
         let number: u64 = self.store.random.random();
         let (key, content) = (format!("new-{number}"), Content::repeating(number, bytes));
         super::served(&key, || client.put(BUCKET, &key, content)).await?;
-        lock(self.keys).insert(key, Some(content));
-        Ok(())
+        lock(self.keys).insert(key.clone(), KeyState::Stored(content));
+        Ok(key)
     }
 
     async fn pause(&mut self) {

@@ -32,7 +32,7 @@ pub struct PlanFollower<'a> {
     cut: Vec<StepKind>,
 }
 
-struct SimMachine(NodeId, Machine);
+pub struct SimMachine(pub NodeId, pub Machine);
 
 impl<'a> PlanFollower<'a> {
     pub fn new(store: &'a mut Store, ledger: &'a mut Ledger) -> PlanFollower<'a> {

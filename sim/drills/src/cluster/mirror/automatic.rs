@@ -6,7 +6,7 @@
 //! - A split that is open when the drive fails ends by itself, and all keys are read.
 //! - An old snapshot of a drive is not served. If it passes for current, the newer replicas are kept and reported.
 
-use super::{BUCKET, DriveFailure, MirrorTrial, OPERATIONS_A_GROUP, PATIENCE, PAUSE, lock};
+use super::{BUCKET, DriveFailure, KeyState, MirrorTrial, OPERATIONS_A_GROUP, PATIENCE, PAUSE, lock};
 use crate::{Verdict, demand, done};
 use jepsen_like::s3::Content;
 use node::check::CheckResult;
@@ -63,7 +63,8 @@ impl MirrorTrial<'_> {
             return self.until_mirrored().await;
         }
         self.serves(single_copy).await?;
-        let written = lock(self.keys).iter().find(|(key, content)| acknowledged.get(*key) != Some(content)).map(|(key, _)| key.clone());
+        let is_new = |key: &String, state: &KeyState| !matches!(state, KeyState::MaybeDeleted(_)) && acknowledged.get(key) != Some(state);
+        let written = lock(self.keys).iter().find(|(key, state)| is_new(key, state)).map(|(key, _)| key.clone());
         demand(single_copy || written.is_none(), || format!("{written:?} was acknowledged on one drive"))?;
         if self.store.random.random_bool(0.4) {
             if !single_copy && self.store.random.random() {

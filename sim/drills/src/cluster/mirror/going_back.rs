@@ -1,0 +1,144 @@
+//! The drills of a mirror whose metadata goes back, while its state folder stays current.
+//!
+//! - An object whose unanswered deletion is undone by a change of sides still has both copies.
+//! - Snapshots of both drives serve nothing, at any start. The newer drives serve again, and `keepstone recover` accepts the loss.
+//! - A drive that a restore has given up serves nothing alone, although it has an only voter of each group.
+
+use super::{DriveFailure, MirrorTrial, PATIENCE, PAUSE, delete, lock};
+use crate::cluster::disaster::operator::SimMachine;
+use crate::{Verdict, demand, done, same};
+use futures::future::join_all;
+use node::overview::Overview;
+use node::recovery::{Recovery, RecoveryPlan, StepKind};
+use node::settings::COLLECT_AFTER;
+use rand::Rng;
+use runtime::side::SimDrive;
+use runtime::time::{now, sleep};
+
+const SET_BACK: &str = "the drives are older than the state folder remembers";
+
+impl MirrorTrial<'_> {
+    /// Deletions reach the log of only one drive. The store serves reads from that drive, and then goes on from the other.
+    pub(super) async fn undo_deletions(&mut self) -> Verdict {
+        self.store.await_level().await?;
+        let client = self.store.client().with_timeout(PAUSE * 2);
+        let victim = self.store.random.random_range(0..2);
+        let mut keys = Vec::new();
+        for _ in 0..6 {
+            keys.push(self.put_new(&client, 20_000).await?);
+        }
+        self.strike(victim, DriveFailure::Hangs).await?;
+        join_all(keys.into_iter().map(|key| delete(&client, self.keys, key))).await;
+        self.crash().await;
+        self.serves(false).await?;
+        sleep(COLLECT_AFTER * 2).await;
+
+        // The second turn reads the returned objects from the drive that had deleted them.
+        for absent in [1 - victim, victim] {
+            self.absent = Some(absent);
+            self.crash().await;
+            self.serves(false).await?;
+            self.absent = None;
+            self.crash().await;
+            self.until_mirrored().await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn set_both_back(&mut self) -> Verdict {
+        self.store.await_level().await?;
+        let older = self.snapshot_drives();
+        let older_keys = lock(self.keys).clone();
+        self.crash().await;
+        self.put_small().await?;
+        // The state folder notes the progress every ten seconds.
+        sleep(PAUSE * 8).await;
+        let newer = self.snapshot_drives();
+
+        self.start_on(&older).await;
+        self.stays_stopped("group restore").await?;
+        // That start has neither overwritten the note nor let the logs grow past it.
+        self.crash().await;
+        self.until_status("the status does not give the cause", |status| status.to_string().contains(SET_BACK)).await?;
+
+        self.start_on(&newer).await;
+        self.until_mirrored().await?;
+        self.read_all().await?;
+
+        self.start_on(&older).await;
+        self.until_status("the status names no command", |status| status.to_string().contains("writes by `keepstone recover`")).await?;
+        *lock(self.keys) = older_keys;
+        let plan = self.restore().await?;
+        demand(plan.to_string().contains(SET_BACK), || format!("the plan does not give the cause:\n{plan}"))?;
+        if self.store.random.random() {
+            self.crash().await;
+        }
+        self.finish().await
+    }
+
+    /// The store goes on from one drive, and is then restored from the other.
+    pub(super) async fn meet_a_given_up_drive(&mut self) -> Verdict {
+        let given_up = self.store.random.random_range(0..2);
+        self.strike(1 - given_up, DriveFailure::WhileOff).await?;
+        let older_keys = lock(self.keys).clone();
+        self.fail_over().await?;
+
+        self.strike(given_up, DriveFailure::WhileOff).await?;
+        self.until_status("the status names no command", |status| status.to_string().contains("else run `keepstone recover`")).await?;
+        *lock(self.keys) = older_keys;
+        self.restore().await?;
+        self.put_small().await?;
+
+        self.strike(1 - given_up, DriveFailure::WhileOff).await?;
+        self.stays_stopped("left behind").await?;
+        self.absent = None;
+        self.crash().await;
+        self.finish().await
+    }
+
+    /// Leaves the node stopped.
+    fn snapshot_drives(&self) -> [SimDrive; 2] {
+        self.store.cluster.machines[0].kill();
+        [0, 1].map(|ordinal| self.drive(ordinal).copy("snapshot"))
+    }
+
+    async fn start_on(&mut self, snapshots: &[SimDrive; 2]) {
+        self.store.cluster.machines[0].kill();
+        snapshots.iter().enumerate().for_each(|(ordinal, snapshot)| self.drive(ordinal).bring_back(snapshot));
+        self.crash().await;
+    }
+
+    async fn restore(&self) -> Result<RecoveryPlan, String> {
+        let plan = self.accept_plan(false).await?;
+        same("the step of the plan", plan.own_step().map(|step| step.kind), Some(StepKind::Restore))?;
+        Ok(plan)
+    }
+
+    /// Confirms the restore, and checks that the store is whole again.
+    async fn finish(&mut self) -> Verdict {
+        self.put_small().await?;
+        let end = now() + PATIENCE * 2;
+        while now() < end && !self.accept_plan(true).await.is_ok_and(|plan| plan.well) {
+            sleep(PAUSE * 2).await;
+        }
+        self.until_status("the status is not well", Overview::is_well).await?;
+        let client = self.store.client();
+        self.put_large(&client).await?;
+        self.read_all().await
+    }
+
+    /// Runs `keepstone recover`, and then again with `--apply --accept DIGEST` if the plan offers that.
+    async fn accept_plan(&self, finishes: bool) -> Result<RecoveryPlan, String> {
+        let cluster = &self.store.cluster;
+        let operator = cluster.following_operator();
+        let machine = SimMachine(cluster.id(0).expect("it is a founder"), cluster.machines[0].clone());
+        let recovery = Recovery::new(&operator, &machine).finishing(finishes);
+        let log = |line: &str| tracing::info!(line, "recover");
+        let plan = recovery.plan(log).await;
+        tracing::info!("the plan:\n{plan}");
+        if plan.own_step().is_some() {
+            done("following the plan", recovery.apply(plan.digest.as_deref(), log).await)?;
+        }
+        Ok(plan)
+    }
+}
