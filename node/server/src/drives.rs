@@ -10,7 +10,10 @@ pub(crate) mod lost_logs;
 pub(crate) mod old_copies;
 mod rebuild_end;
 pub mod replacement;
+mod secret_copies;
 pub(crate) mod spare_watch;
+
+pub use secret_copies::SecretKeeper;
 
 use crate::notes::founding_note::FOUNDING;
 use crate::notes::loss_note::{self, LossNotes};
@@ -23,7 +26,7 @@ use runtime::disk::{Disk, Space};
 use runtime::note::{Note, Reading};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 
 /// Written durably after a drive's first replicas exist; before it, missing replicas may be created.
 const REPLICAS_CREATED: Note<()> = Note::mark("replicas-created");
@@ -235,6 +238,7 @@ fn seats(cluster: ClusterId, node: NodeId, drives: &[DriveFolder]) -> Result<Vec
 /// The current drives of a running node.
 pub struct DriveTable {
     state: Mutex<State>,
+    secret_keeper: OnceLock<SecretKeeper>,
 }
 
 struct State {
@@ -259,6 +263,8 @@ pub(crate) struct DriveFacts {
     pub replaces: Vec<DriveId>,
     pub metadata_bytes: Option<u64>,
     pub write_error: Option<String>,
+    /// The last outcome of the [`SecretKeeper`].
+    pub secret_copy: Option<Result<(), String>>,
 }
 
 impl DriveTable {
@@ -273,7 +279,8 @@ impl DriveTable {
         let facts = refused.iter().map(|one| (one.drive, DriveFacts { label: one.label.clone(), ..DriveFacts::default() })).collect();
         let refused = refused.iter().map(|refused| (refused.drive, refused.reason.clone())).collect();
         let logless = without_replicas.iter().map(|drive| drive.drive).collect();
-        Arc::new(DriveTable { state: Mutex::new(State { places, disks, refused, logless, spaces: BTreeMap::new(), facts }) })
+        let state = Mutex::new(State { places, disks, refused, logless, spaces: BTreeMap::new(), facts });
+        Arc::new(DriveTable { state, secret_keeper: OnceLock::new() })
     }
 
     /// The positions of folders that hold no open drive.

@@ -2,7 +2,7 @@
 
 use crate::config::{ClusterFile, MetricsAddress, Repair};
 use crate::discovery::AddressBook;
-use crate::drives::OpenFolder;
+use crate::drives::{OpenFolder, SecretKeeper};
 use crate::secrets::Secrets;
 use consensus::StateMachine;
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node, NodeId, Scheme};
@@ -110,6 +110,8 @@ pub struct NodeOptions {
     /// Take all writes while only one drive is online, unless [`Settings::stand_ins`] demands full parity. The root group's leader uses
     /// its own value.
     pub single_copy_writes: bool,
+    /// Keeps the store secret beside the drives. By default no drive gets it.
+    pub secret_keeper: Option<SecretKeeper>,
 }
 
 impl Default for NodeOptions {
@@ -120,7 +122,7 @@ impl Default for NodeOptions {
 
 impl From<gateway::Options> for NodeOptions {
     fn from(gateway: gateway::Options) -> NodeOptions {
-        NodeOptions { gateway, auto_failover: true, single_copy_writes: false }
+        NodeOptions { gateway, auto_failover: true, single_copy_writes: false, secret_keeper: None }
     }
 }
 

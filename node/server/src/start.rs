@@ -149,6 +149,9 @@ impl Roles {
 
         let (sender, ready) = watch::channel(None);
         let mut launch = Launch::follow_cluster(&settings, local, &mut member, &stores, service.split_desk(), mirror);
+        if let Some(keeper) = options.secret_keeper {
+            launch.follower.drive_table.set_secret_keeper(keeper);
+        }
         let expiries = launch.walk_partitions(member.is_new_cluster);
         let (repairer, shards) = launch.keep_slots(&member, &ready);
         let (reporter, view, metrics) = launch.report(&mut member, &repairer, &ready).await;

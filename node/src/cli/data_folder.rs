@@ -1,5 +1,6 @@
 //! The data folder of `up` and `server`: the store's identity, and how commands reach the process that runs on it.
 
+pub mod identity_copies;
 pub mod layout;
 
 use crate::cli::files;
@@ -11,7 +12,7 @@ use node::secrets::Secrets;
 use node::settings;
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, NodeId};
 use runtime::rpc::Secret;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -40,7 +41,7 @@ pub enum Error {
 }
 
 /// The identity of a one-machine cluster, kept in `DIR/cluster.toml` with mode 0600.
-#[derive(Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Identity {
     id: String,
@@ -51,7 +52,12 @@ pub struct Identity {
 impl Identity {
     /// Writes the file in `data`, durably. `region` must have been checked.
     pub fn write(data: &Path, id: &str, secret: &[u8], region: &str) -> Result<(), files::Error> {
-        files::write_secret(&data.join(IDENTITY), &format!("id = \"{id}\"\nsecret = \"{}\"\nregion = \"{region}\"\n", hex::encode(secret)))
+        let identity = Identity { id: id.to_owned(), secret: hex::encode(secret), region: region.to_owned() };
+        files::write_secret(&data.join(IDENTITY), &identity.text())
+    }
+
+    fn text(&self) -> String {
+        toml::to_string(self).expect("three strings")
     }
 
     pub fn proved(&self) -> Result<(ClusterId, Secrets), Error> {

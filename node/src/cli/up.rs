@@ -10,6 +10,7 @@ pub use banner::warnings;
 use crate::cli::admin_flags::{AdminFlags, NEEDS_TLS};
 use crate::cli::apply::{self, Declaration, DeclaredBucket};
 use crate::cli::certificate::CertificateFiles;
+use crate::cli::data_folder::identity_copies::IdentityCopies;
 use crate::cli::data_folder::layout::{self, FOLDERS_MAX, IDENTITY, Layout};
 use crate::cli::data_folder::{ADDRESS, DATA, Identity, THIS, bootstrap, leave_address, node_folders};
 use crate::cli::leniency::Leniency;
@@ -172,7 +173,8 @@ pub struct RunningCluster {
 
 /// `cluster.toml`, which may hold the only copy of the store secret.
 struct IdentityFile {
-    path: PathBuf,
+    /// The folder that holds it.
+    data: PathBuf,
     in_use: (ClusterId, Secrets),
 }
 
@@ -181,17 +183,24 @@ impl IdentityFile {
     const REPEAT_EVERY: Duration = Duration::from_secs(60);
 
     /// Logs an error while the file lacks the id and secret in use. Reads without yielding: not for a thread that serves requests.
-    async fn watch(self) -> std::convert::Infallible {
+    async fn watch(self, address: Option<SocketAddr>) -> std::convert::Infallible {
+        let path = self.data.join(IDENTITY);
+        let mut logged = None;
         loop {
             runtime::time::sleep(Self::LOOK_EVERY).await;
-            let found = files::read_secret_toml::<Identity>(&self.path).ok().and_then(|identity| identity.proved().ok());
-            if found.as_ref() != Some(&self.in_use) {
+            let found = files::read_secret_toml::<Identity>(&path).ok().and_then(|identity| identity.proved().ok());
+            if found.as_ref() == Some(&self.in_use) {
+                // The folder's disk was replaced, and commands must find this process there too. If the write fails, they say so.
+                if let Some(address) = address.filter(|_| !files::exists(&self.data.join(ADDRESS))) {
+                    let _ = leave_address(&self.data, address);
+                }
+            } else if logged.is_none_or(|at| runtime::time::since(at) >= Self::REPEAT_EVERY) {
                 tracing::error!(
                     "{} cannot be read, or no longer holds the id and secret in use. Put it back. If you cannot, download all encrypted \
                      objects BEFORE this process stops",
-                    self.path.display()
+                    path.display()
                 );
-                runtime::time::sleep(Self::REPEAT_EVERY).await;
+                logged = Some(runtime::time::now());
             }
         }
     }
@@ -217,11 +226,12 @@ pub async fn run(Up { data, folders, listen, admin, flags }: Up) -> Result<(), F
 /// Lets clients in, prints the banner, and serves until a signal asks the process to stop.
 pub async fn serve(running: RunningCluster) -> Result<(), Failure> {
     let (status_file, stop) = (running.status_file, running.stop);
+    let address = running.node.rpc_address();
     running.node.open();
     // Polled second, when signals are listened for: a script may answer the banner with one at once.
     let announced = async {
         print!("{}", running.banner);
-        running.identity.watch().await
+        running.identity.watch(address).await
     };
     runtime::select! {
         ended = run_until(stop_requested(), running.node, running.certificate, None, status_file, stop) => ended,
@@ -251,7 +261,7 @@ impl Store {
             &[&self.flags.domains[..], &self.flags.websites.website_domains[..]].concat(),
         )?;
         let (cluster, secrets) = identity.proved()?;
-        let identity_file = IdentityFile { path: self.data.join(IDENTITY), in_use: (cluster, secrets.clone()) };
+        let identity_file = IdentityFile { data: self.data.clone(), in_use: (cluster, secrets.clone()) };
         let folders = node_folders(&self.data)?;
         let paths = folders.listed.clone();
         let bootstrap = bootstrap(cluster, ANY_PORT, &paths, &identity.region);
@@ -269,7 +279,6 @@ impl Store {
                 files::create_folder(path)?;
             }
         }
-        self.layout.copy_identity(&self.data);
         let is_on_one_disk = paths.iter().all(|path| path.starts_with(&self.data));
         if !is_on_one_disk {
             folders.disk_warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
@@ -278,6 +287,8 @@ impl Store {
         if first_start && drives::is_first_start(&slots) {
             drives::bootstrap(cluster, THIS, &slots)?;
         }
+        let copies = IdentityCopies::new(&self.data, &paths, identity.clone())?;
+        copies.keep_at_start(cluster, &slots);
         let (local, listens) = self.local_settings(&folders, note.as_ref());
         let mut gateway = gateway_settings(self.listen, &identity.region, &credentials, self.flags.domains, !self.flags.no_presigned_v2);
         gateway.trusted_proxies = self.flags.trusted_proxies;
@@ -308,7 +319,9 @@ impl Store {
         };
         let mut options = self.flags.leniency.options();
         options.starts_closed = true;
-        let mut node = Node::start_configured(settings, slots, local, self.flags.mirror.options(options)).await?;
+        let mut options = self.flags.mirror.options(options);
+        options.secret_keeper = copies.into_keeper();
+        let mut node = Node::start_configured(settings, slots, local, options).await?;
         let admin = node.serve_admin(admin).await.map_err(Error::Admin)?;
         // Before S3 is served: with too many folders missing it never is, and `keepstone status` says which.
         if let Some(address) = node.rpc_address()

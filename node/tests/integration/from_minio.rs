@@ -14,7 +14,7 @@ use std::path::Path;
 const OWN_KEYS: [(&str, &str); 2] = [("KEEPSTONE_ACCESS_KEY", ACCESS_KEY), ("KEEPSTONE_SECRET_KEY", SECRET_KEY)];
 
 /// Runs `keepstone server LINE` in `folder`. An empty value unsets one of the root's keys.
-fn server(folder: &Path, line: &str, variables: &[(&str, &str)]) -> Result<Up, String> {
+pub fn server(folder: &Path, line: &str, variables: &[(&str, &str)]) -> Result<Up, String> {
     let address = SocketAddr::from(([127, 0, 0, 1], ports::reserve()));
     // One stream, so that all remarks come before the end of the banner.
     let mut command = std::process::Command::new("sh");

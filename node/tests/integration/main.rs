@@ -55,6 +55,7 @@ mod restore;
 mod roles;
 mod s3;
 mod secret_change;
+mod secret_copies;
 mod secrets;
 mod server;
 mod shrinking;

@@ -1,7 +1,7 @@
 //! Monitoring: `keepstone status`, `/health` and `/metrics`.
 
 use crate::process::Process;
-use crate::server::{ACCESS_KEY, Up, address_of_metrics, folders, keepstone};
+use crate::server::{ACCESS_KEY, SECRET_KEY, Up, address_of_metrics, folders, keepstone};
 use crate::three_zones::{CommandOutput, Zones, said};
 use jepsen_like::s3::Content;
 use runtime::process::block_on;
@@ -52,8 +52,8 @@ fn every_metric_is_documented_and_there_and_tells_nobody_what_is_stored() {
     let up = Up::start(&folder.path().join("data"));
     let client = up.client();
     block_on(async {
-        client.create_bucket("secret-bucket").await.unwrap();
-        client.put("secret-bucket", "secret-key", Content::new(1, 3_000_000)).await.unwrap();
+        client.create_bucket("confidential-bucket").await.unwrap();
+        client.put("confidential-bucket", "confidential-key", Content::new(1, 3_000_000)).await.unwrap();
     });
     let backups = tempfile::tempdir().unwrap();
     crate::events::done(&folder.path().join("data"), &["backup", "create", backups.path().to_str().unwrap()]);
@@ -81,7 +81,7 @@ fn every_metric_is_documented_and_there_and_tells_nobody_what_is_stored() {
     assert_eq!(there.into_iter().map(str::to_string).collect::<BTreeSet<_>>(), documented);
     assert!(page.contains("keepstone_s3_requests_total{operation=\"PutObject\",status=\"200\"} 1\n"), "{page}");
     assert!(page.contains("keepstone_cluster_volumes{spare=\"2\"} "), "{page}");
-    for secret in ["secret", ACCESS_KEY] {
+    for secret in ["confidential", ACCESS_KEY, SECRET_KEY] {
         assert!(!page.contains(secret), "{page}");
     }
     let dashboard: serde_json::Value = serde_json::from_str(include_str!("../../../docs/operating/grafana-dashboard.json")).unwrap();

@@ -1,5 +1,5 @@
 //! Watches each open drive of a node: its path, its space, whether it takes writes, and whether it hangs. Also runs its full scrubs,
-//! and keeps its [note of lost objects](loss_note).
+//! and keeps its [note of lost objects](loss_note) and its copy of the store secret.
 //!
 //! Always holds: each drive has its own task, and file systems are called on the drive's threads only. So a drive that hangs holds up
 //! neither heartbeats nor reports nor another drive.
@@ -153,10 +153,11 @@ impl DriveWatch {
         *has_note = outcome.ok().map(|()| is_wanted);
     }
 
-    /// Writes to an idle drive, and looks at its metadata.
+    /// Writes to an idle drive, looks at its metadata, and keeps its copy of the store secret.
     async fn probe(&self) {
         let mut had_damaged_metadata = false;
         for tick in 0u64.. {
+            self.table.keep_secret(self.id, &self.disk).await;
             let is_idle = times(&self.disk).unsynced_s >= PROBE_AFTER_S;
             let failure = if is_idle { self.call(write_probe).await.err() } else { None };
             let failure = failure.filter(|error| !matches!(error, disk::Error::Full { .. }));

@@ -187,6 +187,8 @@ impl DriveReplacer {
     async fn take_in(&self, place: usize, disk: &Arc<dyn Disk>, new: DriveId) -> Result<(), String> {
         let (opened, cluster) = (disk.clone(), self.founding.map.cluster);
         disk::run(disk, move || drive::mount(&opened, cluster, new)).await.map_err(|error| error.to_string())?;
+        // Before the drive takes shards: it may be the next to be left alone.
+        self.drive_table.keep_secret(new, disk).await;
         self.storage.add_drive(new, disk.clone()).await.map_err(|error| error.to_string())?;
         let without_replicas = self.host.add_drive(new, disk.clone()).await.map_err(|error| error.to_string());
         if without_replicas.is_ok() {

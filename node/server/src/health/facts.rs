@@ -49,6 +49,8 @@ pub struct DriveCopy {
 pub struct NodeFacts {
     /// Whether it has compared its store secret with the store's since it started. Until then it serves no S3.
     pub is_secret_compared: Option<bool>,
+    /// For each open drive that should have the store secret beside it and has not, by its id: why, or `None` until the node has looked.
+    pub missing_secret_copies: Option<BTreeMap<u64, Option<String>>>,
     /// Tables of the root group in which it has met a row that it cannot decode.
     pub undecodable_tables: Option<Vec<String>>,
     /// For each group that it leads: the term, and the voters that do not follow.

@@ -328,6 +328,7 @@ impl Reporter {
             lagging_voters: Some(self.host.upgrade().map(|host| host.lagging_voters()).unwrap_or_default()),
             diverged_replicas: Some(self.host.upgrade().map(|host| host.diverged_replicas()).unwrap_or_default()),
             undecodable_tables: Some(directory.iter().flat_map(|directory| directory.undecodable_tables()).collect()),
+            missing_secret_copies: Some(self.drive_table.missing_secret_copies()),
             is_secret_compared: Some(self.store_secret.lock().expect("nothing panics under this lock").is_some()),
         }
     }

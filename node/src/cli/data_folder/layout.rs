@@ -13,7 +13,7 @@ pub const IDENTITY: &str = "cluster.toml";
 /// Its copy, in each further folder.
 pub const IDENTITY_COPY: &str = "cluster-copy.toml";
 /// The file that lists the drives. Without it there are [`FOLDERS`] in the data folder.
-const LIST: &str = "drives.toml";
+pub const LIST: &str = "drives.toml";
 const FOLDERS: u16 = 6;
 /// Most drives of a new store.
 pub const FOLDERS_MAX: u16 = 64;
@@ -93,18 +93,6 @@ impl Layout {
             write(data, self.drives())?;
         }
         Ok(())
-    }
-
-    /// Gives each further folder that holds its drive a copy of the store's identity. One that fails must not stop the others' service.
-    pub fn copy_identity(&self, data: &Path) {
-        for (folder, drive) in self.further().iter().zip(&self.drives()[1..]) {
-            if files::exists(drive)
-                && !files::exists(&folder.join(IDENTITY_COPY))
-                && let Err(error) = copy(&data.join(IDENTITY), &folder.join(IDENTITY_COPY))
-            {
-                tracing::warn!(%error, "{} has no copy of the store's secret", folder.display());
-            }
-        }
     }
 
     fn restore_identity(&self, data: &Path) -> Result<(), files::Error> {

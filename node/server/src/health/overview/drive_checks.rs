@@ -77,6 +77,16 @@ impl Overview {
         })
     }
 
+    pub(super) fn missing_secret_copy(&self, drive: &DriveReport) -> Option<Finding> {
+        let why = self.facts.values().find_map(|facts| facts.missing_secret_copies.as_ref()?.get(&drive.drive))?;
+        let name = self.name(DriveId(drive.drive));
+        let effect = "so encrypted objects may be lost with the other disks";
+        Some(match why {
+            Some(why) => Finding::failed(drive, format!("{name} has no copy of the store secret, {effect}: {why}")),
+            None => Finding::unknown(drive, format!("{name} was not checked for its copy of the store secret yet: ask again")),
+        })
+    }
+
     pub(super) fn scrubbing(&self, drive: &DriveReport) -> Option<Finding> {
         let scrub = drive.scrub.as_ref().filter(|scrub| scrub.after_damage)?;
         let (id, percent) = (DriveId(drive.drive), scrub.read_bytes.saturating_mul(100) / scrub.total_bytes.max(1));

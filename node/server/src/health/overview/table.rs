@@ -62,6 +62,13 @@ pub(super) static CHECKS: &[Check] = &[
         .forbids_stopping("is not known to have the store secret, so it may serve no S3: see `keepstone status`")
         .counts("such node")
         .says("every node has the store's secret", "copy the store secret from another node, and restart the node"),
+    Check::new("secret-copied", Problem, EachOpenDrive(Overview::missing_secret_copy))
+        .counts("such drive")
+        .says(
+            "each folder of `keepstone server` with an open drive has the store secret",
+            "let the store write to the folder, or move the wrong file to a safe place",
+        )
+        .see("from-minio.md#folders"),
     Check::new("keys-usable", Critical, WithRoot(Overview::keys_of_lost_secrets))
         .counts("such key")
         .needs(&[Rows])

@@ -32,6 +32,8 @@ const FAULTS: &[(&str, Change)] = &[
     ("permissions-confirmed", |seen| root(seen).standing.unconfirmed = true),
     ("fingerprint-matches", |seen| report(seen, 2).wrong_store_secret = Some(why())),
     ("fingerprint-matches", |seen| seen.facts.entry(NODE).or_default().is_secret_compared = Some(false)),
+    ("secret-copied", |seen| seen.facts.entry(NODE).or_default().missing_secret_copies = Some([(VOTER.drive.0, Some(why()))].into())),
+    ("secret-copied", |seen| seen.facts.entry(NODE).or_default().missing_secret_copies = Some([(VOTER.drive.0, None)].into())),
     ("keys-usable", |seen| root(seen).keys_of_lost_secrets.push(why())),
     ("caller-satisfied", |seen| seen.add_trouble(why())),
     ("store-writable", leave_no_target),

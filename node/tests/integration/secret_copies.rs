@@ -1,0 +1,133 @@
+//! Each folder of `keepstone server` has the store secret, also after its disk was replaced.
+
+use crate::accounts::Commands;
+use crate::from_minio::server;
+use crate::machines::{eventually, roomy_folder};
+use std::fs;
+use std::path::Path;
+
+/// Waits until the status of the store in `root` has these words. Returns whether it is well.
+fn await_status(root: &Path, words: &str) -> bool {
+    let mut is_well = false;
+    eventually(|| {
+        let said = Commands(&root.join("d1")).run("status");
+        is_well = said.success;
+        if said.stdout.contains(words) { Ok(()) } else { Err(format!("{said:?}")) }
+    });
+    is_well
+}
+
+#[test]
+fn another_secret_is_reported_and_kept_and_only_founding_drives_get_a_copy() {
+    let folder = roomy_folder();
+    let root = folder.path();
+    let up = server(root, "d1 d2 d3", &[]).unwrap();
+    let copy = root.join("d2/cluster-copy.toml");
+    let own = fs::read_to_string(&copy).unwrap();
+    await_status(root, "all is well");
+
+    let other = own.replace(own.parse::<toml::Table>().unwrap()["secret"].as_str().unwrap(), &"5a".repeat(32));
+    fs::write(&copy, &other).unwrap();
+    assert!(!await_status(root, "another id or secret"));
+    assert_eq!(fs::read_to_string(&copy).unwrap(), other);
+    fs::remove_file(&copy).unwrap();
+    await_status(root, "all is well");
+    assert_eq!(fs::read_to_string(&copy).unwrap(), own);
+
+    let added = root.join("added/drive-4");
+    fs::create_dir_all(&added).unwrap();
+    Commands(&root.join("d1")).ok(&format!("drive add {}", added.display()));
+    up.kill();
+    // A mount point without its disk, in which an empty folder was left.
+    fs::remove_dir_all(root.join("d3")).unwrap();
+    fs::create_dir_all(root.join("d3/drive-3")).unwrap();
+    server(root, "d1 d2 d3", &[]).unwrap().kill();
+    for name in ["added", "d3"] {
+        assert_eq!(fs::read_dir(root.join(name)).unwrap().count(), 1, "{name}");
+    }
+}
+
+mod slow {
+    use super::*;
+    use crate::server::Up;
+    use crate::three_zones::said;
+    use jepsen_like::s3::Content;
+    use runtime::process::block_on;
+    use std::path::PathBuf;
+
+    fn content() -> Content {
+        Content::new(1, 50_000)
+    }
+
+    /// Starts a store, and gives it an encrypted object.
+    fn filled(root: &Path, folders: &str) -> Up {
+        let up = server(root, &format!("{folders} --bucket kept"), &[]).unwrap();
+        block_on(up.client().with_header("x-amz-server-side-encryption", "AES256").put("kept", "key", content())).unwrap();
+        await_status(root, "all is well");
+        up
+    }
+
+    /// Puts an empty disk in the place of one, and returns the folder for its drive.
+    fn swap_disk(root: &Path, number: u8) -> PathBuf {
+        fs::rename(root.join(format!("d{number}")), root.join(format!("dead-{number}"))).unwrap();
+        let drive = root.join(format!("d{number}/drive-{number}"));
+        fs::create_dir_all(&drive).unwrap();
+        drive
+    }
+
+    fn replace(drive: &Path) {
+        let said = said(&["drive", "replace", drive.to_str().unwrap(), "--wait", "3m"]);
+        assert!(said.success, "{said:?}");
+    }
+
+    #[test]
+    fn the_new_disk_of_a_mirror_alone_gives_the_encrypted_objects() {
+        let folder = roomy_folder();
+        let root = folder.path();
+        let up = filled(root, "d1 d2");
+        let drive = swap_disk(root, 2);
+        let first = root.join("d1");
+        let commands = Commands(&first);
+        eventually(|| {
+            commands.run("recover --apply");
+            let plan = commands.run("recover").stdout;
+            if let Some(digest) = plan.split_once("--accept ").and_then(|(_, rest)| rest.lines().next()) {
+                commands.run(&format!("recover --apply --accept {digest}"));
+            }
+            if drive.join("superblock-a").exists() && commands.run("status").success { Ok(()) } else { Err(plan) }
+        });
+        up.kill();
+        fs::remove_dir_all(&first).unwrap();
+        let said = said(&["export", root.join("d2").to_str().unwrap(), "--to", root.join("out").to_str().unwrap()]);
+        assert!(fs::read(root.join("out/kept/key")).is_ok_and(|bytes| bytes == content().bytes()), "{said:?}");
+    }
+
+    #[test]
+    fn a_store_starts_from_disks_that_were_all_replaced_while_it_ran() {
+        let folder = roomy_folder();
+        let root = folder.path();
+        let up = filled(root, "d1 d2 d3");
+        let drive = swap_disk(root, 2);
+        // This fails the write for root too.
+        let obstacle = root.join("d2/cluster-copy.draft");
+        fs::create_dir(&obstacle).unwrap();
+        replace(&drive);
+        assert!(!await_status(root, "has no copy of the store secret"));
+        fs::remove_dir(&obstacle).unwrap();
+        for number in [3, 1] {
+            await_status(root, "all is well");
+            replace(&swap_disk(root, number));
+        }
+        for name in ["cluster.toml", "drives.toml"] {
+            assert_eq!(fs::read(root.join("d1").join(name)).unwrap(), fs::read(root.join("dead-1").join(name)).unwrap());
+        }
+        // Commands find the store through the new first folder.
+        await_status(root, "\nlevel ");
+
+        up.kill();
+        fs::remove_dir_all(root.join("d1")).unwrap();
+        let up = server(root, "d1 d2 d3", &[]).unwrap();
+        let check = |(_, bytes)| assert!(bytes == content().bytes());
+        eventually(|| block_on(up.client().get("kept", "key")).map(check).map_err(|error| error.to_string()));
+    }
+}
