@@ -7,7 +7,7 @@ from pathlib import Path
 
 import engine
 from engine import address, logs, podman
-from story import PACKAGING, SURVIVES_A_ZONE, Ledger, documented, eventually, execute, level, must, must_say, run, start, step
+from story import PACKAGING, SURVIVES_A_ZONE, Ledger, documented, eventually, execute, must, must_say, run, start, step, upgraded
 
 SERVICES = ["node-a", "node-b", "node-c"]
 NODES, FOUND, SINGLE = [f"keepstone-{service}-1" for service in SERVICES], "keepstone-found-1", "keepstone-single-keepstone-1"
@@ -77,7 +77,7 @@ with step("three nodes: they are upgraded one by one"):
         eventually(compose, "exec", "-T", service, "keepstone", "node", "ok-to-stop", str(number))
         up(service)
         ledger.is_served(address(NODES[number - 1]))
-    serves(ledger, NODES, SURVIVES_A_ZONE, level())
+    serves(ledger, NODES, SURVIVES_A_ZONE, *upgraded(len(NODES)))
 
 with step("three nodes: nothing is founded beside one drive that has lost its files"):
     compose("down")
@@ -124,4 +124,4 @@ with step("one node: it upgrades a store of the last release, and takes keys fro
     podman("stop", "--time=60", "old")
     os.environ.update(MINIO_ROOT_USER="tester", MINIO_ROOT_PASSWORD="from-the-shell")
     up()
-    serves(ledger, [SINGLE], level())
+    serves(ledger, [SINGLE], *upgraded(1))

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import engine
 from engine import address, podman
-from story import BINARY, PACKAGING, SURVIVES_A_ZONE, Ledger, documented, eventually, execute, level, must, must_say, run, step
+from story import BINARY, PACKAGING, SURVIVES_A_ZONE, Ledger, documented, eventually, execute, must, must_say, run, step, upgraded
 
 MACHINES = ["node-a", "node-b", "node-c"]
 KEEPSTONE = "runuser -u keepstone -- keepstone"
@@ -78,7 +78,7 @@ with step("an upgrade restarts nothing, and the nodes restart one by one"):
         must(unit(machine, "Result") == "success", "the node has not stopped in order")
         on(machine, "systemctl start keepstone")
         ledger.is_served(address(machine))
-    serves(level())
+    serves(*upgraded(len(MACHINES)))
 
 with step("the node runs in the unit's sandbox, and returns after a kill"):
     process = unit("node-b", "MainPID")

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import engine
 from engine import address, logs, must_have_ended, must_run_as, podman, until_healthy
-from story import BUCKET, Ledger, eventually, level, must, must_say, refused, run, step
+from story import BUCKET, Ledger, eventually, must, must_say, refused, run, step, upgraded
 
 USER, NAME, KEYS = 10001, "store", ("tester", "not-for-the-log")
 RUN = "run", "--pull=never", f"--network={engine.NETWORK}"
@@ -30,7 +30,7 @@ def survives_a_stop_and_a_kill(ledger: Ledger) -> None:
 
 
 def is_well(*flags: str) -> None:
-    eventually(lambda: must_say(podman("exec", NAME, "keepstone", "status", *flags), level()))
+    eventually(lambda: must_say(podman("exec", NAME, "keepstone", "status", *flags), *upgraded(1)))
 
 
 def folder(name: str) -> Path:

@@ -102,14 +102,16 @@ def listens(host: str, port: int) -> None:
 
 
 def documented(page: str, heading: str) -> str:
-    """The first block of shell commands after a heading of the manual."""
+    """The shell commands between a heading of the manual and the next."""
     text = (PACKAGING.parents[1] / f"docs/operating/{page}.md").read_text()
-    return text.split(f"# {heading}\n")[1].split("```sh\n")[1].split("```")[0]
+    section = text.split(f"# {heading}\n")[1].split("\n##")[0]
+    return "".join(re.findall(r"```sh\n(.*?)```", section, re.DOTALL))
 
 
-def level() -> str:
-    """What `status` says once all nodes run the tested binary."""
-    return "\n" + str(re.findall(r"level \d+", run(BINARY, "--version"))[0])
+def upgraded(nodes: int) -> tuple[str, str]:
+    """What `status` says once all nodes run the tested binary. The level alone may also be that of the last release."""
+    [(commit, level)] = re.findall(r"\((commit \S+), (level \d+)\)", run(BINARY, "--version"))
+    return f"({commit}) on {nodes} node", f"\n{level}"
 
 
 class Ledger:

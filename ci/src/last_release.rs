@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::workspace::{self, Flavour};
 
-const RELEASED: &str = "2e20483";
+const RELEASED: &str = "c0f28a3";
 
 /// The binary of [`RELEASED`]. It is built from git once.
 pub fn released() -> Result<PathBuf, String> {

@@ -4,6 +4,7 @@ mod answers;
 pub mod archive;
 mod features;
 mod help;
+mod people;
 mod rights;
 mod status;
 mod upgrade;
@@ -104,13 +105,20 @@ fn what_one_killed_process_stored_is_read_back_and_added_to() {
         if let Some(text) = optional(&release, "features.json") {
             features::assert_kept(&text.parse().unwrap(), &up.client(), |noun| crate::events::done(&data, &[noun, "list"]));
         }
+        if let Some(text) = optional(&release, "people.json") {
+            people::assert_kept(&text.parse().unwrap(), &up.client(), &crate::events::done(&data, &["operator", "list"]));
+            answers::assert_signs_in(&data, "auditor", "released-password");
+        }
         if let Some(text) = optional(&release, "status.json") {
             accept_clocks(&data);
             // A link that was paused then is far behind by now, so that store is not well.
             let has_link = release.join("features.json").exists();
-            let today =
-                until(|| status_of(&data, &["--json"]), |said| said.success || (has_link && said.stdout.contains("is paused"))).stdout;
-            nothing_wrong(&release, &status::missing(&text.parse().unwrap(), &today.parse().unwrap()));
+            // Some lists, such as that of the metadata copies, are empty just after a start.
+            crate::machines::eventually(|| {
+                let today = until(|| status_of(&data, &["--json"]), |said| said.success || (has_link && said.stdout.contains("is paused")));
+                let missing = status::missing(&text.parse().unwrap(), &today.stdout.parse().unwrap());
+                if missing.is_empty() { Ok(()) } else { Err(format!("{}: the status lacks {missing:?}", release.display())) }
+            });
         }
         up.stop();
         // What today's binary made of it is whole, too.
@@ -225,6 +233,9 @@ fn what_three_zones_stored_is_read_back() {
         if let Some(text) = optional(&release, "features-zones.json") {
             features::assert_kept(&text.parse().unwrap(), &zones.clients()[3], |noun| zones.keepstone(1, &[noun, "list"]).stdout);
         }
+        if let Some(text) = optional(&release, "people-zones.json") {
+            people::assert_kept(&text.parse().unwrap(), &zones.clients()[1], &zones.keepstone(1, &["operator", "list"]).stdout);
+        }
         if let Some(text) = optional(&release, "zones-identity.toml") {
             assert_root_until_restricted(&zones, &config::parse(Path::new("zones-identity.toml"), &text).unwrap());
         }
@@ -259,7 +270,13 @@ fn every_command_and_flag_is_still_taken() {
 fn every_key_of_the_configuration_is_still_taken() {
     for release in releases("node.toml") {
         let text = |name: &str| std::fs::read_to_string(release.join(name)).unwrap();
-        let node: config::NodeFile = config::parse(&release.join("node.toml"), &text("node.toml")).unwrap();
+        // The binary parses both files before it misses the secrets.
+        let said = crate::three_zones::said(&["status", "--config", release.join("node.toml").to_str().unwrap()]);
+        assert!(said.stderr.contains("the file is missing"), "{said:?}");
+        let is_of_binary =
+            |line: &str| ["auto_failover", "single_copy_writes", "any_region", "cors_origins"].iter().any(|key| line.starts_with(key));
+        let of_library = String::from_iter(text("node.toml").split_inclusive('\n').filter(|line| !is_of_binary(line)));
+        let node: config::NodeFile = config::parse(&release.join("node.toml"), &of_library).unwrap();
         assert_eq!((node.s3.bytes_max, node.s3.presigned_v2, node.metadata.bytes_max), (100_000_000, false, 50_000_000));
         let cluster: config::ClusterFile = config::parse(&release.join("cluster.toml"), &text("cluster.toml")).unwrap();
         assert_eq!((cluster.partitions, cluster.region.as_str(), cluster.node[0].rack.as_deref()), (8, "eu-central-1", Some("a1")));

@@ -15,7 +15,7 @@ const NAMED: [(&str, Steps); 7] = [
 ];
 
 /// A group has five voters on five nodes. While at most this many nodes are new, no group raises its command version.
-/// Nor does the level of the cluster rise, after which the released binary is refused.
+/// Nor does the level of the cluster rise, after which a released binary of a lower level is refused.
 pub const TRIED_MAX: usize = 4;
 
 /// All names.

@@ -74,9 +74,7 @@ impl ExpectedAnswers {
             });
         }
         for (name, password) in &self.passwords {
-            let port = Port::of(&Commands(data).ok("console")).with("");
-            let session = port.obtain("POST session/password", json!({ "name": name, "password": password }));
-            assert_eq!(session.get("session")["name"], name.as_str());
+            assert_signs_in(data, name, password);
         }
     }
 
@@ -102,6 +100,13 @@ impl ExpectedAnswers {
         }
         wrong
     }
+}
+
+/// Panics unless the console of the `up` on `data` lets this operator in.
+pub fn assert_signs_in(data: &Path, name: &str, password: &str) {
+    let port = Port::of(&Commands(data).ok("console")).with("");
+    let session = port.obtain("POST session/password", json!({ "name": name, "password": password }));
+    assert_eq!(session.get("session")["name"], name);
 }
 
 /// Whether `today` is `then`, apart from further keys.

@@ -11,8 +11,8 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Once;
 
-/// The remote of the stored link.
-const REMOTE: &str = "127.0.0.1:59893";
+/// The remotes of the stored links.
+const REMOTES: [&str; 2] = ["127.0.0.1:59893", "127.0.0.1:59917"];
 
 /// A store verifies even a paused link. Until this process ends, that reaches a silent port of the tests, and no other program.
 /// Of several test processes, the one with the lock listens, and the others wait in the background to take over.
@@ -24,7 +24,9 @@ pub fn hold_remote(release: &Path) {
     HELD.call_once(|| {
         let lock = File::create(Path::new(env!("CARGO_TARGET_TMPDIR")).join("released-remote")).unwrap();
         let listen = |lock: File| {
-            eventually(|| TcpListener::bind(REMOTE).map(std::mem::forget).map_err(|error| format!("{REMOTE}: {error}")));
+            for remote in REMOTES {
+                eventually(|| TcpListener::bind(remote).map(std::mem::forget).map_err(|error| format!("{remote}: {error}")));
+            }
             std::mem::forget(lock);
         };
         match lock.try_lock() {

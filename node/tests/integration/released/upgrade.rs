@@ -154,12 +154,19 @@ mod slow {
         clients.iter().for_each(|client| eventually(|| block_on(put(client, client, 0)).map_err(|error| error.to_string())));
         std::thread::spawn(move || block_on(load(clients, loaded)));
         let level = format!("\nlevel {}\n", placement::level::LEVEL);
+        let version = machines.run("a1", &format!("{old} --version"));
+        // `None` below level 8, which brought splits.
+        let old_level = (8..=placement::level::LEVEL).find(|level| version.contains(&format!("level {level}")));
         for (name, id) in FOUNDERS.iter().zip(1..) {
             await_pairs(&ledger, 9);
             machines.until(name, &format!("{old} status {CONFIG}"), "all is well");
             machines.until(name, "keepstone status", "all is well");
-            machines.until(name, "keepstone status", "runs an older release");
-            if !machines.run(name, &format!("{old} --version")).contains("level 8") {
+            machines.until(
+                name,
+                "keepstone status",
+                if old_level < Some(placement::level::LEVEL) { "runs an older release" } else { &level },
+            );
+            if old_level.is_none() {
                 machines.refuses(name, "keepstone partition split 1 --wait 10s", "runs an older release");
             }
             machines.until(name, &format!("keepstone node ok-to-stop {id}"), "ok to stop");
