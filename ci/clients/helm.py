@@ -202,7 +202,7 @@ class Release:
 
     def loses_a_volume(self) -> None:
         pod = self.cluster.pods["keepstone-b-0"]
-        backup, replacement = documented("sh", "../operating/kubernetes")[-2:]
+        backup, files, replacement = documented("sh", "../operating/kubernetes")[-3:]
         self.cluster.shell(backup)
         pod.send(signal.SIGKILL)
         pod.ended(60)
@@ -210,7 +210,7 @@ class Release:
         pod.start(self.cluster.sets[pod.name])
         printed = self.cluster.shell(f"! kubectl exec {pod.name} -c setup -- /setup/init")
         must("the cluster exists" in printed, f"a second cluster was not refused: {printed}")
-        self.cluster.shell(replacement)
+        self.cluster.shell(files + replacement)
         self.until_well()
         self.serves()
 

@@ -1,7 +1,7 @@
 //! Runs the commands of the manual's page "Deploying a cluster" while a client writes.
 
 mod slow {
-    use crate::machines::{Machines, eventually};
+    use crate::machines::{Machines, documented_blocks, eventually};
     use jepsen_like::s3::{Client, Content};
     use runtime::process::block_on;
     use std::sync::{Arc, Mutex, Weak};
@@ -77,10 +77,8 @@ mod slow {
         let (mut machines, ledger) = (Machines::new(), Arc::<Mutex<Ledger>>::default());
         let written = Arc::downgrade(&ledger);
         std::thread::spawn(move || block_on(write(written)));
-        for (block, _) in PAGE.split("```sh\n").skip(1).filter_map(|rest| rest.split_once("```")) {
-            for (machine, lines) in block.split("# on ").filter_map(|part| part.split_once('\n')) {
-                lines.lines().for_each(|line| type_in(&mut machines, machine, line, &ledger));
-            }
+        for (machine, lines) in documented_blocks(PAGE) {
+            lines.lines().for_each(|line| type_in(&mut machines, machine, line, &ledger));
             await_writes(&ledger);
         }
         machines.logs("a1", "node 1 was removed");

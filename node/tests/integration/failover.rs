@@ -35,23 +35,21 @@ mod slow {
         format!("http://127.0.0.1:{}", machines.port(&format!("{cluster}1")) + 1)
     }
 
-    fn type_in(machines: &Machines, block: Option<&str>) {
-        for (machine, lines) in block.unwrap().split("# on ").filter_map(|part| part.split_once('\n')) {
-            for line in lines.lines() {
-                let setting = |name, root, json| {
-                    Request::bucket("PUT", BUCKET).query(name, "").source(xml(root, &serde_json::from_str(json).unwrap()))
-                };
-                let local = |line: String, cluster| line.replace(&format!("https://s3.{cluster}.example.com"), &url(machines, cluster));
-                let printed = match line.strip_prefix("aws s3api ").and_then(|rest| rest.split(' ').next()) {
-                    None => machines.run(machine, &["b", "c"].into_iter().fold(line.to_owned(), local)),
-                    Some("create-bucket") => s3(machines, machine, Request::bucket("PUT", BUCKET)),
-                    Some("put-bucket-versioning") => {
-                        s3(machines, machine, setting("versioning", "VersioningConfiguration", r#"{"Status": "Enabled"}"#))
-                    }
-                    Some(_) => s3(machines, machine, setting("replication", "ReplicationConfiguration", blocks("json").next().unwrap())),
-                };
-                eprint!("{machine}$ {line}\n{printed}");
-            }
+    fn type_in(machines: &Machines, block: Option<(&str, &str)>) {
+        let (machine, lines) = block.unwrap();
+        for line in lines.lines() {
+            let setting =
+                |name, root, json| Request::bucket("PUT", BUCKET).query(name, "").source(xml(root, &serde_json::from_str(json).unwrap()));
+            let local = |line: String, cluster| line.replace(&format!("https://s3.{cluster}.example.com"), &url(machines, cluster));
+            let printed = match line.strip_prefix("aws s3api ").and_then(|rest| rest.split(' ').next()) {
+                None => machines.run(machine, &["b", "c"].into_iter().fold(line.to_owned(), local)),
+                Some("create-bucket") => s3(machines, machine, Request::bucket("PUT", BUCKET)),
+                Some("put-bucket-versioning") => {
+                    s3(machines, machine, setting("versioning", "VersioningConfiguration", r#"{"Status": "Enabled"}"#))
+                }
+                Some(_) => s3(machines, machine, setting("replication", "ReplicationConfiguration", blocks("json").next().unwrap())),
+            };
+            eprint!("{machine}$ {line}\n{printed}");
         }
     }
 
@@ -135,7 +133,7 @@ mod slow {
 
     #[test]
     fn the_page_leads_through_the_loss_of_a_cluster_and_keeps_every_version() {
-        let (mut machines, mut steps) = (Machines::new(), blocks("sh\n"));
+        let (mut machines, mut steps) = (Machines::new(), crate::machines::documented_blocks(PAGE));
         for machine in ["a1", "b1", "c1"] {
             machines.run(machine, &format!("keepstone init --zone a --address {machine}.example.com:7100 /disks/1 /disks/2 /disks/3"));
             machines.serve(machine, "keepstone node");
@@ -155,7 +153,7 @@ mod slow {
         std::fs::remove_dir_all(machines.path("a1", "disks")).unwrap();
         type_in(&machines, steps.next());
         put(&machines, "b1", "a b+é", 9_000);
-        type_in(&machines, steps.next());
+        (0..2).for_each(|_| type_in(&machines, steps.next()));
         assert_eq!(steps.next(), None);
 
         let filled = versions(&machines, "c1");

@@ -144,6 +144,17 @@ impl Drop for Machines {
     }
 }
 
+/// Each block of commands in `page`, with its machine: the last that the text before it names, as in "on `a1`".
+pub fn documented_blocks(page: &str) -> impl Iterator<Item = (&'static str, &str)> {
+    page.split("```").zip(page.split("```").skip(1)).filter_map(|(text, block)| {
+        let lines = block.strip_prefix("sh\n")?;
+        let text = text.to_lowercase();
+        let named = NAMES.into_iter().filter_map(|name| Some((text.rfind(&format!("on `{name}`"))?, name)));
+        let (_, machine) = named.max().unwrap_or_else(|| panic!("no machine is named for:\n{lines}"));
+        Some((machine, lines))
+    })
+}
+
 /// A temporary folder on a file system with room to spare: drains, the balance and the movers leave a tenth of theirs free.
 pub fn roomy_folder() -> tempfile::TempDir {
     let has_room = |parent: &PathBuf| {

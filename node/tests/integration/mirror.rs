@@ -178,12 +178,13 @@ mod slow {
     fn with_the_commands_of_the_manual_either_of_two_machines_may_fail() {
         let mut machines = Machines::new();
         let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operating/two-sites.md")).unwrap();
-        let mut machine = "";
-        for line in page.split("```").nth(1).unwrap().lines().skip(1) {
-            match line.strip_prefix("# on ") {
-                Some(rest) => machine = &rest[..2],
-                None if line == "keepstone node" || line.starts_with("keepstone node join") => machines.serve(machine, line),
-                None => _ = machines.run(machine, line),
+        for (machine, lines) in crate::machines::documented_blocks(&page).take(4) {
+            for line in lines.lines() {
+                if line == "keepstone node" || line.starts_with("keepstone node join") {
+                    machines.serve(machine, line);
+                } else {
+                    machines.run(machine, line);
+                }
             }
         }
         eventually(|| block_on(machines.client("a1").create_bucket("mirror")).map_err(|error| error.to_string()));
