@@ -149,6 +149,9 @@ impl SnapshotTrial<'_> {
     async fn replaced(&self) -> Result<Vec<DivergedReplica>, String> {
         let operator = self.cluster.following_operator();
         let (rows, groups) = (told(operator.diverged_replicas(soon()).await)?, told(operator.placement().groups(soon()).await)?);
+        let (copies, rows): (Vec<_>, Vec<_>) = rows.into_iter().partition(DivergedReplica::is_copy);
+        let are_late = copies.iter().all(|copy| Some(copy.place.node) == self.cluster.id(self.late));
+        demand(are_late, format!("a metadata copy of an older snapshot counts as ahead: {copies:?}"))?;
         let aside = self.cluster.node(self.late).ok_or("the late node does not run")?.host().diverged_replicas();
         let is_recorded = rows.len() == aside.len() && rows.iter().all(|row| aside.contains(&(row.group, row.place)) && self.stores(row));
         demand(is_recorded, format!("the root group has {rows:?}, and the late node {aside:?}"))?;
@@ -188,6 +191,8 @@ impl SnapshotTrial<'_> {
             let inventory = told(operator.inventory(soon()).await)?;
             let review = told(inventory.review().await)?;
             told(operator.confirm_recoveries(&review, soon()).await)?;
+            let copies = Vec::from_iter(told(operator.diverged_replicas(soon()).await)?.into_iter().filter(DivergedReplica::is_copy));
+            told(operator.confirm_diverged_replicas(&copies, soon()).await)?;
             told(operator.confirm_diverged_replicas(diverged, soon()).await).map(|()| review.orphans)
         })
         .await?;

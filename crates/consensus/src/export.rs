@@ -4,7 +4,9 @@
 
 pub(crate) mod views;
 
+use crate::history::History;
 use crate::members::Members;
+use crate::session::HISTORY;
 use crate::wire::{PageRequest, ReadRequest};
 use bytes::{Buf, Bytes};
 use protocol::wire::{decode, encode};
@@ -37,6 +39,13 @@ pub struct ExportHead {
     pub term: u64,
     pub members: Members,
     pub state_hash: u64,
+}
+
+/// How far a group had come at an export, and which leaders wrote its log up to there.
+#[derive(Clone, Debug)]
+pub struct ExportBranch {
+    head: ExportHead,
+    history: History,
 }
 
 /// Consecutive rows of one table.
@@ -104,6 +113,20 @@ impl Export {
         }
     }
 
+    /// Fetches only the branch of the frozen rows, and releases the view.
+    #[runtime::boxed]
+    pub async fn into_branch(self) -> Result<ExportBranch, String> {
+        let request = PageRequest { token: self.view.token, table: 1, after: Some(HISTORY[..HISTORY.len() - 1].to_vec()) };
+        let fetched = call::<bool>(&self.rpc, self.node, PAGE, encode(&request), TRIES).await;
+        let mut branch = ExportBranch::new(self.view.head.clone());
+        self.close().await;
+        let (_, mut body) = fetched?;
+        while let Some(page) = ExportPage::split_from(&mut body) {
+            branch.learn(&page);
+        }
+        Ok(branch)
+    }
+
     /// Releases the view. Without this call, the voter does so after some idle minutes.
     pub async fn close(self) {
         let _ = call::<()>(&self.rpc, self.node, CLOSE, encode(&self.view.token), 1).await;
@@ -121,6 +144,34 @@ async fn call<T: DeserializeOwned>(rpc: &Rpc, node: NodeId, method: Method, meta
     };
     let answer: Result<T, String> = decode(&reply.meta).map_err(|_| format!("node {node} is stopping, or runs an older release"))?;
     Ok((answer.map_err(|why| format!("node {node}: {why}"))?, reply.body))
+}
+
+impl ExportBranch {
+    /// It knows no leaders until it has [learned](Self::learn) them.
+    pub fn new(head: ExportHead) -> ExportBranch {
+        ExportBranch { head, history: History::default() }
+    }
+
+    /// Takes the leaders from `page`, and says whether it has them. They are among the last rows of an export.
+    pub fn learn(&mut self, page: &ExportPage) -> bool {
+        let row = page.rows.iter().find(|(key, _)| page.table == 1 && key[..] == *HISTORY);
+        let Some(history) = row.and_then(|(_, value)| decode(value).ok()) else { return false };
+        self.history = history;
+        true
+    }
+
+    /// Whether the group has provably lost entries of `earlier`, an export that was opened before this one. Lag and crashes never cause
+    /// that, because an export begins with a linearizable read. A later recovery supersedes `earlier`.
+    pub fn has_lost(&self, earlier: &ExportBranch) -> bool {
+        let number = self.head.members.recovery_number();
+        let earlier_number = earlier.head.members.recovery_number();
+        if number != earlier_number {
+            return number < earlier_number;
+        }
+        self.head.applied < earlier.head.applied
+            || self.head.term < earlier.head.term
+            || self.history.has_forked_from(&earlier.history, earlier.head.applied)
+    }
 }
 
 impl ExportPage {

@@ -110,6 +110,17 @@ impl History {
         }
     }
 
+    /// Whether this history proves that its log has another entry at `index` than the log that ended there with the history `earlier`.
+    /// Both must be of committed entries.
+    pub(crate) fn has_forked_from(&self, earlier: &History, index: u64) -> bool {
+        let Some(last) = earlier.signatures.last() else { return false };
+        match self.signatures.iter().position(|signature| signature == last) {
+            Some(at) => self.signatures.get(at + 1).is_some_and(|next| next.index <= index),
+            // A full history may have forgotten the signature.
+            None => self.signatures.len() < SIGNATURES_MAX || self.signatures[0].index <= last.index,
+        }
+    }
+
     fn up_to(&self, index: u64) -> &[Signature] {
         &self.signatures[..self.signatures.partition_point(|signature| signature.index <= index)]
     }
@@ -163,6 +174,22 @@ mod tests {
     fn a_trimmed_history_vouches_for_no_signature_that_it_has_forgotten() {
         let (history, own, last) = log(&format!("1 1a {} |", "2b ".repeat(SIGNATURES_MAX)));
         assert_eq!(["1 |", "1 1a |"].map(|peer| history.compare(&own, last, &log(peer).1)), [Contains, Diverged]);
+    }
+
+    #[test]
+    fn a_fork_shows_after_the_log_has_overtaken_it() {
+        let trimmed = format!("1a 1 {}", "2b ".repeat(SIGNATURES_MAX));
+        for (own, earlier, expected, case) in [
+            ("1a 1 1", "1a 1", false, "the same leader"),
+            ("1a 1 2b", "1a 1", false, "an election just afterwards"),
+            ("1 1 1a", "1 1", false, "no history yet"),
+            (trimmed.as_str(), "1a 1", false, "a forgotten signature"),
+            ("1a 2b 2", "1a 1", true, "a term that ended earlier"),
+            ("1a 2b 2 2", "1a 2c 2", true, "another leader in the same term"),
+        ] {
+            let (earlier, _, index) = log(earlier);
+            assert_eq!(log(own).0.has_forked_from(&earlier, index), expected, "{case}");
+        }
     }
 
     #[test]

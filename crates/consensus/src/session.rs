@@ -19,7 +19,7 @@ pub(crate) const WINDOW: u64 = 1024;
 /// Largest reply that is kept for a retry.
 const REPLY_BYTES_MAX: usize = 64 << 10;
 /// No key of a writer has this length.
-const HISTORY: &[u8] = b"history";
+pub(crate) const HISTORY: &[u8] = b"history";
 const KEPT: u8 = 1;
 const NOT_KEPT: u8 = 2;
 

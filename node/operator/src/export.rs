@@ -50,6 +50,8 @@ pub struct ExportRequest {
     pub all_versions: bool,
     /// Only the objects in this metadata replica, even if it has diverged.
     pub replica: Option<(GroupId, ReplicaId)>,
+    /// Only the objects in the metadata copy: one that is marked as ahead of the store, or else the newest. It needs the store secret.
+    pub only_copy: bool,
     /// Used where it is newer than the metadata on the drives.
     pub backup: Option<Backup>,
     /// A stopped node and its state folder, which is only read. It shows whether the drives of a mirror are current.
@@ -91,7 +93,16 @@ pub struct ExportProgress(Arc<Mutex<(String, ExportReport)>>);
 impl ExportRequest {
     /// The current versions, without a secret.
     pub fn new(drives: Vec<Arc<dyn Disk>>, scratch: Arc<dyn Disk>) -> ExportRequest {
-        ExportRequest { drives, scratch, store_secret: None, all_versions: false, replica: None, backup: None, state: None }
+        ExportRequest {
+            drives,
+            scratch,
+            store_secret: None,
+            all_versions: false,
+            replica: None,
+            only_copy: false,
+            backup: None,
+            state: None,
+        }
     }
 }
 

@@ -18,9 +18,9 @@ mod upkeep;
 mod writer;
 
 pub use crate::health::facts::DriveCopy;
-pub use copies::COPY_FOLDER;
 pub(crate) use copies::CopySetting;
 pub(crate) use copies::keeper::CopyKeeper;
+pub use copies::{COPY_AHEAD, COPY_FOLDER};
 pub use name::BackupId;
 pub use ranges::BackupRanges;
 pub use reader::{Backup, RowReader};

@@ -46,6 +46,9 @@ pub struct Flags {
     /// Write only the objects in this metadata replica, such as one that has diverged
     #[arg(long, value_name = "GROUP:REPLICA", value_parser = parse_replica)]
     replica: Option<(GroupId, ReplicaId)>,
+    /// Write only the objects in the metadata copy, such as one that is ahead of the store
+    #[arg(long, conflicts_with_all = ["replica", "backup"])]
+    copy: bool,
     /// A metadata backup, for partitions of which the drives have nothing newer: a folder, or https://HOST/BUCKET/PREFIX
     #[arg(long, value_name = "SOURCE")]
     backup: Option<String>,
@@ -74,6 +77,7 @@ pub async fn run(flags: Flags) -> Result<(), Failure> {
     let mut tree = FileTree::open(&flags.to, &progress).map_err(|error| format!("cannot export to {}: {error}", flags.to.display()))?;
     let mut request = ExportRequest::new(drives, tree.scratch());
     (request.store_secret, request.backup, request.all_versions, request.replica) = (store_secret, backup, flags.versions, flags.replica);
+    request.only_copy = flags.copy;
     // A node that runs on other drives has it locked, and then it vouches for nothing.
     request.state = folders.or_else(|| data_folder_of(&paths)).and_then(|own| Some((own.node, read_only::open_folder(&own.state).ok()?)));
     let report = export(request, &mut tree, &progress).await?;

@@ -87,8 +87,14 @@ pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
     let has_cause = matches!(drill, Drill::Snapshots | Drill::Group);
     let is_fair = has_cause || !side::probes().contains_key("consensus-diverged-replica-stopped");
     let needless = check("set-aside-for-a-reason", demand(is_fair, || "a replica was set aside as diverged".to_owned()));
-    found.into_iter().chain(needless).chain(judge::take_hazards()).chain(judge::take_panics()).collect()
+    let goes_back = matches!(drill, Drill::Snapshots | Drill::MetadataCopy);
+    let is_quiet = goes_back || !side::probes().contains_key(COPY_AHEAD_PROBE);
+    let false_alarm = check("set-aside-for-a-reason", demand(is_quiet, || "a metadata copy counts as ahead".to_owned()));
+    found.into_iter().chain(needless).chain(false_alarm).chain(judge::take_hazards()).chain(judge::take_panics()).collect()
 }
+
+/// Reached when a node finds a metadata copy ahead of its store.
+const COPY_AHEAD_PROBE: &str = "metadata-copy-ahead";
 
 /// A wrong answer as a violation of the check `name`.
 fn check(name: &'static str, verdict: Verdict) -> Vec<Violation> {

@@ -673,6 +673,12 @@ impl Judge {
             let text = format!("replica {replica} of group {group} was set aside as diverged, and no fault has forked its group");
             self.state.lock().expect("nothing panics under this lock").found.push(Violation::new("set-aside-for-a-reason", text));
         }
+        if let ("metadata-copy-found-ahead", [drive]) = (kind, numbers)
+            && !self.beyond_budget()
+        {
+            let text = format!("the metadata copy on drive {drive} counts as ahead, and no fault has set a group back");
+            self.state.lock().expect("nothing panics under this lock").found.push(Violation::new("set-aside-for-a-reason", text));
+        }
         if let ("failover-root-numbers-skipped", [number]) = (kind, numbers) {
             self.state.lock().expect("nothing panics under this lock").logs.changes_of_sides.insert(*number);
         }

@@ -1,13 +1,16 @@
 //! The replicas that were [set aside](consensus::Host::diverged_replicas). Their groups lack what they committed, so a blob without a
-//! reference may be all that is left of an acknowledged write.
+//! reference may be all that is left of an acknowledged write. A metadata copy that is ahead of a group counts as such a replica.
 //!
 //! Always holds: a row outlives its replica and its node until an operator has confirmed it.
 
 use super::{Directory, Edit, Row};
 use consensus::ReplicaPlace;
-use protocol::GroupId;
+use protocol::{DriveId, GroupId, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+
+/// Stands for the metadata copy of a drive. Raft gives no replica this id.
+const COPY: ReplicaId = ReplicaId(0);
 
 /// A row, named `GROUP/REPLICA/DRIVE`. The order of its fields is a disk format. Displayed as one sentence without a full stop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -28,6 +31,16 @@ impl DivergedReplica {
     /// One that is not confirmed.
     pub fn new(group: GroupId, place: ReplicaPlace) -> DivergedReplica {
         DivergedReplica { group, place, is_confirmed: false }
+    }
+
+    /// The unconfirmed row of the metadata copy on `drive`, which has changes that `group` has lost.
+    pub fn of_copy(group: GroupId, node: NodeId, drive: DriveId) -> DivergedReplica {
+        DivergedReplica::new(group, ReplicaPlace { replica: COPY, node, drive })
+    }
+
+    /// Whether it stands for [a metadata copy](Self::of_copy).
+    pub fn is_copy(&self) -> bool {
+        self.place.replica == COPY
     }
 
     pub fn all(directory: &Directory) -> Vec<DivergedReplica> {
@@ -54,6 +67,9 @@ impl DivergedReplica {
 impl fmt::Display for DivergedReplica {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (group, ReplicaPlace { replica, node, drive }) = (self.group, self.place);
+        if self.is_copy() {
+            return write!(f, "the metadata copy on drive {drive} of node {node} has changes that metadata group {group} has lost");
+        }
         write!(
             f,
             "replica {replica} of metadata group {group} (node {node}, drive {drive}) has diverged, and may hold writes that are lost"
@@ -64,7 +80,6 @@ impl fmt::Display for DivergedReplica {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use protocol::{DriveId, NodeId, ReplicaId};
 
     #[test]
     fn the_bytes_of_the_row_stay_as_documented() {

@@ -11,7 +11,7 @@ use consensus::{Rows, StateMachine};
 use metadata::Range;
 use metadata::contents::Holdings;
 use metadata::staging::SurvivingRange;
-use node_server::backup::{Backup, Store};
+use node_server::backup::{Backup, COPY_AHEAD, Store};
 use node_server::inspect::machine;
 use node_server::notes::state_memory::StateMemory;
 use placement::commands::{Answer, Query, Reply};
@@ -42,15 +42,32 @@ enum Origin {
 }
 
 impl Sources {
-    pub async fn find(drives: StoppedDrives, request: &ExportRequest, progress: ExportProgress) -> Result<Sources, String> {
+    pub async fn find(mut drives: StoppedDrives, request: &ExportRequest, progress: ExportProgress) -> Result<Sources, String> {
+        let mut ahead = Vec::new();
+        for disk in &drives.disks {
+            ahead.extend(COPY_AHEAD.read(disk).await.intact().map(|()| disk.clone()));
+        }
+        if request.only_copy {
+            // Replicas and notes may be of another branch, which has overtaken the copy.
+            drives.replicas.clear();
+            drives.table = placement::PartitionTable::default();
+        } else if let Some(label) = ahead.first().map(|disk| disk.label()).filter(|_| request.replica.is_none()) {
+            progress.doubt(format!(
+                "the metadata copy on {label} has changes that the store has lost. Export it to another folder with --copy"
+            ));
+        }
         let mut backups = Vec::from_iter(request.backup.clone());
         if let Some(secret) = &request.store_secret {
-            let stores = Vec::from_iter(drives.disks.iter().cloned().map(Store::of_drive));
+            let disks = if request.only_copy && !ahead.is_empty() { &ahead } else { &drives.disks };
+            let stores = Vec::from_iter(disks.iter().cloned().map(Store::of_drive));
             let mut report = |line: &str| match line.strip_prefix("WARNING: ") {
                 Some(warning) => progress.remark(warning.to_owned()),
                 None => progress.begin(line.to_owned()),
             };
             backups.extend(Backup::newest_copy(&stores, &secret.0, &mut report).await);
+        }
+        if request.only_copy && backups.is_empty() {
+            return Err("these drives have no metadata copy that can be read: add drives, or give --store-secret-file".to_owned());
         }
         backups.sort_by_key(|backup| backup.manifest().id);
         let mut all = Vec::new();

@@ -26,7 +26,8 @@ impl Operator {
         })
     }
 
-    /// The replicas that are set aside because they have diverged from their groups, unless an operator has confirmed that.
+    /// The replicas that are set aside because they have diverged from their groups, unless an operator has confirmed that. It includes
+    /// the [metadata copies](DivergedReplica::is_copy) that are ahead.
     #[runtime::boxed]
     pub async fn diverged_replicas(&self, deadline: Instant) -> Result<Vec<DivergedReplica>, placement::Error> {
         Ok(DivergedReplica::unconfirmed(&*self.placement.directory_now(deadline).await?))

@@ -7,6 +7,7 @@ use super::findings::{Findings, OF_CONFIRMATIONS};
 use super::plan::{Action, Loss, RecoveryPlan, StepKind, listed, numbered, quoted};
 use crate::restore::AbsentPolicy;
 use crate::restore::diagnosis::{GroupTrouble, RestoreOutline, RestoredFrom};
+use node_server::backup::COPY_FOLDER;
 use node_server::health::mirror::SET_BACK;
 use protocol::{DriveId, GroupId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,6 +48,7 @@ pub(super) fn plan(found: &Findings) -> RecoveryPlan {
             plan.action = Some(Action::Restore(RestoreOutline::default()));
         }
         None => {
+            use_copies_ahead(found, &mut plan);
             replace_or_give_up(found, &mut plan);
             finish(found, &mut plan);
         }
@@ -176,6 +178,21 @@ fn restore(found: &Findings, outline: &RestoreOutline, remarks: &[String], plan:
     plan.action = Some(Action::Restore(outline.clone()));
 }
 
+/// A restore leaves running groups alone, so only the operator can choose the copy over them.
+pub(super) fn use_copies_ahead(found: &Findings, plan: &mut RecoveryPlan) {
+    let Some(first) = found.ahead.first() else { return };
+    let cause = |drive| format!("the metadata was set back: its copy on {drive} has changes that the store has lost");
+    plan.causes.extend(found.ahead.iter().take(CAUSES_MAX).map(cause));
+    let text = "To save the objects that the copy names, stop the nodes, and export them from all drives.";
+    plan.advise(StepKind::Export, text, &["export DIR... --copy --to OUT"]);
+    let text = format!(
+        "Or go on from the copy, which LOSES all changes since the store was set back: stop all nodes, move the folder raft/ off every \
+         drive, start the nodes, and ask on node {}.",
+        first.node
+    );
+    plan.advise(StepKind::OtherSource, text, &[&format!("recover --backup {}", quoted(&format!("{}/{COPY_FOLDER}", first.label)))]);
+}
+
 fn replace_or_give_up(found: &Findings, plan: &mut RecoveryPlan) {
     let is_prepared = |drive: DriveId, node| found.pairs.iter().any(|pair| pair.1 == drive) || (node == found.node && is_requested(found));
     let waiting = Vec::from_iter(found.away.iter().filter(|away| !is_prepared(away.drive.id, away.drive.node)).map(|away| &away.drive));
@@ -268,6 +285,17 @@ mod tests {
                 "{plan}"
             );
         }
+    }
+
+    #[test]
+    fn a_copy_that_is_ahead_can_be_exported_restored_or_given_up_and_the_operator_chooses() {
+        let mut found = Findings::new(ClusterId(5), NodeId(1));
+        found.ahead.push(placement::MapDrive { label: "/disks/1".into(), ..crate::tests::note().map.drives[&DRIVE].clone() });
+        found.problems.push(("copy-not-ahead", String::new()));
+        let plan = plan(&found);
+        assert_eq!(Vec::from_iter(plan.steps.iter().map(|step| step.kind)), [Export, OtherSource, Finish]);
+        assert_eq!(plan.steps[1].commands, ["keepstone recover --backup /disks/1/metadata-copy"]);
+        assert!(plan.own_step().is_none(), "{plan}");
     }
 
     #[test]

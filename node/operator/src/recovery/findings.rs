@@ -4,7 +4,7 @@ use super::{FolderState, Recovery, soon};
 use crate::restore::diagnosis::{self, GroupTrouble};
 use node_server::backup::Backup;
 use node_server::drives::replacement::is_pending;
-use node_server::health::check::CheckResult;
+use node_server::health::check::{CheckResult, Subject};
 use node_server::health::overview::{DriveCondition, Overview};
 use placement::{LiveMap, MapDrive, MapEdit, Membership};
 use protocol::{ClusterId, DriveId, NodeId};
@@ -16,8 +16,8 @@ use std::time::Duration;
 /// The checks that fail while a metadata group has no quorum.
 const OF_GROUPS: [&str; 3] = ["mirror-runs", "root-answers", "partition-answers"];
 /// The checks that only a confirmation lets pass.
-pub(super) const OF_CONFIRMATIONS: [&str; 5] =
-    ["permissions-confirmed", "recovery-confirmed", "orphans-few", "restore-reached-all", "replicas-agree"];
+pub(super) const OF_CONFIRMATIONS: [&str; 6] =
+    ["permissions-confirmed", "recovery-confirmed", "orphans-few", "restore-reached-all", "replicas-agree", "copy-not-ahead"];
 /// The longest wait for all volumes of the drives that are away.
 const COUNT_WAIT: Duration = Duration::from_secs(120);
 
@@ -33,6 +33,8 @@ pub(super) struct Findings {
     pub groups: Option<GroupTrouble>,
     pub source: SourceFindings,
     pub away: Vec<AwayDrive>,
+    /// The drives whose metadata copies have changes that the groups have lost.
+    pub ahead: Vec<MapDrive>,
     /// Empty unless a drive of this node is away.
     pub folders: Vec<(String, FolderState)>,
     /// The folders here that can take the place of a drive that is away.
@@ -74,6 +76,7 @@ impl Findings {
             groups: None,
             source: SourceFindings::default(),
             away: Vec::new(),
+            ahead: Vec::new(),
             folders: Vec::new(),
             pairs: Vec::new(),
             expendable: Vec::new(),
@@ -129,6 +132,11 @@ impl Recovery<'_> {
         }
         if let Some(map) = map {
             self.find_drives(&mut found, &map, &overview).await;
+            for row in overview.checks() {
+                if let ("copy-not-ahead", Subject::Drive(drive)) = (row.code, row.subject) {
+                    found.ahead.extend(map.drives.get(&drive).cloned());
+                }
+            }
         }
         (found, source)
     }

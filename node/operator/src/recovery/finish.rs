@@ -1,5 +1,6 @@
 //! The plans of `keepstone recover --finish`. Permissions come first, because clients wait for them. Deleting can wait for the salvage.
 
+use super::choice::use_copies_ahead;
 use super::findings::Findings;
 use super::plan::{Action, Loss, RecoveryPlan, StepKind, numbered};
 use super::{ANSWER_WAIT, Recovery, soon};
@@ -91,14 +92,16 @@ impl Recovery<'_> {
             return Err(format!("{drives} must first be brought back, replaced or given up").into());
         }
         plan.causes.push("metadata may have been lost, so the store keeps all data that it would otherwise delete".to_owned());
-        plan.causes.extend(missed.iter().map(ToString::to_string).chain(diverged.iter().map(ToString::to_string)));
+        let replicas = Vec::from_iter(diverged.iter().filter(|one| !one.is_copy()).copied());
+        plan.causes.extend(missed.iter().map(ToString::to_string).chain(replicas.iter().map(ToString::to_string)));
+        use_copies_ahead(found, plan);
         let save = "See what is lost, and save the data that has no name any more. Set lost object ACLs, locks and lifecycle rules again.";
         plan.advise(StepKind::Review, save, &["lost-objects list", "lost-objects salvage DIR"]);
         if !diverged.is_empty() {
             let text = "See which objects lack shards because their deletion was undone. Upload them again, or delete them.";
             plan.advise(StepKind::Review, text, &["metadata-group confirm"]);
         }
-        for one in &diverged {
+        for one in &replicas {
             let text = format!("To keep what only the diverged replica of group {} names, stop its node, and export it.", one.group);
             plan.advise(StepKind::Export, text, &[&format!("export DIR... --replica {}:{} --to OUT", one.group, one.place.replica)]);
         }
@@ -108,7 +111,8 @@ impl Recovery<'_> {
         let others = [
             (review.deleted > 0, format!("the data of {}", count(review.deleted, "deleted object"))),
             (has_deleted_buckets, "the restored objects of buckets that clients had deleted".to_owned()),
-            (!diverged.is_empty(), format!("the files of {}", count(diverged.len() as u64, "diverged replica"))),
+            (!replicas.is_empty(), format!("the files of {}", count(replicas.len() as u64, "diverged replica"))),
+            (replicas.len() < diverged.len(), "the metadata copies that are ahead, and all objects that only they name".to_owned()),
             (!review.unconfirmed.is_empty(), "stray slots that no object needs, and the files beside any damaged Raft log".to_owned()),
             (
                 !review.lifecycles.is_empty(),

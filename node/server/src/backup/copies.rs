@@ -6,22 +6,28 @@
 //! - A copy is in no catalog, and ends no hold.
 //! - No copy is written or deleted while a group is silent or a recovery is unconfirmed.
 //! - A drive's copy is deleted only after a newer one was read back, if the drive runs low, or if copies are turned off.
+//! - A copy that is [ahead](comparison) of a group is neither replaced nor deleted before a restore or an operator's confirmation.
 
 mod choice;
+mod comparison;
 pub(super) mod keeper;
 pub(super) mod messages;
 mod round;
 mod search;
+mod watch;
 mod writing;
 
 use super::Manifest;
 use crate::health::facts::DriveCopy;
 use placement::{Directory, Row};
 use protocol::DriveId;
+use runtime::note::Note;
 use serde::{Deserialize, Serialize};
 
 /// The folder of a drive that holds its copy.
 pub const COPY_FOLDER: &str = "metadata-copy";
+/// Marks a drive whose copy has changes that a group has lost. Commands on stopped drives cannot ask the groups.
+pub const COPY_AHEAD: Note<()> = Note::mark("copy-ahead");
 /// Most drives with a copy.
 const DRIVES_MAX: usize = 3;
 /// A copy takes at most one part in so many of its drive. Together with its successor, that is 5%.

@@ -105,7 +105,8 @@ impl BackupClient {
     async fn check_confirmed(&self, asked: Vec<GroupId>) -> Result<(), Error> {
         if !self.placement.diverged_groups(soon()).await?.is_empty() {
             // The last backup may have the lost writes, and a new one would take its place.
-            return Err(Error::Refused("a metadata replica has diverged: run `keepstone metadata-group confirm` first".into()));
+            let why = "a metadata replica has diverged, or a copy is ahead: see `keepstone recover`, and confirm the loss first";
+            return Err(Error::Refused(why.into()));
         }
         match self.placement.are_confirmed(Walks::new(self.groups.clone()).recoveries(&asked), soon()).await? {
             true => Ok(()),
@@ -126,7 +127,7 @@ impl BackupClient {
         Ok(partitions.with_table(children))
     }
 
-    async fn fetch_holds(&self) -> Result<BTreeMap<GroupId, Result<Holds, Error>>, Error> {
+    pub(super) async fn fetch_holds(&self) -> Result<BTreeMap<GroupId, Result<Holds, Error>>, Error> {
         let partitions = self.fetch_partitions().await?;
         let answers = partitions.cover(|visit: Visit| async move { visit.walks.holds(visit.partition, soon()).await }).await;
         Ok(answers.into_iter().map(|it| (it.partition, it.result.map_err(|error| Error::of_group(it.partition, error)))).collect())

@@ -59,9 +59,9 @@ fn unrecorded(here: &[DivergedReplica], directory: &Directory) -> Vec<DivergedRe
     here.iter().filter(|one| directory.get::<DivergedReplica>(&one.name()).is_none()).take(EDITED_MAX).copied().collect()
 }
 
-/// The confirmed rows of the drives that this node can look at.
+/// The confirmed rows of the drives that this node can look at. The keeper of copies removes those of a metadata copy.
 fn confirmed(host: &consensus::Host, directory: &Directory) -> Vec<DivergedReplica> {
-    DivergedReplica::all(directory).into_iter().filter(|row| row.is_confirmed && host.has_log(row.place.drive)).collect()
+    DivergedReplica::all(directory).into_iter().filter(|row| row.is_confirmed && !row.is_copy() && host.has_log(row.place.drive)).collect()
 }
 
 /// A member that is deleted would no longer ask to be replaced.

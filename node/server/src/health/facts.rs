@@ -4,7 +4,7 @@
 //! looked yet, or cannot, says so inside the value.
 
 use consensus::ReplicaPlace;
-use protocol::{GroupId, ReplicaId, VolumeId};
+use protocol::{DriveId, GroupId, ReplicaId, VolumeId};
 use runtime::disk::{Disk, FileSystem};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -71,6 +71,8 @@ pub struct NodeFacts {
     pub metadata_copies: Option<BTreeMap<u64, Option<DriveCopy>>>,
     /// Why the copies were not renewed, if it leads the root group.
     pub copy_failures: Option<Vec<String>>,
+    /// The open drives whose metadata copy is ahead of a group, or was not compared with all groups yet.
+    pub uncleared_copies: Option<Vec<DriveId>>,
 }
 
 impl NodeFacts {

@@ -8,7 +8,7 @@ pub(crate) use asking::NoReport;
 pub use asking::{NodeSurvey, ask, ask_with_addenda, start_loss_search, start_scrubs, survey};
 
 use crate::drives::{DriveTable, times};
-use crate::health::facts::{DriveBacking, DriveCopy, NodeFacts};
+use crate::health::facts::{DriveBacking, NodeFacts};
 use bytes::Bytes;
 use placement::stand_in::StandIns;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId};
@@ -221,8 +221,8 @@ pub enum ReportAnswer {
     Silent(String),
 }
 
-/// Returns [`NodeFacts::metadata_copies`], and why they were not renewed.
-type CopySource = Box<dyn Fn() -> (BTreeMap<u64, Option<DriveCopy>>, Option<String>) + Send + Sync>;
+/// Sets the facts about metadata copies.
+type CopySource = Box<dyn Fn(&mut NodeFacts) + Send + Sync>;
 
 /// Makes the reports of a node that runs.
 pub struct Reporter {
@@ -316,10 +316,10 @@ impl Reporter {
     fn facts(&self) -> NodeFacts {
         let directory = self.placement.get().and_then(placement::Client::last_directory);
         let backings = self.drive_table.open().into_iter().filter_map(|(drive, disk)| Some((drive.0, DriveBacking::of(&*disk)?)));
-        let (copies, copy_failure) = self.copies.get().map(|source| source()).unwrap_or_default();
-        NodeFacts {
-            metadata_copies: Some(copies),
-            copy_failures: Some(Vec::from_iter(copy_failure)),
+        let mut facts = NodeFacts {
+            metadata_copies: Some(BTreeMap::new()),
+            copy_failures: Some(Vec::new()),
+            uncleared_copies: Some(Vec::new()),
             filled_bytes_per_s: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.filled_bytes_per_s())),
             fills: Some(self.repairer.upgrade().map(|repairer| repairer.fills()).unwrap_or_default()),
             allows_single_copy: Some(self.single_copy.get() == Some(&true)),
@@ -330,7 +330,9 @@ impl Reporter {
             undecodable_tables: Some(directory.iter().flat_map(|directory| directory.undecodable_tables()).collect()),
             missing_secret_copies: Some(self.drive_table.missing_secret_copies()),
             is_secret_compared: Some(self.store_secret.lock().expect("nothing panics under this lock").is_some()),
-        }
+        };
+        self.copies.get().iter().for_each(|source| source(&mut facts));
+        facts
     }
 
     /// Sets [`Report::wrong_store_secret`].

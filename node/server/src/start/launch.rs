@@ -244,10 +244,12 @@ impl<'a> Launch<'a> {
         let client = BackupClient { rpc: follower.rpc.clone(), placement: self.placement(), groups: host.client(), keys: keys.clone() };
         let keeper = CopyKeeper::start(client, follower.founding.map.cluster, follower.drive_table.clone());
         let asked = Arc::downgrade(&keeper);
-        reporter.note_copies(Box::new(move || asked.upgrade().map(|keeper| (keeper.copies(), keeper.failure())).unwrap_or_default()));
+        reporter.note_copies(Box::new(move |facts| asked.upgrade().iter().for_each(|keeper| keeper.add_facts(facts))));
+        let watcher = keeper.clone();
         let (leader, leads) = (keeper.clone(), leads_root(host));
         self.tasks.push(task::spawn(self.job("copy-metadata").keep(move || keeper.clone().run())));
         self.tasks.push(task::spawn(self.job("copy-metadata").keep(move || leader.clone().lead_rounds(leads.clone()))));
+        self.tasks.push(task::spawn(self.job("copy-metadata").keep(move || watcher.clone().watch_copies())));
     }
 
     /// Compares the bootstrap record on `mounted` with the root group's, once that answers.

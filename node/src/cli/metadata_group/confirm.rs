@@ -36,12 +36,16 @@ pub async fn run(Flags { store, apply }: Flags) -> Result<(), Failure> {
         return Ok(());
     }
     print_review(&review, &buckets);
-    if !diverged.is_empty() {
-        println!(
-            "- the files of {}, with the names and small objects that only they hold",
-            count(diverged.len() as u64, "diverged replica")
-        );
+    let replicas = diverged.iter().filter(|one| !one.is_copy()).count();
+    if replicas < diverged.len() {
+        println!("- the metadata copies that are ahead, with the names and small objects that only they hold");
+        println!("  (`keepstone recover` says how to export them, or to restore from them)");
+    }
+    if replicas > 0 {
+        println!("- the files of {}, with the names and small objects that only they hold", count(replicas as u64, "diverged replica"));
         println!("  (to keep them, first stop their nodes and copy the folders raft/ of their drives)");
+    }
+    if !diverged.is_empty() {
         println!("- the data of objects that were deleted in their groups");
     }
     let marks = operator.restore_marks(&review.unconfirmed).await?;

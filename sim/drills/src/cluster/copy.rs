@@ -5,6 +5,9 @@
 //! - A machine that has only its drives left comes back, by an invitation or by the secrets, also if its power fails meanwhile.
 //! - After re-encoding and the loss of all metadata, each object that was unchanged since the copy reads back.
 //! - No copy is written or deleted until that restore is confirmed. Copies give way to objects, and to the operator.
+//! - A copy that is ahead of the store is reported, and stays with its shards until a restore or a confirmation.
+
+mod rollback;
 
 use super::backup::{repeated, soon, wipe};
 use super::{BUCKET, PATIENCE, Store, on_own_machine, until};
@@ -48,7 +51,14 @@ pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
         let store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
         let mut trial = CopyTrial { store, objects: BTreeMap::new() };
         let verdict = trial.go_through(next, turn).await;
-        trial.store.end((zones, drives_per_node), verdict)
+        trial.store.end((zones, drives_per_node), verdict)?;
+
+        // A new store, because only a root group that was never restored reuses the ids of the volumes that it forgets.
+        let knobs = Knobs { scrub_within_ms: 20_000, audit_after_ms: 50_000, ..knobs };
+        trial.store.cluster = Cluster::start_at(Site::Peer, trial.store.random.random(), &shape, &knobs);
+        trial.objects.clear();
+        let verdict = trial.go_back_twice().await;
+        trial.store.end((zones, drives_per_node, "set back"), verdict)
     })
     .await
 }

@@ -1,12 +1,14 @@
 //! Keeps the metadata copies on one node's drives: it obeys orders, serves the files, and gives their space back to a full drive.
 //!
-//! Always holds: one task changes the folders, and does one thing at a time. A drive that hangs ends the work on it.
+//! Always holds: one task changes the folders, and does one thing at a time. It leaves a copy that is ahead to [another](super::watch).
+//! A drive that hangs ends the work on it.
 
 use super::messages::{CopyRequest, Manifests, Order, PIECE_BYTES, SERVICE, Work};
 use super::{COPY_FOLDER, DriveCopy, is_low};
 use crate::backup::name::FileName;
 use crate::backup::{Backup, BackupClient, BackupId, Error, Store};
 use crate::drives::{DriveTable, times};
+use crate::health::facts::NodeFacts;
 use futures::FutureExt;
 use protocol::{ClusterId, DriveId, wire};
 use runtime::disk::{self, Disk, Open};
@@ -26,18 +28,20 @@ const OUTCOMES_MAX: usize = 16;
 
 pub(crate) struct CopyKeeper {
     pub(super) client: BackupClient,
-    cluster: ClusterId,
-    drive_table: Arc<DriveTable>,
-    state: watch::Sender<KeeperState>,
+    pub(super) cluster: ClusterId,
+    pub(super) drive_table: Arc<DriveTable>,
+    pub(super) state: watch::Sender<KeeperState>,
 }
 
 #[derive(Default)]
-struct KeeperState {
+pub(super) struct KeeperState {
     order: Option<Order>,
     outcomes: Vec<(Order, Result<(), String>)>,
     folders: BTreeMap<DriveId, Folder>,
     /// The last copy of each drive that was read through: when it was current, or `None` if it is damaged.
     verified: BTreeMap<DriveId, (BackupId, Option<u64>)>,
+    /// Drives on which an order has failed, perhaps because their copies are ahead. They are compared at once.
+    pub(super) suspects: BTreeSet<DriveId>,
     /// Why the last round that this node led has failed.
     failure: Option<String>,
 }
@@ -46,6 +50,8 @@ struct Folder {
     listed: Instant,
     is_empty: bool,
     copy: Option<DriveCopy>,
+    /// It was found empty, or not ahead of any group, since its drive was opened.
+    is_cleared: bool,
 }
 
 impl CopyKeeper {
@@ -68,15 +74,28 @@ impl CopyKeeper {
     }
 
     /// For each open drive with files of a copy: that copy, unless it is incomplete or damaged.
-    pub fn copies(&self) -> BTreeMap<u64, Option<DriveCopy>> {
+    pub(super) fn copies(&self) -> BTreeMap<u64, Option<DriveCopy>> {
         let (open, state) = (self.drive_table.drives(), self.state.borrow());
         let used = state.folders.iter().filter(|(drive, folder)| open.contains(drive) && !folder.is_empty);
         used.map(|(drive, folder)| (drive.0, folder.copy.as_ref().map(|copy| copy.seen_at(wall_ms())))).collect()
     }
 
-    /// Why the last round has failed, if this node leads the rounds.
-    pub fn failure(&self) -> Option<String> {
-        self.state.borrow().failure.clone()
+    /// Sets what the node reports about copies.
+    pub fn add_facts(&self, facts: &mut NodeFacts) {
+        let copies = self.copies();
+        let state = self.state.borrow();
+        let uncleared = state.folders.iter().filter(|(drive, folder)| !folder.is_cleared && copies.contains_key(&drive.0));
+        facts.uncleared_copies = Some(uncleared.map(|(drive, _)| *drive).collect());
+        facts.copy_failures = Some(Vec::from_iter(state.failure.clone()));
+        facts.metadata_copies = Some(copies);
+    }
+
+    pub(super) fn is_cleared(&self, drive: DriveId) -> bool {
+        self.state.borrow().folders.get(&drive).is_some_and(|folder| folder.is_cleared)
+    }
+
+    pub(super) fn note_cleared(&self, drive: DriveId, is_cleared: bool) {
+        self.state.send_modify(|state| _ = state.folders.entry(drive).and_modify(|folder| folder.is_cleared = is_cleared));
     }
 
     pub(super) fn note_failure(&self, failure: Option<String>) {
@@ -127,18 +146,27 @@ impl CopyKeeper {
         let working = |disk| async move {
             match work {
                 Work::Renew { clock_ms } => self.client.renew_copy(drive, disk, clock_ms, &note).await,
-                Work::Delete => self.client.delete_copies(&Store::of_drive(disk), self.cluster, None).await,
+                Work::Delete => {
+                    self.client.check_not_ahead(&disk, self.cluster, None).await?;
+                    self.client.delete_copies(&Store::of_drive(disk), self.cluster, None).await
+                }
             }
         };
         let outcome = self.on_drive(drive, working).await;
+        if outcome.is_err() {
+            self.state.send_modify(|state| _ = state.suspects.insert(drive));
+        }
         self.list(drive).await;
         outcome
     }
 
-    async fn list(&self, drive: DriveId) {
+    pub(super) async fn list(&self, drive: DriveId) {
         let found = self.on_drive(drive, |disk| self.read_folder(drive, disk)).await;
         let (is_empty, copy) = found.inspect_err(|error| tracing::debug!(error, "no usable metadata copy")).unwrap_or((false, None));
-        self.state.send_modify(|state| _ = state.folders.insert(drive, Folder { listed: now(), is_empty, copy }));
+        self.state.send_modify(|state| {
+            let is_cleared = is_empty || state.folders.get(&drive).is_some_and(|folder| folder.is_cleared);
+            state.folders.insert(drive, Folder { listed: now(), is_empty, copy, is_cleared });
+        });
     }
 
     /// Whether the folder is empty, and its newest copy if that has all its bytes.
@@ -160,7 +188,7 @@ impl CopyKeeper {
     }
 
     /// Runs `work` for as long as the drive is open and does not hang.
-    async fn on_drive<T, E: ToString, F: Future<Output = Result<T, E>>>(
+    pub(super) async fn on_drive<T, E: ToString, F: Future<Output = Result<T, E>>>(
         &self,
         drive: DriveId,
         work: impl FnOnce(Arc<dyn Disk>) -> F,

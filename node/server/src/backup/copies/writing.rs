@@ -27,7 +27,8 @@ impl BackupClient {
         }
         let (bootstrap, map) = (self.placement.founding(soon()).await?, (*self.placement.seeded_map(soon()).await?).clone());
         let (cluster, level) = (bootstrap.map.cluster, directory.level());
-        let store = Store::of_drive_within(disk, map.drives.get(&drive).map_or(0, |drive| drive.bytes) / SPACE_PARTS);
+        self.check_not_ahead(&disk, cluster, None).await?;
+        let store = Store::of_drive_within(disk.clone(), map.drives.get(&drive).map_or(0, |drive| drive.bytes) / SPACE_PARTS);
         let numbers = store.numbers(cluster).await?;
         let complete = Vec::from_iter(numbers.iter().rev().filter(|(_, is_complete)| **is_complete).map(|(number, _)| BackupId(*number)));
         let last = self.first_intact(&store, cluster, &complete, verified).await;
@@ -49,6 +50,8 @@ impl BackupClient {
             return Err(error);
         }
         verified(id, Some(clock_ms));
+        // Another machine may have been set back meanwhile.
+        self.check_not_ahead(&disk, cluster, Some(id)).await?;
         self.delete_copies(&store, cluster, Some(id)).await
     }
 

@@ -5,7 +5,9 @@ use super::text::{lasting, size};
 use super::{Overview, Root};
 use crate::backup::DriveCopy;
 use crate::plural::count;
+use protocol::{DriveId, NodeId};
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A copy may be late by its interval and this much. Nodes that have just started get as long.
@@ -18,6 +20,26 @@ impl Overview {
         let mut copies = Vec::from_iter(folders.filter_map(|(_, copy)| copy.as_ref()));
         copies.sort_by_key(|copy| Reverse(copy.current_ms));
         copies
+    }
+
+    pub(super) fn copies_ahead(&self, root: &Root) -> Vec<Finding> {
+        let finding = |(drive, node): (DriveId, NodeId)| {
+            let text = format!(
+                "the metadata was set back: its copy on drive {drive} of node {node} has changes that the store has lost. The copy is kept: \
+                 run `keepstone recover` to export it, restore from it, or accept the loss"
+            );
+            Finding::failed(drive, text)
+        };
+        root.drives_ahead().into_iter().map(finding).collect()
+    }
+
+    pub(super) fn uncompared_copies(&self, root: &Root) -> Vec<Finding> {
+        let ahead = root.drives_ahead();
+        let uncleared = self.facts.values().flat_map(|facts| facts.uncleared_copies.iter().flatten());
+        let text = |drive| format!("the metadata copy on drive {drive} is not yet compared with the store, and may be newer: ask again");
+        // No comparison ends while a partition is silent, which another check reports.
+        let waiting = uncleared.filter(|drive| !ahead.contains_key(drive) && self.silent.is_empty());
+        waiting.map(|drive| Finding::unknown(*drive, text(*drive))).collect()
     }
 
     pub(super) fn overdue_copy(&self, root: &Root) -> Vec<Finding> {
@@ -43,6 +65,11 @@ impl Overview {
 }
 
 impl Root {
+    /// The drives whose copies are ahead and wait for a confirmation, with their nodes.
+    fn drives_ahead(&self) -> BTreeMap<DriveId, NodeId> {
+        self.diverged.iter().filter(|row| row.is_copy() && !row.is_confirmed).map(|row| (row.place.drive, row.place.node)).collect()
+    }
+
     fn wants_copy(&self) -> bool {
         !self.is_copy_off && self.standing.level >= placement::level::LEVEL_9
     }

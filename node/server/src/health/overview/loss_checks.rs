@@ -26,10 +26,12 @@ impl Overview {
         if number == 0 {
             return self.doubt_of_losses().into_iter().collect();
         }
-        let is_final = self
-            .root
-            .as_ref()
-            .is_ok_and(|root| root.recovered.is_empty() && root.missed_restores.is_empty() && self.diverged_replicas(root).is_empty());
+        let is_final = self.root.as_ref().is_ok_and(|root| {
+            root.recovered.is_empty()
+                && root.missed_restores.is_empty()
+                && self.diverged_replicas(root).is_empty()
+                && self.copies_ahead(root).is_empty()
+        });
         let last = match is_final {
             true => "If that does not help, upload the objects again or delete them",
             false => {

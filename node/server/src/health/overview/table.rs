@@ -48,6 +48,11 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[Nodes, Rows])
         .counts("such replica")
         .says("no replica that has diverged from its group waits for confirmation", "run `keepstone recover --finish`"),
+    Check::new("copy-not-ahead", Critical, WithRoot(Overview::copies_ahead))
+        .needs(&[Rows])
+        .counts("such drive")
+        .says("no metadata copy is known to have changes that the store has lost", "run `keepstone recover`")
+        .see("backup.md#a-copy-is-ahead"),
     Check::new("raft-log-present", Problem, EachOpenDrive(Overview::lost_log))
         .counts("such drive")
         .says(
@@ -133,6 +138,10 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[Drives])
         .counts("such drive")
         .says("every drive was compared with the others since it was mounted", "wait before you stop another node"),
+    Check::new("copy-compared", Problem, WithRoot(Overview::uncompared_copies))
+        .needs(&[Nodes, Partitions])
+        .counts("such drive")
+        .says("every metadata copy was compared with the store since its drive was mounted", "ask again"),
     Check::new("volumes-whole", Problem, WithRoot(Overview::lacking_volumes))
         .needs(&[Volumes, Drives])
         .says("every volume has all its slots", "bring drives back, or wait for the rebuild"),

@@ -122,7 +122,7 @@ impl Overview {
         let reported = self.facts.values().flat_map(|facts| facts.diverged_replicas.iter().flatten());
         let all = reported.map(|(group, place)| DivergedReplica::new(*group, *place)).chain(root.diverged.iter().copied());
         // A row takes the place of its node's report.
-        let by_name: BTreeMap<String, DivergedReplica> = all.map(|one| (one.name(), one)).collect();
+        let by_name: BTreeMap<String, DivergedReplica> = all.filter(|one| !one.is_copy()).map(|one| (one.name(), one)).collect();
         let advice = "see `keepstone lost-objects salvage`, then run `keepstone metadata-group confirm`";
         by_name.values().filter(|one| !one.is_confirmed).map(|one| Finding::failed(one.group, format!("{one}: {advice}"))).collect()
     }

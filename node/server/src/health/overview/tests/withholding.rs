@@ -28,6 +28,8 @@ const FAULTS: &[(&str, Change)] = &[
     ("restore-reached-all", |seen| root(seen).missed_restores.push(MissedRestore { node: NODE, fences: Default::default() })),
     ("replicas-agree", |seen| root(seen).diverged.push(placement::DivergedReplica::new(GroupId(1), VOTER))),
     ("replicas-agree", |seen| seen.facts.entry(NODE).or_default().diverged_replicas = Some(vec![(GroupId(1), VOTER)])),
+    ("copy-not-ahead", |seen| root(seen).diverged.push(placement::DivergedReplica::of_copy(GroupId(1), NODE, VOTER.drive))),
+    ("copy-compared", |seen| seen.facts.entry(NODE).or_default().uncleared_copies = Some(vec![VOTER.drive])),
     ("raft-log-present", |seen| (drive(seen).without_replicas, root(seen).short) = (true, 1)),
     ("permissions-confirmed", |seen| root(seen).standing.unconfirmed = true),
     ("fingerprint-matches", |seen| report(seen, 2).wrong_store_secret = Some(why())),

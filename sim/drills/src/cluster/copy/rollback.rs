@@ -1,0 +1,166 @@
+//! All metadata replicas are set back, while shards and copies stay. One such loss ends by a restore, and one by a confirmation.
+
+use super::{CopyTrial, PAUSE, files_on, refused};
+use crate::cluster::BUCKET;
+use crate::cluster::backup::{confirm, repeated, soon, wipe};
+use crate::{COPY_AHEAD_PROBE, Verdict, demand, done, same};
+use node::backup::{Backup, COPY_FOLDER, Store};
+use node::check::CheckResult;
+use node::export::{ExportProgress, ExportReport, ExportRequest, MemoryDestination, export};
+use node::restore::RestoreRequest;
+use rand::Rng;
+use runtime::disk::{self, Open};
+use runtime::side::{self, Machine, SimDrive};
+use runtime::time::{now, sleep};
+use sim::cluster::Site;
+use sim::first_buckets::create_buckets;
+
+/// The objects that are written after the snapshot.
+const LATER: usize = 6;
+
+impl CopyTrial {
+    pub(super) async fn go_back_twice(&mut self) -> Verdict {
+        demand(!side::probes().contains_key(COPY_AHEAD_PROBE), || "a copy counts as ahead, and nothing was set back".to_owned())?;
+        create_buckets(self.store.client(), vec![BUCKET.to_owned()], soon()).await?;
+        self.add_object().await?;
+
+        let witness = self.go_back(false).await?;
+        wipe(&self.store.cluster.machines, None).await?;
+        let folder = Store::of_drive(witness.copy("an image").mount());
+        let copy = done("opening the copy", Backup::open(&folder, None, &Site::Peer.secrets().store.0).await)?;
+        let request = RestoreRequest { backup: Some(&copy), apply: true, ..RestoreRequest::default() };
+        let operator = self.store.cluster.following_operator();
+        repeated("the restore", || operator.restore(request.clone(), |line| tracing::info!(line, "restore"))).await?;
+        self.read_all().await?;
+        let operator = self.store.cluster.following_operator();
+        repeated("the confirmation of the restore", || confirm(&operator)).await?;
+        self.ends_well().await?;
+
+        let before = self.objects.clone();
+        self.go_back(self.store.cluster.machines.len() > 1).await?;
+        self.objects = before;
+        let operator = self.store.cluster.following_operator();
+        let rows = done("listing the copies", operator.diverged_replicas(soon()).await)?;
+        repeated("the confirmation of the orphans", || confirm(&operator)).await?;
+        done("the confirmation of the loss", operator.confirm_diverged_replicas(&rows, soon()).await)?;
+        self.ends_well().await
+    }
+
+    /// Returns a drive whose copy is ahead. If it `is_late`, it is the only one, and its machine starts after the groups have overtaken it.
+    async fn go_back(&mut self, is_late: bool) -> Result<SimDrive, String> {
+        let machines = self.store.cluster.machines.clone();
+        self.renew().await?;
+        let snapshot = |drive: SimDrive| (drive.copy("a snapshot"), drive);
+        let drives = Vec::from_iter(self.drives().into_iter().map(snapshot));
+        let states = Vec::from_iter((0..machines.len()).filter_map(|index| self.store.cluster.state_folder(index)).map(snapshot));
+        // After a restart, both branches use the same terms and volume ids.
+        if self.store.random.random() {
+            machines.iter().for_each(Machine::restart);
+            sleep(2 * PAUSE).await;
+        }
+        for _ in 0..LATER {
+            self.add_object().await?;
+        }
+        let witness = self.drive_of(&self.renew().await?);
+        machines.iter().for_each(Machine::kill);
+        sleep(PAUSE).await;
+        let kept = files_on(&witness);
+        let is_witness = |drive: &SimDrive| drive.label() == witness.label();
+        states.iter().for_each(|(old, state)| state.bring_back(old));
+        for (old, drive) in &drives {
+            set_back(drive, old, "raft").await?;
+            if is_late && !is_witness(drive) && !files_on(drive).is_empty() {
+                set_back(drive, old, COPY_FOLDER).await?;
+            }
+        }
+        let (late, early): (Vec<_>, Vec<_>) = machines.iter().partition(|machine| is_late && machine.drives().iter().any(is_witness));
+        early.into_iter().for_each(Machine::restart);
+        // Shorter than the audit's delay: a copy protects no orphan blob before it is compared.
+        sleep(8 * PAUSE).await;
+        late.into_iter().for_each(Machine::restart);
+        repeated("the alarm", || self.raises_alarm()).await?;
+        self.keep_through_all(&witness, kept).await?;
+        Ok(witness)
+    }
+
+    /// The copy and its objects outlast new writes, a power cut, a renewal, audits and full drives.
+    async fn keep_through_all(&mut self, witness: &SimDrive, kept: Vec<String>) -> Verdict {
+        sleep(2 * PAUSE).await;
+        for key in 0..2 * LATER {
+            self.store.put(&format!("other-branch-{key}"), 20_000).await?;
+        }
+        self.cut_all_power();
+        self.store.cluster.machines.iter().for_each(Machine::restart);
+        sleep(2 * PAUSE).await;
+        let operator = self.store.cluster.following_operator();
+        refused(operator.copy_metadata(|_| ()).await.map_err(|error| error.to_string()), "keepstone recover")?;
+        self.store.seal_all().await?;
+        sleep(8 * PAUSE).await;
+        self.run_low().await;
+        repeated("the lasting alarm", || self.raises_alarm()).await?;
+        same("the files of the copy that is ahead", files_on(witness), kept)?;
+
+        let (_, report) = self.export(false).await?;
+        demand(names_the_copy(&report), || format!("a plain export does not name the copy: {report:?}"))?;
+        let (files, report) = self.export(true).await?;
+        for (key, content) in &self.objects {
+            let exported = files.versions.iter().find(|(version, _)| version.key == *key).and_then(|(_, bytes)| bytes.as_ref().ok());
+            demand(exported.is_some_and(|bytes| content.bytes() == *bytes), || format!("the copy's export lacks {key}: {report:?}"))?;
+        }
+        Ok(())
+    }
+
+    async fn raises_alarm(&self) -> Verdict {
+        let status = self.store.cluster.following_operator().overview(now() + PAUSE).await;
+        let is_raised = status.checks().iter().any(|row| row.code == "copy-not-ahead" && row.result == CheckResult::Failed);
+        demand(is_raised, || status.to_string())
+    }
+
+    async fn ends_well(&mut self) -> Verdict {
+        self.renew().await?;
+        repeated("the status after going back", || async {
+            let status = self.store.cluster.following_operator().overview(now() + PAUSE).await;
+            demand(status.is_well(), || status.to_string())
+        })
+        .await?;
+        let (_, report) = self.export(false).await?;
+        demand(!names_the_copy(&report), || format!("a mark stays: {report:?}"))?;
+        self.read_all().await
+    }
+
+    async fn export(&self, only_copy: bool) -> Result<(MemoryDestination, ExportReport), String> {
+        let images = self.drives().iter().map(|drive| drive.copy(&format!("image of {}", drive.label())).mount()).collect();
+        let mut request = ExportRequest::new(images, SimDrive::new("scratch", 1 << 30).mount());
+        request.store_secret = Some(Site::Peer.secrets().store);
+        request.only_copy = only_copy;
+        let mut files = MemoryDestination::default();
+        let report = export(request, &mut files, &ExportProgress::default()).await?;
+        Ok((files, report))
+    }
+}
+
+fn names_the_copy(report: &ExportReport) -> bool {
+    report.doubts.iter().any(|doubt| doubt.contains("--copy"))
+}
+
+/// Gives `folder` the files that it has on `old`.
+async fn set_back(drive: &SimDrive, old: &SimDrive, folder: &'static str) -> Verdict {
+    let disk = drive.mount();
+    let own = disk.clone();
+    let old = old.inspect();
+    let replace = move || {
+        for entry in own.list(folder)? {
+            own.remove(&format!("{folder}/{}", entry.name))?;
+        }
+        for entry in old.list(folder)? {
+            let name = format!("{folder}/{}", entry.name);
+            let file = own.open(&name, Open::OrNew)?;
+            if entry.bytes > 0 {
+                file.write_at(0, &old.open(&name, Open::Existing)?.read_new(0, entry.bytes as usize)?)?;
+            }
+            file.sync()?;
+        }
+        own.sync_dir(folder)
+    };
+    done("setting a folder back", disk::run(&disk, replace).await)
+}
