@@ -123,11 +123,12 @@ impl MirrorTrial<'_> {
             self.children += 1;
             self.until_mirrored().await?;
         }
-        if options.auto_failover && self.store.random.random_bool(0.3) {
-            return self.share_a_disk(options.single_copy_writes).await;
-        }
+        let shares_a_disk = options.auto_failover && self.store.random.random_bool(0.3);
         if options.auto_failover && !options.single_copy_writes {
             self.undo_deletions().await.map_err(|text| format!("undone deletions: {text}"))?;
+        }
+        if shares_a_disk {
+            return self.share_a_disk(options.single_copy_writes).await;
         }
         for _ in 0..ROUNDS {
             use DriveFailure::*;

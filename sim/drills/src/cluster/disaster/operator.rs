@@ -25,7 +25,7 @@ const STEPS_MAX: usize = 60;
 /// Power cuts in steps of one kind.
 const CUTS_MAX: usize = 2;
 
-pub struct PlanFollower<'a> {
+pub(super) struct PlanFollower<'a> {
     store: &'a mut Store,
     ledger: &'a mut Ledger,
     taken: Vec<StepKind>,
