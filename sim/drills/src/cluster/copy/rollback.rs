@@ -31,7 +31,12 @@ impl CopyTrial {
         let request = RestoreRequest { backup: Some(&copy), apply: true, ..RestoreRequest::default() };
         let operator = self.store.cluster.following_operator();
         repeated("the restore", || operator.restore(request.clone(), |line| tracing::info!(line, "restore"))).await?;
-        self.read_all().await?;
+        // Where both branches have used a volume's id, repair must first fetch shards from the stray slots.
+        let deadline = soon();
+        while let Err(why) = self.read_all().await {
+            demand(now() < deadline, || why)?;
+            sleep(PAUSE).await;
+        }
         let operator = self.store.cluster.following_operator();
         repeated("the confirmation of the restore", || confirm(&operator)).await?;
         self.ends_well().await?;
