@@ -5,6 +5,7 @@ pub mod clock;
 pub mod commands;
 pub mod directory;
 mod error;
+pub mod feature;
 pub mod level;
 pub mod live_map;
 mod messages;
