@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::events::Event;
+use placement::feature;
 use prometheus_client::metrics::gauge::Gauge;
 use protocol::GroupId;
 use runtime::sync::Semaphore;
@@ -137,7 +138,7 @@ impl Courier {
     /// Deal with the oldest events. Returns whether there were any.
     async fn step(&mut self, cached: Option<Arc<Target>>) -> Result<bool, StdError> {
         let cluster = &self.delivery.cluster;
-        let (foreign_ids, events): (Vec<Option<String>>, Vec<Event>) = if cluster.placement.level() >= placement::level::LEVEL_8 {
+        let (foreign_ids, events): (Vec<Option<String>>, Vec<Event>) = if cluster.placement.level() >= feature::FOREIGN_VERSION_IDS {
             cluster.metadata.events_with_foreign_ids(self.partition, &self.name, soon()).await?.into_iter().unzip()
         } else {
             (Vec::new(), cluster.metadata.events(self.partition, &self.name, soon()).await?)

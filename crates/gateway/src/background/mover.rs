@@ -13,7 +13,7 @@ use crate::Cluster;
 use crate::blobs::copier::{Copier, MoveOutcome};
 use futures::StreamExt;
 use metadata::{StoredEntry, StoredPosition, Walks};
-use placement::level::{LEVEL_5, LEVEL_8};
+use placement::feature;
 use placement::relocation::{MoverPermit, MoverReport, Relocation, Urgency};
 use protocol::{ClassName, GroupId};
 use runtime::sync::Semaphore;
@@ -110,7 +110,7 @@ impl Mover {
         let (mut looked, mut walked, job) = (now(), None, self.placement.job("move-blobs"));
         loop {
             sleep(TICK).await;
-            let mut served = if self.placement.level() >= LEVEL_5 { led() } else { Vec::new() };
+            let mut served = if self.placement.level() >= feature::REENCODING { led() } else { Vec::new() };
             // The map shows when the root leader has retired the volumes of a changed class.
             let before = std::mem::replace(&mut walked, self.placement.known_map().map(|map| map.head.walked));
             if !served.is_empty() && (!tasks.is_empty() || walked != before || since(looked) >= IDLE_TICK) {
@@ -199,7 +199,8 @@ impl Mover {
         let begun = now();
         let blobs_max = runtime::shrinkable("mover-page", PAGE_BLOBS, 5);
         // A definition of the class holds at once, also for versions that the next hourly walk has yet to take out of their tiers.
-        let page = if self.placement.level() >= LEVEL_8 && self.relocation().stored_as(ClassName::IntelligentTiering) == ClassName::Standard
+        let page = if self.placement.level() >= feature::INTELLIGENT_TIERING
+            && self.relocation().stored_as(ClassName::IntelligentTiering) == ClassName::Standard
         {
             // The map is no older than the relocation, which was read with it.
             let weaker = self.placement.known_map().map_or_else(|| ClassName::ALL.to_vec(), |map| map.weaker_classes());

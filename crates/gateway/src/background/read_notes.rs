@@ -9,7 +9,7 @@ use crate::buckets::soon;
 use futures::future::join_all;
 use metadata::tiers::{TierClock, VERSIONS_MAX};
 use metadata::{BucketRef, Extra, Walks};
-use placement::level::LEVEL_8;
+use placement::feature;
 use protocol::{GroupId, Record};
 use runtime::jobs::RoundFailure;
 use runtime::time::sleep;
@@ -72,7 +72,7 @@ impl ReadNotes {
         if self.unsent().rows.is_empty() {
             return Ok(());
         }
-        if self.placement.level() < LEVEL_8 || self.placement.live_map(soon()).await?.cold_tiers().is_empty() {
+        if self.placement.level() < feature::INTELLIGENT_TIERING || self.placement.live_map(soon()).await?.cold_tiers().is_empty() {
             *self.unsent() = UnsentNotes::default();
             return Ok(());
         }

@@ -3,7 +3,7 @@
 use super::{Steps, half_done, reference, soon};
 use crate::error;
 use access::AccountId;
-use placement::{Bucket, BucketAccess};
+use placement::{Bucket, BucketAccess, feature};
 use runtime::probe::waypoint;
 use runtime::time::Instant;
 use s3s::{S3ErrorCode, S3Result, s3_error};
@@ -13,7 +13,7 @@ const WHAT: &str = "the bucket was created";
 impl Steps {
     pub(super) async fn create(&self, name: &str, owner: AccountId, settings: &BucketAccess, tags: Vec<(String, String)>) -> S3Result<()> {
         if *settings != BucketAccess::default() {
-            self.placement.require_level(soon()).await.map_err(error::of_level)?;
+            self.placement.require_level_of(feature::BUCKET_ACCESS, soon()).await.map_err(error::of_level)?;
         }
         // Once more if another creation of the same name overtook this one: it is then live, and the second attempt says so.
         let bucket = match self.try_create(name, owner, settings, soon()).await {

@@ -6,9 +6,8 @@
 use super::{Steps, reference, soon};
 use crate::error;
 use crate::replication::configuration::rules_of;
-use placement::level::LEVEL_6;
 use placement::replication::{AcceptedSender, ReplicationChange, SenderKind};
-use placement::{AccessPart, Bucket, BucketAccess};
+use placement::{AccessPart, Bucket, BucketAccess, feature};
 use runtime::time::Instant;
 use s3s::S3Result;
 
@@ -62,7 +61,7 @@ async fn apply(
     bucket: &Bucket,
     change: ReplicationChange,
 ) -> Result<(), SettingError> {
-    placement.require_level_of(LEVEL_6, soon()).await.map_err(SettingError::Level)?;
+    placement.require_level_of(feature::REPLICATION, soon()).await.map_err(SettingError::Level)?;
     let view = placement.set_bucket_access(&bucket.name, bucket.id, part_of(change), soon()).await?;
     let steps = Steps { placement: placement.clone(), metadata: metadata.clone() };
     steps.finish_spreading(view).await.map_err(|_| SettingError::Unfinished)

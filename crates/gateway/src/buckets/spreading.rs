@@ -9,7 +9,7 @@ use crate::error;
 use crate::events::configuration;
 use crate::values::lock;
 use metadata::Protection;
-use placement::{AccessPart, Bucket, BucketAccess, BucketState, BucketView};
+use placement::{AccessPart, Bucket, BucketAccess, BucketState, BucketView, feature};
 use protocol::BucketId;
 use runtime::time::Instant;
 use s3s::{S3ErrorCode, S3Result};
@@ -19,7 +19,7 @@ impl Buckets {
     pub async fn spread(&self, name: &str, id: BucketId, part: AccessPart) -> S3Result<()> {
         let (steps, name) = (self.steps.clone(), name.to_owned());
         self.to_the_end(async move {
-            steps.placement.require_level(soon()).await.map_err(error::of_level)?;
+            steps.placement.require_level_of(feature::BUCKET_ACCESS, soon()).await.map_err(error::of_level)?;
             let view = steps.placement.set_bucket_access(&name, id, part, soon()).await.map_err(error::of_placement)?;
             steps.finish_spreading(view).await
         })

@@ -13,6 +13,7 @@ use http::{HeaderMap, HeaderValue, Method, Request, header, request};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use percent_encoding::utf8_percent_encode;
+use placement::feature;
 use runtime::time::wall_ms;
 use s3s::{Body, HttpResponse, S3ErrorCode, S3Result, s3_error};
 use serde::{Deserialize, Serialize};
@@ -233,7 +234,7 @@ impl ConsoleEntry {
     /// The path and query of a presigned GET that `host` accepts for `expires_s` seconds, at most a week.
     pub async fn presign(&self, caller: &ConsoleCaller, at: &ObjectAddress<'_>, host: &str, expires_s: u64) -> S3Result<String> {
         if matches!(caller, ConsoleCaller::Operator { .. }) {
-            self.placement().require_level_of(placement::level::LEVEL_5, soon()).await.map_err(error::of_level)?;
+            self.placement().require_level_of(feature::OPERATOR_SHARES, soon()).await.map_err(error::of_level)?;
         }
         let signer = self.signer(caller, expires_s).await?;
         let (credential, date) = (utf8_percent_encode(&signer.credential(), SIGNED).to_string(), &signer.date);

@@ -9,7 +9,7 @@ use crate::error::details::invalid_argument;
 use crate::gate::coverage::FIRST_REGION;
 use crate::permission::LateValues;
 use access::{Acl, Action, Ownership};
-use placement::BucketAccess;
+use placement::{BucketAccess, feature};
 use s3s::dto::*;
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 
@@ -97,7 +97,7 @@ impl Operations {
             })?;
         }
         if ownership.acls_count() {
-            self.require_level().await?;
+            self.require(feature::BUCKET_ACCESS).await?;
         }
         Ok(access)
     }

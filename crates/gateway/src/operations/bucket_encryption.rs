@@ -8,7 +8,7 @@ use crate::documents::supplement::{BlockedType, Supplement};
 use crate::encryption::blocked;
 use crate::encryption::headers::{self, AES256, KMS};
 use crate::error::details::malformed;
-use placement::AccessPart;
+use placement::{AccessPart, feature};
 use protocol::encryption::BucketEncryption;
 use s3s::dto::*;
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result};
@@ -22,7 +22,7 @@ impl Operations {
         let types = req.extensions.get::<Supplement>().map_or(&[][..], |supplement| &supplement.blocked_types);
         let default = blocked::join(read_rules(&req.input.server_side_encryption_configuration.rules, !types.is_empty())?, types)?;
         if !types.is_empty() {
-            self.require_third_level().await?;
+            self.require(feature::BLOCKED_ENCRYPTION_TYPES).await?;
         }
         self.buckets.spread(&bucket.name, bucket.id, AccessPart::Encryption(Some(default))).await?;
         Ok(S3Response::new(PutBucketEncryptionOutput::default()))

@@ -6,6 +6,7 @@ use crate::documents::supplement::Supplement;
 use crate::documents::tags;
 use crate::error;
 use access::AccountId;
+use placement::feature;
 use protocol::limits::BUCKET_TAGS_MAX;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};
@@ -54,7 +55,7 @@ impl Operations {
         let added = tags::of_bucket(call.tags.clone())?;
         let bucket = self.present_bucket(name, soon()).await?;
         self.check_account_id(call, &bucket)?;
-        self.require_third_level().await?;
+        self.require(feature::TAG_RESOURCE).await?;
         let changed = self.cluster.placement.change_bucket_tags(name, bucket.id, added, call.tag_keys.clone(), soon()).await;
         changed.map_err(|error| match error {
             refused if refused.reason() == Some(placement::Reason::TooManyTags) => tags::too_many("Bucket", BUCKET_TAGS_MAX),

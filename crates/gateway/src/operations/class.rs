@@ -10,7 +10,7 @@ use crate::values::version;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use metadata::client::CommandOutcome;
 use metadata::{BucketRef, Client, Extra, Terms};
-use placement::level::LEVEL_5;
+use placement::feature;
 use protocol::ClassName;
 use s3s::dto::{RestoreObjectInput, RestoreObjectOutput, RestoreRequest, RestoreStatus, Tier};
 use s3s::{S3Request, S3Response, S3Result};
@@ -32,7 +32,7 @@ impl Operations {
     /// 501 while a node runs a release without classes. A caller that the bucket refuses learns nothing of the nodes.
     pub(super) async fn require_classes(&self, bucket: &str) -> S3Result<()> {
         self.bucket_access(bucket, soon()).await?;
-        self.cluster.placement.require_level_of(LEVEL_5, soon()).await.map_err(error::of_level)
+        self.require(feature::STORAGE_CLASSES).await
     }
 
     pub(super) async fn restore_object(&self, req: S3Request<RestoreObjectInput>) -> S3Result<S3Response<RestoreObjectOutput>> {

@@ -12,7 +12,7 @@ use crate::error;
 use crate::error::details::invalid_argument;
 use http::HeaderMap;
 use metadata::{Extra, Upload};
-use placement::RingKey;
+use placement::{RingKey, feature};
 use protocol::encryption::{DEFAULT_KEY, Form, MasterKey};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
@@ -32,7 +32,7 @@ impl Operations {
         self.check_transport(request, CUSTOMER)?;
         let default = view.access.encryption.as_ref().map(|stored| blocked::split(stored).0);
         let Some(wish) = headers::wish(request, default.as_ref())? else { return Ok(Encryption::default()) };
-        self.require_level().await?;
+        self.require(feature::ENCRYPTION).await?;
         let (form, customer) = match wish {
             Wish::S3 => (Form::S3 { master: self.master_key(DEFAULT_KEY).await? }, None),
             Wish::Kms { name, context, bucket_key } => (Form::Kms { master: self.master_key(&name).await?, context, bucket_key }, None),

@@ -231,14 +231,10 @@ impl Operations {
         Ok(self.present_access(name, deadline).await?.bucket)
     }
 
-    /// 501 while a node runs a release that would ignore what is about to be set.
-    async fn require_level(&self) -> S3Result<()> {
-        self.cluster.placement.require_level(soon()).await.map_err(error::of_level)
-    }
-
-    /// The same for what came with level 3.
-    async fn require_third_level(&self) -> S3Result<()> {
-        self.cluster.placement.require_level_of(placement::level::LEVEL_3, soon()).await.map_err(error::of_level)
+    /// Waits until the cluster has the level of `feature`, a constant of [`placement::feature`]. Fails with 501 while a node runs a
+    /// release that lacks the feature, and with 503 if the level is not reached in time.
+    async fn require(&self, feature: u32) -> S3Result<()> {
+        self.cluster.placement.require_level_of(feature, soon()).await.map_err(error::of_level)
     }
 
     /// Do something in the bucket's partitions; once more if they do not know this incarnation, as it may be cached.

@@ -19,6 +19,7 @@ use crate::values::conditions;
 use crate::values::revision::{self, Witness};
 use crate::values::version;
 use metadata::{BucketRef, Client, Completion, NamedPart, Preconditions, Terms, Upload, UploadQuery, Wait};
+use placement::feature;
 use protocol::limits::PART_NUMBER_MAX;
 use protocol::{ChecksumKind, Home, UploadId};
 use runtime::probe::waypoint;
@@ -83,7 +84,7 @@ impl Operations {
         let conditions = conditions::to_keep(&headers)?;
         if !conditions.is_empty() {
             // An older gateway would complete the upload without them.
-            self.cluster.placement.require_level_of(placement::level::LEVEL_9, soon()).await.map_err(error::of_level)?;
+            self.require(feature::UPLOAD_CONDITIONS).await?;
         }
         let mut terms = self.terms_of_new(&input.bucket, &headers).await?;
         let encryption = self.encrypt_object(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &mut terms.extra).await?;

@@ -4,7 +4,7 @@ use super::{Operations, ceiling};
 use crate::error;
 use crate::values::version;
 use metadata::{BucketRef, Client, Error, FoundVersion, ListedVersion, Terms, VersionPage, VersionQuery};
-use placement::level::LEVEL_8;
+use placement::feature;
 use protocol::{RankedId, Revision, VersionId};
 use runtime::time::{Instant, now};
 use s3s::S3Result;
@@ -19,12 +19,12 @@ pub(super) type ForeignIds = BTreeMap<(String, RankedId), String>;
 
 impl Operations {
     fn has_unique_ids(&self) -> bool {
-        self.cluster.placement.level() >= LEVEL_8
+        self.cluster.placement.level() >= feature::UNIQUE_VERSION_IDS
     }
 
     /// Before a bucket gets versioning. The first versions of a new cluster would otherwise get the ids of an older level.
     pub(super) async fn await_unique_ids(&self) {
-        if let Err(error) = self.cluster.placement.require_level_of(LEVEL_8, now() + LEVEL_WAIT).await {
+        if let Err(error) = self.cluster.placement.require_level_of(feature::UNIQUE_VERSION_IDS, now() + LEVEL_WAIT).await {
             tracing::debug!(%error, "versions of different keys may get the same id until level 8");
         }
     }

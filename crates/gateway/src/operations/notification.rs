@@ -6,7 +6,7 @@ use crate::events::{Target, configuration, message};
 use crate::gate::operation::Operation;
 use crate::gate::signing::Mechanism;
 use metadata::events::{EventKind, EventRules, Origin};
-use placement::AccessPart;
+use placement::{AccessPart, feature};
 use runtime::time::wall_ms;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result};
@@ -24,7 +24,7 @@ impl Operations {
         if !rules.is_empty() || view.access.notification.is_some() {
             let rules = EventRules { bucket_name: input.bucket, rules };
             let part = AccessPart::Notification(Some(configuration::encode(&rules)?));
-            self.require_level().await?;
+            self.require(feature::EVENTS).await?;
             self.check_targets(&rules, input.skip_destination_validation != Some(true)).await?;
             self.buckets.spread(&rules.bucket_name, view.bucket.id, part).await?;
         }

@@ -30,6 +30,7 @@ use futures::StreamExt;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use metadata::usage::weight;
 use metadata::{BucketRef, Client, Deletion, Etags, Preconditions, Terms};
+use placement::feature;
 use protocol::limits::DELETE_OBJECTS_MAX;
 use protocol::{Body, Home, Record, Revision};
 use runtime::probe::waypoint;
@@ -83,7 +84,7 @@ impl Operations {
         let content = self.with_redirect(content, input.website_redirect_location.take()).await?;
         if !content.user.iter().all(|(name, _)| fits_a_header(name)) {
             // An older gateway could not serve the object.
-            self.require_third_level().await?;
+            self.require(feature::FORM_METADATA_NAMES).await?;
         }
         let tags = tags::of_header(input.tagging.as_deref())?;
         let mut terms = self.terms_of_new(&input.bucket, &headers).await?;

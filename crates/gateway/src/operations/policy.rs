@@ -5,7 +5,7 @@ use super::{Operations, soon};
 use crate::error;
 use access::{Kind, Ownership, PublicAccessBlock};
 use http::{HeaderMap, HeaderValue, header};
-use placement::AccessPart;
+use placement::{AccessPart, feature};
 use s3s::dto::*;
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
 
@@ -19,11 +19,11 @@ impl Operations {
             return Err(s3_error!(AccessDenied, "The policy is public, and BlockPublicPolicy is set."));
         }
         if policy.repeats_a_sid() {
-            self.require_third_level().await?;
+            self.require(feature::REPEATED_SID).await?;
         }
         let text = Kind::Bucket(&input.bucket).stored_form(&input.policy).into_owned();
         if policy.text_to_store(&text, self.cluster.placement.level()).is_err() {
-            self.cluster.placement.require_level_of(placement::level::LEVEL_9, soon()).await.map_err(error::of_level)?;
+            self.require(feature::POLICY_EXTENSIONS).await?;
         }
         self.set_access(&view, AccessPart::Policy(Some(text))).await.map(|()| S3Response::new(Default::default()))
     }
@@ -142,7 +142,7 @@ impl Operations {
 
     /// Change one setting of the incarnation in `view`. 501 while a node runs an older release.
     pub(super) async fn set_access(&self, view: &placement::BucketView, part: AccessPart) -> S3Result<()> {
-        self.require_level().await?;
+        self.require(feature::BUCKET_ACCESS).await?;
         let conflict = if matches!(part, AccessPart::Acl(_)) { error::acls_disabled } else { error::acl_against_ownership };
         match self.cluster.placement.set_bucket_access(&view.bucket.name, view.bucket.id, part, soon()).await {
             Err(refused) if refused.reason() == Some(placement::Reason::AclsDisabled) => Err(conflict()),

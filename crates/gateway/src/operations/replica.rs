@@ -11,7 +11,7 @@ use crate::values::version::RequestedVersion;
 use access::{Acl, ObjectFacts};
 use http::{HeaderMap, StatusCode};
 use metadata::{BucketRef, Client, Lock, Replica, Terms};
-use placement::level::{LEVEL_6, LEVEL_8};
+use placement::feature;
 use protocol::RankedId;
 use remote::replica::{ProbeAnswer, codes};
 use runtime::time::wall_ms;
@@ -23,7 +23,8 @@ impl Operations {
         let Some(replica) = self.permit.replica() else { return Ok(()) };
         // A rank that is ahead passes to all later versions of its key, whose times may be right. From level 8 on it harms no other key.
         let rank = replica.rank.max(replica.tags_rank);
-        let rank = if self.cluster.placement.level() >= LEVEL_8 && rank < RankedId::rank_at(u64::MAX) { 0 } else { rank };
+        let rank =
+            if self.cluster.placement.level() >= feature::UNIQUE_VERSION_IDS && rank < RankedId::rank_at(u64::MAX) { 0 } else { rank };
         let latest_ms = RankedId { rank, name: 0 }.time_ms().max(replica.modified_ms);
         if self.clock.has_reached(latest_ms.saturating_sub(REPLICA_LEAD_MS_MAX), &self.cluster.placement, soon()).await? {
             return Ok(());
@@ -92,7 +93,7 @@ impl Operations {
         let Some(sender) = self.permit.sender() else { return Ok(HeaderMap::new()) };
         let view = self.bucket_access(bucket, soon()).await?;
         // A cluster in the middle of its upgrade must not pass for a plain store.
-        let is_ready = self.cluster.placement.level() >= LEVEL_6;
+        let is_ready = self.cluster.placement.level() >= feature::REPLICATION;
         let has_old_rows =
             !is_ready || self.cluster.metadata.has_old_rows(&reference(&view.bucket), soon()).await.map_err(error::of_metadata)?;
         let (cluster, accepted, has_lock) = (self.cluster.secret_keys.cluster().0, sender.is_accepted(&view), view.access.lock.is_some());

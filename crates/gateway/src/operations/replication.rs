@@ -10,9 +10,8 @@ use crate::replication::configuration;
 use crate::replication::remotes::{Remote, RemoteKind};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use metadata::replication::ReplicationStatus;
-use placement::BucketView;
-use placement::level::LEVEL_6;
 use placement::replication::ReplicationChange;
+use placement::{BucketView, feature};
 use remote::replica::{ProbeAnswer, probe};
 use s3s::dto::{DeleteBucketReplicationInput, DeleteBucketReplicationOutput, GetBucketReplicationInput, GetBucketReplicationOutput};
 use s3s::dto::{PutBucketReplicationInput, PutBucketReplicationOutput};
@@ -29,7 +28,7 @@ impl Operations {
     ) -> S3Result<S3Response<PutBucketReplicationOutput>> {
         let (input, placement) = (req.input, &self.cluster.placement);
         let view = self.present_access(&input.bucket, soon()).await?;
-        placement.require_level_of(LEVEL_6, soon()).await.map_err(error::of_level)?;
+        self.require(feature::REPLICATION).await?;
         if !view.keeps_versions() {
             return Err(s3_error!(InvalidRequest, "Versioning must be 'Enabled' on the bucket to apply a replication configuration"));
         }

@@ -10,6 +10,7 @@ use crate::values::revision;
 use crate::values::version::{self, RequestedVersion};
 use http::{HeaderMap, StatusCode};
 use metadata::{BucketRef, Client, Terms, Time};
+use placement::feature;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result};
 
@@ -65,7 +66,7 @@ impl Operations {
             metadata.set_tags(&bucket, key, version, tags.clone(), deadline).await
         };
         // In a ranked bucket the clock orders this change against those in other clusters.
-        let has_ranks = self.cluster.placement.level() >= placement::level::LEVEL_6;
+        let has_ranks = self.cluster.placement.level() >= feature::REPLICATION;
         let time = has_ranks.then_some(Time { cluster_ms: 0, clock_ms });
         self.change_version(bucket, key, named, Terms { time, ..Terms::default() }, set).await
     }

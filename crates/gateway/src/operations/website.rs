@@ -5,7 +5,7 @@ use crate::error;
 use crate::error::details;
 use crate::website::configuration::Website;
 use crate::website::object_redirect;
-use placement::AccessPart;
+use placement::{AccessPart, feature};
 use protocol::record::Headers;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result};
@@ -37,7 +37,7 @@ impl Operations {
         if view.access.website == stored {
             return Ok(());
         }
-        self.require_website_level().await?;
+        self.require(feature::WEBSITES).await?;
         self.set_access(&view, AccessPart::Website(stored)).await
     }
 
@@ -46,12 +46,8 @@ impl Operations {
         object_redirect::set(&mut content, location.filter(|location| !location.is_empty()))?;
         if object_redirect::get(&content).is_some() {
             // An older gateway would show it as metadata.
-            self.require_website_level().await?;
+            self.require(feature::WEBSITES).await?;
         }
         Ok(content)
-    }
-
-    async fn require_website_level(&self) -> S3Result<()> {
-        self.cluster.placement.require_level_of(placement::level::LEVEL_4, soon()).await.map_err(error::of_level)
     }
 }

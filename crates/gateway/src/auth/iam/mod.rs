@@ -21,8 +21,7 @@ use std::sync::Arc;
 
 use access::{AccountId, Caller, IamAction, Principal, RequestKey, Values};
 use http::{HeaderMap, StatusCode, header, request};
-use placement::level::LEVEL_8;
-use placement::{Directory, Edit, Identity, KeyChange};
+use placement::{Directory, Edit, Identity, KeyChange, feature};
 use runtime::sync::Mutex;
 use runtime::time::{timeout_at, wall_ms};
 use s3s::{Body, HttpResponse};
@@ -123,7 +122,7 @@ impl Iam {
         screen.charge(seat, Payer::Signer(account)).await?;
         let (placement, secret_keys) = self.identities.placement().zip(self.identities.secret_keys()).ok_or_else(no_root_group)?;
         let deadline = soon();
-        placement.require_level_of(LEVEL_8, deadline).await.map_err(of_level)?;
+        placement.require_level_of(feature::IAM_API, deadline).await.map_err(of_level)?;
         let run = |directory: &Directory, edit: &mut Edit, identities: &[Identity]| -> Result<(String, Option<KeyChange>), Fault> {
             let caller = self.caller(&signer, directory, received.now_ms)?;
             let (action, given, now_ms) = (received.action, received.parameters.clone(), received.now_ms);

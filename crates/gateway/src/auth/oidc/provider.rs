@@ -1,9 +1,8 @@
 //! A provider: a row of the root group's directory, named `ACCOUNT/ISSUER` with the issuer's scheme left out.
 
 use access::AccountId;
-use placement::level::LEVEL_3;
 use placement::roles::SessionMark;
-use placement::{Directory, Edit, Error};
+use placement::{Directory, Edit, Error, feature};
 use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
 
@@ -77,13 +76,13 @@ impl Provider {
         }
         let older_keys = self.keys.at_level_2();
         if token_file.is_some() || older_keys.is_none() {
-            placement.require_level_of(LEVEL_3, deadline).await?;
+            placement.require_level_of(feature::OIDC_EXTENSIONS, deadline).await?;
         }
         let row = Provider::row_name(account, &self.issuer);
         let put = |directory: &Directory, edit: &mut Edit| {
             directory.account(account).ok_or_else(|| Error::Refused(format!("there is no account {account}")))?;
             let mark = directory.get::<Provider>(&row).map_or_else(SessionMark::draw, |present| present.mark);
-            let keys = older_keys.as_ref().filter(|_| placement.level() < LEVEL_3).unwrap_or(&self.keys).clone();
+            let keys = older_keys.as_ref().filter(|_| placement.level() < feature::OIDC_EXTENSIONS).unwrap_or(&self.keys).clone();
             Provider::remove(&row, directory, edit);
             edit.put(&row, &Provider { mark, keys, ..self.clone() });
             if let Some(token_file) = token_file {

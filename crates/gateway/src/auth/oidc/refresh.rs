@@ -8,9 +8,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::StreamExt;
-use placement::level::LEVEL_3;
 use placement::roles::Role;
-use placement::{Client, Directory, Edit};
+use placement::{Client, Directory, Edit, feature};
 use runtime::time::{self, Instant};
 use s3s::StdError;
 
@@ -84,7 +83,7 @@ async fn refresh(placement: &Client, row: &str, known: &Provider, token_file: Op
 async fn store_fetched(placement: &Client, row: &str, known: &Provider, token_file: Option<&TokenFile>) -> Result<(), StdError> {
     let Some(source) = &known.source else { return Ok(()) };
     let mut keys = KeySet::parse(&source.fetch(token_file).await?)?;
-    if placement.level() < LEVEL_3 {
+    if placement.level() < feature::OIDC_EXTENSIONS {
         keys = keys.at_level_2().ok_or("only keys for RS256 and ES256 can be stored until every node is upgraded")?;
     }
     if keys == known.keys {

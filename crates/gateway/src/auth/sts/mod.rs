@@ -15,9 +15,9 @@ use std::sync::{Arc, OnceLock};
 use access::{Action, Caller, Kind, Policy, Resource, Session, WebIdentity};
 use futures::StreamExt;
 use http::{Method, header, request};
-use placement::Directory;
 use placement::iam::{Entity, EntityKind};
 use placement::roles::{Role, SessionMark};
+use placement::{Directory, feature};
 use s3s::path::S3Path;
 use s3s::{Body, HttpResponse};
 
@@ -149,7 +149,7 @@ impl Sts {
             return Err(Fault::forbidden("AccessDenied", "A policy of the caller denies sts:AssumeRole."));
         }
         // Older gateways take every session of a root for the root itself in listings.
-        self.root()?.0.require_level_of(placement::level::LEVEL_3, soon()).await.map_err(error::of_level)?;
+        self.root()?.0.require_level_of(feature::SESSIONS_WITHOUT_ROLE, soon()).await.map_err(error::of_level)?;
         let grant = received.grant(Origin::Key(parent), application.duration_s, terms);
         let user = group("AssumedRoleUser", &[("Arn", &caller.principal.arn()), ("AssumedRoleId", &caller.user_id())]);
         Ok(user + &self.issue(grant, session).await?)
@@ -203,7 +203,7 @@ impl Sts {
     async fn applicant(&self, received: &Received<'_>) -> Result<(Applicant, Arc<Directory>), Fault> {
         let (signer, caller) = self.authenticate(received).await?;
         let (placement, Sessions { keys, .. }) = self.root()?;
-        placement.require_level(soon()).await.map_err(error::of_level)?;
+        placement.require_level_of(feature::TEMPORARY_CREDENTIALS, soon()).await.map_err(error::of_level)?;
         let (access_key, directory) = (signer.access_key().to_owned(), self.directory().await?);
         let session = sessions::token_of(&received.head.headers).and_then(|token| keys.open(&access_key, token));
         let parent = match &session {

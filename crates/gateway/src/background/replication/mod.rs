@@ -25,8 +25,7 @@ use crate::buckets::reference;
 use link::LinkWorker;
 use metadata::replication::{LinkId, LinkStatus};
 use metadata::{BucketRef, Partitions, Walks};
-use placement::Bucket;
-use placement::level::LEVEL_6;
+use placement::{Bucket, feature};
 use protocol::{BucketId, GroupId};
 use runtime::sync::watch;
 use runtime::task::Task;
@@ -52,7 +51,7 @@ pub(crate) async fn run(resources: Arc<Resources>, led: impl Fn() -> Vec<GroupId
     let (mut partitions, mut changes_seen) = (BTreeMap::<GroupId, Task<()>>::new(), None);
     loop {
         sleep(TICK).await;
-        let served = if placement.level() >= LEVEL_6 { led() } else { Vec::new() };
+        let served = if placement.level() >= feature::REPLICATION { led() } else { Vec::new() };
         partitions.retain(|partition, task| served.contains(partition) && !task.is_finished());
         for partition in served {
             partitions.entry(partition).or_insert_with(|| {

@@ -17,7 +17,7 @@ use crate::buckets::reference;
 use http::{HeaderMap, Method};
 use metadata::replication::{Assignment, QueuedTask, TaskReport, TaskResult};
 use metadata::{Lock, VersionSource};
-use placement::level::LEVEL_8;
+use placement::feature;
 use protocol::{Body, Record, Version};
 use remote::Written;
 use remote::replica::{ReplicaHeader, foreign_id_headers};
@@ -188,7 +188,11 @@ impl<'a> TaskTransfer<'a> {
 
     async fn fetch_foreign_id(&self) -> Result<Option<String>, SendFault> {
         let (LinkSender { resources, bucket, .. }, Assignment { task, version, extra, .. }) = (self.sender, self.assignment);
-        if self.replica.is_none() || !extra.has_alias() || task.body_since.is_none() || resources.cluster.placement.level() < LEVEL_8 {
+        if self.replica.is_none()
+            || !extra.has_alias()
+            || task.body_since.is_none()
+            || resources.cluster.placement.level() < feature::FOREIGN_VERSION_IDS
+        {
             return Ok(None);
         }
         let asked = vec![(self.key.to_owned(), extra.ranked_id(bucket.id, version.revision()))];
