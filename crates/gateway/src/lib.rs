@@ -7,6 +7,7 @@ mod background;
 mod blobs;
 mod body;
 mod buckets;
+mod compat;
 mod connection;
 mod cors;
 mod documents;
@@ -47,7 +48,7 @@ pub use website::port::WebsitePort;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// What a gateway needs.
+/// What a gateway needs. Callers build it field by field, so it is closed: a new setting goes into [`Options`].
 #[derive(Clone)]
 pub struct Settings {
     pub listen: SocketAddr,
@@ -129,13 +130,7 @@ impl BodyMemory {
 }
 
 impl Gateway {
-    /// Listen and serve.
-    #[runtime::boxed]
-    pub async fn start(settings: Settings, cluster: Cluster) -> std::io::Result<Gateway> {
-        Gateway::start_with(settings, Options::default(), cluster).await
-    }
-
-    /// As [`start`](Self::start), with `options`.
+    /// Listen and serve. Fails if the keys or the region are unusable, or if the address cannot be bound.
     #[runtime::boxed]
     pub async fn start_with(settings: Settings, options: Options, cluster: Cluster) -> std::io::Result<Gateway> {
         let gate = Gateway::gate(&settings, &cluster)?;

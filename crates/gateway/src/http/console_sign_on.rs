@@ -40,21 +40,7 @@ pub struct SignedOnUser {
 
 impl ConsoleEntry {
     /// Verifies the ID token that the sign-on `name` of `directory` has fetched for `request`.
-    #[runtime::boxed]
-    pub async fn sign_on(
-        &self,
-        directory: &Directory,
-        name: &str,
-        request: &CodeRequest,
-        id_token: &str,
-        client: &AdminClient,
-        headers: &HeaderMap,
-    ) -> Result<SignedOnUser, SignOnError> {
-        let tokens = ProviderTokens { id_token: id_token.to_owned(), access_token: None };
-        self.sign_on_with(directory, name, request, &tokens, client, headers).await
-    }
-
-    /// As [`Self::sign_on`], and the claims at the provider's UserInfo endpoint count too.
+    /// With an access token, the claims at the provider's UserInfo endpoint count too.
     #[runtime::boxed]
     pub async fn sign_on_with(
         &self,

@@ -104,18 +104,6 @@ impl SignOn {
         Ok(())
     }
 
-    /// The ID token for `code`. It is still to be verified.
-    #[runtime::boxed]
-    pub async fn fetch_id_token(
-        &self,
-        provider: &Provider,
-        keys: &SecretKeys,
-        request: &CodeRequest,
-        code: &str,
-    ) -> Result<String, SignOnError> {
-        Ok(self.fetch_tokens(provider, keys, request, code).await?.id_token)
-    }
-
     /// The ID token for `code`, and the access token for UserInfo.
     #[runtime::boxed]
     pub async fn fetch_tokens(

@@ -54,11 +54,8 @@ impl Provider {
 
     /// Create or replace the provider in `account`. One that exists keeps its mark, and so its sessions. Below cluster level 3 only
     /// its keys for RS256 and ES256 are kept, and it is refused if it has none.
-    pub async fn put(&self, placement: &placement::Client, account: AccountId, deadline: Instant) -> Result<(), Error> {
-        self.put_with(None, placement, account, deadline).await
-    }
-
-    /// As [`Provider::put`], with a token for fetching its keys. That needs cluster level 3.
+    ///
+    /// `token_file` holds a token for fetching its keys, and needs cluster level 3.
     pub async fn put_with(
         &self,
         token_file: Option<&TokenFile>,
