@@ -20,8 +20,8 @@ use crate::http::stopping::{OrderlyStop, StopPhase};
 
 /// An answer is cached for this long, so more checks do not mean more load on the cluster.
 const FRESH: Duration = Duration::from_secs(1);
-/// The longest wait for a partition: an election passes in it, and load balancers wait as long.
-const WAIT: Duration = Duration::from_secs(2);
+/// The longest wait for a reply from a partition or the root group. An election fits into it, and load balancers wait as long.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Partitions that are asked at a time.
 const ASKED_MAX: usize = 8;
 
@@ -135,11 +135,11 @@ impl Health {
 
 async fn root_answers(root: Option<placement::Client>) -> bool {
     let Some(root) = root else { return true };
-    root.standing(now() + WAIT).await.is_ok()
+    root.standing(now() + REPLY_TIMEOUT).await.is_ok()
 }
 
 async fn answers(metadata: metadata::Client, partitions: Vec<GroupId>) -> bool {
-    let until = now() + WAIT;
+    let until = now() + REPLY_TIMEOUT;
     let asked = partitions.iter().map(|partition| metadata.garbage(*partition, None, 0, until));
     let mut answers = asked.collect::<FuturesUnordered<_>>();
     while let Some(answer) = answers.next().await {

@@ -45,13 +45,13 @@ use runtime::time;
 use runtime::tls::Acceptor;
 use s3s::{Body, HttpResponse, S3, S3ErrorCode};
 
-use crate::access_log::visit::{Recorder, Visit};
+use crate::access_log::visit::{LoggedRequest, Recorder};
 use crate::auth::iam::{self, Iam};
 use crate::auth::sts::{self, CallNotes, Circumstances, Sts};
 use crate::body::{BodyWatch, ChunkRoom, GuardedBody};
 use crate::connection::half_close::HalfClose;
 use crate::connection::handshake;
-use crate::connection::seats::{Eviction, Seat, Seats};
+use crate::connection::seats::{ConnectionHandle, ConnectionTable, Eviction};
 use crate::connection::socket::Socket;
 use crate::cors::CrossOrigin;
 use crate::form::{Form, Success};
@@ -229,7 +229,7 @@ impl Edge {
             }
         }
         let mut connections: FuturesUnordered<Task<()>> = FuturesUnordered::new();
-        let mut seats = Seats::new(self.limits.connections);
+        let mut seats = ConnectionTable::new(self.limits.connections);
         let mut reporting = pin!(self.reports.tell_late());
         // Accept one connection beyond the limit: others are evicted only for a client that is really waiting.
         let mut newcomer: Option<Newcomer> = None;
@@ -272,7 +272,7 @@ impl Edge {
         }
     }
 
-    async fn serve_connection(self: Arc<Edge>, (stream, peer, sites): Newcomer, seat: Arc<Seat>) {
+    async fn serve_connection(self: Arc<Edge>, (stream, peer, sites): Newcomer, seat: Arc<ConnectionHandle>) {
         let is_clean = Arc::new(AtomicBool::new(true));
         let limits = self.limits;
         let socket = Socket::new(stream, is_clean.clone(), limits.write_idle, limits.linger, seat.clone(), self.figures.clone());
@@ -322,7 +322,7 @@ impl Edge {
     }
 
     /// The stream that carries HTTP, and its version of TLS. `None`: the connection ended during its TLS handshake.
-    async fn open(&self, socket: Socket, peer: SocketAddr, seat: &Seat) -> Option<(Box<dyn Duplex>, Option<&'static str>)> {
+    async fn open(&self, socket: Socket, peer: SocketAddr, seat: &ConnectionHandle) -> Option<(Box<dyn Duplex>, Option<&'static str>)> {
         let Some(acceptor) = &self.tls else { return Some((Box::new(socket), None)) };
         let handshake = AssertUnwindSafe(handshake::accept(acceptor, socket)).catch_unwind();
         let reason = runtime::select! {
@@ -345,9 +345,9 @@ impl Edge {
         request: Request<Incoming>,
         peer: SocketAddr,
         tls_version: Option<&'static str>,
-        seat: Arc<Seat>,
+        seat: Arc<ConnectionHandle>,
         watch: Arc<BodyWatch>,
-    ) -> (HttpResponse, bool, Option<Visit>) {
+    ) -> (HttpResponse, bool, Option<LoggedRequest>) {
         let begun = time::now();
         let (mut head, incoming) = request.into_parts();
         if let (Some(health), Some(question)) = (&self.health, Question::of(&head, &self.gate.hosts)) {
@@ -368,13 +368,13 @@ impl Edge {
 
         let (is_of_sts, is_of_control) = (sts::is_call(&head, &self.gate.hosts), gate::control::is_call(&head));
         let source = proxies::source(&self.trusted_proxies, peer.ip(), tls_version.is_some(), &head.headers);
-        let mut visit = self.recorder.clone().map(|recorder| Visit::begin(recorder, &head, source.address, begun));
+        let mut visit = self.recorder.clone().map(|recorder| LoggedRequest::begin(recorder, &head, source.address, begun));
         let (is_empty, mut call) = (incoming.is_end_stream(), None::<Arc<CallNotes>>);
         let cross_origin =
             self.cors.as_ref().and_then(|placement| CrossOrigin::of(&head, &self.gate.hosts, placement, &self.dispatch.screen));
         let admitted = match &cross_origin {
             _ if is_of_sts => {
-                let notes = call.insert(visit.as_mut().map(Visit::called).unwrap_or_default());
+                let notes = call.insert(visit.as_mut().map(LoggedRequest::called).unwrap_or_default());
                 // Its reader bounds the length.
                 let body = self.guarded(incoming, &Framing::Plain { length: 0 }, &watch);
                 let circumstances = Circumstances { source, tls_version, region: &self.gate.region };
@@ -496,7 +496,7 @@ impl Edge {
         tls_version: Option<&'static str>,
         source: Source,
         admitted: AdmittedRequest,
-        seat: Arc<Seat>,
+        seat: Arc<ConnectionHandle>,
         body: Arc<BodyWatch>,
     ) -> RequestFacts {
         let AdmittedRequest { operation, framing, mechanism, path, restated, .. } = admitted;

@@ -16,7 +16,7 @@ use crate::Cluster;
 use crate::values::version;
 
 /// The longest wait for the root group to say whether a bucket is logged.
-const WAIT: Duration = Duration::from_secs(30);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// What S3 gives as the requester of its own actions.
 const REQUESTER: &str = "AmazonS3";
 
@@ -44,7 +44,7 @@ async fn fetch_log(
     names: &mut BTreeMap<BucketId, String>,
     bucket: BucketId,
 ) -> Result<Option<Log>, placement::Error> {
-    let deadline = time::now() + WAIT;
+    let deadline = time::now() + REPLY_TIMEOUT;
     if !names.contains_key(&bucket) {
         names.clear();
     }

@@ -34,7 +34,7 @@ pub(crate) struct Recorder {
 }
 
 /// One request. It shares the bytes of the head, and copies none.
-pub(crate) struct Visit {
+pub(crate) struct LoggedRequest {
     recorder: Arc<Recorder>,
     begun: Instant,
     source: IpAddr,
@@ -58,11 +58,11 @@ struct Reply {
     headers: [Option<HeaderValue>; 4],
 }
 
-impl Visit {
-    pub fn begin(recorder: Arc<Recorder>, head: &request::Parts, source: IpAddr, begun: Instant) -> Visit {
+impl LoggedRequest {
+    pub fn begin(recorder: Arc<Recorder>, head: &request::Parts, source: IpAddr, begun: Instant) -> LoggedRequest {
         let request_line = (head.method.clone(), head.uri.clone(), head.version);
         let headers = [header::REFERER, header::USER_AGENT, header::HOST].map(|name| head.headers.get(name).cloned());
-        Visit {
+        LoggedRequest {
             recorder,
             begun,
             source,
@@ -180,7 +180,7 @@ impl Visit {
     }
 }
 
-impl Drop for Visit {
+impl Drop for LoggedRequest {
     fn drop(&mut self) {
         self.recorder.trace.record(|| self.traced());
         let (log, others) = (self.log(), self.facts.as_ref().map(|facts| facts.notes.take_others()).unwrap_or_default());

@@ -23,7 +23,7 @@ use std::time::Duration;
 /// How the label of the root key begins that `keepstone import` makes for one pass.
 pub const IMPORT_KEY_LABEL: &str = "keepstone import (temporary)";
 /// The longest that a request waits for the root group to look up its access key.
-const WAIT: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// S3's message for an unknown access key.
 pub(crate) const UNKNOWN: &str = "The AWS Access Key Id you provided does not exist in our records.";
 
@@ -101,9 +101,9 @@ impl Identities {
         if sessions::is_temporary(access_key) {
             return Ok(Some(Identity::new(access_key, &sessions.keys.secret_key(access_key))));
         }
-        let row = placement.identity_even_if_new(access_key, now() + WAIT).await?.filter(|row| row.enabled);
+        let row = placement.identity_even_if_new(access_key, now() + REPLY_TIMEOUT).await?.filter(|row| row.enabled);
         if let Some(row) = row.as_ref().filter(|row| row.generation == placement::imported_keys::GENERATION) {
-            let secret_key = imported_keys::fetch(placement, secret_keys, row, now() + WAIT).await?;
+            let secret_key = imported_keys::fetch(placement, secret_keys, row, now() + REPLY_TIMEOUT).await?;
             return Ok(secret_key.map(|secret_key| Identity::new(access_key, &secret_key)));
         }
         Ok(row.map(|row| Identity::new(&row.access_key, &secret_keys.of(&row))))
@@ -141,7 +141,7 @@ impl Identities {
             let grant = root.sessions.keys.open(access_key, token);
             return Ok(grant.is_some_and(|grant| matches!(grant.origin, sessions::Origin::Operator(_, None))));
         }
-        let row = root.placement.identity(access_key, now() + WAIT).await.map_err(rights_unknown)?;
+        let row = root.placement.identity(access_key, now() + REPLY_TIMEOUT).await.map_err(rights_unknown)?;
         Ok(row.is_some_and(|row| row.name.starts_with(IMPORT_KEY_LABEL)))
     }
 
@@ -162,7 +162,7 @@ impl Identities {
         }
         let denied = || s3_error!(AccessDenied, "Access Denied");
         let placement = self.placement().ok_or_else(denied)?;
-        let caller = placement.caller(access_key, now() + WAIT).await.map_err(rights_unknown)?.ok_or_else(denied)?;
+        let caller = placement.caller(access_key, now() + REPLY_TIMEOUT).await.map_err(rights_unknown)?.ok_or_else(denied)?;
         // This copy is no older than the one that had the caller.
         if placement.last_directory().is_some_and(|directory| directory.key_expiry(access_key).has_passed(wall_ms())) {
             return Err(s3_error!(InvalidAccessKeyId, "The access key has expired."));
@@ -181,7 +181,7 @@ impl Identities {
             let has_expired = grant.parent().is_some_and(|parent| directory.key_expiry(&parent.access_key).has_passed(wall_ms()));
             Ok(root.sessions.caller(grant, &directory, self.own.access_key()).filter(|_| !has_expired))
         };
-        let deadline = now() + WAIT;
+        let deadline = now() + REPLY_TIMEOUT;
         match find(root.placement.directory(deadline).await)? {
             Some(caller) => Ok(caller),
             // The gateway that issued the token may have had a newer copy.

@@ -15,7 +15,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use protocol::GroupId;
 use runtime::sync::Semaphore;
 use runtime::task::Task;
-use runtime::time::{self, Instant};
+use runtime::time;
 use s3s::StdError;
 
 use crate::Cluster;
@@ -35,8 +35,8 @@ const IDLE_POLLS_MAX: u32 = 8;
 const EXTRA_CONNECTIONS_MAX: usize = 256;
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(300);
-/// The longest wait for a group.
-const WAIT: Duration = Duration::from_secs(10);
+/// The longest wait for a reply from a partition or the root group.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the tasks of one node share.
 pub(crate) struct Delivery {
@@ -73,7 +73,7 @@ impl Delivery {
         let (mut waiting, mut dropped) = (Summand::of(&self.figures.waiting), Summand::of(&self.figures.dropped));
         loop {
             let has_targets = self.has_targets();
-            if let Ok(backlog) = self.cluster.metadata.backlog(partition, soon()).await {
+            if let Ok(backlog) = self.cluster.metadata.backlog(partition, time::now() + REPLY_TIMEOUT).await {
                 waiting.set(backlog.queues.values().map(|queue| queue.events).sum());
                 dropped.set(backlog.dropped);
                 couriers.retain(|_, courier| !courier.is_finished());
@@ -139,9 +139,9 @@ impl Courier {
     async fn step(&mut self, cached: Option<Arc<Target>>) -> Result<bool, StdError> {
         let cluster = &self.delivery.cluster;
         let (foreign_ids, events): (Vec<Option<String>>, Vec<Event>) = if cluster.placement.level() >= feature::FOREIGN_VERSION_IDS {
-            cluster.metadata.events_with_foreign_ids(self.partition, &self.name, soon()).await?.into_iter().unzip()
+            cluster.metadata.events_with_foreign_ids(self.partition, &self.name, time::now() + REPLY_TIMEOUT).await?.into_iter().unzip()
         } else {
-            (Vec::new(), cluster.metadata.events(self.partition, &self.name, soon()).await?)
+            (Vec::new(), cluster.metadata.events(self.partition, &self.name, time::now() + REPLY_TIMEOUT).await?)
         };
         if events.is_empty() {
             return Ok(false);
@@ -149,7 +149,7 @@ impl Courier {
         let target = match cached {
             Some(target) => Some(target),
             None => {
-                let directory = cluster.placement.directory_now(soon()).await?;
+                let directory = cluster.placement.directory_now(time::now() + REPLY_TIMEOUT).await?;
                 // A recovered root group may have lost the row.
                 directory.trusted()?;
                 directory.get::<Target>(&self.name)
@@ -185,7 +185,7 @@ impl Courier {
 
     async fn remove(&self, events: &[Event]) -> Result<(), metadata::Error> {
         let Some(last) = events.last() else { return Ok(()) };
-        self.delivery.cluster.metadata.remove_events(self.partition, &self.name, last.revision, soon()).await
+        self.delivery.cluster.metadata.remove_events(self.partition, &self.name, last.revision, time::now() + REPLY_TIMEOUT).await
     }
 
     fn cached_target(&self) -> Option<Arc<Target>> {
@@ -215,8 +215,4 @@ impl Drop for Summand {
     fn drop(&mut self) {
         self.set(0);
     }
-}
-
-fn soon() -> Instant {
-    time::now() + WAIT
 }

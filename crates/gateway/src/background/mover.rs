@@ -26,8 +26,8 @@ use std::time::Duration;
 /// The interval of reports, and of looks at the root group while nothing can be due.
 const TICK: Duration = Duration::from_secs(1);
 const IDLE_TICK: Duration = Duration::from_secs(10);
-/// The longest wait for a group, and how long a permit counts.
-const WAIT: Duration = Duration::from_secs(10);
+/// The longest wait for a reply from a partition or the root group. A permit to move blobs expires this long after it was requested.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pauses before a round that looks for late commits, or repeats failed moves. They stay short while a volume or a blob waits.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(86_400));
 const WAITING_PAUSE_MAX: Duration = Duration::from_secs(120);
@@ -130,11 +130,11 @@ impl Mover {
 
     async fn consult_root(&self) -> Result<(), placement::Error> {
         let asked = now();
-        let relocation = self.placement.relocation_for_moves(asked + WAIT).await?;
+        let relocation = self.placement.relocation_for_moves(asked + REPLY_TIMEOUT).await?;
         self.state().relocation = relocation.clone();
         if relocation.may_have_work() {
             let reports = self.state().partitions.iter().map(|(partition, progress)| progress.report(*partition)).collect();
-            let permit = self.placement.report_movers(reports, asked + WAIT).await?;
+            let permit = self.placement.report_movers(reports, asked + REPLY_TIMEOUT).await?;
             self.state().permit = Some((asked, permit));
         }
         Ok(())
@@ -145,7 +145,7 @@ impl Mover {
         let (mut cause, mut counted_at, mut backoff, mut retry) = (None, None, BACKOFF, now());
         loop {
             sleep(TICK).await;
-            let Ok((transitions, revision)) = self.walks.transitions(partition, now() + WAIT).await else { continue };
+            let Ok((transitions, revision)) = self.walks.transitions(partition, now() + REPLY_TIMEOUT).await else { continue };
             let relocation = self.relocation();
             let (held, has_failed, before) = self.progress(partition, |it| (it.held.clone(), it.problem.is_some(), it.moved_bytes));
             let present = (relocation.generation, transitions);
@@ -204,9 +204,9 @@ impl Mover {
         {
             // The map is no older than the relocation, which was read with it.
             let weaker = self.placement.known_map().map_or_else(|| ClassName::ALL.to_vec(), |map| map.weaker_classes());
-            self.walks.tiered(partition, from, blobs_max, weaker, begun + WAIT).await
+            self.walks.tiered(partition, from, blobs_max, weaker, begun + REPLY_TIMEOUT).await
         } else {
-            self.walks.classed(partition, from, blobs_max, begun + WAIT).await
+            self.walks.classed(partition, from, blobs_max, begun + REPLY_TIMEOUT).await
         };
         sleep(if page.is_ok() { TICK.min(since(begun) * REST) } else { TICK }).await;
         let relocation = self.relocation();
@@ -251,7 +251,7 @@ impl Mover {
     /// The present permit, if it allows such blobs to move.
     fn permit(&self, (urgency, class): MoveKind) -> Option<MoverPermit> {
         let (asked, permit) = self.state().permit.clone()?;
-        (since(asked) < WAIT && permit.obstacle(class, urgency).is_none()).then_some(permit)
+        (since(asked) < REPLY_TIMEOUT && permit.obstacle(class, urgency).is_none()).then_some(permit)
     }
 
     /// The same. Without one, the next round begins as soon as there is one.

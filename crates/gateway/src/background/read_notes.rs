@@ -5,14 +5,14 @@
 //! - The set holds at most [`BYTES_MAX`], and so does the batch that is being sent. Further reads are not noted, which costs a move.
 //! - This node's clock has no say: notes bear cluster time.
 
-use crate::buckets::soon;
+use crate::buckets::REPLY_TIMEOUT;
 use futures::future::join_all;
 use metadata::tiers::{TierClock, VERSIONS_MAX};
 use metadata::{BucketRef, Extra, Walks};
 use placement::feature;
 use protocol::{GroupId, Record};
 use runtime::jobs::RoundFailure;
-use runtime::time::sleep;
+use runtime::time::{now, sleep};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
@@ -72,11 +72,13 @@ impl ReadNotes {
         if self.unsent().rows.is_empty() {
             return Ok(());
         }
-        if self.placement.level() < feature::INTELLIGENT_TIERING || self.placement.live_map(soon()).await?.cold_tiers().is_empty() {
+        if self.placement.level() < feature::INTELLIGENT_TIERING
+            || self.placement.live_map(now() + REPLY_TIMEOUT).await?.cold_tiers().is_empty()
+        {
             *self.unsent() = UnsentNotes::default();
             return Ok(());
         }
-        let clock = TierClock::new(self.placement.cluster_time_ms(soon()).await?, self.day_ms);
+        let clock = TierClock::new(self.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await?, self.day_ms);
         let batch = std::mem::take(&mut *self.unsent()).rows;
         let sending: Vec<_> = batch.into_iter().map(|(partition, rows)| self.send(partition, Vec::from_iter(rows), clock)).collect();
         join_all(sending).await.into_iter().collect()
@@ -86,7 +88,7 @@ impl ReadNotes {
     async fn send(&self, partition: GroupId, mut rows: Vec<Vec<u8>>, clock: TierClock) -> Result<(), RoundFailure> {
         while !rows.is_empty() {
             let some = rows.split_off(rows.len().saturating_sub(VERSIONS_MAX));
-            if let Err(error) = self.walks.note_reads(partition, some.clone(), clock, soon()).await {
+            if let Err(error) = self.walks.note_reads(partition, some.clone(), clock, now() + REPLY_TIMEOUT).await {
                 let mut unsent = self.unsent();
                 rows.into_iter().chain(some).for_each(|row| unsent.add(partition, row));
                 return Err(format!("partition {partition} took no notes of reads: {error}").into());

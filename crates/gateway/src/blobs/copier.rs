@@ -21,7 +21,7 @@ use protocol::layout::{ShardAddress, SlotAddress};
 use protocol::{BlobRef, ClassName, DriveId, GroupId, Home};
 use runtime::probe;
 use runtime::rpc::flow::WORK_MAX;
-use runtime::time::{Instant, now};
+use runtime::time::now;
 use std::sync::Arc;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -87,7 +87,7 @@ impl Copier {
         let bytes = swaps.iter().map(|(old, _)| u64::from(old.bytes)).sum();
         runtime::probe::waypoint("gateway-before-commit").await;
         runtime::probe::waypoint("mover-before-rebind").await;
-        let command = self.cluster.metadata.rebind(partition, Rebind { at: entry.at.clone(), class, swaps }, soon());
+        let command = self.cluster.metadata.rebind(partition, Rebind { at: entry.at.clone(), class, swaps }, now() + WORK_MAX);
         match written.send(command, |result| result.as_ref().err()).await {
             Ok(()) => {
                 probe!("blobs-rebound");
@@ -102,12 +102,12 @@ impl Copier {
     async fn fetch(&self, home: Home, blob: &BlobRef) -> Result<BlobBytes, Failure> {
         let _turn = self.pace.turn().await;
         let _reading = self.reads.begin();
-        Ok(BlobBytes::of(self.read.fetch(home, blob, 0..blob.bytes as usize, soon()).await?))
+        Ok(BlobBytes::of(self.read.fetch(home, blob, 0..blob.bytes as usize, now() + WORK_MAX).await?))
     }
 
     async fn store(&self, home: Home, to: Destination<'_>, bytes: BlobBytes, written: &Arc<WrittenBlobs>) -> Result<BlobRef, Failure> {
         let turn = self.pace.turn().await;
-        let copy = self.write.place(home, to, bytes, soon(), written.clone()).await?;
+        let copy = self.write.place(home, to, bytes, now() + WORK_MAX, written.clone()).await?;
         drop(turn);
         runtime::probe::waypoint("mover-copy-written").await;
         self.read_back(&copy).await?;
@@ -116,12 +116,18 @@ impl Copier {
 
     /// The target nodes pace these reads, so a busy one slows the mover down.
     async fn read_back(&self, copy: &BlobRef) -> Result<(), Failure> {
-        let volume = self.cluster.placement.volume(copy.volume, soon()).await?;
+        let volume = self.cluster.placement.volume(copy.volume, now() + WORK_MAX).await?;
         let (code, bytes) = (code_of(volume.scheme), copy.bytes as usize);
         let stripes = Stripes::all(code, bytes);
         let reads = (0..volume.slots.len()).map(|slot| {
             let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: slot_index(slot) };
-            self.cluster.storage.read_to_repair(volume.slots[slot], ShardAddress { at, blob: copy.blob }, 0, stripes.count, soon())
+            self.cluster.storage.read_to_repair(
+                volume.slots[slot],
+                ShardAddress { at, blob: copy.blob },
+                0,
+                stripes.count,
+                now() + WORK_MAX,
+            )
         });
         let mut shards = Vec::new();
         for (slot, read) in try_join_all(reads).await?.into_iter().enumerate() {
@@ -136,11 +142,7 @@ impl Copier {
 
     /// Whether the row is known not to reference `blob` any more.
     async fn is_gone(&self, partition: GroupId, entry: &StoredEntry, blob: &BlobRef) -> bool {
-        let page = self.cluster.metadata.walks().stored(partition, entry.at.clone(), 1, soon()).await;
+        let page = self.cluster.metadata.walks().stored(partition, entry.at.clone(), 1, now() + WORK_MAX).await;
         page.is_ok_and(|page| !page.entries.iter().any(|present| present.blobs.contains(blob)))
     }
-}
-
-fn soon() -> Instant {
-    now() + WORK_MAX
 }

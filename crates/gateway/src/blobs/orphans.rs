@@ -23,8 +23,8 @@ const WAITING_MAX: usize = 10_000;
 const GATHER: Duration = Duration::from_secs(1);
 /// It also costs each partition a query. With many partitions it is collected for longer, so a gateway sends ten queries a second at most.
 const GATHER_PER_PARTITION: Duration = Duration::from_millis(100);
-/// The longest wait for a volume's layout, and for a slot.
-const WAIT: Duration = Duration::from_secs(10);
+/// The longest wait for a reply from a partition, the root group or a slot.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The queue of orphan blobs to delete.
 #[derive(Clone)]
@@ -79,7 +79,7 @@ impl WrittenBlobs {
     pub async fn send<T>(&self, command: impl Future<Output = T>, refusal: impl FnOnce(&T) -> Option<&Error>) -> T {
         self.state().may_be_named = true;
         let outcome = command.await;
-        if refusal(&outcome).is_some_and(is_for_good) {
+        if refusal(&outcome).is_some_and(is_definite_failure) {
             self.state().may_be_named = false;
         }
         outcome
@@ -109,7 +109,7 @@ pub struct Commit {
 
 /// Whether the partition itself refused the command, so that it will never be applied. `Malformed` does not count: the blobs may already
 /// have a home.
-fn is_for_good(error: &Error) -> bool {
+fn is_definite_failure(error: &Error) -> bool {
     matches!(
         error,
         Error::NotOpen
@@ -131,9 +131,9 @@ fn is_for_good(error: &Error) -> bool {
 /// Which of these blobs a record references.
 async fn named(cluster: &Cluster, walks: &metadata::Walks, blobs: Vec<BlobId>) -> Result<BTreeSet<BlobId>, String> {
     let partitions = Partitions::new(walks, &cluster.partitions);
-    let named = partitions.references(&blobs, WAIT).await.map_err(|error| error.to_string())?;
+    let named = partitions.references(&blobs, REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
     for partition in partitions.known() {
-        let confirmed = cluster.placement.are_confirmed(walks.recoveries(&[partition]), now() + WAIT);
+        let confirmed = cluster.placement.are_confirmed(walks.recoveries(&[partition]), now() + REPLY_TIMEOUT);
         if !walks.is_as_founded(partition) && (walks.has_gone_back(&[partition]) || confirmed.await != Ok(true)) {
             return Err(format!("partition {partition} may have forgotten what it named"));
         }
@@ -155,7 +155,7 @@ async fn delete_orphans(mut cluster: Cluster, mut waiting: Receiver<(VolumeId, B
         }
         if !knows_partitions {
             // The caller's list is not trusted with deletions. The root group's never changes, and comes with the whole first map.
-            let Ok(founding) = cluster.placement.founding(now() + WAIT).await else { continue };
+            let Ok(founding) = cluster.placement.founding(now() + REPLY_TIMEOUT).await else { continue };
             (cluster, knows_partitions) = (Cluster { partitions: founding.partitions, ..cluster }, true);
         }
         match named(&cluster, &walks, volumes.values().flatten().copied().collect()).await {
@@ -174,8 +174,8 @@ async fn delete_orphans(mut cluster: Cluster, mut waiting: Receiver<(VolumeId, B
             }
         }
         for (id, blobs) in volumes {
-            let Ok(volume) = cluster.placement.volume(id, now() + WAIT).await else { continue };
-            match cluster.storage.delete_everywhere(&volume, &blobs, WAIT).await {
+            let Ok(volume) = cluster.placement.volume(id, now() + REPLY_TIMEOUT).await else { continue };
+            match cluster.storage.delete_everywhere(&volume, &blobs, REPLY_TIMEOUT).await {
                 Ok(()) => runtime::probe!("gateway: blobs that no record will name were deleted"),
                 Err((slot, error)) => tracing::debug!(volume = %id, %slot, %error, "blobs that no record will name are left to the audit"),
             }

@@ -4,7 +4,7 @@
 
 use super::read::{Cursor, Error, ReadPath, Source};
 use super::window::Window;
-use crate::connection::seats::Seat;
+use crate::connection::seats::ConnectionHandle;
 use crate::tenants::tenant::Tenant;
 use bytes::Bytes;
 use futures::Stream;
@@ -22,7 +22,7 @@ pub struct Pieces {
     window: Arc<Window>,
     /// What is left of the chunk that was taken last.
     chunk: std::vec::IntoIter<Bytes>,
-    seat: Option<Arc<Seat>>,
+    seat: Option<Arc<ConnectionHandle>>,
     /// At hand while nothing is being fetched.
     cursor: Option<Cursor>,
     fetching: Option<Task<(Cursor, Result<(), Error>)>>,
@@ -39,7 +39,7 @@ impl Pieces {
         path: &Arc<ReadPath>,
         source: Source,
         range: Range<u64>,
-        seat: Option<Arc<Seat>>,
+        seat: Option<Arc<ConnectionHandle>>,
         tenant: Option<Arc<Tenant>>,
     ) -> Result<Pieces, Error> {
         let remaining = range.end - range.start;

@@ -4,7 +4,7 @@
 //! with buffers of their own, so a client that stalls keeps no shard in memory. The exception is a *loan*: slices of shards, which spare
 //! the copy. Loans are bounded, and their memory stays admitted until the connection has dropped the last slice.
 
-use crate::connection::seats::Seat;
+use crate::connection::seats::ConnectionHandle;
 use crate::memory::admission::{Admission, AdmittedMemory};
 use crate::memory::share::Share;
 use crate::memory::transfers::{PACE_EASY, PACE_LEAST, PERIOD, Pace, Transfer};
@@ -33,7 +33,7 @@ const GLANCE: Duration = Duration::from_millis(200);
 pub(crate) struct Window {
     share: Share,
     end: u64,
-    seat: Option<Arc<Seat>>,
+    seat: Option<Arc<ConnectionHandle>>,
     state: Mutex<State>,
 }
 
@@ -205,7 +205,7 @@ impl State {
 
 impl Window {
     /// For `range` of an object. `seat` is the place of its client's connection.
-    pub fn open(range: Range<u64>, share: Share, seat: Option<Arc<Seat>>) -> Arc<Window> {
+    pub fn open(range: Range<u64>, share: Share, seat: Option<Arc<ConnectionHandle>>) -> Arc<Window> {
         let state = State {
             start: range.start,
             entries: VecDeque::new(),

@@ -186,7 +186,7 @@ impl WritePath {
         }
         let mut writer = BodyWriter::new(self, home, class, incoming, memory);
         loop {
-            writer.pay().await?;
+            writer.await_rate_limit().await?;
             writer.make_room().await?;
             let beginning = writer.read_beginning().await?;
             let blob = writer.read_blob(beginning).await?;

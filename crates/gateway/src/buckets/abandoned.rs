@@ -8,7 +8,7 @@
 //! The first gateway may only be slow, and may still answer its client. That answer stays true. A change that was rolled back did not
 //! happen, so a refusal is right. Once a gateway has begun to remove or to set, it answers only success or "outcome unknown".
 
-use super::{STEP_WAIT, Steps, reference, soon};
+use super::{REPLY_TIMEOUT, Steps, reference};
 use crate::error;
 use futures::StreamExt;
 use metadata::{BucketRef, Partitions, Visit};
@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A live gateway finishes or starts a new attempt sooner: a deletion retries for 12 s and has 5 s for its last step.
-const ABANDONED_AFTER: Duration = STEP_WAIT.saturating_mul(6);
+const ABANDONED_AFTER: Duration = REPLY_TIMEOUT.saturating_mul(6);
 /// Milliseconds between scans, plus up to as many of jitter so that gateways do not all scan at once.
 const LOOK_MS: u64 = 5_000;
 /// Changes resolved at once. One whose partitions do not answer must not block the others.
@@ -63,7 +63,7 @@ impl Steps {
         let mut all: Vec<Bucket> = Vec::new();
         loop {
             let after = all.last().map_or("", |bucket| bucket.name.as_str());
-            let page = self.placement.unfinished_buckets(after, soon()).await?;
+            let page = self.placement.unfinished_buckets(after, time::now() + REPLY_TIMEOUT).await?;
             if page.is_empty() {
                 return Ok(all);
             }
@@ -81,13 +81,16 @@ impl Steps {
 
     /// Resolve the change under the attempt of `bucket`, if that attempt is still the latest.
     pub(super) async fn end(&self, bucket: &Bucket) -> S3Result<()> {
-        let deadline = soon();
+        let deadline = time::now() + REPLY_TIMEOUT;
         let taken = self.placement.take_over_bucket(&bucket.name, bucket.attempt, deadline).await.map_err(error::of_placement)?;
         waypoint("bucket-taken-over").await;
         if taken.state == BucketState::Live {
             let versioning = self.set_versioning(&bucket.name, None, deadline).await;
-            self.set_lifecycle(&bucket.name, None, soon()).await?;
-            self.finish_spreading(self.placement.bucket_view_now(&bucket.name, soon()).await.map_err(error::of_placement)?).await?;
+            self.set_lifecycle(&bucket.name, None, time::now() + REPLY_TIMEOUT).await?;
+            self.finish_spreading(
+                self.placement.bucket_view_now(&bucket.name, time::now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?,
+            )
+            .await?;
             return versioning.map(drop);
         }
         if taken.state == BucketState::Creating && self.give_up_used_id(&taken, deadline).await? {
@@ -102,9 +105,9 @@ impl Steps {
         let empty = self.metadata.close_bucket(&partitions, taken.attempt, deadline).await.map_err(error::of_metadata)?;
         if taken.state == BucketState::Creating || (empty && self.is_removed_somewhere(&partitions, deadline).await?) {
             // Either the bucket never took writes, or it was proved empty and not reopened since.
-            return self.remove(&taken, soon()).await;
+            return self.remove(&taken, time::now() + REPLY_TIMEOUT).await;
         }
-        self.reopen(&taken, soon()).await
+        self.reopen(&taken, time::now() + REPLY_TIMEOUT).await
     }
 
     /// If the partitions have another bucket under the id of `creating`, end that creation in the root group alone, and return true.

@@ -1,11 +1,11 @@
 //! CreateBucket: open the partitions, then have the root group make it live.
 
-use super::{Steps, half_done, reference, soon};
+use super::{REPLY_TIMEOUT, Steps, half_done, reference};
 use crate::error;
 use access::AccountId;
 use placement::{Bucket, BucketAccess, feature};
 use runtime::probe::waypoint;
-use runtime::time::Instant;
+use runtime::time::{Instant, now};
 use s3s::{S3ErrorCode, S3Result, s3_error};
 
 const WHAT: &str = "the bucket was created";
@@ -13,17 +13,19 @@ const WHAT: &str = "the bucket was created";
 impl Steps {
     pub(super) async fn create(&self, name: &str, owner: AccountId, settings: &BucketAccess, tags: Vec<(String, String)>) -> S3Result<()> {
         if *settings != BucketAccess::default() {
-            self.placement.require_level_of(feature::BUCKET_ACCESS, soon()).await.map_err(error::of_level)?;
+            self.placement.require_level_of(feature::BUCKET_ACCESS, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
         }
         // Once more if another creation of the same name overtook this one: it is then live, and the second attempt says so.
-        let bucket = match self.try_create(name, owner, settings, soon()).await {
-            Err(error) if error.code() == &S3ErrorCode::OperationAborted => self.try_create(name, owner, settings, soon()).await,
+        let bucket = match self.try_create(name, owner, settings, now() + REPLY_TIMEOUT).await {
+            Err(error) if error.code() == &S3ErrorCode::OperationAborted => {
+                self.try_create(name, owner, settings, now() + REPLY_TIMEOUT).await
+            }
             outcome => outcome,
         }?;
         if tags.is_empty() {
             return Ok(());
         }
-        self.placement.bound_to(bucket.id).set_bucket_tags(name, tags, soon()).await.map_err(|error| {
+        self.placement.bound_to(bucket.id).set_bucket_tags(name, tags, now() + REPLY_TIMEOUT).await.map_err(|error| {
             tracing::warn!(%error, bucket = name, "a new bucket may lack its tags");
             s3_error!(ServiceUnavailable, "The bucket was created. It is not known whether it has its tags: set them again.")
         })

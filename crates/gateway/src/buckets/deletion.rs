@@ -2,7 +2,7 @@
 //!
 //! Incomplete uploads do not keep a bucket. They are discarded once it is closed everywhere and proved to hold no version.
 
-use super::{Steps, half_done, is_unavailable, reference, soon, unknown};
+use super::{REPLY_TIMEOUT, Steps, half_done, is_unavailable, reference, unknown};
 use crate::error;
 use metadata::{Partitions, Visit};
 use placement::Bucket;
@@ -36,7 +36,7 @@ impl Steps {
 
     /// Close everywhere under a new attempt, and reopen unless that proved it empty. Returns the bucket under the attempt that did.
     async fn try_close(&self, name: &str, begun: &mut bool) -> S3Result<Option<Bucket>> {
-        let deadline = soon();
+        let deadline = time::now() + REPLY_TIMEOUT;
         let bucket = self.placement.begin_delete_bucket(name, deadline).await;
         *begun |= matches!(bucket, Ok(_) | Err(placement::Error::Unknown(_)));
         let bucket = bucket.map_err(error::of_placement)?;
@@ -47,7 +47,7 @@ impl Steps {
             return Ok(Some(bucket));
         }
         // Even if reopening fails, the answer holds: this request has not deleted the bucket and will not.
-        if let Err(error) = self.reopen(&bucket, soon()).await {
+        if let Err(error) = self.reopen(&bucket, time::now() + REPLY_TIMEOUT).await {
             runtime::probe!("bucket-left-closed-that-is-not-empty");
             tracing::warn!(bucket = name, %error, "cannot reopen a bucket after a refused deletion; writes may fail until it is reopened");
         }
@@ -72,7 +72,7 @@ impl Steps {
                 Ok(true)
             }
             Err(error) if error.reason() == Some(metadata::Reason::RestoreUnconfirmed) => {
-                self.reopen(bucket, soon()).await?;
+                self.reopen(bucket, time::now() + REPLY_TIMEOUT).await?;
                 Err(s3_error!(
                     BucketNotEmpty,
                     "The bucket may only look empty after a restore. An operator must run `keepstone metadata-group confirm` first"
@@ -123,7 +123,7 @@ impl Steps {
     }
 
     async fn try_remove(&self, empty: &Bucket) -> S3Result<()> {
-        let deadline = soon();
+        let deadline = time::now() + REPLY_TIMEOUT;
         self.metadata.remove_bucket(&reference(empty), empty.attempt, deadline).await.map_err(error::of_metadata)?;
         waypoint("bucket-deletion-removed-everywhere").await;
         self.placement.finish_delete_bucket(&empty.name, empty.attempt, true, deadline).await.map_err(error::of_placement)?;

@@ -3,7 +3,7 @@
 //! Every change of a lifecycle raises the attempt in its bucket's row, which the gateway caches anyway. So the root group is asked once for
 //! each attempt, and not for each request.
 //!
-//! Always holds: no request fails here, and requests wait only during the first [`WAIT`] of an attempt.
+//! Always holds: no request fails here, and requests wait only during the first [`REPLY_TIMEOUT`] of an attempt.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,8 +16,8 @@ use runtime::sync::watch;
 use runtime::task::{self, Task};
 use runtime::time::{self, Instant};
 
-/// How long requests wait for rules that are being fetched.
-const WAIT: Duration = Duration::from_millis(250);
+/// How long requests wait for rules that are being fetched. Then they go on without them.
+const REPLY_TIMEOUT: Duration = Duration::from_millis(250);
 /// Rules that have not come after this time are fetched again by the next request.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// The cache is emptied when about this much was put into it.
@@ -66,7 +66,7 @@ impl LifecycleCache {
         let wait_until = match entries.get(&bucket).filter(|entry| entry.attempt >= attempt) {
             Some(entry) if now < entry.retry_at || entry.rules.borrow().is_some() => return (entry.rules.clone(), entry.wait_until),
             Some(failed) => failed.wait_until,
-            None => now + WAIT,
+            None => now + REPLY_TIMEOUT,
         };
         if self.added_bytes.fetch_add(ENTRY_BYTES, Ordering::Relaxed) >= runtime::shrinkable("lifecycle-cache", BYTES_MAX, 4 * ENTRY_BYTES)
         {

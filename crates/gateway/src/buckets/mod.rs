@@ -22,7 +22,7 @@ use placement::{Bucket, BucketAccess};
 use protocol::{Lifecycle, Versioning};
 use runtime::sync::oneshot;
 use runtime::task::{Task, TaskSet};
-use runtime::time::Instant;
+use runtime::time::now;
 use s3s::{S3Error, S3Result, s3_error};
 use std::time::Duration;
 
@@ -30,8 +30,9 @@ use std::time::Duration;
 const UNDER_WAY_MAX: usize = 256;
 /// How often a setting may be overtaken by other changes of the bucket. Tools set several things at once.
 const TRIES_MAX: usize = 8;
-/// The time for one step. Other gateways take a change for [`abandoned`] after a few times this.
-const STEP_WAIT: Duration = Duration::from_secs(5);
+/// The longest wait for a reply from the root group, or for one step of a bucket change.
+/// Other gateways take a change for [`abandoned`] after a few times this.
+pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs bucket changes. Dropping it cancels those in progress.
 pub(crate) struct Buckets {
@@ -70,13 +71,13 @@ impl Buckets {
     /// Set `versioning`, or with `None` finish the pending setting. Returns the resulting setting.
     pub async fn set_versioning(&self, bucket: &Bucket, versioning: Option<Versioning>) -> S3Result<Versioning> {
         let (steps, name) = (self.bound_to(bucket), bucket.name.clone());
-        self.to_the_end(async move { steps.set_versioning(&name, versioning, soon()).await }).await
+        self.to_the_end(async move { steps.set_versioning(&name, versioning, now() + REPLY_TIMEOUT).await }).await
     }
 
     /// Set `lifecycle`, or with `None` finish the pending setting. Returns the resulting setting.
     pub async fn set_lifecycle(&self, bucket: &Bucket, lifecycle: Option<Lifecycle>) -> S3Result<Lifecycle> {
         let (steps, name) = (self.bound_to(bucket), bucket.name.clone());
-        self.to_the_end(async move { steps.set_lifecycle(&name, lifecycle, soon()).await }).await
+        self.to_the_end(async move { steps.set_lifecycle(&name, lifecycle, now() + REPLY_TIMEOUT).await }).await
     }
 
     /// Steps that fail rather than touch a later bucket of the same name, for which no permission was asked.
@@ -120,9 +121,4 @@ fn is_unavailable(error: &S3Error) -> bool {
 /// What the partitions know of the bucket.
 pub(crate) fn reference(bucket: &Bucket) -> BucketRef {
     BucketRef { id: bucket.id, partitions: bucket.partitions.clone() }
-}
-
-/// The deadline of a call to the root group, or of one step of a change.
-pub(crate) fn soon() -> Instant {
-    runtime::time::now() + STEP_WAIT
 }

@@ -3,12 +3,12 @@
 //!
 //! Always holds: a partition is versioned and ranked before it gets rules.
 
-use super::{Steps, reference, soon};
+use super::{REPLY_TIMEOUT, Steps, reference};
 use crate::error;
 use crate::replication::configuration::rules_of;
 use placement::replication::{AcceptedSender, ReplicationChange, SenderKind};
 use placement::{AccessPart, Bucket, BucketAccess, feature};
-use runtime::time::Instant;
+use runtime::time::{Instant, now};
 use s3s::S3Result;
 
 /// Why a bucket's accepted keys were not changed, or may not be.
@@ -34,7 +34,7 @@ pub async fn accept(
     kind: SenderKind,
 ) -> Result<(), SettingError> {
     let sender = AcceptedSender { access_key: access_key.to_owned(), kind };
-    apply(placement, metadata, &*placement.bucket_now(bucket, soon()).await?, ReplicationChange::Accept(sender)).await
+    apply(placement, metadata, &*placement.bucket_now(bucket, now() + REPLY_TIMEOUT).await?, ReplicationChange::Accept(sender)).await
 }
 
 /// Undo [`accept`]. Returns whether the key was accepted. Its versions stay.
@@ -44,7 +44,7 @@ pub async fn withdraw(
     bucket: &str,
     access_key: &str,
 ) -> Result<bool, SettingError> {
-    let view = placement.bucket_view_now(bucket, soon()).await?;
+    let view = placement.bucket_view_now(bucket, now() + REPLY_TIMEOUT).await?;
     let Some(replication) = &view.access.replication else { return Ok(false) };
     apply(placement, metadata, &view.bucket, ReplicationChange::Withdraw { access_key: access_key.to_owned() }).await?;
     Ok(replication.senders.iter().any(|sender| sender.access_key == access_key))
@@ -52,7 +52,7 @@ pub async fn withdraw(
 
 /// End the import into `bucket` for good. Safe to repeat.
 pub async fn finish_import(placement: &placement::Client, metadata: &metadata::Client, bucket: &str) -> Result<(), SettingError> {
-    apply(placement, metadata, &*placement.bucket_now(bucket, soon()).await?, ReplicationChange::FinishImport).await
+    apply(placement, metadata, &*placement.bucket_now(bucket, now() + REPLY_TIMEOUT).await?, ReplicationChange::FinishImport).await
 }
 
 async fn apply(
@@ -61,8 +61,8 @@ async fn apply(
     bucket: &Bucket,
     change: ReplicationChange,
 ) -> Result<(), SettingError> {
-    placement.require_level_of(feature::REPLICATION, soon()).await.map_err(SettingError::Level)?;
-    let view = placement.set_bucket_access(&bucket.name, bucket.id, part_of(change), soon()).await?;
+    placement.require_level_of(feature::REPLICATION, now() + REPLY_TIMEOUT).await.map_err(SettingError::Level)?;
+    let view = placement.set_bucket_access(&bucket.name, bucket.id, part_of(change), now() + REPLY_TIMEOUT).await?;
     let steps = Steps { placement: placement.clone(), metadata: metadata.clone() };
     steps.finish_spreading(view).await.map_err(|_| SettingError::Unfinished)
 }

@@ -4,14 +4,14 @@
 //! that is sent under one attempt is the same, and any gateway may send it.
 
 use super::setting::half_set;
-use super::{Buckets, Steps, TRIES_MAX, reference, soon};
+use super::{Buckets, REPLY_TIMEOUT, Steps, TRIES_MAX, reference};
 use crate::error;
 use crate::events::configuration;
 use crate::values::lock;
 use metadata::Protection;
 use placement::{AccessPart, Bucket, BucketAccess, BucketState, BucketView, feature};
 use protocol::BucketId;
-use runtime::time::Instant;
+use runtime::time::{Instant, now};
 use s3s::{S3ErrorCode, S3Result};
 
 impl Buckets {
@@ -19,8 +19,8 @@ impl Buckets {
     pub async fn spread(&self, name: &str, id: BucketId, part: AccessPart) -> S3Result<()> {
         let (steps, name) = (self.steps.clone(), name.to_owned());
         self.to_the_end(async move {
-            steps.placement.require_level_of(feature::BUCKET_ACCESS, soon()).await.map_err(error::of_level)?;
-            let view = steps.placement.set_bucket_access(&name, id, part, soon()).await.map_err(error::of_placement)?;
+            steps.placement.require_level_of(feature::BUCKET_ACCESS, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
+            let view = steps.placement.set_bucket_access(&name, id, part, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
             steps.finish_spreading(view).await
         })
         .await
@@ -34,7 +34,7 @@ impl Buckets {
 
 impl Steps {
     pub(super) async fn finish_spreading(&self, mut view: BucketView) -> S3Result<()> {
-        let (id, deadline) = (view.bucket.id, soon());
+        let (id, deadline) = (view.bucket.id, now() + REPLY_TIMEOUT);
         let unknown = |error: &dyn std::error::Error| half_set(error, "the configuration");
         for _ in 0..TRIES_MAX {
             if view.bucket.id != id || !view.access.spreading {

@@ -2,7 +2,7 @@
 //! permission is checked.
 
 use super::replication::part_of;
-use super::{Steps, reference, soon};
+use super::{REPLY_TIMEOUT, Steps, reference};
 use crate::access_log::setting::Logging;
 use crate::error;
 use crate::replication::configuration;
@@ -11,6 +11,7 @@ use access::AccountId;
 use placement::replication::ReplicationChange;
 use placement::{AccessPart, Bucket, BucketAccess, Tags};
 use protocol::{BucketId, Lifecycle, Versioning, wire};
+use runtime::time::now;
 use s3s::dto::ReplicationConfiguration;
 use s3s::{S3Error, S3Result, s3_error};
 
@@ -86,20 +87,24 @@ impl Steps {
         if matches!(change, BucketChange::Create) {
             return self.create(name, owner, &BucketAccess::default(), Vec::new()).await;
         }
-        let bucket = self.placement.bucket_now(name, soon()).await.map_err(error::of_placement)?;
+        let bucket = self.placement.bucket_now(name, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
         if AccountId::of_bucket_owner(&bucket.owner) != owner {
             return Err(s3_error!(BucketAlreadyExists, "another account has a bucket of this name now"));
         }
         let bound = Steps { placement: self.placement.bound_to(bucket.id), metadata: self.metadata.clone() };
         let part = match change {
             BucketChange::Create => unreachable!("it was handled above"),
-            BucketChange::Versioning(versioning) => return bound.set_versioning(name, Some(versioning), soon()).await.map(drop),
-            BucketChange::Lifecycle(lifecycle) => return bound.set_lifecycle(name, Some(lifecycle), soon()).await.map(drop),
-            BucketChange::Tags(tags) => return bound.placement.set_bucket_tags(name, tags, soon()).await.map_err(error::of_placement),
+            BucketChange::Versioning(versioning) => {
+                return bound.set_versioning(name, Some(versioning), now() + REPLY_TIMEOUT).await.map(drop);
+            }
+            BucketChange::Lifecycle(lifecycle) => return bound.set_lifecycle(name, Some(lifecycle), now() + REPLY_TIMEOUT).await.map(drop),
+            BucketChange::Tags(tags) => {
+                return bound.placement.set_bucket_tags(name, tags, now() + REPLY_TIMEOUT).await.map_err(error::of_placement);
+            }
             BucketChange::Rank => part_of(ReplicationChange::Rank),
             BucketChange::Access(part) => part,
             BucketChange::Logging(setting) => {
-                let target = self.placement.bucket_now(setting.target().0, soon()).await.map_err(error::of_placement)?;
+                let target = self.placement.bucket_now(setting.target().0, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
                 AccessPart::Logging(Some(setting.encode(target.id)))
             }
             BucketChange::Links(rules) => self.check_links(&bucket, owner, rules).await?,
@@ -108,11 +113,11 @@ impl Steps {
     }
 
     async fn check_links(&self, bucket: &Bucket, owner: AccountId, rules: LinkRules) -> S3Result<AccessPart> {
-        let directory = self.placement.directory_now(soon()).await.map_err(error::of_placement)?;
+        let directory = self.placement.directory_now(now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
         let checked = configuration::of_document(rules.0, owner, &directory)?;
         if checked.remotes.values().any(|remote| remote.kind == RemoteKind::Keepstone) {
             self.set_part(bucket, part_of(ReplicationChange::Rank)).await?;
-            if self.metadata.has_old_rows(&reference(bucket), soon()).await.map_err(error::of_metadata)? {
+            if self.metadata.has_old_rows(&reference(bucket), now() + REPLY_TIMEOUT).await.map_err(error::of_metadata)? {
                 let why =
                     "it has versions from before replication, so its remotes must be checked: put its rules with PutBucketReplication";
                 return Err(s3_error!(InvalidRequest, "{why}"));
@@ -122,7 +127,8 @@ impl Steps {
     }
 
     async fn set_part(&self, bucket: &Bucket, part: AccessPart) -> S3Result<()> {
-        let view = self.placement.set_bucket_access(&bucket.name, bucket.id, part, soon()).await.map_err(error::of_placement)?;
+        let view =
+            self.placement.set_bucket_access(&bucket.name, bucket.id, part, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
         self.finish_spreading(view).await
     }
 }

@@ -10,13 +10,13 @@ use std::time::Duration;
 use runtime::io::{AsyncRead, AsyncWrite, Duplex, ReadBuf};
 use runtime::time::{self, Instant};
 
-use super::seats::{CLOSED_GLANCE, Seat};
+use super::seats::{CLOSED_GLANCE, ConnectionHandle};
 
 /// The stream that hyper sees. While a request is active it hides the client's EOF, which hyper would take for the end of the connection.
 /// It lies above TLS, which has an EOF of its own.
 pub(crate) struct HalfClose {
     stream: Box<dyn Duplex>,
-    seat: Arc<Seat>,
+    seat: Arc<ConnectionHandle>,
     /// When the client was seen to have closed its side.
     closed: Option<Instant>,
     closed_wait: Duration,
@@ -26,7 +26,7 @@ pub(crate) struct HalfClose {
 
 impl HalfClose {
     /// After the client's EOF, a request has `closed_wait` to begin its answer.
-    pub fn new(stream: Box<dyn Duplex>, seat: Arc<Seat>, closed_wait: Duration) -> HalfClose {
+    pub fn new(stream: Box<dyn Duplex>, seat: Arc<ConnectionHandle>, closed_wait: Duration) -> HalfClose {
         HalfClose { stream, seat, closed: None, closed_wait, closed_pause: None }
     }
 

@@ -1,4 +1,4 @@
-//! Seats: each connection holds one of a limited number. This file decides which connection is evicted when all are taken.
+//! Each connection holds a *seat*, one of a limited number. This file decides which connection is evicted when all are taken.
 //!
 //! Always holds: an authenticated connection keeps its seat while it has an active request. Unauthenticated connections are evicted first,
 //! oldest first. Then come idle ones, longest idle first. Last, a connection of the busiest tenant ends after its request.
@@ -20,9 +20,9 @@ const IDLE_GRACE: Duration = Duration::from_millis(200);
 /// How soon we notice that a client left in the middle of a request.
 pub(crate) const CLOSED_GLANCE: Duration = Duration::from_millis(100);
 
-/// A connection's place.
+/// What one connection is doing, and the means to evict it.
 #[derive(Debug)]
-pub(crate) struct Seat {
+pub(crate) struct ConnectionHandle {
     taken: Instant,
     proved: AtomicBool,
     /// Bytes of a response wait for the client.
@@ -57,10 +57,10 @@ pub(crate) enum Eviction {
     BetweenRequests,
 }
 
-impl Seat {
-    fn take() -> Arc<Seat> {
+impl ConnectionHandle {
+    fn take() -> Arc<ConnectionHandle> {
         let now = time::now();
-        Arc::new(Seat {
+        Arc::new(ConnectionHandle {
             taken: now,
             proved: AtomicBool::new(false),
             writing: AtomicBool::new(false),
@@ -165,7 +165,7 @@ impl Seat {
 
 /// A request of a connection.
 #[derive(Debug)]
-pub(crate) struct ActiveRequest(Arc<Seat>);
+pub(crate) struct ActiveRequest(Arc<ConnectionHandle>);
 
 impl ActiveRequest {
     /// The answer is on its way. From now on the client is there as long as it takes something.
@@ -173,7 +173,7 @@ impl ActiveRequest {
         *self.0.stage() = Stage::Answering;
     }
 
-    /// Whether [`Seat::cork`] was called since the last call of this.
+    /// Whether [`ConnectionHandle::cork`] was called since the last call of this.
     pub fn uncork(&self) -> bool {
         self.0.is_corked.swap(false, Ordering::Relaxed)
     }
@@ -186,30 +186,30 @@ impl Drop for ActiveRequest {
     }
 }
 
-/// All places.
-pub(crate) struct Seats {
+/// All connections that share one limit.
+pub(crate) struct ConnectionTable {
     limit: usize,
     /// In the order in which they were taken; those of connections that have ended cannot be upgraded.
-    taken: VecDeque<Weak<Seat>>,
+    taken: VecDeque<Weak<ConnectionHandle>>,
     is_shortage_told: bool,
     /// Whether a shortage is logged with advice for the S3 port.
     pub is_of_s3: bool,
 }
 
-impl Seats {
-    pub fn new(limit: usize) -> Seats {
-        Seats { limit, taken: VecDeque::new(), is_shortage_told: false, is_of_s3: true }
+impl ConnectionTable {
+    pub fn new(limit: usize) -> ConnectionTable {
+        ConnectionTable { limit, taken: VecDeque::new(), is_shortage_told: false, is_of_s3: true }
     }
 
     /// A place for a connection, one of `connections` by now.
-    pub fn take(&mut self, connections: usize) -> Arc<Seat> {
+    pub fn take(&mut self, connections: usize) -> Arc<ConnectionHandle> {
         if self.taken.len() >= 2 * self.limit {
             self.taken.retain(|seat| seat.strong_count() > 0);
         }
         if connections < self.limit / 2 {
             self.is_shortage_told = false;
         }
-        let seat = Seat::take();
+        let seat = ConnectionHandle::take();
         self.taken.push_back(Arc::downgrade(&seat));
         seat
     }
@@ -259,7 +259,7 @@ mod tests {
     #[test]
     fn a_busy_account_gives_up_one_connection_after_its_request() {
         use crate::tenants::{Payer, Tenants};
-        let (mut seats, tenants) = (Seats::new(10), Tenants::new(100, Default::default()));
+        let (mut seats, tenants) = (ConnectionTable::new(10), Tenants::new(100, Default::default()));
         let requests = [1, 1, 1, 1, 1, 1, 1, 1, 1, 2].map(|account| {
             let (seat, payer) = (seats.take(10), Payer::Signer(access::AccountId(account)));
             seat.keep();
@@ -274,7 +274,7 @@ mod tests {
     #[test]
     fn strangers_go_first_then_the_longest_idle_and_never_who_works() {
         block_on(async {
-            let mut seats = Seats::new(4);
+            let mut seats = ConnectionTable::new(4);
             let [working, sending, asking, idle, longest] = [0; 5].map(|_| seats.take(4));
             let stranger = seats.take(4);
             let known = [&working, &sending, &asking, &idle, &longest];

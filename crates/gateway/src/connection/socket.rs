@@ -15,7 +15,7 @@ use runtime::net::TcpStream;
 use runtime::time;
 
 use super::patience::Patience;
-use super::seats::Seat;
+use super::seats::ConnectionHandle;
 use crate::metrics::Figures;
 
 /// A response of which less than this is taken in `write_idle` is given up.
@@ -33,7 +33,7 @@ pub(crate) struct Socket {
     is_closed: bool,
     linger_wait: Duration,
     linger: Option<Linger>,
-    seat: Arc<Seat>,
+    seat: Arc<ConnectionHandle>,
     figures: Figures,
 }
 
@@ -49,7 +49,7 @@ impl Socket {
         is_clean: Arc<AtomicBool>,
         write_idle: Duration,
         linger_wait: Duration,
-        seat: Arc<Seat>,
+        seat: Arc<ConnectionHandle>,
         figures: Figures,
     ) -> Socket {
         let patience = Patience::new(write_idle, WRITE_BYTES_MIN);

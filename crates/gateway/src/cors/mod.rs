@@ -22,8 +22,8 @@ use crate::gate::target::{Hosts, read_target};
 use crate::permission::Screen;
 use rules::{METHODS, Rule};
 
-/// The longest that an answer waits for rules that are not cached.
-const WAIT: Duration = Duration::from_secs(3);
+/// The longest that a response waits for the root group, if the bucket's CORS rules are not cached.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Most headers that one preflight may ask for.
 const HEADERS_MAX: usize = 128;
 const ORIGIN_BYTES_MAX: usize = 512;
@@ -117,8 +117,8 @@ impl<'a> CrossOrigin<'a> {
 
     /// `None`: there is no such bucket.
     async fn fetch_access(&self) -> Result<Option<Arc<BucketAccess>>, Refusal> {
-        let deadline = runtime::time::now() + WAIT;
-        let turn = self.screen.anonymous_turn(self.placement, self.bucket(), WAIT).await;
+        let deadline = runtime::time::now() + REPLY_TIMEOUT;
+        let turn = self.screen.anonymous_turn(self.placement, self.bucket(), REPLY_TIMEOUT).await;
         let _turn = turn.map_err(|_| Refusal::new(S3ErrorCode::SlowDown, "Please reduce your request rate."))?;
         match self.placement.bucket_view(self.bucket(), deadline).await {
             Ok(view) => Ok(Some(view.access)),

@@ -24,7 +24,7 @@ use s3s::HttpResponse;
 use super::{ACCEPT_PAUSE, BUFFER_BYTES_MAX, Limits, SEAT_PAUSE};
 use crate::body::BodyWatch;
 use crate::connection::handshake;
-use crate::connection::seats::{Eviction, Seat, Seats};
+use crate::connection::seats::{ConnectionHandle, ConnectionTable, Eviction};
 use crate::connection::socket::Socket;
 use crate::metrics::Figures;
 
@@ -39,7 +39,7 @@ pub type Responder = Arc<dyn Fn(Request<Incoming>, AdminClient) -> BoxFuture<'st
 pub struct AdminClient {
     pub peer: SocketAddr,
     pub(super) tls_version: Option<&'static str>,
-    pub(super) seat: Arc<Seat>,
+    pub(super) seat: Arc<ConnectionHandle>,
     pub(super) body: Arc<BodyWatch>,
 }
 
@@ -53,7 +53,7 @@ impl AdminClient {
 /// Serves connections until dropped; that ends all of them. With `tls` it serves HTTPS only.
 pub async fn serve(listener: TcpListener, tls: Option<Acceptor>, responder: Responder) {
     let limit = runtime::process::open_files_max().map_or(CONNECTIONS_MAX, |files| (files / 16).clamp(1, CONNECTIONS_MAX));
-    let (mut connections, mut seats) = (Vec::<Task<()>>::new(), Seats::new(limit));
+    let (mut connections, mut seats) = (Vec::<Task<()>>::new(), ConnectionTable::new(limit));
     seats.is_of_s3 = false;
     loop {
         let Ok((stream, peer)) = listener.accept().await else {
@@ -77,7 +77,7 @@ pub async fn serve(listener: TcpListener, tls: Option<Acceptor>, responder: Resp
     }
 }
 
-async fn serve_connection(stream: TcpStream, peer: SocketAddr, seat: Arc<Seat>, tls: Option<Acceptor>, responder: Responder) {
+async fn serve_connection(stream: TcpStream, peer: SocketAddr, seat: Arc<ConnectionHandle>, tls: Option<Acceptor>, responder: Responder) {
     let limits = Limits::default();
     let socket = Socket::new(stream, Arc::default(), limits.write_idle, limits.linger, seat.clone(), Figures::default());
     let (stream, tls_version): (Box<dyn Duplex>, _) = match &tls {

@@ -13,14 +13,14 @@ use runtime::time;
 use s3s::{Body, HttpResponse, StdError};
 
 use super::chunk::Chunk;
-use crate::access_log::visit::Visit;
+use crate::access_log::visit::LoggedRequest;
 use crate::connection::seats::ActiveRequest;
 use crate::documents::error_document;
 
 /// A response's body; its request is under way as long as it lives.
 pub struct Answer {
     pub body: Body,
-    pub visit: Option<Visit>,
+    pub visit: Option<LoggedRequest>,
     pub under_way: ActiveRequest,
 }
 

@@ -14,7 +14,7 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use percent_encoding::utf8_percent_encode;
 use placement::feature;
-use runtime::time::wall_ms;
+use runtime::time::{now, wall_ms};
 use s3s::{Body, HttpResponse, S3ErrorCode, S3Result, s3_error};
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
@@ -23,7 +23,7 @@ use super::Edge;
 use super::admin_port::AdminClient;
 use crate::auth::identity::{Identity, rights_unknown};
 use crate::auth::sessions::{Origin, Parent, SessionGrant, SessionKeys, TOKEN_HEADER};
-use crate::buckets::soon;
+use crate::buckets::REPLY_TIMEOUT;
 use crate::error;
 use crate::gate::canonical::{SignedHead, string_to_sign};
 use crate::gate::query::{Query, SIGNED};
@@ -227,14 +227,14 @@ impl ConsoleEntry {
         };
         let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
         let source = proxies::source(&[], peer.ip(), true, &HeaderMap::new());
-        let facts = self.0.facts("command", peer, None, source, admitted, super::Seats::new(1).take(0), Arc::default());
+        let facts = self.0.facts("command", peer, None, source, admitted, super::ConnectionTable::new(1).take(0), Arc::default());
         Ok(Box::pin(self.0.call(head, Body::from(body), facts, None)).await)
     }
 
     /// The path and query of a presigned GET that `host` accepts for `expires_s` seconds, at most a week.
     pub async fn presign(&self, caller: &ConsoleCaller, at: &ObjectAddress<'_>, host: &str, expires_s: u64) -> S3Result<String> {
         if matches!(caller, ConsoleCaller::Operator { .. }) {
-            self.placement().require_level_of(feature::OPERATOR_SHARES, soon()).await.map_err(error::of_level)?;
+            self.placement().require_level_of(feature::OPERATOR_SHARES, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
         }
         let signer = self.signer(caller, expires_s).await?;
         let (credential, date) = (utf8_percent_encode(&signer.credential(), SIGNED).to_string(), &signer.date);
@@ -279,7 +279,7 @@ impl ConsoleEntry {
             Err(error) if *error.code() == S3ErrorCode::InvalidAccessKeyId => return Ok(None),
             found => found?,
         };
-        let directory = self.placement().directory(soon()).await.map_err(rights_unknown)?;
+        let directory = self.placement().directory(now() + REPLY_TIMEOUT).await.map_err(rights_unknown)?;
         directory.trusted().map_err(rights_unknown)?;
         if directory.key_expiry(access_key).has_passed(wall_ms()) {
             return Ok(None);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use access::Caller;
 use http::HeaderMap;
 use placement::Directory;
-use runtime::time::wall_ms;
+use runtime::time::{now, wall_ms};
 use s3s::S3Result;
 
 use super::admin_port::AdminClient;
@@ -19,7 +19,7 @@ use crate::auth::oidc::{CodeRequest, Jwt, ProviderTokens, SessionNames, SignOn, 
 use crate::auth::operators::is_vouched;
 use crate::auth::sessions::{Origin, SessionGrant};
 use crate::auth::sts::{Circumstances, Sts};
-use crate::buckets::soon;
+use crate::buckets::REPLY_TIMEOUT;
 
 /// A user whose ID token was verified.
 #[non_exhaustive]
@@ -90,9 +90,9 @@ impl ConsoleEntry {
             let directory = directory.and_then(|directory| directory.trusted().map(|()| directory)).map_err(rights_unknown)?;
             Ok(sessions.caller(&proof.grant, &directory, "").filter(|_| is_vouched(&directory, &proof.voucher)).map(Arc::new))
         };
-        match find(self.placement().directory(soon()).await)? {
+        match find(self.placement().directory(now() + REPLY_TIMEOUT).await)? {
             // The node that began the session may have had a newer copy.
-            None => find(self.placement().directory_now(soon()).await),
+            None => find(self.placement().directory_now(now() + REPLY_TIMEOUT).await),
             found => Ok(found),
         }
     }

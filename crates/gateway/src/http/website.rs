@@ -17,8 +17,8 @@ use s3s::path::S3Path;
 use s3s::{Body, HttpResponse, s3_error};
 
 use super::{Edge, finish};
-use crate::access_log::visit::Visit;
-use crate::connection::seats::Seat;
+use crate::access_log::visit::LoggedRequest;
+use crate::connection::seats::ConnectionHandle;
 use crate::cors::CrossOrigin;
 use crate::error;
 use crate::gate::refusal::Refusal;
@@ -45,7 +45,7 @@ struct PageRequest<'a> {
     peer: SocketAddr,
     tls_version: Option<&'static str>,
     source: Source,
-    seat: Arc<Seat>,
+    seat: Arc<ConnectionHandle>,
 }
 
 impl Edge {
@@ -56,8 +56,8 @@ impl Edge {
         domains: &SiteDomains,
         peer: SocketAddr,
         tls_version: Option<&'static str>,
-        seat: Arc<Seat>,
-    ) -> (HttpResponse, bool, Option<Visit>) {
+        seat: Arc<ConnectionHandle>,
+    ) -> (HttpResponse, bool, Option<LoggedRequest>) {
         let (begun, read_whole) = (time::now(), request.body().is_end_stream());
         let (head, _unread) = request.into_parts();
         let id = format!("{:016X}", runtime::entropy::u64());
@@ -80,7 +80,7 @@ impl Edge {
             self.reports.note(Kind::Failed, format!("a website request from {peer} was answered {}, request id {id}", status.as_u16()));
         }
         let visit = self.recorder.clone().zip(asked.ok()).map(|(recorder, asked)| {
-            let mut visit = Visit::begin(recorder, &head, source.address, begun);
+            let mut visit = LoggedRequest::begin(recorder, &head, source.address, begun);
             visit.answered_as_website(S3Path::object(&asked.bucket, &asked.key), &response);
             visit
         });

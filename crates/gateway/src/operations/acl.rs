@@ -4,7 +4,7 @@
 //! only to "the bucket's owner has full control".
 
 use super::terms::GUARDED_TRIES;
-use super::{Operations, check_key, not_on_a_marker, soon};
+use super::{Operations, REPLY_TIMEOUT, check_key, not_on_a_marker};
 use crate::documents::grants::{StatedAcl, to_element};
 use crate::documents::owners::{Owners, owner_of};
 use crate::error;
@@ -13,18 +13,19 @@ use access::{AccountId, Acl, CannedAcl};
 use http::HeaderMap;
 use metadata::{BucketRef, Client, Guard, Terms};
 use placement::{AccessPart, BucketAccess, BucketView};
+use runtime::time::now;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 
 impl Operations {
     pub(super) async fn get_bucket_acl(&self, req: S3Request<GetBucketAclInput>) -> S3Result<S3Response<GetBucketAclOutput>> {
-        let view = self.present_access(&req.input.bucket, soon()).await?;
+        let view = self.present_access(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         let AccessControlPolicy { grants, owner } = self.show_acl(&view, &view.access.acl).await?;
         Ok(S3Response::new(GetBucketAclOutput { grants, owner }))
     }
 
     pub(super) async fn put_bucket_acl(&self, req: S3Request<PutBucketAclInput>) -> S3Result<S3Response<PutBucketAclOutput>> {
-        let view = self.present_access(&req.input.bucket, soon()).await?;
+        let view = self.present_access(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         let stated = StatedAcl::of_request(&req.headers, req.input.access_control_policy)?;
         let acl = self.accept_acl(&stated, view.owner(), view.owner(), &view.access).await?;
         if !view.access.ownership_in_force().acls_count() {
@@ -67,7 +68,7 @@ impl Operations {
 
     /// Owner and grants of the version or upload that a request with these headers makes.
     pub(super) async fn acl_of_new(&self, bucket: &str, headers: &HeaderMap) -> S3Result<Acl> {
-        let view = self.bucket_access(bucket, soon()).await?;
+        let view = self.bucket_access(bucket, now() + REPLY_TIMEOUT).await?;
         self.permit.rely_on(&view);
         let default = if view.access.ownership_in_force().acls_count() { CannedAcl::Private } else { CannedAcl::BucketOwnerFullControl };
         let stated = StatedAcl::of_headers(headers)?.unwrap_or(StatedAcl::Canned(default));
@@ -86,7 +87,7 @@ impl Operations {
         let grants = match stated.canned() {
             Some(canned) => canned.grants(owner, bucket_owner),
             None => {
-                let owners = Owners(self.cluster.placement.directory(soon()).await.map_err(error::of_placement)?);
+                let owners = Owners(self.cluster.placement.directory(now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?);
                 stated.resolve(&owners, owner, bucket_owner)?
             }
         };
@@ -120,7 +121,7 @@ impl Operations {
     pub(super) async fn owners(&self) -> S3Result<Owners> {
         match self.cluster.placement.last_directory() {
             Some(directory) => Ok(Owners(directory)),
-            None => self.cluster.placement.directory(soon()).await.map(Owners).map_err(error::of_placement),
+            None => self.cluster.placement.directory(now() + REPLY_TIMEOUT).await.map(Owners).map_err(error::of_placement),
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Always holds: all of an answer describes one version, even if the key is overwritten meanwhile.
 
 use super::list::page_size;
-use super::{Operations, ResolvedVersion, ceiling, check_key, etag, set_checksums, signed, timestamp};
+use super::{Operations, ResolvedVersion, check_key, etag, partition_deadline, set_checksums, signed, timestamp};
 use crate::body::digest;
 use crate::encryption::keys::ObjectName;
 use crate::error;
@@ -72,8 +72,12 @@ impl Operations {
         else {
             return Ok(Checksum::default());
         };
-        let rows =
-            self.cluster.metadata.completed_parts(&found.bucket, key, *upload, number, 1, ceiling()).await.map_err(error::of_metadata)?;
+        let rows = self
+            .cluster
+            .metadata
+            .completed_parts(&found.bucket, key, *upload, number, 1, partition_deadline())
+            .await
+            .map_err(error::of_metadata)?;
         let row = rows.first().filter(|row| row.number == number).ok_or_else(replaced)?;
         Ok(Checksum { checksum_type: Some(digest::checksum_type(true)), ..digest::show(row.checksum.as_ref(), 1) })
     }
@@ -95,7 +99,7 @@ impl Operations {
         let mut rows = Vec::new();
         if let Some(first) = wanted.first() {
             let metadata = self.cluster.metadata.without_part_bodies();
-            let fetched = metadata.completed_parts(&found.bucket, key, *upload, first.number, page.max, ceiling()).await;
+            let fetched = metadata.completed_parts(&found.bucket, key, *upload, first.number, page.max, partition_deadline()).await;
             rows = fetched.map_err(error::of_metadata)?;
         }
         if !rows.iter().map(|row| row.number).eq(wanted.iter().map(|part| part.number)) {

@@ -1,6 +1,6 @@
 //! Buckets: Create, Head, Delete, List, GetBucketLocation.
 
-use super::{Operations, not_implemented, soon, timestamp};
+use super::{Operations, REPLY_TIMEOUT, not_implemented, timestamp};
 use crate::documents::grants::StatedAcl;
 use crate::documents::supplement::Supplement;
 use crate::documents::tags;
@@ -10,6 +10,7 @@ use crate::gate::coverage::FIRST_REGION;
 use crate::permission::LateValues;
 use access::{Acl, Action, Ownership};
 use placement::{BucketAccess, feature};
+use runtime::time::now;
 use s3s::dto::*;
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 
@@ -62,7 +63,8 @@ impl Operations {
             // S3's first region answers as if it had just been created: scripts count on it.
             Err(error) if error.code() == &S3ErrorCode::BucketAlreadyOwnedByYou && self.region == FIRST_REGION && !is_tagged => {
                 // Nothing changes, so a client that asked for object lock or an ACL must not believe that it has it.
-                if (locks || acl.is_some()) && !has_settings(&self.present_access(&input.bucket, soon()).await?.access, locks, acl.as_ref())
+                if (locks || acl.is_some())
+                    && !has_settings(&self.present_access(&input.bucket, now() + REPLY_TIMEOUT).await?.access, locks, acl.as_ref())
                 {
                     return Err(error);
                 }
@@ -82,7 +84,7 @@ impl Operations {
             None => self
                 .cluster
                 .placement
-                .directory(soon())
+                .directory(now() + REPLY_TIMEOUT)
                 .await
                 .map_err(error::of_placement)?
                 .account(owner)
@@ -103,7 +105,7 @@ impl Operations {
     }
 
     pub(super) async fn head_bucket(&self, req: S3Request<HeadBucketInput>) -> S3Result<S3Response<HeadBucketOutput>> {
-        self.present_bucket(&req.input.bucket, soon()).await?;
+        self.present_bucket(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         Ok(S3Response::new(HeadBucketOutput {
             bucket_region: Some(self.region.clone()),
             access_point_alias: Some(false),
@@ -115,14 +117,14 @@ impl Operations {
         &self,
         req: S3Request<GetBucketLocationInput>,
     ) -> S3Result<S3Response<GetBucketLocationOutput>> {
-        self.present_bucket(&req.input.bucket, soon()).await?;
+        self.present_bucket(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         // The first region of S3 has no name here.
         let location = (self.region != FIRST_REGION).then(|| BucketLocationConstraint::from(self.region.clone()));
         Ok(S3Response::new(GetBucketLocationOutput { location_constraint: location }))
     }
 
     pub(super) async fn delete_bucket(&self, req: S3Request<DeleteBucketInput>) -> S3Result<S3Response<DeleteBucketOutput>> {
-        self.buckets.delete(&*self.present_bucket(&req.input.bucket, soon()).await?).await?;
+        self.buckets.delete(&*self.present_bucket(&req.input.bucket, now() + REPLY_TIMEOUT).await?).await?;
         Ok(S3Response::with_status(DeleteBucketOutput::default(), http::StatusCode::NO_CONTENT))
     }
 
@@ -138,7 +140,7 @@ impl Operations {
         let prefix = input.prefix.clone().unwrap_or_default();
         let mut after = super::list::token_key(input.continuation_token.as_deref())?.unwrap_or_default().max(just_before(&prefix));
         let here = input.bucket_region.as_ref().is_none_or(|region| *region == self.region);
-        let deadline = soon();
+        let deadline = now() + REPLY_TIMEOUT;
         let mut found = Vec::new();
         let mut more = here;
         while more && found.len() <= max {

@@ -3,13 +3,14 @@
 //! Always holds: once a default is acknowledged, every partition refuses new plain versions and uploads, whatever a gateway has cached.
 
 use super::unset::not_set;
-use super::{Operations, soon};
+use super::{Operations, REPLY_TIMEOUT};
 use crate::documents::supplement::{BlockedType, Supplement};
 use crate::encryption::blocked;
 use crate::encryption::headers::{self, AES256, KMS};
 use crate::error::details::malformed;
 use placement::{AccessPart, feature};
 use protocol::encryption::BucketEncryption;
+use runtime::time::now;
 use s3s::dto::*;
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result};
 
@@ -18,7 +19,7 @@ impl Operations {
         &self,
         req: S3Request<PutBucketEncryptionInput>,
     ) -> S3Result<S3Response<PutBucketEncryptionOutput>> {
-        let bucket = self.present_bucket(&req.input.bucket, soon()).await?;
+        let bucket = self.present_bucket(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         let types = req.extensions.get::<Supplement>().map_or(&[][..], |supplement| &supplement.blocked_types);
         let default = blocked::join(read_rules(&req.input.server_side_encryption_configuration.rules, !types.is_empty())?, types)?;
         if !types.is_empty() {
@@ -32,7 +33,7 @@ impl Operations {
         &self,
         req: S3Request<GetBucketEncryptionInput>,
     ) -> S3Result<S3Response<GetBucketEncryptionOutput>> {
-        let view = self.present_access(&req.input.bucket, soon()).await?;
+        let view = self.present_access(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         self.buckets.finish_spreading(view.clone()).await?;
         let Some((default, blocked)) = view.access.encryption.as_ref().map(blocked::split) else {
             let message = "The server side encryption configuration was not found";
@@ -56,7 +57,7 @@ impl Operations {
         &self,
         req: S3Request<DeleteBucketEncryptionInput>,
     ) -> S3Result<S3Response<DeleteBucketEncryptionOutput>> {
-        let view = self.present_access(&req.input.bucket, soon()).await?;
+        let view = self.present_access(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         if view.access.encryption.is_some() || view.access.spreading {
             self.buckets.spread(&view.bucket.name, view.bucket.id, AccessPart::Encryption(None)).await?;
         }

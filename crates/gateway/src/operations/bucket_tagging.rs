@@ -1,13 +1,14 @@
 //! Bucket tags: PutBucketTagging, GetBucketTagging, DeleteBucketTagging, and the tag calls of S3 Control, which arrive as the first two.
 //! Tags are stored in the root group and affect nothing.
 
-use super::{Operations, soon};
+use super::{Operations, REPLY_TIMEOUT};
 use crate::documents::supplement::Supplement;
 use crate::documents::tags;
 use crate::error;
 use access::AccountId;
 use placement::feature;
 use protocol::limits::BUCKET_TAGS_MAX;
+use runtime::time::now;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 
@@ -18,8 +19,13 @@ impl Operations {
             return self.change_bucket_tags(&input.bucket, call).await.map(|()| S3Response::new(PutBucketTaggingOutput::default()));
         }
         let tags = tags::of_bucket(input.tagging.tag_set)?;
-        let bucket = self.present_bucket(&input.bucket, soon()).await?;
-        self.cluster.placement.bound_to(bucket.id).set_bucket_tags(&bucket.name, tags, soon()).await.map_err(error::of_placement)?;
+        let bucket = self.present_bucket(&input.bucket, now() + REPLY_TIMEOUT).await?;
+        self.cluster
+            .placement
+            .bound_to(bucket.id)
+            .set_bucket_tags(&bucket.name, tags, now() + REPLY_TIMEOUT)
+            .await
+            .map_err(error::of_placement)?;
         Ok(S3Response::new(PutBucketTaggingOutput::default()))
     }
 
@@ -27,20 +33,25 @@ impl Operations {
         &self,
         req: S3Request<DeleteBucketTaggingInput>,
     ) -> S3Result<S3Response<DeleteBucketTaggingOutput>> {
-        let bucket = self.present_bucket(&req.input.bucket, soon()).await?;
-        self.cluster.placement.bound_to(bucket.id).set_bucket_tags(&bucket.name, Vec::new(), soon()).await.map_err(error::of_placement)?;
+        let bucket = self.present_bucket(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
+        self.cluster
+            .placement
+            .bound_to(bucket.id)
+            .set_bucket_tags(&bucket.name, Vec::new(), now() + REPLY_TIMEOUT)
+            .await
+            .map_err(error::of_placement)?;
         Ok(S3Response::new(DeleteBucketTaggingOutput::default()))
     }
 
     pub(super) async fn get_bucket_tagging(&self, req: S3Request<GetBucketTaggingInput>) -> S3Result<S3Response<GetBucketTaggingOutput>> {
-        let bucket = self.present_bucket(&req.input.bucket, soon()).await?;
+        let bucket = self.present_bucket(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         let call = control_call(&req.extensions);
         if let Some(call) = call {
             self.check_account_id(call, &bucket)?;
         }
-        let tags = self.cluster.placement.bucket_tags(&req.input.bucket, soon()).await.map_err(error::of_placement)?;
+        let tags = self.cluster.placement.bucket_tags(&req.input.bucket, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
         // The tags were read by name. They are this incarnation's only if it still stands.
-        if self.present_bucket(&bucket.name, soon()).await?.id != bucket.id {
+        if self.present_bucket(&bucket.name, now() + REPLY_TIMEOUT).await?.id != bucket.id {
             return Err(error::no_such_bucket());
         }
         if tags.is_empty() && call.is_none() {
@@ -53,10 +64,10 @@ impl Operations {
     /// TagResource and UntagResource.
     async fn change_bucket_tags(&self, name: &str, call: &Supplement) -> S3Result<()> {
         let added = tags::of_bucket(call.tags.clone())?;
-        let bucket = self.present_bucket(name, soon()).await?;
+        let bucket = self.present_bucket(name, now() + REPLY_TIMEOUT).await?;
         self.check_account_id(call, &bucket)?;
         self.require(feature::TAG_RESOURCE).await?;
-        let changed = self.cluster.placement.change_bucket_tags(name, bucket.id, added, call.tag_keys.clone(), soon()).await;
+        let changed = self.cluster.placement.change_bucket_tags(name, bucket.id, added, call.tag_keys.clone(), now() + REPLY_TIMEOUT).await;
         changed.map_err(|error| match error {
             refused if refused.reason() == Some(placement::Reason::TooManyTags) => tags::too_many("Bucket", BUCKET_TAGS_MAX),
             other => error::of_placement(other),

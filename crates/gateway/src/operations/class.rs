@@ -2,7 +2,7 @@
 //!
 //! Always holds: the version's row alone says whether it is restored. No gateway compares the end with its own clock, so all agree.
 
-use super::{Operations, http_date, soon, timestamp};
+use super::{Operations, REPLY_TIMEOUT, http_date, timestamp};
 use crate::error;
 use crate::error::details::{invalid_argument, malformed};
 use crate::values::class;
@@ -12,6 +12,7 @@ use metadata::client::CommandOutcome;
 use metadata::{BucketRef, Client, Extra, Terms};
 use placement::feature;
 use protocol::ClassName;
+use runtime::time::now;
 use s3s::dto::{RestoreObjectInput, RestoreObjectOutput, RestoreRequest, RestoreStatus, Tier};
 use s3s::{S3Request, S3Response, S3Result};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,7 +32,7 @@ impl Operations {
 
     /// 501 while a node runs a release without classes. A caller that the bucket refuses learns nothing of the nodes.
     pub(super) async fn require_classes(&self, bucket: &str) -> S3Result<()> {
-        self.bucket_access(bucket, soon()).await?;
+        self.bucket_access(bucket, now() + REPLY_TIMEOUT).await?;
         self.require(feature::STORAGE_CLASSES).await
     }
 
@@ -41,7 +42,8 @@ impl Operations {
         let days = days_of(input.restore_request.unwrap_or_default())?;
         self.require_classes(&input.bucket).await?;
         // Cluster time lags after an outage, which would shorten the restore.
-        let now_ms = self.cluster.placement.cluster_time_ms(soon()).await.map_err(error::of_placement)?.max(runtime::time::wall_ms());
+        let now_ms =
+            self.cluster.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?.max(runtime::time::wall_ms());
         let until_ms = (now_ms + days * self.day_ms).next_multiple_of(self.day_ms);
         let (key, was_restored) = (input.key.as_str(), &AtomicBool::new(false));
         let restore = |metadata: Client, bucket: BucketRef, version, deadline| async move {

@@ -4,7 +4,9 @@
 use super::multipart::{check_part_number, upload_id};
 use super::object::{CreatedVersion, WriteTerms};
 use super::quota::Growth;
-use super::{Operations, ResolvedVersion, check_key, content_headers, etag, not_implemented, reference, set_checksums, soon, timestamp};
+use super::{
+    Operations, REPLY_TIMEOUT, ResolvedVersion, check_key, content_headers, etag, not_implemented, reference, set_checksums, timestamp,
+};
 use crate::blobs::orphans::Commit;
 use crate::blobs::read::{self, Source};
 use crate::blobs::write::{Memory, StoredBody};
@@ -30,6 +32,7 @@ use protocol::encryption::CHUNK_PLAIN_BYTES;
 use protocol::limits::PUT_BYTES_MAX;
 use protocol::{Home, Record, Revision};
 use runtime::probe::waypoint;
+use runtime::time::now;
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 
@@ -80,7 +83,12 @@ impl Operations {
             ));
         }
         if !tags.is_empty() {
-            self.permit.demand(&self.bucket_access(&input.bucket, soon()).await?, Action::PutObjectTagging, &input.key, None)?;
+            self.permit.demand(
+                &self.bucket_access(&input.bucket, now() + REPLY_TIMEOUT).await?,
+                Action::PutObjectTagging,
+                &input.key,
+                None,
+            )?;
         }
         let content = if replace { content_headers!(input, &headers).into_record()? } else { record.headers.clone() };
         let content = self.with_redirect(content, input.website_redirect_location.take()).await?;
@@ -88,7 +96,7 @@ impl Operations {
             Some(algorithm) => digest::kind(algorithm)?,
             None => record.checksum.as_ref().map_or(digest::DEFAULT, |checksum| checksum.kind),
         };
-        let bucket = self.bucket(&input.bucket, soon()).await?;
+        let bucket = self.bucket(&input.bucket, now() + REPLY_TIMEOUT).await?;
         let bucket = reference(&bucket);
         let home = Home::of(bucket.id, &input.key);
         let weight = metadata::usage::weight::of(&input.key, &content, &tags, &terms.extra);
@@ -135,10 +143,10 @@ impl Operations {
             version_id: made.version.or(made.is_null.then(|| "null".to_owned())),
             ..CopyObjectOutput::default()
         };
-        let mut told = encryption.told;
-        told.extend(revision::headers(made.revision));
-        told.extend(self.status_of_new(&input.bucket, &input.key, &copy.tags));
-        Ok(S3Response::with_headers(output, told))
+        let mut response_headers = encryption.response_headers;
+        response_headers.extend(revision::headers(made.revision));
+        response_headers.extend(self.status_of_new(&input.bucket, &input.key, &copy.tags));
+        Ok(S3Response::with_headers(output, response_headers))
     }
 
     pub(super) async fn upload_part_copy(&self, req: S3Request<UploadPartCopyInput>) -> S3Result<S3Response<UploadPartCopyOutput>> {
@@ -187,7 +195,7 @@ impl Operations {
             copy_source_version_id: told(copied),
             ..UploadPartCopyOutput::default()
         };
-        Ok(S3Response::with_headers(output, encryption.told))
+        Ok(S3Response::with_headers(output, encryption.response_headers))
     }
 
     /// The time that the partition gave a version which was just made, in milliseconds: not always that of this gateway's clock.

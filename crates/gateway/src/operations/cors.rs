@@ -1,9 +1,10 @@
 //! PutBucketCors, GetBucketCors, DeleteBucketCors. The rules are a part of the bucket's access row in the root group.
 
-use super::{Operations, soon};
+use super::{Operations, REPLY_TIMEOUT};
 use crate::cors::rules::{self, Rule};
 use crate::error::details;
 use placement::AccessPart;
+use runtime::time::now;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 
@@ -19,7 +20,7 @@ impl Operations {
     }
 
     pub(super) async fn get_bucket_cors(&self, req: S3Request<GetBucketCorsInput>) -> S3Result<S3Response<GetBucketCorsOutput>> {
-        let view = self.present_access(&req.input.bucket, soon()).await?;
+        let view = self.present_access(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         let Some(stored) = &view.access.cors else {
             let error = s3_error!(NoSuchCORSConfiguration, "The CORS configuration does not exist");
             return Err(details::with(error, &[("BucketName", &req.input.bucket)]));
@@ -28,7 +29,7 @@ impl Operations {
     }
 
     async fn set_cors(&self, name: &str, stored: Option<Vec<u8>>) -> S3Result<()> {
-        let view = self.present_access(name, soon()).await?;
+        let view = self.present_access(name, now() + REPLY_TIMEOUT).await?;
         // So deleting what was never set also succeeds beside nodes of an older release.
         if view.access.cors == stored {
             return Ok(());

@@ -3,7 +3,7 @@
 //! Always holds: nothing of an SSE-C object's content or headers is returned before the customer's key has unwrapped its key, and
 //! nothing of an SSE-KMS object's to an anonymous caller.
 
-use super::{Operations, soon};
+use super::{Operations, REPLY_TIMEOUT};
 use crate::encryption::blocked;
 use crate::encryption::cipher::Encryptor;
 use crate::encryption::headers::{self, CONTEXT, CUSTOMER, KEY_ID, METHOD, SOURCE_CUSTOMER, Wish};
@@ -14,6 +14,7 @@ use http::HeaderMap;
 use metadata::{Extra, Upload};
 use placement::{RingKey, feature};
 use protocol::encryption::{DEFAULT_KEY, Form, MasterKey};
+use runtime::time::now;
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
 /// How one body or part is written. The default writes plain text.
@@ -21,14 +22,14 @@ use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 pub(super) struct Encryption {
     pub encryptor: Option<Encryptor>,
     pub etags: EtagKey,
-    /// Headers of the answer.
-    pub told: HeaderMap,
+    /// Tell the client how the body is encrypted.
+    pub response_headers: HeaderMap,
 }
 
 impl Operations {
     /// Draws the key of a new version or upload, as the request or the bucket's default asks, and puts its envelope into `extra`.
     pub(super) async fn encrypt_object(&self, name: ObjectName<'_>, request: &HeaderMap, extra: &mut Extra) -> S3Result<Encryption> {
-        let view = self.bucket_access(name.bucket, soon()).await?;
+        let view = self.bucket_access(name.bucket, now() + REPLY_TIMEOUT).await?;
         self.check_transport(request, CUSTOMER)?;
         let default = view.access.encryption.as_ref().map(|stored| blocked::split(stored).0);
         let Some(wish) = headers::wish(request, default.as_ref())? else { return Ok(Encryption::default()) };
@@ -44,7 +45,7 @@ impl Operations {
         let (envelope, key) = self.store_key.draw(form, name, customer.as_ref()).map_err(of_keys)?;
         extra.encryption = Some(Box::new(envelope));
         let (encryptor, etags) = key.encrypt_body();
-        Ok(Encryption { encryptor: Some(encryptor), etags, told: self.told_encryption(extra, request) })
+        Ok(Encryption { encryptor: Some(encryptor), etags, response_headers: self.encryption_headers(extra, request) })
     }
 
     /// The encryption of one attempt at the part `number` of an upload, and the extra facts of that part.
@@ -60,7 +61,8 @@ impl Operations {
             blocked::check_customer_write(view.access.encryption.as_ref())?;
         }
         let (salt, encryptor) = key.encrypt_part(number);
-        let encryption = Encryption { encryptor: Some(encryptor), etags: key.etags, told: self.told_encryption(upload, request) };
+        let encryption =
+            Encryption { encryptor: Some(encryptor), etags: key.etags, response_headers: self.encryption_headers(upload, request) };
         Ok((encryption, Extra { salt: Some(salt), ..Extra::default() }))
     }
 
@@ -97,7 +99,7 @@ impl Operations {
     }
 
     /// The headers that say how a version or upload is encrypted.
-    pub(super) fn told_encryption(&self, extra: &Extra, request: &HeaderMap) -> HeaderMap {
+    pub(super) fn encryption_headers(&self, extra: &Extra, request: &HeaderMap) -> HeaderMap {
         extra.encryption.as_ref().map(|envelope| headers::told(&envelope.form, request, &self.region)).unwrap_or_default()
     }
 
@@ -150,15 +152,15 @@ impl Operations {
     async fn master_key(&self, name: &str) -> S3Result<MasterKey> {
         let placement = &self.cluster.placement;
         // Any generation stays readable, so writes go on under the last known one while the root group is away.
-        let known = placement.directory(soon()).await.ok().or_else(|| placement.last_directory());
+        let known = placement.directory(now() + REPLY_TIMEOUT).await.ok().or_else(|| placement.last_directory());
         if let Some(key) = known.and_then(|directory| directory.get::<RingKey>(name)) {
             return Ok(key.current.clone());
         }
-        match placement.directory_now(soon()).await.map_err(error::of_placement)?.get::<RingKey>(name) {
+        match placement.directory_now(now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?.get::<RingKey>(name) {
             Some(key) => Ok(key.current.clone()),
             None if name == DEFAULT_KEY => {
                 tracing::warn!("encryption is now in use: back up the store secret, which `keepstone encryption-key export` prints");
-                placement.create_ring_key(&self.store_key.draw_master(name), soon()).await.map_err(error::of_placement)
+                placement.create_ring_key(&self.store_key.draw_master(name), now() + REPLY_TIMEOUT).await.map_err(error::of_placement)
             }
             None => Err(headers::no_such_key(name)),
         }

@@ -1,9 +1,10 @@
 //! The header `x-amz-expiration`: when the current version of a key is due under its bucket's lifecycle, and by which rule.
 
-use super::{Operations, http_date, soon};
+use super::{Operations, REPLY_TIMEOUT, http_date};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::lifecycle::{Expiration, Filter, Rule};
 use protocol::{Lifecycle, Record};
+use runtime::time::now;
 
 /// What is escaped in the id of a rule.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
@@ -17,7 +18,7 @@ impl Operations {
         let fetch = || {
             let (placement, bucket) = (self.cluster.placement.clone(), bucket.clone());
             async move {
-                let known = placement.bucket_lifecycle(&bucket.name, soon()).await.ok()?;
+                let known = placement.bucket_lifecycle(&bucket.name, now() + REPLY_TIMEOUT).await.ok()?;
                 // A pending change becomes final under the same attempt.
                 (known.bucket.id == bucket.id).then(|| known.setting.unwrap_or(known.set))
             }

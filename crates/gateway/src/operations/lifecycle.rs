@@ -2,10 +2,11 @@
 //!
 //! After a DeleteBucketLifecycle that was acknowledged nothing expires any more.
 
-use super::{Operations, soon};
+use super::{Operations, REPLY_TIMEOUT};
 use crate::documents::lifecycle;
 use crate::error;
 use protocol::Lifecycle;
+use runtime::time::now;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 
@@ -18,7 +19,7 @@ impl Operations {
         let rules = input.lifecycle_configuration.map(|configuration| configuration.rules).unwrap_or_default();
         let mut lifecycle = lifecycle::of_document(rules, self.day_ms, || format!("{:016x}", runtime::entropy::u64()))?;
         lifecycle::keep_minimum(&mut lifecycle, input.transition_default_minimum_object_size.as_ref());
-        let bucket = self.present_bucket(&input.bucket, soon()).await?;
+        let bucket = self.present_bucket(&input.bucket, now() + REPLY_TIMEOUT).await?;
         if lifecycle.has_transitions() {
             self.require_classes(&input.bucket).await?;
         }
@@ -31,7 +32,9 @@ impl Operations {
         &self,
         req: S3Request<DeleteBucketLifecycleInput>,
     ) -> S3Result<S3Response<DeleteBucketLifecycleOutput>> {
-        self.buckets.set_lifecycle(&*self.present_bucket(&req.input.bucket, soon()).await?, Some(Lifecycle::default())).await?;
+        self.buckets
+            .set_lifecycle(&*self.present_bucket(&req.input.bucket, now() + REPLY_TIMEOUT).await?, Some(Lifecycle::default()))
+            .await?;
         Ok(S3Response::new(DeleteBucketLifecycleOutput::default()))
     }
 
@@ -40,8 +43,8 @@ impl Operations {
         req: S3Request<GetBucketLifecycleConfigurationInput>,
     ) -> S3Result<S3Response<GetBucketLifecycleConfigurationOutput>> {
         let name = req.input.bucket;
-        let bucket = self.present_bucket(&name, soon()).await?;
-        let known = self.cluster.placement.bucket_lifecycle(&name, soon()).await.map_err(error::of_placement)?;
+        let bucket = self.present_bucket(&name, now() + REPLY_TIMEOUT).await?;
+        let known = self.cluster.placement.bucket_lifecycle(&name, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
         if known.bucket.id != bucket.id {
             return Err(error::no_such_bucket());
         }

@@ -7,7 +7,7 @@
 //! or lies inside a common prefix, where a choice of positions would find the keys by bisection. Other callers get it sealed. The root
 //! keeps the plain form because older releases know no other, and serve no other caller.
 
-use super::{Operations, ceiling, etag, signed, timestamp};
+use super::{Operations, etag, partition_deadline, signed, timestamp};
 use crate::body::digest;
 use crate::encryption::keys::StoreKey;
 use crate::error::details::invalid_argument;
@@ -281,7 +281,7 @@ impl Operations {
     }
 
     async fn page(&self, listing: Listing<'_>, begin: Option<Continuation>, max: u32, escape: bool, owner: bool) -> S3Result<Page> {
-        let deadline = ceiling();
+        let deadline = partition_deadline();
         let view = self.bucket_access(listing.bucket, deadline).await?;
         if matches!(begin, Some(Continuation::Key(_))) {
             // The next incarnation may be another account's.

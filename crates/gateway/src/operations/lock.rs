@@ -1,7 +1,7 @@
 //! Object lock: the configuration of a bucket, and the retention and legal hold of a version.
 
 use super::unset::not_set;
-use super::{Operations, check_key, soon};
+use super::{Operations, REPLY_TIMEOUT, check_key};
 use crate::error;
 use crate::permission::LateValues;
 use crate::values::lock;
@@ -10,7 +10,7 @@ use access::Action;
 use http::HeaderMap;
 use metadata::{BucketRef, Client, Extra, Lock, LockChange, Terms};
 use placement::AccessPart;
-use runtime::time::wall_ms;
+use runtime::time::{now, wall_ms};
 use s3s::dto::*;
 use s3s::{S3Error, S3Request, S3Response, S3Result};
 
@@ -20,7 +20,7 @@ impl Operations {
         req: S3Request<PutObjectLockConfigurationInput>,
     ) -> S3Result<S3Response<PutObjectLockConfigurationOutput>> {
         let input = req.input;
-        let bucket = self.present_bucket(&input.bucket, soon()).await?;
+        let bucket = self.present_bucket(&input.bucket, now() + REPLY_TIMEOUT).await?;
         let setting = lock::of_configuration(input.object_lock_configuration)?;
         self.buckets.spread(&input.bucket, bucket.id, AccessPart::Lock(lock::encode(setting))).await?;
         Ok(S3Response::new(PutObjectLockConfigurationOutput::default()))
@@ -31,7 +31,7 @@ impl Operations {
         req: S3Request<GetObjectLockConfigurationInput>,
     ) -> S3Result<S3Response<GetObjectLockConfigurationOutput>> {
         let name = &req.input.bucket;
-        let view = self.present_access(name, soon()).await?;
+        let view = self.present_access(name, now() + REPLY_TIMEOUT).await?;
         let Some(setting) = lock::of_bucket(&view.access)? else {
             return Err(not_set(name, "ObjectLockConfigurationNotFoundError", "Object Lock configuration does not exist for this bucket"));
         };
@@ -70,8 +70,8 @@ impl Operations {
 
     /// Object lock is never turned off, so only a "no" of the cache is doubted.
     async fn check_lock_enabled(&self, bucket: &str) -> S3Result<()> {
-        if self.bucket_access(bucket, soon()).await?.access.lock.is_some()
-            || self.present_access(bucket, soon()).await?.access.lock.is_some()
+        if self.bucket_access(bucket, now() + REPLY_TIMEOUT).await?.access.lock.is_some()
+            || self.present_access(bucket, now() + REPLY_TIMEOUT).await?.access.lock.is_some()
         {
             return Ok(());
         }
@@ -130,7 +130,7 @@ impl Operations {
     }
 
     async fn may_bypass(&self, bucket: &str, key: &str) -> S3Result<bool> {
-        let view = self.bucket_access(bucket, soon()).await?;
+        let view = self.bucket_access(bucket, now() + REPLY_TIMEOUT).await?;
         self.permit.rely_on(&view);
         Ok(self.permit.allows(&view, Action::BypassGovernanceRetention, key, None))
     }

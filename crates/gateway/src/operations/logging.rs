@@ -2,19 +2,20 @@
 //!
 //! Always holds: logs go only to a bucket of the same account, where whoever set them could have written. They replace no object.
 
-use super::{Operations, check_key, signed, soon};
+use super::{Operations, REPLY_TIMEOUT, check_key, signed};
 use crate::access_log::setting::{KeyFormat, Log, LogObject, Logging, wall_time};
 use crate::error;
 use access::Action;
 use http::{HeaderMap, HeaderValue, header};
 use placement::{AccessPart, BucketState, BucketView};
+use runtime::time::now;
 use s3s::dto::*;
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 use time::OffsetDateTime;
 
 impl Operations {
     pub(super) async fn put_bucket_logging(&self, req: S3Request<PutBucketLoggingInput>) -> S3Result<S3Response<PutBucketLoggingOutput>> {
-        let view = self.present_access(&req.input.bucket, soon()).await?;
+        let view = self.present_access(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         let stored = match req.input.bucket_logging_status.logging_enabled {
             Some(asked) => Some(protocol::wire::encode(&self.permitted_logging(&view, asked).await?)),
             None => None,
@@ -27,7 +28,7 @@ impl Operations {
     }
 
     pub(super) async fn get_bucket_logging(&self, req: S3Request<GetBucketLoggingInput>) -> S3Result<S3Response<GetBucketLoggingOutput>> {
-        let view = self.present_access(&req.input.bucket, soon()).await?;
+        let view = self.present_access(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         let logging_enabled = Log::of(&view).map(|Log { logging, .. }| LoggingEnabled {
             target_bucket: logging.target,
             target_grants: None,
@@ -44,11 +45,12 @@ impl Operations {
             return Err(invalid());
         }
         // Not by `present_access`: that would ask for the right to set the target's own logging.
-        let target = match self.cluster.placement.bucket_view_now(&asked.target_bucket, soon()).await.map_err(error::of_placement) {
-            Ok(target) if target.owner() == source.owner() && target.bucket.state != BucketState::Creating => target,
-            Err(error) if *error.code() != S3ErrorCode::NoSuchBucket => return Err(error),
-            _ => return Err(invalid()),
-        };
+        let target =
+            match self.cluster.placement.bucket_view_now(&asked.target_bucket, now() + REPLY_TIMEOUT).await.map_err(error::of_placement) {
+                Ok(target) if target.owner() == source.owner() && target.bucket.state != BucketState::Creating => target,
+                Err(error) if *error.code() != S3ErrorCode::NoSuchBucket => return Err(error),
+                _ => return Err(invalid()),
+            };
         let logging = Logging { target: asked.target_bucket, target_id: target.bucket.id, prefix: asked.target_prefix, format };
         let log = Log { bucket: source.bucket.name.clone(), owner: source.owner(), logging };
         // Keys have a date. A right to the keys of this year alone is not enough.
@@ -62,7 +64,7 @@ impl Operations {
 
     /// Store `lines` as `object`, unless it exists. `NoSuchBucket`: its incarnation of the bucket is gone.
     pub(crate) async fn store_log(&self, object: &LogObject, lines: Vec<u8>) -> S3Result<()> {
-        let view = self.cluster.placement.bucket_view_now(&object.bucket, soon()).await.map_err(error::of_placement)?;
+        let view = self.cluster.placement.bucket_view_now(&object.bucket, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
         if view.bucket.id != object.bucket_id || view.owner() != object.owner {
             return Err(error::no_such_bucket());
         }

@@ -41,7 +41,7 @@ use crate::blobs::suspects::Suspects;
 use crate::blobs::volumes::Volumes;
 use crate::blobs::write::WritePath;
 use crate::buckets::lifecycle_cache::LifecycleCache;
-use crate::buckets::{Buckets, reference, soon};
+use crate::buckets::{Buckets, REPLY_TIMEOUT, reference};
 use crate::encryption::keys::StoreKey;
 use crate::error;
 use crate::memory::admission::Admission;
@@ -64,7 +64,7 @@ use protocol::record::Headers;
 use protocol::{Body, Marker, Record, Revision, Version};
 use retries::Repeats;
 use runtime::probe::waypoint;
-use runtime::time::Instant;
+use runtime::time::{Instant, now};
 use s3s::dto::*;
 use s3s::{S3, S3Error, S3Request, S3Response, S3Result, s3_error};
 use std::sync::Arc;
@@ -199,7 +199,7 @@ impl Operations {
     async fn bucket_access(&self, name: &str, deadline: Instant) -> S3Result<BucketView> {
         match self.permit.held(name) {
             Some(view) => self.permitted(Ok(view)).await,
-            None => self.permitted(self.cluster.placement.bucket_view(name, deadline.min(soon())).await).await,
+            None => self.permitted(self.cluster.placement.bucket_view(name, deadline.min(now() + REPLY_TIMEOUT)).await).await,
         }
     }
 
@@ -211,7 +211,7 @@ impl Operations {
     /// The same, after a partition did not know the incarnation. The next one may be another account's.
     async fn next_incarnation(&self, name: &str, deadline: Instant) -> S3Result<BucketView> {
         self.cluster.placement.forget_bucket(name);
-        self.permitted(self.cluster.placement.bucket_view(name, deadline.min(soon())).await).await
+        self.permitted(self.cluster.placement.bucket_view(name, deadline.min(now() + REPLY_TIMEOUT)).await).await
     }
 
     async fn permitted(&self, fetched: Result<BucketView, placement::Error>) -> S3Result<BucketView> {
@@ -234,7 +234,7 @@ impl Operations {
     /// Waits until the cluster has the level of `feature`, a constant of [`placement::feature`]. Fails with 501 while a node runs a
     /// release that lacks the feature, and with 503 if the level is not reached in time.
     async fn require(&self, feature: u32) -> S3Result<()> {
-        self.cluster.placement.require_level_of(feature, soon()).await.map_err(error::of_level)
+        self.cluster.placement.require_level_of(feature, now() + REPLY_TIMEOUT).await.map_err(error::of_level)
     }
 
     /// Do something in the bucket's partitions; once more if they do not know this incarnation, as it may be cached.
@@ -264,7 +264,7 @@ impl Operations {
 
     /// The current object, or the version that is named, if the permit allows the request on it.
     async fn read_record(&self, bucket: &str, key: &str, named: Option<RequestedVersion>) -> S3Result<ResolvedVersion> {
-        let deadline = ceiling();
+        let deadline = partition_deadline();
         let get = |bucket: BucketRef| async move {
             let version = named.map(|named| named.within(bucket.id));
             self.fetch_version(&bucket, key, version, deadline).await
@@ -356,9 +356,10 @@ fn not_on_a_marker(error: S3Error) -> S3Error {
     revision::with_headers(s3_error!(MethodNotAllowed, "The specified method is not allowed against this resource."), headers)
 }
 
-/// The deadline for a partition that works. Its client gives up sooner if none does. Calls to the root group must end [`soon`].
-fn ceiling() -> Instant {
-    runtime::time::now() + runtime::rpc::flow::WORK_MAX
+/// The deadline of a call to a partition that is slow but working. The metadata client gives up sooner if no replica works.
+/// Calls to the root group get the shorter [`REPLY_TIMEOUT`].
+fn partition_deadline() -> Instant {
+    now() + runtime::rpc::flow::WORK_MAX
 }
 
 fn check_key(key: &str) -> S3Result<()> {

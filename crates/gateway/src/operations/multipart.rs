@@ -5,7 +5,10 @@
 use super::list::{escaping, page_size, possible_prefix, shown};
 use super::part_checksums::{UploadedPart, object_checksum, upload_checksum};
 use super::quota::Growth;
-use super::{Operations, ceiling, check_key, content_headers, content_length, etag, parts_of, set_checksums, signed, soon, timestamp};
+use super::{
+    Operations, REPLY_TIMEOUT, check_key, content_headers, content_length, etag, partition_deadline, parts_of, set_checksums, signed,
+    timestamp,
+};
 use crate::blobs::write::Memory;
 use crate::body::digest::{self, ExpectedDigests};
 use crate::body::incoming::IncomingBody;
@@ -16,14 +19,14 @@ use crate::error;
 use crate::error::details::{self, invalid_argument};
 use crate::http::facts::RequestFacts;
 use crate::values::conditions;
-use crate::values::revision::{self, Witness};
+use crate::values::revision::{self, ObservedRevision};
 use crate::values::version;
 use metadata::{BucketRef, Client, Completion, NamedPart, Preconditions, Terms, Upload, UploadQuery, Wait};
 use placement::feature;
 use protocol::limits::PART_NUMBER_MAX;
 use protocol::{ChecksumKind, Home, UploadId};
 use runtime::probe::waypoint;
-use runtime::time::Instant;
+use runtime::time::{Instant, now};
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 use std::collections::BTreeMap;
@@ -90,9 +93,9 @@ impl Operations {
         let encryption = self.encrypt_object(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &mut terms.extra).await?;
         // Below this level all callers are one owner, and partitions keep no initiator.
         if self.cluster.placement.level() >= 2 {
-            terms.extra.initiator = self.permit.initiator(&self.bucket_access(&input.bucket, soon()).await?, conditions);
+            terms.extra.initiator = self.permit.initiator(&self.bucket_access(&input.bucket, now() + REPLY_TIMEOUT).await?, conditions);
         }
-        let deadline = ceiling();
+        let deadline = partition_deadline();
         let weight = metadata::usage::weight::of(&input.key, &content, tags, &terms.extra);
         let _reserved = self.reserve_quotas(&input.bucket, &input.key, Growth::Upload { weight }, deadline).await?;
         let (metadata, key, content) = (&self.cluster.metadata.with(terms), input.key.as_str(), &content);
@@ -109,15 +112,15 @@ impl Operations {
             key: Some(input.key),
             ..CreateMultipartUploadOutput::default()
         };
-        Ok(S3Response::with_headers(output, encryption.told))
+        Ok(S3Response::with_headers(output, encryption.response_headers))
     }
 
     /// Read the request's upload for its permit, if the decision depends on it. The client learns nothing of this read.
     pub(super) async fn show_upload_to_permit(&self) -> S3Result<()> {
         let Some((name, key, id)) = self.permit.awaited_upload() else { return Ok(()) };
         let Ok(id) = upload_id(id) else { return Ok(()) };
-        let bucket = self.cluster.placement.bucket(name, soon()).await.map_err(error::of_placement)?;
-        match self.cluster.metadata.upload(&super::reference(&bucket), key, id, ceiling()).await {
+        let bucket = self.cluster.placement.bucket(name, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
+        match self.cluster.metadata.upload(&super::reference(&bucket), key, id, partition_deadline()).await {
             Ok(upload) => self.permit.learn_upload(bucket.id, upload),
             Err(metadata::Error::NoSuchUpload) => {}
             Err(other) => return Err(error::of_metadata(other)),
@@ -127,7 +130,7 @@ impl Operations {
 
     /// The upload under way.
     pub(super) async fn upload(&self, bucket: &str, key: &str, id: UploadId) -> S3Result<(BucketRef, Upload)> {
-        let deadline = ceiling();
+        let deadline = partition_deadline();
         let metadata = &self.cluster.metadata;
         let get = |bucket: BucketRef| async move { metadata.upload(&bucket, key, id, deadline).await };
         self.in_bucket(bucket, deadline, get).await
@@ -163,7 +166,7 @@ impl Operations {
         self.put_part(&input.bucket, &bucket, &input.key, id, &part, &stored.commit).await?;
         let mut output = UploadPartOutput { e_tag: Some(etag(&part.etag)), ..UploadPartOutput::default() };
         let _ = set_checksums!(output, digest::show(stored.digested.checksum.as_ref(), 1));
-        Ok(S3Response::with_headers(output, encryption.told))
+        Ok(S3Response::with_headers(output, encryption.response_headers))
     }
 
     pub(super) async fn complete_multipart_upload(
@@ -180,13 +183,13 @@ impl Operations {
         }
         let mut parts = named_parts(input.multipart_upload.as_ref())?;
         let stated = digest::named(checksum_fields!(input), Some(parts.len()))?;
-        let mut deadline = ceiling();
+        let mut deadline = partition_deadline();
         let mut sizes = BTreeMap::new();
-        let mut told = None;
+        let mut response_headers = None;
         let checksum = match self.uploaded(&input.bucket, &input.key, id, deadline).await? {
             Some((upload, uploaded)) => {
                 self.check_upload_encryption(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &upload.extra)?;
-                told = Some(self.told_encryption(&upload.extra, &headers));
+                response_headers = Some(self.encryption_headers(&upload.extra, &headers));
                 conditions = conditions::with_kept(conditions, &upload)?;
                 check_size(input.mpu_object_size, &parts, &uploaded)?;
                 sizes.extend(uploaded.iter().map(|(number, part)| (*number, part.bytes)));
@@ -206,7 +209,7 @@ impl Operations {
                     if part.checksum.as_ref().is_some_and(|named| named.kind != stored.kind) {
                         let name = ObjectName { bucket: &input.bucket, key: &input.key };
                         Box::pin(self.verify_part(name, &headers, &upload, part, stored)).await?;
-                        (part.checksum, deadline) = (None, ceiling());
+                        (part.checksum, deadline) = (None, partition_deadline());
                     }
                     part.checksum.get_or_insert_with(|| stored.clone());
                 }
@@ -216,7 +219,7 @@ impl Operations {
             None => None,
         };
         let (terms, key, checksum, parts) = (&Terms::default(), input.key.as_str(), &checksum, &parts);
-        let (witness, conditions) = (&Witness::default(), &conditions);
+        let (observed, conditions) = (&ObservedRevision::default(), &conditions);
         waypoint("upload-before-complete").await;
         let modified_ms = runtime::time::wall_ms();
         self.check_own_time(&input.bucket, modified_ms).await?;
@@ -225,23 +228,24 @@ impl Operations {
             let completion = Completion { parts: parts.clone(), conditions: conditions.clone(), checksum: checksum.clone(), modified_ms };
             let wait = Wait { deadline, settled };
             let seen = metadata.complete_upload(&bucket, key, id, completion, wait).await;
-            witness.of(seen)
+            observed.of(seen)
         };
         let complete = |bucket: BucketRef| self.send_with(terms, deadline, move |metadata| send(metadata, bucket.clone()));
         let completed = self.in_bucket(&input.bucket, deadline, complete).await;
         waypoint("upload-completed").await;
-        let (bucket, completed) = completed.map_err(|error| of_part(witness.tell(error), parts, &sizes))?;
+        let (bucket, completed) = completed.map_err(|error| of_part(observed.tell(error), parts, &sizes))?;
         let (id, record) = (completed.version_id(), completed.record);
-        let mut told = match told {
-            Some(told) => told,
+        let mut response_headers = match response_headers {
+            Some(response_headers) => response_headers,
             None => {
                 // A repeated Complete finds no upload, but its version, unless that is gone.
-                let found = self.cluster.metadata.get_seen(&bucket, &input.key, Some(id), soon()).await.ok().map(|(found, _)| found);
+                let found =
+                    self.cluster.metadata.get_seen(&bucket, &input.key, Some(id), now() + REPLY_TIMEOUT).await.ok().map(|(found, _)| found);
                 let found = found.filter(|found| found.version.as_ref().is_some_and(|version| version.revision() == record.revision));
-                found.map(|found| self.told_encryption(&found.extra, &headers)).unwrap_or_default()
+                found.map(|found| self.encryption_headers(&found.extra, &headers)).unwrap_or_default()
             }
         };
-        told.extend(self.status_of_new(&input.bucket, &input.key, &record.tags));
+        response_headers.extend(self.status_of_new(&input.bucket, &input.key, &record.tags));
         let host = headers.get(http::header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
         let scheme = if extensions.get::<RequestFacts>().is_some_and(|facts| facts.is_tls) { "https" } else { "http" };
         let mut output = CompleteMultipartUploadOutput {
@@ -255,8 +259,8 @@ impl Operations {
         };
         output.checksum_type = set_checksums!(output, digest::show(record.checksum.as_ref(), parts_of(&record)));
         // Of the first Complete, if this one repeats it.
-        told.extend(revision::headers(record.revision));
-        Ok(S3Response::with_headers(output, told))
+        response_headers.extend(revision::headers(record.revision));
+        Ok(S3Response::with_headers(output, response_headers))
     }
 
     /// The upload and all its parts; none if it is not under way.
@@ -299,7 +303,7 @@ impl Operations {
             return Err(super::not_implemented("x-amz-if-match-initiated-time"));
         }
         let id = upload_id(&input.upload_id)?;
-        let deadline = ceiling();
+        let deadline = partition_deadline();
         let (metadata, key) = (&self.cluster.metadata, input.key.as_str());
         let abort = |bucket: BucketRef| async move { metadata.abort_upload(&bucket, key, id, deadline).await };
         self.in_bucket(&input.bucket, deadline, abort).await?;
@@ -316,7 +320,7 @@ impl Operations {
         let message = "Argument part-number-marker must be an integer between 0 and 2147483647";
         let marker = u32::try_from(marker).map_err(|_| invalid_argument("part-number-marker", &marker.to_string(), message))?;
         let mut after = u16::try_from(marker).unwrap_or(u16::MAX);
-        let deadline = ceiling();
+        let deadline = partition_deadline();
         let (metadata, key) = (&self.cluster.metadata.without_part_bodies(), input.key.as_str());
         let mut rows: Vec<metadata::Part> = Vec::new();
         let (view, upload, truncated) = loop {
@@ -390,7 +394,7 @@ impl Operations {
         } else {
             UploadQuery { prefix: prefix.clone(), delimiter: delimiter.clone(), after_key: key_marker.clone(), after_upload, max }
         };
-        let deadline = ceiling();
+        let deadline = partition_deadline();
         let (metadata, query) = (&self.cluster.metadata, &query);
         let list = |bucket: BucketRef| async move { metadata.list_uploads(&bucket, query.clone(), deadline).await };
         let (view, listed) = self.in_view(&input.bucket, deadline, list).await?;

@@ -1,6 +1,6 @@
 //! The version ids of level 8: new ones are unique in their bucket, and an imported version shows the id that it had at its source.
 
-use super::{Operations, ceiling};
+use super::{Operations, partition_deadline};
 use crate::error;
 use crate::values::version;
 use metadata::{BucketRef, Client, Error, FoundVersion, ListedVersion, Terms, VersionPage, VersionQuery};
@@ -57,7 +57,7 @@ impl Operations {
     pub(super) async fn fetch_shown_id(&self, bucket: &BucketRef, key: &str, id: VersionId) -> S3Result<String> {
         let foreign_id = match id {
             VersionId::Ranked(own) if !own.is_old() && self.has_unique_ids() => {
-                let found = self.cluster.metadata.foreign_ids(bucket, vec![(key.to_owned(), own)], ceiling()).await;
+                let found = self.cluster.metadata.foreign_ids(bucket, vec![(key.to_owned(), own)], partition_deadline()).await;
                 found.map_err(error::of_metadata)?.into_values().next()
             }
             _ => None,

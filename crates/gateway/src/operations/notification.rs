@@ -1,13 +1,13 @@
 //! PutBucketNotificationConfiguration and its Get, and what a change tells its event about the request.
 
-use super::{Operations, soon};
+use super::{Operations, REPLY_TIMEOUT};
 use crate::error;
 use crate::events::{Target, configuration, message};
 use crate::gate::operation::Operation;
 use crate::gate::signing::Mechanism;
 use metadata::events::{EventKind, EventRules, Origin};
 use placement::{AccessPart, feature};
-use runtime::time::wall_ms;
+use runtime::time::{now, wall_ms};
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result};
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ impl Operations {
         req: S3Request<PutBucketNotificationConfigurationInput>,
     ) -> S3Result<S3Response<PutBucketNotificationConfigurationOutput>> {
         let input = req.input;
-        let view = self.present_access(&input.bucket, soon()).await?;
+        let view = self.present_access(&input.bucket, now() + REPLY_TIMEOUT).await?;
         let rules = configuration::of_document(input.notification_configuration, &self.region, view.owner())?;
         // So removing what was never set also succeeds beside nodes of an older release.
         if !rules.is_empty() || view.access.notification.is_some() {
@@ -35,7 +35,7 @@ impl Operations {
         &self,
         req: S3Request<GetBucketNotificationConfigurationInput>,
     ) -> S3Result<S3Response<GetBucketNotificationConfigurationOutput>> {
-        let view = self.present_access(&req.input.bucket, soon()).await?;
+        let view = self.present_access(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         let rules = configuration::stored(&view.access)?.rules;
         self.buckets.finish_spreading(view).await?;
         Ok(S3Response::new(configuration::to_document(rules, &self.region)))
@@ -43,7 +43,7 @@ impl Operations {
 
     /// 400 unless each target exists and, with `sends_test`, accepts a test event. Only the node's log says why it did not.
     async fn check_targets(&self, rules: &EventRules, sends_test: bool) -> S3Result<()> {
-        let directory = self.cluster.placement.directory_now(soon()).await.map_err(error::of_placement)?;
+        let directory = self.cluster.placement.directory_now(now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
         let mut targets = BTreeMap::new();
         for rule in &rules.rules {
             let arn = configuration::arn(rule, &self.region);

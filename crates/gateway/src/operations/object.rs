@@ -4,8 +4,8 @@ use super::multipart::no_part_number;
 use super::quota::{Growth, MarkerRoom};
 use super::replication::status_header;
 use super::{
-    Operations, ResolvedVersion, ceiling, check_key, content_headers, content_length, etag, http_date, not_implemented, parts_of,
-    set_checksums, signed, soon, tagging, timestamp,
+    Operations, REPLY_TIMEOUT, ResolvedVersion, check_key, content_headers, content_length, etag, http_date, not_implemented,
+    partition_deadline, parts_of, set_checksums, signed, tagging, timestamp,
 };
 use crate::blobs::orphans::Commit;
 use crate::blobs::pieces::Pieces;
@@ -21,7 +21,7 @@ use crate::http::facts::RequestFacts;
 use crate::operations::retries::{self, Call};
 use crate::values::conditions::{self, Conditions, Verdict};
 use crate::values::range;
-use crate::values::revision::{self, Witness};
+use crate::values::revision::{self, ObservedRevision};
 use crate::values::version::{self, RequestedVersion};
 use crate::website::object_redirect::{self, user_metadata};
 use crate::{error, operations};
@@ -34,6 +34,7 @@ use placement::feature;
 use protocol::limits::DELETE_OBJECTS_MAX;
 use protocol::{Body, Home, Record, Revision};
 use runtime::probe::waypoint;
+use runtime::time::now;
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 
@@ -94,7 +95,7 @@ impl Operations {
         if kept_etag.is_none() {
             crate::values::lock::check_digest(terms.extra.lock, &headers)?;
         }
-        let bucket = self.bucket(&input.bucket, soon()).await?;
+        let bucket = self.bucket(&input.bucket, now() + REPLY_TIMEOUT).await?;
         let bucket = operations::reference(&bucket);
         // A form announces only an upper bound.
         let is_form = self.permit.facts().is_some_and(|facts| matches!(facts.framing, Framing::Form { .. }));
@@ -123,10 +124,10 @@ impl Operations {
         let mut output = PutObjectOutput { e_tag, version_id: made.version, ..PutObjectOutput::default() };
         output.expiration = self.expiration(&input.bucket, &input.key, &record).await;
         output.checksum_type = set_checksums!(output, digest::show(record.checksum.as_ref(), 1));
-        let mut told = encryption.told;
-        told.extend(revision::headers(made.revision));
-        told.extend(self.status_of_new(&input.bucket, &input.key, &record.tags));
-        Ok(S3Response::with_headers(output, told))
+        let mut response_headers = encryption.response_headers;
+        response_headers.extend(revision::headers(made.revision));
+        response_headers.extend(self.status_of_new(&input.bucket, &input.key, &record.tags));
+        Ok(S3Response::with_headers(output, response_headers))
     }
 
     /// Commit a record whose body is safe.
@@ -143,12 +144,12 @@ impl Operations {
         let asked = WriteTerms { terms: self.with_time_for_default(name, asked.terms, commit.deadline).await?, ..asked };
         let weight = weight::of(key, &record.headers, &record.tags, &asked.terms.extra);
         let _reserved = self.reserve_quotas(name, key, Growth::Object { bytes: record.bytes, weight }, commit.deadline).await?;
-        let (witness, asked) = (&Witness::default(), &asked);
+        let (observed, asked) = (&ObservedRevision::default(), &asked);
         let send = move |metadata: Client, bucket: BucketRef| async move {
             let (record, conditions) = (record.clone(), asked.conditions.clone());
             if conditions == Preconditions::default() {
                 let put = metadata.put(&bucket, key, record, conditions, commit.deadline);
-                return witness.of(commit.written.send(put, |seen| seen.result.as_ref().err()).await);
+                return observed.of(commit.written.send(put, |seen| seen.result.as_ref().err()).await);
             }
             let call = Call::of_request(asked.headers, self.permit.requester(), bucket.id, key, &record.etag);
             let (key, deadline, commit) = (key.to_string(), commit.deadline, commit.clone());
@@ -156,10 +157,11 @@ impl Operations {
                 let put = metadata.put(&bucket, &key, record, conditions, retries::wait(commit.deadline));
                 commit.written.send(put, |seen| seen.result.as_ref().err()).await
             };
-            witness.of(self.repeats.once(call, deadline, write).await)
+            observed.of(self.repeats.once(call, deadline, write).await)
         };
         let put = |bucket: BucketRef| self.send_with(&asked.terms, commit.deadline, move |metadata| send(metadata, bucket.clone()));
-        let (bucket, applied) = self.commit(name, bucket, &record.body, commit.deadline, put).await.map_err(|error| witness.tell(error))?;
+        let (bucket, applied) =
+            self.commit(name, bucket, &record.body, commit.deadline, put).await.map_err(|error| observed.tell(error))?;
         let is_null = applied.version == Some(protocol::VersionId::Null);
         Ok(CreatedVersion { is_null, revision: applied.revision, version: version::made(bucket.id, applied.version) })
     }
@@ -181,7 +183,7 @@ impl Operations {
             drop(turn);
             crate::values::class::check_readable(&current.extra)?;
             let object_key = self.object_key(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &current.extra)?;
-            let told = self.told_encryption(&current.extra, &headers);
+            let response_headers = self.encryption_headers(&current.extra, &headers);
             let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
             let restricted = self.restricted_headers(&current, &input.key, named.is_some());
             let checksum = self.checksum_of_read(&current, &input.key, &asked, input.checksum_mode.as_ref()).await?;
@@ -212,7 +214,7 @@ impl Operations {
             describe!(output, record, version, asked, checksum);
             let mut headers = raw_expires(&record, input.response_expires.is_some());
             headers.extend(revision::headers(seen));
-            headers.extend(told);
+            headers.extend(response_headers);
             headers.extend(restricted);
             headers.extend(super::class::headers(&extra));
             headers.extend(status_header(extra.replication_status));
@@ -225,7 +227,7 @@ impl Operations {
         let named = version::named(input.version_id.as_deref())?;
         let current = self.read_record(&input.bucket, &input.key, named).await?;
         self.object_key(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &current.extra)?;
-        let told = self.told_encryption(&current.extra, &headers);
+        let response_headers = self.encryption_headers(&current.extra, &headers);
         let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
         let restricted = self.restricted_headers(&current, &input.key, named.is_some());
         let checksum = self.checksum_of_read(&current, &input.key, &asked, input.checksum_mode.as_ref()).await?;
@@ -243,7 +245,7 @@ impl Operations {
         output.content_encoding = input.response_content_encoding.or(output.content_encoding);
         let mut headers = raw_expires(&record, input.response_expires.is_some());
         headers.extend(revision::headers(seen));
-        headers.extend(told);
+        headers.extend(response_headers);
         headers.extend(restricted);
         headers.extend(super::class::headers(&extra));
         headers.extend(status_header(extra.replication_status));
@@ -302,12 +304,12 @@ impl Operations {
         let (delete_marker, version_id) = (deleted.marker.then_some(true), deleted.version);
         let output = DeleteObjectOutput { delete_marker, version_id, ..DeleteObjectOutput::default() };
         let mut response = S3Response::with_status(output, StatusCode::NO_CONTENT);
-        response.headers = deleted.witness.headers();
+        response.headers = deleted.observed.headers();
         Ok(response)
     }
 
     async fn delete(&self, bucket: &str, key: &str, named: Option<RequestedVersion>, asked: WriteTerms<'_>) -> S3Result<DeletionOutcome> {
-        let deadline = ceiling();
+        let deadline = partition_deadline();
         // The answer tells whether a guess at the content is right.
         if matches!(asked.conditions.if_match, Some(Etags::Of(_))) {
             let view = self.bucket_access(bucket, deadline).await?;
@@ -323,11 +325,13 @@ impl Operations {
         if named.is_none() && (asked.conditions.if_match.is_none() || self.permit.replica().is_some()) {
             match Box::pin(self.reserve_marker(bucket, key, deadline)).await? {
                 MarkerRoom::Reserved(reserved) => _reserved = reserved,
-                MarkerRoom::Needless(seen) => return Ok(DeletionOutcome { marker: false, version: None, witness: Witness::at(seen) }),
+                MarkerRoom::Needless(seen) => {
+                    return Ok(DeletionOutcome { marker: false, version: None, observed: ObservedRevision::at(seen) });
+                }
             }
         }
-        let (witness, asked) = (Witness::default(), &asked);
-        let seen = &witness;
+        let (observed, asked) = (ObservedRevision::default(), &asked);
+        let seen = &observed;
         let send = move |metadata: Client, bucket: BucketRef| async move {
             let version = named.map(|named| named.within(bucket.id));
             let deletion = Deletion { version, conditions: asked.conditions.clone(), modified_ms };
@@ -345,7 +349,7 @@ impl Operations {
         waypoint("gateway-key-deleted").await;
         // Echo the requested id, even an alias or one from a former bucket of this name.
         let version = named.map(|named| named.to_string()).or(applied.version.map(|id| version::shown(bucket.id, id)));
-        Ok(DeletionOutcome { marker: applied.marker, version, witness })
+        Ok(DeletionOutcome { marker: applied.marker, version, observed })
     }
 
     pub(super) async fn delete_objects(&self, req: S3Request<DeleteObjectsInput>) -> S3Result<S3Response<DeleteObjectsOutput>> {
@@ -358,7 +362,7 @@ impl Operations {
                 "The XML you provided was not well-formed or did not validate against our published schema"
             ));
         }
-        let view = self.bucket_access(&input.bucket, soon()).await?;
+        let view = self.bucket_access(&input.bucket, now() + REPLY_TIMEOUT).await?;
         let may_go = |object: &ObjectIdentifier| self.permit.for_deletion(&object.key, object.version_id.as_deref()).suffices(&view);
         // An anonymous caller without any right causes no work for its keys.
         if self.permit.account().is_none() && !objects.iter().any(may_go) {
@@ -454,7 +458,7 @@ struct DeletionOutcome {
     marker: bool,
     /// The marker that it made, or the version that it was to remove.
     version: Option<String>,
-    witness: Witness,
+    observed: ObservedRevision,
 }
 
 /// The bytes of a version that a read asks for, once its conditions have passed.
@@ -472,12 +476,12 @@ impl RequestedRange {
     /// Refusals tell of the version that they were judged on.
     fn of(current: &ResolvedVersion, headers: &HeaderMap, range: Option<Range>, part: Option<i32>) -> S3Result<RequestedRange> {
         RequestedRange::of_record(&current.record, headers, range, part).map_err(|error| {
-            let mut told = version::headers(false, current.version.as_deref());
+            let mut response_headers = version::headers(false, current.version.as_deref());
             // A website redirects whatever the range and the conditions.
             if let Some(Ok(location)) = object_redirect::get(&current.record.headers).map(HeaderValue::try_from) {
-                told.insert(object_redirect::HEADER, location);
+                response_headers.insert(object_redirect::HEADER, location);
             }
-            revision::with_headers(revision::with_error(error, current.seen), told)
+            revision::with_headers(revision::with_error(error, current.seen), response_headers)
         })
     }
 

@@ -1,6 +1,6 @@
 //! The checksum of a multipart object. Its kind is chosen when the upload begins, and its value is computed from the part checksums.
 
-use super::{Operations, ceiling};
+use super::{Operations, partition_deadline};
 use crate::blobs::pieces::Pieces;
 use crate::blobs::read::Source;
 use crate::body::digest;
@@ -34,7 +34,7 @@ impl Operations {
         let differs = || details::with(error::of_metadata(metadata::Error::InvalidPart { number: named.number }), &[("ETag", &named.etag)]);
         let Some(claimed) = &named.checksum else { return Ok(()) };
         let reading = Some(self.reads().begin());
-        let (metadata, deadline) = (&self.cluster.metadata, ceiling());
+        let (metadata, deadline) = (&self.cluster.metadata, partition_deadline());
         let list =
             |bucket: BucketRef| async move { metadata.list_parts(&bucket, name.key, upload.id, named.number - 1, 1, deadline).await };
         let (bucket, (_, rows, _)) = self.in_bucket(name.bucket, deadline, list).await?;

@@ -1,6 +1,6 @@
 //! What each write claims of its [quotas](crate::tenants::quota), and the answer if it does not fit. The bucket's owner pays.
 
-use super::{Operations, ceiling, reference, soon};
+use super::{Operations, REPLY_TIMEOUT, partition_deadline, reference};
 use crate::tenants::quota::{Error, Load, Patience, QuotaClaim, QuotaReservation, QuotaScope, halfway_to};
 use crate::values::version::RequestedVersion;
 use access::AccountId;
@@ -10,7 +10,7 @@ use placement::tenants::Quota;
 use placement::{Bucket, BucketView, Directory};
 use protocol::{Revision, UploadId, Version, VersionId, Versioning};
 use runtime::sync::OwnedMutexGuard;
-use runtime::time::Instant;
+use runtime::time::{Instant, now};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
 const QUOTA_EXCEEDED: &str = "QuotaExceeded";
@@ -62,7 +62,7 @@ impl Growth {
 impl Operations {
     /// Refuse a write before its body is read.
     pub(super) async fn check_quotas(&self, bucket: &str, key: &str, growth: Growth) -> S3Result<()> {
-        self.claim(bucket, key, growth, false, ceiling()).await.map(drop)
+        self.claim(bucket, key, growth, false, partition_deadline()).await.map(drop)
     }
 
     /// Make room for a write that must be committed by `deadline`. The caller holds the result until then.
@@ -80,7 +80,7 @@ impl Operations {
     pub(super) async fn reserve_bucket(&self, owner: AccountId, name: &str) -> S3Result<Option<OwnedMutexGuard<()>>> {
         let directory = self.cluster.placement.directory_for_limits().await;
         let Some(buckets_max) = directory.and_then(|directory| directory.account_quota(owner).buckets) else { return Ok(None) };
-        let reserved = self.quotas.reserve_bucket(owner, name, buckets_max, soon()).await;
+        let reserved = self.quotas.reserve_bucket(owner, name, buckets_max, now() + REPLY_TIMEOUT).await;
         reserved.map(Some).map_err(|error| self.quota_refusal(QuotaScope::Account(owner), error))
     }
 
@@ -124,13 +124,18 @@ impl Operations {
         tags: &[(String, String)],
     ) -> S3Result<Vec<QuotaReservation>> {
         let Some(directory) = self.cluster.placement.directory_for_limits().await else { return Ok(Vec::new()) };
-        if tags.is_empty() || quotas_of(&directory, &self.bucket_access(name, soon()).await?).iter().all(|(_, quota)| quota.bytes.is_none())
+        if tags.is_empty()
+            || quotas_of(&directory, &self.bucket_access(name, now() + REPLY_TIMEOUT).await?).iter().all(|(_, quota)| quota.bytes.is_none())
         {
             return Ok(Vec::new());
         }
         let found = self.read_record(name, key, named).await?;
         let [old, new] = [&found.record.tags[..], tags].map(|tags| weight::of(key, &found.record.headers, tags, &found.extra));
-        if new <= old { Ok(Vec::new()) } else { self.claim(name, key, Growth::Tags { weight: new - old }, true, ceiling()).await }
+        if new <= old {
+            Ok(Vec::new())
+        } else {
+            self.claim(name, key, Growth::Tags { weight: new - old }, true, partition_deadline()).await
+        }
     }
 
     async fn claim(&self, name: &str, key: &str, growth: Growth, commits: bool, deadline: Instant) -> S3Result<Vec<QuotaReservation>> {
@@ -141,7 +146,7 @@ impl Operations {
             None => Box::pin(self.bucket_access(name, deadline)).await?,
         };
         let latest = halfway_to(deadline);
-        let (bucket, patience) = (&*view.bucket, Patience { usual: halfway_to(deadline.min(soon())), latest });
+        let (bucket, patience) = (&*view.bucket, Patience { usual: halfway_to(deadline.min(now() + REPLY_TIMEOUT)), latest });
         for (scope, quota) in quotas_of(&directory, &view) {
             let claim = QuotaClaim { bucket, scope, quota, amount: growth.load(key), commits };
             // Boxed, to keep the future of every write small.

@@ -3,7 +3,7 @@
 //!
 //! Always holds: an answer echoes the replica header only if the request succeeded under it.
 
-use super::{Operations, check_key, reference, soon};
+use super::{Operations, REPLY_TIMEOUT, check_key, reference};
 use crate::error;
 use crate::replication::clock::{OWN_LEAD_MS_MAX, REPLICA_LEAD_MS_MAX};
 use crate::values::lock;
@@ -14,7 +14,7 @@ use metadata::{BucketRef, Client, Lock, Replica, Terms};
 use placement::feature;
 use protocol::RankedId;
 use remote::replica::{ProbeAnswer, codes};
-use runtime::time::wall_ms;
+use runtime::time::{now, wall_ms};
 use s3s::{S3Response, S3Result, s3_error};
 
 impl Operations {
@@ -26,7 +26,7 @@ impl Operations {
         let rank =
             if self.cluster.placement.level() >= feature::UNIQUE_VERSION_IDS && rank < RankedId::rank_at(u64::MAX) { 0 } else { rank };
         let latest_ms = RankedId { rank, name: 0 }.time_ms().max(replica.modified_ms);
-        if self.clock.has_reached(latest_ms.saturating_sub(REPLICA_LEAD_MS_MAX), &self.cluster.placement, soon()).await? {
+        if self.clock.has_reached(latest_ms.saturating_sub(REPLICA_LEAD_MS_MAX), &self.cluster.placement, now() + REPLY_TIMEOUT).await? {
             return Ok(());
         }
         let message = "The version is dated over a day ahead of this cluster, and was not stored. Check the clocks of both sides. \
@@ -40,7 +40,7 @@ impl Operations {
         // The bucket may have been ranked while the body arrived.
         let view = placement.cached_bucket_view(bucket).or_else(|| self.permit.held(bucket));
         let takes_rank = self.permit.replica().is_none() && view.is_some_and(|view| view.access.replication.is_some());
-        if !takes_rank || self.clock.has_reached(time_ms.saturating_sub(OWN_LEAD_MS_MAX), placement, soon()).await? {
+        if !takes_rank || self.clock.has_reached(time_ms.saturating_sub(OWN_LEAD_MS_MAX), placement, now() + REPLY_TIMEOUT).await? {
             return Ok(());
         }
         Err(s3_error!(
@@ -79,7 +79,7 @@ impl Operations {
         headers: &HeaderMap,
     ) -> S3Result<(Option<String>, HeaderMap)> {
         check_key(key)?;
-        let (lock, view) = (self.lock_of_request(headers)?, self.bucket_access(bucket, soon()).await?);
+        let (lock, view) = (self.lock_of_request(headers)?, self.bucket_access(bucket, now() + REPLY_TIMEOUT).await?);
         // Judged as on a new version, since a repeated PUT has the same effect.
         self.permit.check_version(&view, Some(ObjectFacts { acl: &Acl::default(), tags: &[] }))?;
         let merge = |metadata: Client, bucket: BucketRef, _, deadline| async move {
@@ -91,11 +91,11 @@ impl Operations {
     /// The header that answers a probe; none for an ordinary request.
     pub(super) async fn answer_probe(&self, bucket: &str) -> S3Result<HeaderMap> {
         let Some(sender) = self.permit.sender() else { return Ok(HeaderMap::new()) };
-        let view = self.bucket_access(bucket, soon()).await?;
+        let view = self.bucket_access(bucket, now() + REPLY_TIMEOUT).await?;
         // A cluster in the middle of its upgrade must not pass for a plain store.
         let is_ready = self.cluster.placement.level() >= feature::REPLICATION;
-        let has_old_rows =
-            !is_ready || self.cluster.metadata.has_old_rows(&reference(&view.bucket), soon()).await.map_err(error::of_metadata)?;
+        let has_old_rows = !is_ready
+            || self.cluster.metadata.has_old_rows(&reference(&view.bucket), now() + REPLY_TIMEOUT).await.map_err(error::of_metadata)?;
         let (cluster, accepted, has_lock) = (self.cluster.secret_keys.cluster().0, sender.is_accepted(&view), view.access.lock.is_some());
         Ok(ProbeAnswer { cluster, bucket: view.bucket.id.0, accepted, has_old_rows, has_lock }.to_headers())
     }

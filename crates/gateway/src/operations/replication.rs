@@ -3,7 +3,7 @@
 //! Always holds: a rule sends only what its author could read, and only to a remote of the bucket's account that its author may write.
 
 use super::unset::not_set;
-use super::{Operations, reference, soon};
+use super::{Operations, REPLY_TIMEOUT, reference};
 use crate::buckets::replication::part_of;
 use crate::error;
 use crate::replication::configuration;
@@ -13,6 +13,7 @@ use metadata::replication::ReplicationStatus;
 use placement::replication::ReplicationChange;
 use placement::{BucketView, feature};
 use remote::replica::{ProbeAnswer, probe};
+use runtime::time::now;
 use s3s::dto::{DeleteBucketReplicationInput, DeleteBucketReplicationOutput, GetBucketReplicationInput, GetBucketReplicationOutput};
 use s3s::dto::{PutBucketReplicationInput, PutBucketReplicationOutput};
 use s3s::{S3Request, S3Response, S3Result, s3_error};
@@ -27,12 +28,12 @@ impl Operations {
         req: S3Request<PutBucketReplicationInput>,
     ) -> S3Result<S3Response<PutBucketReplicationOutput>> {
         let (input, placement) = (req.input, &self.cluster.placement);
-        let view = self.present_access(&input.bucket, soon()).await?;
+        let view = self.present_access(&input.bucket, now() + REPLY_TIMEOUT).await?;
         self.require(feature::REPLICATION).await?;
         if !view.keeps_versions() {
             return Err(s3_error!(InvalidRequest, "Versioning must be 'Enabled' on the bucket to apply a replication configuration"));
         }
-        let directory = placement.directory_now(soon()).await.map_err(error::of_placement)?;
+        let directory = placement.directory_now(now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
         let checked = configuration::of_document(input.replication_configuration, view.owner(), &directory)?;
         if !checked.rules.rules.iter().all(|rule| self.permit.may_read_all(&view, &rule.prefix)) {
             return Err(s3_error!(
@@ -64,7 +65,7 @@ impl Operations {
         req: S3Request<GetBucketReplicationInput>,
     ) -> S3Result<S3Response<GetBucketReplicationOutput>> {
         let name = &req.input.bucket;
-        let view = self.present_access(name, soon()).await?;
+        let view = self.present_access(name, now() + REPLY_TIMEOUT).await?;
         let replication_configuration = configuration::document_of(&view.access)?;
         if view.access.replication.is_some() {
             self.buckets.finish_spreading(view).await?;
@@ -79,7 +80,7 @@ impl Operations {
         &self,
         req: S3Request<DeleteBucketReplicationInput>,
     ) -> S3Result<S3Response<DeleteBucketReplicationOutput>> {
-        let view = self.present_access(&req.input.bucket, soon()).await?;
+        let view = self.present_access(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         // Removing what was never set ranks no bucket, and succeeds beside nodes of an older release.
         if view.access.replication.is_some() {
             self.change_replication(&view, ReplicationChange::RemoveRules).await?;
@@ -113,7 +114,7 @@ impl Operations {
         }
         // Until the bucket is ranked, any write may add such a version.
         self.change_replication(view, ReplicationChange::Rank).await?;
-        if !self.cluster.metadata.has_old_rows(&reference(&view.bucket), soon()).await.map_err(error::of_metadata)? {
+        if !self.cluster.metadata.has_old_rows(&reference(&view.bucket), now() + REPLY_TIMEOUT).await.map_err(error::of_metadata)? {
             return Ok(());
         }
         if asked.is_none() {

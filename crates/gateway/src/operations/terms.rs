@@ -1,7 +1,7 @@
 //! Sends commands with their terms. The partition says when a lock makes it need the time, so no cache has to be right about that.
 
-use super::{Operations, ceiling, check_key, marker_error, not_on_a_marker, soon};
-use crate::values::revision::{self, Witness};
+use super::{Operations, REPLY_TIMEOUT, check_key, marker_error, not_on_a_marker, partition_deadline};
+use crate::values::revision::{self, ObservedRevision};
 use crate::values::version::{self, RequestedVersion};
 use http::HeaderMap;
 use metadata::client::CommandOutcome;
@@ -35,7 +35,12 @@ impl Operations {
                 // Only a command that begins a default retention gets this, and that ends no lock. So it need not wait while cluster
                 // time catches up.
                 Err(Error::TimeInDoubt) if !was_in_doubt => {
-                    let status = self.cluster.placement.clock_status(deadline.min(soon())).await.map_err(|_| Error::TimeInDoubt)?;
+                    let status = self
+                        .cluster
+                        .placement
+                        .clock_status(deadline.min(time::now() + REPLY_TIMEOUT))
+                        .await
+                        .map_err(|_| Error::TimeInDoubt)?;
                     let clocks_ms = status.clocks_ms.filter(|_| status.doubt.is_none()).ok_or(Error::TimeInDoubt)?;
                     (time, was_in_doubt) = (Some(beside_own_clock(clocks_ms, clocks_ms)), true);
                     continue;
@@ -58,7 +63,7 @@ impl Operations {
 
     /// Cluster time and this node's clock. Waits for a new cluster's first mark of time, while `deadline` leaves room for a command.
     async fn fetch_time(&self, deadline: Instant) -> Result<Time, Error> {
-        let deadline = deadline.min(soon());
+        let deadline = deadline.min(time::now() + REPLY_TIMEOUT);
         loop {
             let status = self.cluster.placement.stored_clock_status(deadline).await.map_err(|error| {
                 tracing::warn!(%error, "cluster time cannot be read for an object lock");
@@ -87,7 +92,7 @@ impl Operations {
     {
         check_key(key)?;
         for _ in 0..GUARDED_TRIES {
-            let mut view = self.bucket_access(bucket, soon()).await?;
+            let mut view = self.bucket_access(bucket, time::now() + REPLY_TIMEOUT).await?;
             if self.permit.needs_version(&view) {
                 let found = self.read_record(bucket, key, named).await.map_err(not_on_a_marker)?;
                 (terms.guard, view) = (Some(metadata::Guard::of(&found.record, &found.extra)), found.view);
@@ -113,10 +118,10 @@ impl Operations {
         Fut: Future<Output = CommandOutcome<TaggedVersion>> + Send,
     {
         self.permit.rely_on(view);
-        let (witness, deadline) = (&Witness::default(), ceiling());
+        let (observed, deadline) = (&ObservedRevision::default(), partition_deadline());
         let set = |bucket: BucketRef| async move {
             let (bucket, version) = (&bucket, named.map(|named| named.within(bucket.id)));
-            let send = |metadata: Client| async move { witness.of(change(metadata, bucket.clone(), version, deadline).await) };
+            let send = |metadata: Client| async move { observed.of(change(metadata, bucket.clone(), version, deadline).await) };
             match self.send_with(terms, deadline, send).await {
                 Err(error @ (Error::Changed | Error::Marked(_) | Error::RankedMarked(..) | Error::NoSuchKey | Error::NoSuchVersion)) => {
                     Ok(Err(error))
@@ -124,22 +129,22 @@ impl Operations {
                 other => other.map(Ok),
             }
         };
-        let refused = |error| witness.tell(version::explain(error, "versionId", named));
+        let refused = |error| observed.tell(version::explain(error, "versionId", named));
         let (bucket, set) = self.in_bucket(&view.bucket.name, deadline, set).await.map_err(refused)?;
         let (marker, id) = match set {
-            Ok(TaggedVersion { version: None, .. }) => return Ok(Some((None, witness.headers()))),
+            Ok(TaggedVersion { version: None, .. }) => return Ok(Some((None, observed.headers()))),
             Ok(TaggedVersion { version: Some(id), .. }) => {
                 let id = self.fetch_shown_id(&bucket, key, id).await?;
-                return Ok(Some((Some(id), witness.headers())));
+                return Ok(Some((Some(id), observed.headers())));
             }
             Err(Error::Changed) => return Ok(None),
             Err(Error::Marked(marker)) => (marker, Version::Marker(marker).id()),
             Err(Error::RankedMarked(marker, id)) => (marker, VersionId::Ranked(id)),
-            Err(other) => return self.permit.check_version(view, None).and(Err(witness.tell(crate::error::of_metadata(other)))),
+            Err(other) => return self.permit.check_version(view, None).and(Err(observed.tell(crate::error::of_metadata(other)))),
         };
         self.permit.check_version(view, None)?;
         let id = self.fetch_shown_id(&bucket, key, id).await?;
-        Err(revision::with_headers(not_on_a_marker(marker_error(marker, Some(&id), named)), witness.headers()))
+        Err(revision::with_headers(not_on_a_marker(marker_error(marker, Some(&id), named)), observed.headers()))
     }
 }
 

@@ -2,9 +2,10 @@
 //!
 //! Always holds: a PUT or DELETE succeeds only if what it asks for is already true. Nothing is stored.
 
-use super::{Operations, not_implemented, soon};
+use super::{Operations, REPLY_TIMEOUT, not_implemented};
 use crate::error::details;
 use http::StatusCode;
+use runtime::time::now;
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 
@@ -14,7 +15,7 @@ macro_rules! answers {
         impl Operations {
             $(
                 pub(super) async fn $name(&self, req: S3Request<$input>) -> S3Result<S3Response<$output>> {
-                    self.present_bucket(&req.input.bucket, soon()).await?;
+                    self.present_bucket(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
                     let $binding = req.input;
                     let answer: S3Result<$output> = $answer;
                     answer.map(S3Response::new)

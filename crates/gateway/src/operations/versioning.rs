@@ -1,8 +1,9 @@
 //! Versioning of a bucket: PutBucketVersioning, GetBucketVersioning.
 
-use super::{Operations, not_implemented, soon};
+use super::{Operations, REPLY_TIMEOUT, not_implemented};
 use crate::error::details::malformed;
 use protocol::Versioning;
+use runtime::time::now;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 
@@ -30,7 +31,7 @@ impl Operations {
             }
         };
         self.await_unique_ids().await;
-        match self.buckets.set_versioning(&*self.present_bucket(&input.bucket, soon()).await?, Some(versioning)).await {
+        match self.buckets.set_versioning(&*self.present_bucket(&input.bucket, now() + REPLY_TIMEOUT).await?, Some(versioning)).await {
             // Terraform goes on destroying a bucket only on this text.
             Err(error) if error.message() == crate::error::of_metadata(metadata::Error::LockNeedsVersioning).message() => Err(s3_error!(
                 InvalidBucketState,
@@ -45,7 +46,7 @@ impl Operations {
         req: S3Request<GetBucketVersioningInput>,
     ) -> S3Result<S3Response<GetBucketVersioningOutput>> {
         let name = req.input.bucket;
-        let bucket = self.present_bucket(&name, soon()).await?;
+        let bucket = self.present_bucket(&name, now() + REPLY_TIMEOUT).await?;
         let versioning = match bucket.setting {
             None => bucket.versioning,
             // Some partitions may have it and others not: neither answer would be true before all have it.

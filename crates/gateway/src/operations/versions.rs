@@ -3,7 +3,7 @@
 
 use super::list::{escaping, page_size, possible_prefix, shown};
 use super::naming::ForeignIds;
-use super::{Operations, ceiling, etag, signed, timestamp};
+use super::{Operations, etag, partition_deadline, signed, timestamp};
 use crate::body::digest;
 use crate::error::details::invalid_argument;
 use crate::values::version;
@@ -38,7 +38,7 @@ impl Operations {
         } else {
             VersionQuery { prefix: prefix.clone(), delimiter: delimiter.clone(), after_key, after_version: None, max }
         };
-        let (query, deadline) = (&query, ceiling());
+        let (query, deadline) = (&query, partition_deadline());
         let list = |bucket: BucketRef| async move {
             self.fetch_version_page(&bucket, query.clone(), marker.map(|marker| marker.within(bucket.id)), deadline).await
         };

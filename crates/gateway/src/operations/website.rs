@@ -1,12 +1,13 @@
 //! PutBucketWebsite, GetBucketWebsite, DeleteBucketWebsite, and the redirect of a new object.
 
-use super::{Operations, soon};
+use super::{Operations, REPLY_TIMEOUT};
 use crate::error;
 use crate::error::details;
 use crate::website::configuration::Website;
 use crate::website::object_redirect;
 use placement::{AccessPart, feature};
 use protocol::record::Headers;
+use runtime::time::now;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result};
 
@@ -25,14 +26,14 @@ impl Operations {
     }
 
     pub(super) async fn get_bucket_website(&self, req: S3Request<GetBucketWebsiteInput>) -> S3Result<S3Response<GetBucketWebsiteOutput>> {
-        match &self.present_access(&req.input.bucket, soon()).await?.access.website {
+        match &self.present_access(&req.input.bucket, now() + REPLY_TIMEOUT).await?.access.website {
             Some(stored) => Ok(S3Response::new(Website::decode(stored)?.into_document())),
             None => Err(details::with(error::no_such_website(), &[("BucketName", &req.input.bucket)])),
         }
     }
 
     async fn set_website(&self, name: &str, stored: Option<Vec<u8>>) -> S3Result<()> {
-        let view = self.present_access(name, soon()).await?;
+        let view = self.present_access(name, now() + REPLY_TIMEOUT).await?;
         // So deleting what was never set also succeeds beside nodes of an older release.
         if view.access.website == stored {
             return Ok(());

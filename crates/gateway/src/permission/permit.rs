@@ -12,12 +12,13 @@ use metadata::{Initiator, Upload};
 use placement::BucketView;
 use protocol::BucketId;
 use remote::replica::ReplicaHeader;
+use runtime::time::now;
 use s3s::{S3Result, s3_error};
 
 use super::actions::{self, Need};
 use super::sender::ReplicaSender;
 use super::values::{Head, LateValues, RequestValues};
-use crate::buckets::soon;
+use crate::buckets::REPLY_TIMEOUT;
 use crate::documents::grants::StatedAcl;
 use crate::documents::owners::Owners;
 use crate::error::{self, access_denied};
@@ -283,7 +284,7 @@ impl Permit {
         }
         // For the account's public access block.
         if let Some(placement) = client.placement.as_ref().filter(|_| self.account() != Some(owner)) {
-            placement.directory(soon()).await.map_err(error::of_placement)?;
+            placement.directory(now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
         }
         Ok(())
     }

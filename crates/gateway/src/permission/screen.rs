@@ -19,8 +19,8 @@ use super::sender::ReplicaSender;
 use super::values::Head;
 use crate::auth::identity::{Identities, stray_token};
 use crate::auth::sessions;
-use crate::buckets::soon;
-use crate::connection::seats::Seat;
+use crate::buckets::REPLY_TIMEOUT;
+use crate::connection::seats::ConnectionHandle;
 use crate::error;
 use crate::gate::Gate;
 use crate::gate::operation::{Content, Operation};
@@ -113,7 +113,7 @@ impl Screen {
                 let mut view = self.fetch(placement, name, is_anonymous).await?;
                 if permit.sender().is_some_and(|sender| !sender.is_accepted(&view)) {
                     // The key may have been accepted a moment ago.
-                    view = placement.bucket_view_now(name, soon()).await.map_err(error::of_placement)?;
+                    view = placement.bucket_view_now(name, time::now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
                 }
                 if let Some(facts) = permit.facts() {
                     facts.notes.bucket(&view);
@@ -150,7 +150,7 @@ impl Screen {
     }
 
     /// Count the request against its payer's rate limit and share. One that passes the screen several times counts once.
-    pub(crate) async fn charge(&self, seat: &Seat, payer: Payer) -> S3Result<()> {
+    pub(crate) async fn charge(&self, seat: &ConnectionHandle, payer: Payer) -> S3Result<()> {
         let Some(placement) = self.identities.placement().filter(|_| seat.tenant().is_none()) else { return Ok(()) };
         let (Payer::Signer(account) | Payer::VisitorOf(account)) = payer;
         let directory = placement.directory_for_limits().await;
@@ -176,7 +176,7 @@ impl Screen {
 
     /// The bucket, possibly cached. It checks no permission.
     pub async fn fetch(&self, placement: &placement::Client, name: &str, is_anonymous: bool) -> S3Result<BucketView> {
-        let deadline = soon();
+        let deadline = time::now() + REPLY_TIMEOUT;
         let _turn = if is_anonymous { self.anonymous_turn(placement, name, protocol::limits::PUT_WAIT).await? } else { None };
         placement.bucket_view(name, deadline).await.map_err(error::of_placement)
     }

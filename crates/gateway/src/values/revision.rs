@@ -11,12 +11,12 @@ pub const HEADER: HeaderName = HeaderName::from_static("x-keepstone-revision");
 
 /// The revision of the last answer that a request got from its key's partition.
 #[derive(Default)]
-pub struct Witness(Mutex<Option<Revision>>);
+pub struct ObservedRevision(Mutex<Option<Revision>>);
 
-impl Witness {
+impl ObservedRevision {
     /// Of a read that saw `revision`.
-    pub fn at(revision: Revision) -> Witness {
-        Witness(Mutex::new(Some(revision)))
+    pub fn at(revision: Revision) -> ObservedRevision {
+        ObservedRevision(Mutex::new(Some(revision)))
     }
 
     /// Remember the outcome's revision and return its result.
@@ -69,13 +69,14 @@ mod tests {
 
     #[test]
     fn refused_conditions_tell_their_revision_and_other_errors_do_not() {
-        let witness = Witness::default();
-        let refused: Result<(), _> = witness.of(CommandOutcome { result: Err(metadata::Error::Precondition), revision: Some(Revision(7)) });
-        let error = witness.tell(crate::error::of_metadata(refused.unwrap_err()));
+        let observed = ObservedRevision::default();
+        let refused: Result<(), _> =
+            observed.of(CommandOutcome { result: Err(metadata::Error::Precondition), revision: Some(Revision(7)) });
+        let error = observed.tell(crate::error::of_metadata(refused.unwrap_err()));
         assert_eq!(error.headers().unwrap()[HEADER], "7");
         assert_eq!(error.headers().unwrap()[CONTENT_TYPE], "application/xml");
-        assert!(witness.tell(crate::error::of_metadata(metadata::Error::Busy)).headers().is_none());
-        assert_eq!(witness.headers()[HEADER], "7");
+        assert!(observed.tell(crate::error::of_metadata(metadata::Error::Busy)).headers().is_none());
+        assert_eq!(observed.headers()[HEADER], "7");
     }
 
     #[test]

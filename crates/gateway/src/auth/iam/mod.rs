@@ -23,7 +23,7 @@ use access::{AccountId, Caller, IamAction, Principal, RequestKey, Values};
 use http::{HeaderMap, StatusCode, header, request};
 use placement::{Directory, Edit, Identity, KeyChange, feature};
 use runtime::sync::Mutex;
-use runtime::time::{timeout_at, wall_ms};
+use runtime::time::{now, timeout_at, wall_ms};
 use s3s::{Body, HttpResponse};
 
 use crate::auth::identity::{Identities, rights_unknown};
@@ -31,8 +31,8 @@ use crate::auth::sessions::{self, Origin, SessionGrant};
 use crate::auth::sts::answer::{Fault, group, response};
 use crate::auth::sts::signature::CallSignature;
 use crate::auth::sts::{CallNotes, Circumstances, read_form};
-use crate::buckets::soon;
-use crate::connection::seats::Seat;
+use crate::buckets::REPLY_TIMEOUT;
+use crate::connection::seats::ConnectionHandle;
 use crate::gate::query::Query;
 use crate::gate::signing::{Fields, Scope};
 use crate::permission::Screen;
@@ -86,7 +86,7 @@ impl Iam {
         head: &request::Parts,
         body: Body,
         circumstances: Circumstances<'_>,
-        (screen, seat): (&Screen, &Seat),
+        (screen, seat): (&Screen, &ConnectionHandle),
         notes: &CallNotes,
         id: &str,
     ) -> HttpResponse {
@@ -113,7 +113,7 @@ impl Iam {
         received: &Received<'_>,
         signature: &CallSignature<'_>,
         screen: &Screen,
-        seat: &Seat,
+        seat: &ConnectionHandle,
         notes: &CallNotes,
     ) -> Result<String, Fault> {
         let (signer, holder) = self.authenticate(signature, received.headers).await?;
@@ -121,7 +121,7 @@ impl Iam {
         seat.keep();
         screen.charge(seat, Payer::Signer(account)).await?;
         let (placement, secret_keys) = self.identities.placement().zip(self.identities.secret_keys()).ok_or_else(no_root_group)?;
-        let deadline = soon();
+        let deadline = now() + REPLY_TIMEOUT;
         placement.require_level_of(feature::IAM_API, deadline).await.map_err(of_level)?;
         let run = |directory: &Directory, edit: &mut Edit, identities: &[Identity]| -> Result<(String, Option<KeyChange>), Fault> {
             let caller = self.caller(&signer, directory, received.now_ms)?;

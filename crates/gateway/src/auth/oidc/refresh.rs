@@ -19,8 +19,8 @@ use super::source::TokenFile;
 
 const REFRESH_EVERY: Duration = Duration::from_secs(600);
 const DEMAND_PAUSE: Duration = Duration::from_secs(10);
-/// The longest wait for the root group.
-const WAIT: Duration = Duration::from_secs(5);
+/// The longest wait for a reply from the root group.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const FETCHES_MAX: usize = 8;
 
 /// When the last fetch for a client ended, and whether it succeeded. Locked during a fetch, so that concurrent callers share one.
@@ -41,7 +41,7 @@ impl Refresher {
             demands.retain(|row, _| directory.get::<Provider>(row).is_some());
             demands.entry(row.to_owned()).or_default().clone()
         };
-        let mut last = time::timeout(2 * WAIT, demand.clone().lock_owned()).await.ok()?;
+        let mut last = time::timeout(2 * REPLY_TIMEOUT, demand.clone().lock_owned()).await.ok()?;
         if last.is_none_or(|(at, _)| time::since(at) >= DEMAND_PAUSE) {
             let (placement, row, known) = (placement.clone(), row.to_owned(), directory.get::<Provider>(row)?);
             let token_file = directory.get::<TokenFile>(&row);
@@ -51,11 +51,11 @@ impl Refresher {
                 *last = Some((time::now(), succeeded));
             };
             runtime::task::spawn(fetch).detach();
-            last = time::timeout(2 * WAIT, demand.lock_owned()).await.ok()?;
+            last = time::timeout(2 * REPLY_TIMEOUT, demand.lock_owned()).await.ok()?;
         }
         last.filter(|(_, succeeded)| *succeeded)?;
         drop(last);
-        placement.directory(time::now() + WAIT).await.ok()?.get(row)
+        placement.directory(time::now() + REPLY_TIMEOUT).await.ok()?.get(row)
     }
 }
 
@@ -96,5 +96,5 @@ async fn store_fetched(placement: &Client, row: &str, known: &Provider, token_fi
         }
         Ok(())
     };
-    Ok(placement.edit(time::now() + WAIT, replace).await?)
+    Ok(placement.edit(time::now() + REPLY_TIMEOUT, replace).await?)
 }

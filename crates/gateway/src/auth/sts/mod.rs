@@ -18,14 +18,15 @@ use http::{Method, header, request};
 use placement::iam::{Entity, EntityKind};
 use placement::roles::{Role, SessionMark};
 use placement::{Directory, feature};
+use runtime::time::now;
 use s3s::path::S3Path;
 use s3s::{Body, HttpResponse};
 
 use crate::auth::identity::{Identities, Identity, rights_unknown};
 use crate::auth::oidc::{Jwt, Provider, Refresher, Rejection};
 use crate::auth::sessions::{self, AssumedRole, Origin, Parent, SessionGrant, Sessions};
-use crate::buckets::soon;
-use crate::connection::seats::Seat;
+use crate::buckets::REPLY_TIMEOUT;
+use crate::connection::seats::ConnectionHandle;
 use crate::error;
 use crate::gate::query::Query;
 use crate::gate::signing::format_iso;
@@ -96,7 +97,7 @@ impl Sts {
         head: &request::Parts,
         body: Body,
         circumstances: Circumstances<'_>,
-        seat: &Seat,
+        seat: &ConnectionHandle,
         notes: &CallNotes,
         id: &str,
     ) -> HttpResponse {
@@ -149,7 +150,7 @@ impl Sts {
             return Err(Fault::forbidden("AccessDenied", "A policy of the caller denies sts:AssumeRole."));
         }
         // Older gateways take every session of a root for the root itself in listings.
-        self.root()?.0.require_level_of(feature::SESSIONS_WITHOUT_ROLE, soon()).await.map_err(error::of_level)?;
+        self.root()?.0.require_level_of(feature::SESSIONS_WITHOUT_ROLE, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
         let grant = received.grant(Origin::Key(parent), application.duration_s, terms);
         let user = group("AssumedRoleUser", &[("Arn", &caller.principal.arn()), ("AssumedRoleId", &caller.user_id())]);
         Ok(user + &self.issue(grant, session).await?)
@@ -203,7 +204,7 @@ impl Sts {
     async fn applicant(&self, received: &Received<'_>) -> Result<(Applicant, Arc<Directory>), Fault> {
         let (signer, caller) = self.authenticate(received).await?;
         let (placement, Sessions { keys, .. }) = self.root()?;
-        placement.require_level_of(feature::TEMPORARY_CREDENTIALS, soon()).await.map_err(error::of_level)?;
+        placement.require_level_of(feature::TEMPORARY_CREDENTIALS, now() + REPLY_TIMEOUT).await.map_err(error::of_level)?;
         let (access_key, directory) = (signer.access_key().to_owned(), self.directory().await?);
         let session = sessions::token_of(&received.head.headers).and_then(|token| keys.open(&access_key, token));
         let parent = match &session {
@@ -220,7 +221,7 @@ impl Sts {
     async fn issue(&self, mut grant: SessionGrant, asking: Option<SessionGrant>) -> Result<String, Fault> {
         if let Some(text) = &mut grant.policy {
             let policy = Policy::parse(Kind::Session, text).expect("the call has checked it");
-            *text = self.root()?.0.policy_to_store(&policy, text, soon()).await.map_err(|error| match error {
+            *text = self.root()?.0.policy_to_store(&policy, text, now() + REPLY_TIMEOUT).await.map_err(|error| match error {
                 placement::Error::Refused(why) => Fault::bad("MalformedPolicyDocument", why),
                 other => Fault::from(rights_unknown(other)),
             })?;
@@ -235,7 +236,7 @@ impl Sts {
     }
 
     async fn directory(&self) -> Result<Arc<Directory>, Fault> {
-        let directory = self.root()?.0.directory(soon()).await.map_err(rights_unknown)?;
+        let directory = self.root()?.0.directory(now() + REPLY_TIMEOUT).await.map_err(rights_unknown)?;
         directory.trusted().map_err(rights_unknown)?;
         Ok(directory)
     }

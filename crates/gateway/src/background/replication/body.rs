@@ -9,7 +9,7 @@
 use super::destination::Destination;
 use super::fault::SendFault;
 use super::headers;
-use super::sender::{LinkSender, soon};
+use super::sender::{LinkSender, REPLY_TIMEOUT};
 use crate::blobs::read::{self, Cursor, Source};
 use crate::body::digest::{Digests, ExpectedDigests};
 use crate::buckets::reference;
@@ -22,6 +22,7 @@ use metadata::replication::Assignment;
 use protocol::encryption::Form;
 use protocol::{Checksum, Record};
 use runtime::sync::SemaphorePermit;
+use runtime::time::now;
 use std::ops::Range;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -125,7 +126,7 @@ impl<'a> OutgoingObject<'a> {
     async fn read_piece(&self, cursor: &mut Cursor) -> Result<Option<Vec<Bytes>>, SendFault> {
         let bytes = usize::try_from(self.record.bytes).unwrap_or(PIECE_BYTES).clamp(1, PIECE_BYTES);
         // Shards and what is made of them are held at once.
-        let _admitted = self.sender.resources.admission.copy(bytes * 2, soon()).await.map_err(|_| read::Error::Busy)?;
+        let _admitted = self.sender.resources.admission.copy(bytes * 2, now() + REPLY_TIMEOUT).await.map_err(|_| read::Error::Busy)?;
         let Some(pieces) = cursor.next(runtime::shrinkable("replication-piece", PIECE_BYTES, 64 << 10)).await? else { return Ok(None) };
         Ok(Some(pieces.iter().flat_map(|piece| piece.chunks(CHUNK_BYTES).map(|chunk| piece.slice_ref(chunk))).collect()))
     }
@@ -133,7 +134,7 @@ impl<'a> OutgoingObject<'a> {
     /// Another leader may have sent this version and the next meanwhile. Finishing would then make the older one current at a plain remote.
     pub async fn check_still_due(&self) -> Result<(), SendFault> {
         let LinkSender { resources, partition, link, .. } = self.sender;
-        let is_due = resources.walks.is_task_due(*partition, *link, self.assignment.place.clone(), soon()).await?;
+        let is_due = resources.walks.is_task_due(*partition, *link, self.assignment.place.clone(), now() + REPLY_TIMEOUT).await?;
         if is_due { Ok(()) } else { Err(SendFault::Local("the task ended or was paused while it was sent".into())) }
     }
 

@@ -8,7 +8,7 @@
 use super::destination::Destination;
 use super::fault::SendFault;
 use super::queue::{QueueReader, has_due};
-use super::sender::{LOCAL_PAUSE, LinkSender, Resources, soon};
+use super::sender::{LOCAL_PAUSE, LinkSender, REPLY_TIMEOUT, Resources};
 use super::transfer::{self, TaskProgress};
 use crate::buckets::reference;
 use crate::replication::remotes::{Remote, RemoteOptions};
@@ -176,17 +176,17 @@ impl LinkWorker {
             (problem, stored) => problem == stored,
         };
         if !is_stored {
-            walks.update_link(partition, link, LinkUpdate::Problem(problem), soon()).await?;
+            walks.update_link(partition, link, LinkUpdate::Problem(problem), now() + REPLY_TIMEOUT).await?;
         }
         if is_undated(&self.status) {
-            walks.update_link(partition, link, LinkUpdate::SeenAt(wall_ms()), soon()).await?;
+            walks.update_link(partition, link, LinkUpdate::SeenAt(wall_ms()), now() + REPLY_TIMEOUT).await?;
         }
         if self.status.is_backfilling
             && self.status.paused.is_none()
             && self.status.pending.versions < runtime::shrinkable("replication-backfill", BACKFILL_PENDING_MAX, 4)
         {
             for _ in 0..BACKFILL_STEPS {
-                match walks.backfill(partition, link, soon()).await {
+                match walks.backfill(partition, link, now() + REPLY_TIMEOUT).await {
                     // Pruning may take an hour, and new writes must be sent meanwhile.
                     Err(error) if error.awaits_split() => break,
                     stepped => stepped?,
@@ -199,7 +199,7 @@ impl LinkWorker {
     async fn is_confirmed(&mut self) -> bool {
         let Resources { walks, cluster, .. } = &*self.sender.resources;
         let recoveries = walks.recoveries(&[self.sender.partition]);
-        if recoveries != self.confirmed && cluster.placement.are_confirmed(recoveries.clone(), soon()).await != Ok(true) {
+        if recoveries != self.confirmed && cluster.placement.are_confirmed(recoveries.clone(), now() + REPLY_TIMEOUT).await != Ok(true) {
             self.problem = Some(("a recovery is not confirmed: see `keepstone metadata-group confirm`".into(), now()));
             return false;
         }

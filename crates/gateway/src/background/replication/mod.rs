@@ -30,7 +30,7 @@ use protocol::{BucketId, GroupId};
 use runtime::sync::watch;
 use runtime::task::Task;
 use runtime::time::{now, since, sleep};
-use sender::soon;
+use sender::REPLY_TIMEOUT;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,7 +61,7 @@ pub(crate) async fn run(resources: Arc<Resources>, led: impl Fn() -> Vec<GroupId
         let changes = placement.bucket_changes();
         if !partitions.is_empty()
             && (changes.is_none() || changes != changes_seen)
-            && let Ok(found) = placement.replicated_buckets(soon()).await
+            && let Ok(found) = placement.replicated_buckets(now() + REPLY_TIMEOUT).await
         {
             let sending = found.into_iter().filter(|(_, replication)| !replication.remotes.is_empty());
             buckets.send_replace(sending.map(|(bucket, _)| (bucket.id, Arc::new(bucket))).collect());
@@ -75,7 +75,7 @@ async fn serve_partition(resources: Arc<Resources>, partition: GroupId, mut buck
     let mut workers: BTreeMap<LinkId, (watch::Sender<LinkStatus>, Task<()>)> = BTreeMap::new();
     loop {
         let asked = now();
-        let Ok(page) = resources.walks.link_pages(partition, None, soon()).await else {
+        let Ok(page) = resources.walks.link_pages(partition, None, now() + REPLY_TIMEOUT).await else {
             sleep(TICK).await;
             continue;
         };
@@ -95,7 +95,7 @@ async fn serve_partition(resources: Arc<Resources>, partition: GroupId, mut buck
         }
         drop(former);
         if page.has_discarded
-            && let Err(error) = resources.walks.sweep_links(partition, soon()).await
+            && let Err(error) = resources.walks.sweep_links(partition, now() + REPLY_TIMEOUT).await
         {
             tracing::debug!(%partition, %error, "rows of a removed replication link stay for now");
         }

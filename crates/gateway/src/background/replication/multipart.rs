@@ -11,7 +11,7 @@ use super::destination::{STREAMS_MAX, check_echo, checked_id};
 use super::doubts::given_up;
 use super::fault::SendFault;
 use super::headers;
-use super::sender::soon;
+use super::sender::REPLY_TIMEOUT;
 use crate::body::digest;
 use futures::TryStreamExt;
 use futures::stream::FuturesUnordered;
@@ -22,6 +22,7 @@ use protocol::record::PartRef;
 use protocol::{UploadId, Version};
 use remote::replica::ReplicaHeader;
 use remote::{Part, Written};
+use runtime::time::now;
 use std::collections::BTreeMap;
 
 /// The errors of a Complete that has certainly stored nothing. After any other, an hourly retry might add a copy each time.
@@ -136,7 +137,7 @@ impl<'a> OutgoingUpload<'a> {
         object.check_still_due().await?;
         let (metadata, key) = (&object.sender.resources.cluster.metadata, &object.source.key);
         let digest = if part.is_original {
-            let row = metadata.completed_parts(&object.source.bucket, key, local, part.number, 1, soon()).await?.pop();
+            let row = metadata.completed_parts(&object.source.bucket, key, local, part.number, 1, now() + REPLY_TIMEOUT).await?.pop();
             let row = row.filter(|row| row.number == part.number).ok_or(SendFault::Gone)?;
             object.digest(part.range.clone(), Some(&row.etag), row.checksum.as_ref()).await?
         } else {
@@ -149,7 +150,7 @@ impl<'a> OutgoingUpload<'a> {
     async fn is_version_removed(&self) -> bool {
         let OutgoingObject { sender, source, assignment, record, .. } = self.object;
         let id = assignment.extra.version_id(&assignment.version);
-        let found = sender.resources.cluster.metadata.get_seen(&source.bucket, &source.key, Some(id), soon()).await;
+        let found = sender.resources.cluster.metadata.get_seen(&source.bucket, &source.key, Some(id), now() + REPLY_TIMEOUT).await;
         found.is_ok_and(|(found, _)| found.version.as_ref().map(Version::revision) != Some(record.revision))
     }
 }

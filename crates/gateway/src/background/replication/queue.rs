@@ -2,7 +2,7 @@
 //!
 //! A pass moves on behind tasks that are running or were put off, so none of them holds up the rest. The next pass finds those again.
 
-use super::sender::{LinkSender, soon};
+use super::sender::{LinkSender, REPLY_TIMEOUT};
 use metadata::replication::{LinkStatus, Queue, QueuedTask};
 use runtime::time::{Instant, now, since, wall_ms};
 use std::time::Duration;
@@ -39,7 +39,8 @@ impl QueueReader {
             return Ok(Vec::new());
         }
         let asked = now();
-        let mut page = sender.resources.walks.queued_tasks(sender.partition, sender.link, self.queue, self.after, soon()).await?;
+        let mut page =
+            sender.resources.walks.queued_tasks(sender.partition, sender.link, self.queue, self.after, now() + REPLY_TIMEOUT).await?;
         // The cap keeps slow answers from putting off the next pass for ever.
         self.querying = PASS_MAX.min(self.querying + since(asked).min(PASS_MIN / REST));
         page.retain(|task| task.failure.as_ref().is_none_or(|(_, failed_ms)| is_retry_due(status, task.sequence, *failed_ms)));

@@ -10,7 +10,7 @@
 use super::destination::{Destination, KeyVersion, VERSIONS_MAX};
 use super::fault::SendFault;
 use super::headers;
-use super::sender::{LinkSender, soon};
+use super::sender::{LinkSender, REPLY_TIMEOUT};
 use crate::buckets::reference;
 use crate::encryption::keys::ObjectName;
 use crate::replication::DigestReader;
@@ -18,6 +18,7 @@ use http::HeaderMap;
 use metadata::replication::{Assignment, LinkStatus, VersionState, predates_recovery};
 use metadata::{ListedVersion, Lock, VersionQuery};
 use protocol::{Record, Version, VersionId};
+use runtime::time::now;
 use sha2::{Digest, Sha256};
 
 /// Most versions of this side whose bytes are compared with those that the remote serves.
@@ -50,11 +51,11 @@ pub(super) async fn check(
     lock: Lock,
 ) -> Result<(), SendFault> {
     let walks = &sender.resources.walks;
-    let recovery = if destination.is_plain() { walks.last_recovery(sender.partition, soon()).await? } else { None };
+    let recovery = if destination.is_plain() { walks.last_recovery(sender.partition, now() + REPLY_TIMEOUT).await? } else { None };
     if !recovery.is_some_and(|number| predates_recovery(&assignment.version, number)) {
         return Ok(());
     }
-    let links = walks.links(sender.partition, Some(sender.bucket.id), soon()).await?;
+    let links = walks.links(sender.partition, Some(sender.bucket.id), now() + REPLY_TIMEOUT).await?;
     let link = links.into_iter().find(|link| link.id == sender.link.id).ok_or(metadata::Error::StaleAttempt)?;
     Box::pin(RestoredTask { sender, destination, key, assignment, lock, link }.check()).await
 }
@@ -156,12 +157,12 @@ impl RestoredTask<'_> {
         let (resources, bucket, key) = (&self.sender.resources, reference(&self.sender.bucket), self.key);
         let query = VersionQuery { prefix: key.to_owned(), after_key: Some(key.to_owned()), max: VERSIONS_MAX, ..VersionQuery::default() };
         let (mut names, mut contents) = (Vec::new(), Vec::new());
-        for entry in resources.cluster.metadata.list_versions_after(&bucket, query, Some(own), soon()).await?.entries {
+        for entry in resources.cluster.metadata.list_versions_after(&bucket, query, Some(own), now() + REPLY_TIMEOUT).await?.entries {
             let Some((_, id, _)) = entry.version(bucket.id).filter(|(listed, ..)| *listed == key) else { continue };
             names.push((key.to_owned(), id));
             contents.push(if let ListedVersion::Object { bytes, etag, .. } = entry { Some((bytes, etag)) } else { None });
         }
-        let states = resources.walks.version_states(&bucket, &self.link.remote, &names, soon()).await?;
+        let states = resources.walks.version_states(&bucket, &self.link.remote, &names, now() + REPLY_TIMEOUT).await?;
         let id_in = |state| if let VersionState::Completed { remote_version } = state { remote_version } else { None };
         let older = states.into_iter().zip(contents).map(|(state, content)| KeyVersion { id: id_in(state), content }).collect();
         Ok((names.into_iter().map(|(_, id)| id).collect(), older))

@@ -13,15 +13,15 @@ use placement::Bucket;
 use protocol::{BucketId, GroupId};
 use runtime::sync::{Receiver, Semaphore, Sender, channel, oneshot};
 use runtime::task::Task;
-use runtime::time::{Instant, now, sleep};
+use runtime::time::{now, sleep};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Most versions that a node sends at once, and most large bodies or parts among them.
 const NODE_TRANSFERS_MAX: usize = 512;
 const NODE_STREAMS_MAX: usize = 64;
-/// The longest wait for a group, or for memory.
-const WAIT: Duration = Duration::from_secs(10);
+/// The longest wait for a reply from a partition or the root group of this cluster, or for memory to hold a body.
+pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after this cluster did not answer.
 pub(super) const LOCAL_PAUSE: Duration = Duration::from_secs(1);
 
@@ -91,7 +91,7 @@ async fn commit_reports(walks: Walks, partition: GroupId, link: LinkRef, mut wai
     let mut batch = Vec::new();
     while waiting.recv_many(&mut batch, BATCH_MAX).await > 0 {
         let (reports, answers): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
-        while let Err(error) = walks.report_tasks(partition, link, reports.clone(), soon()).await {
+        while let Err(error) = walks.report_tasks(partition, link, reports.clone(), now() + REPLY_TIMEOUT).await {
             if error == metadata::Error::StaleAttempt {
                 return;
             }
@@ -99,8 +99,4 @@ async fn commit_reports(walks: Walks, partition: GroupId, link: LinkRef, mut wai
         }
         answers.into_iter().for_each(|answer| _ = answer.send(()));
     }
-}
-
-pub(super) fn soon() -> Instant {
-    now() + WAIT
 }

@@ -12,7 +12,7 @@ use super::fault::SendFault;
 use super::headers;
 use super::multipart::{OutgoingUpload, UploadState};
 use super::restored::{self, RESTORED};
-use super::sender::{LinkSender, soon};
+use super::sender::{LinkSender, REPLY_TIMEOUT};
 use crate::buckets::reference;
 use http::{HeaderMap, Method};
 use metadata::replication::{Assignment, QueuedTask, TaskReport, TaskResult};
@@ -22,7 +22,7 @@ use protocol::{Body, Record, Version};
 use remote::Written;
 use remote::replica::{ReplicaHeader, foreign_id_headers};
 use runtime::probe::waypoint;
-use runtime::time::wall_ms;
+use runtime::time::{now, wall_ms};
 use std::sync::atomic::Ordering;
 
 /// How often a record is read whose blobs are gone, before its task fails. The mover may have replaced them.
@@ -47,7 +47,7 @@ pub(super) async fn run(
 ) -> Result<TaskProgress, SendFault> {
     let _turn = sender.resources.transfers.acquire().await.expect("the semaphore is never closed");
     let mut reads = 0;
-    while let Some(assignment) = sender.resources.walks.assignment(sender.partition, sender.link, task, soon()).await? {
+    while let Some(assignment) = sender.resources.walks.assignment(sender.partition, sender.link, task, now() + REPLY_TIMEOUT).await? {
         reads += 1;
         let mut transfer = TaskTransfer::new(sender, destination, &task.key, &assignment);
         let sent = match &assignment.task.failure {
@@ -196,13 +196,13 @@ impl<'a> TaskTransfer<'a> {
             return Ok(None);
         }
         let asked = vec![(self.key.to_owned(), extra.ranked_id(bucket.id, version.revision()))];
-        Ok(resources.cluster.metadata.foreign_ids(&reference(bucket), asked, soon()).await?.into_values().next())
+        Ok(resources.cluster.metadata.foreign_ids(&reference(bucket), asked, now() + REPLY_TIMEOUT).await?.into_values().next())
     }
 
     /// Stores refuse a date that is past. This node's clock alone does not decide that: a wrong one would strip the lock.
     async fn leave_out_ended_retention(&mut self) -> Result<(), SendFault> {
         if let Some(retention) = self.lock.retention.filter(|retention| retention.until_ms <= wall_ms()) {
-            let clock_ms = self.sender.resources.cluster.placement.majority_clock_ms(soon()).await;
+            let clock_ms = self.sender.resources.cluster.placement.majority_clock_ms(now() + REPLY_TIMEOUT).await;
             if !clock_ms.is_ok_and(|clock_ms| retention.until_ms <= clock_ms) {
                 return Err(SendFault::Local("the cluster's clocks do not yet agree that the retention has ended".into()));
             }

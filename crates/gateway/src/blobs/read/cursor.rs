@@ -152,7 +152,7 @@ impl Cursor {
         let step_bytes = self.tenant.as_ref().map_or(usize::MAX, |tenant| tenant.step_bytes(Direction::Read));
         let Some((place, mut range)) = self.place(window.piece_bytes_max().min(step_bytes)).await? else { return Ok(()) };
         let at = self.position;
-        self.pay(at..at + range.len() as u64).await?;
+        self.await_rate_limit(at..at + range.len() as u64).await?;
         let is_new = std::mem::take(&mut self.is_new);
         let deadline = now() + if is_new { ADMISSION_MAX } else { NEXT_ADMISSION_WAIT };
         match place.stored {
@@ -214,7 +214,7 @@ impl Cursor {
     }
 
     /// Wait until the tenant's rate limit lets `range` of the object out.
-    async fn pay(&mut self, range: Range<u64>) -> Result<(), Error> {
+    async fn await_rate_limit(&mut self, range: Range<u64>) -> Result<(), Error> {
         let bytes = range.end.saturating_sub(self.paid_to.unwrap_or(range.start));
         let Some(tenant) = self.tenant.as_ref().filter(|_| bytes > 0) else { return Ok(()) };
         let is_first = self.paid_to.replace(range.end).is_none();

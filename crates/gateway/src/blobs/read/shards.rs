@@ -86,7 +86,7 @@ impl ReadPath {
         let (around, now) = (Surroundings::of(&self.cluster), now());
         order(layout, shard_bytes, doubted, |place| {
             let (load, distance) = (self.loads.of(place.drive), around.distance(place));
-            Prospect {
+            SlotRank {
                 is_suspected: self.suspects.suspected(place),
                 is_outrun: load.is_outrun(now),
                 wait: load.wait(distance, now),
@@ -110,7 +110,7 @@ fn cut(pieces: Vec<Bytes>, range: Range<usize>) -> Vec<Bytes> {
 
 /// What to expect of a slot. The least is the best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Prospect {
+struct SlotRank {
     is_suspected: bool,
     is_outrun: bool,
     wait: Duration,
@@ -119,7 +119,7 @@ struct Prospect {
 
 /// The order in which slots are asked: by their prospects, with the cost of decoding for parity. The `doubted` ones come first all the same:
 /// one of them has returned wrong bytes, and its drive must find that out.
-fn order(layout: &Volume, shard_bytes: u64, doubted: &[usize], prospect: impl Fn(SlotPlace) -> Prospect) -> Vec<usize> {
+fn order(layout: &Volume, shard_bytes: u64, doubted: &[usize], prospect: impl Fn(SlotPlace) -> SlotRank) -> Vec<usize> {
     let data = layout.scheme.data();
     let mut order: Vec<usize> = (0..layout.slots.len()).collect();
     order.sort_by_cached_key(|slot| {
@@ -460,10 +460,10 @@ mod tests {
         }
     }
 
-    const IDLE: Prospect = Prospect { is_suspected: false, is_outrun: false, wait: Duration::ZERO, distance: Distance::OtherZone };
+    const IDLE: SlotRank = SlotRank { is_suspected: false, is_outrun: false, wait: Duration::ZERO, distance: Distance::OtherZone };
 
     fn with_suspects(doubted: &[usize], suspects: Range<u64>) -> Vec<usize> {
-        order(&layout(6), 1, doubted, |place| Prospect { is_suspected: suspects.contains(&place.drive.0), ..IDLE })
+        order(&layout(6), 1, doubted, |place| SlotRank { is_suspected: suspects.contains(&place.drive.0), ..IDLE })
     }
 
     #[test]
@@ -481,8 +481,8 @@ mod tests {
     #[test]
     fn the_nearest_parity_is_read_only_if_that_saves_more_than_decoding_costs() {
         let prospect = |place: SlotPlace| match place.drive.0 {
-            0 => Prospect { wait: Duration::from_millis(3), ..IDLE },
-            5 => Prospect { distance: Distance::OwnZone, ..IDLE },
+            0 => SlotRank { wait: Duration::from_millis(3), ..IDLE },
+            5 => SlotRank { distance: Distance::OwnZone, ..IDLE },
             _ => IDLE,
         };
         assert_eq!(order(&layout(6), 16 << 10, &[], prospect), [1, 2, 3, 5, 4, 0]);

@@ -186,11 +186,11 @@ impl Attempt {
     }
 
     /// The hedged slots that are still silent.
-    fn outrun(&self) -> impl Iterator<Item = SlotPlace> {
+    fn stragglers(&self) -> impl Iterator<Item = SlotPlace> {
         self.silent().into_iter().filter(|place| self.hedged.contains(place))
     }
 
-    fn safe(&self) -> bool {
+    fn is_durable(&self) -> bool {
         self.done.iter().all(|done| *done)
     }
 }
@@ -217,12 +217,12 @@ impl BlobWrite<'_> {
             let Ok(event) = event else {
                 self.watch();
                 if self.clock.has_run_out() {
-                    return Err(self.late().await);
+                    return Err(self.timeout_error().await);
                 }
                 continue;
             };
             // Nothing under way: a failed attempt could not be followed by another.
-            let Some(event) = event else { return Err(self.late().await) };
+            let Some(event) = event else { return Err(self.timeout_error().await) };
             match event {
                 Event::Picked(Ok(volume)) => {
                     assert!(self.picking, "one volume is picked at a time");
@@ -235,7 +235,7 @@ impl BlobWrite<'_> {
                 }
                 Event::Appended { attempt, slot, result: Ok(()) } => {
                     self.appended(attempt, slot);
-                    if self.attempts[attempt].safe() {
+                    if self.attempts[attempt].is_durable() {
                         self.finish(attempt);
                         return Ok((self.attempts[attempt].volume.id, self.attempts[attempt].blob));
                     }
@@ -270,7 +270,7 @@ impl BlobWrite<'_> {
         if winner > 0 {
             runtime::probe!("second-volume-won");
         }
-        for place in self.attempts[..winner].iter().flat_map(Attempt::outrun) {
+        for place in self.attempts[..winner].iter().flat_map(Attempt::stragglers) {
             self.path.suspects.suspect_drive(place.drive, SUSPICION);
         }
         if self.attempts.get(winner + 1).is_some_and(|hedge| !hedge.failed && since(hedge.sent) >= LAG_LEAST) {
@@ -464,11 +464,11 @@ impl BlobWrite<'_> {
         runtime::probe!("blob-hedged-to-another-volume");
         self.may_come_back = true;
         let mut failed = self.failed.clone();
-        failed.drives.extend(self.attempts.iter().flat_map(Attempt::outrun).map(|place| place.drive));
+        failed.drives.extend(self.attempts.iter().flat_map(Attempt::stragglers).map(|place| place.drive));
         self.pick(failed);
     }
 
-    async fn late(&mut self) -> Error {
+    async fn timeout_error(&mut self) -> Error {
         if let Some(error @ volumes::Error::CannotPlace { .. }) = self.problem.take() {
             return Error::Volumes(error);
         }

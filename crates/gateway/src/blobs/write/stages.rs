@@ -1,4 +1,4 @@
-//! The stages through which each blob of a body passes: pay, make room, read its beginning, read the rest, send.
+//! The stages through which each blob of a body passes: await the rate limit, make room, read its beginning, read the rest, send.
 //!
 //! Always holds: earlier blobs go on being sent while a stage waits, and a failure of one of them ends the wait. The last blob is sent only
 //! after the length and signatures of the body were verified. No body is returned for a commit before its digests were.
@@ -81,7 +81,7 @@ impl<'a> BodyWriter<'a> {
     }
 
     /// Wait until the tenant's rate limit lets the next blob in.
-    pub async fn pay(&mut self) -> Result<(), Error> {
+    pub async fn await_rate_limit(&mut self) -> Result<(), Error> {
         let due_bytes = self.path.next_size(self.incoming.remaining_stored().min(self.blob_bytes_max)).saturating_sub(self.paid_bytes);
         self.pipeline.alongside(pace(self.tenant.as_deref(), due_bytes, self.incoming.taken().0 == 0)).await??;
         self.paid_bytes += due_bytes;
