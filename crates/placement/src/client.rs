@@ -35,7 +35,7 @@ mod watching;
 use crate::commands::{Answer, Command, Query, Reply, applied, applied_somehow, decoded, unexpected};
 use crate::messages::leader::{HEARTBEAT, LeaderClient, LeaderReply, LeaderRequest, error_of};
 use crate::root_messages::{RootCommand, RootQuery, RootReply};
-use crate::{Bootstrap, Bucket, BucketState, Error, Health, Heartbeat};
+use crate::{Bootstrap, Bucket, BucketState, Error, Health, Heartbeat, feature};
 use bytes::Bytes;
 use cache::CacheLookup;
 use caches::{Caches, OfferedVolumes, is_later};
@@ -473,7 +473,7 @@ impl Client {
         match self.inner.leader.ask(&LeaderRequest::Reachability, deadline).await {
             Ok(LeaderReply::Reachability(found)) => Ok(found),
             Ok(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
-            Err(Error::Malformed(_)) if self.level() < crate::level::LEVEL_8 => Ok(crate::Reachability::default()),
+            Err(Error::Malformed(_)) if self.level() < feature::REACHABILITY => Ok(crate::Reachability::default()),
             Err(error) => Err(error),
         }
     }

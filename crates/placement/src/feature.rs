@@ -2,7 +2,8 @@
 //!
 //! During a rolling upgrade, a node must not store or send what an older node would misread. A gate names the feature that it guards:
 //! `placement.require_level_of(feature::WEBSITES, deadline)` waits for it, and `placement.level() >= feature::WEBSITES` tests for it.
-//! The client's level is cached and may lag. A state machine compares the level in its own rows, so that all replicas decide alike.
+//! The client's level is cached: it may lag, but never runs ahead. A state machine compares the level in its own rows instead, so that
+//! all replicas decide alike.
 //!
 //! Always holds: a released constant keeps its value.
 

@@ -1,8 +1,7 @@
 //! The cluster's level: what every node is known to enforce. `docs/operating/levels.md` lists what each level adds.
 //!
-//! Before code stores or sends what a release of level 2 would misread, it awaits
-//! [`placement.require_level_of(LEVEL_3, deadline)`](crate::Client::require_level_of). The gateway maps the error with `error::of_level`,
-//! and an `Operator` with `?`. Code that can do without tests `placement.level() >= LEVEL_3`, which may lag but never runs ahead.
+//! Before code stores or sends what an older release would misread, it passes a [feature gate](crate::feature). The gateway maps the error
+//! of [`require_level_of`](crate::Client::require_level_of) with `error::of_level`, and an `Operator` with `?`.
 //!
 //! Always holds: the level rises only when every node that was heard within [`AWAY`] runs a release that knows it, and every group applies
 //! its commands. From then on nodes refuse older releases, whose gateways would grant what the level denies.

@@ -23,6 +23,7 @@ use crate::references::{by_home, check_founding, check_trusted};
 use crate::sources::{ListedBlob, Sources};
 use futures::future::join_all;
 use metadata::{Partitions, Walks};
+use placement::feature;
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, GroupId, NodeId, SlotIndex, Volume, VolumeId, VolumeState, WriterId};
 use runtime::jobs::Job;
@@ -127,7 +128,7 @@ impl Auditor {
 
     /// Rises when volumes are retired. `None` while none is known to be.
     async fn last_retirement(&self) -> Option<u64> {
-        if self.placement.level() < placement::level::LEVEL_5 {
+        if self.placement.level() < feature::REENCODING {
             return None;
         }
         self.placement.use_summary(soon()).await.ok().filter(|uses| uses.emptying > 0).map(|uses| uses.generation)

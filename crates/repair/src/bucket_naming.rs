@@ -3,7 +3,7 @@
 
 use crate::inventory::{Inventory, soon};
 use metadata::BucketName;
-use placement::level::LEVEL_6;
+use placement::feature;
 use protocol::GroupId;
 use runtime::jobs::JobPace;
 use runtime::time::{Instant, now, since};
@@ -20,7 +20,7 @@ impl Inventory {
     pub async fn name_buckets(self, led: impl Fn() -> Vec<GroupId>) {
         let job = self.placement.job("name-buckets");
         let round = async move |checked: &mut BTreeMap<GroupId, Instant>| {
-            let (mut partitions, mut outcome) = (if self.placement.level() >= LEVEL_6 { led() } else { Vec::new() }, Ok(()));
+            let (mut partitions, mut outcome) = (if self.placement.level() >= feature::BUCKET_NAMES { led() } else { Vec::new() }, Ok(()));
             checked.retain(|partition, at| partitions.contains(partition) && since(*at) < CHECK_EVERY);
             partitions.retain(|partition| !checked.contains_key(partition));
             for partition in partitions {

@@ -7,7 +7,7 @@
 
 use metadata::tiers::{TierClock, TierRules};
 use metadata::{Cursor, Cutoff, Error, ExpiredItem, Walks};
-use placement::level::{LEVEL_5, LEVEL_8};
+use placement::feature;
 use protocol::{BucketId, GroupId, Revision};
 use runtime::jobs::{JobPace, RoundFailure};
 use runtime::probe;
@@ -121,7 +121,7 @@ impl Walker {
                 }
                 continue;
             }
-            if self.placement.level() >= LEVEL_5
+            if self.placement.level() >= feature::UPLOAD_EXPIRY
                 && let Err(error) = self.end_overdue(partition, now_ms).await
                 && !error.awaits_split()
             {
@@ -137,7 +137,7 @@ impl Walker {
             }
             // Days that began at a lagging time would end early.
             if settled
-                && self.placement.level() >= LEVEL_8
+                && self.placement.level() >= feature::INTELLIGENT_TIERING
                 && let Err(error) = self.retier(partition).await
                 && !error.awaits_split()
             {
@@ -231,11 +231,11 @@ impl Walker {
 
     /// The client for the next step. A walk may take hours, and a class may be weakened meanwhile.
     async fn for_step(&self) -> Result<Walks, Error> {
-        if self.placement.level() < LEVEL_5 {
+        if self.placement.level() < feature::STORAGE_CLASSES {
             return Ok(self.walks.clone());
         }
         let walks = self.walks.with_transitions(self.placement.live_map(soon()).await.map_err(unavailable)?.weaker_classes());
-        Ok(if self.placement.level() < LEVEL_8 { walks } else { walks.with_unique_ids() })
+        Ok(if self.placement.level() < feature::UNIQUE_VERSION_IDS { walks } else { walks.with_unique_ids() })
     }
 
     /// End the restores and uploads of a partition that are overdue.

@@ -7,6 +7,7 @@
 use crate::losses::{LostObject, PartitionLosses, names_max};
 use metadata::losses::{LossCommand, LossPage, RecordedLoss};
 use metadata::{Partitions, Visit, Walks};
+use placement::feature;
 use protocol::{BucketId, DriveId, GroupId, ROOT};
 use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,7 +60,7 @@ impl LossSurvey {
 
 /// Whether the partitions record the losses. Otherwise only the nodes' memories do.
 pub(crate) fn uses_rows(placement: &placement::Client) -> bool {
-    placement.level() >= placement::level::LEVEL_9
+    placement.level() >= feature::LOSS_ROWS
 }
 
 /// A number that changes whenever a drive is declared lost or the root group is recovered. A counter would go back with a restore.

@@ -1,7 +1,7 @@
 //! Has upgraded partitions count their old buckets once. A partition that is done costs two queries whenever this node begins to lead it.
 
 use metadata::{Error, Walks};
-use placement::level::{LEVEL_5, LEVEL_8};
+use placement::feature;
 use protocol::{BucketId, GroupId};
 use runtime::jobs::JobPace;
 use runtime::time::{Instant, now, since, sleep};
@@ -18,8 +18,8 @@ const REST: u32 = 4;
 pub async fn seed_usage(placement: placement::Client, walks: Walks, led: impl Fn() -> Vec<GroupId>) {
     let job = placement.job("count-old-usage");
     let round = async move |done: &mut BTreeSet<(GroupId, bool)>| {
-        let (partitions, mut outcome) = (if placement.level() >= LEVEL_5 { led() } else { Vec::new() }, Ok(()));
-        let weighs = placement.level() >= LEVEL_8;
+        let (partitions, mut outcome) = (if placement.level() >= feature::QUOTAS { led() } else { Vec::new() }, Ok(()));
+        let weighs = placement.level() >= feature::METADATA_QUOTAS;
         // A group recovery may take a partition back.
         done.retain(|(partition, _)| partitions.contains(partition));
         for partition in partitions {

@@ -4,10 +4,10 @@
 //! it, or a key that has gone to another user, cannot be missed.
 
 use super::{Client, pause};
-use crate::Error;
-use crate::commands::{Command, LEVEL_8, Reply};
+use crate::commands::{Command, Reply};
 use crate::directory::{Directory, Edit};
 use crate::rows::{Identity, SALT_BYTES};
+use crate::{Error, feature};
 use access::AccountId;
 use runtime::time::Instant;
 
@@ -40,7 +40,7 @@ impl Client {
         deadline: Instant,
         mut change: impl FnMut(&Directory, &mut Edit) -> Result<(T, Option<KeyChange>), E>,
     ) -> Result<Result<(T, Option<Identity>), E>, Error> {
-        self.require_level_of(LEVEL_8, deadline).await?;
+        self.require_level_of(feature::IAM_API, deadline).await?;
         loop {
             let (directory, mut edit) = (self.directory_now(deadline).await?, Edit::default());
             directory.trusted()?;

@@ -2,7 +2,7 @@
 
 use super::Client;
 use crate::backups::{BackupCatalog, NAME};
-use crate::{Directory, Edit, Error};
+use crate::{Directory, Edit, Error, feature};
 use runtime::time::Instant;
 
 impl Client {
@@ -12,7 +12,7 @@ impl Client {
         deadline: Instant,
         mut change: impl FnMut(&mut BackupCatalog, &Directory) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.require_level_of(crate::level::LEVEL_6, deadline).await?;
+        self.require_level_of(feature::BACKUPS, deadline).await?;
         let edit = |directory: &Directory, edit: &mut Edit| {
             let mut catalog = BackupCatalog::of(directory);
             let value = change(&mut catalog, directory)?;

@@ -6,7 +6,7 @@ use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
 use crate::directory::ClusterStanding;
 use crate::directory::accounts::Account;
 use crate::rows::bucket_access::{AccessPart, BucketAccess, BucketView, bound_text};
-use crate::{Bucket, BucketState, Error};
+use crate::{Bucket, BucketState, Error, feature};
 use access::{AccountId, Kind, NamedPrincipal, Policy};
 use protocol::{BucketId, wire};
 use runtime::time::{Instant, now};
@@ -81,7 +81,7 @@ impl Client {
         if owner == AccountId::FIRST && settings == BucketAccess::default() {
             return self.begin_create_bucket(name, &Account::first().name, created_ms, deadline).await;
         }
-        self.require_level(deadline).await?;
+        self.require_level_of(feature::BUCKET_ACCESS, deadline).await?;
         if let Some(text) = &mut settings.policy {
             self.bind_policy(name, text, deadline).await?;
         }
@@ -97,7 +97,7 @@ impl Client {
     /// [`finish_spreading`](Self::finish_spreading). Until then the bucket is [unfinished](Self::unfinished_buckets).
     #[runtime::boxed]
     pub async fn set_bucket_access(&self, name: &str, id: BucketId, mut part: AccessPart, deadline: Instant) -> Result<BucketView, Error> {
-        self.require_level(deadline).await?;
+        self.require_level_of(feature::BUCKET_ACCESS, deadline).await?;
         if let AccessPart::Policy(Some(text)) = &mut part {
             self.bind_policy(name, text, deadline).await?;
         }

@@ -1,11 +1,10 @@
 //! Client calls about [cluster time and the clocks](crate::clock).
 
 use super::Client;
-use crate::Error;
 use crate::clock::ClockStatus;
-use crate::commands::LEVEL_9;
 use crate::messages::leader::{LeaderReply, LeaderRequest};
 use crate::root_messages::{RootCommand, RootQuery, RootReply};
+use crate::{Error, feature};
 use protocol::limits::HEARTBEAT;
 use runtime::time::{Instant, now, sleep};
 
@@ -37,7 +36,7 @@ impl Client {
     /// Accept the gap that `status` shows. Needs level 9. [`Error::Refused`] if it shows none that can be accepted, or is outdated.
     #[runtime::boxed]
     pub async fn accept_clock(&self, status: &ClockStatus, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(LEVEL_9, deadline).await?;
+        self.require_level_of(feature::CLOCK_ACCEPTANCE, deadline).await?;
         let command = RootCommand::AcceptClock { cluster_ms: status.cluster_ms, clocks_ms: status.clocks_ms.unwrap_or(0) };
         self.root_command(command, deadline).await.map(drop)
     }

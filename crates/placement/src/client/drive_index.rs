@@ -4,8 +4,7 @@
 //! meanwhile may be missed. A volume's absence from an answer is no reason to delete anything.
 
 use super::Client;
-use crate::Error;
-use crate::commands::LEVEL_5;
+use crate::{Error, feature};
 use protocol::{DriveId, SlotPlace, Volume, VolumeId};
 use runtime::time::{Instant, now};
 use std::collections::BTreeMap;
@@ -15,7 +14,7 @@ impl Client {
     /// As [`volumes_on`](Self::volumes_on), at every level. Until the index is complete, the page also has the volumes of other drives.
     #[runtime::boxed]
     pub async fn volumes_covering(&self, drive: DriveId, after: VolumeId, deadline: Instant) -> Result<Vec<Volume>, Error> {
-        if self.level() >= LEVEL_5 {
+        if self.level() >= feature::DRIVE_INDEX {
             match self.volumes_on(drive, after, deadline).await {
                 Err(Error::Unavailable(_)) => {}
                 answer => return answer,
@@ -35,7 +34,7 @@ impl Client {
             found.extend(page.into_iter().map(|volume| (volume.id, volume)));
             Some(last)
         };
-        let map = if self.level() >= LEVEL_5 { Some(self.live_map(now() + wait).await?) } else { None };
+        let map = if self.level() >= feature::DRIVE_INDEX { Some(self.live_map(now() + wait).await?) } else { None };
         if let Some(map) = map.filter(|map| map.head.indexed) {
             for drive in map.drives.values() {
                 let mut next = is_wanted(SlotPlace { node: drive.node, drive: drive.id }).then_some(VolumeId(0));

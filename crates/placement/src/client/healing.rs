@@ -1,12 +1,12 @@
 //! Client calls for repair: fetching work, reporting its outcome, and replacing drives.
 
 use super::Client;
-use crate::Error;
 use crate::commands::{Query, Reply, unexpected};
 use crate::messages::leader::{DriveRoom, FillFailure, LastCopy, LeaderReply, LeaderRequest};
 use crate::messages::tally::{TallyRequest, VolumeTally};
 use crate::root::volumes::{FIRST, PAGE_MAX};
 use crate::rows::{NewDrive, Work};
+use crate::{Error, feature};
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::time::Instant;
@@ -189,7 +189,7 @@ impl Client {
             Ok(LeaderReply::Waits(waits)) => Ok(waits.into_iter().collect()),
             Ok(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
             // A leader of an older program does not tell.
-            Err(Error::Malformed(_)) if self.level() < crate::level::LEVEL_8 => Ok(BTreeMap::new()),
+            Err(Error::Malformed(_)) if self.level() < feature::REBUILD_WAITS => Ok(BTreeMap::new()),
             Err(error) => Err(error),
         }
     }

@@ -1,10 +1,10 @@
 //! Client calls for the cluster's [level](crate::level).
 
 use super::{Client, pause};
-use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::directory::ClusterStanding;
 use crate::level::{LEVEL, LEVEL_2, Obstacle, obstacle, refuse_older};
+use crate::{Error, feature};
 use runtime::time::{Instant, now, sleep_until};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -73,7 +73,7 @@ impl Client {
     /// Declare that the permissions of a recovered root group are right. Idempotent.
     #[runtime::boxed]
     pub async fn confirm_permissions(&self, deadline: Instant) -> Result<(), Error> {
-        self.require_level(deadline).await?;
+        self.require_level_of(feature::ACCOUNTS, deadline).await?;
         self.command(Command::ConfirmPermissions, deadline).await.map(drop)
     }
 

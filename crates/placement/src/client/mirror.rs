@@ -4,10 +4,10 @@
 
 use super::caches::DIRECTORY;
 use super::{Client, pause};
-use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::directory::accounts::KeyOwner;
 use crate::directory::{ClusterStanding, Directory, Edit, EncodedRow, LoadedRow, StoredRow, Writes, key};
+use crate::{Error, feature};
 use access::Caller;
 use runtime::time::{Instant, now, timeout_at};
 use std::collections::BTreeMap;
@@ -99,7 +99,7 @@ impl Client {
         deadline: Instant,
         mut change: impl FnMut(&Directory, &mut Edit) -> Result<T, Error>,
     ) -> Result<(T, Reply), Error> {
-        self.require_level(deadline).await?;
+        self.require_level_of(feature::ACCOUNTS, deadline).await?;
         loop {
             let (directory, mut edit) = (self.directory_now(deadline).await?, Edit::default());
             let value = change(&directory, &mut edit)?;

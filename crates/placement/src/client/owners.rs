@@ -2,7 +2,6 @@
 //! [`Error::Refused`].
 
 use super::Client;
-use crate::Error;
 use crate::commands::{Command, Reply, applied_somehow};
 use crate::directory::accounts::{Account, FULL, Holder, KeyOwner, StoredPolicy, User};
 use crate::directory::iam::{AccountPolicy, Attachment, Entity, EntityKind, Profile, UserGroup};
@@ -11,8 +10,8 @@ use crate::directory::restriction::Restriction;
 use crate::directory::roles::{KeyMark, SessionMark};
 use crate::directory::tenants::{Quota, RateLimit};
 use crate::directory::{Directory, Edit, Row};
-use crate::level::{LEVEL_6, LEVEL_8};
 use crate::rows::{Identity, SALT_BYTES};
+use crate::{Error, feature};
 use access::{AccountId, Kind, Policy};
 use runtime::time::Instant;
 
@@ -97,7 +96,7 @@ impl Client {
     /// Create an identity with the keys that it had in another store. Requires level 6. Refused if the access key is taken.
     #[runtime::boxed]
     pub async fn import_key(&self, key: &ImportedKey, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(LEVEL_6, deadline).await?;
+        self.require_level_of(feature::IMPORTS, deadline).await?;
         self.require_level_for(policies_of(&key.holder), deadline).await?;
         let (access_key, salt, enabled) = (&key.access_key, key.secret.salt, key.enabled);
         let command = |writes| Command::ImportKey { access_key: access_key.clone(), name: key.label.clone(), salt, enabled, writes };
@@ -149,7 +148,7 @@ impl Client {
     #[runtime::boxed]
     pub async fn create_user(&self, account: AccountId, name: &str, policies: &[String], deadline: Instant) -> Result<bool, Error> {
         check_name(name)?;
-        self.require_level_of(crate::level::LEVEL_3, deadline).await?;
+        self.require_level_of(feature::USER_IDS, deadline).await?;
         self.require_level_for(policies, deadline).await?;
         self.edit(deadline, |directory, edit| {
             existing(directory, account)?;
@@ -273,7 +272,7 @@ impl Client {
                 self.require_level_of(level, deadline).await?;
             }
         }
-        if policies.iter().any(is_new) { self.require_level_of(LEVEL_8, deadline).await } else { Ok(()) }
+        if policies.iter().any(is_new) { self.require_level_of(feature::READ_WRITE_POLICY, deadline).await } else { Ok(()) }
     }
 }
 

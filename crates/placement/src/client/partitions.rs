@@ -4,11 +4,11 @@
 
 use super::cache::CacheLookup;
 use super::{Client, or_stale, patience};
-use crate::Error;
-use crate::commands::{Command, LEVEL_8, Query, Reply, applied_somehow, unexpected};
+use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
 use crate::messages::leader::{LeaderReply, LeaderRequest};
 use crate::partitions::{Border, ChildRow, ChildState, FollowedTable, PartitionStatus, PartitionTable, SplitEvidence};
 use crate::root::partitions::ENTRIES_MAX;
+use crate::{Error, feature};
 use protocol::GroupId;
 use runtime::sync::watch;
 use runtime::time::Instant;
@@ -100,7 +100,7 @@ impl Client {
         match self.inner.leader.ask(&LeaderRequest::PartitionStatuses, deadline).await {
             Ok(LeaderReply::PartitionStatuses(statuses)) => Ok(statuses),
             Ok(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
-            Err(Error::Malformed(_)) if self.level() < crate::level::LEVEL_8 => Ok(Vec::new()),
+            Err(Error::Malformed(_)) if self.level() < feature::PARTITION_SPLITS => Ok(Vec::new()),
             Err(error) => Err(error),
         }
     }
@@ -114,7 +114,7 @@ impl Client {
         last_child: Option<GroupId>,
         deadline: Instant,
     ) -> Result<PartitionStatus, Error> {
-        self.require_level_of(LEVEL_8, deadline).await?;
+        self.require_level_of(feature::PARTITION_SPLITS, deadline).await?;
         match self.inner.leader.ask(&LeaderRequest::RequestSplit { partition, last_child }, deadline).await? {
             LeaderReply::PartitionStatus(status) => Ok(status),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
@@ -123,7 +123,7 @@ impl Client {
 
     /// The watch's part: fetch the table if it has changed, and give the root group what it lacks.
     pub(super) async fn follow_table(&self, deadline: Instant) -> Result<(), Error> {
-        if self.level() < LEVEL_8 && self.caches().remembered.is_empty() {
+        if self.level() < feature::PARTITION_SPLITS && self.caches().remembered.is_empty() {
             return Ok(());
         }
         let stored = self.followed_table(deadline).await?;
@@ -168,7 +168,7 @@ impl Client {
                 }
                 Ok(other) => return Err(unexpected(&other)),
                 // An older release has answered, so no partition has split.
-                Err(Error::Malformed(_)) if self.level() < LEVEL_8 => break answer.revision,
+                Err(Error::Malformed(_)) if self.level() < feature::PARTITION_SPLITS => break answer.revision,
                 Err(error) => return Err(error),
             }
         };

@@ -1,11 +1,11 @@
 //! Client calls for what follows a loss: [group recoveries](crate::rows::recoveries), forgotten volumes, and volumes beyond repair.
 
 use super::Client;
-use crate::Error;
-use crate::commands::{Command, LEVEL_4, Query, Reply, unexpected};
+use crate::commands::{Command, Query, Reply, unexpected};
 use crate::messages::leader::{LeaderReply, LeaderRequest};
 use crate::policy::move_choice::excess;
 use crate::rows::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
+use crate::{Error, feature};
 use protocol::{GroupId, Volume};
 use runtime::time::Instant;
 
@@ -53,14 +53,14 @@ impl Client {
     /// each number is the last that was recorded for its group.
     #[runtime::boxed]
     pub async fn confirm_recoveries(&self, numbers: RecoveryNumbers, orphans: u64, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(LEVEL_4, deadline).await?;
+        self.require_level_of(feature::RECOVERY_CONFIRMATION, deadline).await?;
         self.command(Command::ConfirmRecoveries { numbers, orphans }, deadline).await.map(drop)
     }
 
     /// Enter a volume as its slot files show it, and seal it above their epoch. A known volume keeps its layout. Idempotent; needs level 4.
     #[runtime::boxed]
     pub async fn adopt_volume(&self, found: Volume, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(LEVEL_4, deadline).await?;
+        self.require_level_of(feature::RECOVERY_CONFIRMATION, deadline).await?;
         let at_risk = excess(&*self.map(deadline).await?, found.scheme, &found.slots) > 0;
         self.command(Command::AdoptVolume(Volume { at_risk, ..found }), deadline).await.map(drop)
     }

@@ -3,11 +3,11 @@
 
 use super::Client;
 use super::owners::{check_name, existing, refuse, sorted};
-use crate::Error;
 use crate::directory::Directory;
 use crate::directory::accounts::KeyOwner;
 use crate::directory::iam::{Entity, EntityKind};
 use crate::directory::roles::{KeyMark, ROLE_DURATIONS_S, Role, SessionMark};
+use crate::{Error, feature};
 use access::{AccountId, Kind, Policy};
 use runtime::time::Instant;
 
@@ -27,7 +27,7 @@ impl Client {
             ));
         }
         if trust.reads_claims() {
-            self.require_level_of(crate::level::LEVEL_3, deadline).await?;
+            self.require_level_of(feature::OIDC_EXTENSIONS, deadline).await?;
         }
         self.require_level_for(&role.policies, deadline).await?;
         let (row, policies) = (Role::row_name(account, name), sorted(role.policies.clone()));

@@ -5,11 +5,11 @@
 //! each other in whatever order they are written, and no older policy favours them.
 
 use super::Client;
-use crate::commands::{Command, LEVEL_8, Query, Reply, decoded, unexpected};
+use crate::commands::{Command, Query, Reply, decoded, unexpected};
 use crate::directory::binding::TrustBinding;
 use crate::directory::{Directory, Edit, LoadedRow, Row, key};
 use crate::rows::bucket_access::bound_text;
-use crate::{AccessPart, BucketState, BucketView, Error, Identity, Root, Tags};
+use crate::{AccessPart, BucketState, BucketView, Error, Identity, Root, Tags, feature};
 use access::Incarnation;
 use consensus::StateMachine;
 use consensus::rows::MemoryRows;
@@ -177,7 +177,7 @@ impl Client {
     /// Suspends all permissions until they are [confirmed](Self::confirm_permissions), and records the takeover. Needs level 8. Safe to repeat.
     #[runtime::boxed]
     pub async fn begin_takeover(&self, takeover: &UnfinishedTakeover, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(LEVEL_8, deadline).await?;
+        self.require_level_of(feature::TAKEOVERS, deadline).await?;
         self.command(Command::SuspendPermissions, deadline).await?;
         let put = |_: &Directory, edit: &mut Edit| {
             edit.put(UNFINISHED, takeover);

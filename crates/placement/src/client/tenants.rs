@@ -1,10 +1,9 @@
 //! What the enforcement of [quotas and rate limits](crate::directory::tenants) needs of the root group.
 
 use super::Client;
-use crate::level::LEVEL_5;
 use crate::root::buckets::LIST_BUCKETS_MAX;
 use crate::root_messages::{RootQuery, RootReply};
-use crate::{Bucket, Directory, Error};
+use crate::{Bucket, Directory, Error, feature};
 use access::AccountId;
 use runtime::time::{Instant, now};
 use std::sync::Arc;
@@ -18,7 +17,7 @@ impl Client {
     /// old. `None` below level 5, or if none could ever be loaded.
     #[runtime::boxed]
     pub async fn directory_for_limits(&self) -> Option<Arc<Directory>> {
-        if self.level() < LEVEL_5 {
+        if self.level() < feature::QUOTAS {
             return None;
         }
         let known = self.caches().directory();

@@ -3,8 +3,7 @@
 //! Always holds: without the row no upload ends. Only an operator or a node that has just bootstrapped the cluster writes it, so an upgrade
 //! deletes nothing.
 
-use crate::level::LEVEL_5;
-use crate::{Client, Directory, Edit, Error, Row};
+use crate::{Client, Directory, Edit, Error, Row, feature};
 use protocol::lifecycle::DAY_MS;
 use runtime::time::{Instant, now, sleep};
 use serde::{Deserialize, Serialize};
@@ -40,7 +39,7 @@ impl Client {
 
     /// Replace the setting. It also applies to uploads that have already begun. Needs level 5.
     pub async fn set_upload_expiry(&self, expiry: UploadExpiry, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(LEVEL_5, deadline).await?;
+        self.require_level_of(feature::UPLOAD_EXPIRY, deadline).await?;
         let put = |_: &Directory, edit: &mut Edit| {
             edit.put(NAME, &expiry);
             Ok(())
@@ -56,7 +55,7 @@ impl Client {
             }
             Ok(())
         };
-        while self.level() < LEVEL_5 || self.edit(now() + WAIT, put).await.is_err() {
+        while self.level() < feature::UPLOAD_EXPIRY || self.edit(now() + WAIT, put).await.is_err() {
             sleep(PAUSE).await;
         }
     }

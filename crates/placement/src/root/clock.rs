@@ -5,11 +5,10 @@
 use super::buckets::{access_row, settings};
 use super::time::{self, ClockRow};
 use super::{Counters, Verdict, invitations, recoveries, tables};
-use crate::Error;
 use crate::backups::{self, BackupCatalog};
 use crate::clock::{ClockAcceptance, ClockStatus};
-use crate::commands::LEVEL_9;
 use crate::root_messages::RootReply;
+use crate::{Error, feature};
 use consensus::{Rows, RowsMut};
 
 /// Accept the gap between cluster time, which must still be `cluster_ms`, and clocks that show `clocks_ms`.
@@ -31,13 +30,14 @@ pub(super) fn accept(rows: &mut RowsMut<'_>, counters: &Counters, cluster_ms: u6
 
 pub(super) fn query(rows: &Rows<'_>, clocks_ms: Option<u64>) -> ClockStatus {
     let has_deadlines = || find_deadline(tables::find_in(rows, backups::NAME), |from, to, visit| rows.scan(from, to, visit));
-    time::status(|key| rows.get(key), clocks_ms).judged(|| tables::query_standing(rows).level >= LEVEL_9 && has_deadlines())
+    time::status(|key| rows.get(key), clocks_ms)
+        .judged(|| tables::query_standing(rows).level >= feature::CLOCK_ACCEPTANCE && has_deadlines())
 }
 
 /// Whether the store has a bucket with object lock, a lifecycle, or a backup with a hold. Below level 9 none counts, as
 /// nothing can be accepted.
 pub(super) fn has_deadlines(rows: &RowsMut<'_>) -> bool {
-    tables::standing(rows).level >= LEVEL_9
+    tables::standing(rows).level >= feature::CLOCK_ACCEPTANCE
         && find_deadline(tables::find(rows, backups::NAME), |from, to, visit| rows.scan(from, to, visit))
 }
 

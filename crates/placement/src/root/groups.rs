@@ -10,9 +10,9 @@
 //! - No two replicas of a group share a drive, unless one replaces the other. A lost drive gets none.
 
 use super::{Counters, Verdict, decode_row, drives, map, numbered, tables};
-use crate::commands::{LEVEL_8, Reply, VERSION_6};
+use crate::commands::{Reply, VERSION_6};
 use crate::rows::{Group, Replacement};
-use crate::{Bootstrap, Error, MapDrive, place_replicas};
+use crate::{Bootstrap, Error, MapDrive, feature, place_replicas};
 use consensus::members::ID_STEP_MAX;
 use consensus::{GroupSpec, Members, ReplicaPlace, Rows, RowsMut};
 use protocol::{DriveId, DriveState, GroupId, NodeId, ROOT, ReplicaId, wire};
@@ -105,7 +105,8 @@ pub(super) fn begin_dismiss(rows: &mut RowsMut<'_>, counters: &mut Counters, gro
     if row.replacing.is_some_and(|replacing| replacing.is_dismissal() && replacing.leaves == Some(leaves)) {
         return Ok(Verdict::Unchanged(Reply::Group(row)));
     }
-    let may_shrink = row.is_oversized() && row.replacing.is_none() && !row.doubtful && tables::standing(rows).level >= LEVEL_8;
+    let may_shrink =
+        row.is_oversized() && row.replacing.is_none() && !row.doubtful && tables::standing(rows).level >= feature::VOTER_RESIZING;
     let Some(enters) = row.voters.iter().copied().find(|voter| may_shrink && voter.replica == leaves) else {
         return Err(Error::Refused(format!("group {group} cannot do without replica {leaves} now")));
     };

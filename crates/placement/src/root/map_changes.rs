@@ -4,7 +4,7 @@
 //! changes that the group forgot. The next log has a base above all their revisions.
 
 use super::{counters, decode_row, numbered, tables};
-use crate::commands::LEVEL_7;
+use crate::feature;
 use consensus::{Rows, RowsMut};
 use protocol::{DriveId, NodeId, wire};
 use serde::{Deserialize, Serialize};
@@ -31,7 +31,7 @@ pub(super) struct ChangedMapRows {
 
 /// List what the command that is being applied has changed. At most once a command.
 pub(super) fn record(rows: &mut RowsMut<'_>, changed: &ChangedMapRows) {
-    if tables::standing(rows).level < LEVEL_7 {
+    if tables::standing(rows).level < feature::LARGE_MAPS {
         return;
     }
     let revision = counters(rows).revision + 1;

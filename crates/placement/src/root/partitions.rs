@@ -8,9 +8,9 @@
 
 use super::map_rows::Scan;
 use super::{Verdict, decode_row, groups, map, numbered, tables, time};
-use crate::Error;
-use crate::commands::{LEVEL_8, Reply};
+use crate::commands::Reply;
 use crate::partitions::{Border, ChildRow, ChildState, PartitionTable, RangeClaim, SplitEvidence, TableCursor, TablePage, partitions_max};
+use crate::{Error, feature};
 use consensus::{Members, Rows, RowsMut};
 use protocol::{DriveId, GroupId, wire};
 use serde::{Deserialize, Serialize};
@@ -55,7 +55,7 @@ pub(super) fn begin(
     drives: &[DriveId],
 ) -> Result<Verdict, Error> {
     let level = tables::standing(rows).level;
-    if level < LEVEL_8 {
+    if level < feature::PARTITION_SPLITS {
         return Err(Error::Refused("no partition splits before level 8".into()));
     }
     let (head, before) = (gathered_head(rows)?, stored(rows));

@@ -11,9 +11,9 @@
 //! Delayed readings do no harm, because cluster time is a lower bound.
 
 use super::{Verdict, counters, decode_row, tables};
-use crate::Error;
 use crate::clock::{BEHIND_MS_MAX, ClockAcceptance, ClockDoubt, ClockStatus};
-use crate::commands::{LEVEL_9, Reply, VERSION_11};
+use crate::commands::{Reply, VERSION_11};
+use crate::{Error, feature};
 use bytes::Bytes;
 use consensus::RowsMut;
 use protocol::limits::SUSPECT_AFTER;
@@ -100,7 +100,8 @@ fn follow_clocks(rows: &mut RowsMut<'_>, status: &ClockStatus, shown: u64) -> bo
     let mut row = ClockRow { clocks_ms, acceptance: status.acceptance };
     // From this step on, a new lifecycle stops no time and brings no acceptance. It must not find the ages of clocks that were slow.
     let ends_long_gap = (BEHIND_MS_MAX + 1..=BEHIND_MS_MAX + STEP_MS_MAX).contains(&shown.saturating_sub(status.cluster_ms));
-    if ends_long_gap && status.doubt.is_none() && status.accepted_ms.is_none() && tables::standing(rows).level >= LEVEL_9 {
+    if ends_long_gap && status.doubt.is_none() && status.accepted_ms.is_none() && tables::standing(rows).level >= feature::CLOCK_ACCEPTANCE
+    {
         row.acceptance = Some(ClockAcceptance::new(counters(rows).revision + 1, row.acceptance, 0));
     }
     let is_changed = row != decode_row(rows.get(CLOCK)).unwrap_or_default();

@@ -1,10 +1,10 @@
 //! The root leader raises the cluster's [level](crate::level) as soon as nothing stands in the way.
 
 use super::{RootLeader, WORK};
-use crate::Error;
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::level::{AWAY, LEVEL, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, obstacle};
 use crate::root_messages::RootCommand;
+use crate::{Error, feature};
 use runtime::rpc::Rpc;
 use runtime::time::{now, sleep};
 use std::sync::Arc;
@@ -33,7 +33,8 @@ pub(super) async fn raise_level(root_leader: Arc<RootLeader>, rpc: Rpc) {
 impl RootLeader {
     /// Store the map, and index the volumes that are older.
     async fn seed_map(&self, rpc: &Rpc) -> Result<(), Error> {
-        if !matches!(self.read(Query::Standing, now() + WORK).await?, (_, Reply::Standing(standing)) if standing.level >= LEVEL_5) {
+        if !matches!(self.read(Query::Standing, now() + WORK).await?, (_, Reply::Standing(standing)) if standing.level >= feature::LIVE_MAP)
+        {
             return Ok(());
         }
         // A recovered root group may have forgotten the mark that the nodes have.

@@ -6,9 +6,9 @@
 use super::RootLeader;
 use super::following::StoredCluster;
 use super::healing::STEP;
-use crate::commands::{Command, LEVEL_8, Query, Reply};
+use crate::commands::{Command, Query, Reply};
 use crate::messages::leader;
-use crate::{Error, Group, Membership, Replacement};
+use crate::{Error, Group, Membership, Replacement, feature};
 use consensus::ReplicaPlace;
 use consensus::members::Change;
 use protocol::ReplicaId;
@@ -26,7 +26,7 @@ impl RootLeader {
         working.drives.retain(|id, _| !unusable.contains(id));
         let voters = resizing.voters;
         if working.due_rise().is_none_or(|possible| possible.voters != voters)
-            || !matches!(self.read(Query::Standing, now() + STEP).await?, (_, Reply::Standing(standing)) if standing.level >= LEVEL_8)
+            || !matches!(self.read(Query::Standing, now() + STEP).await?, (_, Reply::Standing(standing)) if standing.level >= feature::VOTER_RESIZING)
         {
             return Ok(false);
         }
@@ -47,7 +47,7 @@ impl RootLeader {
             return Ok(false);
         }
         let (_, reply) = self.read(Query::Standing, now() + STEP).await?;
-        Ok(matches!(reply, Reply::Standing(standing) if standing.level >= LEVEL_8 && !standing.unconfirmed))
+        Ok(matches!(reply, Reply::Standing(standing) if standing.level >= feature::VOTER_RESIZING && !standing.unconfirmed))
     }
 
     /// The voter that an oversized group can best do without now: one that does not run, or else one from its fullest domain.

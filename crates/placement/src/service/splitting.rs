@@ -5,7 +5,7 @@
 
 use super::following::StoredCluster;
 use super::{RootLeader, WORK};
-use crate::commands::{Command, LEVEL_8, Query, Reply, VERSION_10, unexpected};
+use crate::commands::{Command, Query, Reply, VERSION_10, unexpected};
 use crate::messages::leader::{LeaderClient, LeaderReply, LeaderRequest, PARTITION_REPORTS, Refusal};
 use crate::partitions::{Border, ChildRow, FollowedTable, PartitionReport, PartitionStatus, PartitionTable};
 use crate::partitions::{
@@ -16,7 +16,7 @@ use crate::policy::replicas::locations;
 use crate::policy::splits::{SplitCandidate, SplitPlanner, SplitVerdict, pause_after};
 use crate::root::partitions::CHILDREN_MAX;
 use crate::soft_state::loads::LoadBook;
-use crate::{Error, Group};
+use crate::{Error, Group, feature};
 use futures::future::join_all;
 use protocol::{DriveState, GroupId, NodeId, ROOT, wire};
 use runtime::jobs::{Job, JobPace};
@@ -379,7 +379,7 @@ impl RootLeader {
         count: usize,
         deadline: Instant,
     ) -> Result<Option<SplitWait>, Error> {
-        Ok(if level < LEVEL_8 {
+        Ok(if level < feature::PARTITION_SPLITS {
             Some(SplitWait::Level)
         } else if followed.table.rows().count() >= CHILDREN_MAX {
             Some(SplitWait::Limit { partitions: u32::try_from(count).unwrap_or(u32::MAX) })

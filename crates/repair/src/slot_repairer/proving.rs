@@ -26,6 +26,7 @@ use futures::future::{join_all, join3};
 use futures::stream::iter;
 use metadata::losses::LossCommand;
 use metadata::{Partitions, StoredEntry, StoredPosition, Walks};
+use placement::feature;
 use protocol::layout::{ShardAddress, SlotAddress};
 use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobId, BlobRef, DriveId, GroupId, SlotPlace, Volume, VolumeId};
@@ -468,7 +469,7 @@ impl Prover {
     /// Whether the volume is gone for good: it was removed, or a confirmed recovery of the root group has found no file of it. Only a
     /// partition that has lost commands still references such a volume.
     async fn was_removed(&self, id: VolumeId) -> bool {
-        if self.placement.level() < placement::level::LEVEL_5 || !self.is_unknown(id).await {
+        if self.placement.level() < feature::REENCODING || !self.is_unknown(id).await {
             return false;
         }
         let of_root = self.walks.recoveries(&[]);

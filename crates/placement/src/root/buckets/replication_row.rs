@@ -2,10 +2,10 @@
 //!
 //! Always holds: the seed never changes. Rules and accepted replicas imply enabled versioning. Every remote that rules name exists.
 
-use crate::commands::{LEVEL_6, Reply};
+use crate::commands::Reply;
 use crate::root::{buckets, decode_row, identities, tables};
 use crate::rows::replication::{AcceptedSender, BucketReplication, ReplicationChange, SENDERS_MAX, SenderKind};
-use crate::{Error, refusals};
+use crate::{Error, feature, refusals};
 use bytes::Bytes;
 use consensus::{Rows, RowsMut};
 use protocol::wire;
@@ -25,7 +25,7 @@ pub(super) fn changed(
     change: ReplicationChange,
     is_versioned: bool,
 ) -> Result<BucketReplication, Error> {
-    if tables::standing(rows).level < LEVEL_6 {
+    if tables::standing(rows).level < feature::REPLICATION {
         return Err(Error::Refused("replication needs level 6: upgrade every node first".into()));
     }
     match change {
