@@ -75,39 +75,9 @@ impl Host {
     /// consensus methods (service 2) with `rpc`, and run. A drive that cannot be opened is left out with its
     /// replicas and reported in the second result; the host runs with the others. A single replica that is damaged
     /// or missing is left out, too, and says so in its status.
-    pub async fn open(
-        rpc: Rpc,
-        drives: Vec<HostDrive>,
-        groups: Vec<GroupSpec>,
-        machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync + 'static,
-    ) -> (Host, Vec<(DriveId, Error)>) {
-        Host::open_with(Settings::default(), rpc, drives, groups, machine).await
-    }
-
-    /// [`Host::open`] with settings.
-    pub async fn open_with(
-        settings: Settings,
-        rpc: Rpc,
-        drives: Vec<HostDrive>,
-        groups: Vec<GroupSpec>,
-        machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync + 'static,
-    ) -> (Host, Vec<(DriveId, Error)>) {
-        Host::open_fenced(settings, rpc, drives, groups, BTreeMap::new(), machine).await
-    }
-
-    /// [`Host::open_with`], with [fences](Host::raise_fences) that hold before any replica runs.
-    pub async fn open_fenced(
-        settings: Settings,
-        rpc: Rpc,
-        drives: Vec<HostDrive>,
-        groups: Vec<GroupSpec>,
-        fences: BTreeMap<GroupId, u64>,
-        machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync + 'static,
-    ) -> (Host, Vec<(DriveId, Error)>) {
-        Host::open_with_children(settings, rpc, drives, groups, Vec::new(), fences, machine).await
-    }
-
-    /// [`Host::open_fenced`], with all [children](Host::learn_children) that the drives have noted. Their replicas run, but none is created.
+    ///
+    /// `children` are all [child groups](Host::learn_children) that the drives have noted. Their replicas run, but none is created.
+    /// The [`fences`](Host::raise_fences) hold before any replica runs.
     pub async fn open_with_children(
         settings: Settings,
         rpc: Rpc,
@@ -229,7 +199,7 @@ impl Host {
         self.shared.has(drive)
     }
 
-    /// Give a new log to a drive that [`Host::open`] reported as [`Error::Damaged`]. Its former replicas are then
+    /// Give a new log to a drive that [`Host::open_with_children`] reported as [`Error::Damaged`]. Its former replicas are then
     /// [to be replaced](Host::to_be_replaced), and it takes new ones. Their state files are deleted, but only if `may_delete_states` agrees.
     ///
     /// The error says what to wait for: above all, every group needs a quorum without this drive. The call is safe to repeat. The host

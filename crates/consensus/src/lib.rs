@@ -12,6 +12,7 @@ pub mod stopped_rows;
 mod backend;
 mod budget;
 mod children;
+mod compat;
 mod digest;
 mod driver;
 mod error;

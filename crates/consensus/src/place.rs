@@ -24,7 +24,7 @@ pub struct GroupSpec {
 /// Whether a drive may be without its replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Bootstrap {
-    /// This is the drive's first start: missing replicas are created. The caller passes it until [`crate::Host::open`] has succeeded once
+    /// This is the drive's first start: missing replicas are created. The caller passes it until a [`crate::Host`] has opened once
     /// for the drive, and records that durably.
     First,
     /// The drive has had its replicas. A missing one has lost its vote and is not created again: it could vote twice in one term.

@@ -10,7 +10,7 @@ use crate::Refusal;
 use crate::drive::{Drive, FILLING_SUFFIX};
 use crate::partial::{self, FileClaim};
 use crate::slot::Slot;
-use crate::slot_file::{EarlierShards, STEP_BYTES_MAX, SlotFile, Sweep};
+use crate::slot_file::{EarlierShards, SlotFile, Sweep};
 use crate::slot_header::RECORDS_START;
 use bytes::Bytes;
 use protocol::layout::{ShardHeader, SlotAddress};
@@ -242,23 +242,9 @@ impl Filling {
 
     /// Verify all shards from the drive, then install the file as the slot, durably. The new file must have every shard of the file that it
     /// replaces, except those in `given_up`. An unusable old file is set aside.
-    pub async fn finish(self, given_up: BTreeSet<BlobId>) -> Result<(), Refusal> {
-        self.finish_in_turns(given_up, || std::future::ready(())).await
-    }
-
-    /// [`Filling::finish`] with pacing: awaits `turn` before each step of verification, and holds its result during the step.
-    pub async fn finish_in_turns<T, F>(self, given_up: BTreeSet<BlobId>, turn: impl Fn() -> F) -> Result<(), Refusal>
-    where
-        F: Future<Output = T>,
-    {
-        let sized = move || {
-            let turn = turn();
-            async move { (turn.await, STEP_BYTES_MAX) }
-        };
-        self.finish_in_steps(given_up, sized).await
-    }
-
-    /// As [`finish_in_turns`](Self::finish_in_turns), but `turn` also says about how many bytes the step reads.
+    ///
+    /// `turn` paces the work. It is awaited before each step, and yields a guard that is held during the step, and about how many bytes
+    /// the step may read.
     pub async fn finish_in_steps<T, F>(mut self, given_up: BTreeSet<BlobId>, turn: impl Fn() -> F) -> Result<(), Refusal>
     where
         F: Future<Output = (T, usize)>,

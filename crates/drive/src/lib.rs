@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod catalog;
+mod compat;
 mod drive;
 mod entry;
 mod filling;

@@ -145,12 +145,6 @@ impl Slot {
         self.perform(None, Operation::Bury { blobs }).await
     }
 
-    /// The former name of [`Slot::delete`].
-    #[doc(hidden)]
-    pub async fn bury(self: &Arc<Slot>, blobs: Vec<BlobId>) -> WriteResult {
-        self.delete(blobs).await
-    }
-
     /// Write the slot's index if it is due. Writers wait meanwhile.
     pub(crate) async fn keep_index(self: &Arc<Slot>) {
         if self.file.lacks_index() {

@@ -3,6 +3,7 @@
 pub mod client;
 pub mod clock;
 pub mod commands;
+mod compat;
 pub mod directory;
 mod error;
 pub mod feature;

@@ -41,7 +41,7 @@ use crate::messages::leader::{LeaderClient, Refusal, SERVICE, WATCH, error_of};
 use crate::partitions::SplitDesk;
 use crate::policy::replicas::locations;
 use crate::policy::scheme_choice::Exclusion;
-use crate::policy::stand_in::{StandInRules, StandIns};
+use crate::policy::stand_in::StandInRules;
 use crate::root::time::agreed_ms;
 use crate::root_messages::{RootCommand, RootReply};
 use crate::soft_state::changes::Changes;
@@ -197,23 +197,7 @@ impl Service {
     /// stored cluster differs. The root replicas on this node must feed `changes`.
     ///
     /// Slots on drives that are away for `rebuild_after` are rebuilt on others.
-    pub fn start(rpc: Rpc, host: Arc<Host>, bootstrap: Bootstrap, changes: Changes, rebuild_after: impl Into<RebuildDelays>) -> Service {
-        Service::start_with(rpc, host, bootstrap, changes, rebuild_after.into(), StandIns::default())
-    }
-
-    /// As [`start`](Self::start), with the stand-in schemes that this node allows while it leads.
-    pub fn start_with(
-        rpc: Rpc,
-        host: Arc<Host>,
-        bootstrap: Bootstrap,
-        changes: Changes,
-        rebuild_after: RebuildDelays,
-        stand_ins: StandIns,
-    ) -> Service {
-        Service::start_with_rules(rpc, host, bootstrap, changes, rebuild_after, StandInRules::new(stand_ins, false))
-    }
-
-    /// As [`start_with`](Self::start_with), where a single copy may be allowed too.
+    /// `stand_ins` says which stand-in schemes this node allows while it leads.
     pub fn start_with_rules(
         rpc: Rpc,
         host: Arc<Host>,

@@ -70,12 +70,7 @@ struct OrphanCandidates {
 }
 
 impl Auditor {
-    /// Audit until the task is dropped.
-    pub fn run(self) -> Task<()> {
-        self.run_and_report(Arc::default())
-    }
-
-    /// Like [`Auditor::run`], and keeps [`Losses::held_orphans`] current.
+    /// Audit until the task is dropped, and keep [`Losses::held_orphans`] current.
     pub fn run_and_report(self, losses: Arc<Losses>) -> Task<()> {
         spawn(async move {
             let job = self.placement.job("audit-orphans");

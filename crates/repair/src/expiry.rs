@@ -41,26 +41,7 @@ type PendingMarks = Vec<(u64, Vec<(GroupId, Revision)>)>;
 pub type Expiries = sync::Receiver<(BucketId, Vec<ExpiredItem>)>;
 
 /// Walk every `every` over the partitions that `led` says this node leads, until the task is dropped.
-pub fn carry_out_lifecycles(
-    placement: placement::Client,
-    walks: Walks,
-    every: Duration,
-    led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
-) -> Task<()> {
-    carry_out_and_report_lifecycles(placement, walks, every, led).0
-}
-
-/// Like [`carry_out_lifecycles`], and reports what expired.
-pub fn carry_out_and_report_lifecycles(
-    placement: placement::Client,
-    walks: Walks,
-    every: Duration,
-    led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
-) -> (Task<()>, Expiries) {
-    carry_out_lifecycles_and_tiers(placement, walks, every, protocol::lifecycle::DAY_MS, led)
-}
-
-/// Like [`carry_out_and_report_lifecycles`], where the days of access tiers last `day_ms`.
+/// The second result reports what expired. The days of access tiers last `day_ms`.
 pub fn carry_out_lifecycles_and_tiers(
     placement: placement::Client,
     walks: Walks,

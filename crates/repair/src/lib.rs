@@ -4,6 +4,7 @@ mod auditing;
 mod bucket_naming;
 mod bulk_limit;
 mod collecting;
+mod compat;
 mod expiry;
 mod forgotten_volumes;
 mod inventory;
@@ -23,7 +24,8 @@ mod write_off;
 
 pub use auditing::Auditor;
 pub use collecting::Collector;
-pub use expiry::{Expiries, carry_out_and_report_lifecycles, carry_out_lifecycles, carry_out_lifecycles_and_tiers};
+pub use compat::{carry_out_and_report_lifecycles, carry_out_lifecycles};
+pub use expiry::{Expiries, carry_out_lifecycles_and_tiers};
 pub use forgotten_volumes::FoundVolumes;
 pub use inventory::Inventory;
 pub use loss_survey::LossSurvey;

@@ -288,19 +288,6 @@ impl Client {
         join_all(slots).await.into_iter().collect()
     }
 
-    /// The former name of [`Client::delete`].
-    #[doc(hidden)]
-    #[runtime::boxed]
-    pub async fn bury(&self, place: SlotPlace, at: SlotAddress, blobs: Vec<BlobId>, deadline: Instant) -> Result<(), Error> {
-        self.delete(place, at, blobs, deadline).await
-    }
-
-    /// The former name of [`Client::delete_everywhere`].
-    #[doc(hidden)]
-    pub async fn bury_everywhere(&self, volume: &Volume, blobs: &[BlobId], wait: Duration) -> Result<(), (SlotIndex, Error)> {
-        self.delete_everywhere(volume, blobs, wait).await
-    }
-
     /// Let the slot take shards again under `epoch` (greater than its present one). Used when a volume reopens.
     #[runtime::boxed]
     pub async fn reopen(&self, place: SlotPlace, at: SlotAddress, epoch: Epoch, deadline: Instant) -> Result<(), Error> {

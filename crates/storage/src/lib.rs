@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 pub mod client;
+mod compat;
 mod full_scrub;
 pub mod messages;
 mod pace;

@@ -3,7 +3,7 @@
 use super::{Client, pause};
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::directory::ClusterStanding;
-use crate::level::{LEVEL, LEVEL_2, Obstacle, obstacle, refuse_older};
+use crate::level::{LEVEL, Obstacle, obstacle, refuse_older};
 use crate::{Error, feature};
 use runtime::time::{Instant, now, sleep_until};
 use std::sync::atomic::Ordering;
@@ -24,12 +24,6 @@ impl Client {
             refuse_older(self.inner.leader.rpc(), level);
             self.inner.level.fetch_max(level, Ordering::SeqCst);
         }
-    }
-
-    /// [`require_level_of`](Self::require_level_of) level 2.
-    #[runtime::boxed]
-    pub async fn require_level(&self, deadline: Instant) -> Result<(), Error> {
-        self.require_level_of(LEVEL_2, deadline).await
     }
 
     /// Wait until the cluster has reached `level`. [`Error::Refused`] at once if a node runs an older release; [`Error::Unavailable`] if

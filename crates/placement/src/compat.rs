@@ -1,0 +1,36 @@
+//! Released functions that only forward to their successors. They keep their paths and signatures; product code does not call them.
+
+use crate::level::LEVEL_2;
+use crate::stand_in::{StandInRules, StandIns};
+use crate::{Bootstrap, Changes, Client, Error, RebuildDelays, Service};
+use consensus::Host;
+use runtime::rpc::Rpc;
+use runtime::time::Instant;
+use std::sync::Arc;
+
+impl Service {
+    /// [`start_with_rules`](Self::start_with_rules) with the default stand-in schemes.
+    pub fn start(rpc: Rpc, host: Arc<Host>, bootstrap: Bootstrap, changes: Changes, rebuild_after: impl Into<RebuildDelays>) -> Service {
+        Service::start_with(rpc, host, bootstrap, changes, rebuild_after.into(), StandIns::default())
+    }
+
+    /// As [`start`](Self::start), with the stand-in schemes that this node allows while it leads.
+    pub fn start_with(
+        rpc: Rpc,
+        host: Arc<Host>,
+        bootstrap: Bootstrap,
+        changes: Changes,
+        rebuild_after: RebuildDelays,
+        stand_ins: StandIns,
+    ) -> Service {
+        Service::start_with_rules(rpc, host, bootstrap, changes, rebuild_after, StandInRules::new(stand_ins, false))
+    }
+}
+
+impl Client {
+    /// [`require_level_of`](Self::require_level_of) level 2.
+    #[runtime::boxed]
+    pub async fn require_level(&self, deadline: Instant) -> Result<(), Error> {
+        self.require_level_of(LEVEL_2, deadline).await
+    }
+}
