@@ -18,7 +18,9 @@ use crate::{
 
 pub(crate) use crate::command_versions::{VERSION_2, VERSION_3, VERSION_4, VERSION_5, VERSION_6, VERSION_7};
 
-/// Everything that changes a partition. The comments name the reply.
+/// A change to a partition. The comments name the reply.
+///
+/// Closed: callers match on it, and Raft logs store its encoding. Add commands to [`PartitionCommand`](crate::PartitionCommand).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Command {
     /// Open a bucket's incarnation for the keys of `share`. `()`
@@ -205,7 +207,9 @@ pub fn decode(encoded: &[u8]) -> Option<(Terms, Command)> {
     prefixed::decode(envelope::open::<RequestHead>(encoded)?.1).ok()
 }
 
-/// Everything that can be asked. The comments name the reply.
+/// A read of a partition. The comments name the reply.
+///
+/// Closed: callers match on it, and older releases decode it. Add queries to [`PartitionQuery`](crate::PartitionQuery).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Query {
     /// The current version, or the one that is named. [`crate::FoundVersion`]

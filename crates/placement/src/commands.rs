@@ -62,6 +62,8 @@ pub const LEVEL_9: u32 = 9;
 pub use self::{VERSION_2 as SECOND, VERSION_3 as THIRD, VERSION_4 as FOURTH};
 
 /// What changes the root group's state.
+///
+/// Closed: callers match on it, and Raft logs store its encoding. Add commands to [`RootCommand`](crate::root_messages::RootCommand).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Command {
     /// Bootstrap the cluster. Accepted once; repeating it changes nothing.
@@ -261,6 +263,8 @@ impl Command {
 }
 
 /// A read of the root group's state.
+///
+/// Closed: callers match on it, and older releases decode it. Add queries to [`RootQuery`](crate::root_messages::RootQuery).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Query {
     Bootstrap,

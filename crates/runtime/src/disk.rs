@@ -20,6 +20,8 @@ use std::time::Duration;
 use crate::ticks::{STALL_MAX, await_stall};
 
 /// A pool of a drive's threads. Load on one lane cannot starve another. [`run_metadata`] has a third lane.
+///
+/// Closed: callers match on it. Add lanes to the private `ThreadPool`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Lane {
     /// Everything but the log, queries and applies. These jobs may be many and slow.
