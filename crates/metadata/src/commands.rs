@@ -7,6 +7,7 @@ use protocol::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::command_versions::{VERSION_2, VERSION_3, VERSION_4, VERSION_5, VERSION_6};
 use crate::envelope::{self, RequestHead};
 use crate::extra::{EncodedTerms, Naming};
 use crate::rows::Share;
@@ -15,8 +16,6 @@ use crate::{
     Cursor, Error, GarbageId, ListEntry, ListQuery, ListedVersion, LockChange, NamedPart, Part, Preconditions, Protection, StoredPosition,
     Terms, Upload, UploadQuery, VersionQuery, prefixed,
 };
-
-pub(crate) use crate::command_versions::{VERSION_2, VERSION_3, VERSION_4, VERSION_5, VERSION_6, VERSION_7};
 
 /// A change to a partition. The comments name the reply.
 ///

@@ -17,7 +17,7 @@ pub use rules::{EventRule, EventRules, KeyEnd, RULES_MAX};
 use consensus::RowsMut;
 use protocol::{BucketId, Revision, VersionId, Versioning};
 
-use crate::commands::VERSION_3;
+use crate::command_versions::VERSION_3;
 use crate::error::malformed;
 use crate::rows::{Read, write};
 use crate::{Error, ExpiredItem, ExpiryTarget, bucket, keys, naming, versions};

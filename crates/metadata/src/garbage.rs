@@ -14,7 +14,7 @@ use consensus::RowsMut;
 use protocol::{BlobRef, BucketId, Home, Revision, UploadId};
 use runtime::probe;
 
-use crate::commands::VERSION_6;
+use crate::command_versions::VERSION_6;
 use crate::error::UNPRUNED;
 use crate::ownership::SplitState;
 use crate::range::Range;

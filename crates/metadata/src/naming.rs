@@ -11,7 +11,7 @@ use md5::{Digest, Md5};
 use protocol::{BucketId, RankedId, Revision, Version};
 use serde::{Deserialize, Serialize};
 
-use crate::commands::VERSION_6;
+use crate::command_versions::VERSION_6;
 use crate::error::malformed;
 use crate::rows::{Read, write};
 use crate::{Error, Extra, RankFacts, VersionSource, keys};

@@ -11,7 +11,7 @@ use consensus::RowsMut;
 use protocol::{Body, BucketId, Home, Marker, Record, Version, VersionId, Versioning};
 use runtime::probe;
 
-use crate::commands::VERSION_2;
+use crate::command_versions::VERSION_2;
 use crate::error::malformed;
 use crate::rows::{BucketRow, Read, next_revision};
 use crate::{

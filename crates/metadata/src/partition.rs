@@ -17,7 +17,8 @@ use serde::Serialize;
 
 use crate::admission::{self, Admission};
 use crate::answers::{self, WithExtra};
-use crate::commands::{self, Command, Query, Reply, VERSION_6, VERSION_7};
+use crate::command_versions::{VERSION_6, VERSION_7};
+use crate::commands::{self, Command, Query, Reply};
 use crate::envelope::{self, RequestHead};
 use crate::error::{UNKNOWN_COMMAND, UNKNOWN_QUERY, malformed};
 use crate::events::{self, EventKind};

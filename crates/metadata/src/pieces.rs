@@ -17,7 +17,7 @@ use runtime::probe;
 use std::borrow::Cow;
 use std::ops::Range;
 
-use crate::commands::VERSION_7;
+use crate::command_versions::VERSION_7;
 use crate::rows::{Read, unreadable};
 use crate::{Error, Extra, keys};
 

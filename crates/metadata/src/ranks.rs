@@ -13,7 +13,7 @@ use md5::{Digest, Md5};
 use protocol::{BucketId, RankedId, Revision, Version, Versioning};
 use serde::{Deserialize, Serialize};
 
-use crate::commands::VERSION_6;
+use crate::command_versions::VERSION_6;
 use crate::rows::{BucketRow, Read, write};
 use crate::{Error, Extra, RankFacts, VersionSource, bucket, keys, naming};
 

@@ -6,7 +6,8 @@ use consensus::{Rows, RowsMut, StateMachine};
 use protocol::{BucketId, GroupId, ROOT, wire};
 use serde::{Deserialize, Serialize};
 
-use crate::commands::{self, Command, Reply, VERSION_6};
+use crate::command_versions::VERSION_6;
+use crate::commands::{self, Command, Reply};
 use crate::error::{UNKNOWN_COMMAND, malformed};
 use crate::ownership::{Ownership, SplitPhase, SplitState};
 use crate::range::Range;

@@ -17,7 +17,8 @@ use protocol::record::PartRef;
 use protocol::{Body, BucketId, Checksum, ChecksumKind, Home, Record, Revision, UploadId, Version, Versioning};
 use runtime::probe;
 
-use crate::commands::{Page, VERSION_2};
+use crate::command_versions::VERSION_2;
+use crate::commands::Page;
 use crate::error::malformed;
 use crate::owned::OwnedRows;
 use crate::rows::{

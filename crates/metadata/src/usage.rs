@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
 
-use crate::commands::VERSION_4;
+use crate::command_versions::VERSION_4;
 use crate::error::malformed;
 use crate::rows::{BucketRow, Read, VersionHead, decode_head, write};
 use crate::{Error, Extra, bucket, keys};

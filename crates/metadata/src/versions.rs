@@ -14,7 +14,7 @@ use consensus::RowsMut;
 use protocol::{Body, BucketId, ClassName, RankedId, Revision, Version, VersionId, Versioning};
 use runtime::probe;
 
-use crate::commands::VERSION_2;
+use crate::command_versions::VERSION_2;
 use crate::error::malformed;
 use crate::ranks::CLOCKS_APART_MS_MAX;
 use crate::replication::{VersionChange, note as update_tasks};

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use super::{Client, CommandOutcome, Wait, ranks};
 use crate::answers::{self, WithExtra};
-use crate::commands::{self, Command, Query, Reply, VERSION_3};
+use crate::command_versions::VERSION_3;
+use crate::commands::{self, Command, Query, Reply};
 use crate::error::Reason;
 use crate::replies::{answer_of, reply_of};
 use crate::router::{ASK_PAUSE, Delivery, Served};

@@ -12,7 +12,7 @@ use super::links::edit;
 use super::messages::BATCH_MAX;
 use super::rows::{ERA_SHIFT, Link, LinkRef, Outcome, PlacedVersion, Task, VersionPlace, first_keys, links_of, rules_of, store_links};
 use super::rules::{ReplicationRule, ReplicationRules};
-use crate::commands::VERSION_6;
+use crate::command_versions::VERSION_6;
 use crate::rows::Read;
 use crate::{Error, VersionSource, keys};
 

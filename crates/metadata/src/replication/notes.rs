@@ -8,7 +8,7 @@ use protocol::{BucketId, RankedId, key_hash};
 use serde::{Deserialize, Serialize};
 
 use super::rows::{Link, Outcome, VersionPlace, first_keys, row_key};
-use crate::commands::VERSION_6;
+use crate::command_versions::VERSION_6;
 use crate::rows::{Read, write};
 use crate::{Error, keys};
 

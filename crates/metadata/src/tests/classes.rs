@@ -1,7 +1,7 @@
 //! Storage classes: transitions, restores, overdue uploads, and their stored bytes.
 
 use super::*;
-use crate::commands::{VERSION_3, VERSION_4};
+use crate::command_versions::{VERSION_3, VERSION_4};
 use crate::error::{UNKNOWN_COMMAND, malformed};
 use crate::events::{Event, EventKind, EventRule, EventRules};
 use crate::{

@@ -1,7 +1,8 @@
 //! Events: which commands queue one, the bounds of queues, and their stored bytes.
 
 use super::*;
-use crate::commands::{self, VERSION_3};
+use crate::command_versions::VERSION_3;
+use crate::commands;
 use crate::events::{Backlog, Event, EventKind, EventRule, EventRules, KeyEnd, Origin, QueueSize};
 use crate::{AppliedWrite, Cursor, ExpiryStep, Terms, keys};
 use protocol::Versioning;

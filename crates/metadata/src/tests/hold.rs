@@ -1,7 +1,7 @@
 //! Holds beside the garbage queue.
 
 use super::*;
-use crate::commands::{VERSION_4, VERSION_5};
+use crate::command_versions::{VERSION_4, VERSION_5};
 use crate::hold::{HoldChange, Holds};
 
 fn place(machine: &mut Machine, backup: u64) -> Result<(), Error> {

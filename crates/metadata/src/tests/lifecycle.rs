@@ -118,7 +118,7 @@ fn after_an_acceptance_wrong_times_neither_stop_the_walk_nor_age_an_object() {
     let forget =
         |machine: &mut Machine| [None, None, Some(BUCKET)].map(|after| Partition.apply(&mut machine.rows.rows_mut(), &encoded(after)));
     let mut machine = Machine::with(vec![days(10)], Versioning::Unversioned);
-    machine.rows.set_version(crate::commands::VERSION_7);
+    machine.rows.set_version(crate::command_versions::VERSION_7);
     machine.walk(9000);
     for (key, now_ms) in [("old", 100), ("new", 9000)] {
         machine.put(key, record("e", inline("x"))).unwrap();

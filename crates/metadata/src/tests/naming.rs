@@ -2,7 +2,8 @@
 
 use super::ranks::{deleting, replica, sending};
 use super::*;
-use crate::commands::{Page, VERSION_5, VERSION_6, encode_named};
+use crate::command_versions::{VERSION_5, VERSION_6};
+use crate::commands::{Page, encode_named};
 use crate::error::{UNKNOWN_COMMAND, malformed};
 use crate::events::{Event, EventRule, EventRules};
 use crate::extra::Naming;

@@ -3,7 +3,7 @@
 use super::golden::hex;
 use super::ranks::{deleting, replica, sending};
 use super::*;
-use crate::commands::{VERSION_6, VERSION_7};
+use crate::command_versions::{VERSION_6, VERSION_7};
 use crate::replication::{LinkPage, ReplicationCommand, ReplicationQuery, ReplicationRule, ReplicationRules};
 use crate::restoring::RestoreMark;
 use crate::{Extra, Lock, Replica, Rewrap, Terms, Time, keys};

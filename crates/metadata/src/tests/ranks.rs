@@ -1,7 +1,8 @@
 //! Ranked buckets: ids, order, listings, lifecycles and stored bytes.
 
 use super::*;
-use crate::commands::{Page, VERSION_4, VERSION_5};
+use crate::command_versions::{VERSION_4, VERSION_5};
+use crate::commands::Page;
 use crate::error::{UNKNOWN_COMMAND, malformed};
 use crate::rows::Read;
 use crate::usage::UsageCounts;

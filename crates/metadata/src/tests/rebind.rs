@@ -1,7 +1,7 @@
 //! Rebind beside the commands of clients, and the walk that feeds it.
 
 use super::*;
-use crate::commands::{VERSION_3, VERSION_4};
+use crate::command_versions::{VERSION_3, VERSION_4};
 use crate::{AppliedWrite, ClassedPage, Extra, Rebind, StoredEntry, StoredPosition, Terms, keys};
 use protocol::ClassName;
 

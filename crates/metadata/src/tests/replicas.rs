@@ -2,7 +2,7 @@
 
 use super::ranks::{deleting, old_replica, replica, sending};
 use super::*;
-use crate::commands::VERSION_5;
+use crate::command_versions::VERSION_5;
 use crate::events::{Event, EventRule, EventRules};
 use crate::{AppliedWrite, BucketLock, Extra, Lock, LockMode, Protection, Replica, Retention, TaggedVersion, Terms, Time, alias_of, keys};
 use protocol::{RankedId, Versioning};

@@ -1,7 +1,7 @@
 //! Replication tasks: what makes and ends them, and their stored bytes.
 
 use super::*;
-use crate::commands::{VERSION_5, VERSION_6};
+use crate::command_versions::{VERSION_5, VERSION_6};
 use crate::replication::*;
 use crate::{AppliedWrite, Cursor, ExpiryStep, Replica, Terms, keys};
 use ReplicationStatus::{Completed, Failed, Pending};

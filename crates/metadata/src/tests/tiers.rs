@@ -1,7 +1,7 @@
 //! Access tiers: what cools and warms a version, and their stored bytes. Days last 10 ms.
 
 use super::*;
-use crate::commands::{VERSION_5, VERSION_6};
+use crate::command_versions::{VERSION_5, VERSION_6};
 use crate::error::{UNKNOWN_COMMAND, malformed};
 use crate::tiers::{ColdAmounts, DueTiers, TierClock, TierRules};
 use crate::{

@@ -2,7 +2,7 @@
 
 use super::ranks::{replica, sending};
 use super::*;
-use crate::commands::{VERSION_3, VERSION_4, VERSION_5, VERSION_6};
+use crate::command_versions::{VERSION_3, VERSION_4, VERSION_5, VERSION_6};
 use crate::rows::{PartRow, Read, UploadRow};
 use crate::usage::weight::{ExcessWeight, WeighedUsage, WeightRow};
 use crate::usage::{Amount, Breakdown, UsageCounts, UsageRow};

@@ -15,7 +15,7 @@ use std::ops::AddAssign;
 
 use super::seed::{Tally, sum_parts};
 use super::{BUCKETS_MAX, Sign, UsageCounts};
-use crate::commands::VERSION_6;
+use crate::command_versions::VERSION_6;
 use crate::error::malformed;
 use crate::rows::{Read, UploadRow, decode_with, unreadable, write};
 use crate::{Error, Extra, Upload, bucket, keys};

@@ -1,7 +1,7 @@
 //! Bytes of the rows, commands and envelopes of a split. If a test here fails, the format changed.
 
 use super::*;
-use crate::commands::VERSION_5;
+use crate::command_versions::VERSION_5;
 use crate::keys;
 use crate::ownership::PruneStage;
 use crate::rows::{GarbageRow, decode};

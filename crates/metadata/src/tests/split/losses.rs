@@ -1,7 +1,7 @@
 //! The rows of lost objects and of their search, also across splits and restores.
 
 use super::*;
-use crate::commands::VERSION_7;
+use crate::command_versions::VERSION_7;
 use crate::losses::LossCommand::{AdvanceSearch, BeginSearch, Clear, RequestSearch};
 use crate::losses::{self, LossCommand, LossPage};
 use crate::staging::PartitionAmendment;

@@ -9,7 +9,8 @@ mod restores;
 mod routing;
 
 use super::*;
-use crate::commands::{VERSION_6, encode_named};
+use crate::command_versions::VERSION_6;
+use crate::commands::encode_named;
 use crate::envelope::{self, ReplyHead, RequestHead};
 use crate::extra::Naming;
 use crate::split::median::MedianSearch;

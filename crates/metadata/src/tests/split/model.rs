@@ -4,8 +4,8 @@
 //! byte by byte.
 
 use super::*;
+use crate::command_versions::VERSION_7;
 use crate::commands::Page;
-use crate::commands::VERSION_7;
 use crate::events::{Backlog, EventRule, EventRules, Origin};
 use crate::families::{self, FamilyRule};
 use crate::hold::HoldChange;

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::catalog::CatalogEntry;
-use crate::commands::{Page, VERSION_5};
+use crate::command_versions::VERSION_5;
+use crate::commands::Page;
 use crate::error::{UNKNOWN_COMMAND, malformed};
 use crate::hold::{HoldChange, Holds};
 use crate::replication::{

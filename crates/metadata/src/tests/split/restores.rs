@@ -1,7 +1,7 @@
 //! Recoveries and restores of partitions that have split, or may have.
 
 use super::*;
-use crate::commands::VERSION_5;
+use crate::command_versions::VERSION_5;
 use crate::keys;
 use crate::split::Ownership;
 use crate::staging::{MaybeSplitPartition, PartitionAmendment, SurvivingRange};
