@@ -4,7 +4,6 @@
 //! - A slot is in the map only when its file and its directory entry are durable.
 //! - A slot serves nothing until it is recovered. Recovery runs on the first request, or in the background.
 
-use crate::horizon;
 use crate::index;
 use crate::partial::{self, PartialFiles};
 use crate::slot::{Admission, Slot};
@@ -12,6 +11,7 @@ use crate::slot_file::{SlotFile, file_name};
 use crate::slot_header::NEWER;
 use crate::unread::UnreadSlot;
 use crate::{Error, Refusal};
+use crate::{START_AGAIN, horizon};
 use protocol::layout::SlotAddress;
 use protocol::limits::takes_slots;
 use protocol::{BlobId, Epoch, Generation, Scheme, SlotIndex, VolumeId};
@@ -224,7 +224,7 @@ impl Drive {
         if (self.files_left)() > 0 {
             return Ok(());
         }
-        let detail = format!("{}: too many open files; raise the limit (ulimit -n) and start again", self.disk.label());
+        let detail = format!("{}: too many open files; raise the limit (ulimit -n) and {START_AGAIN}", self.disk.label());
         self.short.call_once(|| tracing::error!("{detail}: until then some slots are not served"));
         Err(Refusal::NotReady { detail })
     }

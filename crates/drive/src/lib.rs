@@ -41,6 +41,9 @@ use protocol::Epoch;
 
 /// Unit of writing: a drive writes a sector wholly or not at all. Part of the formats.
 pub const SECTOR_BYTES: usize = 512;
+/// These words are in the text of an error that lasts until the node restarts. Nodes send such errors to each other as text, and the
+/// reader searches for these words, so they must not change.
+pub const START_AGAIN: &str = "start again";
 /// A hard disk passes over so many bytes in the time of a seek.
 const SEEK_BYTES: u64 = 1 << 20;
 

@@ -2,7 +2,7 @@
 //!
 //! Invariants: a torn write always leaves one copy intact. No mount number is used twice.
 
-use crate::{Error, SECTOR_BYTES, crc_holds, seal_with_crc};
+use crate::{Error, SECTOR_BYTES, START_AGAIN, crc_holds, seal_with_crc};
 use bytes::{Buf, BufMut};
 use protocol::{ClusterId, DriveId};
 use runtime::disk::{self, Disk, Open};
@@ -137,7 +137,7 @@ pub fn mount(disk: &Arc<dyn Disk>, cluster: ClusterId, drive: DriveId) -> Result
     match inspect(disk)? {
         Inspection::Empty => {
             return refuse(format!(
-                "empty: drive {drive} of cluster {cluster} should be here. Is its file system mounted? Bring it back and start again"
+                "empty: drive {drive} of cluster {cluster} should be here. Is its file system mounted? Bring it back and {START_AGAIN}"
             ));
         }
         Inspection::Foreign { example } => {
