@@ -96,7 +96,7 @@ enum Attempt {
 }
 
 /// The order in which the replicas of a group are asked.
-struct Tour {
+struct ReplicaOrder {
     group: GroupId,
     /// Of the configuration that is toured.
     version: u64,
@@ -159,7 +159,7 @@ impl Client {
             counter: session.id.counter,
             lowest_unfinished: session.lowest_unfinished,
         });
-        let mut calls = Calls::new(self, self.tour(group)?, Purpose::Command(word), command, deadline);
+        let mut calls = Calls::new(self, self.replica_order(group)?, Purpose::Command(word), command, deadline);
         let mut unknown: Option<String> = None;
         let mut reason = "no time was left".to_owned();
         let mut busy = false;
@@ -201,9 +201,9 @@ impl Client {
     /// busy: more retries would multiply the load that is being shed. Also if a replica is still at work at `deadline`.
     #[runtime::boxed]
     pub async fn read(&self, group: GroupId, query: Bytes, deadline: Instant) -> Result<Bytes, Error> {
-        let tour = self.tour(group)?;
-        let (begun, first) = (time::now(), tour.place().replica);
-        let mut calls = Calls::new(self, tour, Purpose::Query, query, deadline);
+        let order = self.replica_order(group)?;
+        let (begun, first) = (time::now(), order.place().replica);
+        let mut calls = Calls::new(self, order, Purpose::Query, query, deadline);
         let mut reason = None;
         let (mut busy, mut turned_away) = (false, false);
         self.inner.hedges.earn();
@@ -229,40 +229,40 @@ impl Client {
         Err(if busy || calls.was_slow() { Error::Busy { group } } else { Error::Unavailable { group, reason } })
     }
 
-    fn tour(&self, group: GroupId) -> Result<Tour, Error> {
+    fn replica_order(&self, group: GroupId) -> Result<ReplicaOrder, Error> {
         let leader = self.inner.leaders.lock().expect("no holder panics").get(&group).copied();
-        let tour = Tour::of(group, &self.known(group)?, leader, self.inner.rpc.node());
-        tour.ok_or_else(|| Error::Unavailable { group, reason: "it has no voters".to_owned() })
+        let order = ReplicaOrder::of(group, &self.known(group)?, leader, self.inner.rpc.node());
+        order.ok_or_else(|| Error::Unavailable { group, reason: "it has no voters".to_owned() })
     }
 
-    /// Go on to another replica; with what is known of the group by then, or can be learned, if `tour` looks outdated.
-    async fn go_on(&self, tour: &mut Tour, hint: Option<ReplicaId>, deadline: Instant) {
+    /// Go on to another replica; with what is known of the group by then, or can be learned, if `order` looks outdated.
+    async fn try_next_replica(&self, order: &mut ReplicaOrder, hint: Option<ReplicaId>, deadline: Instant) {
         let until = deadline.min(time::now() + DOUBT);
-        if hint.is_some_and(|hint| tour.find(hint).is_none()) {
-            self.ask_members(tour.group, tour.place().node, until).await;
+        if hint.is_some_and(|hint| order.find(hint).is_none()) {
+            self.ask_members(order.group, order.place().node, until).await;
         }
         // Also after a hint: its giver may not know the new members either.
-        if (tour.asked + 1).is_multiple_of(tour.voters.len()) {
-            tour.rounds += 1;
+        if (order.asked + 1).is_multiple_of(order.voters.len()) {
+            order.rounds += 1;
             // An election ends sooner than the second round; a group that moved to other nodes while this one was away does not.
-            if tour.rounds > 1 && self.may_search(tour.group) {
-                self.ask_all_members(tour.group, until).await;
-            } else if std::mem::take(&mut tour.doubted) {
-                let nodes: BTreeSet<NodeId> = tour.voters.iter().map(|place| place.node).collect();
-                self.ask_nodes(tour.group, nodes, until).await;
+            if order.rounds > 1 && self.may_search(order.group) {
+                self.ask_all_members(order.group, until).await;
+            } else if std::mem::take(&mut order.doubted) {
+                let nodes: BTreeSet<NodeId> = order.voters.iter().map(|place| place.node).collect();
+                self.ask_nodes(order.group, nodes, until).await;
             }
         }
-        if let Ok(known) = self.known(tour.group)
-            && known.version > tour.version
+        if let Ok(known) = self.known(order.group)
+            && known.version > order.version
         {
             runtime::probe!("consensus-client-learned-members");
-            tour.version = known.version;
-            tour.voters = known.with_vote().copied().collect();
-            tour.silent.clear();
-            (tour.asked, tour.next) = (0, hint.and_then(|hint| tour.find(hint)).unwrap_or(0));
+            order.version = known.version;
+            order.voters = known.with_vote().copied().collect();
+            order.silent.clear();
+            (order.asked, order.next) = (0, hint.and_then(|hint| order.find(hint)).unwrap_or(0));
             return;
         }
-        tour.follow(hint, deadline).await;
+        order.follow(hint, deadline).await;
     }
 
     /// Whether a search of all nodes for `group` is due. If so, the next one is postponed.
@@ -311,10 +311,10 @@ impl Client {
     }
 }
 
-impl Tour {
-    /// A tour of the possible leaders, for a client on `node`; `None` if there are no voters.
-    fn of(group: GroupId, members: &Members, leader: Option<ReplicaId>, node: NodeId) -> Option<Tour> {
-        let mut tour = Tour {
+impl ReplicaOrder {
+    /// The order of the possible leaders, for a client on `node`; `None` if there are no voters.
+    fn of(group: GroupId, members: &Members, leader: Option<ReplicaId>, node: NodeId) -> Option<ReplicaOrder> {
+        let mut order = ReplicaOrder {
             group,
             version: members.version,
             voters: members.with_vote().copied().collect(),
@@ -326,9 +326,9 @@ impl Tour {
             doubted: false,
         };
         // Nothing known: a replica in this process, if there is one, knows where its leader is.
-        let own = || tour.voters.iter().position(|voter| voter.node == node);
-        tour.next = leader.and_then(|leader| tour.find(leader)).or_else(own).unwrap_or(0);
-        (!tour.voters.is_empty()).then_some(tour)
+        let own = || order.voters.iter().position(|voter| voter.node == node);
+        order.next = leader.and_then(|leader| order.find(leader)).or_else(own).unwrap_or(0);
+        (!order.voters.is_empty()).then_some(order)
     }
 
     fn place(&self) -> ReplicaPlace {

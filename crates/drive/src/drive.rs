@@ -329,7 +329,7 @@ impl Drive {
                     Ok(()) | Err(disk::Error::NotFound { .. }) => {}
                     Err(error) => return Err(error.into()),
                 }
-                file.take_name(suffix)?;
+                file.rename_into_place(suffix)?;
             }
         }
         // A drive without a real file system does not say what its holes have freed already.

@@ -209,7 +209,7 @@ impl Filling {
         if let Some(former) = self.former().await? {
             for blob in lost {
                 let _turn = turn().await;
-                if let Some((shard, bytes)) = former.read_remains(*blob).await? {
+                if let Some((shard, bytes)) = former.read_damaged(*blob).await? {
                     runtime::probe!("drive: the remains of a lost blob were kept");
                     self.run(move |file| file.add_remains(shard, bytes)).await?;
                 }

@@ -51,11 +51,11 @@ pub(crate) struct Admission {
 
 impl Admission {
     pub(crate) fn new() -> Arc<Admission> {
-        let grains = |bytes: usize| Arc::new(Semaphore::new(bytes / GRAIN_BYTES));
+        let semaphore = |bytes: usize| Arc::new(Semaphore::new(bytes / GRAIN_BYTES));
         Arc::new(Admission {
-            queued: grains(QUEUED_BYTES_MAX),
-            reading: grains(READING_BYTES_MAX),
-            accepted: grains(ACCEPTED_BYTES_MAX),
+            queued: semaphore(QUEUED_BYTES_MAX),
+            reading: semaphore(READING_BYTES_MAX),
+            accepted: semaphore(ACCEPTED_BYTES_MAX),
             streaming: Arc::new(Semaphore::new(1)),
             allows_large_slots: Arc::default(),
         })
@@ -63,10 +63,12 @@ impl Admission {
 
     /// Room for an append, unless the drive is too far behind.
     async fn admit(&self, bytes: usize) -> Option<AppendPermit> {
-        let queued = self.queued.clone().try_acquire_many_owned(grains(bytes)).ok()?;
-        let accepted = match self.accepted.clone().try_acquire_many_owned(grains(bytes)) {
+        let queued = self.queued.clone().try_acquire_many_owned(permit_count(bytes)).ok()?;
+        let accepted = match self.accepted.clone().try_acquire_many_owned(permit_count(bytes)) {
             Ok(accepted) => accepted,
-            Err(_) => timeout(STALLED_AFTER, self.accepted.clone().acquire_many_owned(grains(bytes))).await.ok()?.expect("never closed"),
+            Err(_) => {
+                timeout(STALLED_AFTER, self.accepted.clone().acquire_many_owned(permit_count(bytes))).await.ok()?.expect("never closed")
+            }
         };
         Some([queued, accepted])
     }
@@ -84,7 +86,7 @@ impl Admission {
 
 type AppendPermit = [OwnedSemaphorePermit; 2];
 
-fn grains(bytes: usize) -> u32 {
+fn permit_count(bytes: usize) -> u32 {
     u32::try_from(bytes / GRAIN_BYTES + 1).expect("no request has 4 KiB * 4 Gi")
 }
 
@@ -198,7 +200,7 @@ impl Slot {
     /// As [`read`](Self::read), but `verifier` verifies the blocks.
     pub async fn read_for(&self, verifier: Verifier, blob: BlobId, first: u32, count: u32) -> Result<Blocks, Refusal> {
         let bytes = (count as usize).saturating_mul(SHARD_BLOCK_BYTES).min(READING_BYTES_MAX / 2);
-        let permit = self.admission.reading.clone().acquire_many_owned(grains(bytes)).await.expect("never closed");
+        let permit = self.admission.reading.clone().acquire_many_owned(permit_count(bytes)).await.expect("never closed");
         self.open()?;
         let file = self.file.clone();
         // The job holds the permit even if the caller gives up. This bounds the drive's queue.
@@ -294,7 +296,7 @@ impl Slot {
     }
 
     /// The record of `blob` with all its damage; `None` without an intact header. Each block is a job: a bad sector takes seconds.
-    pub(crate) async fn read_remains(&self, blob: BlobId) -> Result<Option<(Shard, Bytes)>, Refusal> {
+    pub(crate) async fn read_damaged(&self, blob: BlobId) -> Result<Option<(Shard, Bytes)>, Refusal> {
         let Some((entry, shard)) = self.ask(move |file| file.read_record_header(blob)).await? else { return Ok(None) };
         let mut bytes = Vec::with_capacity(shard.bytes());
         for index in 0..shard.block_checksums.len() {

@@ -193,7 +193,7 @@ impl SlotFile {
     pub fn create(disk: &Arc<dyn Disk>, at: SlotAddress, epoch: Epoch, scheme: Scheme) -> Result<SlotFile, Refusal> {
         // Write under a temporary name first, so that a file with the final name always has its headers.
         let file = SlotFile::begin(disk, at, epoch, scheme, false, "new")?;
-        file.take_name("new")?;
+        file.rename_into_place("new")?;
         Ok(file)
     }
 
@@ -244,7 +244,7 @@ impl SlotFile {
     }
 
     /// Give a slot that was begun under `suffix` its name, durably. A file that has it is replaced.
-    pub(crate) fn take_name(&self, suffix: &str) -> Result<(), Refusal> {
+    pub(crate) fn rename_into_place(&self, suffix: &str) -> Result<(), Refusal> {
         self.disk.rename(&format!("{}.{suffix}", self.name), &self.name)?;
         blocking_waypoint("drive-slot-renamed");
         self.disk.sync_dir("slots")?;

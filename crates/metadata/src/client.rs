@@ -51,7 +51,7 @@ const ASK_WAIT: Duration = Duration::from_secs(2);
 #[derive(Clone)]
 pub struct Client {
     router: Router,
-    numbers: Arc<Numbers>,
+    counters: Arc<WriterCounters>,
     /// What its commands bring. `None`: the default.
     terms: Option<Arc<Terms>>,
     naming: Naming,
@@ -92,7 +92,7 @@ impl<T> CommandOutcome<T> {
 /// More commands for one partition, and more blobs, than a writer averages in a millisecond.
 const NUMBERS_PER_MS: u64 = 64;
 
-struct Numbers {
+struct WriterCounters {
     writer: WriterId,
     sessions: Sessions,
     /// Uploads begun so far; with the writer id it makes upload ids.
@@ -109,14 +109,14 @@ impl Client {
     /// the client: of two that count their commands apart, one would be refused.
     pub fn new(groups: consensus::Client, writer: WriterId) -> Client {
         let base = runtime::time::wall_ms().wrapping_mul(NUMBERS_PER_MS);
-        let numbers = Arc::new(Numbers { writer, sessions: Sessions::new(writer, base), uploads: AtomicU64::new(0) });
-        Client { router: Router::new(groups), numbers, terms: None, naming: Naming::default(), drops_part_bodies: false }
+        let counters = Arc::new(WriterCounters { writer, sessions: Sessions::new(writer, base), uploads: AtomicU64::new(0) });
+        Client { router: Router::new(groups), counters, terms: None, naming: Naming::default(), drops_part_bodies: false }
     }
 
     /// The writer numbers its commands and blobs upwards from this, which follows the time of its start. A root group that was set back to
     /// a snapshot gives writer ids out again, while partitions may still have the replies to their commands, and slots their tombstones.
     pub fn counter_base(&self) -> u64 {
-        self.numbers.sessions.base
+        self.counters.sessions.base
     }
 
     /// The same client, whose commands bring `terms`. Unless those are the default, a partition with a replica of an older release refuses

@@ -35,7 +35,7 @@ pub(crate) fn put(
     let protection = protection::of(rows, bucket)?;
     protection::check_new(&protection, &terms.extra)?;
     let (newest_extra, newest) = versions::chosen(rows, bucket, key, None)?.unzip();
-    judge(conditions, newest.as_ref().and_then(object))?;
+    check_preconditions(conditions, newest.as_ref().and_then(object))?;
     blob::check_new(rows, blobs_of(&record.body))?;
     let extra = protection::with_default(&protection, terms.extra, terms.time)?;
 
@@ -65,10 +65,10 @@ pub(crate) fn delete(
     let mut row = bucket::writable(rows, bucket, key)?;
     let (extra, found) = versions::chosen(rows, bucket, key, deletion.version)?.unzip();
     if deletion.version.is_none() || rows.version() < VERSION_2 {
-        judge(&deletion.conditions, found.as_ref().and_then(object))?;
+        check_preconditions(&deletion.conditions, found.as_ref().and_then(object))?;
     } else if found.is_some() {
         // A missing version skips the check: an earlier try may have removed it and changed the current version.
-        judge(&deletion.conditions, versions::newest(rows, bucket, key)?.as_ref().and_then(object))?;
+        check_preconditions(&deletion.conditions, versions::newest(rows, bucket, key)?.as_ref().and_then(object))?;
     }
     if deletion.version.is_none() && row.versioning != Versioning::Unversioned {
         let revision = next_revision(rows)?;
@@ -126,7 +126,7 @@ pub(crate) fn object(version: &Version) -> Option<&Record> {
 }
 
 /// Whether the conditions hold for the current version.
-pub(crate) fn judge(conditions: &Preconditions, current: Option<&Record>) -> Result<(), Error> {
+pub(crate) fn check_preconditions(conditions: &Preconditions, current: Option<&Record>) -> Result<(), Error> {
     let names = |etags: &Etags, record: &Record| match etags {
         Etags::Any => true,
         Etags::Of(etags) => etags.contains(&record.etag),

@@ -59,7 +59,7 @@ impl StateMachine for Partition {
         let (state, known) = match (SplitState::find(rows), known) {
             (Err(error), _) => return applied::<()>(rows, Err(error)),
             (Ok(None), Some((prefix, command))) | (_, Some((prefix, command @ Command::Split(_)))) if head.is_none() => {
-                return Partition::carry_out(rows, prefix, command);
+                return Partition::apply_command(rows, prefix, command);
             }
             (Ok(None), None) if head.is_none() => return apply_partition_command(rows, encoded),
             (Ok(None), _) => return unknown(rows),
@@ -68,7 +68,7 @@ impl StateMachine for Partition {
         enveloped(admission::of_command(&state, head.as_ref(), known.as_ref().map(|(_, command)| command)), || {
             let Some((prefix, mut command)) = known else { return apply_partition_command(rows, encoded) };
             match admission::confine(&state.ownership.range, &mut command) {
-                Ok(()) => Partition::carry_out(rows, prefix, command),
+                Ok(()) => Partition::apply_command(rows, prefix, command),
                 Err(error) => applied::<()>(rows, Err(error)),
             }
         })
@@ -113,7 +113,7 @@ impl StateMachine for Partition {
 
 impl Partition {
     /// Apply a command that the partition's range and phase admit.
-    pub(crate) fn carry_out(rows: &mut RowsMut<'_>, (mut terms, naming): (Terms, Naming), command: Command) -> Vec<u8> {
+    pub(crate) fn apply_command(rows: &mut RowsMut<'_>, (mut terms, naming): (Terms, Naming), command: Command) -> Vec<u8> {
         if let Err(error) = guard::check(rows, &terms, &command) {
             return applied::<()>(rows, Err(error));
         }

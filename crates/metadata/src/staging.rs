@@ -41,7 +41,7 @@ impl PartitionAmendment {
                     return Ok(());
                 }
                 let reply: Reply<()> =
-                    wire::decode(&Partition::carry_out(rows, Default::default(), command)).map_err(|_| malformed("not a setting"))?;
+                    wire::decode(&Partition::apply_command(rows, Default::default(), command)).map_err(|_| malformed("not a setting"))?;
                 reply.result.or_else(|error| if error == Error::StaleAttempt { Ok(()) } else { Err(error) })
             }),
             PartitionAmendment::Finish { deleted, backup_ms } => {

@@ -111,7 +111,7 @@ pub(crate) fn complete(
         return repeated(rows, bucket, key, upload, &completion.parts);
     };
     let (newest_extra, newest) = versions::chosen(rows, bucket, key, None)?.unzip();
-    object::judge(&completion.conditions, newest.as_ref().and_then(object::object))?;
+    object::check_preconditions(&completion.conditions, newest.as_ref().and_then(object::object))?;
     let extra = protection::with_default(&protection::of(rows, bucket)?, extra, time)?;
 
     let revision = next_revision(rows)?;

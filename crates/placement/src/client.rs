@@ -168,7 +168,7 @@ impl Client {
             CacheLookup::Stale(map) => Some(map),
             CacheLookup::Absent => None,
         };
-        let fetched = self.fetch_map(patience(stale.is_some(), deadline)).await.map(|(_, map)| map);
+        let fetched = self.fetch_map(refresh_deadline(stale.is_some(), deadline)).await.map(|(_, map)| map);
         let map = or_stale(fetched, stale)?;
         self.caches().touch_map();
         Ok(map)
@@ -218,9 +218,9 @@ impl Client {
     /// Begin a deletion under a new attempt: state Deleting.
     #[runtime::boxed]
     pub async fn begin_delete_bucket(&self, name: &str, deadline: Instant) -> Result<Bucket, Error> {
-        self.doubt_bucket(name);
+        self.mark_bucket_stale(name);
         let begun = self.bucket_command(Command::BeginDeleteBucket { name: name.to_string() }, deadline).await;
-        self.doubt_bucket(name);
+        self.mark_bucket_stale(name);
         if let Ok(begun) = &begun {
             runtime::probe::never_twice("bucket attempt", &[begun.attempt]);
         }
@@ -239,7 +239,7 @@ impl Client {
     #[runtime::boxed]
     pub async fn take_over_bucket(&self, name: &str, attempt: u64, deadline: Instant) -> Result<Bucket, Error> {
         let taken = self.bucket_command(Command::TakeOverBucket { name: name.to_string(), attempt }, deadline).await;
-        self.doubt_bucket(name);
+        self.mark_bucket_stale(name);
         if let Ok(taken) = &taken {
             runtime::probe::never_twice("bucket attempt", &[taken.attempt]);
         }
@@ -260,7 +260,7 @@ impl Client {
     #[runtime::boxed]
     pub async fn begin_set_versioning(&self, name: &str, versioning: Option<Versioning>, deadline: Instant) -> Result<Bucket, Error> {
         let begun = self.bucket_command(Command::BeginSetVersioning { name: name.to_string(), versioning }, deadline).await;
-        self.doubt_bucket(name);
+        self.mark_bucket_stale(name);
         begun
     }
 
@@ -290,7 +290,7 @@ impl Client {
     }
 
     async fn fetch_bucket(&self, name: &str, stale: Option<Arc<Bucket>>, deadline: Instant) -> Result<Arc<Bucket>, Error> {
-        let fetched = match self.query(Query::Bucket { name: name.to_string() }, patience(stale.is_some(), deadline)).await {
+        let fetched = match self.query(Query::Bucket { name: name.to_string() }, refresh_deadline(stale.is_some(), deadline)).await {
             Ok((_, Reply::Bucket(Bucket { state: BucketState::Creating, .. }))) => Err(Error::NoSuchBucket),
             Ok((revision, Reply::Bucket(bucket))) => {
                 let bucket = Arc::new(bucket);
@@ -322,8 +322,8 @@ impl Client {
         self.caches().forget_bucket(name);
     }
 
-    fn doubt_bucket(&self, name: &str) {
-        self.caches().doubt_bucket(name);
+    fn mark_bucket_stale(&self, name: &str) {
+        self.caches().mark_bucket_stale(name);
     }
 
     /// Buckets that exist (Live, or Deleting until removed) with names after `after` in order, at most `max` and at
@@ -364,7 +364,7 @@ impl Client {
         let answer = self
             .inner
             .leader
-            .ask_unless(&LeaderRequest::Volumes { avoid: avoid.to_vec() }, enough, patience(spare.is_some(), deadline))
+            .ask_unless(&LeaderRequest::Volumes { avoid: avoid.to_vec() }, enough, refresh_deadline(spare.is_some(), deadline))
             .await;
         let volumes = match answer {
             Ok(LeaderReply::Volumes(volumes)) => Ok(volumes.into_iter().map(Arc::new).collect::<Vec<_>>()),
@@ -408,7 +408,7 @@ impl Client {
             CacheLookup::Stale(volume) => Some(volume),
             CacheLookup::Absent => None,
         };
-        let fetched = self.fetch_volume(volume, patience(stale.is_some(), deadline)).await;
+        let fetched = self.fetch_volume(volume, refresh_deadline(stale.is_some(), deadline)).await;
         let volume = or_stale(fetched, stale)?;
         // Reset the age of a stale entry too. Otherwise every read would wait for an unreachable root.
         self.caches().touch_volume(volume.id);
@@ -512,7 +512,7 @@ impl Client {
 
     async fn done(&self, name: &str, command: Command, deadline: Instant) -> Result<(), Error> {
         let reply = self.command(command, deadline).await;
-        self.doubt_bucket(name);
+        self.mark_bucket_stale(name);
         match reply? {
             (_, Reply::Done) => Ok(()),
             (_, other) => Err(applied_somehow(&other)),
@@ -611,7 +611,7 @@ fn or_stale<T>(fetched: Result<T, Error>, stale: Option<T>) -> Result<T, Error> 
 }
 
 /// Until when to wait for the root: not long, if a stale entry would do.
-fn patience(stale: bool, deadline: Instant) -> Instant {
+fn refresh_deadline(stale: bool, deadline: Instant) -> Instant {
     if stale { deadline.min(now() + PATIENCE) } else { deadline }
 }
 

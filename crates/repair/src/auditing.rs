@@ -108,7 +108,7 @@ impl Auditor {
                     continue;
                 }
                 let mut tally = VolumeTally::default();
-                let found = self.unnamed(id, room, &mut tally).await.inspect(|_| _ = limit.0.insert(id, tally));
+                let found = self.unreferenced(id, room, &mut tally).await.inspect(|_| _ = limit.0.insert(id, tally));
                 job.note(found.as_ref().map(drop).map_err(|error| format!("volume {id}: {error}")));
                 if let Some(blobs) = found.ok().filter(|blobs| !blobs.is_empty()) {
                     noted.insert(id, OrphanCandidates { since: now(), tries: TRIES, blobs });
@@ -146,7 +146,7 @@ impl Auditor {
                 noted.iter().filter(|(_, noted)| held.is_none() && since(noted.since) >= self.after).map(|(id, _)| *id).collect();
             for id in due {
                 let Some(OrphanCandidates { tries, blobs, .. }) = noted.remove(&id) else { continue };
-                if let Err(error) = self.bury(id, &blobs).await {
+                if let Err(error) = self.delete_shards(id, &blobs).await {
                     tracing::debug!(volume = %id, error, "orphan blobs could not be deleted yet");
                     if tries > 1 {
                         noted.insert(id, OrphanCandidates { since: now(), tries: tries - 1, blobs });
@@ -176,7 +176,7 @@ impl Auditor {
     }
 
     /// Up to `room` unreferenced blobs of a volume, with the size of their shards. Empty if another node audits the volume.
-    async fn unnamed(&self, id: VolumeId, room: usize, tally: &mut VolumeTally) -> Result<Vec<(BlobId, u64)>, String> {
+    async fn unreferenced(&self, id: VolumeId, room: usize, tally: &mut VolumeTally) -> Result<Vec<(BlobId, u64)>, String> {
         let volume = self.at_rest(id).await?;
         let answers = self.fence(&volume).await;
         let first = answers.iter().zip(&volume.slots).find(|(answer, _)| answer.is_ok());
@@ -185,8 +185,8 @@ impl Auditor {
         }
         let mut sources = Sources::open(self.storage.clone(), &volume, Vec::new()).await;
         let page_max = runtime::shrinkable("audit-page", ASKED_AT_ONCE, 16);
-        let (mut unnamed, mut not_at_home, mut is_last) = (Vec::new(), BTreeMap::new(), false);
-        while unnamed.len() < room && !is_last {
+        let (mut unreferenced, mut not_at_home, mut is_last) = (Vec::new(), BTreeMap::new(), false);
+        while unreferenced.len() < room && !is_last {
             let begun = now();
             let mut listed = BTreeMap::new();
             while listed.len() < page_max
@@ -198,26 +198,26 @@ impl Auditor {
             tally.blobs += listed.len() as u64;
             let homes = by_home(&self.walks, listed.iter().map(|(blob, (_, home))| (*blob, *home)), &self.partitions);
             for (owners, asked) in homes {
-                let named = owners.references(&asked, WAIT).await.map_err(|error| error.to_string())?;
-                named.iter().for_each(|blob| _ = listed.remove(blob));
+                let referenced = owners.references(&asked, WAIT).await.map_err(|error| error.to_string())?;
+                referenced.iter().for_each(|blob| _ = listed.remove(blob));
             }
             not_at_home.append(&mut listed);
             // Even about no blob: only an earlier answer of a partition can show later that it has gone back.
             if not_at_home.len() >= page_max || (is_last && tally.blobs > 0) {
-                let named = self.named(not_at_home.keys().copied().collect()).await?;
-                for (blob, (bytes, home)) in std::mem::take(&mut not_at_home).into_iter().filter(|(blob, _)| !named.contains(blob)) {
+                let referenced = self.referenced(not_at_home.keys().copied().collect()).await?;
+                for (blob, (bytes, home)) in std::mem::take(&mut not_at_home).into_iter().filter(|(blob, _)| !referenced.contains(blob)) {
                     tally.add_orphan(home);
-                    unnamed.push((blob, bytes));
+                    unreferenced.push((blob, bytes));
                 }
             }
             sleep(since(begun) * REST).await;
         }
-        unnamed.truncate(room);
-        Ok(unnamed)
+        unreferenced.truncate(room);
+        Ok(unreferenced)
     }
 
     /// Delete the candidates that are not referenced and never can be. The error says why that is uncertain or incomplete.
-    async fn bury(&self, id: VolumeId, noted: &[(BlobId, u64)]) -> Result<(), String> {
+    async fn delete_shards(&self, id: VolumeId, noted: &[(BlobId, u64)]) -> Result<(), String> {
         self.at_rest(id).await?;
         check_founding(&self.placement, &self.partitions, soon()).await?;
         // A floor would keep a recovered partition from taking back the copies that it has forgotten.
@@ -237,8 +237,8 @@ impl Auditor {
         // From here on an unreferenced blob stays unreferenced.
         let mut left = noted.to_vec();
         for asked in noted.chunks(runtime::shrinkable("orphan-batch", ASKED_AT_ONCE, 2)) {
-            let named = self.named(asked.iter().map(|(blob, _)| *blob).collect()).await?;
-            left.retain(|(blob, _)| !named.contains(blob));
+            let referenced = self.referenced(asked.iter().map(|(blob, _)| *blob).collect()).await?;
+            left.retain(|(blob, _)| !referenced.contains(blob));
         }
         if self.partitions().recoveries() != recoveries {
             return Err("a group was recovered meanwhile, and may have lost the floors".to_owned());
@@ -258,10 +258,10 @@ impl Auditor {
     }
 
     /// Which of these blobs some partition references.
-    async fn named(&self, asked: Vec<BlobId>) -> Result<BTreeSet<BlobId>, String> {
-        let named = self.partitions().references(&asked, WAIT).await.map_err(|error| error.to_string())?;
+    async fn referenced(&self, asked: Vec<BlobId>) -> Result<BTreeSet<BlobId>, String> {
+        let referenced = self.partitions().references(&asked, WAIT).await.map_err(|error| error.to_string())?;
         check_trusted(&self.placement, &self.partitions()).await?;
-        Ok(named)
+        Ok(referenced)
     }
 
     fn partitions(&self) -> Partitions {

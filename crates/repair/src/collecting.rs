@@ -123,7 +123,7 @@ impl Collector {
             if !entries.is_empty()
                 && let Some(last) = self.last_held_writer(partition).await?
             {
-                entries.retain(|entry| entry.blobs.iter().all(|named| named.blob.writer > last));
+                entries.retain(|entry| entry.blobs.iter().all(|reference| reference.blob.writer > last));
             }
             has_more_steps |= self.collect_together(partition, &entries, led).await;
             if led.after.is_none() && !std::mem::take(&mut has_more_steps) {
@@ -163,7 +163,7 @@ impl Collector {
         }
         volumes.retain(|volume, _| led.pauses.get(volume).is_none_or(|(until, _)| now() >= *until));
         let outcomes: Vec<(VolumeId, Result<(), String>)> = iter(volumes)
-            .map(async |(volume, blobs)| (volume, self.bury(volume, &blobs).await))
+            .map(async |(volume, blobs)| (volume, self.delete_shards(volume, &blobs).await))
             .buffer_unordered(VOLUMES_AT_ONCE)
             .collect()
             .await;
@@ -200,7 +200,7 @@ impl Collector {
     }
 
     /// Delete the shards of these blobs on all slots of their volume, for good. The error says why that is not certain.
-    async fn bury(&self, id: VolumeId, blobs: &[BlobId]) -> Result<(), String> {
+    async fn delete_shards(&self, id: VolumeId, blobs: &[BlobId]) -> Result<(), String> {
         let (volume, _) = self.placement.volume_and_work(id, soon()).await.map_err(|error| error.to_string())?;
         self.storage.patient().delete_everywhere(&volume, blobs, WAIT).await.map_err(|(slot, error)| format!("slot {slot}: {error}"))?;
         let (then, work) = self.placement.volume_and_work(id, soon()).await.map_err(|error| error.to_string())?;

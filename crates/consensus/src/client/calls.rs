@@ -4,7 +4,7 @@
 //! - A call stays open until it ends, even if it stalls. No replica has two open calls of one request.
 //! - While a replica works on a command, no other is asked. A query that lags goes to one more.
 
-use super::{Attempt, Client, Tour};
+use super::{Attempt, Client, ReplicaOrder};
 use crate::place::ReplicaPlace;
 use crate::wire::{self, ProposeRequest, ReadRequest, SessionStamp};
 use bytes::Bytes;
@@ -31,8 +31,8 @@ pub(super) struct Calls<'a> {
     purpose: Purpose,
     body: Bytes,
     deadline: Instant,
-    tour: Tour,
-    /// The tour's present replica has had its turn.
+    order: ReplicaOrder,
+    /// The current replica of `order` has had its turn.
     is_asked: bool,
     hint: Option<ReplicaId>,
     open: Vec<OpenCall<'a>>,
@@ -53,7 +53,7 @@ struct OpenCall<'a> {
 }
 
 impl<'a> Calls<'a> {
-    pub(super) fn new(client: &'a Client, tour: Tour, purpose: Purpose, body: Bytes, deadline: Instant) -> Calls<'a> {
+    pub(super) fn new(client: &'a Client, order: ReplicaOrder, purpose: Purpose, body: Bytes, deadline: Instant) -> Calls<'a> {
         Calls {
             client,
             purpose,
@@ -65,8 +65,8 @@ impl<'a> Calls<'a> {
             outage_since: time::now(),
             working_since: None,
             was_slow: false,
-            may_hedge: matches!(purpose, Purpose::Query) && tour.voters.len() > 1,
-            tour,
+            may_hedge: matches!(purpose, Purpose::Query) && order.voters.len() > 1,
+            order,
         }
     }
 
@@ -113,8 +113,8 @@ impl<'a> Calls<'a> {
     fn note(&mut self, replica: ReplicaId, attempt: &Attempt) {
         match attempt {
             Attempt::Elsewhere(hint, _) => self.hint = *hint,
-            Attempt::Missing(_) | Attempt::Later(_) => self.tour.doubted = true,
-            Attempt::Unknown(_) => self.tour.silent.push(replica),
+            Attempt::Missing(_) | Attempt::Later(_) => self.order.doubted = true,
+            Attempt::Unknown(_) => self.order.silent.push(replica),
             Attempt::Busy if !self.is_open() => (self.outage_since, self.working_since) = (time::now(), None),
             _ => {}
         }
@@ -149,10 +149,10 @@ impl<'a> Calls<'a> {
             let hint = self.hint.take().filter(|hint| !self.has_call_to(*hint));
             runtime::select! {
                 ended = next_end(rpc, &mut self.open) => return Some(ended),
-                () = client.go_on(&mut self.tour, hint, until) => {}
+                () = client.try_next_replica(&mut self.order, hint, until) => {}
             }
         }
-        let (group, place) = (self.tour.group, self.tour.place());
+        let (group, place) = (self.order.group, self.order.place());
         if time::now() < until && !self.has_call_to(place.replica) {
             let (method, meta) = match self.purpose {
                 Purpose::Command(session) => (wire::PROPOSE, encode(&ProposeRequest { group, replica: place.replica, session })),

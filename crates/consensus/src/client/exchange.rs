@@ -92,10 +92,10 @@ impl Client {
     /// Unlike with commands, [`Error::Unavailable`] describes only the last attempt, here and in the calls below. All may be repeated.
     #[runtime::boxed]
     pub async fn change(&self, group: GroupId, change: Change, deadline: Instant) -> Result<Result<Members, ChangeRefusal>, Error> {
-        let mut tour = self.tour(group)?;
+        let mut order = self.replica_order(group)?;
         let mut reason = "no time was left".to_owned();
         while time::now() < deadline {
-            let place = tour.place();
+            let place = order.place();
             let meta = encode(&ChangeRequest { group, replica: place.replica, change });
             match self.attempt(place, wire::CHANGE, meta, Bytes::new(), deadline.min(time::now() + STEP)).await {
                 Attempt::Reply(reply) => {
@@ -112,14 +112,14 @@ impl Client {
                 }
                 Attempt::Elsewhere(hint, why) => {
                     reason = why;
-                    self.go_on(&mut tour, hint, deadline).await;
+                    self.try_next_replica(&mut order, hint, deadline).await;
                 }
                 Attempt::Missing(why) | Attempt::Unknown(why) => {
                     reason = why;
-                    tour.note_silent(place.replica);
-                    self.go_on(&mut tour, None, deadline).await;
+                    order.note_silent(place.replica);
+                    self.try_next_replica(&mut order, None, deadline).await;
                 }
-                Attempt::Busy | Attempt::NodeBusy(_) | Attempt::TooOld => self.go_on(&mut tour, None, deadline).await,
+                Attempt::Busy | Attempt::NodeBusy(_) | Attempt::TooOld => self.try_next_replica(&mut order, None, deadline).await,
                 Attempt::Refused(reason) => return Err(Error::Unavailable { group, reason }),
             }
         }

@@ -18,12 +18,12 @@ fn joint() -> (GroupSpec, Members) {
 
 #[test]
 fn who_is_only_a_voter_before_an_exchange_may_lead_and_is_asked() {
-    let tour = Tour::of(GroupId(1), &joint().1, Some(ReplicaId(2)), NodeId(9)).unwrap();
-    assert_eq!(tour.voters, [place(1), place(4), place(3), place(2)]);
-    assert_eq!(tour.place(), place(2));
+    let order = ReplicaOrder::of(GroupId(1), &joint().1, Some(ReplicaId(2)), NodeId(9)).unwrap();
+    assert_eq!(order.voters, [place(1), place(4), place(3), place(2)]);
+    assert_eq!(order.place(), place(2));
 }
 
-/// Otherwise the next tour would have no replicas to ask, or those of another group.
+/// Otherwise the next request would have no replicas to ask, or those of another group.
 #[test]
 fn what_cannot_be_a_configuration_of_the_group_is_not_learned() {
     let (spec, members) = joint();

@@ -32,7 +32,7 @@ const OFFER_SILENCE: Duration = Duration::from_secs(10);
 const OFFER_PAUSE: Duration = Duration::from_secs(30);
 
 impl Driver {
-    pub(super) fn take_all(&mut self, first: Input) {
+    pub(super) fn drain_inputs(&mut self, first: Input) {
         let mut bytes = self.take(first);
         for _ in 1..INPUTS_MAX {
             if bytes >= TURN_BYTES_MAX {

@@ -176,7 +176,7 @@ impl Driver {
                 () = time::sleep_until(self.next_tick) => self.tick(),
                 Some(done) = self.jobs.next(), if !self.jobs.is_empty() => self.finished(done),
                 input = self.inbox.recv(), if room => match input {
-                    Some(input) => self.take_all(input),
+                    Some(input) => self.drain_inputs(input),
                     None => return,
                 },
             }

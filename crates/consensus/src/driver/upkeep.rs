@@ -84,12 +84,13 @@ impl Driver {
         self.relief_missed = self.log.is_none();
         let settings = &self.shared.settings;
         let pinning = self.crowded_log().map(Log::pinned_by).unwrap_or_default();
-        let (heaviest, tail) = (self.heaviest(now), self.tail_bytes());
+        let candidates = self.checkpoint_candidates(now);
+        let tail = self.tail_bytes();
         let mut room = ForwardRoom::beside(&self.batch.forward, self.log_room);
         for replica in self.replicas.values_mut() {
             let old = replica.checkpoint.is_late(now, settings.checkpoint_after);
             let full = replica.checkpoint.applied_bytes >= settings.checkpoint_bytes;
-            let heavy = heaviest.contains(&replica.key);
+            let heavy = candidates.contains(&replica.key);
             let pins = pinning.binary_search(&replica.key).is_ok();
             // A checkpoint does not free entries that are kept for a snapshot.
             let kept = replica.kept_from(now);
@@ -152,7 +153,7 @@ impl Driver {
     }
 
     /// Replicas, those with most entries first, whose checkpoints bring the entries of this drive back to the memory that they may take.
-    fn heaviest(&self, now: Instant) -> BTreeSet<Key> {
+    fn checkpoint_candidates(&self, now: Instant) -> BTreeSet<Key> {
         let max = self.shared.settings.log_memory_bytes;
         // No checkpoint gives back what is not applied yet.
         let applied = |replica: &Replica| replica.raw.store().applied_bytes();

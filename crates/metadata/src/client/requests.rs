@@ -72,7 +72,7 @@ impl Client {
 
     /// Propose an encoded command, so that it applies at most once.
     async fn send<T: DeserializeOwned>(&self, target: Target<'_>, encoded: &Bytes, wait: Wait) -> Result<(Reply<T>, Extent), Error> {
-        let delivery = Delivery::Numbered { sessions: &self.numbers.sessions, settled: wait.settled };
+        let delivery = Delivery::Numbered { sessions: &self.counters.sessions, settled: wait.settled };
         let Served { reply, extent } = self.router.call(target, delivery, encoded, wait.deadline).await?;
         Ok((answer_of(&reply)?, extent))
     }

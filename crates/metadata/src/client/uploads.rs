@@ -25,9 +25,9 @@ impl Client {
         deadline: Instant,
     ) -> Result<UploadId, Error> {
         let owner = owner_of(bucket, key)?;
-        let number = self.numbers.uploads.fetch_add(1, Ordering::Relaxed) + 1;
-        let upload = new_upload(created_ms, self.numbers.writer, number);
-        runtime::probe::never_twice("upload", &[self.numbers.writer.0, number]);
+        let number = self.counters.uploads.fetch_add(1, Ordering::Relaxed) + 1;
+        let upload = new_upload(created_ms, self.counters.writer, number);
+        runtime::probe::never_twice("upload", &[self.counters.writer.0, number]);
         let command = Command::CreateUpload { bucket: bucket.id, key: key.to_string(), upload, headers, tags, checksum, created_ms };
         let () = self.command(owner, &command, deadline).await?;
         Ok(upload)

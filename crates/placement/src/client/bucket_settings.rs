@@ -47,7 +47,7 @@ impl Client {
     #[runtime::boxed]
     pub async fn begin_set_lifecycle(&self, name: &str, lifecycle: Option<Lifecycle>, deadline: Instant) -> Result<BucketLifecycle, Error> {
         let begun = self.command(Command::BeginSetLifecycle { name: name.to_string(), lifecycle }, deadline).await;
-        self.doubt_bucket(name);
+        self.mark_bucket_stale(name);
         lifecycle_of(begun?.1)
     }
 

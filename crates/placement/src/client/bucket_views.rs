@@ -23,7 +23,7 @@ impl Client {
         let known = self.caches().view(name);
         let limit = match known {
             Some(known) if !known.is_due => return Ok(known.value),
-            Some(_) => self.caches().patience(deadline),
+            Some(_) => self.caches().refresh_deadline(deadline),
             None => deadline,
         };
         match self.bucket_view_now(name, limit).await {
@@ -103,7 +103,7 @@ impl Client {
         }
         let asked = now();
         let answer = self.command(Command::SetBucketAccess { name: name.to_owned(), id, part }, deadline).await;
-        self.doubt_bucket(name);
+        self.mark_bucket_stale(name);
         match answer? {
             (revision, Reply::BucketAccess(set)) => Ok(self.keep_view(*set, None, revision, asked)),
             (revision, Reply::BucketWithWebsite(set, website)) => Ok(self.keep_view(*set, Some(website), revision, asked)),

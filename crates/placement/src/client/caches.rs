@@ -253,7 +253,7 @@ impl Caches {
     }
 
     /// The bucket may have changed: fetch it next time. The cached row still serves if the root is unreachable.
-    pub fn doubt_bucket(&mut self, name: &str) {
+    pub fn mark_bucket_stale(&mut self, name: &str) {
         self.buckets.doubt_one(name);
         self.views.doubt(name);
     }
@@ -272,7 +272,7 @@ impl Caches {
     }
 
     /// Until when to wait for a view or the directory, if an older one is cached.
-    pub fn patience(&self, deadline: Instant) -> Instant {
+    pub fn refresh_deadline(&self, deadline: Instant) -> Instant {
         deadline.min(now() + if self.is_live(now()) { PATIENCE_LIVE } else { PATIENCE })
     }
 

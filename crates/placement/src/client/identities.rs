@@ -1,6 +1,6 @@
 //! Client calls for S3 identities: an operator's changes, and a gateway's lookups.
 
-use super::{Client, PAUSE, patience};
+use super::{Client, PAUSE, refresh_deadline};
 use crate::Error;
 use crate::client::cache::CacheLookup;
 use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
@@ -74,7 +74,7 @@ impl Client {
             return Ok(found);
         }
         let is_known = matches!(known, CacheLookup::Stale(Some(_)));
-        let loaded = self.load_identities(patience(is_known, deadline)).await;
+        let loaded = self.load_identities(refresh_deadline(is_known, deadline)).await;
         // Check the age again: the process may have been paused since the query was sent.
         let mut caches = self.caches();
         match (loaded, caches.identity(access_key)) {

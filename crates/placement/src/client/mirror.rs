@@ -35,7 +35,7 @@ impl Client {
         let usable = || self.caches().directory().filter(|known| !known.is_expired);
         let limit = match usable() {
             Some(known) if !known.is_due => return Ok(known.value),
-            Some(_) => self.caches().patience(deadline),
+            Some(_) => self.caches().refresh_deadline(deadline),
             None => deadline,
         };
         let error = match self.directory_now(limit).await {

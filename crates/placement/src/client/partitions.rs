@@ -3,7 +3,7 @@
 //! Always holds: a watching client tells a recovered root leader that it has offered its table only once the root group has all of it.
 
 use super::cache::CacheLookup;
-use super::{Client, or_stale, patience};
+use super::{Client, or_stale, refresh_deadline};
 use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
 use crate::messages::leader::{LeaderReply, LeaderRequest};
 use crate::partitions::{Border, ChildRow, ChildState, FollowedTable, PartitionStatus, PartitionTable, SplitEvidence};
@@ -150,7 +150,7 @@ impl Client {
             CacheLookup::Stale(followed) => Some(followed),
             CacheLookup::Absent => None,
         };
-        let fetched = self.fetch_table(patience(stale.is_some(), deadline)).await;
+        let fetched = self.fetch_table(refresh_deadline(stale.is_some(), deadline)).await;
         let followed = or_stale(fetched, stale)?;
         self.caches().touch_table();
         Ok(followed)

@@ -110,7 +110,7 @@ struct RepairerReport {
 pub(crate) async fn heal(root_leader: Arc<RootLeader>, job: Job) {
     let round = async move |(): &mut ()| {
         if root_leader.term().is_some() {
-            root_leader.look_after_volumes().await?;
+            root_leader.schedule_rebuilds().await?;
         }
         Ok(())
     };
@@ -118,7 +118,7 @@ pub(crate) async fn heal(root_leader: Arc<RootLeader>, job: Job) {
 }
 
 impl RootLeader {
-    async fn look_after_volumes(&self) -> Result<(), Error> {
+    async fn schedule_rebuilds(&self) -> Result<(), Error> {
         self.read_drives(now() + STEP).await?;
         let works = match self.read(Query::Works, now() + STEP).await? {
             (_, Reply::Works(works)) => works,

@@ -322,12 +322,14 @@ impl RootLeader {
             }
             let mut groups = self.groups_of_root().await.unwrap_or_default();
             groups.retain(|row| !row.doubtful && !row.former.is_empty());
-            futures::stream::iter(groups).for_each_concurrent(TOLD_AT_ONCE, |row| async move { self.tell_former(&row).await }).await;
+            futures::stream::iter(groups)
+                .for_each_concurrent(TOLD_AT_ONCE, |row| async move { self.stop_former_replicas(&row).await })
+                .await;
         }
     }
 
     /// Stop the replicas from before a group recovery. They were presumed lost, and must not serve if they return.
-    async fn tell_former(&self, row: &Group) {
+    async fn stop_former_replicas(&self, row: &Group) {
         let Ok(members) = self.groups.known(row.group) else { return };
         // Also those on drives that were declared lost: they may come back all the same.
         for place in row.former.iter().filter(|place| members.recovery_number() >= row.era && !self.is_silent(place.node)) {
