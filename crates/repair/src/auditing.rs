@@ -33,8 +33,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest wait for one answer.
-const WAIT: Duration = Duration::from_secs(10);
+/// How long one request to a metadata group or a slot may wait for its reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Blobs per query for references.
 const ASKED_AT_ONCE: usize = 1000;
 /// After each query the audit rests for this multiple of its duration.
@@ -126,12 +126,12 @@ impl Auditor {
         if self.placement.level() < feature::REENCODING {
             return None;
         }
-        self.placement.use_summary(soon()).await.ok().filter(|uses| uses.emptying > 0).map(|uses| uses.generation)
+        self.placement.use_summary(now() + REPLY_TIMEOUT).await.ok().filter(|uses| uses.emptying > 0).map(|uses| uses.generation)
     }
 
     /// Sealed volumes that have a slot on this node, in order.
     async fn sealed_volumes(&self) -> Result<Vec<VolumeId>, String> {
-        let own = self.placement.volumes_at(|place| place.node == self.node, WAIT).await.map_err(|error| error.to_string())?;
+        let own = self.placement.volumes_at(|place| place.node == self.node, REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         Ok(own.values().filter(|volume| volume.state == VolumeState::Sealed).map(|volume| volume.id).collect())
     }
 
@@ -163,15 +163,15 @@ impl Auditor {
 
     /// How many orphans an operator has given up. That lasts until each volume has had its turn, which may come late in the next round.
     async fn permitted(&self) -> Result<u64, placement::Error> {
-        let confirmed = self.placement.confirmed_recoveries(soon()).await?;
+        let confirmed = self.placement.confirmed_recoveries(now() + REPLY_TIMEOUT).await?;
         // In doubt cluster time stands still, and the permission would never lapse. An older release has no doubts.
         if confirmed.orphans > 0 {
-            match self.placement.clock_status(soon()).await.map(|status| status.doubt) {
+            match self.placement.clock_status(now() + REPLY_TIMEOUT).await.map(|status| status.doubt) {
                 Ok(None) | Err(placement::Error::Malformed(_)) => {}
                 doubt => return doubt.map(|_| 0),
             }
         }
-        let age = Duration::from_millis(self.placement.cluster_time_ms(soon()).await?.saturating_sub(confirmed.at_ms));
+        let age = Duration::from_millis(self.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await?.saturating_sub(confirmed.at_ms));
         Ok(if age <= 2 * (self.round + self.after) + LOOK_MAX { confirmed.orphans } else { 0 })
     }
 
@@ -198,7 +198,7 @@ impl Auditor {
             tally.blobs += listed.len() as u64;
             let homes = by_home(&self.walks, listed.iter().map(|(blob, (_, home))| (*blob, *home)), &self.partitions);
             for (owners, asked) in homes {
-                let referenced = owners.references(&asked, WAIT).await.map_err(|error| error.to_string())?;
+                let referenced = owners.references(&asked, REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
                 referenced.iter().for_each(|blob| _ = listed.remove(blob));
             }
             not_at_home.append(&mut listed);
@@ -219,7 +219,7 @@ impl Auditor {
     /// Delete the candidates that are not referenced and never can be. The error says why that is uncertain or incomplete.
     async fn delete_shards(&self, id: VolumeId, noted: &[(BlobId, u64)]) -> Result<(), String> {
         self.at_rest(id).await?;
-        check_founding(&self.placement, &self.partitions, soon()).await?;
+        check_founding(&self.placement, &self.partitions, now() + REPLY_TIMEOUT).await?;
         // A floor would keep a recovered partition from taking back the copies that it has forgotten.
         check_trusted(&self.placement, &self.partitions()).await?;
         let recoveries = self.partitions().recoveries();
@@ -231,7 +231,7 @@ impl Auditor {
         for (writer, up_to) in floors {
             let mut cover = self.partitions().cover_in_turn();
             while let Some(visit) = cover.next_visit().map_err(|error| error.to_string())? {
-                visit.walks.raise_floor(visit.partition, writer, up_to, soon()).await.map_err(|error| error.to_string())?;
+                visit.walks.raise_floor(visit.partition, writer, up_to, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
             }
         }
         // From here on an unreferenced blob stays unreferenced.
@@ -252,14 +252,18 @@ impl Auditor {
         }
         let (blobs, bytes): (Vec<BlobId>, Vec<u64>) = left.into_iter().unzip();
         tracing::info!(volume = %id, blobs = blobs.len(), bytes = bytes.iter().sum::<u64>(), "deleting orphan blobs");
-        self.storage.patient().delete_everywhere(&volume, &blobs, WAIT).await.map_err(|(slot, error)| format!("slot {slot}: {error}"))?;
+        self.storage
+            .patient()
+            .delete_everywhere(&volume, &blobs, REPLY_TIMEOUT)
+            .await
+            .map_err(|(slot, error)| format!("slot {slot}: {error}"))?;
         runtime::probe!("repair: blobs that no record named were deleted");
         Ok(())
     }
 
     /// Which of these blobs some partition references.
     async fn referenced(&self, asked: Vec<BlobId>) -> Result<BTreeSet<BlobId>, String> {
-        let referenced = self.partitions().references(&asked, WAIT).await.map_err(|error| error.to_string())?;
+        let referenced = self.partitions().references(&asked, REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         check_trusted(&self.placement, &self.partitions()).await?;
         Ok(referenced)
     }
@@ -270,7 +274,7 @@ impl Auditor {
 
     /// The volume, if it is sealed and there is no work on it.
     async fn at_rest(&self, id: VolumeId) -> Result<Volume, String> {
-        let (volume, work) = self.placement.volume_and_work(id, soon()).await.map_err(|error| error.to_string())?;
+        let (volume, work) = self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         let is_at_rest = volume.state == VolumeState::Sealed && work.is_none();
         is_at_rest.then_some(volume).ok_or_else(|| "its layout changes, or it takes blobs again".to_owned())
     }
@@ -281,7 +285,7 @@ impl Auditor {
         let last = BlobId { writer: WriterId(u64::MAX), counter: u64::MAX };
         let fenced = volume.slots.iter().zip(0..).map(async |(place, slot)| {
             let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(slot) };
-            self.storage.fence_page(*place, at, volume.epoch, Some(last), soon()).await.map(|_| ())
+            self.storage.fence_page(*place, at, volume.epoch, Some(last), now() + REPLY_TIMEOUT).await.map(|_| ())
         });
         join_all(fenced).await
     }
@@ -291,8 +295,4 @@ impl Auditor {
 fn bytes(volume: &Volume, found: &ListedBlob) -> u64 {
     let blob = found.holders.first().map_or(0, |holder| u64::from(holder.header.blob_bytes));
     blob * found.holders.len() as u64 / volume.scheme.data() as u64
-}
-
-fn soon() -> Instant {
-    now() + WAIT
 }

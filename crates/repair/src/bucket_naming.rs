@@ -1,7 +1,7 @@
 //! Tells partitions the names and owners of the buckets that were created without: below level 6, or while a partition did not answer.
 //! A restore finds buckets by them that the root group has forgotten.
 
-use crate::inventory::{Inventory, soon};
+use crate::inventory::{Inventory, REPLY_TIMEOUT};
 use metadata::BucketName;
 use placement::feature;
 use protocol::GroupId;
@@ -10,7 +10,8 @@ use runtime::time::{Instant, now, since};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// How often the job checks whether a partition that this node leads is due for naming.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// A partition is checked when this node begins to lead it, and then at this interval.
 const CHECK_EVERY: Duration = Duration::from_secs(3600);
 const BUCKET_PAGE: u32 = 500;
@@ -31,21 +32,22 @@ impl Inventory {
             }
             outcome
         };
-        job.repeat(JobPace::every(LOOK_EVERY), round).await;
+        job.repeat(JobPace::every(POLL_INTERVAL), round).await;
     }
 
     async fn name_in(&self, partition: GroupId) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        let catalog = self.walks.catalog(partition, soon()).await?;
+        let catalog = self.walks.catalog(partition, now() + REPLY_TIMEOUT).await?;
         let mut unnamed: BTreeSet<_> =
             catalog.iter().filter(|entry| entry.name.is_none() && !entry.is_removed()).map(|entry| entry.id).collect();
         let mut after = String::new();
         while !unnamed.is_empty() {
-            let page = self.placement.list_buckets(&after, runtime::shrinkable("bucket-page", BUCKET_PAGE, 2), soon()).await?;
+            let page =
+                self.placement.list_buckets(&after, runtime::shrinkable("bucket-page", BUCKET_PAGE, 2), now() + REPLY_TIMEOUT).await?;
             let Some(last) = page.last() else { break };
             after.clone_from(&last.name);
             for placement::Bucket { id, name, owner, created_ms, .. } in page {
                 if unnamed.remove(&id) {
-                    self.walks.name_bucket(partition, id, BucketName { name, owner, created_ms }, soon()).await?;
+                    self.walks.name_bucket(partition, id, BucketName { name, owner, created_ms }, now() + REPLY_TIMEOUT).await?;
                 }
             }
         }

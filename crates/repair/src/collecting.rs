@@ -17,8 +17,8 @@ use runtime::time::{Backoff, Instant, now};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// The longest wait for one answer.
-const WAIT: Duration = Duration::from_secs(10);
+/// How long one request to a metadata group or a slot may wait for its reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest interval between rounds, and the least number of rounds per grace period.
 const ROUND_MAX: Duration = Duration::from_secs(15);
 const ROUNDS_OF_WAIT: u32 = 4;
@@ -83,8 +83,8 @@ impl Collector {
     }
 
     async fn round(&self, partition: GroupId, led: &mut LedPartition) -> Result<(), String> {
-        let (_, last) = self.walks.lifecycles(partition, None, soon()).await.map_err(|error| error.to_string())?;
-        let reading = self.placement.reading(soon()).await.map_err(|error| error.to_string())?;
+        let (_, last) = self.walks.lifecycles(partition, None, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+        let reading = self.placement.reading(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         let Some(reading) = reading else { return Ok(()) };
         // A read that began before a deletion also began before that deletion's revision was noted.
         let wait = reading + self.after;
@@ -107,7 +107,10 @@ impl Collector {
     async fn collect(&self, partition: GroupId, due: Revision, led: &mut LedPartition) -> Result<(), String> {
         let mut has_more_steps = false;
         for _ in 0..PAGES {
-            let mut entries = match self.walks.garbage(partition, led.after, runtime::shrinkable("garbage-page", ENTRIES, 16), soon()).await
+            let mut entries = match self
+                .walks
+                .garbage(partition, led.after, runtime::shrinkable("garbage-page", ENTRIES, 16), now() + REPLY_TIMEOUT)
+                .await
             {
                 Err(error) if error.awaits_split() => return Ok(()),
                 listed => listed.map_err(|error| error.to_string())?,
@@ -135,15 +138,15 @@ impl Collector {
 
     /// While the recovery of `partition` is not confirmed: the last writer whose blobs stay. A lost command may have locked their objects.
     async fn last_held_writer(&self, partition: GroupId) -> Result<Option<WriterId>, String> {
-        if self.placement.diverged_groups(soon()).await.map_err(|error| error.to_string())?.contains(&partition) {
+        if self.placement.diverged_groups(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?.contains(&partition) {
             // Nothing says which writers came after the fork.
             return Ok(Some(WriterId(u64::MAX)));
         }
         let Some(number) = self.walks.recoveries(&[partition]).remove(&partition) else { return Ok(None) };
-        if self.placement.are_confirmed([(partition, number)].into(), soon()).await.map_err(|error| error.to_string())? {
+        if self.placement.are_confirmed([(partition, number)].into(), now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())? {
             return Ok(None);
         }
-        let last = self.walks.last_writer_before(partition, number, soon()).await.map_err(|error| error.to_string())?;
+        let last = self.walks.last_writer_before(partition, number, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         Ok(Some(last.unwrap_or(WriterId(u64::MAX))))
     }
 
@@ -151,8 +154,8 @@ impl Collector {
     async fn is_forgotten(&self, id: VolumeId) -> bool {
         let of_root = self.walks.recoveries(&[]);
         !of_root.is_empty()
-            && self.placement.volume_and_work(id, soon()).await == Err(placement::Error::NoSuchVolume)
-            && self.placement.are_confirmed(of_root, soon()).await == Ok(true)
+            && self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await == Err(placement::Error::NoSuchVolume)
+            && self.placement.are_confirmed(of_root, now() + REPLY_TIMEOUT).await == Ok(true)
     }
 
     /// Returns whether an entry has made a step that was not its last.
@@ -174,7 +177,7 @@ impl Collector {
                     led.pauses.remove(&volume);
                     buried.insert(volume);
                 }
-                Err(_) if self.placement.is_removed(volume, soon()).await || self.is_forgotten(volume).await => {
+                Err(_) if self.placement.is_removed(volume, now() + REPLY_TIMEOUT).await || self.is_forgotten(volume).await => {
                     led.pauses.remove(&volume);
                     buried.insert(volume);
                 }
@@ -191,7 +194,7 @@ impl Collector {
 
     /// Remove a step whose blobs are deleted from the queue. Returns whether the next step can follow.
     async fn forget(&self, partition: GroupId, entry: &Garbage) -> bool {
-        let is_finished = self.walks.collect(partition, entry.id, entry.through, soon()).await;
+        let is_finished = self.walks.collect(partition, entry.id, entry.through, now() + REPLY_TIMEOUT).await;
         match &is_finished {
             Ok(_) => probe!("repair: deleted bytes were given back"),
             Err(error) => tracing::debug!(%partition, %error, "an entry of the queue stays for now"),
@@ -201,9 +204,13 @@ impl Collector {
 
     /// Delete the shards of these blobs on all slots of their volume, for good. The error says why that is not certain.
     async fn delete_shards(&self, id: VolumeId, blobs: &[BlobId]) -> Result<(), String> {
-        let (volume, _) = self.placement.volume_and_work(id, soon()).await.map_err(|error| error.to_string())?;
-        self.storage.patient().delete_everywhere(&volume, blobs, WAIT).await.map_err(|(slot, error)| format!("slot {slot}: {error}"))?;
-        let (then, work) = self.placement.volume_and_work(id, soon()).await.map_err(|error| error.to_string())?;
+        let (volume, _) = self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+        self.storage
+            .patient()
+            .delete_everywhere(&volume, blobs, REPLY_TIMEOUT)
+            .await
+            .map_err(|(slot, error)| format!("slot {slot}: {error}"))?;
+        let (then, work) = self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         if then.epoch != volume.epoch || work.is_some() {
             probe!("repair: deleted shards wait for work on their volume");
             return Err("its layout changes".to_owned());
@@ -215,10 +222,6 @@ impl Collector {
 /// The partitions among `led` whose garbage may be collected.
 fn collectable(recovered: &BTreeSet<GroupId>, led: Vec<GroupId>) -> Vec<GroupId> {
     led.into_iter().filter(|partition| !recovered.contains(partition)).collect()
-}
-
-fn soon() -> Instant {
-    now() + WAIT
 }
 
 #[cfg(test)]

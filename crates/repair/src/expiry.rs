@@ -16,8 +16,8 @@ use runtime::task::Task;
 use runtime::time::{Instant, now, since, sleep, timeout, wall_ms};
 use std::time::Duration;
 
-/// The longest wait for one answer.
-const WAIT: Duration = Duration::from_secs(10);
+/// How long one request to a metadata group may wait for its reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between readings of cluster time, which advances every ten seconds.
 const SETTLE_PAUSE: Duration = Duration::from_secs(3);
 /// Readings before a round gives up on age marks: twice the time that two steps need.
@@ -72,21 +72,21 @@ impl Walker {
         // Read revisions first: every row up to them then exists before the time is read.
         let mut seen: Vec<(GroupId, Revision)> = Vec::new();
         for partition in partitions {
-            match self.walks.lifecycles(partition, None, soon()).await {
+            match self.walks.lifecycles(partition, None, now() + REPLY_TIMEOUT).await {
                 Ok((_, revision)) => seen.push((partition, revision)),
                 Err(error) => outcome = Err(format!("partition {partition} does not answer: {error}")),
             }
         }
         let (now_ms, settled) = self.read_time().await?;
         // After the time, so that an accepted time never comes without its acceptance.
-        let status = self.placement.stored_clock_status(soon()).await?;
+        let status = self.placement.stored_clock_status(now() + REPLY_TIMEOUT).await?;
         pending.retain(|(at_ms, _)| *at_ms <= now_ms);
         if settled && pending.len() < PENDING_MAX {
             pending.push((now_ms, seen.clone()));
         }
         // All of them before the first walk, which may take long.
         for (partition, revision, at_ms) in take_reached(pending, wall_ms()) {
-            if let Err(error) = self.walks.mark_age(partition, revision, at_ms, soon()).await
+            if let Err(error) = self.walks.mark_age(partition, revision, at_ms, now() + REPLY_TIMEOUT).await
                 && !error.awaits_split()
             {
                 outcome = Err(format!("partition {partition} took no age mark: {error}"));
@@ -95,7 +95,10 @@ impl Walker {
         let now_ms = now_ms.min(status.reached_ms);
         for (partition, _) in seen.into_iter().filter(|_| now_ms > 0) {
             if let Some(it) = status.acceptance
-                && let Err(error) = self.walks.follow_acceptance(partition, it.number, move |followed| it.kept_ms_max(followed), soon).await
+                && let Err(error) = self
+                    .walks
+                    .follow_acceptance(partition, it.number, move |followed| it.kept_ms_max(followed), || now() + REPLY_TIMEOUT)
+                    .await
             {
                 if !error.awaits_split() {
                     outcome = Err(format!("partition {partition} has not followed the acceptance of the clocks: {error}"));
@@ -134,11 +137,11 @@ impl Walker {
     /// than they are. So it must advance twice, each time by less than a maximal step. The first advance may use readings from before this
     /// process or the whole cluster was suspended. The second uses newer heartbeats.
     async fn read_time(&self) -> Result<(u64, bool), placement::Error> {
-        let mut before = self.placement.cluster_time_ms(soon()).await?;
+        let mut before = self.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await?;
         let mut steps = 0;
         for _ in 0..SETTLE_TRIES {
             sleep(SETTLE_PAUSE).await;
-            let now_ms = self.placement.cluster_time_ms(soon()).await?;
+            let now_ms = self.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await?;
             match now_ms.saturating_sub(before) {
                 0 => {}
                 step if step < placement::root::time::STEP_MS_MAX => steps += 1,
@@ -157,7 +160,7 @@ impl Walker {
     async fn walk(&self, partition: GroupId, now_ms: u64) -> Result<usize, Error> {
         let (mut removed, mut after) = (0, None);
         loop {
-            let (page, _) = self.walks.lifecycles(partition, after, soon()).await?;
+            let (page, _) = self.walks.lifecycles(partition, after, now() + REPLY_TIMEOUT).await?;
             let Some((last, _)) = page.last() else { return Ok(removed) };
             after = Some(*last);
             for (bucket, cursor) in page {
@@ -184,7 +187,7 @@ impl Walker {
         let mut at = cursor.at.clone();
         loop {
             let (walks, begun) = (self.for_step().await?, now());
-            let ahead = walks.ahead(partition, bucket, at, now_ms.min(wall_ms()), soon()).await?;
+            let ahead = walks.ahead(partition, bucket, at, now_ms.min(wall_ms()), now() + REPLY_TIMEOUT).await?;
             rest(begun).await;
             if !ahead.due && !ahead.end {
                 at = ahead.at;
@@ -198,7 +201,7 @@ impl Walker {
                 return Ok(());
             }
             let (begun, walk) = (now(), cursor.walk);
-            let expired = walks.expire(partition, bucket, cursor, ahead.at, now_ms.min(wall_ms()), soon()).await?;
+            let expired = walks.expire(partition, bucket, cursor, ahead.at, now_ms.min(wall_ms()), now() + REPLY_TIMEOUT).await?;
             rest(begun).await;
             *removed += expired.gone.len();
             self.report(partition, bucket, expired.gone).await;
@@ -215,7 +218,8 @@ impl Walker {
         if self.placement.level() < feature::STORAGE_CLASSES {
             return Ok(self.walks.clone());
         }
-        let walks = self.walks.with_transitions(self.placement.live_map(soon()).await.map_err(unavailable)?.weaker_classes());
+        let walks =
+            self.walks.with_transitions(self.placement.live_map(now() + REPLY_TIMEOUT).await.map_err(unavailable)?.weaker_classes());
         Ok(if self.placement.level() < feature::UNIQUE_VERSION_IDS { walks } else { walks.with_unique_ids() })
     }
 
@@ -224,12 +228,12 @@ impl Walker {
         let mut next = Some(Vec::new());
         while let Some(from) = next {
             // Read for each page, so that an operator can stop it.
-            let upload_ms_max = self.placement.upload_expiry(soon()).await.map_err(unavailable)?.after_ms;
+            let upload_ms_max = self.placement.upload_expiry(now() + REPLY_TIMEOUT).await.map_err(unavailable)?.after_ms;
             let (cutoff, begun) = (Cutoff { now_ms: now_ms.min(wall_ms()), upload_ms_max }, now());
-            let page = self.walks.overdue(partition, from, cutoff, soon()).await?;
+            let page = self.walks.overdue(partition, from, cutoff, now() + REPLY_TIMEOUT).await?;
             if !page.rows.is_empty() && self.is_trusted(partition).await {
                 runtime::probe::waypoint("expiry-rows-found").await;
-                let aborted = self.walks.end_overdue(partition, page.rows, cutoff, soon()).await?;
+                let aborted = self.walks.end_overdue(partition, page.rows, cutoff, now() + REPLY_TIMEOUT).await?;
                 for of_bucket in aborted.chunk_by(|one, other| one.0 == other.0) {
                     let (bucket, count) = (of_bucket[0].0, of_bucket.len());
                     tracing::info!(%partition, %bucket, count, "aborted unfinished uploads: see `keepstone uploads`");
@@ -247,16 +251,16 @@ impl Walker {
         let mut next = Some(Vec::new());
         while let Some(from) = next {
             // Read for each page: a walk may take hours, and meets versions that were written meanwhile.
-            let now_ms = self.placement.cluster_time_ms(soon()).await.map_err(unavailable)?;
+            let now_ms = self.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await.map_err(unavailable)?;
             if now_ms.saturating_sub(wall_ms()) > TIER_LAG_MS_MAX {
                 break;
             }
-            let map = self.placement.live_map(soon()).await.map_err(unavailable)?;
+            let map = self.placement.live_map(now() + REPLY_TIMEOUT).await.map_err(unavailable)?;
             let (rules, begun) = (TierRules::new(TierClock::new(now_ms, self.day_ms), map.cold_tiers(), map.weaker_classes()), now());
-            let page = self.walks.tiers_due(partition, from, rules.clone(), soon()).await?;
+            let page = self.walks.tiers_due(partition, from, rules.clone(), now() + REPLY_TIMEOUT).await?;
             if !page.rows.is_empty() && self.is_trusted(partition).await {
                 runtime::probe::waypoint("expiry-rows-found").await;
-                self.walks.retier(partition, page.rows, rules, soon()).await?;
+                self.walks.retier(partition, page.rows, rules, now() + REPLY_TIMEOUT).await?;
             }
             rest(begun).await;
             next = page.next;
@@ -266,8 +270,8 @@ impl Walker {
 
     /// A recovery or a divergence may have brought back a withdrawn rule, or lost a lock or the completion of an upload.
     async fn is_trusted(&self, partition: GroupId) -> bool {
-        self.placement.are_confirmed(self.walks.recoveries(&[partition]), soon()).await == Ok(true)
-            && self.placement.diverged_groups(soon()).await.is_ok_and(|groups| groups.is_empty())
+        self.placement.are_confirmed(self.walks.recoveries(&[partition]), now() + REPLY_TIMEOUT).await == Ok(true)
+            && self.placement.diverged_groups(now() + REPLY_TIMEOUT).await.is_ok_and(|groups| groups.is_empty())
     }
 
     async fn report(&self, partition: GroupId, bucket: BucketId, items: Vec<ExpiredItem>) {
@@ -286,10 +290,6 @@ fn take_reached(pending: &mut PendingMarks, clock_ms: u64) -> Vec<(GroupId, Revi
 
 fn unavailable(error: placement::Error) -> Error {
     Error::Unavailable(error.to_string())
-}
-
-fn soon() -> Instant {
-    now() + WAIT
 }
 
 async fn rest(begun: Instant) {

@@ -6,13 +6,13 @@ mod restoring;
 
 pub use restoring::FoundVolumes;
 
-use crate::inventory::{Inventory, soon};
+use crate::inventory::{Inventory, REPLY_TIMEOUT};
 use futures::future::join_all;
 use placement::Error;
 use protocol::{DriveId, DriveState, ROOT, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::jobs::Job;
 use runtime::task::{Task, spawn};
-use runtime::time::{Backoff, sleep, timeout};
+use runtime::time::{Backoff, now, sleep, timeout};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -57,7 +57,7 @@ impl Inventory {
     }
 
     pub(crate) async fn find_forgotten_volumes(&self) -> Result<Unsettled, Error> {
-        let (map, lost) = (self.placement.map(soon()).await?, self.placement.lost_drives(soon()).await?);
+        let (map, lost) = (self.placement.map(now() + REPLY_TIMEOUT).await?, self.placement.lost_drives(now() + REPLY_TIMEOUT).await?);
         let mut places = Vec::new();
         for node in &map.nodes {
             places.extend(node.drives.iter().map(|drive| SlotPlace { node: node.id, drive: drive.id }));
@@ -83,11 +83,11 @@ impl Inventory {
             let found = match known.get(&id) {
                 Some(known) if known.epoch >= epoch => continue,
                 Some(known) => Some(Volume { epoch, ..known.clone() }),
-                None if self.placement.is_removed(id, soon()).await => continue,
+                None if self.placement.is_removed(id, now() + REPLY_TIMEOUT).await => continue,
                 None => layout(files, &places),
             };
             if let Some(found) = found {
-                self.placement.adopt_volume(found, soon()).await?;
+                self.placement.adopt_volume(found, now() + REPLY_TIMEOUT).await?;
                 tracing::warn!(volume = %id, %epoch, "adopted a volume or an epoch that the root group had forgotten");
             } else if has_shards {
                 unsettled.unadopted.push(id);
@@ -101,7 +101,7 @@ async fn fetch_slots(storage: &storage::Client, place: SlotPlace) -> Result<Vec<
     let mut all: Vec<SlotSummary> = Vec::new();
     loop {
         let after = all.last().map(|last| last.at);
-        let page = storage.slots(place, after, soon()).await?;
+        let page = storage.slots(place, after, now() + REPLY_TIMEOUT).await?;
         if page.last().map(|last| last.at) <= after {
             return Ok(all);
         }

@@ -3,12 +3,12 @@
 use metadata::{Partitions, Walks};
 use protocol::layout::SlotAddress;
 use protocol::{GroupId, SlotIndex, SlotPlace, Volume, VolumeId};
-use runtime::time::{Instant, now};
+use runtime::time::now;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The longest wait for one answer.
-pub(crate) const WAIT: Duration = Duration::from_secs(10);
+/// How long one request to a metadata group or a slot may wait for its reply.
+pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Takes stock of a whole cluster; cheap to clone.
 #[derive(Clone)]
@@ -29,7 +29,7 @@ impl Inventory {
     pub(crate) async fn fetch_volumes(&self) -> Result<BTreeMap<VolumeId, Volume>, placement::Error> {
         let mut all = BTreeMap::new();
         loop {
-            let page = self.placement.volumes(all.keys().next_back().copied().unwrap_or(VolumeId(0)), soon()).await?;
+            let page = self.placement.volumes(all.keys().next_back().copied().unwrap_or(VolumeId(0)), now() + REPLY_TIMEOUT).await?;
             if page.is_empty() {
                 return Ok(all);
             }
@@ -41,8 +41,4 @@ impl Inventory {
 pub(crate) fn slots(volume: &Volume) -> impl Iterator<Item = (SlotAddress, SlotPlace)> {
     let at = |slot| SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(slot) };
     volume.slots.iter().zip(0..).map(move |(place, slot)| (at(slot), *place))
-}
-
-pub(crate) fn soon() -> Instant {
-    now() + WAIT
 }

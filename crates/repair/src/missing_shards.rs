@@ -1,9 +1,10 @@
 //! Finds the objects that lack some shards. If lost metadata undoes a deletion that has reached some slots, their tombstones stay, and no
 //! rebuild brings those shards back.
 
-use crate::inventory::{Inventory, slots, soon};
+use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
 use metadata::{StoredEntry, StoredPosition};
 use protocol::{BlobId, DriveId, VolumeId};
+use runtime::time::now;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Approximate blobs per page.
@@ -19,7 +20,8 @@ impl Inventory {
         while let Some(visit) = cover.next_visit()? {
             let mut next = Some(StoredPosition::default());
             while let Some(from) = next {
-                let page = visit.walks.stored(visit.partition, from, runtime::shrinkable("record-page", BLOBS, 16), soon()).await?;
+                let page =
+                    visit.walks.stored(visit.partition, from, runtime::shrinkable("record-page", BLOBS, 16), now() + REPLY_TIMEOUT).await?;
                 let (mut volumes, mut short) = (BTreeMap::<VolumeId, Vec<BlobId>>::new(), BTreeSet::new());
                 page.entries.iter().flat_map(|entry| &entry.blobs).for_each(|blob| volumes.entry(blob.volume).or_default().push(blob.blob));
                 for (volume, blobs) in volumes {
@@ -34,7 +36,7 @@ impl Inventory {
 
     /// A drive that fails joins `silent`, and is not asked again.
     async fn fetch_short(&self, id: VolumeId, blobs: &[BlobId], silent: &mut BTreeSet<DriveId>) -> Result<Vec<BlobId>, Failure> {
-        let volume = match self.placement.volume_and_work(id, soon()).await {
+        let volume = match self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await {
             Err(placement::Error::NoSuchVolume) => return Ok(Vec::new()),
             answer => answer?.0,
         };
@@ -44,7 +46,7 @@ impl Inventory {
                 if silent.contains(&place.drive) {
                     break;
                 }
-                match self.storage.held(place, at, blobs.to_vec(), false, soon()).await {
+                match self.storage.held(place, at, blobs.to_vec(), false, now() + REPLY_TIMEOUT).await {
                     Ok(held) if held.intact => held.absent.into_iter().for_each(|blob| *gaps.entry(blob).or_default() += 1),
                     Ok(_) | Err(storage::Error::NotFound | storage::Error::Corrupt { .. }) => {}
                     Err(_) => _ = silent.insert(place.drive),

@@ -2,12 +2,13 @@
 //!
 //! Always holds: it only reads. A drive that fails joins `silent`, and is not asked again.
 
-use crate::inventory::{Inventory, slots, soon};
+use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
 use bytes::Bytes;
 use erasure::{Code, Stripes};
 use futures::future::join_all;
 use protocol::layout::ShardAddress;
 use protocol::{BlobId, BlobRef, DriveId, Home, Volume, VolumeId};
+use runtime::time::now;
 use std::collections::{BTreeMap, BTreeSet};
 use storage::Error::{Corrupt, NotFound};
 
@@ -85,7 +86,7 @@ impl Inventory {
             if skipped.contains(&place.drive) {
                 Err(NotFound)
             } else {
-                self.storage.read(place, ShardAddress { at, blob }, block, 1, soon()).await
+                self.storage.read(place, ShardAddress { at, blob }, block, 1, now() + REPLY_TIMEOUT).await
             }
         });
         let reads = join_all(reads).await;

@@ -5,10 +5,11 @@
 //! - A readable blob is given up only for a more complete copy, and only while an unconfirmed recovery keeps orphans from being deleted.
 //! - It deletes nothing, and may be interrupted and repeated.
 
-use crate::inventory::{Inventory, slots, soon};
+use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
 use crate::references::is_unconfirmed;
 use metadata::{Rebind, StoredPosition, Visit};
 use protocol::{BlobId, BlobRef, ClassName, DriveId, GroupId, Home, Volume, VolumeId};
+use runtime::time::now;
 use std::collections::{BTreeMap, BTreeSet};
 use storage::Error::{Corrupt, NotFound};
 
@@ -55,7 +56,7 @@ impl Inventory {
     /// adopts forgotten volumes. After an error, nothing may be confirmed.
     #[runtime::boxed]
     pub async fn reattach(&self, apply: bool) -> Result<Reattachment, Failure> {
-        let lost = self.placement.lost_drives(soon()).await?;
+        let lost = self.placement.lost_drives(now() + REPLY_TIMEOUT).await?;
         let mut search = CopySearch { inventory: self, apply, sought: BTreeMap::new(), lost, result: Reattachment::default() };
         let mut cover = self.partitions().cover_in_turn();
         while let Some(visit) = cover.next_visit()? {
@@ -77,7 +78,7 @@ impl CopySearch<'_> {
     /// Note the blobs of one page that lack shards. Returns where the next page begins.
     async fn note_page(&mut self, visit: &Visit, from: StoredPosition) -> Result<Option<StoredPosition>, Failure> {
         let partition = visit.partition;
-        let page = match visit.walks.classed(partition, from, runtime::shrinkable("record-page", BLOBS, 16), soon()).await {
+        let page = match visit.walks.classed(partition, from, runtime::shrinkable("record-page", BLOBS, 16), now() + REPLY_TIMEOUT).await {
             // A release that has never moved a blob.
             Err(metadata::Error::Malformed(_)) => return Ok(None),
             page => page?,
@@ -104,14 +105,14 @@ impl CopySearch<'_> {
 
     /// The gaps of each blob. A drive that was declared lost is one, unless it answers.
     async fn fetch_gaps(&mut self, id: VolumeId, blobs: &[BlobId]) -> Result<Vec<usize>, Failure> {
-        let volume = match self.inventory.placement.volume_and_work(id, soon()).await {
+        let volume = match self.inventory.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await {
             Err(placement::Error::NoSuchVolume) => return Ok(vec![UNREADABLE; blobs.len()]),
             answer => answer?.0,
         };
         let (silent, mut lists) = (&mut self.result.silent_drives, Vec::new());
         for (at, place) in slots(&volume) {
             if !silent.contains(&place.drive) {
-                match self.inventory.storage.held(place, at, blobs.to_vec(), false, soon()).await {
+                match self.inventory.storage.held(place, at, blobs.to_vec(), false, now() + REPLY_TIMEOUT).await {
                     Ok(held) => lists.push(BTreeSet::from_iter(held.absent)),
                     Err(NotFound | Corrupt { .. }) => {}
                     Err(_) => _ = silent.insert(place.drive),
@@ -151,7 +152,7 @@ impl CopySearch<'_> {
         let takers = self.sought.get_mut(&content).into_iter().flatten().filter(|sought| sought.gaps > gaps);
         if let Some(sought) = takers.max_by_key(|sought| sought.gaps) {
             let rebind = Rebind { at: sought.at.clone(), class: sought.class, swaps: vec![(sought.blob, copy)] };
-            match if self.apply { self.inventory.walks.rebind(sought.partition, rebind, soon()).await } else { Ok(()) } {
+            match if self.apply { self.inventory.walks.rebind(sought.partition, rebind, now() + REPLY_TIMEOUT).await } else { Ok(()) } {
                 Ok(()) => {
                     self.result.blobs += u64::from(!sought.is_found);
                     (sought.blob, sought.gaps, sought.is_found) = (copy, gaps, true);

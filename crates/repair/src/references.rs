@@ -7,7 +7,8 @@ use runtime::time::{Instant, now};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const WAIT: Duration = Duration::from_secs(10);
+/// How long one request to the root group may wait for its reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Groups blobs by the partitions that may own the key that they were written for: those of its bucket in its lineage. That is only a hint: a
 /// reference there settles the question, but its absence proves nothing. A restored machine reuses blob ids under other keys, and the
@@ -45,15 +46,15 @@ pub(crate) async fn why_untrusted(
     if partitions.has_gone_back() {
         return Ok(Some("a partition has gone back to an earlier state, and may have lost references"));
     }
-    if !placement.diverged_groups(now() + WAIT).await?.is_empty() {
+    if !placement.diverged_groups(now() + REPLY_TIMEOUT).await?.is_empty() {
         return Ok(Some("a diverged replica may hold references that its group has lost: see `keepstone metadata-group confirm`"));
     }
-    let are_confirmed = placement.are_confirmed(partitions.recoveries(), now() + WAIT).await?;
+    let are_confirmed = placement.are_confirmed(partitions.recoveries(), now() + REPLY_TIMEOUT).await?;
     Ok((!are_confirmed).then_some("a recovered group may have lost references: see `keepstone metadata-group confirm`"))
 }
 
 /// Whether `partition` was recovered, as far as its answers have shown, and no operator has confirmed that.
 pub(crate) async fn is_unconfirmed(placement: &placement::Client, walks: &Walks, partition: GroupId) -> Result<bool, placement::Error> {
     let Some(number) = walks.recoveries(&[partition]).remove(&partition) else { return Ok(false) };
-    Ok(!placement.are_confirmed([(partition, number)].into(), now() + WAIT).await?)
+    Ok(!placement.are_confirmed([(partition, number)].into(), now() + REPLY_TIMEOUT).await?)
 }

@@ -6,7 +6,7 @@
 //!    shards, and only the collector and the audit end that.
 //! 2. No record or upload references it. Slots may be empty because they were rebuilt without a blob whose drives are away.
 
-use crate::inventory::{Inventory, slots, soon};
+use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
 use crate::losses::Losses;
 use crate::write_off::Failure;
 use futures::future::join_all;
@@ -34,9 +34,9 @@ impl Inventory {
 
     async fn remove_empty(&self, losses: &Losses) -> Result<(), Failure> {
         let mut empty: BTreeMap<VolumeId, Epoch> = BTreeMap::new();
-        for id in self.placement.relocation(soon()).await?.retired() {
+        for id in self.placement.relocation(now() + REPLY_TIMEOUT).await?.retired() {
             // Its retirement may have ended since. Fencing an open volume at its own epoch would stop its writers.
-            let (volume, work) = self.placement.volume_and_work(id, soon()).await?;
+            let (volume, work) = self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await?;
             if volume.state == protocol::VolumeState::Sealed && work.is_none() && self.fence_and_find_empty(&volume).await {
                 empty.insert(id, volume.epoch);
             }
@@ -48,7 +48,7 @@ impl Inventory {
         self.retain_unreferenced(&mut empty, losses).await?;
         for (id, epoch) in empty {
             probe::waypoint("repair-volume-unreferenced").await;
-            match self.placement.remove_volume(id, epoch, soon()).await {
+            match self.placement.remove_volume(id, epoch, now() + REPLY_TIMEOUT).await {
                 Ok(()) => {
                     probe!("repair: an empty volume was removed");
                     tracing::info!(volume = %id, "removed an empty volume");

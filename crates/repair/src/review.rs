@@ -1,10 +1,11 @@
 //! Counts what would be deleted if an operator confirmed the group recoveries. It deletes and fences nothing.
 
-use crate::inventory::{Inventory, WAIT, slots, soon};
+use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
 use futures::future::join_all;
 use placement::recoveries::RecoveryNumbers;
 use protocol::layout::{ShardAddress, SlotAddress};
 use protocol::{BlobId, BucketId, DriveId, GroupId, SlotPlace, Volume, VolumeId};
+use runtime::time::now;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most orphan blobs whose bucket and size are read. The others are only counted.
@@ -42,7 +43,7 @@ impl Inventory {
         let (mut cover, mut lifecycles) = (self.partitions().cover_in_turn(), Vec::new());
         while let Some(visit) = cover.next_visit()? {
             let (partition, mut after) = (visit.partition, None);
-            while let (page, _) = visit.walks.lifecycles(partition, after, soon()).await?
+            while let (page, _) = visit.walks.lifecycles(partition, after, now() + REPLY_TIMEOUT).await?
                 && let Some((last, _)) = page.last()
             {
                 after = Some(*last);
@@ -50,9 +51,9 @@ impl Inventory {
             }
         }
         // After an answer of each group, and before the counts: a later recovery is not covered by them.
-        let confirmed = self.placement.confirmed_recoveries(soon()).await?;
+        let confirmed = self.placement.confirmed_recoveries(now() + REPLY_TIMEOUT).await?;
         let unconfirmed = confirmed.unconfirmed(self.partitions().recoveries());
-        let has_diverged = !self.placement.diverged_groups(soon()).await?.is_empty();
+        let has_diverged = !self.placement.diverged_groups(now() + REPLY_TIMEOUT).await?.is_empty();
         lifecycles
             .retain(|(partition, _)| has_diverged || unconfirmed.contains_key(partition) || unconfirmed.contains_key(&protocol::ROOT));
         let unsettled = self.find_forgotten_volumes().await?;
@@ -68,7 +69,8 @@ impl Inventory {
                 self.count_garbage(group, &mut review).await?;
             }
         }
-        let (lost, mut silent) = (self.placement.lost_drives(soon()).await?, BTreeSet::from_iter(review.silent_drives.clone()));
+        let (lost, mut silent) =
+            (self.placement.lost_drives(now() + REPLY_TIMEOUT).await?, BTreeSet::from_iter(review.silent_drives.clone()));
         for volume in self.fetch_volumes().await?.values() {
             self.count_orphans(volume, &mut silent, &mut review).await?;
         }
@@ -79,7 +81,8 @@ impl Inventory {
     async fn count_garbage(&self, partition: GroupId, review: &mut RecoveryReview) -> Result<(), Failure> {
         let mut after = None;
         loop {
-            let page = self.walks.garbage(partition, after, runtime::shrinkable("garbage-page", ENTRIES, 16), soon()).await?;
+            let page =
+                self.walks.garbage(partition, after, runtime::shrinkable("garbage-page", ENTRIES, 16), now() + REPLY_TIMEOUT).await?;
             let Some(last) = page.last() else { return Ok(()) };
             after = Some(last.id);
             review.deleted += page.len() as u64;
@@ -93,7 +96,7 @@ impl Inventory {
             for (blob, (at, place)) in holders {
                 review.orphans += 1;
                 if review.orphans <= MEASURED_MAX
-                    && let Ok(read) = self.storage.read(place, ShardAddress { at, blob }, 0, 1, soon()).await
+                    && let Ok(read) = self.storage.read(place, ShardAddress { at, blob }, 0, 1, now() + REPLY_TIMEOUT).await
                 {
                     let (blobs, bytes) = review.orphans_by_bucket.entry(read.header.home.bucket).or_default();
                     (*blobs, *bytes) = (*blobs + 1, *bytes + u64::from(read.header.blob_bytes));
@@ -112,7 +115,7 @@ impl Inventory {
         silent: &mut BTreeSet<DriveId>,
     ) -> Result<Option<BTreeMap<BlobId, (SlotAddress, SlotPlace)>>, Failure> {
         let asked: Vec<_> = slots(volume).filter(|(_, place)| !silent.contains(&place.drive)).collect();
-        let pages = join_all(asked.iter().map(|(at, place)| self.storage.ids(*place, *at, *after, soon()))).await;
+        let pages = join_all(asked.iter().map(|(at, place)| self.storage.ids(*place, *at, *after, now() + REPLY_TIMEOUT))).await;
         // Up to the end of the shortest page all lists are complete.
         let through = pages.iter().flatten().filter_map(|page| page.last().copied()).min();
         let mut holders = BTreeMap::new();
@@ -128,7 +131,7 @@ impl Inventory {
         }
         *after = through;
         let blobs: Vec<BlobId> = holders.keys().copied().collect();
-        let named = self.partitions().references(&blobs, WAIT).await?;
+        let named = self.partitions().references(&blobs, REPLY_TIMEOUT).await?;
         holders.retain(|blob, _| !named.contains(blob));
         Ok(Some(holders))
     }

@@ -8,7 +8,8 @@ use runtime::time::{Instant, now, since, sleep};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// How often the job checks whether a partition that this node leads needs its usage counted.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest wait for one step.
 const WAIT: Duration = Duration::from_secs(10);
 /// After each step the walk rests for this multiple of its duration.
@@ -32,7 +33,7 @@ pub async fn seed_usage(placement: placement::Client, walks: Walks, led: impl Fn
         }
         outcome
     };
-    job.repeat(JobPace::every(LOOK_EVERY), round).await;
+    job.repeat(JobPace::every(POLL_INTERVAL), round).await;
 }
 
 async fn seed(walks: &Walks, partition: GroupId, weighs: bool) -> Result<(), Error> {

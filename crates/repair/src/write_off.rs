@@ -3,7 +3,7 @@
 //! Always holds: a volume is written off only if more of its drives than it has parity are declared lost and do not answer, and no record
 //! or upload references it. Until then its layout stays, so a drive that returns after all is read at once.
 
-use crate::inventory::{Inventory, WAIT, slots, soon};
+use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
 use crate::losses::Losses;
 use crate::references::check_trusted;
 use metadata::{Partitions, StoredPosition};
@@ -48,14 +48,14 @@ impl Inventory {
         self.retain_unreferenced(&mut volumes, losses).await?;
         for volume in volumes.values() {
             runtime::probe::waypoint("repair-volume-unreferenced").await;
-            self.placement.write_off(volume, soon()).await?;
+            self.placement.write_off(volume, now() + REPLY_TIMEOUT).await?;
         }
         Ok(())
     }
 
     /// Drops from `volumes` those that a record or an upload references. Fails if references may have been lost.
     pub(crate) async fn retain_unreferenced<T>(&self, volumes: &mut BTreeMap<VolumeId, T>, losses: &Losses) -> Result<(), Failure> {
-        let partitions = Partitions::new(&self.walks, &self.placement.founding(soon()).await?.partitions);
+        let partitions = Partitions::new(&self.walks, &self.placement.founding(now() + REPLY_TIMEOUT).await?.partitions);
         // Twice, because an upload that completes during a walk moves behind its cursor.
         for mut cover in [partitions.cover_in_turn(), partitions.cover_in_turn()] {
             while !volumes.is_empty()
@@ -64,7 +64,10 @@ impl Inventory {
                 let mut next = Some(StoredPosition::default());
                 while let Some(at) = next.filter(|_| !volumes.is_empty()) {
                     let begun = now();
-                    let page = visit.walks.stored(visit.partition, at, runtime::shrinkable("record-page", BLOBS, 16), soon()).await?;
+                    let page = visit
+                        .walks
+                        .stored(visit.partition, at, runtime::shrinkable("record-page", BLOBS, 16), now() + REPLY_TIMEOUT)
+                        .await?;
                     page.entries.iter().flat_map(|stored| &stored.blobs).for_each(|blob| _ = volumes.remove(&blob.volume));
                     next = page.next;
                     sleep(since(begun) * REST).await;
@@ -79,8 +82,8 @@ impl Inventory {
 
     async fn beyond_repair(&self) -> Result<BTreeMap<VolumeId, Volume>, placement::Error> {
         let (mut lost, mut found) = (BTreeSet::new(), BTreeMap::new());
-        for drive in self.placement.lost_drives(soon()).await? {
-            if self.placement.left_on(drive, soon()).await? != Some(0) {
+        for drive in self.placement.lost_drives(now() + REPLY_TIMEOUT).await? {
+            if self.placement.left_on(drive, now() + REPLY_TIMEOUT).await? != Some(0) {
                 lost.insert(drive);
             }
         }
@@ -88,7 +91,7 @@ impl Inventory {
             return Ok(found);
         }
         let mut answers = BTreeMap::new();
-        for (id, volume) in self.placement.volumes_at(|place| lost.contains(&place.drive), WAIT).await? {
+        for (id, volume) in self.placement.volumes_at(|place| lost.contains(&place.drive), REPLY_TIMEOUT).await? {
             let on_lost: Vec<_> = slots(&volume).filter(|(_, place)| lost.contains(&place.drive)).collect();
             if volume.state != VolumeState::Sealed || on_lost.len() <= volume.scheme.parity() {
                 continue;
@@ -97,7 +100,7 @@ impl Inventory {
             for (at, place) in on_lost {
                 let is_there = match answers.get(&place.drive) {
                     Some(known) => *known,
-                    None => matches!(self.storage.digest(place, at, soon()).await, Ok(_) | Err(storage::Error::NotFound)),
+                    None => matches!(self.storage.digest(place, at, now() + REPLY_TIMEOUT).await, Ok(_) | Err(storage::Error::NotFound)),
                 };
                 answers.insert(place.drive, is_there);
                 silent += usize::from(!is_there);

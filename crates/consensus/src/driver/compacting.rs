@@ -15,8 +15,8 @@ use runtime::time::{self, Instant};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// The pause between two looks at a state.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// How often a replica's state is checked for whether it needs compaction.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// A state rests this many times as long as a look took.
 const PAUSE_FACTOR: u32 = 50;
 /// The leader of a large state gives its followers this long to compact theirs. Then it hands over to one of them.
@@ -84,11 +84,11 @@ impl Driver {
         let is_awaited = |replica: &Replica| replica.members.is_learner(replica.key.replica) && children.awaits(replica.key, drive);
         let others = self.replicas.values_mut().filter(|replica| !is_awaited(replica));
         let Some(replica) = others.min_by_key(|replica| replica.compaction.look_at) else { return };
-        if *replica.compaction.look_at.get_or_insert(now + LOOK_EVERY) > now {
+        if *replica.compaction.look_at.get_or_insert(now + POLL_INTERVAL) > now {
             return;
         }
-        replica.compaction.look_at = Some(now + LOOK_EVERY);
-        let followers_first = runtime::shrinkable("large-state", FOLLOWERS_FIRST, LOOK_EVERY);
+        replica.compaction.look_at = Some(now + POLL_INTERVAL);
+        let followers_first = runtime::shrinkable("large-state", FOLLOWERS_FIRST, POLL_INTERVAL);
         if replica.leads() && replica.compaction.due.is_some_and(|(_, since)| now >= since + followers_first) && is_free(replica) {
             replica.hand_over();
         }
@@ -130,7 +130,7 @@ impl Driver {
         let (load, next) = (load_of(replica), &mut replica.compaction);
         match result {
             Ok(CompactionStep::Measured { history, used, is_short, begun }) => {
-                next.look_at = Some(time::now() + LOOK_EVERY);
+                next.look_at = Some(time::now() + POLL_INTERVAL);
                 // A look during the rest must not prolong it: on a slow drive it would never end.
                 if next.rested_at <= Some(begun) {
                     next.rested_at = Some(time::now() + time::since(begun) * PAUSE_FACTOR);

@@ -9,8 +9,8 @@ use runtime::time::{Instant, now, sleep_until};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Between two looks at whether the level has risen.
-const LOOK_EVERY: Duration = Duration::from_millis(150);
+/// The pause between two checks of whether the level has risen.
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
 
 impl Client {
     /// The highest level that this client has heard of. It never falls. Never asks the root.
@@ -36,7 +36,7 @@ impl Client {
                 Some(other) => other.to_string(),
                 None => "the cluster level is being raised: try again shortly".to_owned(),
             };
-            sleep_until(deadline.min(now() + LOOK_EVERY)).await;
+            sleep_until(deadline.min(now() + POLL_INTERVAL)).await;
             pause(deadline, Error::Unavailable(why)).await?;
         }
         Ok(())

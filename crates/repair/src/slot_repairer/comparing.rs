@@ -29,8 +29,8 @@ use storage::{Digest, Drive, IDS_PAGE_MAX, Slot};
 const DRIVES_LOOK: Duration = Duration::from_millis(500);
 /// The pauses between turns. They begin anew whenever a pass begins or gets on.
 const TURN_PAUSES: Backoff = Backoff::new(Duration::from_millis(20), LOOK);
-/// The longest wait for an answer. A slot may have to be read first.
-const WAIT: Duration = Duration::from_secs(30);
+/// How long one request to a metadata group or a slot may wait for its reply. A slot may have to be read first.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// While so many absent slots are undecided, no more are looked for.
 const ABSENT_MAX: usize = 4096;
 /// How long to remember that all slots of a volume are empty.
@@ -145,7 +145,7 @@ impl SlotRepairer {
         after: VolumeId,
         absent: &mut BTreeSet<SlotAddress>,
     ) -> Result<Option<VolumeId>, Error> {
-        let page = self.placement.volumes_covering(here.drive, after, soon()).await?;
+        let page = self.placement.volumes_covering(here.drive, after, now() + REPLY_TIMEOUT).await?;
         for volume in &page {
             let slots = indices(volume).map(|slot| SlotAddress { volume: volume.id, generation: volume.generation, slot });
             for at in slots.filter(|at| is_at(volume, *at, here)) {
@@ -179,7 +179,7 @@ impl SlotRepairer {
             if never_made.contains_key(&at) {
                 continue;
             }
-            match self.placement.volume_and_work(at.volume, soon()).await {
+            match self.placement.volume_and_work(at.volume, now() + REPLY_TIMEOUT).await {
                 Ok((volume, None)) if volume.state != VolumeState::Building && is_at(&volume, at, here) => {
                     // Where a volume was given up before it was built some of its slots were never made.
                     let others: Vec<SlotIndex> = indices(&volume).filter(|index| *index != at.slot).collect();
@@ -211,7 +211,7 @@ impl SlotRepairer {
 
     /// Whether the cached layout has the slot here. Assumes so if the layout is unavailable.
     async fn is_placed(&self, at: SlotAddress, here: SlotPlace) -> bool {
-        match self.placement.volume(at.volume, soon()).await {
+        match self.placement.volume(at.volume, now() + REPLY_TIMEOUT).await {
             Ok(volume) => is_at(&volume, at, here),
             Err(error) => error != Error::NoSuchVolume,
         }
@@ -228,11 +228,13 @@ impl SlotRepairer {
         is_placed: &mut bool,
     ) -> Result<SlotFinding, String> {
         // A cached layout is enough for comparing: the leader ignores damage reports about a slot that has moved.
-        let known = self.placement.volume(at.volume, soon()).await.ok().filter(|volume| is_at(volume, at, here));
+        let known = self.placement.volume(at.volume, now() + REPLY_TIMEOUT).await.ok().filter(|volume| is_at(volume, at, here));
         let (volume, work) = match known {
             Some(volume) => ((*volume).clone(), None),
-            None => match self.placement.volume_and_work(at.volume, soon()).await {
-                Err(Error::NoSuchVolume) if self.placement.is_removed(at.volume, soon()).await => return Ok(SlotFinding::Unknown),
+            None => match self.placement.volume_and_work(at.volume, now() + REPLY_TIMEOUT).await {
+                Err(Error::NoSuchVolume) if self.placement.is_removed(at.volume, now() + REPLY_TIMEOUT).await => {
+                    return Ok(SlotFinding::Unknown);
+                }
                 Err(Error::NoSuchVolume) => {
                     tracing::warn!(drive = drive.disk().label(), slot = %at, "a slot belongs to a volume unknown to the cluster; its file is kept");
                     return Ok(SlotFinding::Unknown);
@@ -327,13 +329,13 @@ impl SlotRepairer {
         slot: Option<Arc<Slot>>,
     ) -> Result<SlotFinding, String> {
         let has = |at| !matches!(drive.slot(at), Err(storage::Refusal::NotFound));
-        let horizon = self.placement.built_up_to(here.drive, has, soon()).await.map_err(|error| error.to_string())?;
+        let horizon = self.placement.built_up_to(here.drive, has, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         if horizon < at.volume {
             return Err(format!("volume {} is being built, and may still need a slot on this drive", horizon.0 + 1));
         }
         self.check_needless(volume, slot.as_deref()).await?;
         // Ask the root group last: work that began meanwhile may use this file as a source.
-        let (then, work) = self.placement.volume_and_work(volume.id, soon()).await.map_err(|error| error.to_string())?;
+        let (then, work) = self.placement.volume_and_work(volume.id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         if then.epoch != volume.epoch || work.is_some() {
             return Err("its volume is being changed".to_owned());
         }
@@ -395,7 +397,7 @@ impl SlotRepairer {
     }
 
     pub(crate) async fn digests(&self, volume: &Volume, slots: &[SlotIndex]) -> Vec<Result<Digest, storage::Error>> {
-        join_all(slots.iter().map(|index| self.storage.digest(place(volume, *index), address(volume, *index), soon()))).await
+        join_all(slots.iter().map(|index| self.storage.digest(place(volume, *index), address(volume, *index), now() + REPLY_TIMEOUT))).await
     }
 
     /// The next page of blobs in `slots` or `stray`, each with its holders, and the cursor if there may be more.
@@ -406,7 +408,8 @@ impl SlotRepairer {
         stray: Option<&Slot>,
         after: Option<BlobId>,
     ) -> Result<(BTreeMap<BlobId, Holders>, Option<BlobId>), String> {
-        let pages = slots.iter().map(|index| self.storage.ids(place(volume, *index), address(volume, *index), after, soon()));
+        let pages =
+            slots.iter().map(|index| self.storage.ids(place(volume, *index), address(volume, *index), after, now() + REPLY_TIMEOUT));
         let mut pages = join_all(pages).await.into_iter().collect::<Result<Vec<_>, _>>().map_err(|error| error.to_string())?;
         if let Some(stray) = stray {
             pages.push(stray.ids(after).await.map_err(|error| error.to_string())?);
@@ -466,8 +469,4 @@ fn place(volume: &Volume, slot: SlotIndex) -> SlotPlace {
 
 fn address(volume: &Volume, slot: SlotIndex) -> SlotAddress {
     SlotAddress { volume: volume.id, generation: volume.generation, slot }
-}
-
-fn soon() -> Instant {
-    now() + WAIT
 }

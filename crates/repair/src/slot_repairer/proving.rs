@@ -39,8 +39,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::SOUGHT_MAX;
 
-/// The longest wait for one answer. A slot may have to be read first.
-const WAIT: Duration = Duration::from_secs(30);
+/// How long one request to a metadata group or a slot may wait for its reply. A slot may have to be read first.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Approximate blobs per page, and volumes that are asked concurrently.
 const BLOBS: u32 = 1000;
 const VOLUMES_AT_ONCE: usize = 4;
@@ -208,7 +208,7 @@ impl Prover {
         while goes_on() {
             let begun = now();
             let blobs_max = runtime::shrinkable("record-page", BLOBS, 16);
-            let page = walks.stored(partition, at, blobs_max, soon()).await.map_err(|error| error.to_string())?;
+            let page = walks.stored(partition, at, blobs_max, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
             let seen = self.look(&page.entries, CheckDepth::Quick).await?;
             sleep(since(begun) * REST).await;
             is_whole &= !seen.is_partial;
@@ -246,7 +246,7 @@ impl Prover {
             if let Some(first) = stored.blobs.iter().find(|named| seen.lost.contains_key(&named.blob)) {
                 let drives = stored.blobs.iter().filter_map(|named| seen.lost.get(&named.blob)).flatten().copied().collect();
                 probe::tell("repair-tells-a-loss", &[first.blob.writer.0, first.blob.counter]);
-                let bucket = buckets.fetch(&self.placement, stored.bucket, soon()).await;
+                let bucket = buckets.fetch(&self.placement, stored.bucket, now() + REPLY_TIMEOUT).await;
                 self.tell(partition, &stored.at, *first, LostObject { bucket, key: stored.key.clone(), drives }).await?;
             }
         }
@@ -258,7 +258,7 @@ impl Prover {
             probe!("repair: a walk from records missed a shard");
             tracing::error!(slot = %at, blobs = blobs.len(), "a metadata scan found a slot that lacks referenced blobs: rebuilding it from the other slots");
             // Comparing finds it, too, if this is not heard.
-            let _ = self.storage.held(place, at, blobs, true, soon()).await;
+            let _ = self.storage.held(place, at, blobs, true, now() + REPLY_TIMEOUT).await;
         }
         Ok(!seen.is_partial)
     }
@@ -267,7 +267,11 @@ impl Prover {
     async fn tell(&self, partition: GroupId, at: &StoredPosition, blob: BlobRef, object: LostObject) -> Result<(), String> {
         let (LostObject { bucket, key, drives }, mut recorded) = (object.clone(), Ok(None));
         if uses_rows(&self.placement) {
-            recorded = self.walks.change_losses(partition, LossCommand::Record { at: at.clone(), blob, drives }, soon()).await.map(Some);
+            recorded = self
+                .walks
+                .change_losses(partition, LossCommand::Record { at: at.clone(), blob, drives }, now() + REPLY_TIMEOUT)
+                .await
+                .map(Some);
         }
         let is_news = if let Ok(Some(is_news)) = recorded {
             self.losses.forget(partition, at);
@@ -328,14 +332,14 @@ impl Prover {
 
     /// Whether a split has given the row at `at` to another partition.
     async fn has_moved(&self, partition: GroupId, at: &StoredPosition) -> Result<bool, String> {
-        let state = self.walks.narrowed_state(partition, soon()).await.map_err(|error| error.to_string())?;
+        let state = self.walks.narrowed_state(partition, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         let position = metadata::keys::bucket_in(&at.row).zip(metadata::keys::split(&at.row));
         Ok(state.zip(position).is_some_and(|(state, (bucket, (key, _)))| !state.ownership.range.contains(bucket, &key)))
     }
 
     /// The entry at this position now. In a visit, `walks` must be the visit's: a split may have moved the entry to a child.
     async fn still(walks: &Walks, partition: GroupId, at: &StoredPosition) -> Result<Option<StoredEntry>, String> {
-        let page = walks.stored(partition, at.clone(), 1, soon()).await.map_err(|error| error.to_string())?;
+        let page = walks.stored(partition, at.clone(), 1, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         Ok(page.entries.into_iter().next().filter(|stored| stored.at == *at))
     }
 
@@ -356,7 +360,7 @@ impl Prover {
         if volumes.is_empty() {
             return Ok(all);
         }
-        let gone = self.placement.lost_drives(soon()).await.map_err(|error| error.to_string())?;
+        let gone = self.placement.lost_drives(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         let looks = iter(volumes).map(async |(id, blobs)| (id, self.look_at(id, &blobs, &gone, care).await));
         let seen: Vec<_> = looks.buffer_unordered(VOLUMES_AT_ONCE).collect().await;
         for (volume, seen) in seen {
@@ -373,7 +377,7 @@ impl Prover {
             return Ok(BlobFindings { lost: blobs.iter().map(|named| (named.blob, BTreeSet::new())).collect(), ..BlobFindings::default() });
         }
         let volume = match care {
-            CheckDepth::Quick => (*self.placement.volume(id, soon()).await.map_err(|error| error.to_string())?).clone(),
+            CheckDepth::Quick => (*self.placement.volume(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?).clone(),
             CheckDepth::Exact | CheckDepth::ReadingIncomplete | CheckDepth::Reading => self.at_rest(id).await?,
         };
         let mut seen = BlobFindings::default();
@@ -397,7 +401,8 @@ impl Prover {
     ) -> Result<(), String> {
         let asked: Vec<BlobId> = blobs.iter().map(|named| named.blob).collect();
         let slots: Vec<(SlotAddress, SlotPlace)> = slots(volume).collect();
-        let answers = join_all(slots.iter().map(|(at, place)| self.storage.held(*place, *at, asked.clone(), false, soon()))).await;
+        let answers =
+            join_all(slots.iter().map(|(at, place)| self.storage.held(*place, *at, asked.clone(), false, now() + REPLY_TIMEOUT))).await;
         let (mut silent, mut away, mut answered) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
         for ((at, place), answer) in slots.into_iter().zip(answers) {
             match answer {
@@ -429,7 +434,7 @@ impl Prover {
                 }
             } else if holders.len() < needed || !self.can_be_read(volume, named, &holders).await? {
                 // Stray slots may hold it, and will then move back.
-                match reported_copies(self.placement.last_copies(volume.id, soon()).await) {
+                match reported_copies(self.placement.last_copies(volume.id, now() + REPLY_TIMEOUT).await) {
                     Ok(copies) if copies.is_empty() => _ = seen.lost.insert(named.blob, away.clone()),
                     Ok(copies) => {
                         seen.away.insert(named.blob, copies.iter().map(|(_, place)| place.drive).collect());
@@ -452,7 +457,7 @@ impl Prover {
                 let shard = ShardAddress { at: *at, blob: named.blob };
                 let (first, count) = (u32::try_from(first), u32::try_from(count));
                 let (Ok(first), Ok(count)) = (first, count) else { return Ok(false) };
-                match self.storage.read_to_repair(*place, shard, first, count, soon()).await {
+                match self.storage.read_to_repair(*place, shard, first, count, now() + REPLY_TIMEOUT).await {
                     Ok(_) => Ok(true),
                     Err(storage::Error::Corrupt { .. } | storage::Error::NotFound) => Ok(false),
                     Err(error) => Err(error.to_string()),
@@ -474,24 +479,22 @@ impl Prover {
         }
         let of_root = self.walks.recoveries(&[]);
         // A confirmation adopts volumes first, so the volume is looked up again behind it.
-        self.placement.removed_volumes(soon()).await.is_ok_and(|removed| removed.contains(id))
-            || (!of_root.is_empty() && self.placement.are_confirmed(of_root, soon()).await == Ok(true) && self.is_unknown(id).await)
+        self.placement.removed_volumes(now() + REPLY_TIMEOUT).await.is_ok_and(|removed| removed.contains(id))
+            || (!of_root.is_empty()
+                && self.placement.are_confirmed(of_root, now() + REPLY_TIMEOUT).await == Ok(true)
+                && self.is_unknown(id).await)
     }
 
     async fn is_unknown(&self, id: VolumeId) -> bool {
-        self.placement.volume(id, soon()).await == Err(placement::Error::NoSuchVolume)
+        self.placement.volume(id, now() + REPLY_TIMEOUT).await == Err(placement::Error::NoSuchVolume)
     }
 
     /// The volume, if there is no work on it.
     async fn at_rest(&self, id: VolumeId) -> Result<Volume, String> {
-        match self.placement.volume_and_work(id, soon()).await {
+        match self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await {
             Ok((volume, None)) => Ok(volume),
             Ok((_, Some(_))) => Err("its layout changes".to_owned()),
             Err(error) => Err(error.to_string()),
         }
     }
-}
-
-fn soon() -> Instant {
-    now() + WAIT
 }

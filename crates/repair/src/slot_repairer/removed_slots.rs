@@ -3,7 +3,7 @@
 //! Always holds: a file goes only if the root group lists its volume as removed, and no partition references a blob in it.
 
 use super::SlotRepairer;
-use crate::inventory::soon;
+use crate::inventory::REPLY_TIMEOUT;
 use crate::references::check_trusted;
 use crate::write_off::Failure;
 use futures::future::join_all;
@@ -11,7 +11,7 @@ use placement::relocation::RemovedVolumes;
 use protocol::DriveId;
 use runtime::jobs::JobPace;
 use runtime::probe;
-use runtime::time::{sleep, timeout};
+use runtime::time::{now, sleep, timeout};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::{Drive, Slot};
@@ -27,7 +27,7 @@ impl SlotRepairer {
         let job = self.placement.job("delete-removed-slots");
         let round = async move |ranges: &mut u32| {
             sleep((PAUSE_PER_RANGE * *ranges).saturating_sub(PAUSE)).await;
-            let removed = self.placement.removed_volumes(soon()).await?;
+            let removed = self.placement.removed_volumes(now() + REPLY_TIMEOUT).await?;
             *ranges = u32::try_from(removed.range_count()).unwrap_or(u32::MAX);
             let each = self.server.open_drives().into_iter().map(|(id, drive)| self.delete_on(id, drive, &removed));
             timeout(PASS_MAX, join_all(each)).await.into_iter().flatten().collect()
@@ -43,7 +43,7 @@ impl SlotRepairer {
             return Ok(());
         }
         let has = |at| !matches!(drive.slot(at), Err(storage::Refusal::NotFound));
-        let horizon = self.placement.built_up_to(id, has, soon()).await?;
+        let horizon = self.placement.built_up_to(id, has, now() + REPLY_TIMEOUT).await?;
         for (at, slot) in slots {
             slot.iter().for_each(|slot| slot.note_stray(true));
             if at.volume > horizon || self.may_be_needed(slot.as_deref()).await? {

@@ -3,7 +3,7 @@
 //! Always holds: a failed read is only a hint. It starts a search only if the proof of a walk finds the blob lost, and the loss is not known
 //! yet. That loss is then recorded, so a client that repeats its read starts no second one.
 
-use super::{APART_HURRIED, CheckDepth, Prover, REST, SlotRepairer, soon};
+use super::{APART_HURRIED, CheckDepth, Prover, REPLY_TIMEOUT, REST, SlotRepairer};
 use crate::loss_survey::uses_rows;
 use metadata::{BucketRef, Partitions, StoredEntry, StoredPosition, keys};
 use protocol::{BlobRef, GroupId};
@@ -11,8 +11,8 @@ use runtime::task::{Task, spawn};
 use runtime::time::{now, since, sleep};
 use std::time::Duration;
 
-/// The interval between two looks for failed reads, and the longest rest after a check.
-const TICK: Duration = Duration::from_secs(1);
+/// How often failed reads are polled, and the longest rest after a check.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Most reads that are kept for another check. One is enough to keep the status from being well.
 const UNDECIDED_MAX: usize = 8;
 /// Approximate blobs per page of a key's versions. Most keys have one, and the rest of the page is of no use.
@@ -37,7 +37,7 @@ impl Prover {
         loop {
             let mut reads = take();
             undecided.retain(|read| !reads.contains(read));
-            let pause = if reads.is_empty() && !undecided.is_empty() { APART_HURRIED } else { TICK };
+            let pause = if reads.is_empty() && !undecided.is_empty() { APART_HURRIED } else { POLL_INTERVAL };
             reads.append(&mut undecided);
             sleep(pause).await;
             for read in reads {
@@ -47,7 +47,7 @@ impl Prover {
                     self.losses.note_undecided_reads(true);
                     undecided.push(read);
                 }
-                sleep((since(begun) * REST).min(TICK)).await;
+                sleep((since(begun) * REST).min(POLL_INTERVAL)).await;
             }
             undecided.truncate(UNDECIDED_MAX);
             self.losses.note_undecided_reads(!undecided.is_empty());
@@ -89,7 +89,7 @@ impl Prover {
         while let Some(visit) = cover.next_visit()? {
             let mut next = Some(StoredPosition { row: versions.start.clone(), part: 0 });
             while let Some(at) = next.filter(|at| at.row < versions.end) {
-                let page = visit.walks.stored(visit.partition, at, PAGE_BLOBS, soon()).await?;
+                let page = visit.walks.stored(visit.partition, at, PAGE_BLOBS, now() + REPLY_TIMEOUT).await?;
                 if let Some(stored) = page.entries.into_iter().find(|stored| stored.blobs.contains(blob)) {
                     return Ok(Some((visit.partition, StoredEntry { blobs: vec![*blob], ..stored })));
                 }
@@ -107,7 +107,7 @@ impl Prover {
         if !uses_rows(&self.placement) {
             return Ok(false);
         }
-        let page = self.walks.losses(partition, metadata::losses::cursor_at(at), 1, soon()).await?;
+        let page = self.walks.losses(partition, metadata::losses::cursor_at(at), 1, now() + REPLY_TIMEOUT).await?;
         Ok(page.has_overflowed || page.entries.iter().any(|loss| loss.at.row == at.row))
     }
 }

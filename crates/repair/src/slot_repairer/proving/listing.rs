@@ -3,13 +3,14 @@
 //! Always holds: it changes nothing, holds one page in memory, and reports whatever it could not check.
 
 use super::{BLOBS, BlobFindings, CheckDepth, Prover, VOLUMES_AT_ONCE};
-use crate::inventory::{Inventory, soon};
+use crate::inventory::{Inventory, REPLY_TIMEOUT};
 use crate::loss_survey::uses_rows;
 use crate::references::is_unconfirmed;
 use futures::StreamExt;
 use futures::stream::iter;
 use metadata::{StoredEntry, StoredPosition, Visit};
 use protocol::{BlobRef, BucketId, DriveId, UploadId, VersionId, VolumeId};
+use runtime::time::now;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +49,7 @@ impl Inventory {
     /// slot lacks or whose loss is recorded. Other rot is found only if a read or a scrub has met it.
     pub async fn list_losses(&self, mut found: impl FnMut(LossFinding)) {
         // A command's client may not know the level yet.
-        if let Err(error) = self.placement.standing(soon()).await {
+        if let Err(error) = self.placement.standing(now() + REPLY_TIMEOUT).await {
             return found(LossFinding::Unchecked(format!("the root group: {error}")));
         }
         let silent = match self.silent_drives().await {
@@ -89,13 +90,13 @@ impl Inventory {
 
     /// The drives that do not answer, and were not declared lost.
     async fn silent_drives(&self) -> Result<Vec<DriveId>, placement::Error> {
-        let (map, lost) = (self.placement.map(soon()).await?, self.placement.lost_drives(soon()).await?);
+        let (map, lost) = (self.placement.map(now() + REPLY_TIMEOUT).await?, self.placement.lost_drives(now() + REPLY_TIMEOUT).await?);
         let mut calls = Vec::new();
         for node in &map.nodes {
             for drive in &node.drives {
                 let place = protocol::SlotPlace { node: node.id, drive: drive.id };
                 if !lost.contains(&drive.id) {
-                    calls.push(async move { self.storage.slots(place, None, soon()).await.is_err().then_some(place.drive) });
+                    calls.push(async move { self.storage.slots(place, None, now() + REPLY_TIMEOUT).await.is_err().then_some(place.drive) });
                 }
             }
         }
@@ -120,7 +121,7 @@ impl Prover {
         let (partition, mut next) = (visit.partition, Some(StoredPosition::default()));
         let recorded = self.recorded_rows(visit).await?;
         while let Some(at) = next {
-            let page = visit.walks.stored(partition, at, runtime::shrinkable("record-page", BLOBS, 16), soon()).await?;
+            let page = visit.walks.stored(partition, at, runtime::shrinkable("record-page", BLOBS, 16), now() + REPLY_TIMEOUT).await?;
             let mut seen = self.check_page(&page.entries, CheckDepth::ReadingIncomplete, found).await?;
             let is_unexplained =
                 |stored: &&StoredEntry| recorded.contains(&stored.at.row) && !stored.blobs.iter().any(|named| seen.misses(named));
@@ -144,7 +145,7 @@ impl Prover {
                 if let Some((_, object)) = last.take_if(|(row, _)| *row != stored.at.row) {
                     found(LossFinding::Object(object));
                 }
-                let version = self.walks.version_of(partition, &stored, soon()).await?;
+                let version = self.walks.version_of(partition, &stored, now() + REPLY_TIMEOUT).await?;
                 let upload = metadata::keys::upload_of(&stored.at.row).filter(|_| version.is_none()).map(|(_, upload)| upload);
                 let StoredEntry { at, bucket, key, blobs } = stored;
                 let new = UnreadableObject { bucket, key, version, upload, lost_bytes: 0, away_bytes: 0, drives: BTreeSet::new() };
@@ -165,7 +166,7 @@ impl Prover {
     async fn recorded_rows(&self, visit: &Visit) -> Result<BTreeSet<Vec<u8>>, Failure> {
         let (mut rows, mut next) = (BTreeSet::new(), uses_rows(&self.placement).then(Vec::new));
         while let Some(from) = next {
-            let page = visit.walks.losses(visit.partition, from, u32::MAX, soon()).await?;
+            let page = visit.walks.losses(visit.partition, from, u32::MAX, now() + REPLY_TIMEOUT).await?;
             rows.extend(page.entries.into_iter().map(|loss| loss.at.row));
             next = page.next;
         }
@@ -180,7 +181,7 @@ impl Prover {
     ) -> Result<BlobFindings, Failure> {
         let mut volumes: BTreeMap<VolumeId, Vec<BlobRef>> = BTreeMap::new();
         entries.iter().flat_map(|stored| &stored.blobs).for_each(|named| volumes.entry(named.volume).or_default().push(*named));
-        let (gone, mut all) = (self.placement.lost_drives(soon()).await?, BlobFindings::default());
+        let (gone, mut all) = (self.placement.lost_drives(now() + REPLY_TIMEOUT).await?, BlobFindings::default());
         let checks = iter(volumes).map(async |(id, blobs)| (id, self.check_volume(id, &blobs, &gone, care).await));
         for (id, seen) in checks.buffered(VOLUMES_AT_ONCE).collect::<Vec<_>>().await {
             match seen {
@@ -194,9 +195,9 @@ impl Prover {
     async fn check_volume(&self, id: VolumeId, blobs: &[BlobRef], gone: &[DriveId], care: CheckDepth) -> Result<BlobFindings, Failure> {
         let mut seen = BlobFindings::default();
         for _ in 0..TRIES {
-            let volume = match self.placement.volume_and_work(id, soon()).await {
+            let volume = match self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await {
                 Err(placement::Error::NoSuchVolume) => {
-                    let is_final = self.placement.are_confirmed(self.walks.recoveries(&[]), soon()).await?;
+                    let is_final = self.placement.are_confirmed(self.walks.recoveries(&[]), now() + REPLY_TIMEOUT).await?;
                     let missed = if is_final { &mut seen.lost } else { &mut seen.away };
                     missed.extend(blobs.iter().map(|named| (named.blob, BTreeSet::new())));
                     return Ok(seen);
@@ -206,7 +207,7 @@ impl Prover {
             for blobs in blobs.chunks(runtime::shrinkable("lookup-batch", storage::SOUGHT_MAX, 5)) {
                 self.ask(&volume, blobs, gone, care, &mut seen).await?;
             }
-            if self.placement.volume_and_work(id, soon()).await?.0.epoch == volume.epoch {
+            if self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await?.0.epoch == volume.epoch {
                 return Ok(seen);
             }
             seen = BlobFindings::default();

@@ -5,7 +5,7 @@
 //! - A row is cleared only after the shards were read.
 //! - What this node suspects stays in [`Losses`](crate::Losses) until every partition owes a search for it.
 
-use super::{APART_HURRIED, APART_MAX, BLOBS, CheckDepth, Prover, REST, soon};
+use super::{APART_HURRIED, APART_MAX, BLOBS, CheckDepth, Prover, REPLY_TIMEOUT, REST};
 use crate::inventory::Inventory;
 use crate::loss_survey::{BucketNames, fetch_cause, request_searches, uses_rows};
 use crate::losses::names_max;
@@ -72,7 +72,8 @@ impl Prover {
         let signs = || (led(), self.placement.known_map().map(|map| map.head.version));
         loop {
             let before = signs();
-            let present = if before.0.is_empty() { None } else { fetch_cause(&self.placement, &self.walks, soon()).await.ok() };
+            let present =
+                if before.0.is_empty() { None } else { fetch_cause(&self.placement, &self.walks, now() + REPLY_TIMEOUT).await.ok() };
             cause.send_if_modified(|known| std::mem::replace(known, present) != present);
             let until = now() + if present.is_some() { ASK_IDLE_EVERY } else { ASK_EVERY };
             while now() < until && signs() == before {
@@ -86,7 +87,7 @@ impl Prover {
         loop {
             if let Some(sought) = self.losses.sought() {
                 let (mut asked, mut backoff) = (BTreeSet::new(), BACKOFF);
-                while let Err(error) = request_searches(&self.all, &mut asked, soon()).await {
+                while let Err(error) = request_searches(&self.all, &mut asked, now() + REPLY_TIMEOUT).await {
                     tracing::debug!(%error, "not all partitions have taken the request to search for lost objects");
                     sleep(backoff.next_pause()).await;
                 }
@@ -123,12 +124,12 @@ impl LossKeeper {
         let (mut names, mut backoff, mut steps, mut has_paused) = (BucketNames::default(), BACKOFF, 0_u32, false);
         loop {
             let cause = *causes.borrow_and_update();
-            let Ok(page) = walks.losses(*partition, Vec::new(), names_max(), soon()).await else {
+            let Ok(page) = walks.losses(*partition, Vec::new(), names_max(), now() + REPLY_TIMEOUT).await else {
                 sleep(ASK_EVERY).await;
                 continue;
             };
             let owed = cause.filter(|cause| page.owes_search(*cause));
-            losses.note_recorded(*partition, names.describe(placement, *partition, &page, soon()).await, owed.is_some());
+            losses.note_recorded(*partition, names.describe(placement, *partition, &page, now() + REPLY_TIMEOUT).await, owed.is_some());
             let Some(cause) = owed else {
                 (backoff, steps, has_paused) = (BACKOFF, 0, false);
                 let _ = timeout(if page.objects > 0 { ASK_EVERY } else { ASK_IDLE_EVERY }, causes.changed()).await;
@@ -152,7 +153,7 @@ impl LossKeeper {
     async fn take_step(&self, state: &LossPage, cause: u64, has_paused: &mut bool) -> Result<(), Failure> {
         let (LossKeeper { prover, partition, .. }, step) = (self, state.step);
         let Some(at) = state.search_cursor(cause) else {
-            prover.walks.change_losses(*partition, LossCommand::BeginSearch { step, cause }, soon()).await?;
+            prover.walks.change_losses(*partition, LossCommand::BeginSearch { step, cause }, now() + REPLY_TIMEOUT).await?;
             return Ok(());
         };
         let (suspects, next, mut is_partial) = self.find_suspects(at.clone()).await?;
@@ -163,14 +164,14 @@ impl LossKeeper {
             }
             is_partial |= !prover.judge(&prover.walks, *partition, suspects, CheckDepth::ReadingIncomplete).await?;
         }
-        prover.walks.change_losses(*partition, LossCommand::AdvanceSearch { step, next, is_partial }, soon()).await?;
+        prover.walks.change_losses(*partition, LossCommand::AdvanceSearch { step, next, is_partial }, now() + REPLY_TIMEOUT).await?;
         Ok(())
     }
 
     /// The entries of one page that look lost, the next page, and whether some entry could not be checked.
     async fn find_suspects(&self, at: StoredPosition) -> Result<(Vec<StoredEntry>, Option<StoredPosition>, bool), Failure> {
         let (_turn, begun, prover) = (self.pages.acquire().await.expect("never closed"), now(), &self.prover);
-        let page = prover.walks.classed(self.partition, at, runtime::shrinkable("record-page", BLOBS, 16), soon()).await?;
+        let page = prover.walks.classed(self.partition, at, runtime::shrinkable("record-page", BLOBS, 16), now() + REPLY_TIMEOUT).await?;
         let mut entries: Vec<StoredEntry> = page.entries.into_iter().map(|(stored, _)| stored).collect();
         // This spares the root group most questions. A cached layout may be outdated, so it vouches only for blobs with all their shards.
         let whole = prover.look(&entries, CheckDepth::Quick).await?.whole;
@@ -204,7 +205,7 @@ impl LossKeeper {
     async fn check_all(&self) -> Result<(), Failure> {
         let mut next = Some(Vec::new());
         while let Some(from) = next {
-            let fetch = || self.prover.walks.losses(self.partition, from.clone(), u32::MAX, soon());
+            let fetch = || self.prover.walks.losses(self.partition, from.clone(), u32::MAX, now() + REPLY_TIMEOUT);
             let page = fetch().await?;
             for mut loss in page.entries {
                 // An entry names only the first lost part of its object.
@@ -229,6 +230,6 @@ impl LossKeeper {
             return Ok(false);
         }
         probe!("repair: a lost object is readable again");
-        Ok(prover.walks.change_losses(*partition, LossCommand::Clear { at, proof }, soon()).await?)
+        Ok(prover.walks.change_losses(*partition, LossCommand::Clear { at, proof }, now() + REPLY_TIMEOUT).await?)
     }
 }
