@@ -156,6 +156,10 @@ pub fn of_level(error: placement::Error) -> S3Error {
     }
 }
 
+/// Part of the message of each 400 that refuses a reader without the object's key, or without the right to that key. S3 has no code
+/// for these errors, so the website port recognises them by these words.
+pub const SERVER_SIDE_ENCRYPTION: &str = "Server Side Encryption";
+
 /// 404 for a bucket that is no website.
 pub fn no_such_website() -> S3Error {
     s3_error!(NoSuchWebsiteConfiguration, "The specified bucket does not have a website configuration")

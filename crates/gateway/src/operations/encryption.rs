@@ -8,8 +8,8 @@ use crate::encryption::blocked;
 use crate::encryption::cipher::Encryptor;
 use crate::encryption::headers::{self, CONTEXT, CUSTOMER, KEY_ID, METHOD, SOURCE_CUSTOMER, Wish};
 use crate::encryption::keys::{Error, EtagKey, ObjectKey, ObjectName};
-use crate::error;
 use crate::error::details::invalid_argument;
+use crate::error::{self, SERVER_SIDE_ENCRYPTION};
 use http::HeaderMap;
 use metadata::{Extra, Upload};
 use placement::{RingKey, feature};
@@ -132,8 +132,9 @@ impl Operations {
     /// In S3 a reader of SSE-KMS needs a right to the key, which no anonymous caller has. Public policies rely on that.
     fn check_reader(&self, extra: &Extra) -> S3Result<()> {
         if self.permit.account().is_none() && extra.encryption.as_ref().is_some_and(|envelope| matches!(envelope.form, Form::Kms { .. })) {
-            let message = "Requests specifying Server Side Encryption with AWS KMS managed keys require AWS Signature Version 4.";
-            return Err(invalid_argument("Authorization", "null", message));
+            let message =
+                format!("Requests specifying {SERVER_SIDE_ENCRYPTION} with AWS KMS managed keys require AWS Signature Version 4.");
+            return Err(invalid_argument("Authorization", "null", &message));
         }
         Ok(())
     }
@@ -171,7 +172,8 @@ fn of_keys(error: Error) -> S3Error {
     match error {
         Error::NoCustomerKey => s3_error!(
             InvalidRequest,
-            "The object was stored using a form of Server Side Encryption. The correct parameters must be provided to retrieve the object."
+            "The object was stored using a form of {SERVER_SIDE_ENCRYPTION}. \
+             The correct parameters must be provided to retrieve the object."
         ),
         Error::OtherCustomerKey => {
             s3_error!(

@@ -7,6 +7,8 @@ use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, utf8_percent_encode
 use quick_xml::escape::{escape, unescape};
 use s3s::{Body, HttpResponse, S3Error};
 
+use crate::error::SERVER_SIDE_ENCRYPTION;
+
 const ESCAPED_IN_KEYS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 /// Browsers drop tabs and line breaks from a URL, and read a backslash as a slash.
 const ESCAPED_IN_LOCATIONS: &AsciiSet = &CONTROLS.add(b' ').add(b'\\');
@@ -51,7 +53,7 @@ impl PageError {
 
     /// Whether the visitor is refused the object itself: by the policy, or because it needs a key that no visitor has.
     pub fn is_refusal(&self) -> bool {
-        self.code == "AccessDenied" || (self.status == StatusCode::BAD_REQUEST && self.message.contains("Server Side Encryption"))
+        self.code == "AccessDenied" || (self.status == StatusCode::BAD_REQUEST && self.message.contains(SERVER_SIDE_ENCRYPTION))
     }
 
     /// The store's own page. It carries the error as an extension, for the access log.
