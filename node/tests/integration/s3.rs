@@ -1,7 +1,8 @@
 //! S3 as clients see it, against the real binary.
 
 use crate::server::Up;
-use jepsen_like::s3::{Auth, Checksum, Client, Condition, Content, Element, Error, List, ListKind, Payload, Request, Tamper};
+use jepsen_like::s3::{Auth, Checksum, Client, Condition, Content, Element, Error, List, ListKind, Payload, Request, Tamper, escape};
+use md5::{Digest, Md5};
 use runtime::process::block_on;
 use std::future::Future;
 use std::time::Duration;
@@ -55,6 +56,9 @@ fn buckets_live_and_die() {
         client.delete("bucket", "k2").await.unwrap();
         client.delete_bucket("bucket").await.unwrap();
         assert_eq!(code(client.get("bucket", "k").await), "NoSuchBucket");
+        assert_eq!(code(client.delete_bucket("bucket").await), "NoSuchBucket");
+        assert_eq!(code(client.put("bucket", "k", Content::new(1, 10)).await), "NoSuchBucket");
+        assert_eq!(status(client.head_bucket("bucket").await), 404);
         client.create_bucket("bucket").await.unwrap();
         assert_eq!(code(client.get("bucket", "k").await), "NoSuchKey");
         let location = client.call_whole(&Request::bucket("GET", "bucket").query("location", "")).await.unwrap();
@@ -71,6 +75,7 @@ fn objects_of_every_size_come_back_whole_and_in_ranges() {
             let written = client.put("bucket", &key, content).await.unwrap();
             let head = client.head("bucket", &key).await.unwrap();
             assert_eq!((head.bytes, &head.etag), (bytes, &written.etag));
+            assert_eq!(written.etag, format!("\"{}\"", hex::encode(Md5::digest(content.bytes()))), "{key}");
             client.get_stream("bucket", &key).await.unwrap().verify(content).await.unwrap();
             if bytes > 10 {
                 for (from, to) in [(0, 0), (bytes / 2, bytes / 2 + 5), (bytes - 1, bytes - 1), (bytes / 3, bytes - 2), (0, bytes - 1)] {
@@ -78,10 +83,16 @@ fn objects_of_every_size_come_back_whole_and_in_ranges() {
                     assert!(got == content.slice(from, to - from + 1).bytes(), "{key} {from}-{to}");
                     assert_eq!(head.headers["content-range"], format!("bytes {from}-{to}/{bytes}"));
                 }
-                let (_, suffix) = client.get_range("bucket", &key, "bytes=-7").await.unwrap();
-                assert!(suffix == content.slice(bytes - 7, 7).bytes());
                 let (_, open) = client.get_range("bucket", &key, &format!("bytes={}-", bytes - 9)).await.unwrap();
                 assert!(open == content.slice(bytes - 9, 9).bytes());
+            }
+            let suffix = client.get_range("bucket", &key, "bytes=-7").await;
+            if bytes == 0 {
+                assert_eq!(code(suffix), "InvalidRange");
+            } else {
+                assert!(suffix.unwrap().1 == content.slice(bytes.saturating_sub(7), bytes.min(7)).bytes(), "{key}");
+                let (_, last) = client.get_range("bucket", &key, &format!("bytes={}-{}", bytes - 1, bytes + 5)).await.unwrap();
+                assert!(last == content.slice(bytes - 1, 1).bytes(), "a range past the end of {key} stops there");
             }
             assert_eq!(code(client.get_range("bucket", &key, &format!("bytes={}-", bytes + 1)).await), "InvalidRange");
         }
@@ -105,6 +116,7 @@ fn conditions_are_judged_once() {
             "PreconditionFailed"
         );
         assert_eq!(code(client.put_if("bucket", "none", Content::new(3, 100), &Condition::Matches(first.etag)).await), "NoSuchKey");
+        assert_eq!(client.get("bucket", "k").await.unwrap().1, Content::new(2, 100).bytes());
         let get =
             async |name: &str, value: &str| client.send(&Request::object("GET", "bucket", "k").header(name, value)).await.unwrap().status;
         assert_eq!(get("if-none-match", &second.etag).await, 304);
@@ -120,14 +132,15 @@ fn conditions_are_judged_once() {
                 runtime::task::spawn(async move { client.put_if("bucket", "race", Content::new(seed, 20_000), &Condition::Absent).await })
             })
             .collect();
-        let mut won = 0;
-        for racer in racers {
+        let mut winners = Vec::new();
+        for (seed, racer) in (0u64..).zip(racers) {
             match racer.await {
-                Ok(_) => won += 1,
+                Ok(_) => winners.push(seed),
                 Err(error) => assert!(matches!(error.status(), Some(412 | 409)), "{error}"),
             }
         }
-        assert_eq!(won, 1);
+        assert_eq!(winners.len(), 1);
+        assert!(client.get("bucket", "race").await.unwrap().1 == Content::new(winners[0], 20_000).bytes());
     });
 }
 
@@ -240,8 +253,14 @@ fn listings_are_complete_ordered_and_paged() {
         assert_eq!((page.objects.len(), page.prefixes), (1, vec!["a/b/".to_string()]));
         let none = client.list("bucket", ListKind::V2, &List { keys_max: Some(0), ..List::default() }).await.unwrap();
         assert!(none.objects.is_empty() && !none.truncated);
-        let errors = client.delete_objects("bucket", &keys).await.unwrap();
-        assert!(errors.is_empty(), "{errors:?}");
+        let encoded = Request::bucket("GET", "bucket").query("list-type", "2").query("encoding-type", "url");
+        let listing = Element::parse(&client.call_whole(&encoded).await.unwrap().1).unwrap();
+        assert!(listing.all("Contents").any(|row| row.text_of("Key") == "a%20b%2Bc"));
+
+        let rows: Vec<String> = keys.iter().map(|key| format!("<Object><Key>{}</Key></Object>", escape(key))).collect();
+        let delete = Request::bucket("POST", "bucket").query("delete", "").source(format!("<Delete>{}</Delete>", rows.concat()));
+        let result = Element::parse(&client.call_whole(&delete).await.unwrap().1).unwrap();
+        assert_eq!((result.all("Deleted").count(), result.all("Error").count()), (keys.len(), 0));
         assert!(client.list_all("bucket", "", 1000).await.unwrap().is_empty());
     });
 }

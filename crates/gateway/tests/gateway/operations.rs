@@ -1,6 +1,6 @@
 //! The operations of S3 against a whole cluster in this process, on real folders.
 
-use crate::cluster::{BLOB_BYTES, Cluster, INLINE_BYTES, broken, noise, received, request, sent, with_headers};
+use crate::cluster::{BLOB_BYTES, Cluster, broken, noise, received, request, sent, with_headers};
 use runtime::process::block_on;
 use s3s::dto::*;
 use s3s::{S3, S3Result};
@@ -11,86 +11,6 @@ fn code<T>(result: S3Result<T>) -> String {
         Ok(_) => "no error".into(),
         Err(error) => error.code().as_str().to_string(),
     }
-}
-
-fn keys(output: &ListObjectsV2Output) -> Vec<String> {
-    output.contents.iter().flatten().filter_map(|object| object.key.clone()).collect()
-}
-
-fn prefixes(output: &ListObjectsV2Output) -> Vec<String> {
-    output.common_prefixes.iter().flatten().filter_map(|prefix| prefix.prefix.clone()).collect()
-}
-
-#[test]
-fn objects_of_all_sizes_come_back_whole_and_in_ranges() {
-    block_on(async {
-        let cluster = Cluster::start().await;
-        cluster.create_bucket("bucket").await.unwrap();
-        let sizes = [0, 1, INLINE_BYTES, INLINE_BYTES + 1, 65_536, BLOB_BYTES, BLOB_BYTES + 1, 3 * BLOB_BYTES + 12_345];
-        for (seed, bytes) in (1..).zip(sizes) {
-            let body = noise(bytes, seed);
-            let key = format!("of-{bytes}");
-            let put = cluster.put("bucket", &key, &body).await.unwrap();
-            let md5 = {
-                use md5::Digest;
-                hex::encode(md5::Md5::digest(&body))
-            };
-            assert_eq!(put.e_tag, Some(ETag::Strong(md5)));
-            assert!(cluster.get("bucket", &key).await.unwrap() == body, "{bytes} bytes");
-            let end = bytes as u64;
-            for (first, last) in [(0, 0), (end / 3, end / 2), (end.saturating_sub(1), end + 5), (BLOB_BYTES as u64 - 1, BLOB_BYTES as u64)]
-            {
-                if first >= end {
-                    continue;
-                }
-                let range = Range::Int { first, last: Some(last) };
-                let expected = &body[first as usize..(last as usize + 1).min(bytes)];
-                assert!(cluster.get_range("bucket", &key, Some(range)).await.unwrap() == expected, "{first}-{last} of {bytes}");
-            }
-            let suffix = cluster.get_range("bucket", &key, Some(Range::Suffix { length: 7 })).await;
-            if bytes == 0 {
-                assert_eq!(code(suffix), "InvalidRange");
-            } else {
-                assert!(suffix.unwrap() == body[bytes.saturating_sub(7)..]);
-            }
-        }
-        assert_eq!(code(cluster.get("bucket", "absent").await), "NoSuchKey");
-        assert_eq!(code(cluster.get("nowhere", "absent").await), "NoSuchBucket");
-        assert_eq!(code(cluster.put("nowhere", "key", b"x").await), "NoSuchBucket");
-    });
-}
-
-#[test]
-fn buckets_live_and_die_by_the_rules() {
-    block_on(async {
-        let cluster = Cluster::start().await;
-        cluster.create_bucket("one").await.unwrap();
-        cluster.create_bucket("one").await.expect("in the first region one's own bucket can be created again");
-        cluster.create_bucket("two").await.unwrap();
-        let listed = cluster.operations.list_buckets(request(ListBucketsInput::default())).await.unwrap().output;
-        let names: Vec<_> = listed.buckets.unwrap().into_iter().filter_map(|bucket| bucket.name).collect();
-        assert_eq!(names, ["one", "two"]);
-        let paged = ListBucketsInput { max_buckets: Some(1), ..ListBucketsInput::default() };
-        let first = cluster.operations.list_buckets(request(paged.clone())).await.unwrap().output;
-        let rest = ListBucketsInput { continuation_token: first.continuation_token, ..paged };
-        let second = cluster.operations.list_buckets(request(rest)).await.unwrap().output;
-        assert_eq!(second.buckets.unwrap()[0].name.as_deref(), Some("two"));
-        assert_eq!(second.continuation_token, None);
-        cluster.put("one", "key", b"x").await.unwrap();
-        assert_eq!(code(cluster.delete_bucket("one").await), "BucketNotEmpty");
-        // Reopened: writers go on.
-        cluster.put("one", "key", b"y").await.unwrap();
-        let delete = DeleteObjectInput { bucket: "one".into(), key: "key".into(), ..DeleteObjectInput::default() };
-        cluster.operations.delete_object(request(delete.clone())).await.unwrap();
-        cluster.operations.delete_object(request(delete)).await.expect("deleting what is not there succeeds");
-        cluster.delete_bucket("one").await.unwrap();
-        assert_eq!(code(cluster.delete_bucket("one").await), "NoSuchBucket");
-        assert_eq!(code(cluster.put("one", "key", b"z").await), "NoSuchBucket");
-        let head = HeadBucketInput { bucket: "one".into(), ..HeadBucketInput::default() };
-        assert_eq!(code(cluster.operations.head_bucket(request(head)).await), "NoSuchBucket");
-        cluster.create_bucket("one").await.unwrap();
-        assert_eq!(code(cluster.get("one", "key").await), "NoSuchKey");
-    });
 }
 
 #[test]
@@ -122,34 +42,6 @@ fn a_body_that_breaks_off_or_lies_leaves_nothing() {
             assert_eq!(code(cluster.operations.put_object(request(input(broken(&body, 1000), 40 << 20))).await), "IncompleteBody");
         }
         cluster.put("bucket", "key", &body).await.unwrap();
-    });
-}
-
-#[test]
-fn conditions_are_judged_where_the_write_is_applied() {
-    block_on(async {
-        let cluster = Cluster::start().await;
-        cluster.create_bucket("bucket").await.unwrap();
-        let none = [("if-none-match", "*")];
-        assert_eq!(code(cluster.put_with("bucket", "key", b"0", &[("if-match", "\"x\"")]).await), "NoSuchKey");
-        let first = cluster.put_with("bucket", "key", b"1", &none).await.unwrap();
-        assert_eq!(code(cluster.put_with("bucket", "key", b"2", &none).await), "PreconditionFailed");
-        assert_eq!(code(cluster.put_with("bucket", "key", b"2", &[("if-match", "\"x\"")]).await), "PreconditionFailed");
-        let etag = format!("\"{}\"", first.e_tag.unwrap().value());
-        cluster.put_with("bucket", "key", b"3", &[("if-match", &etag)]).await.unwrap();
-        assert_eq!(cluster.get("bucket", "key").await.unwrap(), b"3");
-        // Of many creators at once, one wins.
-        let bodies: Vec<String> = (0..8).map(|i| i.to_string()).collect();
-        let racing = bodies.iter().map(|body| cluster.put_with("bucket", "race", body.as_bytes(), &none));
-        let won: Vec<bool> = futures::future::join_all(racing).await.into_iter().map(|result| result.is_ok()).collect();
-        assert_eq!(won.iter().filter(|won| **won).count(), 1);
-        let winner = won.iter().position(|won| *won).unwrap();
-        assert_eq!(cluster.get("bucket", "race").await.unwrap(), bodies[winner].as_bytes());
-        // Reads.
-        let get = GetObjectInput { bucket: "bucket".into(), key: "key".into(), ..GetObjectInput::default() };
-        let etag = format!("\"{}\"", hex::encode(<md5::Md5 as md5::Digest>::digest(b"3")));
-        assert_eq!(code(cluster.operations.get_object(with_headers(get.clone(), &[("if-none-match", &etag)])).await), "NotModified");
-        assert_eq!(code(cluster.operations.get_object(with_headers(get, &[("if-match", "\"x\"")])).await), "PreconditionFailed");
     });
 }
 
@@ -222,82 +114,6 @@ fn headers_metadata_and_checksums_are_kept() {
         assert_eq!(head.checksum_crc32.as_deref(), Some("y/Q5Jg=="));
         assert_eq!(head.checksum_type.unwrap().as_str(), "FULL_OBJECT");
         assert_eq!(head.content_length, Some(9));
-    });
-}
-
-#[test]
-fn listings_are_paged_delimited_and_complete() {
-    block_on(async {
-        let cluster = Cluster::start().await;
-        cluster.create_bucket("bucket").await.unwrap();
-        let mut all = vec!["a/b".to_string(), "a/b/c".to_string(), "top".to_string(), "a b+c".to_string()];
-        all.extend((0..40).map(|i| format!("dir/{i:03}")));
-        for key in &all {
-            cluster.put("bucket", key, b"x").await.unwrap();
-        }
-        all.sort();
-        let base = ListObjectsV2Input { bucket: "bucket".into(), ..ListObjectsV2Input::default() };
-        let mut seen = Vec::new();
-        let mut token = None;
-        loop {
-            let page = ListObjectsV2Input { max_keys: Some(7), continuation_token: token.clone(), ..base.clone() };
-            let page = cluster.list(page).await.unwrap();
-            assert!(page.key_count.unwrap() <= 7);
-            seen.extend(keys(&page));
-            token = page.next_continuation_token.clone();
-            assert_eq!(page.is_truncated.unwrap(), token.is_some());
-            if token.is_none() {
-                break;
-            }
-        }
-        assert_eq!(seen, all);
-        let delimited = cluster.list(ListObjectsV2Input { delimiter: Some("/".into()), ..base.clone() }).await.unwrap();
-        assert_eq!(keys(&delimited), ["a b+c", "top"]);
-        assert_eq!(prefixes(&delimited), ["a/", "dir/"]);
-        let inner = ListObjectsV2Input { prefix: Some("a/".into()), delimiter: Some("/".into()), ..base.clone() };
-        let inner = cluster.list(inner).await.unwrap();
-        assert_eq!((keys(&inner), prefixes(&inner)), (vec!["a/b".to_string()], vec!["a/b/".to_string()]));
-        let url =
-            ListObjectsV2Input { encoding_type: Some(EncodingType::from_static(EncodingType::URL)), max_keys: Some(1), ..base.clone() };
-        assert_eq!(keys(&cluster.list(url).await.unwrap()), ["a%20b%2Bc"]);
-        let none = cluster.list(ListObjectsV2Input { max_keys: Some(0), ..base.clone() }).await.unwrap();
-        assert_eq!((keys(&none).len(), none.is_truncated), (0, Some(false)));
-        // Version 1, by markers.
-        let mut marker = None;
-        let mut seen = Vec::new();
-        loop {
-            let input = ListObjectsInput {
-                bucket: "bucket".into(),
-                delimiter: Some("/".into()),
-                max_keys: Some(1),
-                marker: marker.clone(),
-                ..ListObjectsInput::default()
-            };
-            let page = cluster.operations.list_objects(request(input)).await.unwrap().output;
-            seen.extend(page.contents.into_iter().flatten().filter_map(|object| object.key));
-            seen.extend(page.common_prefixes.into_iter().flatten().filter_map(|prefix| prefix.prefix));
-            marker = page.next_marker;
-            if marker.is_none() {
-                break;
-            }
-        }
-        assert_eq!(seen, ["a b+c", "a/", "dir/", "top"]);
-        // Deleted in one go.
-        let objects = all.iter().map(|key| ObjectIdentifier { key: key.clone(), ..ObjectIdentifier::default() }).collect();
-        let delete = Delete { objects, quiet: None };
-        let input = DeleteObjectsInput {
-            bucket: "bucket".into(),
-            delete,
-            bypass_governance_retention: None,
-            checksum_algorithm: None,
-            expected_bucket_owner: None,
-            mfa: None,
-            request_payer: None,
-        };
-        let output = cluster.operations.delete_objects(request(input)).await.unwrap().output;
-        assert_eq!(output.deleted.unwrap().len(), all.len());
-        assert_eq!(output.errors.unwrap().len(), 0);
-        assert_eq!(keys(&cluster.list(base).await.unwrap()).len(), 0);
     });
 }
 
