@@ -44,6 +44,7 @@ use runtime::task::{self, Task};
 use runtime::time;
 use runtime::tls::Acceptor;
 use s3s::{Body, HttpResponse, S3, S3ErrorCode};
+use tracing::Instrument;
 
 use crate::access_log::visit::{LoggedRequest, Recorder};
 use crate::auth::iam::{self, Iam};
@@ -448,8 +449,11 @@ impl Edge {
     /// The response to an admitted request.
     async fn call(&self, mut head: request::Parts, body: Body, facts: RequestFacts, success: Option<Success>) -> HttpResponse {
         let (signed, mechanism, watch) = (SignedHead::of(&head), facts.mechanism, facts.body.clone());
+        // Log lines below here carry the id that the client gets. A task that works for this request alone takes the span along.
+        // `spawn` does not pass it on by itself: a task that many requests share would log under the first one's id.
+        let span = tracing::info_span!("request", request_id = facts.request_id.as_str());
         head.extensions.insert(facts);
-        let mut response = self.dispatch.call(Request::from_parts(head, body)).await;
+        let mut response = self.dispatch.call(Request::from_parts(head, body)).instrument(span).await;
         if let Some(success) = success {
             success.complete(&mut response);
         }

@@ -1,11 +1,14 @@
 //! S3 as clients see it, against the real binary.
 
-use crate::server::Up;
+use crate::ports;
+use crate::process::Process;
+use crate::server::{ACCESS_KEY, SECRET_KEY, Up, keepstone};
 use jepsen_like::s3::{Auth, Checksum, Client, Condition, Content, Element, Error, List, ListKind, Payload, Request, Tamper, escape};
 use md5::{Digest, Md5};
 use runtime::process::block_on;
 use std::future::Future;
-use std::time::Duration;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
 
 /// A server with one bucket.
 fn with_server<F: Future<Output = ()>>(test: impl FnOnce(Client, u32) -> F) {
@@ -30,6 +33,36 @@ fn status<T: std::fmt::Debug>(result: Result<T, Error>) -> u16 {
     let error = result.expect_err("must be refused");
     let Some(status) = error.status() else { panic!("no reply: {error}") };
     status
+}
+
+#[test]
+fn a_log_line_carries_the_request_id_that_the_client_got() {
+    let folder = tempfile::tempdir().unwrap();
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let output = || log.as_file().try_clone().unwrap();
+    let printed = || std::fs::read_to_string(log.path()).unwrap();
+    let address = SocketAddr::from(([127, 0, 0, 1], ports::reserve()));
+    let mut command = keepstone();
+    command.args(["up", "--log", "warn,gateway=info", "--listen", &address.to_string(), "--metrics", "127.0.0.1:0"]);
+    command.args(["--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY, "--data"]).arg(folder.path().join("data"));
+    let mut process = Process::start(command.stdout(output()).stderr(output()));
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !printed().contains("Ctrl-C") {
+        assert!(!process.has_ended() && Instant::now() < deadline, "{}", printed());
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    let up = Up { process, address, printed: printed() };
+
+    // The first encrypted write logs a warning, in code that knows no request id.
+    let (headers, _) = block_on(async {
+        let client = up.client();
+        client.create_bucket("bucket").await.unwrap();
+        let put = Request::object("PUT", "bucket", "k").header("x-amz-server-side-encryption", "AES256").source("body");
+        client.call_whole(&put).await.unwrap()
+    });
+    let span = format!("request{{request_id=\"{}\"}}", headers["x-amz-request-id"].to_str().unwrap());
+    let lines = printed();
+    assert!(lines.lines().any(|line| line.contains("encryption is now in use") && line.contains(&span)), "{span} in {lines}");
 }
 
 #[test]

@@ -16,6 +16,7 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use tracing::{Instrument, Span};
 
 /// The bytes of a response.
 pub struct Pieces {
@@ -31,6 +32,8 @@ pub struct Pieces {
     launched: Option<oneshot::Receiver<()>>,
     failure: Option<Error>,
     remaining: u64,
+    /// The request's span. The connection polls this stream after the operation has returned, and so outside that span.
+    span: Span,
 }
 
 impl Pieces {
@@ -56,6 +59,7 @@ impl Pieces {
             launched: None,
             failure: None,
             remaining,
+            span: Span::current(),
         })
     }
 
@@ -64,7 +68,7 @@ impl Pieces {
         self.cursor = Some(cursor);
         if let Err(error) = result {
             runtime::probe!("response-cut");
-            tracing::warn!(%error, "a read failed; the response is truncated");
+            self.span.in_scope(|| tracing::warn!(%error, "a read failed; the response is truncated"));
             self.failure = Some(error);
         }
     }
@@ -101,10 +105,11 @@ impl Stream for Pieces {
             {
                 let (window, (launch, launched)) = (this.window.clone(), oneshot::channel());
                 this.launched = Some(launched);
-                this.fetching = Some(runtime::task::spawn(async move {
+                let fetch = async move {
                     let (result, _) = futures::future::join(cursor.fill(&window), async { launch.send(()) }).await;
                     (cursor, result)
-                }));
+                };
+                this.fetching = Some(runtime::task::spawn(fetch.instrument(this.span.clone())));
             }
             if let Some(launched) = &mut this.launched {
                 _ = ready!(Pin::new(launched).poll(cx));

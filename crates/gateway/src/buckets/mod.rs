@@ -25,6 +25,7 @@ use runtime::task::{Task, TaskSet};
 use runtime::time::now;
 use s3s::{S3Error, S3Result, s3_error};
 use std::time::Duration;
+use tracing::Instrument;
 
 /// Most changes in progress at once, including those whose client hung up.
 const UNDER_WAY_MAX: usize = 256;
@@ -88,6 +89,7 @@ impl Buckets {
     /// Do `work`, whether or not the caller waits for its end.
     async fn to_the_end<T: Send + 'static>(&self, work: impl Future<Output = S3Result<T>> + Send + 'static) -> S3Result<T> {
         let (answer, answered) = oneshot::channel();
+        let work = work.in_current_span();
         let started = self.under_way.spawn(async move {
             if answer.send(work.await).is_err() {
                 runtime::probe!("bucket-steps-outlived-their-client");

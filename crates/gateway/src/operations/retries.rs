@@ -18,6 +18,7 @@ use runtime::time::{self, Instant};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
+use tracing::Instrument;
 
 /// The longest that the outcome is asked for.
 const SETTLE_WAIT: Duration = Duration::from_secs(120);
@@ -99,7 +100,7 @@ impl Repeats {
                     Some(earlier) => earlier,
                     None => {
                         let (tell, outcome) = watch::channel(None);
-                        if !self.under_way.spawn(async move { drop(tell.send_replace(Some(write.await))) }) {
+                        if !self.under_way.spawn(async move { drop(tell.send_replace(Some(write.await))) }.in_current_span()) {
                             return CommandOutcome::without_answer(Error::Busy);
                         }
                         if let Some(call) = call {

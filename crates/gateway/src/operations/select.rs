@@ -16,6 +16,7 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 use select::{Scan, State, Totals};
 use std::sync::Arc;
 use std::time::Duration;
+use tracing::Instrument;
 
 /// A gateway admits one query for so much of its memory for bodies. Their read-ahead then leaves room for GETs.
 const MEMORY_PER_QUERY: usize = 64 << 20;
@@ -96,10 +97,11 @@ impl Operations {
             }
         }
         let (sender, mut receiver) = runtime::sync::channel(1);
-        let task = runtime::task::spawn(async move {
+        let send_events = async move {
             let last = query.stream(&sender, shows_progress).await.map(|()| Event::End(EndEvent {}));
             let _ = sender.send(last).await;
-        });
+        };
+        let task = runtime::task::spawn(send_events.in_current_span());
         let events = futures::stream::poll_fn(move |cx| {
             let _owned = &task;
             receiver.poll_recv(cx)
