@@ -1,4 +1,18 @@
 //! A client of Raft groups: finds leaders, proposes commands, reads linearizably.
+//!
+//! Only a group's leader accepts commands, and both the leader and the membership change without notice to clients. So a request starts at
+//! the last known leader, follows redirects, and otherwise tries the voters in turn. After each fruitless *round* of the voters it backs
+//! off, and it refreshes the membership if that looks stale.
+//!
+//! The hard case is a command that gets no reply: it may have been committed, or may yet be. Sending it again could apply it twice, unless
+//! it has a [`Session`], by which the group recognises duplicates. Reporting it as failed would be wrong too: the caller might delete the
+//! blobs of a record that then appears. Queries change nothing, so they can always be sent again.
+//!
+//! This file decides which replica is next and what its answer means. `calls.rs` decides how long to wait for it.
+//!
+//! Always holds:
+//! - A command without a session is sent again only if no earlier attempt can take effect.
+//! - [`Client::propose`] returns [`Error::Unavailable`] or [`Error::Busy`] only if none of its attempts has taken effect, or ever will.
 
 mod calls;
 mod directory;
@@ -23,12 +37,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The longest wait for what a node answers from memory.
-const QUESTION_WAIT: Duration = Duration::from_secs(1);
+/// How long to wait for a status that a node answers from memory, such as a group's membership.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// The reason given when a request ends while one of its calls is still unanswered.
 const STALLED: &str = "a replica's node or drive stands still";
-/// The longest wait for a group's members, when the known ones seem outdated.
-const DOUBT: Duration = Duration::from_millis(300);
-/// Pauses after all replicas were asked in vain.
+/// How long a request may spend on refreshing a stale membership before it tries the next replica.
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(300);
+/// The pause after each fruitless round, which gives an election time to finish.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(250));
 /// The least time between two searches of all nodes for a group.
 const SEARCH_PAUSE: Duration = Duration::from_secs(10);
@@ -47,6 +62,7 @@ struct Inner {
     leaders: Mutex<BTreeMap<GroupId, ReplicaId>>,
     /// When all nodes were last searched for each group.
     searched: Mutex<BTreeMap<GroupId, Instant>>,
+    /// Limits *hedged* reads: second copies of a slow query, sent to another replica.
     hedges: flow::Budget,
 }
 
@@ -76,20 +92,22 @@ pub enum Error {
     TooOld { id: CommandId },
 }
 
-/// One attempt at one replica.
+/// The outcome of one call to one replica. The strings are reasons for error messages.
 enum Attempt {
     Reply(Bytes),
     /// Not accepted; may carry a hint at the leader.
     Elsewhere(Option<ReplicaId>, String),
     /// There is no such replica there (any more).
     Missing(String),
-    /// Not yet: ask the same again in a moment.
+    /// The group is not ready for this request yet. A retry may succeed.
     Later(String),
-    /// The group takes no more.
+    /// The replica shed the request under load.
     Busy,
-    /// The node takes no more, whatever it is asked: another one may.
+    /// The RPC layer shed the request, whatever its group. Another node may have room.
     NodeBusy(String),
+    /// No conclusive reply: a command may have been applied, or may yet be.
     Unknown(String),
+    /// The session has moved past this command, and the group no longer has its reply.
     TooOld,
     /// Refused for good.
     Refused(String),
@@ -98,18 +116,20 @@ enum Attempt {
 /// The order in which the replicas of a group are asked.
 struct ReplicaOrder {
     group: GroupId,
-    /// Of the configuration that is toured.
+    /// The version of the membership that `voters` was taken from.
     version: u64,
     voters: Vec<ReplicaPlace>,
+    /// The index in `voters` of the replica whose turn it is.
     next: usize,
     /// Replicas that did not answer in this round: hints that name them are not followed.
     silent: Vec<ReplicaId>,
+    /// Turns taken under this membership. A round is as many turns as there are voters, even if redirects repeat some of them.
     asked: usize,
-    /// How often all were asked in vain.
+    /// Fruitless rounds so far.
     rounds: usize,
     backoff: Backoff,
-    /// A replica was missing: the configuration may be outdated.
-    doubted: bool,
+    /// A replica was missing, silent or not ready, so the membership is refreshed at the end of the round.
+    may_be_stale: bool,
 }
 
 impl Client {
@@ -154,12 +174,13 @@ impl Client {
             let reason = format!("a command of {} bytes is larger than {COMMAND_BYTES_MAX}", command.len());
             return Err(Error::Unavailable { group, reason });
         }
-        let word = session.map(|session| SessionStamp {
+        let stamp = session.map(|session| SessionStamp {
             writer: session.id.writer.0,
             counter: session.id.counter,
             lowest_unfinished: session.lowest_unfinished,
         });
-        let mut calls = Calls::new(self, self.replica_order(group)?, Purpose::Command(word), command, deadline);
+        let mut calls = Calls::new(self, self.replica_order(group)?, Purpose::Command(stamp), command, deadline);
+        // Once set, this is never cleared: a refusal of a later attempt says nothing about the fate of an earlier one.
         let mut unknown: Option<String> = None;
         let mut reason = "no time was left".to_owned();
         let mut busy = false;
@@ -170,9 +191,14 @@ impl Client {
                     return Ok(reply);
                 }
                 Attempt::Elsewhere(_, why) | Attempt::Missing(why) | Attempt::Later(why) => reason = why,
-                Attempt::NodeBusy(why) => (reason, busy) = (why, true),
+                Attempt::NodeBusy(why) => {
+                    reason = why;
+                    busy = true;
+                }
+                // Pass backpressure to the caller at once, but only if no attempt can still apply: `Busy` promises that.
                 Attempt::Busy if unknown.is_none() && !calls.is_open() => return Err(Error::Busy { group }),
                 Attempt::Busy => busy = true,
+                // Without a session the group could not tell a retry from a new command.
                 Attempt::Unknown(why) if session.is_none() => return Err(Error::Unknown { group, reason: why }),
                 Attempt::Unknown(why) => {
                     runtime::probe!("consensus-command-retried");
@@ -183,14 +209,17 @@ impl Client {
                     return Err(id.map_or(Error::Unavailable { group, reason: "refused as too old".to_owned() }, |id| Error::TooOld { id }));
                 }
                 Attempt::Refused(why) => {
-                    (unknown, reason, busy) = (unknown.map(|_| why.clone()), why, false);
+                    // Retrying is pointless. An unknown outcome stays unknown, and only takes the newer reason.
+                    unknown = unknown.map(|_| why.clone());
+                    reason = why;
+                    busy = false;
                     break;
                 }
             }
         }
         Err(match unknown {
             Some(reason) => Error::Unknown { group, reason },
-            // A stall is no refusal: the replica may have the command, and go on.
+            // An unanswered call is no refusal: the replica may have the command, and commit it when it resumes.
             None if calls.is_open() => Error::Unknown { group, reason: STALLED.to_owned() },
             None if busy => Error::Busy { group },
             None => Error::Unavailable { group, reason },
@@ -202,30 +231,38 @@ impl Client {
     #[runtime::boxed]
     pub async fn read(&self, group: GroupId, query: Bytes, deadline: Instant) -> Result<Bytes, Error> {
         let order = self.replica_order(group)?;
-        let (begun, first) = (time::now(), order.place().replica);
+        let begun = time::now();
+        let first = order.place().replica;
         let mut calls = Calls::new(self, order, Purpose::Query, query, deadline);
         let mut reason = None;
-        let (mut busy, mut turned_away) = (false, false);
+        let mut busy = false;
+        let mut was_shed = false;
+        // Each read earns a fraction of a hedge, so hedging cannot double the load on a group that is slow already.
         self.inner.hedges.earn();
         while let Some((replica, attempt)) = calls.next().await {
             match attempt {
                 Attempt::Reply(reply) => {
-                    // Otherwise every read would wait for the same replica on a hung drive or a silent node.
+                    // Followers serve reads too, so a reply does not identify the leader. Still, prefer this replica if the first was slow:
+                    // otherwise every read would wait for the same hung drive or silent node.
                     if replica != first && (calls.is_open() || time::since(begun) >= flow::LONE_QUERY_LAG / 2) {
                         self.note_leader(group, replica);
                     }
                     return Ok(reply);
                 }
                 Attempt::Elsewhere(_, why) | Attempt::Missing(why) | Attempt::Later(why) | Attempt::Unknown(why) => reason = Some(why),
-                Attempt::Busy if turned_away => return Err(Error::Busy { group }),
-                // Its list is its own, or its drive's: another replica may have room.
-                Attempt::Busy => (busy, turned_away) = (true, true),
+                Attempt::Busy if was_shed => return Err(Error::Busy { group }),
+                // The full queue belongs to one replica or its drive, so another replica may have room.
+                Attempt::Busy => {
+                    busy = true;
+                    was_shed = true;
+                }
                 Attempt::NodeBusy(_) => busy = true,
                 Attempt::TooOld => return Err(Error::Unavailable { group, reason: "refused as too old".to_owned() }),
                 Attempt::Refused(why) => return Err(Error::Unavailable { group, reason: why }),
             }
         }
         let reason = reason.unwrap_or_else(|| if calls.is_open() { STALLED } else { "no time was left" }.to_owned());
+        // A replica that was still working at the deadline means overload, not an outage.
         Err(if busy || calls.was_slow() { Error::Busy { group } } else { Error::Unavailable { group, reason } })
     }
 
@@ -235,23 +272,27 @@ impl Client {
         order.ok_or_else(|| Error::Unavailable { group, reason: "it has no voters".to_owned() })
     }
 
-    /// Go on to another replica; with what is known of the group by then, or can be learned, if `order` looks outdated.
+    /// Advance `order` after a fruitless attempt, and refresh its membership if that looks stale. `hint` is the leader that a replica has
+    /// redirected to.
     async fn try_next_replica(&self, order: &mut ReplicaOrder, hint: Option<ReplicaId>, deadline: Instant) {
-        let until = deadline.min(time::now() + DOUBT);
+        let until = deadline.min(time::now() + REFRESH_TIMEOUT);
+        // A redirect to an unknown replica suggests that the membership has changed, and that the redirecting node knows how.
         if hint.is_some_and(|hint| order.find(hint).is_none()) {
             self.ask_members(order.group, order.place().node, until).await;
         }
-        // Also after a hint: its giver may not know the new members either.
+        // This turn ends a round. Redirects count too: the replicas that give them may not know the new membership either.
         if (order.asked + 1).is_multiple_of(order.voters.len()) {
             order.rounds += 1;
-            // An election ends sooner than the second round; a group that moved to other nodes while this one was away does not.
+            // Asking every node is expensive, and one fruitless round is usually just an election. After two, the group may have moved
+            // entirely to other nodes while this one was away.
             if order.rounds > 1 && self.may_search(order.group) {
                 self.ask_all_members(order.group, until).await;
-            } else if std::mem::take(&mut order.doubted) {
+            } else if std::mem::take(&mut order.may_be_stale) {
                 let nodes: BTreeSet<NodeId> = order.voters.iter().map(|place| place.node).collect();
                 self.ask_nodes(order.group, nodes, until).await;
             }
         }
+        // The directory is shared, so another request may have learned a newer membership too. Start over with it, without a pause.
         if let Ok(known) = self.known(order.group)
             && known.version > order.version
         {
@@ -259,7 +300,8 @@ impl Client {
             order.version = known.version;
             order.voters = known.with_vote().copied().collect();
             order.silent.clear();
-            (order.asked, order.next) = (0, hint.and_then(|hint| order.find(hint)).unwrap_or(0));
+            order.asked = 0;
+            order.next = hint.and_then(|hint| order.find(hint)).unwrap_or(0);
             return;
         }
         order.follow(hint, deadline).await;
@@ -288,6 +330,7 @@ impl Client {
     async fn attempt(&self, place: ReplicaPlace, method: Method, meta: Vec<u8>, body: Bytes, until: Instant) -> Attempt {
         let received = match self.send(place.node, method, meta, body, until).await {
             Ok(received) => received,
+            // `Unreachable` and `Busy` guarantee that the request has no effect. Only `Unknown` leaves the outcome open.
             Err(rpc::Error::Unreachable { reason, .. }) => return Attempt::Elsewhere(None, reason),
             Err(rpc::Error::Busy { to }) => return Attempt::NodeBusy(format!("node {to} is busy")),
             Err(rpc::Error::Unknown { reason, .. }) => return Attempt::Unknown(reason),
@@ -305,7 +348,7 @@ impl Client {
             Ok(Answer::ReplyNotKept) => Attempt::Unknown("it was applied, and its reply was too large to be kept".to_owned()),
             Ok(Answer::TooOld) => Attempt::TooOld,
             Ok(Answer::Malformed) => Attempt::Refused("it was refused as malformed".to_owned()),
-            // It was taken by something that we do not understand.
+            // The node got the request, and an undecodable reply does not say what it did with it.
             Err(error) => Attempt::Unknown(error.to_string()),
         }
     }
@@ -323,9 +366,9 @@ impl ReplicaOrder {
             asked: 0,
             rounds: 0,
             backoff: BACKOFF,
-            doubted: false,
+            may_be_stale: false,
         };
-        // Nothing known: a replica in this process, if there is one, knows where its leader is.
+        // Without a known leader, start at a replica on this node: its redirect costs no network round trip.
         let own = || order.voters.iter().position(|voter| voter.node == node);
         order.next = leader.and_then(|leader| order.find(leader)).or_else(own).unwrap_or(0);
         (!order.voters.is_empty()).then_some(order)
@@ -342,16 +385,18 @@ impl ReplicaOrder {
     /// `replica` did not answer, or is not there.
     fn note_silent(&mut self, replica: ReplicaId) {
         self.silent.push(replica);
-        self.doubted = true;
+        self.may_be_stale = true;
     }
 
     /// Go on to the leader that was hinted at, or to the next replica; pause when all were asked.
     async fn follow(&mut self, hint: Option<ReplicaId>, deadline: Instant) {
         self.asked += 1;
+        // Followers redirect to a dead leader until they notice its death. Following them would spend the round on that one replica.
         let hinted = hint.filter(|hint| !self.silent.contains(hint) && *hint != self.place().replica);
         let hinted = hinted.and_then(|hint| self.find(hint));
         self.next = hinted.unwrap_or((self.next + 1) % self.voters.len());
         if self.asked.is_multiple_of(self.voters.len()) {
+            // A silent replica may be back by the next round.
             self.silent.clear();
             time::sleep_until(deadline.min(time::now() + self.backoff.next_pause())).await;
         }

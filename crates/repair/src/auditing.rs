@@ -1,4 +1,11 @@
-//! Audits sealed volumes and reclaims orphan blobs. Dead gateways and commits of unknown outcome leave them behind.
+//! The audit: finds and deletes *orphan* blobs, which lie on drives although no metadata references them.
+//!
+//! A PUT writes its shards first and commits its record afterwards. If the gateway dies in between, or a commit of unknown outcome never
+//! applies, the blobs are in no record and in no garbage queue. To find them, the audit lists each sealed volume and asks the partitions.
+//!
+//! An unreferenced blob is only a *candidate*: its commit may still be on the way, and no timeout can rule that out. So the audit fences
+//! the writer. A blob id is a writer id and a counter, and each partition keeps a *floor* per writer: it refuses to commit blobs whose
+//! counter is at or below the floor.
 //!
 //! Always holds: a blob is deleted only after two steps. First its writer's floor is raised in every partition, so that no later commit can
 //! reference it. Then every partition confirms that it has no reference. Late events do no harm:
@@ -11,7 +18,8 @@
 //!   and floors, so the audit deletes nothing until an operator confirms it. Nor does it while it finds [too much](crate::bulk_limit).
 //! - A slot refuses a shard that arrives after its tombstone. A shard copied by a rebuild that began meanwhile is found in the next round.
 //!
-//! The search asks a blob's home first, which spares the other partitions all referenced blobs. Nothing is deleted on that answer.
+//! Each shard carries its blob's *home*: the bucket and key hash that it was written for. The search asks the home's partitions first,
+//! which spares the others nearly all referenced blobs. Nothing is deleted on that answer.
 //!
 //! Each round asks about every blob anew. A split relies on that: it drops garbage without a key from the queues, and deletes no blob.
 //!
@@ -35,18 +43,18 @@ use std::time::Duration;
 
 /// How long one request to a metadata group or a slot may wait for its reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Blobs per query for references.
-const ASKED_AT_ONCE: usize = 1000;
-/// After each query the audit rests for this multiple of its duration.
-const REST: u32 = 4;
+/// Blobs per page of a search, and per query for references before a deletion.
+const QUERY_BLOBS_MAX: usize = 1000;
+/// After each page the search pauses for this multiple of the time that the page took, to leave drives and partitions to clients.
+const PAUSE_FACTOR: u32 = 4;
 /// Most candidates over all volumes, a few MiB. The rest are found in a later round.
-const NOTED_MAX: usize = 250_000;
+const CANDIDATES_MAX: usize = 250_000;
 /// The longest interval between checks for due candidates, or for sealed volumes when there were none.
-const LOOK_MAX: Duration = Duration::from_secs(60);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// The longest pause between two volumes, so that a node that restarts often still reaches all of them.
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
-/// Attempts to delete the candidates of a volume.
-const TRIES: u32 = 5;
+/// Attempts to delete the candidates of a volume. After that they are dropped, and a later round finds them again.
+const DELETE_ATTEMPTS: u32 = 5;
 
 /// Audits each volume whose first responding slot is on this node.
 pub struct Auditor {
@@ -56,7 +64,7 @@ pub struct Auditor {
     pub walks: Walks,
     /// The founding partitions of the cluster.
     pub partitions: Vec<GroupId>,
-    /// Each volume is looked at once in this time.
+    /// The time over which one pass through all volumes is spread.
     pub round: Duration,
     /// The delay between finding an orphan blob and deleting it.
     pub after: Duration,
@@ -64,8 +72,9 @@ pub struct Auditor {
 
 /// Blobs of a volume that were unreferenced when found, each with the size of its shards.
 struct OrphanCandidates {
+    /// When they were found, or when their deletion last failed. They are due [`Auditor::after`] later.
     since: Instant,
-    tries: u32,
+    attempts_left: u32,
     blobs: Vec<(BlobId, u64)>,
 }
 
@@ -78,45 +87,52 @@ impl Auditor {
         })
     }
 
+    /// Search this node's sealed volumes for candidates, round after round. Deletions happen in the pauses between the searches.
     async fn audit(&self, job: &Job, losses: &Losses) {
-        let (mut noted, mut limit) = (BTreeMap::new(), BulkLimit::default());
+        let mut candidates = BTreeMap::new();
+        let mut limit = BulkLimit::default();
         loop {
             let retirements = self.last_retirement().await;
             let listed = self.sealed_volumes().await;
+            // Normally each volume's search reports to the job. Without a volume, the listing's outcome is all there is to report.
             if !listed.as_ref().is_ok_and(|volumes| !volumes.is_empty()) {
                 job.note(listed.as_ref().map(drop));
             }
             let mut volumes = listed.unwrap_or_default();
             if volumes.is_empty() {
-                self.rest(self.round.min(LOOK_MAX), &mut noted, &limit, losses).await;
+                self.wait_and_delete(self.round.min(POLL_INTERVAL_MAX), &mut candidates, &limit, losses).await;
                 continue;
             }
-            limit.0.retain(|id, _| noted.contains_key(id) || volumes.binary_search(id).is_ok());
+            // A volume that is no longer listed counts toward the bulk limit for as long as its candidates may still be deleted.
+            limit.0.retain(|id, _| candidates.contains_key(id) || volumes.binary_search(id).is_ok());
             // Start at random, or a node that restarts within each round would never reach the last volumes.
             let first = runtime::entropy::u64() % volumes.len() as u64;
             volumes.rotate_left(usize::try_from(first).expect("less than a length"));
-            let (until, pause) = (now() + self.round, self.round / u32::try_from(volumes.len()).unwrap_or(u32::MAX));
+            let until = now() + self.round;
+            // Spread the searches evenly over the round.
+            let pause = self.round / u32::try_from(volumes.len()).unwrap_or(u32::MAX);
             for id in volumes {
-                self.rest(pause.min(PAUSE_MAX), &mut noted, &limit, losses).await;
+                self.wait_and_delete(pause.min(PAUSE_MAX), &mut candidates, &limit, losses).await;
                 if losses.held_orphans() > 0 {
-                    // Look again: the references may be back.
-                    noted.remove(&id);
+                    // The bulk limit blocks deletion. Search anew: if the lost references are back, only a new tally shows it.
+                    candidates.remove(&id);
                 }
-                let noted_max = runtime::shrinkable("audit-candidates", NOTED_MAX, 100);
-                let room = noted_max.saturating_sub(noted.values().map(|noted| noted.blobs.len()).sum());
-                if room == 0 || noted.contains_key(&id) {
+                let candidates_max = runtime::shrinkable("audit-candidates", CANDIDATES_MAX, 100);
+                let room = candidates_max.saturating_sub(candidates.values().map(|found| found.blobs.len()).sum());
+                // A volume with pending candidates is not searched again: that would restart their delay.
+                if room == 0 || candidates.contains_key(&id) {
                     continue;
                 }
                 let mut tally = VolumeTally::default();
                 let found = self.unreferenced(id, room, &mut tally).await.inspect(|_| _ = limit.0.insert(id, tally));
                 job.note(found.as_ref().map(drop).map_err(|error| format!("volume {id}: {error}")));
                 if let Some(blobs) = found.ok().filter(|blobs| !blobs.is_empty()) {
-                    noted.insert(id, OrphanCandidates { since: now(), tries: TRIES, blobs });
+                    candidates.insert(id, OrphanCandidates { since: now(), attempts_left: DELETE_ATTEMPTS, blobs });
                 }
             }
-            // An orphan keeps a retired volume from being removed, so the next round need not wait.
+            // Wait out the round, unless more volumes are retired: an orphan keeps a retired volume from being removed.
             while now() < until && self.last_retirement().await <= retirements {
-                self.rest(until.saturating_duration_since(now()).min(PAUSE_MAX), &mut noted, &limit, losses).await;
+                self.wait_and_delete(until.saturating_duration_since(now()).min(PAUSE_MAX), &mut candidates, &limit, losses).await;
             }
         }
     }
@@ -136,20 +152,28 @@ impl Auditor {
     }
 
     /// Wait for `time`, and meanwhile delete the candidates that become due.
-    async fn rest(&self, time: Duration, noted: &mut BTreeMap<VolumeId, OrphanCandidates>, limit: &BulkLimit, losses: &Losses) {
+    async fn wait_and_delete(
+        &self,
+        time: Duration,
+        candidates: &mut BTreeMap<VolumeId, OrphanCandidates>,
+        limit: &BulkLimit,
+        losses: &Losses,
+    ) {
         let until = now() + time;
         loop {
+            // Very many orphans suggest lost metadata rather than failed uploads. Only then is the root group asked for an operator's
+            // permission, and no answer counts as no permission.
             let is_bulk = limit.exceeded(0).is_some();
-            let held = if is_bulk { limit.exceeded(self.permitted().await.unwrap_or(0)) } else { None };
+            let held = if is_bulk { limit.exceeded(self.permitted_orphans().await.unwrap_or(0)) } else { None };
             losses.hold_orphans(held.unwrap_or(0));
             let due: Vec<VolumeId> =
-                noted.iter().filter(|(_, noted)| held.is_none() && since(noted.since) >= self.after).map(|(id, _)| *id).collect();
+                candidates.iter().filter(|(_, found)| held.is_none() && since(found.since) >= self.after).map(|(id, _)| *id).collect();
             for id in due {
-                let Some(OrphanCandidates { tries, blobs, .. }) = noted.remove(&id) else { continue };
+                let Some(OrphanCandidates { attempts_left, blobs, .. }) = candidates.remove(&id) else { continue };
                 if let Err(error) = self.delete_shards(id, &blobs).await {
                     tracing::debug!(volume = %id, error, "orphan blobs could not be deleted yet");
-                    if tries > 1 {
-                        noted.insert(id, OrphanCandidates { since: now(), tries: tries - 1, blobs });
+                    if attempts_left > 1 {
+                        candidates.insert(id, OrphanCandidates { since: now(), attempts_left: attempts_left - 1, blobs });
                     }
                 }
             }
@@ -157,14 +181,15 @@ impl Auditor {
             if left.is_zero() {
                 return;
             }
-            sleep(left.min(self.after / 2).clamp(Duration::from_millis(100), LOOK_MAX)).await;
+            sleep(left.min(self.after / 2).clamp(Duration::from_millis(100), POLL_INTERVAL_MAX)).await;
         }
     }
 
-    /// How many orphans an operator has given up. That lasts until each volume has had its turn, which may come late in the next round.
-    async fn permitted(&self) -> Result<u64, placement::Error> {
+    /// How many orphans an operator has allowed the audit to delete beyond the bulk limit. 0 once that permission has expired.
+    async fn permitted_orphans(&self) -> Result<u64, placement::Error> {
         let confirmed = self.placement.confirmed_recoveries(now() + REPLY_TIMEOUT).await?;
-        // In doubt cluster time stands still, and the permission would never lapse. An older release has no doubts.
+        // While the root group doubts the clocks, cluster time stands still and the permission would never expire, so it does not count. An
+        // older release answers `Malformed`, and never doubts the clocks.
         if confirmed.orphans > 0 {
             match self.placement.clock_status(now() + REPLY_TIMEOUT).await.map(|status| status.doubt) {
                 Ok(None) | Err(placement::Error::Malformed(_)) => {}
@@ -172,59 +197,71 @@ impl Auditor {
             }
         }
         let age = Duration::from_millis(self.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await?.saturating_sub(confirmed.at_ms));
-        Ok(if age <= 2 * (self.round + self.after) + LOOK_MAX { confirmed.orphans } else { 0 })
+        // The permission must last until each volume has had its turn, which may come late in the next round.
+        Ok(if age <= 2 * (self.round + self.after) + POLL_INTERVAL_MAX { confirmed.orphans } else { 0 })
     }
 
     /// Up to `room` unreferenced blobs of a volume, with the size of their shards. Empty if another node audits the volume.
     async fn unreferenced(&self, id: VolumeId, room: usize, tally: &mut VolumeTally) -> Result<Vec<(BlobId, u64)>, String> {
-        let volume = self.at_rest(id).await?;
+        let volume = self.stable_volume(id).await?;
         let answers = self.fence(&volume).await;
+        // Every node with a slot of this volume gets here. The first slot that responds elects one of them, without coordination. If two
+        // nodes disagree and both audit, they only repeat work: floors and tombstones are idempotent.
         let first = answers.iter().zip(&volume.slots).find(|(answer, _)| answer.is_ok());
         if first.is_none_or(|(_, place)| place.node != self.node) {
             return Ok(Vec::new());
         }
         let mut sources = Sources::open(self.storage.clone(), &volume, Vec::new()).await;
-        let page_max = runtime::shrinkable("audit-page", ASKED_AT_ONCE, 16);
-        let (mut unreferenced, mut not_at_home, mut is_last) = (Vec::new(), BTreeMap::new(), false);
-        while unreferenced.len() < room && !is_last {
+        let page_max = runtime::shrinkable("audit-page", QUERY_BLOBS_MAX, 16);
+        let mut unreferenced = Vec::new();
+        let mut not_at_home = BTreeMap::new();
+        let mut is_last_page = false;
+        while unreferenced.len() < room && !is_last_page {
             let begun = now();
             let mut listed = BTreeMap::new();
             while listed.len() < page_max
                 && let Some(found) = sources.next().await
             {
-                listed.insert(found.blob, (bytes(&volume, &found), found.holders[0].header.home));
+                listed.insert(found.blob, (shard_bytes(&volume, &found), found.holders[0].header.home));
             }
-            is_last = listed.len() < page_max;
+            is_last_page = listed.len() < page_max;
             tally.blobs += listed.len() as u64;
+            // A reference at home settles that a blob is no orphan. Its absence proves nothing, so the rest are put to all partitions.
             let homes = by_home(&self.walks, listed.iter().map(|(blob, (_, home))| (*blob, *home)), &self.partitions);
-            for (owners, asked) in homes {
-                let referenced = owners.references(&asked, REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+            for (owners, batch) in homes {
+                let referenced = owners.references(&batch, REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
                 referenced.iter().for_each(|blob| _ = listed.remove(blob));
             }
             not_at_home.append(&mut listed);
-            // Even about no blob: only an earlier answer of a partition can show later that it has gone back.
-            if not_at_home.len() >= page_max || (is_last && tally.blobs > 0) {
+            // The last query is sent even if it is empty. A partition that is rolled back later can be detected only by comparing its
+            // revision with that of an earlier answer.
+            if not_at_home.len() >= page_max || (is_last_page && tally.blobs > 0) {
                 let referenced = self.referenced(not_at_home.keys().copied().collect()).await?;
                 for (blob, (bytes, home)) in std::mem::take(&mut not_at_home).into_iter().filter(|(blob, _)| !referenced.contains(blob)) {
                     tally.add_orphan(home);
                     unreferenced.push((blob, bytes));
                 }
             }
-            sleep(since(begun) * REST).await;
+            sleep(since(begun) * PAUSE_FACTOR).await;
         }
         unreferenced.truncate(room);
         Ok(unreferenced)
     }
 
     /// Delete the candidates that are not referenced and never can be. The error says why that is uncertain or incomplete.
-    async fn delete_shards(&self, id: VolumeId, noted: &[(BlobId, u64)]) -> Result<(), String> {
-        self.at_rest(id).await?;
+    async fn delete_shards(&self, id: VolumeId, candidates: &[(BlobId, u64)]) -> Result<(), String> {
+        self.stable_volume(id).await?;
+        // If this node's list lacked a partition, all blobs referenced there would pass for orphans.
         check_founding(&self.placement, &self.partitions, now() + REPLY_TIMEOUT).await?;
         // A floor would keep a recovered partition from taking back the copies that it has forgotten.
         check_trusted(&self.placement, &self.partitions()).await?;
+        // Compared again below: the floors and the answers must come from the same history of each group.
         let recoveries = self.partitions().recoveries();
+
+        // Step 1: fence the writers. One floor at a writer's highest counter covers all its candidates. Every partition must take it, since
+        // a blob's home is only a hint.
         let mut floors: BTreeMap<WriterId, u64> = BTreeMap::new();
-        for (blob, _) in noted {
+        for (blob, _) in candidates {
             let floor = floors.entry(blob.writer).or_default();
             *floor = (*floor).max(blob.counter);
         }
@@ -234,23 +271,28 @@ impl Auditor {
                 visit.walks.raise_floor(visit.partition, writer, up_to, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
             }
         }
-        // From here on an unreferenced blob stays unreferenced.
-        let mut left = noted.to_vec();
-        for asked in noted.chunks(runtime::shrinkable("orphan-batch", ASKED_AT_ONCE, 2)) {
-            let referenced = self.referenced(asked.iter().map(|(blob, _)| *blob).collect()).await?;
-            left.retain(|(blob, _)| !referenced.contains(blob));
+
+        // Step 2: ask again, because a commit may have applied between the search and the floor. From here on an unreferenced blob stays
+        // unreferenced.
+        let mut orphans = candidates.to_vec();
+        for batch in candidates.chunks(runtime::shrinkable("orphan-batch", QUERY_BLOBS_MAX, 2)) {
+            let referenced = self.referenced(batch.iter().map(|(blob, _)| *blob).collect()).await?;
+            orphans.retain(|(blob, _)| !referenced.contains(blob));
         }
         if self.partitions().recoveries() != recoveries {
             return Err("a group was recovered meanwhile, and may have lost the floors".to_owned());
         }
-        if left.is_empty() {
+        if orphans.is_empty() {
             return Ok(());
         }
-        let volume = self.at_rest(id).await?;
+
+        // Step 3: delete, but begin only if all slots of the current layout respond. A blob that is left on only some slots would hold up a
+        // rebuild.
+        let volume = self.stable_volume(id).await?;
         if let Some(error) = self.fence(&volume).await.into_iter().find_map(Result::err) {
             return Err(error.to_string());
         }
-        let (blobs, bytes): (Vec<BlobId>, Vec<u64>) = left.into_iter().unzip();
+        let (blobs, bytes): (Vec<BlobId>, Vec<u64>) = orphans.into_iter().unzip();
         tracing::info!(volume = %id, blobs = blobs.len(), bytes = bytes.iter().sum::<u64>(), "deleting orphan blobs");
         self.storage
             .patient()
@@ -261,9 +303,10 @@ impl Auditor {
         Ok(())
     }
 
-    /// Which of these blobs some partition references.
-    async fn referenced(&self, asked: Vec<BlobId>) -> Result<BTreeSet<BlobId>, String> {
-        let referenced = self.partitions().references(&asked, REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+    /// Which of these blobs some partition references. Fails if a partition does not answer, or may have lost references.
+    async fn referenced(&self, batch: Vec<BlobId>) -> Result<BTreeSet<BlobId>, String> {
+        let referenced = self.partitions().references(&batch, REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+        // This check comes second, because only the answers reveal that a group was recovered or rolled back.
         check_trusted(&self.placement, &self.partitions()).await?;
         Ok(referenced)
     }
@@ -272,16 +315,16 @@ impl Auditor {
         Partitions::new(&self.walks, &self.partitions)
     }
 
-    /// The volume, if it is sealed and there is no work on it.
-    async fn at_rest(&self, id: VolumeId) -> Result<Volume, String> {
+    /// The volume's current layout. Fails unless the volume is sealed, and none of its slots is being rebuilt or moved.
+    async fn stable_volume(&self, id: VolumeId) -> Result<Volume, String> {
         let (volume, work) = self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
-        let is_at_rest = volume.state == VolumeState::Sealed && work.is_none();
-        is_at_rest.then_some(volume).ok_or_else(|| "its layout changes, or it takes blobs again".to_owned())
+        let is_stable = volume.state == VolumeState::Sealed && work.is_none();
+        is_stable.then_some(volume).ok_or_else(|| "its layout changes, or it takes blobs again".to_owned())
     }
 
     /// Fence all slots once more: whether each of them answers, and is at the epoch of its volume.
     async fn fence(&self, volume: &Volume) -> Vec<Result<(), storage::Error>> {
-        // No page comes after the last blob that there can be.
+        // A fence also returns a page of the slot's blobs. Asking for those after the highest possible id keeps that page empty.
         let last = BlobId { writer: WriterId(u64::MAX), counter: u64::MAX };
         let fenced = volume.slots.iter().zip(0..).map(async |(place, slot)| {
             let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(slot) };
@@ -292,7 +335,7 @@ impl Auditor {
 }
 
 /// The total size of a blob's listed shards.
-fn bytes(volume: &Volume, found: &ListedBlob) -> u64 {
+fn shard_bytes(volume: &Volume, found: &ListedBlob) -> u64 {
     let blob = found.holders.first().map_or(0, |holder| u64::from(holder.header.blob_bytes));
     blob * found.holders.len() as u64 / volume.scheme.data() as u64
 }

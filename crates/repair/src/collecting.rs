@@ -1,10 +1,18 @@
-//! Garbage collection: the leader of each partition reclaims the blobs in its garbage queue.
+//! Garbage collection: the leader of each partition reclaims the space of deleted and replaced objects.
 //!
-//! Always holds: an entry leaves the queue only after two steps. First its blobs get tombstones on all slots. Then the root group confirms,
-//! in one answer, that the epoch is unchanged and no work is in progress. So a later rebuild does not copy the blobs, and an earlier one is
-//! detected.
+//! A GET may still be reading a deleted object, so its blobs wait in a *garbage queue*.
+//! Entries carry revisions, not times. The leader therefore *samples* its revision against
+//! its own clock, and collects up to the newest sample that precedes every running read.
 //!
-//! The blobs of an object stay until the reads that began before its deletion have ended.
+//! To collect an entry is to write a *tombstone* for each of its blobs on every slot of the blob's volume, and then to dequeue the entry.
+//! Both can be repeated, so after a crash the next leader simply starts over. An entry for a large multipart object is collected in
+//! several *steps*, some parts at a time.
+//!
+//! Always holds:
+//! - The blobs of an object stay until the reads that began before its deletion have ended.
+//! - While a blob's volume exists, its entry leaves the queue only after two things. First the blob gets tombstones on all slots. Then the
+//!   root group confirms, in one answer, that the epoch is unchanged and no rebuild or move is in progress. So a later rebuild does not
+//!   copy the blob, and an earlier one is detected.
 
 use futures::StreamExt;
 use futures::stream::iter;
@@ -19,17 +27,20 @@ use std::time::Duration;
 
 /// How long one request to a metadata group or a slot may wait for its reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
-/// The longest interval between rounds, and the least number of rounds per grace period.
-const ROUND_MAX: Duration = Duration::from_secs(15);
-const ROUNDS_OF_WAIT: u32 = 4;
-/// Entries per page, and how many volumes and entries are handled concurrently.
-const ENTRIES: u32 = 256;
+/// The longest interval between two rounds.
+const ROUND_INTERVAL_MAX: Duration = Duration::from_secs(15);
+/// Rounds within the shortest grace period, so that garbage does not wait much longer than it must.
+const ROUNDS_PER_GRACE_PERIOD: u32 = 4;
+/// Most queue entries that one query fetches.
+const PAGE_ENTRIES: u32 = 256;
+/// Most volumes in which shards are deleted concurrently.
 const VOLUMES_AT_ONCE: usize = 4;
+/// Most entries that are dequeued concurrently.
 const ENTRIES_AT_ONCE: usize = 8;
-/// Most revisions that are noted per grace period.
-const NOTES_MAX: u32 = 256;
-/// Pages of the queue that one round looks at.
-const PAGES: usize = 64;
+/// Most samples that are taken per grace period.
+const SAMPLES_MAX: u32 = 256;
+/// Most pages of one queue per round, so that a long queue does not starve the node's other partitions.
+const PAGES_PER_ROUND: usize = 64;
 /// How long a volume is left alone after deletion failed in it.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(600));
 
@@ -42,13 +53,13 @@ pub struct Collector {
     pub after: Duration,
 }
 
-/// What this node knows of a partition that it leads.
+/// The collector's state for a partition that this node leads. It is only in memory: losing it merely delays collection.
 #[derive(Default)]
 struct LedPartition {
-    /// The partition's latest revision at several moments of this node's monotonic clock.
-    notes: VecDeque<(Revision, Instant)>,
-    /// Where the next round goes on in the queue, if the last one did not come to its end.
-    after: Option<GarbageId>,
+    /// Oldest first: a revision, and a time on this node's monotonic clock by which the partition had reached it.
+    samples: VecDeque<(Revision, Instant)>,
+    /// The entry after which the current pass over the queue continues. `None`: at the head.
+    cursor: Option<GarbageId>,
     /// Volumes in which deletion failed: the end of the present pause, and the pauses to come.
     pauses: BTreeMap<VolumeId, (Instant, Backoff)>,
 }
@@ -61,20 +72,23 @@ impl LedPartition {
 }
 
 impl Collector {
-    /// Collect in the partitions that `led` returns, until the task is dropped. Those that `refounded` returns are skipped.
-    /// Of a partition whose recovery is not confirmed, only blobs that were written since are collected.
+    /// Collect in the partitions that `led_partitions` returns, until the task is dropped. Those that `recovered_groups` returns are
+    /// skipped. Of a partition whose recovery is not confirmed, only blobs that were written since are collected.
     pub fn run(
         self,
-        led: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
-        refounded: impl Fn() -> BTreeSet<GroupId> + Send + Sync + 'static,
+        led_partitions: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
+        recovered_groups: impl Fn() -> BTreeSet<GroupId> + Send + Sync + 'static,
     ) -> Task<()> {
-        let (job, pace) = (self.placement.job("collect-garbage"), JobPace::every((self.after / ROUNDS_OF_WAIT).min(ROUND_MAX)));
-        spawn(job.repeat(pace, async move |all: &mut BTreeMap<GroupId, LedPartition>| {
-            let (partitions, mut outcome) = (collectable(&refounded(), led()), Ok(()));
-            // Drop the notes when leadership is lost: they say nothing about the time until it returns.
-            all.retain(|partition, _| partitions.contains(partition));
+        let job = self.placement.job("collect-garbage");
+        let pace = JobPace::every((self.after / ROUNDS_PER_GRACE_PERIOD).min(ROUND_INTERVAL_MAX));
+        spawn(job.repeat(pace, async move |states: &mut BTreeMap<GroupId, LedPartition>| {
+            let partitions = collectable(&recovered_groups(), led_partitions());
+            let mut outcome = Ok(());
+            // Drop the samples when leadership is lost: they say nothing about the time until it returns.
+            states.retain(|partition, _| partitions.contains(partition));
             for partition in partitions {
-                if let Err(error) = self.round(partition, all.entry(partition).or_default()).await {
+                // A partition that fails must not hold up the others. The job reports the last failure.
+                if let Err(error) = self.round(partition, states.entry(partition).or_default()).await {
                     outcome = Err(format!("partition {partition}: {error}").into());
                 }
             }
@@ -82,36 +96,41 @@ impl Collector {
         }))
     }
 
+    /// Sample the partition's revision, and collect the entries whose grace period has passed.
     async fn round(&self, partition: GroupId, led: &mut LedPartition) -> Result<(), String> {
-        let (_, last) = self.walks.lifecycles(partition, None, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
-        let reading = self.placement.reading(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
-        let Some(reading) = reading else { return Ok(()) };
-        // A read that began before a deletion also began before that deletion's revision was noted.
-        let wait = reading + self.after;
-        let apart = wait / NOTES_MAX;
-        if led.notes.back().is_none_or(|(_, noted)| now().saturating_duration_since(*noted) >= apart) {
-            led.notes.push_back((last, now()));
+        // Only the revision in this reply is of interest.
+        let (_, revision) = self.walks.lifecycles(partition, None, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+        let oldest_read_age = self.placement.reading(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+        // Without a bound on the age of reads, any queued blob may still be in use.
+        let Some(oldest_read_age) = oldest_read_age else { return Ok(()) };
+        let grace_period = oldest_read_age + self.after;
+
+        // One slow download can stretch the grace period to hours. The samples are spaced in proportion, so that they stay few.
+        let sample_interval = grace_period / SAMPLES_MAX;
+        if led.samples.back().is_none_or(|(_, sampled_at)| now().saturating_duration_since(*sampled_at) >= sample_interval) {
+            // The clock is read after the revision, so every deletion up to that revision happened before the sample's time.
+            led.samples.push_back((revision, now()));
         }
-        // The last note that is old enough stays, for the rounds until the next one is.
-        let is_old = |(_, noted): &(Revision, Instant)| now().saturating_duration_since(*noted) >= wait;
-        while led.notes.get(1).is_some_and(is_old) {
-            led.notes.pop_front();
+
+        // If a sample is older than the grace period, every running read began after its deletions, and cannot have seen their blobs.
+        let is_due = |(_, sampled_at): &(Revision, Instant)| now().saturating_duration_since(*sampled_at) >= grace_period;
+        // The newest due sample covers all older ones. It stays, so that later rounds can go on before the next one is due.
+        while led.samples.get(1).is_some_and(is_due) {
+            led.samples.pop_front();
         }
-        match led.notes.front() {
-            Some(note) if is_old(note) => self.collect(partition, note.0, led).await,
+        match led.samples.front() {
+            Some(sample) if is_due(sample) => self.collect(partition, sample.0, led).await,
             _ => Ok(()),
         }
     }
 
-    /// Collect entries up to this revision, some pages of them. A large object takes one step in each pass over the queue.
+    /// Collect entries up to revision `due`, at most [`PAGES_PER_ROUND`] pages. Each pass over the queue takes one step of each entry.
     async fn collect(&self, partition: GroupId, due: Revision, led: &mut LedPartition) -> Result<(), String> {
         let mut has_more_steps = false;
-        for _ in 0..PAGES {
-            let mut entries = match self
-                .walks
-                .garbage(partition, led.after, runtime::shrinkable("garbage-page", ENTRIES, 16), now() + REPLY_TIMEOUT)
-                .await
-            {
+        for _ in 0..PAGES_PER_ROUND {
+            let page_max = runtime::shrinkable("garbage-page", PAGE_ENTRIES, 16);
+            let mut entries = match self.walks.garbage(partition, led.cursor, page_max, now() + REPLY_TIMEOUT).await {
+                // A split blocks the queue only for a while, which is no failure of this job.
                 Err(error) if error.awaits_split() => return Ok(()),
                 listed => listed.map_err(|error| error.to_string())?,
             };
@@ -121,25 +140,32 @@ impl Collector {
                 return Ok(());
             }
             let last = entries.last().map(|last| last.id);
-            led.after = last.filter(|last| last.revision <= due);
+            // The queue is in revision order, so the pass ends at an empty page or at the first entry that is not due. The cursor also
+            // moves past entries that stay queued: they must not block those behind them.
+            led.cursor = last.filter(|last| last.revision <= due);
             entries.retain(|entry| entry.id.revision <= due);
+            // Check for a recovery after reading the page: this client may have learned of it only through that read.
             if !entries.is_empty()
-                && let Some(last) = self.last_held_writer(partition).await?
+                && let Some(last_protected) = self.last_protected_writer(partition).await?
             {
-                entries.retain(|entry| entry.blobs.iter().all(|reference| reference.blob.writer > last));
+                entries.retain(|entry| entry.blobs.iter().all(|reference| reference.blob.writer > last_protected));
             }
-            has_more_steps |= self.collect_together(partition, &entries, led).await;
-            if led.after.is_none() && !std::mem::take(&mut has_more_steps) {
+            has_more_steps |= self.collect_page(partition, &entries, led).await;
+            // At the end of a pass, begin another only if some entry has advanced and has steps left.
+            if led.cursor.is_none() && !std::mem::take(&mut has_more_steps) {
                 break;
             }
         }
         Ok(())
     }
 
-    /// While the recovery of `partition` is not confirmed: the last writer whose blobs stay. A lost command may have locked their objects.
-    async fn last_held_writer(&self, partition: GroupId) -> Result<Option<WriterId>, String> {
+    /// The highest writer id whose blobs must stay although they are queued. `None` if there is no such restriction.
+    ///
+    /// A partition that was recovered, or has a diverged replica, may have lost committed commands. One of them may have locked an object
+    /// that has been deleted since. So blobs from before the loss stay until an operator confirms it.
+    async fn last_protected_writer(&self, partition: GroupId) -> Result<Option<WriterId>, String> {
         if self.placement.diverged_groups(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?.contains(&partition) {
-            // Nothing says which writers came after the fork.
+            // Nothing records which writers started after the histories diverged, so all are protected.
             return Ok(Some(WriterId(u64::MAX)));
         }
         let Some(number) = self.walks.recoveries(&[partition]).remove(&partition) else { return Ok(None) };
@@ -147,39 +173,43 @@ impl Collector {
             return Ok(None);
         }
         let last = self.walks.last_writer_before(partition, number, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+        // A recovery by an older release has not recorded its last writer, so all are protected.
         Ok(Some(last.unwrap_or(WriterId(u64::MAX))))
     }
 
     /// Whether a confirmed recovery of the root group has lost the volume. If a search still adopts it, the audit deletes its orphans.
-    async fn is_forgotten(&self, id: VolumeId) -> bool {
-        let of_root = self.walks.recoveries(&[]);
-        !of_root.is_empty()
+    async fn is_lost_in_recovery(&self, id: VolumeId) -> bool {
+        let root_recovery = self.walks.recoveries(&[]);
+        !root_recovery.is_empty()
             && self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await == Err(placement::Error::NoSuchVolume)
-            && self.placement.are_confirmed(of_root, now() + REPLY_TIMEOUT).await == Ok(true)
+            && self.placement.are_confirmed(root_recovery, now() + REPLY_TIMEOUT).await == Ok(true)
     }
 
-    /// Returns whether an entry has made a step that was not its last.
-    async fn collect_together(&self, partition: GroupId, entries: &[Garbage], led: &mut LedPartition) -> bool {
+    /// Delete the blobs of `entries`, and dequeue the steps whose blobs are all gone. Returns whether one of those has a further step.
+    async fn collect_page(&self, partition: GroupId, entries: &[Garbage], led: &mut LedPartition) -> bool {
+        // Group by volume, so that one batch of tombstones and one check of the layout serve many entries.
         let mut volumes: BTreeMap<VolumeId, Vec<BlobId>> = BTreeMap::new();
         for blob in entries.iter().flat_map(|entry| &entry.blobs) {
             volumes.entry(blob.volume).or_default().push(blob.blob);
         }
+        // Skip volumes that failed lately. Otherwise one silent drive could cost a timeout on every page.
         volumes.retain(|volume, _| led.pauses.get(volume).is_none_or(|(until, _)| now() >= *until));
         let outcomes: Vec<(VolumeId, Result<(), String>)> = iter(volumes)
             .map(async |(volume, blobs)| (volume, self.delete_shards(volume, &blobs).await))
             .buffer_unordered(VOLUMES_AT_ONCE)
             .collect()
             .await;
-        let mut buried = BTreeSet::new();
+        let mut cleared_volumes = BTreeSet::new();
         for (volume, outcome) in outcomes {
             match outcome {
                 Ok(()) => {
                     led.pauses.remove(&volume);
-                    buried.insert(volume);
+                    cleared_volumes.insert(volume);
                 }
-                Err(_) if self.placement.is_removed(volume, now() + REPLY_TIMEOUT).await || self.is_forgotten(volume).await => {
+                // The root group no longer has the volume, so every retry would fail and its entries would stay queued forever.
+                Err(_) if self.placement.is_removed(volume, now() + REPLY_TIMEOUT).await || self.is_lost_in_recovery(volume).await => {
                     led.pauses.remove(&volume);
-                    buried.insert(volume);
+                    cleared_volumes.insert(volume);
                 }
                 Err(reason) => {
                     tracing::debug!(%volume, reason, "deleted shards stay for now");
@@ -187,13 +217,14 @@ impl Collector {
                 }
             }
         }
-        let done = entries.iter().filter(|entry| entry.blobs.iter().all(|blob| buried.contains(&blob.volume)));
-        let commands: Vec<_> = done.map(|entry| self.forget(partition, entry)).collect();
+        // A step's blobs may lie in several volumes. If one of them failed or was skipped, the whole step stays and is repeated.
+        let done = entries.iter().filter(|entry| entry.blobs.iter().all(|blob| cleared_volumes.contains(&blob.volume)));
+        let commands: Vec<_> = done.map(|entry| self.dequeue(partition, entry)).collect();
         iter(commands).buffer_unordered(ENTRIES_AT_ONCE).collect::<Vec<bool>>().await.contains(&true)
     }
 
     /// Remove a step whose blobs are deleted from the queue. Returns whether the next step can follow.
-    async fn forget(&self, partition: GroupId, entry: &Garbage) -> bool {
+    async fn dequeue(&self, partition: GroupId, entry: &Garbage) -> bool {
         let is_finished = self.walks.collect(partition, entry.id, entry.through, now() + REPLY_TIMEOUT).await;
         match &is_finished {
             Ok(_) => probe!("repair: deleted bytes were given back"),
@@ -210,8 +241,10 @@ impl Collector {
             .delete_everywhere(&volume, blobs, REPLY_TIMEOUT)
             .await
             .map_err(|(slot, error)| format!("slot {slot}: {error}"))?;
-        let (then, work) = self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
-        if then.epoch != volume.epoch || work.is_some() {
+        // A rebuild or move may have copied the shards, before their tombstones, to a drive that `volume` does not list. While it runs it
+        // shows as `work`, and once it has finished as a new epoch. Both come from one read, so it cannot slip between two.
+        let (current, work) = self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+        if current.epoch != volume.epoch || work.is_some() {
             probe!("repair: deleted shards wait for work on their volume");
             return Err("its layout changes".to_owned());
         }

@@ -113,7 +113,7 @@ impl<'a> Calls<'a> {
     fn note(&mut self, replica: ReplicaId, attempt: &Attempt) {
         match attempt {
             Attempt::Elsewhere(hint, _) => self.hint = *hint,
-            Attempt::Missing(_) | Attempt::Later(_) => self.order.doubted = true,
+            Attempt::Missing(_) | Attempt::Later(_) => self.order.may_be_stale = true,
             Attempt::Unknown(_) => self.order.silent.push(replica),
             Attempt::Busy if !self.is_open() => (self.outage_since, self.working_since) = (time::now(), None),
             _ => {}

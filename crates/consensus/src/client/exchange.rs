@@ -1,7 +1,7 @@
 //! Changing the members of a group. Any caller can repeat any step after a crash: steps are idempotent, and progress is read from the
 //! group, never remembered.
 
-use super::{Attempt, Client, Error, QUESTION_WAIT};
+use super::{Attempt, Client, Error, STATUS_TIMEOUT};
 use crate::members::{Change, ChangeRefusal, Members};
 use crate::place::ReplicaPlace;
 use crate::wire::{self, ChangeRequest, CreateRequest, MembersReply, MembersRequest, RemoveRequest};
@@ -31,13 +31,13 @@ impl Client {
     #[runtime::boxed]
     pub async fn members(&self, group: GroupId, deadline: Instant) -> Result<GroupView, Error> {
         let known = self.known(group)?;
-        let until = deadline.min(time::now() + QUESTION_WAIT);
+        let until = deadline.min(time::now() + STATUS_TIMEOUT);
         let nodes: BTreeSet<NodeId> = known.all().map(|place| place.node).collect();
         let newest = |told: Vec<MembersReply>| told.into_iter().max_by_key(|told| (told.members.version, told.leader.is_some()));
         let mut told = newest(self.ask_nodes(group, nodes, until).await);
         if told.as_ref().is_none_or(|told| told.leader.is_none()) {
             // The group may have moved to other nodes, and those that it left know no more than this one.
-            let all = self.ask_all_members(group, deadline.min(time::now() + QUESTION_WAIT)).await;
+            let all = self.ask_all_members(group, deadline.min(time::now() + STATUS_TIMEOUT)).await;
             told = newest(all.into_iter().chain(told).collect());
         }
         match told {
@@ -60,7 +60,7 @@ impl Client {
     /// The members of `group` according to `node` alone; `None` if it does not answer or does not know the group.
     #[runtime::boxed]
     pub async fn members_by(&self, group: GroupId, node: NodeId, deadline: Instant) -> Option<Members> {
-        self.ask_members(group, node, deadline.min(time::now() + QUESTION_WAIT)).await.map(|told| told.members)
+        self.ask_members(group, node, deadline.min(time::now() + STATUS_TIMEOUT)).await.map(|told| told.members)
     }
 
     /// What every node that this one has an address of knows of a group; taken in.

@@ -2,7 +2,7 @@
 //! child's phase: each node goes by the phase that it was told.
 
 use super::exchange::STEP_PAUSE;
-use super::{Attempt, Client, Error, QUESTION_WAIT};
+use super::{Attempt, Client, Error, STATUS_TIMEOUT};
 use crate::children::{ChildGroup, ChildPhase};
 use crate::members::{Change, ChangeRefusal};
 use crate::place::ReplicaPlace;
@@ -137,7 +137,7 @@ impl Client {
     async fn ask_learner(&self, child: &ChildGroup, place: ReplicaPlace, checkpoint: bool, until: Instant) -> Result<LearnerReply, String> {
         let asked =
             LearnerRequest { parent: child.parent, child: child.spec.group, replica: place.replica, drive: place.drive, checkpoint };
-        match self.attempt(place, wire::LEARNER, encode(&asked), Bytes::new(), until.min(time::now() + QUESTION_WAIT)).await {
+        match self.attempt(place, wire::LEARNER, encode(&asked), Bytes::new(), until.min(time::now() + STATUS_TIMEOUT)).await {
             Attempt::Reply(reply) => decode(&reply).map_err(|error| error.to_string()),
             Attempt::Elsewhere(_, reason) | Attempt::Refused(reason) | Attempt::NodeBusy(reason) => Err(reason),
             Attempt::Missing(_) => Err(format!("node {} does not have drive {}", place.node, place.drive)),
@@ -176,7 +176,7 @@ impl Client {
                 Err(refusal) => return Err(Error::Unavailable { group, reason: refusal.to_string() }),
             }
         }
-        let (members, until) = (self.known(group)?, deadline.min(time::now() + QUESTION_WAIT));
+        let (members, until) = (self.known(group)?, deadline.min(time::now() + STATUS_TIMEOUT));
         join_all(child.spec.voters.iter().map(|learner| self.remove_replica(group, *learner, &members, until))).await;
         Ok(())
     }
