@@ -25,9 +25,11 @@ impl RootLeader {
         let (mut working, unusable) = (cluster.live.clone(), self.with_unusable(|_, unusable| unusable.clone())?);
         working.drives.retain(|id, _| !unusable.contains(id));
         let voters = resizing.voters;
-        if working.due_rise().is_none_or(|possible| possible.voters != voters)
-            || !matches!(self.read(Query::Standing, now() + STEP).await?, (_, Reply::Standing(standing)) if standing.level >= feature::VOTER_RESIZING)
-        {
+        if working.due_rise().is_none_or(|possible| possible.voters != voters) {
+            return Ok(false);
+        }
+        let (_, reply) = self.read(Query::Standing, now() + STEP).await?;
+        if !matches!(reply, Reply::Standing(standing) if standing.level >= feature::VOTER_RESIZING) {
             return Ok(false);
         }
         match self.propose(Command::ResizeMap { version: cluster.live.head.version, resizing, edit: None }, now() + STEP).await {
