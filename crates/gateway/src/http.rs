@@ -1,4 +1,17 @@
-//! HTTP connections, and what all requests and responses share: limits, request id, date and S3's error format.
+//! The HTTP server of the S3 and website ports. It accepts connections, and takes each request to its operation and back.
+//!
+//! A peer costs memory and a file descriptor before it has shown any credentials, and it may send or read as slowly as it likes. A
+//! plain limit on connections would let idle peers lock all others out. So every wait for a peer has a timeout ([`Limits`]), and at
+//! the limit a new client *evicts* a connection that is unauthenticated or idle.
+//!
+//! A request passes three steps:
+//! 1. `admit`: the [`Gate`] finds the operation from the request's *head* (its request line and headers), and refuses what is not
+//!    supported. The body is wrapped in a guard that checks its framing and progress.
+//! 2. `call`: the library s3s verifies the signature, parses the input and runs the operation.
+//! 3. `respond`, which calls both, adds what responses share: request id, date, CORS headers and S3's error format.
+//!
+//! Refusing an upload takes care, as its body may be on the way. TCP resets a connection that is closed with unread bytes, and the
+//! client would see that reset instead of the error. So the socket *lingers*: it discards input for a while before it closes.
 //!
 //! Always holds:
 //! - Connections, headers, buffers and waits are bounded.
@@ -110,21 +123,21 @@ impl Default for Limits {
 
 /// Most connections at once, unless the settings say otherwise.
 pub const CONNECTIONS_MAX: usize = 4096;
-/// Most bytes buffered for each direction of a connection: strangers can fill the one, slow clients the other.
+/// Most bytes buffered for each direction of a connection. Any peer can fill the read buffer, and a slow reader the write buffer.
 const BUFFER_BYTES_MAX: usize = 64 << 10;
 /// Most headers of a request. S3 limits the bytes of metadata, not its number, and so does the gate.
 const HEADERS_MAX: usize = 2048;
-/// How often a newcomer looks for a place while all are taken.
-const SEAT_PAUSE: Duration = Duration::from_millis(50);
+/// How often eviction is tried again while a client waits at the connection limit.
+const EVICTION_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a gateway that stops still waits for a TLS handshake.
 const LAST_HANDSHAKE_WAIT: Duration = Duration::from_secs(1);
 /// Pause after a failed `accept`, which usually means that descriptors ran out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// An accepted connection, its peer, and the domains if it came to the website port.
-type Newcomer = (TcpStream, SocketAddr, Option<Arc<SiteDomains>>);
+type AcceptedConnection = (TcpStream, SocketAddr, Option<Arc<SiteDomains>>);
 
-/// Everything before the operations.
+/// The HTTP server: all that lies between a client's socket and the S3 operations.
 pub struct Edge {
     gate: Gate,
     dispatch: Dispatch,
@@ -150,9 +163,11 @@ pub struct Edge {
 }
 
 impl Edge {
+    /// A server of plain HTTP that passes what `gate` admits to `operations`.
     pub fn new(gate: Gate, operations: impl S3, limits: Limits) -> Edge {
         let host_id = BASE64.encode([runtime::entropy::u64(), runtime::entropy::u64()].map(u64::to_be_bytes).concat());
-        let (reports, figures) = (Reports::default(), Figures::default());
+        let reports = Reports::default();
+        let figures = Figures::default();
         let dispatch = Dispatch::new(operations, &gate, Tenants::new(limits.connections, figures.accounts.clone()));
         Edge {
             sts: Sts::new(gate.identities.clone()),
@@ -215,7 +230,7 @@ impl Edge {
         &self.websites
     }
 
-    /// The room for large chunks, of all requests together.
+    /// The memory budget for large chunks of request bodies, which all requests share.
     pub fn room(&self) -> &ChunkRoom {
         &self.room
     }
@@ -223,92 +238,108 @@ impl Edge {
     /// Serve connections until the gateway has [stopped](OrderlyStop), or until dropped; that ends all of them.
     pub async fn serve(self: Arc<Edge>, listener: TcpListener) {
         self.address.get_or_init(|| listener.local_addr().ok().map(|address| address.ip()));
+        // The port is bound already. Until the gateway opens, clients wait in the listen backlog instead of being refused.
         if let Some(health) = &self.health {
             runtime::select! {
                 () = health.opened() => {}
                 () = self.stop.reached(StopPhase::Closing) => return self.stop.advance(StopPhase::Closed),
             }
         }
+        // Dropping a task cancels it, so no connection outlives this future.
         let mut connections: FuturesUnordered<Task<()>> = FuturesUnordered::new();
-        let mut seats = ConnectionTable::new(self.limits.connections);
-        let mut reporting = pin!(self.reports.tell_late());
+        let mut table = ConnectionTable::new(self.limits.connections);
+        let mut flush_reports = pin!(self.reports.tell_late());
         // Accept one connection beyond the limit: others are evicted only for a client that is really waiting.
-        let mut newcomer: Option<Newcomer> = None;
+        let mut waiting: Option<AcceptedConnection> = None;
         loop {
             if connections.len() < self.limits.connections
-                && let Some(client) = newcomer.take()
+                && let Some(client) = waiting.take()
             {
-                let seat = seats.take(connections.len());
-                connections.push(task::spawn(self.clone().serve_connection(client, seat)));
+                let handle = table.take(connections.len());
+                connections.push(task::spawn(self.clone().serve_connection(client, handle)));
             }
-            if newcomer.is_some() {
-                seats.make_room();
+            if waiting.is_some() {
+                table.make_room();
             }
             self.figures.set_connections(connections.len());
             runtime::select! {
                 _ = connections.next(), if !connections.is_empty() => {}
-                () = time::sleep(SEAT_PAUSE), if newcomer.is_some() => {}
-                () = &mut reporting => {}
-                accepted = self.accept(&listener), if newcomer.is_none() => match accepted {
-                    Ok(accepted) => newcomer = Some(accepted),
+                // A connection becomes evictable by age, and nothing signals that.
+                () = time::sleep(EVICTION_RETRY_INTERVAL), if waiting.is_some() => {}
+                () = &mut flush_reports => {}
+                accepted = self.accept(&listener), if waiting.is_none() => match accepted {
+                    Ok(accepted) => waiting = Some(accepted),
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept a connection");
                         time::sleep(ACCEPT_PAUSE).await;
                     }
                 },
-                // Last, so that connections which the system has accepted are served.
+                // `select!` is biased. This comes last, so that connections which the kernel has established are served and not reset.
                 () = self.stop.reached(StopPhase::Closing) => break,
             }
         }
-        drop((listener, newcomer));
+        // Close the port before draining, so that new clients fail at once and can try another node.
+        drop((listener, waiting));
         while connections.next().await.is_some() {}
         self.stop.advance(StopPhase::Closed);
     }
 
     /// The next connection of either port. S3 clients go first.
-    async fn accept(&self, listener: &TcpListener) -> std::io::Result<Newcomer> {
+    async fn accept(&self, listener: &TcpListener) -> std::io::Result<AcceptedConnection> {
         runtime::select! {
             client = listener.accept() => client.map(|(stream, peer)| (stream, peer, None)),
             visitor = self.websites.accept() => visitor.map(|(stream, peer, domains)| (stream, peer, Some(domains))),
         }
     }
 
-    async fn serve_connection(self: Arc<Edge>, (stream, peer, sites): Newcomer, seat: Arc<ConnectionHandle>) {
+    /// Serve the requests of one connection until it ends, is evicted, or the gateway stops.
+    async fn serve_connection(self: Arc<Edge>, (stream, peer, sites): AcceptedConnection, handle: Arc<ConnectionHandle>) {
+        // Whether the last request was read to its end. If not, the socket lingers before it closes.
         let is_clean = Arc::new(AtomicBool::new(true));
         let limits = self.limits;
-        let socket = Socket::new(stream, is_clean.clone(), limits.write_idle, limits.linger, seat.clone(), self.figures.clone());
-        let Some((stream, tls_version)) = self.open(socket, peer, &seat).await else { return };
-        let connection = Io::new(HalfClose::new(stream, seat.clone(), limits.closed_wait));
-        let (own_seat, stop) = (seat.clone(), self.stop.clone());
+        let socket = Socket::new(stream, is_clean.clone(), limits.write_idle, limits.linger, handle.clone(), self.figures.clone());
+        let Some((stream, tls_version)) = self.open(socket, peer, &handle).await else { return };
+        // A client may close its sending side and still wait for the response. hyper would take that EOF for the end of the connection.
+        let connection = Io::new(HalfClose::new(stream, handle.clone(), limits.closed_wait));
+        let own_handle = handle.clone();
+        let stop = self.stop.clone();
         let service = service_fn(move |request| {
-            let (edge, is_clean, seat, body) = (self.clone(), is_clean.clone(), seat.clone(), Arc::<BodyWatch>::default());
-            // At once: hyper looks for the end of the connection before it polls what follows.
-            let under_way = seat.begin(body.clone());
+            let edge = self.clone();
+            let is_clean = is_clean.clone();
+            let handle = handle.clone();
+            let body = Arc::<BodyWatch>::default();
+            // Outside the future: hyper checks for EOF before it first polls that, and `HalfClose` must know of the request by then.
+            let under_way = handle.begin(body.clone());
             let sites = sites.clone();
             async move {
                 let stop = edge.stop.clone();
-                let (mut response, read_whole, visit) = match sites {
-                    Some(domains) => Box::pin(edge.respond_as_website(request, &domains, peer, tls_version, seat)).await,
-                    None => edge.respond(request, peer, tls_version, seat, body).await,
+                let (mut response, read_whole, logged) = match sites {
+                    Some(domains) => Box::pin(edge.respond_as_website(request, &domains, peer, tls_version, handle)).await,
+                    None => edge.respond(request, peer, tls_version, handle, body).await,
                 };
+                // A load balancer routes only new connections elsewhere, so a gateway that stops makes its clients reconnect.
                 if stop.has_reached(StopPhase::Unready) {
                     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
                 }
                 under_way.answering();
                 is_clean.store(read_whole, Ordering::Relaxed);
-                Ok::<_, Infallible>(response.map(|body| Answer { body, visit, under_way }))
+                // The body owns both guards. So the connection counts as busy, and the access log waits, until the body has ended.
+                Ok::<_, Infallible>(response.map(|body| Answer { body, visit: logged, under_way }))
             }
         });
+
         let mut builder = http1::Builder::new();
+        // Timers and the `Date` header use the runtime's clock and not hyper's, so that the simulator controls them.
         builder.timer(Timer).header_read_timeout(limits.head_wait).max_buf_size(BUFFER_BYTES_MAX).auto_date_header(false);
         builder.max_headers(HEADERS_MAX);
         let mut connection = pin!(builder.serve_connection(connection, service));
-        let mut closing = pin!(stop.reached(StopPhase::Closing).then(|()| time::sleep(own_seat.grace_left())).fuse());
+        // Just after a response, the client's next request may be on its way. The grace period lets it arrive before the shutdown.
+        let mut closing = pin!(stop.reached(StopPhase::Closing).then(|()| time::sleep(own_handle.grace_left())).fuse());
         let served = loop {
             runtime::select! {
                 // A panic is our bug; it ends this connection, not those of others.
                 served = AssertUnwindSafe(connection.as_mut()).catch_unwind() => break served,
-                leave = own_seat.asked() => match leave {
+                eviction = own_handle.asked() => match eviction {
                     Eviction::AtOnce(reason) => return tracing::debug!(%peer, reason, "a connection gave way"),
                     Eviction::BetweenRequests => connection.as_mut().graceful_shutdown(),
                 },
@@ -323,7 +354,7 @@ impl Edge {
     }
 
     /// The stream that carries HTTP, and its version of TLS. `None`: the connection ended during its TLS handshake.
-    async fn open(&self, socket: Socket, peer: SocketAddr, seat: &ConnectionHandle) -> Option<(Box<dyn Duplex>, Option<&'static str>)> {
+    async fn open(&self, socket: Socket, peer: SocketAddr, handle: &ConnectionHandle) -> Option<(Box<dyn Duplex>, Option<&'static str>)> {
         let Some(acceptor) = &self.tls else { return Some((Box::new(socket), None)) };
         let handshake = AssertUnwindSafe(handshake::accept(acceptor, socket)).catch_unwind();
         let reason = runtime::select! {
@@ -333,27 +364,30 @@ impl Edge {
                 Ok(Err(_)) => "it panicked".to_owned(),
                 Err(_) => "timed out".to_owned(),
             },
-            _ = seat.asked() => "closed at the connection limit".to_owned(),
+            _ = handle.asked() => "closed at the connection limit".to_owned(),
             () = self.stop.reached(StopPhase::Closing).then(|()| time::sleep(LAST_HANDSHAKE_WAIT)) => return None,
         };
+        // Any peer can cause this at will, so the log line is rate-limited.
         self.reports.note(Kind::Handshake, format!("from {peer}: {}", quoted(&reason)));
         None
     }
 
-    /// The response, whether the client has sent all of its request, and what follows it for the access log.
+    /// Answer one request of the S3 port. Also returns whether its body was read to the end, and its entry for the access log.
     async fn respond(
         &self,
         request: Request<Incoming>,
         peer: SocketAddr,
         tls_version: Option<&'static str>,
-        seat: Arc<ConnectionHandle>,
+        handle: Arc<ConnectionHandle>,
         watch: Arc<BodyWatch>,
     ) -> (HttpResponse, bool, Option<LoggedRequest>) {
         let begun = time::now();
         let (mut head, incoming) = request.into_parts();
+        // Health checks bypass the gate, and appear in neither request metrics nor access logs.
         if let (Some(health), Some(question)) = (&self.health, Question::of(&head, &self.gate.hosts)) {
             return (health::response(health.answer(question).await), incoming.is_end_stream(), None);
         }
+        // MinIO's health paths are also valid keys in a bucket named `minio`. If that bucket exists, the request is first tried as S3.
         let minio_check = self.health.as_ref().zip(minio::question(&head, &self.gate.hosts));
         if let Some((health, question)) = minio_check
             && !Box::pin(minio::has_bucket(self.cors.as_ref(), &self.dispatch.screen)).await
@@ -364,25 +398,32 @@ impl Edge {
             return (refusal, incoming.is_end_stream(), None);
         }
         let request_id = format!("{:016X}", runtime::entropy::u64());
-        let (method, resource) = (head.method.clone(), head.uri.path().to_owned());
-        let (authorization, uri) = (head.headers.get(header::AUTHORIZATION).cloned(), head.uri.clone());
+        // The gate may rewrite the head, and s3s consumes it. Keep what an error document needs of the original.
+        let method = head.method.clone();
+        let resource = head.uri.path().to_owned();
+        let authorization = head.headers.get(header::AUTHORIZATION).cloned();
+        let uri = head.uri.clone();
 
-        let (is_of_sts, is_of_control) = (sts::is_call(&head, &self.gate.hosts), gate::control::is_call(&head));
+        let is_sts_or_iam = sts::is_call(&head, &self.gate.hosts);
+        let is_s3_control = gate::control::is_call(&head);
         let source = proxies::source(&self.trusted_proxies, peer.ip(), tls_version.is_some(), &head.headers);
-        let mut visit = self.recorder.clone().map(|recorder| LoggedRequest::begin(recorder, &head, source.address, begun));
-        let (is_empty, mut call) = (incoming.is_end_stream(), None::<Arc<CallNotes>>);
+        let mut logged = self.recorder.clone().map(|recorder| LoggedRequest::begin(recorder, &head, source.address, begun));
+        let is_empty = incoming.is_end_stream();
+        let mut call_notes: Option<Arc<CallNotes>> = None;
         let cross_origin =
             self.cors.as_ref().and_then(|placement| CrossOrigin::of(&head, &self.gate.hosts, placement, &self.dispatch.screen));
+        // `Err` is any response that needs no S3 operation, even a success of STS, IAM or a CORS preflight. Rare paths are boxed, as
+        // their state would otherwise enlarge the future of every request.
         let admitted = match &cross_origin {
-            _ if is_of_sts => {
-                let notes = call.insert(visit.as_mut().map(LoggedRequest::called).unwrap_or_default());
-                // Its reader bounds the length.
+            _ if is_sts_or_iam => {
+                let notes = call_notes.insert(logged.as_mut().map(LoggedRequest::called).unwrap_or_default());
+                // The length is a placeholder: STS and IAM limit what they read themselves.
                 let body = self.guarded(incoming, &Framing::Plain { length: 0 }, &watch);
                 let circumstances = Circumstances { source, tls_version, region: &self.gate.region };
                 if iam::is_signed_for(&head) {
-                    Err(Box::pin(self.iam.answer(&head, body, circumstances, (&self.dispatch.screen, &seat), notes, &request_id)).await)
+                    Err(Box::pin(self.iam.answer(&head, body, circumstances, (&self.dispatch.screen, &handle), notes, &request_id)).await)
                 } else {
-                    Err(Box::pin(self.sts.answer(&head, body, circumstances, &seat, notes, &request_id)).await)
+                    Err(Box::pin(self.sts.answer(&head, body, circumstances, &handle, notes, &request_id)).await)
                 }
             }
             Some(cross_origin) if cross_origin.is_preflight() => Err(cross_origin.preflight(&self.options.cors_origins).await),
@@ -390,20 +431,21 @@ impl Edge {
         };
         let (mut response, operation, read_whole) = match admitted {
             Err(answered) => {
-                if let Some(visit) = &mut visit {
-                    visit.stopped(&head, &self.gate.hosts);
+                if let Some(logged) = &mut logged {
+                    logged.stopped(&head, &self.gate.hosts);
                 }
-                (answered, None, is_empty || (is_of_sts && watch.is_read_whole()))
+                (answered, None, is_empty || (is_sts_or_iam && watch.is_read_whole()))
             }
             Ok((admitted, body, success)) => {
-                let facts = self.facts(&request_id, peer, tls_version, source, admitted, seat, watch.clone());
+                let facts = self.facts(&request_id, peer, tls_version, source, admitted, handle, watch.clone());
                 let operation = facts.operation;
-                if let Some(visit) = &mut visit {
-                    visit.admitted(&facts);
+                if let Some(logged) = &mut logged {
+                    logged.admitted(&facts);
                 }
                 (self.call(head, body, facts, success).await, Some(operation), watch.is_read_whole())
             }
         };
+        // If the bucket `minio` has no such object for this caller, the request was a health check after all.
         if let Some((health, question)) = minio_check.filter(|_| matches!(response.status(), StatusCode::FORBIDDEN | StatusCode::NOT_FOUND))
         {
             response = health::response(health.answer(question).await);
@@ -412,43 +454,50 @@ impl Edge {
             cross_origin.complete(&mut response, &self.options.cors_origins).await;
         }
 
-        let mut about = vec![("Resource", resource.as_str()), ("RequestId", request_id.as_str()), ("HostId", self.host_id.as_str())];
+        let mut error_fields = vec![("Resource", resource.as_str()), ("RequestId", request_id.as_str()), ("HostId", self.host_id.as_str())];
+        // Failed authentication: name the access key that the client claimed, both to the operator and in the error document.
         if is_forbidden_as(&response, &["SignatureDoesNotMatch", "InvalidAccessKeyId", "InvalidClientTokenId"]) {
             let authorization = authorization.as_ref().and_then(|value| value.to_str().ok()).unwrap_or_default();
             let key = claimed_key(authorization, uri.query().unwrap_or_default());
             self.reports.note(Kind::Refused, format!("from {peer}, with access key {}", quoted(key)));
-            about.insert(0, ("AWSAccessKeyId", key));
+            error_fields.insert(0, ("AWSAccessKeyId", key));
         }
-        finish(&mut response, &method, &about);
-        if is_of_control {
+        finish(&mut response, &method, &error_fields);
+        if is_s3_control {
             control::complete(&mut response, operation, &request_id);
         }
         for (name, id) in [("x-amz-request-id", &request_id), ("x-amz-id-2", &self.host_id)] {
             response.headers_mut().insert(name, HeaderValue::from_str(id).expect("letters, digits and signs"));
         }
+        // The next request would begin behind the unread body, which may have gigabytes. Closing is cheaper than reading it.
         if !read_whole {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
-        let action = call.and_then(|notes| notes.action.get().copied());
+        let action = call_notes.and_then(|notes| notes.action.get().copied());
         match action {
             Some(action) => self.figures.count(action, response.status(), time::since(begun)),
             None => self.figures.answered(operation, response.status(), time::since(begun)),
         }
-        let (status, operation) = (response.status().as_u16(), operation.map(Operation::name).or(action));
+        let status = response.status().as_u16();
+        let operation = operation.map(Operation::name).or(action);
         tracing::debug!(%peer, request_id, operation, status, "request");
+        // 501 answers a request for an unsupported feature. It is no fault of this node.
         if status >= 500 && status != 501 {
             let operation = operation.unwrap_or("a request");
             self.reports.note(Kind::Failed, format!("{operation} from {peer} was answered {status}, request id {request_id}"));
         }
-        if let Some(visit) = &mut visit {
-            visit.answered(&response);
+        if let Some(logged) = &mut logged {
+            logged.answered(&response);
         }
-        (response, read_whole, visit)
+        (response, read_whole, logged)
     }
 
-    /// The response to an admitted request.
+    /// Run the operation of an admitted request. Websites and the console enter here too. `success` is how a POST form wants its answer.
     async fn call(&self, mut head: request::Parts, body: Body, facts: RequestFacts, success: Option<Success>) -> HttpResponse {
-        let (signed, mechanism, watch) = (SignedHead::of(&head), facts.mechanism, facts.body.clone());
+        // s3s consumes the head, which is needed afterwards to explain a wrong signature.
+        let signed = SignedHead::of(&head);
+        let mechanism = facts.mechanism;
+        let watch = facts.body.clone();
         // Log lines below here carry the id that the client gets. A task that works for this request alone takes the span along.
         // `spawn` does not pass it on by itself: a task that many requests share would log under the first one's id.
         let span = tracing::info_span!("request", request_id = facts.request_id.as_str());
@@ -459,7 +508,9 @@ impl Edge {
         }
         let failed = response.status().is_client_error() || response.status().is_server_error();
         match watch.failure() {
+            // The operation saw only a body that broke off. The guard knows why, so its error takes precedence.
             Some(refusal) if failed => refusal.into_response(),
+            // As S3 does, show the text that the signature should cover. The client's author can compare it with what was signed.
             _ if is_forbidden_as(&response, &["SignatureDoesNotMatch"]) => {
                 let details = signed.mismatch(mechanism).into_iter().flatten().collect();
                 Refusal { details, ..Refusal::new(S3ErrorCode::SignatureDoesNotMatch, MISMATCH) }.into_response()
@@ -475,24 +526,29 @@ impl Edge {
         incoming: Incoming,
         watch: &Arc<BodyWatch>,
     ) -> Result<(AdmittedRequest, Body, Option<Success>), Refusal> {
+        // A form has its key and signature in the body, so the gate cannot decide by the head alone.
         if let Some(form) = Form::of(head, &self.gate.hosts)? {
             let body = self.guarded(incoming, &form.framing(), watch);
             let upload = form.open(&self.gate, self.options.any_region, head, body, watch.clone(), self.tls.is_some()).await?;
             return Ok((upload.admitted, upload.file, Some(upload.success)));
         }
         let admitted = self.gate.admit_with(head, time::wall_ms(), self.options.any_region)?;
+        // A signature may cover headers that the request lacks. s3s verifies it again, and needs them for that.
         head.headers.extend(self.gate.verified_headers(&admitted).await?);
         let mut body = self.guarded(incoming, &admitted.framing, watch);
+        // s3s decodes aws-chunked and checks `x-amz-content-sha256` only for signed requests.
         if admitted.mechanism == Mechanism::Anonymous {
             body = crate::body::unsigned::verified(&mut head.headers, &admitted.framing, body, watch.clone())?;
         }
         Ok((admitted, body, None))
     }
 
+    /// `incoming` with checks of its framing and progress. `watch` learns how it ended.
     fn guarded(&self, incoming: Incoming, framing: &Framing, watch: &Arc<BodyWatch>) -> Body {
         Body::http_body_unsync(GuardedBody::new(incoming, framing, watch.clone(), self.room.clone(), self.limits.body_idle))
     }
 
+    /// What permission checks and operations need to know of a request. It travels through s3s as an extension.
     fn facts(
         &self,
         request_id: &str,
@@ -500,12 +556,13 @@ impl Edge {
         tls_version: Option<&'static str>,
         source: Source,
         admitted: AdmittedRequest,
-        seat: Arc<ConnectionHandle>,
+        handle: Arc<ConnectionHandle>,
         body: Arc<BodyWatch>,
     ) -> RequestFacts {
         let AdmittedRequest { operation, framing, mechanism, path, restated, .. } = admitted;
         let content = operation.row().content;
-        let (request_id, is_tls) = (request_id.to_owned(), tls_version.is_some());
+        let request_id = request_id.to_owned();
+        let is_tls = tls_version.is_some();
         RequestFacts {
             request_id,
             operation,
@@ -523,7 +580,7 @@ impl Edge {
             mechanism,
             path,
             restated,
-            seat,
+            seat: handle,
         }
     }
 }

@@ -21,7 +21,7 @@ use runtime::time;
 use runtime::tls::Acceptor;
 use s3s::HttpResponse;
 
-use super::{ACCEPT_PAUSE, BUFFER_BYTES_MAX, Limits, SEAT_PAUSE};
+use super::{ACCEPT_PAUSE, BUFFER_BYTES_MAX, EVICTION_RETRY_INTERVAL, Limits};
 use crate::body::BodyWatch;
 use crate::connection::handshake;
 use crate::connection::seats::{ConnectionHandle, ConnectionTable, Eviction};
@@ -66,7 +66,7 @@ pub async fn serve(listener: TcpListener, tls: Option<Acceptor>, responder: Resp
                 break;
             }
             seats.make_room();
-            time::sleep(SEAT_PAUSE).await;
+            time::sleep(EVICTION_RETRY_INTERVAL).await;
         }
         let served = serve_connection(stream, peer, seats.take(connections.len()), tls.clone(), responder.clone());
         connections.push(task::spawn(async move {

@@ -1,4 +1,17 @@
-//! Objects: Put, Get, Head, Delete, DeleteObjects.
+//! PutObject, GetObject, HeadObject, DeleteObject and DeleteObjects.
+//!
+//! An object has two parts that no single step can write: its bytes, in *blobs* on the drives, and its *record*, in the Raft group
+//! (*partition*) that owns its key. Readers find blobs only through a record. So a PUT first makes the blobs durable, and then
+//! *commits* the record with one command. A crash in between leaves unreferenced blobs, and never half an object. A small body is
+//! stored in the record itself. A DELETE is only a command: garbage collection reclaims the blobs later.
+//!
+//! Gateways take no lock on a key, so what one has read may be stale when it writes. Preconditions such as `If-Match` therefore travel
+//! with the command, and the partition checks them as it applies it. A GET reads the record and then its blobs, which never change.
+//!
+//! Always holds:
+//! - A record is committed only after its whole body is durable, and matches the digests that the client sent.
+//! - The partition decides a write's preconditions and versioning. The gateway's cached bucket does not.
+//! - The headers and bytes of one response belong to one version.
 
 use super::multipart::no_part_number;
 use super::quota::{Growth, MarkerRoom};
@@ -39,20 +52,20 @@ use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 
 /// Deletions of one DeleteObjects under way at a time.
-const DELETES: usize = 16;
-/// What S3 says of objects that came without a type.
-const CONTENT_TYPE: &str = "binary/octet-stream";
+const CONCURRENT_DELETES_MAX: usize = 16;
+/// S3's `Content-Type` for an object that was stored without one.
+const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
 
-/// Fill what GetObject and HeadObject show alike.
+/// Set the fields that GetObject and HeadObject share. It is a macro because s3s gives their outputs no common type.
 macro_rules! describe {
-    ($output:ident, $record:ident, $version:ident, $asked:ident, $checksum:ident) => {
+    ($output:ident, $record:ident, $version:ident, $requested:ident, $checksum:ident) => {
         $output.accept_ranges = Some("bytes".into());
-        $output.content_length = Some(signed($asked.range.end - $asked.range.start));
-        $output.content_range = $asked.partial.then(|| range::content_range(&$asked.range, $record.bytes));
-        $output.parts_count = $asked.parts_count;
+        $output.content_length = Some(signed($requested.range.end - $requested.range.start));
+        $output.content_range = $requested.partial.then(|| range::content_range(&$requested.range, $record.bytes));
+        $output.parts_count = $requested.parts_count;
         $output.e_tag = Some(etag(&$record.etag));
         $output.last_modified = Some(timestamp($record.modified_ms));
-        $output.content_type = Some($record.headers.content_type.clone().unwrap_or_else(|| CONTENT_TYPE.into()));
+        $output.content_type = Some($record.headers.content_type.clone().unwrap_or_else(|| DEFAULT_CONTENT_TYPE.into()));
         $output.content_encoding = $record.headers.content_encoding.clone();
         $output.content_language = $record.headers.content_language.clone();
         $output.content_disposition = $record.headers.content_disposition.clone();
@@ -66,7 +79,8 @@ macro_rules! describe {
     };
 }
 
-/// Only a form can store metadata under another name. As in S3, reads count it in `x-amz-missing-meta`.
+/// Whether a metadata name is a valid header name. Only a POST form can store another. As in S3, reads count those in
+/// `x-amz-missing-meta`.
 fn fits_a_header(name: &str) -> bool {
     http::HeaderName::try_from(name).is_ok()
 }
@@ -74,6 +88,7 @@ fn fits_a_header(name: &str) -> bool {
 impl Operations {
     pub(super) async fn put_object(&self, req: S3Request<PutObjectInput>) -> S3Result<S3Response<PutObjectOutput>> {
         let S3Request { mut input, headers, trailing_headers, extensions, .. } = req;
+        // Refuse what can be refused before the body is read: a client that waits for `100 Continue` is then spared the upload.
         check_key(&input.key)?;
         if input.write_offset_bytes.is_some() {
             return Err(not_implemented("x-amz-write-offset-bytes"));
@@ -90,76 +105,96 @@ impl Operations {
         let tags = tags::of_header(input.tagging.as_deref())?;
         let mut terms = self.terms_of_new(&input.bucket, &headers).await?;
         let encryption = self.encrypt_object(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &mut terms.extra).await?;
-        let kept_etag = self.permit.replica().and_then(|replica| replica.etag.clone());
-        // The source of a replica may have no digest to give.
-        if kept_etag.is_none() {
+        // A replica keeps the ETag of its source, which need not be the MD5 of its bytes.
+        let source_etag = self.permit.replica().and_then(|replica| replica.etag.clone());
+        // S3 demands a digest of an upload with object lock. A replica is exempt: its source may have none to give.
+        if source_etag.is_none() {
             crate::values::lock::check_digest(terms.extra.lock, &headers)?;
         }
         let bucket = self.bucket(&input.bucket, now() + REPLY_TIMEOUT).await?;
         let bucket = operations::reference(&bucket);
-        // A form announces only an upper bound.
+        // A form announces only an upper bound of its size, which must not count against a quota.
         let is_form = self.permit.facts().is_some_and(|facts| matches!(facts.framing, Framing::Form { .. }));
         let weight = weight::of(&input.key, &content, &tags, &terms.extra);
+        // This reserves nothing, so a slow upload holds no quota. `put` reserves the real size just before the commit.
         self.check_quotas(&input.bucket, &input.key, Growth::Object { bytes: if is_form { 0 } else { bytes }, weight }).await?;
+
+        // Store the body. Each shard carries its *home*, the bucket and key hash, by which the audit of orphan blobs finds its record.
         let home = Home::of(bucket.id, &input.key);
         let mut incoming = IncomingBody::of_client(input.body.take(), bytes, trailing_headers, expected, extensions.get::<RequestFacts>())
             .encrypted(encryption.encryptor);
         let stored = self.write.store(home, terms.extra.class, &mut incoming, Memory::PerBlob).await.map_err(error::of_write)?;
+
+        // The body is durable and verified, but no reader can find it before this record is committed.
         let record = Record {
+            // A placeholder: the partition assigns the revision as it applies the command.
             revision: Revision(0),
-            // The partition decides this, by the versioning of the bucket.
+            // The partition also decides whether this is the null version. The versioning in this gateway's cache may be stale.
             null: false,
             bytes: stored.bytes,
-            etag: kept_etag.unwrap_or_else(|| encryption.etags.etag(stored.digested.etag)),
+            etag: source_etag.unwrap_or_else(|| encryption.etags.etag(stored.digested.etag)),
             checksum: stored.digested.checksum,
             headers: content,
             modified_ms: runtime::time::wall_ms(),
             tags,
             body: stored.body,
         };
-        let made = self
+        let created = self
             .put(&input.bucket, &bucket, &input.key, &record, WriteTerms { conditions, headers: &headers, terms }, &stored.commit)
             .await?;
+
+        // The object exists now, so nothing below may fail the request.
         let e_tag = Some(etag(&record.etag));
-        let mut output = PutObjectOutput { e_tag, version_id: made.version, ..PutObjectOutput::default() };
+        let mut output = PutObjectOutput { e_tag, version_id: created.version, ..PutObjectOutput::default() };
         output.expiration = self.expiration(&input.bucket, &input.key, &record).await;
         output.checksum_type = set_checksums!(output, digest::show(record.checksum.as_ref(), 1));
         let mut response_headers = encryption.response_headers;
-        response_headers.extend(revision::headers(made.revision));
+        response_headers.extend(revision::headers(created.revision));
         response_headers.extend(self.status_of_new(&input.bucket, &input.key, &record.tags));
         Ok(S3Response::with_headers(output, response_headers))
     }
 
-    /// Commit a record whose body is safe.
+    /// Commit `record`, whose body is durable, to the bucket called `name`. After a 503 the record may or may not have been committed.
     pub(super) async fn put(
         &self,
         name: &str,
         bucket: &BucketRef,
         key: &str,
         record: &Record,
-        asked: WriteTerms<'_>,
+        request: WriteTerms<'_>,
         commit: &Commit,
     ) -> S3Result<CreatedVersion> {
+        // A replicated bucket orders versions by time. One from a clock that runs far ahead would hide later writes.
         self.check_own_time(name, record.modified_ms).await?;
-        let asked = WriteTerms { terms: self.with_time_for_default(name, asked.terms, commit.deadline).await?, ..asked };
-        let weight = weight::of(key, &record.headers, &record.tags, &asked.terms.extra);
+        let request = WriteTerms { terms: self.with_time_for_default(name, request.terms, commit.deadline).await?, ..request };
+        let weight = weight::of(key, &record.headers, &record.tags, &request.terms.extra);
+        // Held until the commit returns, so that this gateway's concurrent writes cannot all claim the same remaining quota.
         let _reserved = self.reserve_quotas(name, key, Growth::Object { bytes: record.bytes, weight }, commit.deadline).await?;
-        let (observed, asked) = (&ObservedRevision::default(), &asked);
+        let observed = &ObservedRevision::default();
+        let request = &request;
+        // This may run several times: `send_with` repeats it if the partition needs the time or the event's origin, and `Self::commit` if
+        // the cached bucket was stale.
         let send = move |metadata: Client, bucket: BucketRef| async move {
-            let (record, conditions) = (record.clone(), asked.conditions.clone());
+            let record = record.clone();
+            let conditions = request.conditions.clone();
             if conditions == Preconditions::default() {
                 let put = metadata.put(&bucket, key, record, conditions, commit.deadline);
-                return observed.of(commit.written.send(put, |seen| seen.result.as_ref().err()).await);
+                // `written.send` keeps the blobs from being deleted as orphans, unless the partition definitely refuses the command.
+                return observed.of(commit.written.send(put, |outcome| outcome.result.as_ref().err()).await);
             }
-            let call = Call::of_request(asked.headers, self.permit.requester(), bucket.id, key, &record.etag);
-            let (key, deadline, commit) = (key.to_string(), commit.deadline, commit.clone());
+            // If the reply to a conditional write is lost, the SDK's retry would fail on the object that its first try created. So the
+            // write runs in a task that outlives this request, and a retry at this gateway gets that task's outcome.
+            let call = Call::of_request(request.headers, self.permit.requester(), bucket.id, key, &record.etag);
+            let key = key.to_string();
+            let deadline = commit.deadline;
+            let commit = commit.clone();
             let write = async move {
                 let put = metadata.put(&bucket, &key, record, conditions, retries::wait(commit.deadline));
-                commit.written.send(put, |seen| seen.result.as_ref().err()).await
+                commit.written.send(put, |outcome| outcome.result.as_ref().err()).await
             };
             observed.of(self.repeats.once(call, deadline, write).await)
         };
-        let put = |bucket: BucketRef| self.send_with(&asked.terms, commit.deadline, move |metadata| send(metadata, bucket.clone()));
+        let put = |bucket: BucketRef| self.send_with(&request.terms, commit.deadline, move |metadata| send(metadata, bucket.clone()));
         let (bucket, applied) =
             self.commit(name, bucket, &record.body, commit.deadline, put).await.map_err(|error| observed.tell(error))?;
         let is_null = applied.version == Some(protocol::VersionId::Null);
@@ -170,25 +205,30 @@ impl Operations {
         self.open_object(req, true).await
     }
 
-    /// GetObject. Only with `is_access` does it keep a version of INTELLIGENT_TIERING in the frequent tier.
+    /// GetObject. With `is_access` the read counts as a use, which keeps a version of INTELLIGENT_TIERING in the frequent tier.
     pub(super) async fn open_object(&self, req: S3Request<GetObjectInput>, is_access: bool) -> S3Result<S3Response<GetObjectOutput>> {
         let S3Request { input, headers, extensions, .. } = req;
         let seat = extensions.get::<RequestFacts>().map(|facts| facts.seat.clone());
         let named = version::named(input.version_id.as_deref())?;
+        // The revision whose first bytes could not be read, and why. The loop repeats only after such a failure.
         let mut failed: Option<(Revision, read::Error)> = None;
         loop {
+            // A busy tenant queues for its fair share. This turn covers only the record: each blob takes its own.
             let turn = self.turn("read_record").await;
+            // Register the read before fetching the record. Garbage collection waits for registered reads, so the blobs stay even if the
+            // object is deleted right afterwards.
             let reading = Some(self.reads().begin());
             let current = self.read_record(&input.bucket, &input.key, named).await?;
             drop(turn);
             crate::values::class::check_readable(&current.extra)?;
+            // Before preconditions and range: their errors would reveal the ETag or size to a caller without the SSE-C key.
             let object_key = self.object_key(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &current.extra)?;
-            let response_headers = self.encryption_headers(&current.extra, &headers);
-            let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
+            let encryption_headers = self.encryption_headers(&current.extra, &headers);
+            let requested = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
             let restricted = self.restricted_headers(&current, &input.key, named.is_some());
-            let checksum = self.checksum_of_read(&current, &input.key, &asked, input.checksum_mode.as_ref()).await?;
+            let checksum = self.checksum_of_read(&current, &input.key, &requested, input.checksum_mode.as_ref()).await?;
             let ResolvedVersion { bucket, record, extra, seen, version, .. } = current;
-            // Not a byte was sent: if the version was replaced meanwhile, the new one is read.
+            // If this is the revision that has just failed, no overwrite explains the failure, and the client gets the error.
             match failed {
                 Some((revision, error)) if revision == record.revision => return Err(error::of_read(error)),
                 _ => {}
@@ -197,24 +237,27 @@ impl Operations {
                 self.read_notes.note(&bucket, &input.key, &record, &extra);
             }
             let source = Source { bucket, key: input.key.clone(), body: record.body.clone(), object_key, reading };
-            let pieces = match Pieces::open(&self.read, source, asked.range.clone(), seat.clone(), self.permit.tenant()).await {
+            // `open` fetches the first bytes, while a failure can still get an error status. A later one can only cut the response.
+            let pieces = match Pieces::open(&self.read, source, requested.range.clone(), seat.clone(), self.permit.tenant()).await {
                 Ok(pieces) => pieces,
+                // Overload or a failed metadata query would hit another version just the same.
                 Err(error @ (read::Error::Busy | read::Error::Metadata(_))) => return Err(error::of_read(error)),
                 Err(error) => {
+                    // The version may have been replaced meanwhile. No byte was sent yet, so its successor can be served instead.
                     runtime::probe!("record-read-again");
                     failed = Some((record.revision, error));
                     continue;
                 }
             };
             let mut output = GetObjectOutput { body: Some(StreamingBlob::new(pieces)), ..GetObjectOutput::default() };
-            // A version that is named may not be the current one.
+            // `x-amz-expiration` applies to the current version, and one that is requested by id may not be current.
             if named.is_none() {
                 output.expiration = self.expiration(&input.bucket, &input.key, &record).await;
             }
-            describe!(output, record, version, asked, checksum);
+            describe!(output, record, version, requested, checksum);
             let mut headers = raw_expires(&record, input.response_expires.is_some());
             headers.extend(revision::headers(seen));
-            headers.extend(response_headers);
+            headers.extend(encryption_headers);
             headers.extend(restricted);
             headers.extend(super::class::headers(&extra));
             headers.extend(status_header(extra.replication_status));
@@ -226,18 +269,19 @@ impl Operations {
         let S3Request { input, headers, .. } = req;
         let named = version::named(input.version_id.as_deref())?;
         let current = self.read_record(&input.bucket, &input.key, named).await?;
+        // HEAD decrypts nothing, but the headers of an SSE-C object are also only for a caller with its key.
         self.object_key(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &current.extra)?;
-        let response_headers = self.encryption_headers(&current.extra, &headers);
-        let asked = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
+        let encryption_headers = self.encryption_headers(&current.extra, &headers);
+        let requested = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
         let restricted = self.restricted_headers(&current, &input.key, named.is_some());
-        let checksum = self.checksum_of_read(&current, &input.key, &asked, input.checksum_mode.as_ref()).await?;
+        let checksum = self.checksum_of_read(&current, &input.key, &requested, input.checksum_mode.as_ref()).await?;
         let ResolvedVersion { record, extra, seen, version, .. } = current;
         let mut output = HeadObjectOutput::default();
         if named.is_none() {
             output.expiration = self.expiration(&input.bucket, &input.key, &record).await;
         }
-        describe!(output, record, version, asked, checksum);
-        // s3s does this for GET alone.
+        describe!(output, record, version, requested, checksum);
+        // s3s applies the `response-*` overrides only to GET.
         output.content_type = input.response_content_type.or(output.content_type);
         output.content_language = input.response_content_language.or(output.content_language);
         output.cache_control = input.response_cache_control.or(output.cache_control);
@@ -245,7 +289,7 @@ impl Operations {
         output.content_encoding = input.response_content_encoding.or(output.content_encoding);
         let mut headers = raw_expires(&record, input.response_expires.is_some());
         headers.extend(revision::headers(seen));
-        headers.extend(response_headers);
+        headers.extend(encryption_headers);
         headers.extend(restricted);
         headers.extend(super::class::headers(&extra));
         headers.extend(status_header(extra.replication_status));
@@ -258,13 +302,13 @@ impl Operations {
         &self,
         found: &ResolvedVersion,
         key: &str,
-        asked: &RequestedRange,
+        requested: &RequestedRange,
         mode: Option<&ChecksumMode>,
     ) -> S3Result<Checksum> {
         let record = &found.record;
-        match asked.part {
+        match requested.part {
             _ if mode.is_none_or(|mode| mode.as_str() != ChecksumMode::ENABLED) => Ok(Checksum::default()),
-            _ if asked.is_whole(record.bytes) => Ok(digest::show(record.checksum.as_ref(), parts_of(record))),
+            _ if requested.is_whole(record.bytes) => Ok(digest::show(record.checksum.as_ref(), parts_of(record))),
             // The only part has the checksum of the full object.
             Some(_) if parts_of(record) == 1 && record.checksum.as_ref().is_some_and(|checksum| !checksum.composite) => {
                 Ok(digest::show(record.checksum.as_ref(), 1))
@@ -274,7 +318,8 @@ impl Operations {
         }
     }
 
-    /// The headers of GET and HEAD that need rights of their own: the number of tags, the retention and the legal hold.
+    /// The tag count, retention and legal hold, as headers of GET and HEAD. Each needs a permission of its own, and is left out without
+    /// it.
     fn restricted_headers(&self, found: &ResolvedVersion, key: &str, is_named: bool) -> HeaderMap {
         let mut all = tagging::count(&found.record.tags);
         all.extend(crate::values::lock::headers(found.extra.lock));
@@ -297,21 +342,25 @@ impl Operations {
         }
         let conditions = Preconditions { if_none_match: None, ..conditions::of_write(&headers)? };
         if named.is_none() {
+            // A policy may allow deletions only while they add delete markers, and another gateway may just have suspended versioning.
             self.confirm_versioning(&input.bucket).await?;
         }
         let terms = self.terms_of_bypass(&input.bucket, &input.key, &headers).await?;
         let deleted = self.delete(&input.bucket, &input.key, named, WriteTerms { conditions, headers: &headers, terms }).await?;
-        let (delete_marker, version_id) = (deleted.marker.then_some(true), deleted.version);
+        let delete_marker = deleted.marker.then_some(true);
+        let version_id = deleted.version;
         let output = DeleteObjectOutput { delete_marker, version_id, ..DeleteObjectOutput::default() };
         let mut response = S3Response::with_status(output, StatusCode::NO_CONTENT);
         response.headers = deleted.observed.headers();
         Ok(response)
     }
 
-    async fn delete(&self, bucket: &str, key: &str, named: Option<RequestedVersion>, asked: WriteTerms<'_>) -> S3Result<DeletionOutcome> {
+    /// Remove the version `named`. Without one, the partition removes the object or adds a delete marker, as the bucket's versioning
+    /// says.
+    async fn delete(&self, bucket: &str, key: &str, named: Option<RequestedVersion>, request: WriteTerms<'_>) -> S3Result<DeletionOutcome> {
         let deadline = partition_deadline();
-        // The answer tells whether a guess at the content is right.
-        if matches!(asked.conditions.if_match, Some(Etags::Of(_))) {
+        // The outcome of `If-Match` reveals whether a guessed ETag is right, so it needs the permission to read as well.
+        if matches!(request.conditions.if_match, Some(Etags::Of(_))) {
             let view = self.bucket_access(bucket, deadline).await?;
             self.permit.rely_on(&view);
             self.permit.demand(&view, Action::GetObject, key, None)?;
@@ -319,42 +368,51 @@ impl Operations {
         let modified_ms = runtime::time::wall_ms();
         let mut _reserved = Vec::new();
         if named.is_none() {
+            // A delete marker is ordered by its time, like the version in `put`.
             self.check_own_time(bucket, modified_ms).await?;
         }
-        // Under a condition a marker can only hide an object.
-        if named.is_none() && (asked.conditions.if_match.is_none() || self.permit.replica().is_some()) {
+        // Markers count against quotas, or deleting absent keys could grow the metadata without limit. Under `If-Match` a client's marker
+        // can only hide an existing object, which a quota always allows.
+        if named.is_none() && (request.conditions.if_match.is_none() || self.permit.replica().is_some()) {
             match Box::pin(self.reserve_marker(bucket, key, deadline)).await? {
                 MarkerRoom::Reserved(reserved) => _reserved = reserved,
+                // The quota is used up, and there is no object to hide. The key already reads as deleted, so succeed without a marker.
                 MarkerRoom::Needless(seen) => {
                     return Ok(DeletionOutcome { marker: false, version: None, observed: ObservedRevision::at(seen) });
                 }
             }
         }
-        let (observed, asked) = (ObservedRevision::default(), &asked);
-        let seen = &observed;
+        let observed = ObservedRevision::default();
+        let request = &request;
+        let observed_ref = &observed;
         let send = move |metadata: Client, bucket: BucketRef| async move {
             let version = named.map(|named| named.within(bucket.id));
-            let deletion = Deletion { version, conditions: asked.conditions.clone(), modified_ms };
+            let deletion = Deletion { version, conditions: request.conditions.clone(), modified_ms };
             if deletion.conditions == Preconditions::default() {
-                return seen.of(metadata.delete(&bucket, key, deletion, deadline).await);
+                return observed_ref.of(metadata.delete(&bucket, key, deletion, deadline).await);
             }
-            let call = Call::of_request(asked.headers, self.permit.requester(), bucket.id, key, &format!("delete {version:?}"));
+            // As in `put`: a retry must get the first try's outcome, and not fail because that try has deleted the object.
+            let call = Call::of_request(request.headers, self.permit.requester(), bucket.id, key, &format!("delete {version:?}"));
             let key = key.to_string();
             let write = async move { metadata.delete(&bucket, &key, deletion, retries::wait(deadline)).await };
-            seen.of(self.repeats.once(call, deadline, write).await)
+            observed_ref.of(self.repeats.once(call, deadline, write).await)
         };
-        let delete = |bucket: BucketRef| self.send_with(&asked.terms, deadline, move |metadata| send(metadata, bucket.clone()));
-        let (bucket, applied) =
-            self.in_bucket(bucket, deadline, delete).await.map_err(|error| seen.tell(version::explain(error, "versionId", named)))?;
+        let delete = |bucket: BucketRef| self.send_with(&request.terms, deadline, move |metadata| send(metadata, bucket.clone()));
+        let (bucket, applied) = self
+            .in_bucket(bucket, deadline, delete)
+            .await
+            .map_err(|error| observed_ref.tell(version::explain(error, "versionId", named)))?;
         waypoint("gateway-key-deleted").await;
         // Echo the requested id, even an alias or one from a former bucket of this name.
         let version = named.map(|named| named.to_string()).or(applied.version.map(|id| version::shown(bucket.id, id)));
         Ok(DeletionOutcome { marker: applied.marker, version, observed })
     }
 
+    /// Not atomic: each key has its own permission check, command and result.
     pub(super) async fn delete_objects(&self, req: S3Request<DeleteObjectsInput>) -> S3Result<S3Response<DeleteObjectsOutput>> {
         let S3Request { input, headers, extensions, .. } = req;
-        let (headers, notes) = (&headers, extensions.get::<BodyNotes>());
+        let headers = &headers;
+        let notes = extensions.get::<BodyNotes>();
         let objects = input.delete.objects;
         if objects.is_empty() || objects.len() > DELETE_OBJECTS_MAX {
             return Err(s3_error!(
@@ -363,31 +421,33 @@ impl Operations {
             ));
         }
         let view = self.bucket_access(&input.bucket, now() + REPLY_TIMEOUT).await?;
-        let may_go = |object: &ObjectIdentifier| self.permit.for_deletion(&object.key, object.version_id.as_deref()).suffices(&view);
-        // An anonymous caller without any right causes no work for its keys.
-        if self.permit.account().is_none() && !objects.iter().any(may_go) {
+        let may_delete = |object: &ObjectIdentifier| self.permit.for_deletion(&object.key, object.version_id.as_deref()).suffices(&view);
+        // Refuse an anonymous caller that may delete none of the keys as a whole, so that it causes no work for each key.
+        if self.permit.account().is_none() && !objects.iter().any(may_delete) {
             return Err(error::access_denied());
         }
         let bucket = input.bucket.as_str();
-        if objects.iter().any(|object| object.version_id.is_none() && may_go(object)) {
+        if objects.iter().any(|object| object.version_id.is_none() && may_delete(object)) {
             self.confirm_versioning(bucket).await?;
         }
         if let Some(notes) = notes {
+            // For the admin port's audit log. The keys are noted first, as the request may be cancelled halfway.
             notes.begin_deletions(&objects);
         }
         let results = futures::stream::iter(objects.into_iter().enumerate().map(|(index, object)| async move {
-            let of_the_key = self.under(self.permit.for_deletion(&object.key, object.version_id.as_deref()));
-            let result = of_the_key.delete_one(bucket, &object, headers).await;
+            let operations = self.under(self.permit.for_deletion(&object.key, object.version_id.as_deref()));
+            let result = operations.delete_one(bucket, &object, headers).await;
             if let Some(notes) = notes {
                 notes.end_deletion(index, result.as_ref().err());
             }
             (object, result)
         }));
-        let results: Vec<_> = results.buffered(DELETES).collect().await;
-        // A bucket that does not exist is one error, not a thousand; that it was known here says little.
-        let none =
+        // `buffered` keeps the results in the order of the request.
+        let results: Vec<_> = results.buffered(CONCURRENT_DELETES_MAX).collect().await;
+        // The bucket above may have come from a stale cache. If no partition knows it, that is one error and not one for each key.
+        let is_bucket_missing =
             |(_, result): &(_, S3Result<DeletionOutcome>)| result.as_ref().is_err_and(|error| error.code() == &S3ErrorCode::NoSuchBucket);
-        if results.iter().all(none) {
+        if results.iter().all(is_bucket_missing) {
             return Err(error::no_such_bucket());
         }
         let mut deleted = Vec::new();
@@ -427,7 +487,7 @@ impl Operations {
         let if_match = object.e_tag.as_ref().map(|tag| match tag {
             ETag::Strong(tag) if tag == "*" => Etags::Any,
             ETag::Strong(tag) => Etags::Of(vec![tag.clone()]),
-            // Weak tags never compare equal strongly.
+            // `If-Match` uses strong comparison, in which a weak ETag matches nothing.
             ETag::Weak(_) => Etags::Of(Vec::new()),
         });
         let conditions = Preconditions { if_match, if_none_match: None };
@@ -436,19 +496,19 @@ impl Operations {
     }
 }
 
-/// The conditions and terms of a write, and the headers that name the call that it belongs to.
+/// What a write's command carries besides the record. `headers` identify the SDK's call, so that its retries are recognised.
 pub(super) struct WriteTerms<'a> {
     pub conditions: Preconditions,
     pub headers: &'a HeaderMap,
     pub terms: Terms,
 }
 
-/// A version that was made.
+/// The version that a commit created.
 pub(super) struct CreatedVersion {
     pub revision: Revision,
     /// Its version id, if clients see one.
     pub version: Option<String>,
-    /// It is the null version of a bucket whose versioning is suspended. Only a copy tells that.
+    /// It is the null version of a bucket whose versioning is suspended. Only CopyObject's response depends on that.
     pub is_null: bool,
 }
 
@@ -464,20 +524,20 @@ struct DeletionOutcome {
 /// The bytes of a version that a read asks for, once its conditions have passed.
 struct RequestedRange {
     range: std::ops::Range<u64>,
-    /// Less than a plain GET: 206 with `Content-Range`.
+    /// The response is a 206 with `Content-Range`, even if the range covers the whole object.
     partial: bool,
-    /// With `partNumber`, of an object in parts.
+    /// The number of parts, if `partNumber` was given for a multipart object.
     parts_count: Option<i32>,
     /// Then also the number that the part was uploaded with. Uploads may skip numbers, and reads count without gaps.
     part: Option<u16>,
 }
 
 impl RequestedRange {
-    /// Refusals tell of the version that they were judged on.
+    /// Check the preconditions, and resolve the range or part. An error carries the id and revision of the version that was checked.
     fn of(current: &ResolvedVersion, headers: &HeaderMap, range: Option<Range>, part: Option<i32>) -> S3Result<RequestedRange> {
         RequestedRange::of_record(&current.record, headers, range, part).map_err(|error| {
             let mut response_headers = version::headers(false, current.version.as_deref());
-            // A website redirects whatever the range and the conditions.
+            // The website port follows an object's redirect whatever the range and preconditions, so it needs the location on errors too.
             if let Some(Ok(location)) = object_redirect::get(&current.record.headers).map(HeaderValue::try_from) {
                 response_headers.insert(object_redirect::HEADER, location);
             }
@@ -486,6 +546,7 @@ impl RequestedRange {
     }
 
     fn of_record(record: &Record, headers: &HeaderMap, range: Option<Range>, part: Option<i32>) -> S3Result<RequestedRange> {
+        // Preconditions come before the range, as HTTP demands: 304 and 412 take precedence over 416.
         match Conditions::of_request(headers, "", runtime::time::wall_ms())?.judge(&record.etag, record.modified_ms) {
             Verdict::Proceed => {}
             Verdict::NotModified => return Err(not_modified(record)),
@@ -498,6 +559,7 @@ impl RequestedRange {
             return RequestedRange::part(record, number);
         }
         match range {
+            // If `If-Range` names another version, the client's partial copy is stale, and it gets the whole object.
             Some(range) if conditions::range_holds(headers, &record.etag, record.modified_ms) => {
                 Ok(RequestedRange { range: range::resolve(range, record.bytes)?, partial: true, parts_count: None, part: None })
             }
@@ -510,10 +572,10 @@ impl RequestedRange {
         self.range == (0..bytes) && self.parts_count.is_none()
     }
 
-    /// The bytes of the `number`-th part, counted from 1. An object that was not uploaded in parts is its own first.
-    fn part(record: &Record, asked: i32) -> S3Result<RequestedRange> {
-        let number = usize::try_from(asked).ok().filter(|number| (1..=usize::from(protocol::limits::PART_NUMBER_MAX)).contains(number));
-        let number = number.ok_or_else(|| no_part_number(asked))?;
+    /// The bytes of the part `requested`, counted from 1. An object that was not uploaded in parts is its own first part.
+    fn part(record: &Record, requested: i32) -> S3Result<RequestedRange> {
+        let number = usize::try_from(requested).ok().filter(|number| (1..=usize::from(protocol::limits::PART_NUMBER_MAX)).contains(number));
+        let number = number.ok_or_else(|| no_part_number(requested))?;
         let (range, parts_count, part) = match &record.body {
             Body::Parts { parts, .. } if number <= parts.len() => {
                 let start: u64 = parts[..number - 1].iter().map(|part| part.bytes).sum();
@@ -590,8 +652,8 @@ mod tests {
     #[test]
     fn a_part_number_names_the_bytes_of_that_part() {
         let record = parts(&[5, 7, 2]);
-        let asked = RequestedRange::part(&record, 2).unwrap();
-        assert_eq!((asked.range, asked.partial, asked.parts_count), (5..12, true, Some(3)));
+        let requested = RequestedRange::part(&record, 2).unwrap();
+        assert_eq!((requested.range, requested.partial, requested.parts_count), (5..12, true, Some(3)));
         assert_eq!(RequestedRange::part(&record, 4).err().unwrap().status_code(), Some(StatusCode::RANGE_NOT_SATISFIABLE));
         assert_eq!(RequestedRange::part(&record, 0).err().unwrap().code(), &S3ErrorCode::InvalidArgument);
         assert_eq!(RequestedRange::part(&record, 10_001).err().unwrap().code(), &S3ErrorCode::InvalidArgument);
@@ -600,8 +662,8 @@ mod tests {
     #[test]
     fn an_object_without_parts_is_its_own_first_part() {
         let record = record(Body::Inline(run::Bytes("hello".into())), 5);
-        let asked = RequestedRange::part(&record, 1).unwrap();
-        assert_eq!((asked.range, asked.parts_count), (0..5, None));
+        let requested = RequestedRange::part(&record, 1).unwrap();
+        assert_eq!((requested.range, requested.parts_count), (0..5, None));
         assert!(RequestedRange::part(&record, 2).is_err());
     }
 
@@ -609,9 +671,9 @@ mod tests {
     fn a_range_of_all_bytes_is_the_whole_object() {
         let record = record(Body::Inline(run::Bytes("hello".into())), 5);
         let is_whole = |range: &str| {
-            let asked = RequestedRange::of_record(&record, &HeaderMap::new(), Some(Range::parse(range).unwrap()), None).unwrap();
-            assert!(asked.partial, "still 206");
-            asked.is_whole(5)
+            let requested = RequestedRange::of_record(&record, &HeaderMap::new(), Some(Range::parse(range).unwrap()), None).unwrap();
+            assert!(requested.partial, "still 206");
+            requested.is_whole(5)
         };
         assert!(is_whole("bytes=0-") && is_whole("bytes=0-4") && is_whole("bytes=-9"));
         assert!(!is_whole("bytes=1-") && !is_whole("bytes=0-3"));
