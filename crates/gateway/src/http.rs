@@ -59,14 +59,14 @@ use runtime::tls::Acceptor;
 use s3s::{Body, HttpResponse, S3, S3ErrorCode};
 use tracing::Instrument;
 
-use crate::access_log::visit::{LoggedRequest, Recorder};
+use crate::access_log::logged_request::{LoggedRequest, Recorder};
 use crate::auth::iam::{self, Iam};
 use crate::auth::sts::{self, CallNotes, Circumstances, Sts};
 use crate::body::{BodyWatch, ChunkRoom, GuardedBody};
 use crate::connection::half_close::HalfClose;
 use crate::connection::handshake;
-use crate::connection::seats::{ConnectionHandle, ConnectionTable, Eviction};
 use crate::connection::socket::Socket;
+use crate::connection::table::{ConnectionHandle, ConnectionTable, Eviction};
 use crate::cors::CrossOrigin;
 use crate::form::{Form, Success};
 use crate::gate;
@@ -255,7 +255,7 @@ impl Edge {
             if connections.len() < self.limits.connections
                 && let Some(client) = waiting.take()
             {
-                let handle = table.take(connections.len());
+                let handle = table.add(connections.len());
                 connections.push(task::spawn(self.clone().serve_connection(client, handle)));
             }
             if waiting.is_some() {
@@ -324,7 +324,7 @@ impl Edge {
                 under_way.answering();
                 is_clean.store(read_whole, Ordering::Relaxed);
                 // The body owns both guards. So the connection counts as busy, and the access log waits, until the body has ended.
-                Ok::<_, Infallible>(response.map(|body| Answer { body, visit: logged, under_way }))
+                Ok::<_, Infallible>(response.map(|body| Answer { body, logged, under_way }))
             }
         });
 
@@ -580,7 +580,7 @@ impl Edge {
             mechanism,
             path,
             restated,
-            seat: handle,
+            connection: handle,
         }
     }
 }

@@ -149,7 +149,7 @@ impl Gateway {
         let edge = http::Edge::new(gate, operations, limits).with_health(health.clone()).with_tls(settings.tls).with_options(options);
         let figures = edge.figures().clone();
         let log_lines = Arc::new(access_log::queue::Queue::new(figures.logs.clone()));
-        let recorder = access_log::visit::Recorder {
+        let recorder = access_log::logged_request::Recorder {
             queue: log_lines.clone(),
             trace: figures.trace().clone(),
             placement: placement.clone(),

@@ -4,7 +4,7 @@
 
 use super::read::{Cursor, Error, ReadPath, Source};
 use super::window::Window;
-use crate::connection::seats::ConnectionHandle;
+use crate::connection::table::ConnectionHandle;
 use crate::tenants::tenant::Tenant;
 use bytes::Bytes;
 use futures::Stream;
@@ -23,7 +23,7 @@ pub struct Pieces {
     window: Arc<Window>,
     /// What is left of the chunk that was taken last.
     chunk: std::vec::IntoIter<Bytes>,
-    seat: Option<Arc<ConnectionHandle>>,
+    connection: Option<Arc<ConnectionHandle>>,
     /// At hand while nothing is being fetched.
     cursor: Option<Cursor>,
     fetching: Option<Task<(Cursor, Result<(), Error>)>>,
@@ -37,23 +37,23 @@ pub struct Pieces {
 }
 
 impl Pieces {
-    /// Stream `range` of the source. Returns once the first piece is fetched. `seat` is that of the client's connection.
+    /// Stream `range` of the source. Returns once the first piece is fetched. `connection` is the client's.
     pub(crate) async fn open(
         path: &Arc<ReadPath>,
         source: Source,
         range: Range<u64>,
-        seat: Option<Arc<ConnectionHandle>>,
+        connection: Option<Arc<ConnectionHandle>>,
         tenant: Option<Arc<Tenant>>,
     ) -> Result<Pieces, Error> {
         let remaining = range.end - range.start;
-        let window = Window::open(range.clone(), path.share(remaining), seat.clone());
+        let window = Window::open(range.clone(), path.share(remaining), connection.clone());
         let mut cursor = path.cursor(source, range);
         cursor.tenant = tenant;
         cursor.fill(&window).await?;
         Ok(Pieces {
             window,
             chunk: Vec::new().into_iter(),
-            seat,
+            connection,
             cursor: Some(cursor),
             fetching: None,
             launched: None,
@@ -88,8 +88,8 @@ impl Stream for Pieces {
         let this = &mut *self;
         while this.remaining > 0 {
             if let Some(piece) = this.chunk.next() {
-                if let Some(seat) = this.seat.as_ref().filter(|_| this.chunk.len() > 0) {
-                    seat.cork();
+                if let Some(connection) = this.connection.as_ref().filter(|_| this.chunk.len() > 0) {
+                    connection.cork();
                 }
                 this.remaining -= piece.len() as u64;
                 return Poll::Ready(Some(Ok(piece)));

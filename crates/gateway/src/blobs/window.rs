@@ -4,7 +4,7 @@
 //! with buffers of their own, so a client that stalls keeps no shard in memory. The exception is a *loan*: slices of shards, which spare
 //! the copy. Loans are bounded, and their memory stays admitted until the connection has dropped the last slice.
 
-use crate::connection::seats::ConnectionHandle;
+use crate::connection::table::ConnectionHandle;
 use crate::memory::admission::{Admission, AdmittedMemory};
 use crate::memory::share::Share;
 use crate::memory::transfers::{PACE_EASY, PACE_LEAST, PERIOD, Pace, Transfer};
@@ -33,7 +33,7 @@ const GLANCE: Duration = Duration::from_millis(200);
 pub(crate) struct Window {
     share: Share,
     end: u64,
-    seat: Option<Arc<ConnectionHandle>>,
+    connection: Option<Arc<ConnectionHandle>>,
     state: Mutex<State>,
 }
 
@@ -204,8 +204,8 @@ impl State {
 }
 
 impl Window {
-    /// For `range` of an object. `seat` is the place of its client's connection.
-    pub fn open(range: Range<u64>, share: Share, seat: Option<Arc<ConnectionHandle>>) -> Arc<Window> {
+    /// For `range` of an object. `connection` is its client's.
+    pub fn open(range: Range<u64>, share: Share, connection: Option<Arc<ConnectionHandle>>) -> Arc<Window> {
         let state = State {
             start: range.start,
             entries: VecDeque::new(),
@@ -220,7 +220,7 @@ impl Window {
             closed: false,
             entered: false,
         };
-        Arc::new(Window { share, end: range.end, seat, state: Mutex::new(state) })
+        Arc::new(Window { share, end: range.end, connection, state: Mutex::new(state) })
     }
 
     /// Place in the object of the first byte that may be fetched again.
@@ -375,8 +375,8 @@ impl Transfer for Window {
     }
 
     fn end(&self) -> usize {
-        let Some(seat) = &self.seat else { return 0 };
-        seat.end("the client read too slowly while other requests waited for memory");
+        let Some(connection) = &self.connection else { return 0 };
+        connection.end("the client read too slowly while other requests waited for memory");
         let mut state = self.lock();
         state.ending = true;
         state.held

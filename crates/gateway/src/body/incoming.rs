@@ -70,7 +70,7 @@ impl IncomingBody {
             awaited: bytes,
             arrival,
             counts: facts.is_none(),
-            tenant: facts.and_then(|facts| facts.seat.tenant()),
+            tenant: facts.and_then(|facts| facts.connection.tenant()),
             taken: 0,
             encryptor: None,
         }

@@ -10,13 +10,13 @@ use std::time::Duration;
 use runtime::io::{AsyncRead, AsyncWrite, Duplex, ReadBuf};
 use runtime::time::{self, Instant};
 
-use super::seats::{CLOSED_GLANCE, ConnectionHandle};
+use super::table::{CLOSED_GLANCE, ConnectionHandle};
 
 /// The stream that hyper sees. While a request is active it hides the client's EOF, which hyper would take for the end of the connection.
 /// It lies above TLS, which has an EOF of its own.
 pub(crate) struct HalfClose {
     stream: Box<dyn Duplex>,
-    seat: Arc<ConnectionHandle>,
+    handle: Arc<ConnectionHandle>,
     /// When the client was seen to have closed its side.
     closed: Option<Instant>,
     closed_wait: Duration,
@@ -26,13 +26,13 @@ pub(crate) struct HalfClose {
 
 impl HalfClose {
     /// After the client's EOF, a request has `closed_wait` to begin its answer.
-    pub fn new(stream: Box<dyn Duplex>, seat: Arc<ConnectionHandle>, closed_wait: Duration) -> HalfClose {
-        HalfClose { stream, seat, closed: None, closed_wait, closed_pause: None }
+    pub fn new(stream: Box<dyn Duplex>, handle: Arc<ConnectionHandle>, closed_wait: Duration) -> HalfClose {
+        HalfClose { stream, handle, closed: None, closed_wait, closed_pause: None }
     }
 
     /// Ready once the client is no longer owed an answer.
     fn poll_closed(&mut self, closed: Instant, cx: &mut Context<'_>) -> Poll<()> {
-        while self.seat.is_owed_an_answer(time::since(closed), self.closed_wait) {
+        while self.handle.is_owed_an_answer(time::since(closed), self.closed_wait) {
             let pause = self.closed_pause.get_or_insert_with(|| Box::pin(time::sleep(CLOSED_GLANCE)));
             ready!(pause.as_mut().poll(cx));
             self.closed_pause = None;

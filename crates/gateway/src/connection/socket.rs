@@ -15,7 +15,7 @@ use runtime::net::TcpStream;
 use runtime::time;
 
 use super::patience::Patience;
-use super::seats::ConnectionHandle;
+use super::table::ConnectionHandle;
 use crate::metrics::Figures;
 
 /// A response of which less than this is taken in `write_idle` is given up.
@@ -23,7 +23,7 @@ const WRITE_BYTES_MIN: usize = 4096;
 /// Most bytes of a refused request that are still read.
 const LINGER_BYTES_MAX: usize = 64 << 20;
 
-/// A TCP stream that reports to its seat and to the metrics.
+/// A TCP stream that reports to its [`ConnectionHandle`] and to the metrics.
 pub(crate) struct Socket {
     stream: TcpStream,
     patience: Patience,
@@ -33,7 +33,7 @@ pub(crate) struct Socket {
     is_closed: bool,
     linger_wait: Duration,
     linger: Option<Linger>,
-    seat: Arc<ConnectionHandle>,
+    handle: Arc<ConnectionHandle>,
     figures: Figures,
 }
 
@@ -49,16 +49,16 @@ impl Socket {
         is_clean: Arc<AtomicBool>,
         write_idle: Duration,
         linger_wait: Duration,
-        seat: Arc<ConnectionHandle>,
+        handle: Arc<ConnectionHandle>,
         figures: Figures,
     ) -> Socket {
         let patience = Patience::new(write_idle, WRITE_BYTES_MIN);
-        Socket { stream, patience, is_clean, is_closed: false, linger_wait, linger: None, seat, figures }
+        Socket { stream, patience, is_clean, is_closed: false, linger_wait, linger: None, handle, figures }
     }
 
     /// Count what was written, or give up when the client has taken too little for too long.
     fn judge_write(&mut self, written: Poll<io::Result<usize>>, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        self.seat.set_writing(written.is_pending());
+        self.handle.set_writing(written.is_pending());
         match written {
             Poll::Ready(Ok(bytes)) => {
                 self.patience.progress(bytes);
@@ -80,7 +80,7 @@ impl AsyncRead for Socket {
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
         if buffer.remaining() < before {
             self.is_clean.store(false, Ordering::Relaxed);
-            self.seat.heard();
+            self.handle.heard();
             self.figures.received(before - buffer.remaining());
         } else if before > 0 {
             self.is_closed = true;

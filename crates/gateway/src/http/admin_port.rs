@@ -1,4 +1,4 @@
-//! The connections of the admin port. They are bounded as those of S3 are, but have seats of their own and need no running gateway.
+//! The connections of the admin port. They are bounded as those of S3 are, but have a limit of their own and need no running gateway.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -24,8 +24,8 @@ use s3s::HttpResponse;
 use super::{ACCEPT_PAUSE, BUFFER_BYTES_MAX, EVICTION_RETRY_INTERVAL, Limits};
 use crate::body::BodyWatch;
 use crate::connection::handshake;
-use crate::connection::seats::{ConnectionHandle, ConnectionTable, Eviction};
 use crate::connection::socket::Socket;
+use crate::connection::table::{ConnectionHandle, ConnectionTable, Eviction};
 use crate::metrics::Figures;
 
 /// Most connections at once. They take at most a sixteenth of the files that may be open.
@@ -39,22 +39,22 @@ pub type Responder = Arc<dyn Fn(Request<Incoming>, AdminClient) -> BoxFuture<'st
 pub struct AdminClient {
     pub peer: SocketAddr,
     pub(super) tls_version: Option<&'static str>,
-    pub(super) seat: Arc<ConnectionHandle>,
+    pub(super) connection: Arc<ConnectionHandle>,
     pub(super) body: Arc<BodyWatch>,
 }
 
 impl AdminClient {
     /// The request is authenticated, so its connection no longer gives way to strangers.
     pub fn keep(&self) {
-        self.seat.keep();
+        self.connection.keep();
     }
 }
 
 /// Serves connections until dropped; that ends all of them. With `tls` it serves HTTPS only.
 pub async fn serve(listener: TcpListener, tls: Option<Acceptor>, responder: Responder) {
     let limit = runtime::process::open_files_max().map_or(CONNECTIONS_MAX, |files| (files / 16).clamp(1, CONNECTIONS_MAX));
-    let (mut connections, mut seats) = (Vec::<Task<()>>::new(), ConnectionTable::new(limit));
-    seats.is_of_s3 = false;
+    let (mut connections, mut table) = (Vec::<Task<()>>::new(), ConnectionTable::new(limit));
+    table.is_of_s3 = false;
     loop {
         let Ok((stream, peer)) = listener.accept().await else {
             time::sleep(ACCEPT_PAUSE).await;
@@ -65,10 +65,10 @@ pub async fn serve(listener: TcpListener, tls: Option<Acceptor>, responder: Resp
             if connections.len() < limit {
                 break;
             }
-            seats.make_room();
+            table.make_room();
             time::sleep(EVICTION_RETRY_INTERVAL).await;
         }
-        let served = serve_connection(stream, peer, seats.take(connections.len()), tls.clone(), responder.clone());
+        let served = serve_connection(stream, peer, table.add(connections.len()), tls.clone(), responder.clone());
         connections.push(task::spawn(async move {
             if AssertUnwindSafe(served).catch_unwind().await.is_err() {
                 tracing::error!(%peer, "a request to the admin port panicked; its connection is closed");
@@ -77,9 +77,9 @@ pub async fn serve(listener: TcpListener, tls: Option<Acceptor>, responder: Resp
     }
 }
 
-async fn serve_connection(stream: TcpStream, peer: SocketAddr, seat: Arc<ConnectionHandle>, tls: Option<Acceptor>, responder: Responder) {
+async fn serve_connection(stream: TcpStream, peer: SocketAddr, handle: Arc<ConnectionHandle>, tls: Option<Acceptor>, responder: Responder) {
     let limits = Limits::default();
-    let socket = Socket::new(stream, Arc::default(), limits.write_idle, limits.linger, seat.clone(), Figures::default());
+    let socket = Socket::new(stream, Arc::default(), limits.write_idle, limits.linger, handle.clone(), Figures::default());
     let (stream, tls_version): (Box<dyn Duplex>, _) = match &tls {
         None => (Box::new(socket), None),
         Some(acceptor) => runtime::select! {
@@ -87,13 +87,13 @@ async fn serve_connection(stream: TcpStream, peer: SocketAddr, seat: Arc<Connect
                 Ok(Ok(Some((stream, version)))) => (stream, Some(version)),
                 _ => return,
             },
-            _ = seat.asked() => return,
+            _ = handle.asked() => return,
         },
     };
-    let own_seat = seat.clone();
+    let own_handle = handle.clone();
     let service = service_fn(move |request| {
-        let client = AdminClient { peer, tls_version, seat: seat.clone(), body: Arc::default() };
-        let under_way = seat.begin(client.body.clone());
+        let client = AdminClient { peer, tls_version, connection: handle.clone(), body: Arc::default() };
+        let under_way = handle.begin(client.body.clone());
         responder(request, client).map(move |response| {
             under_way.answering();
             // The request is under way for as long as its answer lives.
@@ -111,7 +111,7 @@ async fn serve_connection(stream: TcpStream, peer: SocketAddr, seat: Arc<Connect
         runtime::select! {
             // Errors here are the client's.
             _ = connection.as_mut() => return,
-            leave = own_seat.asked() => match leave {
+            leave = own_handle.asked() => match leave {
                 Eviction::AtOnce(_) => return,
                 Eviction::BetweenRequests => connection.as_mut().graceful_shutdown(),
             },

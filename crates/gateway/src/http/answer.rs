@@ -13,14 +13,14 @@ use runtime::time;
 use s3s::{Body, HttpResponse, StdError};
 
 use super::chunk::Chunk;
-use crate::access_log::visit::LoggedRequest;
-use crate::connection::seats::ActiveRequest;
+use crate::access_log::logged_request::LoggedRequest;
+use crate::connection::table::ActiveRequest;
 use crate::documents::error_document;
 
 /// A response's body; its request is under way as long as it lives.
 pub struct Answer {
     pub body: Body,
-    pub visit: Option<LoggedRequest>,
+    pub logged: Option<LoggedRequest>,
     pub under_way: ActiveRequest,
 }
 
@@ -47,8 +47,8 @@ impl http_body::Body for Answer {
                 break;
             }
         }
-        if let Some(visit) = &mut self.visit {
-            visit.sent_bytes += chunk.remaining() as u64;
+        if let Some(logged) = &mut self.logged {
+            logged.sent_bytes += chunk.remaining() as u64;
         }
         Poll::Ready(Some(Ok(Frame::data(chunk))))
     }

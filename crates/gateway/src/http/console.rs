@@ -161,15 +161,15 @@ impl ConsoleEntry {
         let (mut head, body) = request.into_parts();
         self.signer(caller, REQUEST_S).await?.sign(&mut head, at)?;
         let (figures, length) = (self.0.figures.clone(), http_body::Body::size_hint(&body).lower());
-        let answer = self.0.respond(Request::from_parts(head, body), client.peer, client.tls_version, client.seat, client.body);
-        let (response, read_whole, mut visit) = Box::pin(answer).await;
+        let answer = self.0.respond(Request::from_parts(head, body), client.peer, client.tls_version, client.connection, client.body);
+        let (response, read_whole, mut logged) = Box::pin(answer).await;
         if read_whole {
             figures.received(usize::try_from(length).unwrap_or(0));
         }
         let count = move |frame: http_body::Frame<Bytes>| {
             let bytes = frame.data_ref().map_or(0, Bytes::len);
             figures.sent(bytes);
-            visit.iter_mut().for_each(|visit| visit.sent_bytes += bytes as u64);
+            logged.iter_mut().for_each(|logged| logged.sent_bytes += bytes as u64);
             frame
         };
         Ok(response.map(|body| Body::http_body_unsync(body.map_frame(count))))
@@ -189,7 +189,7 @@ impl ConsoleEntry {
         let signer = self.signer(caller, REQUEST_S).await?;
         let scope = format!("{:.8}/{}/iam/aws4_request", signer.date, self.0.gate.region);
         Signer { scope, payload: NO_PAYLOAD, ..signer }.sign_head(&mut head)?;
-        let answer = self.0.respond(Request::from_parts(head, body), client.peer, client.tls_version, client.seat, client.body);
+        let answer = self.0.respond(Request::from_parts(head, body), client.peer, client.tls_version, client.connection, client.body);
         Ok(Box::pin(answer).await.0)
     }
 
@@ -210,7 +210,7 @@ impl ConsoleEntry {
             Err(refusal) => return Ok(refusal.into_response()),
         };
         let source = proxies::source(&self.0.trusted_proxies, client.peer.ip(), client.tls_version.is_some(), headers);
-        let facts = self.0.facts("console", client.peer, client.tls_version, source, admitted, client.seat.clone(), Arc::default());
+        let facts = self.0.facts("console", client.peer, client.tls_version, source, admitted, client.connection.clone(), Arc::default());
         Ok(Box::pin(self.0.call(head, Body::empty(), facts, None)).await)
     }
 
@@ -227,7 +227,7 @@ impl ConsoleEntry {
         };
         let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
         let source = proxies::source(&[], peer.ip(), true, &HeaderMap::new());
-        let facts = self.0.facts("command", peer, None, source, admitted, super::ConnectionTable::new(1).take(0), Arc::default());
+        let facts = self.0.facts("command", peer, None, source, admitted, super::ConnectionTable::new(1).add(0), Arc::default());
         Ok(Box::pin(self.0.call(head, Body::from(body), facts, None)).await)
     }
 

@@ -7,7 +7,7 @@ use s3s::path::S3Path;
 
 use crate::access_log::notes::Notes;
 use crate::body::BodyWatch;
-use crate::connection::seats::ConnectionHandle;
+use crate::connection::table::ConnectionHandle;
 use crate::gate::framing::Framing;
 use crate::gate::operation::{Content, Operation};
 use crate::gate::restated::Restatement;
@@ -39,7 +39,7 @@ pub struct RequestFacts {
     pub(crate) mechanism: Mechanism,
     pub(crate) path: Arc<S3Path>,
     pub(crate) restated: Arc<Restatement>,
-    pub(crate) seat: Arc<ConnectionHandle>,
+    pub(crate) connection: Arc<ConnectionHandle>,
     pub(crate) notes: Arc<Notes>,
 }
 

@@ -17,8 +17,8 @@ use s3s::path::S3Path;
 use s3s::{Body, HttpResponse, s3_error};
 
 use super::{Edge, finish};
-use crate::access_log::visit::LoggedRequest;
-use crate::connection::seats::ConnectionHandle;
+use crate::access_log::logged_request::LoggedRequest;
+use crate::connection::table::ConnectionHandle;
 use crate::cors::CrossOrigin;
 use crate::error;
 use crate::gate::refusal::Refusal;
@@ -45,7 +45,7 @@ struct PageRequest<'a> {
     peer: SocketAddr,
     tls_version: Option<&'static str>,
     source: Source,
-    seat: Arc<ConnectionHandle>,
+    connection: Arc<ConnectionHandle>,
 }
 
 impl Edge {
@@ -56,7 +56,7 @@ impl Edge {
         domains: &SiteDomains,
         peer: SocketAddr,
         tls_version: Option<&'static str>,
-        seat: Arc<ConnectionHandle>,
+        connection: Arc<ConnectionHandle>,
     ) -> (HttpResponse, bool, Option<LoggedRequest>) {
         let (begun, read_whole) = (time::now(), request.body().is_end_stream());
         let (head, _unread) = request.into_parts();
@@ -64,7 +64,7 @@ impl Edge {
         let source = proxies::source(&self.trusted_proxies, peer.ip(), self.tls.is_some(), &head.headers);
         let asked = read_address(&head, domains, source);
         let mut response = match (&asked, self.health.as_ref().zip(Question::at(head.uri.path()))) {
-            (Ok(asked), _) => PageRequest { edge: self, head: &head, id: &id, peer, tls_version, source, seat }.answer(asked).await,
+            (Ok(asked), _) => PageRequest { edge: self, head: &head, id: &id, peer, tls_version, source, connection }.answer(asked).await,
             (Err(_), Some((health, question))) => return (health::response(health.answer(question).await), read_whole, None),
             (Err(error), None) => error.clone().into_page(),
         };
@@ -79,12 +79,12 @@ impl Edge {
         if status.is_server_error() {
             self.reports.note(Kind::Failed, format!("a website request from {peer} was answered {}, request id {id}", status.as_u16()));
         }
-        let visit = self.recorder.clone().zip(asked.ok()).map(|(recorder, asked)| {
-            let mut visit = LoggedRequest::begin(recorder, &head, source.address, begun);
-            visit.answered_as_website(S3Path::object(&asked.bucket, &asked.key), &response);
-            visit
+        let logged = self.recorder.clone().zip(asked.ok()).map(|(recorder, asked)| {
+            let mut logged = LoggedRequest::begin(recorder, &head, source.address, begun);
+            logged.answered_as_website(S3Path::object(&asked.bucket, &asked.key), &response);
+            logged
         });
-        (response, read_whole, visit)
+        (response, read_whole, logged)
     }
 }
 
@@ -198,7 +198,7 @@ impl PageRequest<'_> {
             }
         }
         let admitted = self.edge.gate.admit(&mut head, time::wall_ms())?;
-        let facts = self.edge.facts(self.id, self.peer, self.tls_version, self.source, admitted, self.seat.clone(), Arc::default());
+        let facts = self.edge.facts(self.id, self.peer, self.tls_version, self.source, admitted, self.connection.clone(), Arc::default());
         Ok((head, facts))
     }
 }

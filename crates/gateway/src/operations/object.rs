@@ -208,7 +208,7 @@ impl Operations {
     /// GetObject. With `is_access` the read counts as a use, which keeps a version of INTELLIGENT_TIERING in the frequent tier.
     pub(super) async fn open_object(&self, req: S3Request<GetObjectInput>, is_access: bool) -> S3Result<S3Response<GetObjectOutput>> {
         let S3Request { input, headers, extensions, .. } = req;
-        let seat = extensions.get::<RequestFacts>().map(|facts| facts.seat.clone());
+        let connection = extensions.get::<RequestFacts>().map(|facts| facts.connection.clone());
         let named = version::named(input.version_id.as_deref())?;
         // The revision whose first bytes could not be read, and why. The loop repeats only after such a failure.
         let mut failed: Option<(Revision, read::Error)> = None;
@@ -238,7 +238,7 @@ impl Operations {
             }
             let source = Source { bucket, key: input.key.clone(), body: record.body.clone(), object_key, reading };
             // `open` fetches the first bytes, while a failure can still get an error status. A later one can only cut the response.
-            let pieces = match Pieces::open(&self.read, source, requested.range.clone(), seat.clone(), self.permit.tenant()).await {
+            let pieces = match Pieces::open(&self.read, source, requested.range.clone(), connection.clone(), self.permit.tenant()).await {
                 Ok(pieces) => pieces,
                 // Overload or a failed metadata query would hit another version just the same.
                 Err(error @ (read::Error::Busy | read::Error::Metadata(_))) => return Err(error::of_read(error)),

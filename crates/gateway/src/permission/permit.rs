@@ -140,7 +140,7 @@ impl Permit {
 
     /// Whose allowance the request spends. `None`: the store acts by itself.
     pub fn tenant(&self) -> Option<Arc<Tenant>> {
-        self.facts()?.seat.tenant()
+        self.facts()?.connection.tenant()
     }
 
     fn client(&self) -> Option<&Client> {

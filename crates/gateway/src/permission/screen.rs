@@ -1,6 +1,6 @@
 //! The first look at a request whose signature was verified, or which has none.
 //!
-//! Always holds: an anonymous caller keeps no seat, and what all of them can make the gateway hold or ask is bounded.
+//! Always holds: anonymous requests protect no connection from eviction, and what they all can make the gateway hold or ask is bounded.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use super::values::Head;
 use crate::auth::identity::{Identities, stray_token};
 use crate::auth::sessions;
 use crate::buckets::REPLY_TIMEOUT;
-use crate::connection::seats::ConnectionHandle;
+use crate::connection::table::ConnectionHandle;
 use crate::error;
 use crate::gate::Gate;
 use crate::gate::operation::{Content, Operation};
@@ -62,10 +62,10 @@ impl Screen {
             Some(access_key) => {
                 // A temporary secret key still signs after its session has ended.
                 if !self.identities.is_temporary(access_key) {
-                    facts.seat.keep();
+                    facts.connection.keep();
                 }
                 let caller = self.identities.caller(access_key, token).await?;
-                facts.seat.keep();
+                facts.connection.keep();
                 facts.requester.get_or_init(|| caller.principal.arn());
                 // A command on this machine needs no TLS. The clients of a proxy, of the console and of shared links can be anywhere.
                 let is_relayed = headers.contains_key("x-forwarded-for") || extensions.get::<RelayMark>().is_some();
@@ -84,9 +84,9 @@ impl Screen {
             None if form.is_some() || facts.mechanism == Mechanism::Anonymous => Arc::new(Caller::anonymous()),
             None => return Err(error::access_denied()),
         };
-        let seat = facts.seat.clone();
+        let connection = facts.connection.clone();
         if let Some(account) = caller.account() {
-            self.charge(&seat, Payer::Signer(account)).await?;
+            self.charge(&connection, Payer::Signer(account)).await?;
         }
         let (operation, path, is_anonymous) = (facts.operation, facts.path.clone(), caller.account().is_none());
         let head = Head::new(facts, uri, headers, &self.region);
@@ -121,7 +121,7 @@ impl Screen {
                 let owner = view.owner();
                 permit.screen_bucket(view).await?;
                 if is_anonymous {
-                    self.charge(&seat, Payer::VisitorOf(owner)).await?;
+                    self.charge(&connection, Payer::VisitorOf(owner)).await?;
                 }
             }
             _ if is_anonymous => return Err(error::access_denied()),
@@ -150,13 +150,13 @@ impl Screen {
     }
 
     /// Count the request against its payer's rate limit and share. One that passes the screen several times counts once.
-    pub(crate) async fn charge(&self, seat: &ConnectionHandle, payer: Payer) -> S3Result<()> {
-        let Some(placement) = self.identities.placement().filter(|_| seat.tenant().is_none()) else { return Ok(()) };
+    pub(crate) async fn charge(&self, connection: &ConnectionHandle, payer: Payer) -> S3Result<()> {
+        let Some(placement) = self.identities.placement().filter(|_| connection.tenant().is_none()) else { return Ok(()) };
         let (Payer::Signer(account) | Payer::VisitorOf(account)) = payer;
         let directory = placement.directory_for_limits().await;
         let limit = directory.as_ref().map(|directory| directory.rate_limit(account)).unwrap_or_default();
         let admitted = self.tenants.admit(payer, limit, || directory.is_some_and(|directory| directory.accounts().len() > 1)).await;
-        admitted.map(|request| seat.set_request(Some(request))).map_err(|excess| match excess {
+        admitted.map(|request| connection.set_request(Some(request))).map_err(|excess| match excess {
             Excess::Rate => s3_error!(SlowDown, "The account's rate limit is reached. Please reduce your request rate."),
             Excess::Connections => crate::values::revision::with_headers(
                 s3_error!(SlowDown, "The account has more than its share of this node's connections. Please send fewer requests at once."),

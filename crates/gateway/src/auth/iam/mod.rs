@@ -32,7 +32,7 @@ use crate::auth::sts::answer::{Fault, group, response};
 use crate::auth::sts::signature::CallSignature;
 use crate::auth::sts::{CallNotes, Circumstances, read_form};
 use crate::buckets::REPLY_TIMEOUT;
-use crate::connection::seats::ConnectionHandle;
+use crate::connection::table::ConnectionHandle;
 use crate::gate::query::Query;
 use crate::gate::signing::{Fields, Scope};
 use crate::permission::Screen;
@@ -86,7 +86,7 @@ impl Iam {
         head: &request::Parts,
         body: Body,
         circumstances: Circumstances<'_>,
-        (screen, seat): (&Screen, &ConnectionHandle),
+        (screen, connection): (&Screen, &ConnectionHandle),
         notes: &CallNotes,
         id: &str,
     ) -> HttpResponse {
@@ -95,7 +95,7 @@ impl Iam {
             Err(fault) => return fault.into_response_in(NAMESPACE, id),
         };
         let action = *notes.action.get_or_init(|| received.action.name());
-        match self.serve(&received, &signature, screen, seat, notes).await {
+        match self.serve(&received, &signature, screen, connection, notes).await {
             Ok(result) => {
                 // SDKs expect the element exactly where AWS's model has a result.
                 let has_result = !result.is_empty() || received.action == IamAction::UpdateRole;
@@ -113,13 +113,13 @@ impl Iam {
         received: &Received<'_>,
         signature: &CallSignature<'_>,
         screen: &Screen,
-        seat: &ConnectionHandle,
+        connection: &ConnectionHandle,
         notes: &CallNotes,
     ) -> Result<String, Fault> {
         let (signer, holder) = self.authenticate(signature, received.headers).await?;
         let (account, arn) = (holder.account().expect("a signer has an account"), notes.requester.get_or_init(|| holder.principal.arn()));
-        seat.keep();
-        screen.charge(seat, Payer::Signer(account)).await?;
+        connection.keep();
+        screen.charge(connection, Payer::Signer(account)).await?;
         let (placement, secret_keys) = self.identities.placement().zip(self.identities.secret_keys()).ok_or_else(no_root_group)?;
         let deadline = now() + REPLY_TIMEOUT;
         placement.require_level_of(feature::IAM_API, deadline).await.map_err(of_level)?;

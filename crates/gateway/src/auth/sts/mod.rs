@@ -26,7 +26,7 @@ use crate::auth::identity::{Identities, Identity, rights_unknown};
 use crate::auth::oidc::{Jwt, Provider, Refresher, Rejection};
 use crate::auth::sessions::{self, AssumedRole, Origin, Parent, SessionGrant, Sessions};
 use crate::buckets::REPLY_TIMEOUT;
-use crate::connection::seats::ConnectionHandle;
+use crate::connection::table::ConnectionHandle;
 use crate::error;
 use crate::gate::query::Query;
 use crate::gate::signing::format_iso;
@@ -97,7 +97,7 @@ impl Sts {
         head: &request::Parts,
         body: Body,
         circumstances: Circumstances<'_>,
-        seat: &ConnectionHandle,
+        connection: &ConnectionHandle,
         notes: &CallNotes,
         id: &str,
     ) -> HttpResponse {
@@ -108,7 +108,7 @@ impl Sts {
         notes.action.get_or_init(|| call.name());
         match self.serve(&received, &call).await {
             Ok(result) => {
-                seat.keep();
+                connection.keep();
                 answer::success(call.name(), &result, id)
             }
             Err(fault) => fault.into_response(id),

@@ -25,7 +25,7 @@ use crate::http::facts::RequestFacts;
 use crate::metrics::trace::{Trace, TracedRequest};
 use crate::website::page::PageError;
 
-/// What the visits of one gateway share.
+/// What the logged requests of one gateway share.
 pub(crate) struct Recorder {
     pub queue: Arc<Queue>,
     pub trace: Arc<Trace>,

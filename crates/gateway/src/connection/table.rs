@@ -1,6 +1,6 @@
-//! Each connection holds a *seat*, one of a limited number. This file decides which connection is evicted when all are taken.
+//! The table of open connections, with a handle for each. At the connection limit, it decides which one is evicted.
 //!
-//! Always holds: an authenticated connection keeps its seat while it has an active request. Unauthenticated connections are evicted first,
+//! Always holds: an authenticated connection is not evicted while it has an active request. Unauthenticated connections are evicted first,
 //! oldest first. Then come idle ones, longest idle first. Last, a connection of the busiest tenant ends after its request.
 
 use crate::body::BodyWatch;
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
-/// An unauthenticated connection keeps its seat at least this long.
+/// An unauthenticated connection is not evicted before this age.
 const STRANGER_GRACE: Duration = Duration::from_secs(1);
 /// A connection between two requests is idle after this: the next one is often on its way.
 const IDLE_GRACE: Duration = Duration::from_millis(200);
@@ -23,7 +23,7 @@ pub(crate) const CLOSED_GLANCE: Duration = Duration::from_millis(100);
 /// What one connection is doing, and the means to evict it.
 #[derive(Debug)]
 pub(crate) struct ConnectionHandle {
-    taken: Instant,
+    opened: Instant,
     proved: AtomicBool,
     /// Bytes of a response wait for the client.
     writing: AtomicBool,
@@ -58,10 +58,10 @@ pub(crate) enum Eviction {
 }
 
 impl ConnectionHandle {
-    fn take() -> Arc<ConnectionHandle> {
+    fn new() -> Arc<ConnectionHandle> {
         let now = time::now();
         Arc::new(ConnectionHandle {
-            taken: now,
+            opened: now,
             proved: AtomicBool::new(false),
             writing: AtomicBool::new(false),
             is_corked: AtomicBool::new(false),
@@ -152,7 +152,7 @@ impl ConnectionHandle {
     }
 
     fn is_strange(&self) -> bool {
-        !self.proved.load(Ordering::Relaxed) && time::since(self.taken) >= STRANGER_GRACE
+        !self.proved.load(Ordering::Relaxed) && time::since(self.opened) >= STRANGER_GRACE
     }
 
     /// Since when the connection is idle, once the grace period is over.
@@ -189,8 +189,8 @@ impl Drop for ActiveRequest {
 /// All connections that share one limit.
 pub(crate) struct ConnectionTable {
     limit: usize,
-    /// In the order in which they were taken; those of connections that have ended cannot be upgraded.
-    taken: VecDeque<Weak<ConnectionHandle>>,
+    /// Oldest first. Those of connections that have ended cannot be upgraded.
+    handles: VecDeque<Weak<ConnectionHandle>>,
     is_shortage_told: bool,
     /// Whether a shortage is logged with advice for the S3 port.
     pub is_of_s3: bool,
@@ -198,23 +198,23 @@ pub(crate) struct ConnectionTable {
 
 impl ConnectionTable {
     pub fn new(limit: usize) -> ConnectionTable {
-        ConnectionTable { limit, taken: VecDeque::new(), is_shortage_told: false, is_of_s3: true }
+        ConnectionTable { limit, handles: VecDeque::new(), is_shortage_told: false, is_of_s3: true }
     }
 
-    /// A place for a connection, one of `connections` by now.
-    pub fn take(&mut self, connections: usize) -> Arc<ConnectionHandle> {
-        if self.taken.len() >= 2 * self.limit {
-            self.taken.retain(|seat| seat.strong_count() > 0);
+    /// Add a connection. `connections` others are open.
+    pub fn add(&mut self, connections: usize) -> Arc<ConnectionHandle> {
+        if self.handles.len() >= 2 * self.limit {
+            self.handles.retain(|handle| handle.strong_count() > 0);
         }
         if connections < self.limit / 2 {
             self.is_shortage_told = false;
         }
-        let seat = ConnectionHandle::take();
-        self.taken.push_back(Arc::downgrade(&seat));
-        seat
+        let handle = ConnectionHandle::new();
+        self.handles.push_back(Arc::downgrade(&handle));
+        handle
     }
 
-    /// All seats are taken and one more is needed: evict the most dispensable connection, if any.
+    /// The limit is reached and a client waits: evict the most dispensable connection, if any.
     pub fn make_room(&mut self) {
         if self.is_of_s3 && !std::mem::replace(&mut self.is_shortage_told, true) {
             tracing::warn!(
@@ -225,26 +225,26 @@ impl ConnectionTable {
         }
         let mut busiest: Option<(usize, usize)> = None;
         let mut longest: Option<(Instant, usize)> = None;
-        for (index, seat) in self.taken.iter().enumerate() {
-            let Some(seat) = seat.upgrade() else { continue };
-            if seat.is_strange() {
+        for (index, handle) in self.handles.iter().enumerate() {
+            let Some(handle) = handle.upgrade() else { continue };
+            if handle.is_strange() {
                 runtime::probe!("stranger-gave-way");
-                self.taken.remove(index);
-                return seat.ask(Eviction::AtOnce("it was not authenticated, and the connection limit was reached"));
+                self.handles.remove(index);
+                return handle.ask(Eviction::AtOnce("it was not authenticated, and the connection limit was reached"));
             }
-            busiest =
-                busiest.max(seat.tenant().map(|tenant| (tenant.requests(), index)).filter(|(requests, _)| *requests > QUIET_REQUESTS_MAX));
-            if let Some(since) = seat.idle_since()
+            busiest = busiest
+                .max(handle.tenant().map(|tenant| (tenant.requests(), index)).filter(|(requests, _)| *requests > QUIET_REQUESTS_MAX));
+            if let Some(since) = handle.idle_since()
                 && longest.is_none_or(|(longest, _)| since < longest)
             {
                 longest = Some((since, index));
             }
         }
-        if let Some(seat) = longest.and_then(|(_, index)| self.taken.remove(index)).and_then(|seat| seat.upgrade()) {
+        if let Some(handle) = longest.and_then(|(_, index)| self.handles.remove(index)).and_then(|handle| handle.upgrade()) {
             runtime::probe!("idle-connection-gave-way");
-            seat.ask(Eviction::BetweenRequests);
-        } else if let Some(seat) = busiest.and_then(|(_, index)| self.taken.remove(index)?.upgrade()) {
-            seat.ask(Eviction::BetweenRequests);
+            handle.ask(Eviction::BetweenRequests);
+        } else if let Some(handle) = busiest.and_then(|(_, index)| self.handles.remove(index)?.upgrade()) {
+            handle.ask(Eviction::BetweenRequests);
         }
     }
 }
@@ -259,14 +259,14 @@ mod tests {
     #[test]
     fn a_busy_account_gives_up_one_connection_after_its_request() {
         use crate::tenants::{Payer, Tenants};
-        let (mut seats, tenants) = (ConnectionTable::new(10), Tenants::new(100, Default::default()));
+        let (mut table, tenants) = (ConnectionTable::new(10), Tenants::new(100, Default::default()));
         let requests = [1, 1, 1, 1, 1, 1, 1, 1, 1, 2].map(|account| {
-            let (seat, payer) = (seats.take(10), Payer::Signer(access::AccountId(account)));
-            seat.keep();
-            seat.set_request(tenants.admit(payer, Default::default(), || true).now_or_never().unwrap().ok());
-            (account, seat.begin(Arc::default()))
+            let (handle, payer) = (table.add(10), Payer::Signer(access::AccountId(account)));
+            handle.keep();
+            handle.set_request(tenants.admit(payer, Default::default(), || true).now_or_never().unwrap().ok());
+            (account, handle.begin(Arc::default()))
         });
-        seats.make_room();
+        table.make_room();
         let asked = requests.iter().filter_map(|(account, request)| Some((*account, request.0.asked().now_or_never()?)));
         assert_eq!(Vec::from_iter(asked), [(1, Eviction::BetweenRequests)]);
     }
@@ -274,25 +274,25 @@ mod tests {
     #[test]
     fn strangers_go_first_then_the_longest_idle_and_never_who_works() {
         block_on(async {
-            let mut seats = ConnectionTable::new(4);
-            let [working, sending, asking, idle, longest] = [0; 5].map(|_| seats.take(4));
-            let stranger = seats.take(4);
+            let mut table = ConnectionTable::new(4);
+            let [working, sending, asking, idle, longest] = [0; 5].map(|_| table.add(4));
+            let stranger = table.add(4);
             let known = [&working, &sending, &asking, &idle, &longest];
-            known.iter().for_each(|seat| seat.keep());
+            known.iter().for_each(|handle| handle.keep());
             let _request = working.begin(Arc::default());
             sending.set_writing(true);
             // Half of the next head has come.
             asking.heard();
             time::sleep(Duration::from_millis(20)).await;
             drop(idle.begin(Arc::default()));
-            seats.make_room();
-            assert!(known.iter().all(|seat| seat.asked().now_or_never().is_none()), "too early");
+            table.make_room();
+            assert!(known.iter().all(|handle| handle.asked().now_or_never().is_none()), "too early");
             time::sleep(STRANGER_GRACE).await;
-            seats.make_room();
+            table.make_room();
             assert!(matches!(stranger.asked().now_or_never(), Some(Eviction::AtOnce(_))));
             for expected in [Some(&longest), Some(&idle), None] {
-                seats.make_room();
-                let asked = known.into_iter().find(|seat| seat.asked().now_or_never() == Some(Eviction::BetweenRequests));
+                table.make_room();
+                let asked = known.into_iter().find(|handle| handle.asked().now_or_never() == Some(Eviction::BetweenRequests));
                 assert_eq!(asked.map(Arc::as_ptr), expected.map(Arc::as_ptr));
             }
         });
