@@ -9,6 +9,7 @@
 mod blob;
 mod laggards;
 mod pipeline;
+mod shards;
 mod stages;
 
 use super::orphans::{Commit, OrphanQueue, WrittenBlobs};

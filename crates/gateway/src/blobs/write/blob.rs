@@ -20,6 +20,7 @@
 //! - Each attempt has a new blob id, and earlier attempts go on.
 //! - Slots that work are waited for until the deadline, and get no blame for it.
 
+use super::shards::Shards;
 use super::{Error, WritePath};
 use crate::blobs::distance::Surroundings;
 use crate::blobs::orphans::WrittenBlobs;
@@ -28,8 +29,6 @@ use crate::blobs::suspects::SUSPICION;
 use crate::blobs::throttle::Ticket;
 use crate::blobs::volumes::{self, Destination, FailedTargets, code_of, drive_names, slot_index};
 use crate::body::buffer::BlobBytes;
-use bytes::Bytes;
-use erasure::{BlockChecksums, Code};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -105,49 +104,6 @@ impl WritePath {
         let deadline = now() + Duration::from_millis(50);
         let map = timeout_at(deadline, self.cluster.placement.map(deadline)).await.ok().and_then(Result::ok);
         drive_names(map.as_deref(), places)
-    }
-}
-
-/// A blob's bytes. They are encoded only once a volume is picked, as the volume decides the code. From then on only the shards are kept.
-struct Shards {
-    /// The pieces of the blob, until the first encoding.
-    whole: Option<Vec<Bytes>>,
-    bytes: usize,
-    block_checksums: BlockChecksums,
-    code: Option<Code>,
-    shards: Vec<Bytes>,
-    /// One for each of `shards`.
-    checksums: Vec<u64>,
-}
-
-impl Shards {
-    fn new(blob: BlobBytes) -> Shards {
-        Shards {
-            bytes: blob.bytes,
-            whole: Some(blob.pieces),
-            block_checksums: blob.checksums,
-            code: None,
-            shards: Vec::new(),
-            checksums: Vec::new(),
-        }
-    }
-
-    fn encode(&mut self, code: Code) {
-        if self.code == Some(code) {
-            return;
-        }
-        let whole = match (self.whole.take(), self.code) {
-            (Some(whole), _) => whole,
-            // This attempt's volume has another scheme than the last one's. The blob was not kept, so it is decoded from its shards.
-            (None, Some(old)) => {
-                let shards: Vec<Option<Bytes>> = self.shards.iter().cloned().map(Some).collect();
-                vec![erasure::decode(old, self.bytes, &shards).expect("all shards are at hand")]
-            }
-            (None, None) => unreachable!("a blob is whole or encoded"),
-        };
-        self.shards = erasure::encode(code, &whole);
-        self.checksums = self.block_checksums.shards(code, &self.shards);
-        self.code = Some(code);
     }
 }
 
