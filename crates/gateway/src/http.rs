@@ -384,7 +384,9 @@ impl Edge {
         let begun = time::now();
         let (mut head, incoming) = request.into_parts();
         // Health checks bypass the gate, and appear in neither request metrics nor access logs.
-        if let (Some(health), Some(question)) = (&self.health, Question::of(&head, &self.gate.hosts)) {
+        if let Some(health) = &self.health
+            && let Some(question) = Question::of(&head, &self.gate.hosts)
+        {
             return (health::response(health.answer(question).await), incoming.is_end_stream(), None);
         }
         // MinIO's health paths are also valid keys in a bucket named `minio`. If that bucket exists, the request is first tried as S3.
