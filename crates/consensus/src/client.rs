@@ -128,7 +128,7 @@ struct ReplicaOrder {
     /// Fruitless rounds so far.
     rounds: usize,
     backoff: Backoff,
-    /// A replica was missing, silent or not ready, so the membership is refreshed at the end of the round.
+    /// An attempt suggested a stale membership, as a missing replica does. It is refreshed at the end of the round.
     may_be_stale: bool,
 }
 

@@ -2,9 +2,9 @@
 //!
 //! A peer costs memory and a file descriptor before it has shown any credentials, and it may send or read as slowly as it likes. A
 //! plain limit on connections would let idle peers lock all others out. So every wait for a peer has a timeout ([`Limits`]), and at
-//! the limit a new client *evicts* a connection that is unauthenticated or idle.
+//! the limit a new client *evicts* a connection: an unauthenticated one, else an idle one, else one of the busiest tenant.
 //!
-//! A request passes three steps:
+//! An S3 request passes three steps:
 //! 1. `admit`: the [`Gate`] finds the operation from the request's *head* (its request line and headers), and refuses what is not
 //!    supported. The body is wrapped in a guard that checks its framing and progress.
 //! 2. `call`: the library s3s verifies the signature, parses the input and runs the operation.
@@ -278,7 +278,7 @@ impl Edge {
                 () = self.stop.reached(StopPhase::Closing) => break,
             }
         }
-        // Close the port before draining, so that new clients fail at once and can try another node.
+        // Close the S3 port before draining, so that new clients fail at once and can try another node.
         drop((listener, waiting));
         while connections.next().await.is_some() {}
         self.stop.advance(StopPhase::Closed);

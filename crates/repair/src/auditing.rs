@@ -64,7 +64,7 @@ pub struct Auditor {
     pub walks: Walks,
     /// The founding partitions of the cluster.
     pub partitions: Vec<GroupId>,
-    /// The time over which one pass through all volumes is spread.
+    /// The interval between two passes through all volumes. A pass begins sooner after volumes were retired.
     pub round: Duration,
     /// The delay between finding an orphan blob and deleting it.
     pub after: Duration,
@@ -109,7 +109,7 @@ impl Auditor {
             let first = runtime::entropy::u64() % volumes.len() as u64;
             volumes.rotate_left(usize::try_from(first).expect("less than a length"));
             let until = now() + self.round;
-            // Spread the searches evenly over the round.
+            // Spread the searches over the round, as far as `PAUSE_MAX` allows.
             let pause = self.round / u32::try_from(volumes.len()).unwrap_or(u32::MAX);
             for id in volumes {
                 self.wait_and_delete(pause.min(PAUSE_MAX), &mut candidates, &limit, losses).await;
@@ -286,8 +286,7 @@ impl Auditor {
             return Ok(());
         }
 
-        // Step 3: delete, but begin only if all slots of the current layout respond. A blob that is left on only some slots would hold up a
-        // rebuild.
+        // Step 3: delete, but begin only if all slots of the current layout respond. Otherwise the deletion would stay incomplete.
         let volume = self.stable_volume(id).await?;
         if let Some(error) = self.fence(&volume).await.into_iter().find_map(Result::err) {
             return Err(error.to_string());

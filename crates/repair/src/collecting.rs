@@ -29,7 +29,7 @@ use std::time::Duration;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest interval between two rounds.
 const ROUND_INTERVAL_MAX: Duration = Duration::from_secs(15);
-/// Rounds within the shortest grace period, so that garbage does not wait much longer than it must.
+/// The least number of rounds within the shortest grace period, so that garbage does not wait much longer than it must.
 const ROUNDS_PER_GRACE_PERIOD: u32 = 4;
 /// Most queue entries that one query fetches.
 const PAGE_ENTRIES: u32 = 256;

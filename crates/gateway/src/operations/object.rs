@@ -422,7 +422,7 @@ impl Operations {
         }
         let view = self.bucket_access(&input.bucket, now() + REPLY_TIMEOUT).await?;
         let may_delete = |object: &ObjectIdentifier| self.permit.for_deletion(&object.key, object.version_id.as_deref()).suffices(&view);
-        // Refuse an anonymous caller that may delete none of the keys as a whole, so that it causes no work for each key.
+        // If an anonymous caller may delete none of the keys, refuse the whole request. It then causes no work for each key.
         if self.permit.account().is_none() && !objects.iter().any(may_delete) {
             return Err(error::access_denied());
         }
@@ -444,7 +444,7 @@ impl Operations {
         }));
         // `buffered` keeps the results in the order of the request.
         let results: Vec<_> = results.buffered(CONCURRENT_DELETES_MAX).collect().await;
-        // The bucket above may have come from a stale cache. If no partition knows it, that is one error and not one for each key.
+        // The bucket above may have come from a stale cache. If every deletion finds it missing, the request fails as a whole.
         let is_bucket_missing =
             |(_, result): &(_, S3Result<DeletionOutcome>)| result.as_ref().is_err_and(|error| error.code() == &S3ErrorCode::NoSuchBucket);
         if results.iter().all(is_bucket_missing) {

@@ -66,7 +66,7 @@ impl Client {
 
     /// Like [`begin_create_bucket`](Self::begin_create_bucket), for a bucket that has `settings` from its first moment. With a lock its
     /// versioning is enabled, and the caller gives both to the partitions before it finishes. Anything but a default bucket of the first
-    /// account [requires level 2](Self::require_level).
+    /// account [requires level 2](Self::require_level_of).
     ///
     /// An unfinished creation by another account is [`Error::BucketExists`]; one with another lock is [`Error::Refused`].
     #[runtime::boxed]
@@ -91,7 +91,7 @@ impl Client {
         Ok(begun)
     }
 
-    /// Replace one setting of the live bucket `id`. [Requires level 2](Self::require_level); see also [`refusals`](crate::refusals).
+    /// Replace one setting of the live bucket `id`. [Requires level 2](Self::require_level_of); see also [`refusals`](crate::refusals).
     ///
     /// Lock, encryption, notification and replication take a new attempt. The caller gives them all to every partition under it, then calls
     /// [`finish_spreading`](Self::finish_spreading). Until then the bucket is [unfinished](Self::unfinished_buckets).

@@ -87,7 +87,7 @@ impl Client {
     }
 
     /// Change the directory. `change` reads it and notes its writes, which take effect only if nothing changed in between. Otherwise it is
-    /// called again. [Requires level 2](Self::require_level).
+    /// called again. [Requires level 2](Self::require_level_of).
     pub async fn edit<T>(&self, deadline: Instant, change: impl FnMut(&Directory, &mut Edit) -> Result<T, Error>) -> Result<T, Error> {
         self.edit_by(Command::Edit, deadline, change).await.map(|(value, _)| value)
     }

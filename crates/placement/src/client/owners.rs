@@ -1,4 +1,4 @@
-//! Client calls that change accounts, users and policies. All [require level 2](Client::require_level), and explain a broken rule in an
+//! Client calls that change accounts, users and policies. All [require level 2](Client::require_level_of), and explain a broken rule in an
 //! [`Error::Refused`].
 
 use super::Client;
