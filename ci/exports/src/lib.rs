@@ -6,5 +6,5 @@
 
 #[rustfmt::skip]
 #[allow(warnings, clippy::all, reason = "it cannot be edited for lints")]
-#[path = "released/2e20483.rs"]
+#[path = "released/c0f28a3c.rs"]
 mod released;

@@ -23,7 +23,7 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     if !git(&["status", "--porcelain"])?.is_empty() {
         return Err(format!("{} has uncommitted changes, so it is not a release", checkout.display()));
     }
-    let commit = &git(&["rev-parse", "HEAD"])?[..7];
+    let commit = &git(&["rev-parse", "HEAD"])?[..8];
     let documents = rustdoc::describe(&checkout, &workspace::target(Flavour::Production).join("exports").join(commit))?;
     let file = workspace::root().join(format!("ci/exports/src/released/{commit}.rs"));
     let program = program::generate(&Libraries::new(&documents), commit);

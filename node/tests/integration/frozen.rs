@@ -20,9 +20,9 @@ fn a_program_of_an_earlier_release_runs_unchanged() {
 
 #[test]
 fn the_program_that_uses_all_exports_of_a_release_is_unedited() {
-    let checksum = hex::encode(Sha256::digest(include_bytes!("../../../ci/exports/src/released/2e20483.rs")));
+    let checksum = hex::encode(Sha256::digest(include_bytes!("../../../ci/exports/src/released/c0f28a3c.rs")));
     assert_eq!(
-        checksum, "786c23650196a7e2899904c8b825f8cd0fe73d23a6909865ab34bb49c097c790",
+        checksum, "2d07b259ccb978e040afd167d272f35ab97c1466d93f2fd2b7827bd2f5996eeb",
         "the program was edited: mend the library instead"
     );
 }
