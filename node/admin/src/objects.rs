@@ -15,6 +15,7 @@ use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, header};
 use hyper::body::Incoming;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use placement::feature;
 use runtime::time::wall_ms;
 use serde::Serialize;
 use std::net::IpAddr;
@@ -108,7 +109,7 @@ pub(crate) async fn create_ticket(call: &Call) -> Outcome<ObjectLink> {
     let (_, query) = readable(call).await?;
     let download = Some([call.text("bucket").to_owned(), call.text("key").to_owned(), query]);
     // An older node would refuse a ticket that names its session.
-    let session = call.session().id.filter(|_| call.operator().placement().level() >= placement::level::LEVEL_8);
+    let session = call.session().id.filter(|_| call.operator().placement().level() >= feature::CONSOLE_LOGINS);
     let claim = Claim { credential: call.session().credential.clone(), expires_ms: wall_ms() + TICKET_MS, download, session };
     Ok(ObjectLink { url: format!("download?ticket={}", claim.sign(&call.state)), expires_ms: claim.expires_ms })
 }

@@ -4,7 +4,7 @@
 //! end of all sessions that are at least as old. Each realm has its own row, so that can end no session of another account or scope.
 
 use crate::state::soon;
-use placement::{Directory, Edit, Row};
+use placement::{Directory, Edit, Row, feature};
 use runtime::time::wall_ms;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -43,7 +43,7 @@ pub(crate) fn has_ended(directory: &Directory, realm: &str, session: SessionId) 
 
 /// Ends a session at all nodes, and forgets the sign-outs of expired ones. Refused below level 8.
 pub(crate) async fn end(placement: &placement::Client, realm: &str, session: SessionId) -> Result<(), placement::Error> {
-    placement.require_level_of(placement::level::LEVEL_8, soon()).await?;
+    placement.require_level_of(feature::CONSOLE_LOGINS, soon()).await?;
     let add = |directory: &Directory, edit: &mut Edit| {
         let now_ms = wall_ms();
         for (name, row) in directory.all::<SignOuts>() {

@@ -12,6 +12,7 @@ pub use rule::RestoreAction;
 
 use crate::operator::{Error, Operator};
 use futures::StreamExt;
+use placement::feature;
 use protocol::NodeId;
 use remote::{Client, Entry, Fault, Listing};
 use rule::KeyHistory;
@@ -122,7 +123,7 @@ impl BucketRestore {
         }
         let no_port = |why: String| Error::Invalid(format!("{why}. Start node {node}, or run this command on another node"));
         let port = operator.s3_port(node, soon()).await.map_err(no_port)?;
-        operator.placement().require_level_of(placement::level::LEVEL_5, soon()).await?;
+        operator.placement().require_level_of(feature::BUCKET_RESTORE, soon()).await?;
         operator.check_store_secret(soon()).await?;
         let credentials = gateway::admin::operator_credentials(operator.secret_keys(), view.owner(), SESSION_S);
         let client = Client::pinned(&port.endpoint(credentials)).map_err(|error| no_port(error.to_string()))?;

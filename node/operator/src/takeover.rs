@@ -18,7 +18,7 @@ mod translation;
 use gateway::secret_keys::SecretKeys;
 use node_server::backup::{Backup, BackupClient, Error};
 use placement::client::takeover::{ClusterSettings, ExportedSettings, UnfinishedTakeover};
-use placement::{Directory, Edit};
+use placement::{Directory, Edit, feature};
 use plan::{Planner, Step};
 use protocol::ROOT;
 use runtime::time::{Instant, now};
@@ -176,7 +176,7 @@ impl TakeoverRun<'_> {
         let (placement, has_rights) = (&self.client.placement, self.request.enable.is_empty());
         if !steps.is_empty() {
             // Every node must understand the backup's policies.
-            placement.require_level_of(self.saved.directory.level().max(placement::level::LEVEL_8), soon()).await?;
+            placement.require_level_of(self.saved.directory.level().max(feature::TAKEOVERS), soon()).await?;
             if has_rights {
                 placement.begin_takeover(takeover, soon()).await?;
                 // Until now, owners could still change their buckets.

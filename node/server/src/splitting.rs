@@ -24,6 +24,7 @@ pub(crate) use meter::LoadMeters;
 
 use crate::table_follower::TableFollower;
 use leader::{LeaderTools, PartitionLeader};
+use placement::feature;
 use placement::partitions::SplitDesk;
 use protocol::GroupId;
 use runtime::jobs::{Job, JobPace};
@@ -64,7 +65,7 @@ impl Splitter {
         let round = async move |leaders: &mut Leaders| {
             self.appoint(leaders, &parts);
             let mut loads = self.meters.read(&self.tools.follower.table());
-            if self.tools.placement.level() < placement::level::LEVEL_9 {
+            if self.tools.placement.level() < feature::SPLITS_BY_LOAD {
                 loads.clear();
             }
             self.tools.desk.report_loads(self.tools.led.note_loads(loads));

@@ -5,6 +5,7 @@ use crate::cli::{Failure, soon};
 use clap::Subcommand;
 use node::overview::lasting;
 use placement::clock::ClockDoubt;
+use placement::feature;
 use placement::root::time::STEP_MS_MAX;
 use placement::service::MARK_EVERY;
 use remote::format_time;
@@ -24,7 +25,7 @@ pub enum ClockCommand {
 
 pub async fn run(ClockCommand::Accept { store, apply }: ClockCommand) -> Result<(), Failure> {
     let operator = store.connect()?;
-    operator.placement().require_level_of(placement::level::LEVEL_9, soon()).await?;
+    operator.placement().require_level_of(feature::CLOCK_ACCEPTANCE, soon()).await?;
     let status = operator.placement().clock_status(soon()).await?;
     let clocks_ms =
         status.clocks_ms.ok_or("no majority of the root voters' clocks agrees: synchronize them, and see `keepstone status`")?;

@@ -9,7 +9,7 @@ use futures::TryFutureExt;
 use gateway::replication::{accept, finish_import, withdraw};
 use http::Method;
 use placement::replication::SenderKind;
-use placement::{BucketView, Holder};
+use placement::{BucketView, Holder, feature};
 use protocol::NodeId;
 use remote::{Client, Credentials, Endpoint, Request};
 use runtime::time::{Instant, now};
@@ -37,8 +37,8 @@ impl<'a> ImportDestination<'a> {
     pub async fn open(operator: &'a Operator, node: NodeId, account: Option<&str>) -> Result<Self, Error> {
         let no_port = |why: String| Error::Invalid(format!("{why}. Start node {node}, or run this command on another node"));
         let port = operator.s3_port(node, soon()).await.map_err(no_port)?;
-        operator.placement().require_level_of(placement::level::LEVEL_6, soon()).await?;
-        if let Err(error) = operator.placement().require_level_of(placement::level::LEVEL_8, soon()).await {
+        operator.placement().require_level_of(feature::IMPORTS, soon()).await?;
+        if let Err(error) = operator.placement().require_level_of(feature::FOREIGN_VERSION_IDS, soon()).await {
             tracing::warn!(%error, "the cluster is below level 8, so the copies will not show the version ids of the source");
         }
         let (account, metadata) = (operator.account_id(account, soon()).await?, operator.metadata_writer(soon()).await?);

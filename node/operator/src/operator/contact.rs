@@ -4,7 +4,7 @@ use super::Operator;
 use node_server::discovery::{self, Contacts};
 use node_server::start::founding::{self, FoundingAnswer, FoundingState};
 use node_server::start::joining::Token;
-use placement::{Error, Invitation};
+use placement::{Error, Invitation, feature};
 use protocol::{NodeId, ROOT};
 use runtime::rpc::Rpc;
 use runtime::time::{Instant, now, sleep, wall_ms};
@@ -74,7 +74,7 @@ impl Operator {
     /// the token. It needs level 9. [`Error::Refused`] unless the node is a member with drives.
     #[runtime::boxed]
     pub async fn invite_to_adopt(&self, node: NodeId, lifetime: Duration, deadline: Instant) -> Result<Token, Error> {
-        self.placement.require_level_of(placement::level::LEVEL_9, deadline).await?;
+        self.placement.require_level_of(feature::NODE_ADOPTION, deadline).await?;
         if self.placement.live_map_now(deadline).await?.drives_of(node).next().is_none() {
             return Err(Error::Refused(format!("the cluster has no node {node} with drives: see `keepstone node list`")));
         }

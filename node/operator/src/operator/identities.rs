@@ -4,7 +4,7 @@
 use super::Operator;
 use gateway::gate::signing::format_iso;
 use gateway::secret_keys;
-use placement::{Error, Holder, Identity, SALT_BYTES};
+use placement::{Error, Holder, Identity, SALT_BYTES, feature};
 use runtime::time::{Instant, now};
 use std::fmt;
 use std::time::Duration;
@@ -45,7 +45,7 @@ impl Operator {
     /// only the default owner is accepted. After [`Error::Unknown`] the identity may exist, though its secret key was not returned.
     #[runtime::boxed]
     pub async fn create_identity_for(&self, name: &str, owner: RequestedOwner, wait: Duration) -> Result<IssuedKeys, super::Error> {
-        if owner == RequestedOwner::default() && self.placement.require_level(now() + LEVEL_WAIT).await.is_err() {
+        if owner == RequestedOwner::default() && self.placement.require_level_of(feature::ACCOUNTS, now() + LEVEL_WAIT).await.is_err() {
             return Ok(self.create_identity(name, now() + wait).await?);
         }
         let RequestedOwner { account, root, user, policies } = owner;

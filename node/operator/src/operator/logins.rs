@@ -3,8 +3,7 @@
 use super::{Error, Operator};
 use gateway::admin::{AdminScope, OperatorLogin, PasswordHash, is_vouched};
 use placement::accounts::KeyOwner;
-use placement::level::LEVEL_8;
-use placement::{Directory, Edit, Row};
+use placement::{Directory, Edit, Row, feature};
 use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
 
@@ -111,7 +110,7 @@ impl Operator {
         if !access::is_valid_name(name) {
             return Err(Error::Invalid("an operator's name has 1 to 64 letters, digits and characters of +=,.@_-".to_owned()));
         }
-        self.placement.require_level_of(LEVEL_8, deadline).await?;
+        self.placement.require_level_of(feature::CONSOLE_LOGINS, deadline).await?;
         self.check_store_secret(deadline).await?;
         let (keys, password) = (self.secret_keys.clone(), password.to_owned());
         let hash = runtime::task::compute(move || PasswordHash::new(&keys, &password)).await;

@@ -7,8 +7,7 @@ use access::AccountId;
 use gateway::remotes::{Remote, RemoteKind, RemoteOptions};
 use node_server::replication::ReplicationLink;
 use placement::Error::Refused;
-use placement::level::{LEVEL_6, LEVEL_8};
-use placement::{Directory, Edit};
+use placement::{Directory, Edit, feature};
 use remote::replica::ProbeAnswer;
 use remote::{Credentials, Endpoint, Location};
 use runtime::time::{Instant, timeout_at};
@@ -126,7 +125,7 @@ impl Operator {
         if !access::is_valid_name(name) {
             return Err(invalid("a remote's name has 1 to 64 letters, digits and characters of +=,.@_-"));
         }
-        self.placement.require_level_of(LEVEL_6, deadline).await?;
+        self.placement.require_level_of(feature::REMOTES, deadline).await?;
         let (row, bytes_per_second) = (owner.row_name(name), checked_rate(owner, settings.bytes_per_second.flatten())?);
         let mut remote = self.probe_remote(owner, settings, deadline).await?;
         remote.bytes_per_second = bytes_per_second;
@@ -246,7 +245,7 @@ impl Operator {
 
     /// An older node's worker would ignore the options.
     async fn require_level_for(&self, options: &RemoteOptions, deadline: Instant) -> Result<(), placement::Error> {
-        if *options == RemoteOptions::default() { Ok(()) } else { self.placement.require_level_of(LEVEL_8, deadline).await }
+        if *options == RemoteOptions::default() { Ok(()) } else { self.placement.require_level_of(feature::REMOTE_OPTIONS, deadline).await }
     }
 
     /// `change`, with the values of `old` where it has none.

@@ -11,10 +11,9 @@ use node_server::health::survival::Survival;
 use node_server::look_alikes;
 use node_server::plural::count;
 use placement::durability::Domain;
-use placement::level::LEVEL_8;
 use placement::live_map::{Resizing, survived_by, survives_word};
 use placement::movement::{DriveLoad, Movement};
-use placement::{ClassDefinition, LiveMap, MapDrive, MapEdit, Membership};
+use placement::{ClassDefinition, LiveMap, MapDrive, MapEdit, Membership, feature};
 use protocol::{DriveId, NodeId, Scheme, Volume, VolumeId};
 use runtime::time::{Instant, now, sleep};
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,7 +118,7 @@ impl Operator {
             let (after, resizing) = planned(&before, edit)?;
             let after = Arc::new(after);
             if resizing.is_some() {
-                self.placement.require_level_of(LEVEL_8, deadline).await?;
+                self.placement.require_level_of(feature::VOTER_RESIZING, deadline).await?;
                 self.check_no_outage(&after, deadline).await?;
             }
             check_names(&before, &after).map_err(refused)?;

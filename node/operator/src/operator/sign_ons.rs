@@ -3,8 +3,7 @@
 use super::{Error, Operator};
 use access::AccountId;
 use gateway::oidc::{OperatorRule, Provider, ProviderEndpoints, SessionNames, SignOn};
-use placement::level::{LEVEL_8, LEVEL_9};
-use placement::{Directory, Edit};
+use placement::{Directory, Edit, feature};
 use runtime::fetch::Url;
 use runtime::time::Instant;
 use serde::Serialize;
@@ -64,7 +63,7 @@ impl Operator {
     ) -> Result<ListedSignOn, Error> {
         settings.check(name).map_err(Error::Invalid)?;
         let SignOnSettings { issuer, client_id, client_secret, consoles, scopes, operators, session_names } = settings;
-        let level = if session_names == Some(SessionNames::Sub) { LEVEL_9 } else { LEVEL_8 };
+        let level = if session_names == Some(SessionNames::Sub) { feature::SESSION_NAMES_FROM_SUB } else { feature::CONSOLE_LOGINS };
         self.placement.require_level_of(level, deadline).await?;
         let provider = self.placement.directory_now(deadline).await?.get::<Provider>(&Provider::row_name(account, &issuer));
         let Some(provider) = provider.filter(|provider| provider.issuer == issuer && provider.audiences.contains(&client_id)) else {
@@ -80,7 +79,7 @@ impl Operator {
         }
         let put = |directory: &Directory, edit: &mut Edit| {
             edit.put(name, &sign_on);
-            let is_new = directory.get::<SignOn>(name).is_none() && directory.level() >= LEVEL_9;
+            let is_new = directory.get::<SignOn>(name).is_none() && directory.level() >= feature::SESSION_NAMES_FROM_SUB;
             let session_names = session_names.unwrap_or(if is_new { SessionNames::Sub } else { SessionNames::of(directory, name) });
             edit.put_unless_default(directory, name, &session_names);
             Ok(ListedSignOn { session_names, ..ListedSignOn::of(name, &sign_on, directory) })

@@ -3,9 +3,8 @@
 use super::{Error, Operator};
 use access::AccountId;
 use node_server::health::usage::{DetailedUsage, UsageReport, UsageScope};
-use placement::level::LEVEL_5;
 use placement::tenants::{Quota, RateLimit};
-use placement::{Directory, Edit, Row};
+use placement::{Directory, Edit, Row, feature};
 use protocol::BucketId;
 use runtime::time::Instant;
 use std::collections::BTreeSet;
@@ -49,7 +48,7 @@ impl Operator {
             QuotaTarget::Account(account) => return self.change_row(*account, |quota| Ok(change(quota)), deadline).await,
             QuotaTarget::Bucket(name) => name,
         };
-        self.placement.require_level_of(LEVEL_5, deadline).await?;
+        self.placement.require_level_of(feature::QUOTAS, deadline).await?;
         // Rows first: the bucket of each one is then listed, unless it was deleted.
         let mut stale = self.placement.directory_now(deadline).await?.all::<Quota>();
         let buckets = self.placement.all_buckets(deadline).await?;
@@ -87,7 +86,7 @@ impl Operator {
     where
         R: Row + Copy + Default + PartialEq,
     {
-        self.placement.require_level_of(LEVEL_5, deadline).await?;
+        self.placement.require_level_of(feature::QUOTAS, deadline).await?;
         let put = |directory: &Directory, edit: &mut Edit| {
             directory.account(account).ok_or_else(|| Error::NotFound(format!("there is no account {account}")))?;
             let row = change(directory.get::<R>(&account.to_string()).map(|row| *row).unwrap_or_default())?;

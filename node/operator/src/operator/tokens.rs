@@ -2,7 +2,7 @@
 
 use super::{Error, Operator};
 use gateway::admin::{AdminScope, AdminToken};
-use placement::{Directory, Edit};
+use placement::{Directory, Edit, feature};
 use runtime::time::{Instant, wall_ms};
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ impl Operator {
         if !access::is_valid_name(name) {
             return Err(Error::Invalid("a token's name has 1 to 64 letters, digits and characters of +=,.@_-".to_owned()));
         }
-        self.placement.require_level_of(placement::level::LEVEL_5, deadline).await?;
+        self.placement.require_level_of(feature::STORED_TOKENS, deadline).await?;
         let mut random = [0; 32];
         runtime::entropy::fill(&mut random);
         let (secret, created_ms) = (format!("{}{}", AdminToken::PREFIX, hex::encode(random)), wall_ms());

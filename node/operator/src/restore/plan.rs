@@ -9,7 +9,7 @@ use metadata::staging::SurvivingRange;
 use node_server::notes::map_note::MapNote;
 use node_server::restore::messages::NodeSurvey;
 use placement::partitions::ChildState;
-use placement::{MapDrive, Membership, PartitionTable};
+use placement::{MapDrive, Membership, PartitionTable, feature};
 use protocol::{DriveId, GroupId, NodeId, ROOT, ReplicaId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -359,7 +359,7 @@ impl ClusterSurvey {
 
     /// Whether some nodes may run a release that knows neither fences nor splits.
     pub fn may_be_older(&self) -> bool {
-        self.table.is_empty() && self.nodes.values().all(|node| node.level < placement::level::LEVEL_8)
+        self.table.is_empty() && self.nodes.values().all(|node| node.level < feature::PARTITION_SPLITS)
     }
 
     fn is_founding(&self, group: GroupId) -> bool {

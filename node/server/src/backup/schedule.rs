@@ -6,6 +6,7 @@ use super::upkeep::Heartbeats;
 use super::{BackupClient, BackupRequest, Error, Store, soon};
 use gateway::remotes::Remote;
 use placement::backups::{BackupCatalog, BackupSchedule, shortened};
+use placement::feature;
 use runtime::time::{Backoff, now, sleep, wall_ms};
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ impl BackupClient {
     /// After a pause, the cached catalog, if this node leads.
     async fn look(&self, leads_root: &(dyn Fn() -> bool + Sync)) -> Option<BackupCatalog> {
         sleep(LOOK_EVERY).await;
-        if !leads_root() || self.placement.level() < placement::level::LEVEL_6 {
+        if !leads_root() || self.placement.level() < feature::BACKUPS {
             return None;
         }
         Some(BackupCatalog::of(&*self.placement.directory(soon()).await.ok()?))

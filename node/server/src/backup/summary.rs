@@ -4,6 +4,7 @@ use super::BackupId;
 use metadata::hold::Holds;
 use metadata::{Partitions, Visit};
 use placement::backups::{BackupCatalog, BackupState};
+use placement::feature;
 use protocol::{GroupId, ROOT};
 use runtime::time::{Instant, wall_ms};
 use serde::Serialize;
@@ -86,7 +87,7 @@ impl BackupList {
         deadline: Instant,
     ) -> BackupList {
         let catalog = BackupCatalog::of(directory);
-        let asks = placement.level() >= placement::level::LEVEL_6 && may_have_holds(&catalog, groups);
+        let asks = placement.level() >= feature::BACKUPS && may_have_holds(&catalog, groups);
         let ask = |visit: Visit| async move { visit.walks.holds(visit.partition, deadline).await };
         let answers = if asks { partitions.cover(ask).await } else { Vec::new() };
         let holds: Vec<_> = answers.into_iter().map(|outcome| outcome.result.ok()).collect();

@@ -17,6 +17,7 @@ use gateway::encryption::keys::StoreKey;
 use metadata::hold::{self, HoldChange};
 use metadata::split::SplitState;
 use placement::backups::{BackupCatalog, BackupState, KEEP_MAX};
+use placement::feature;
 use protocol::{GroupId, ROOT};
 use runtime::time::{now, since, sleep, wall_ms};
 use std::sync::Arc;
@@ -93,7 +94,7 @@ impl BackupClient {
     /// Enters the backup in the catalog, and returns its manifest without groups.
     async fn begin(&self, store: &Store, request: BackupRequest, is_scheduled: bool) -> Result<Manifest, Error> {
         request.check()?;
-        self.placement.require_level_of(placement::level::LEVEL_6, soon()).await?;
+        self.placement.require_level_of(feature::BACKUPS, soon()).await?;
         self.placement.directory_now(soon()).await?.check_fingerprint(StoreKey::new(&self.keys).fingerprint())?;
         let (bootstrap, map) = (self.placement.founding(soon()).await?, (*self.placement.seeded_map(soon()).await?).clone());
         self.fetch_confirmed_holds().await?;
@@ -160,7 +161,7 @@ impl BackupClient {
         manifest.groups.push(self.write_group(store, name, ROOT, None).await.map(|(file, _)| file).inspect(progress)?);
         manifest.map = (*self.placement.live_map_now(soon()).await?).clone();
         manifest.level = self.placement.standing(soon()).await?.level;
-        if manifest.level >= placement::level::LEVEL_8 {
+        if manifest.level >= feature::PARTITION_SPLITS {
             let table = self.placement.partition_table_now(soon()).await?;
             if table.rows().next().is_some() {
                 ranges.table.merge(&table);

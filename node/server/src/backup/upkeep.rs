@@ -8,6 +8,7 @@ use crate::table_follower::position;
 use metadata::hold::{HoldChange, Holds};
 use metadata::{ActiveChild, Partitions, Visit, Walks};
 use placement::backups::{BackupCatalog, BackupState};
+use placement::feature;
 use protocol::GroupId;
 use runtime::time::{Instant, now, since, sleep, wall_ms};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +27,7 @@ impl BackupClient {
     /// Ends the holds of `chosen`, or all holds, and returns those that there were. [`Error::Refused`] for an unknown id.
     pub async fn release(&self, chosen: Option<&[BackupId]>) -> Result<BTreeSet<BackupId>, Error> {
         let is_chosen = |number: &u64| chosen.is_none_or(|chosen| chosen.contains(&BackupId(*number)));
-        self.placement.require_level_of(placement::level::LEVEL_6, soon()).await?;
+        self.placement.require_level_of(feature::BACKUPS, soon()).await?;
         let mut answers = self.fetch_holds().await?;
         let held: BTreeSet<u64> = answers.values().flatten().flat_map(Holds::keys).copied().filter(is_chosen).collect();
         let ending = self.placement.edit_backups(soon(), |catalog, _| {
@@ -117,7 +118,7 @@ impl BackupClient {
     /// With the table, so that a partition which has forgotten a split cannot speak for its child.
     pub(super) async fn fetch_partitions(&self) -> Result<Partitions, Error> {
         let partitions = Partitions::new(&Walks::new(self.groups.clone()), &self.placement.founding(soon()).await?.partitions);
-        if self.placement.level() < placement::level::LEVEL_8 {
+        if self.placement.level() < feature::PARTITION_SPLITS {
             return Ok(partitions);
         }
         let mut children = Vec::new();

@@ -8,7 +8,7 @@
 use crate::health::report::{Report, ReportAnswer};
 use futures::FutureExt;
 use futures::future::Shared;
-use placement::LiveMap;
+use placement::{LiveMap, feature};
 use protocol::NodeId;
 use repair::{LossFinding, LossSurvey, SlotRepairer};
 use runtime::task::{Task, spawn};
@@ -50,7 +50,7 @@ impl RebuildEnd {
     /// The text of the drive's progress note, given what the nodes have just answered. `None` if the rebuild is complete.
     pub async fn note(&mut self, map: &LiveMap, heard: &BTreeMap<NodeId, ReportAnswer>, repairer: &Arc<SlotRepairer>) -> Option<String> {
         let (reports, repair::Inventory { placement, walks, partitions, .. }) = (reports_in(heard), repairer.inventory());
-        if placement.level() >= placement::level::LEVEL_9 {
+        if placement.level() >= feature::LOSS_ROWS {
             let are_checked = self.row_check.as_ref().is_some_and(Task::is_finished);
             let survey = LossSurvey::fetch(&placement, &walks, &partitions, now() + SURVEY_WAIT).await;
             if !survey.lost.is_empty() && !are_checked {

@@ -13,7 +13,7 @@ use crate::notes::fence_note::Fences;
 use crate::notes::map_note::MapNote;
 use crate::notes::mirror_note::{MirrorNote, MirrorRecord};
 use consensus::{Members, ReplicaPlace, ReplicaStatus};
-use placement::level::LEVEL_9;
+use placement::feature;
 use protocol::{DriveId, GroupId, ROOT};
 use runtime::jobs::{Job, JobPace};
 use runtime::note::Reading;
@@ -291,7 +291,7 @@ pub(crate) async fn lock_note(follower: &MapFollower) -> futures::lock::MutexGua
 
 /// Whether the node keeps the note `mirror`. Releases before level 9 would ignore a pause.
 pub(crate) fn keeps_note(follower: &MapFollower) -> bool {
-    follower.local.state.is_some() && follower.placement.level() >= LEVEL_9
+    follower.local.state.is_some() && follower.placement.level() >= feature::AUTO_FAILOVER
 }
 
 /// Another machine may only be cut off, and a replica that is being healed comes back by itself.

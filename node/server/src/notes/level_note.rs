@@ -4,7 +4,8 @@
 //! those moments, and that gateway would grant what the level denies.
 
 use crate::drives::{DriveTable, MountedDrive, times};
-use placement::level::{LEVEL, LEVEL_2, LEVEL_7};
+use placement::feature;
+use placement::level::{LEVEL, LEVEL_2};
 use runtime::disk::{self, Disk};
 use runtime::note::{Note, Reading};
 use runtime::time::sleep;
@@ -50,7 +51,7 @@ pub async fn keep(placement: placement::Client, table: Arc<DriveTable>) {
 
 /// Allows large slots at level 7. Until then an older node may have to rebuild any slot.
 pub async fn allow_large_slots(placement: placement::Client, storage: Weak<storage::Server>) {
-    while placement.level() < LEVEL_7 {
+    while placement.level() < feature::LARGE_SLOTS {
         sleep(LOOK_EVERY).await;
     }
     if let Some(storage) = storage.upgrade() {

@@ -8,8 +8,7 @@
 use super::inspection::soon;
 use super::link::{ByteDifferences, LastVerification, LinkReview, ReplicationLink};
 use super::verifier::{LinkVerifier, PassPurpose};
-use placement::level::LEVEL_6;
-use placement::{Directory, Edit};
+use placement::{Directory, Edit, feature};
 use runtime::shrinkable;
 use runtime::time::{sleep, wall_ms};
 use std::collections::BTreeSet;
@@ -46,7 +45,7 @@ impl LinkVerifier {
 
     async fn run_rounds(&self) {
         loop {
-            if self.placement.level() >= LEVEL_6
+            if self.placement.level() >= feature::REPLICATION
                 && let Err(error) = self.verify_due_links().await
             {
                 tracing::debug!(%error, "replication links were not verified");
@@ -65,7 +64,7 @@ impl LinkVerifier {
                 .last_directory()
                 .map(|directory| directory.all::<LinkReview>().iter().filter(|(_, it)| it.unsent_keys.is_some()).count());
             let changes = self.placement.bucket_changes().map(|changes| (changes, reviews));
-            if self.placement.level() < LEVEL_6 || changes.is_none() || changes == changes_seen {
+            if self.placement.level() < feature::REPLICATION || changes.is_none() || changes == changes_seen {
                 continue;
             }
             let searched = self.search_changed_links().await;

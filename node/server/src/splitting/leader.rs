@@ -11,9 +11,8 @@ use crate::table_follower::{TableFollower, border, child, child_group, position}
 use consensus::GroupSpec;
 use metadata::split::{Child, Median, Ownership, SplitOutcome, SplitPhase, SplitState};
 use metadata::{Partitions, Visit, Walks};
-use placement::PartitionTable;
-use placement::level::LEVEL_8;
 use placement::partitions::{ChildRow, ChildState, SplitDesk, SplitEvidence, SplitObstacle};
+use placement::{PartitionTable, feature};
 use protocol::GroupId;
 use runtime::jobs::RoundFailure;
 use runtime::probe;
@@ -141,7 +140,7 @@ impl PartitionLeader {
             }
             SplitStep::ClaimRange(ownership) => {
                 // Below this level nothing has split, and the root group takes no claim.
-                if self.tools.placement.standing(soon()).await?.level >= LEVEL_8 {
+                if self.tools.placement.standing(soon()).await?.level >= feature::PARTITION_SPLITS {
                     let high = ownership.range.high.as_ref().map(border);
                     self.tools.placement.claim_range(partition, facts.recovery_number, high, soon()).await?;
                 }

@@ -4,6 +4,7 @@ use crate::cli::lost_objects::BucketNames;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, soon};
 use node::plural::count;
+use placement::feature;
 use repair::{Inventory, RecoveryReview};
 
 #[derive(clap::Args)]
@@ -17,7 +18,7 @@ pub struct Flags {
 
 pub async fn run(Flags { store, apply }: Flags) -> Result<(), Failure> {
     let operator = store.connect()?;
-    operator.placement().require_level_of(placement::level::LEVEL_4, soon()).await?;
+    operator.placement().require_level_of(feature::RECOVERY_CONFIRMATION, soon()).await?;
     // Before the review, so that it counts the orphan blobs of these nodes.
     let missed = operator.missed_restores(soon()).await?;
     let diverged = operator.diverged_replicas(soon()).await?;

@@ -8,8 +8,7 @@ use super::messages::{Work, order};
 use super::{CopySetting, DRIVES_MAX, DriveCopy, EVERY_S_MAX, EVERY_S_MIN, TIME_PARTS, is_low};
 use crate::backup::{BackupClient, Error, soon};
 use crate::health::report::{self, NodeSurvey, ReportAnswer};
-use placement::LiveMap;
-use placement::level::LEVEL_9;
+use placement::{LiveMap, feature};
 use protocol::{DriveId, NodeId};
 use runtime::time::{now, since, sleep};
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +37,7 @@ impl CopyKeeper {
         let mut next = now() + PAUSE_MIN;
         loop {
             sleep(LOOK_EVERY).await;
-            if !leads_root() || self.client.placement.level() < LEVEL_9 {
+            if !leads_root() || self.client.placement.level() < feature::METADATA_COPY {
                 self.note_failure(None);
             } else if now() >= next {
                 let mut report = |line: &str| tracing::debug!("{line}");
@@ -55,13 +54,13 @@ impl CopyKeeper {
 impl BackupClient {
     /// Renews the copies now, and returns them. While they are turned off, it deletes them instead, and returns none.
     pub async fn copy_metadata(&self, report: &mut (dyn FnMut(&str) + Send)) -> Result<Vec<DriveCopy>, Error> {
-        self.placement.require_level_of(LEVEL_9, soon()).await?;
+        self.placement.require_level_of(feature::METADATA_COPY, soon()).await?;
         Round { client: self, report, is_forced: true, spent: Duration::ZERO }.run().await
     }
 
     /// Turns copies on or off, from the next round on.
     pub async fn set_metadata_copy(&self, is_on: bool) -> Result<(), placement::Error> {
-        self.placement.require_level_of(LEVEL_9, soon()).await?;
+        self.placement.require_level_of(feature::METADATA_COPY, soon()).await?;
         let setting = self.placement.edit(soon(), |directory, edit| {
             edit.put_unless_default(directory, CopySetting::NAME, &CopySetting { is_off: !is_on });
             Ok(())

@@ -6,6 +6,7 @@ use super::{Overview, Root};
 use crate::backup::DriveCopy;
 use crate::plural::count;
 use protocol::{DriveId, NodeId};
+use placement::feature;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -71,6 +72,6 @@ impl Root {
     }
 
     fn wants_copy(&self) -> bool {
-        !self.is_copy_off && self.standing.level >= placement::level::LEVEL_9
+        !self.is_copy_off && self.standing.level >= feature::METADATA_COPY
     }
 }

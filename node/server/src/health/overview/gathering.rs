@@ -8,8 +8,8 @@ use crate::health::partition_list::unlisted_owners;
 use crate::health::report::{self, NodeSurvey, ReportAnswer};
 use futures::future::try_join_all;
 use gateway::oidc::{SessionNames, SignOn};
-use placement::Error;
 use placement::level::LEVEL;
+use placement::{Error, feature};
 use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId};
 use runtime::time::{Instant, now};
 use std::collections::{BTreeMap, BTreeSet};
@@ -141,10 +141,10 @@ impl ClusterView {
         let leaving = self.leaving(lost.iter().copied().filter(is_of_member).chain(away).collect(), &groups, deadline).await?;
         let rebuilding = self.placement.rebuilds(deadline).await?.len();
         let obstacle = if standing.level < LEVEL { self.placement.level_obstacle(deadline).await? } else { None };
-        let can_confirm = standing.level >= placement::level::LEVEL_4;
+        let can_confirm = standing.level >= feature::RECOVERY_CONFIRMATION;
         let directory = self.placement.directory_now(deadline).await?;
         let clock = match self.placement.clock_status(deadline).await {
-            Err(Error::Malformed(_)) if standing.level < placement::level::LEVEL_6 => None,
+            Err(Error::Malformed(_)) if standing.level < feature::CLOCK_STATUS => None,
             status => Some(status?),
         };
         let mut root = Root {
@@ -206,7 +206,7 @@ impl ClusterView {
 
     /// Asked after the nodes and the root group: a node forgets a loss, and a rebuild ends, only once the partitions know.
     async fn losses(&self, level: u32, deadline: Instant) -> Option<repair::LossSurvey> {
-        let walks = (level >= placement::level::LEVEL_9).then(|| metadata::Walks::new(self.groups.clone()))?;
+        let walks = (level >= feature::LOSS_ROWS).then(|| metadata::Walks::new(self.groups.clone()))?;
         Some(repair::LossSurvey::fetch(&self.placement, &walks, &self.partitions, deadline).await)
     }
 

@@ -9,6 +9,7 @@ use crate::plural::count;
 use crate::replication::verifier::LinkVerifier;
 use crate::replication::{LinkSummary, ReplicationLink, stranded};
 use gateway::secret_keys::SecretKeys;
+use placement::feature;
 use runtime::time::Instant;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,7 +37,7 @@ impl ClusterView {
 
     /// `None` if the root group does not answer.
     pub(super) async fn links(&self, deadline: Instant) -> Option<Vec<LinkSummary>> {
-        if self.placement.level() < placement::level::LEVEL_6 {
+        if self.placement.level() < feature::REPLICATION {
             return Some(Vec::new());
         }
         let (mut links, walks) =
