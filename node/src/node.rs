@@ -23,25 +23,11 @@ impl Node {
     /// Mounts `drives`, recovers and runs. Returns before the node is part of a quorum; [`ready`](Self::ready) waits for S3. In a new
     /// cluster, this waits until all nodes have taken part in the bootstrap.
     pub async fn start(settings: Settings, drives: Vec<DriveFolder>) -> Result<Node, Error> {
-        Node::start_with(settings, drives, LocalSettings::default()).await
+        Node::start_configured(settings, drives, LocalSettings::default(), NodeOptions::default()).await
     }
 
-    /// As [`start`](Self::start), for a node that has joined, uses host names, or may get more folders.
-    pub async fn start_with(settings: Settings, drives: Vec<DriveFolder>, local: LocalSettings) -> Result<Node, Error> {
-        Node::start_configured(settings, drives, local, NodeOptions::default()).await
-    }
-
-    /// As [`start_with`](Self::start_with), with `options` for the gateway.
-    pub async fn start_with_options(
-        settings: Settings,
-        drives: Vec<DriveFolder>,
-        local: LocalSettings,
-        options: gateway::Options,
-    ) -> Result<Node, Error> {
-        Node::start_configured(settings, drives, local, options.into()).await
-    }
-
-    /// As [`start_with`](Self::start_with), with `options` for all roles.
+    /// As [`start`](Self::start), with `options` for all roles. `local` describes a node that has joined, uses host names, or may get
+    /// more folders.
     pub async fn start_configured(
         settings: Settings,
         drives: Vec<DriveFolder>,

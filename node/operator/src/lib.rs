@@ -4,6 +4,7 @@ pub mod admin_rpc;
 pub mod answers;
 pub mod auto_failover;
 pub mod bucket_restore;
+mod compat;
 pub mod export;
 pub mod import;
 pub mod operator;

@@ -50,7 +50,7 @@ impl ClosedReason {
         match why {
             HANGS => Some(ClosedReason::Hangs),
             _ if why.contains(REMOVED) => Some(ClosedReason::Removed),
-            _ => why.contains("start again").then_some(ClosedReason::NeedsRestart),
+            _ => why.contains(drive::START_AGAIN).then_some(ClosedReason::NeedsRestart),
         }
     }
 }

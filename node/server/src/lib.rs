@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 pub mod backup;
+mod compat;
 pub mod config;
 pub mod discovery;
 pub mod drives;

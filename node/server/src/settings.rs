@@ -52,6 +52,8 @@ pub enum ListenPolicy {
 }
 
 /// What a node needs to start, apart from its drives.
+///
+/// This type is released and closed. Additions go into [`NodeOptions`].
 #[derive(Clone)]
 pub struct Settings {
     pub node: NodeId,
@@ -84,6 +86,8 @@ pub struct Settings {
 }
 
 /// What else a node knows of its machine. The default suits a founder with IP addresses and fixed folders.
+///
+/// This type is released and closed. Additions go into [`NodeOptions`].
 #[derive(Clone, Default)]
 pub struct LocalSettings {
     /// The state folder, which is no drive. A node that has no drive yet needs it for the note `map`.

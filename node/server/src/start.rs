@@ -103,23 +103,7 @@ fn lines(refused: &[RefusedDrive]) -> String {
 
 impl Roles {
     /// Mounts `drives`, recovers and runs. In a new cluster, this waits until all nodes have taken part in the bootstrap.
-    #[runtime::boxed]
-    pub async fn start(settings: Settings, drives: Vec<DriveFolder>, local: LocalSettings) -> Result<Roles, Error> {
-        Roles::start_with(settings, drives, local, gateway::Options::default()).await
-    }
-
-    /// As [`start`](Self::start), with `options` for the gateway.
-    #[runtime::boxed]
-    pub async fn start_with(
-        settings: Settings,
-        drives: Vec<DriveFolder>,
-        local: LocalSettings,
-        options: gateway::Options,
-    ) -> Result<Roles, Error> {
-        Roles::start_configured(settings, drives, local, options.into()).await
-    }
-
-    /// As [`start`](Self::start), with `options`. The caller carries out [automatic failovers](Self::failover_alarm).
+    /// The caller carries out [automatic failovers](Self::failover_alarm).
     #[runtime::boxed]
     pub async fn start_configured(
         mut settings: Settings,

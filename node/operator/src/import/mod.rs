@@ -100,11 +100,7 @@ pub struct ImportOptions {
 impl Import {
     /// Runs one pass over each bucket. What goes wrong within a bucket is a finding, and no error. [`Error::Invalid`] if the source does
     /// not answer or is this cluster. [`Error::Incomplete`] once `stop` completes.
-    pub async fn run(&self, operator: &Operator, stop: impl Future<Output = ()>) -> Result<(), Error> {
-        self.run_accepting(operator, &AcceptedGaps::new(Vec::new(), |_| ()), stop).await
-    }
-
-    /// Like [`Import::run`], but the `accepted` gaps are no findings.
+    /// The `accepted` gaps are no findings.
     pub async fn run_accepting(&self, operator: &Operator, accepted: &AcceptedGaps, stop: impl Future<Output = ()>) -> Result<(), Error> {
         let buckets = self.find_buckets(operator).await?;
         let mut destination = ImportDestination::open(operator, self.node, self.account.as_deref()).await?;

@@ -55,7 +55,7 @@ pub struct ClassRequest {
     pub best_effort: bool,
 }
 
-/// The result of [`Operator::set_class`].
+/// The result of [`Operator::set_class_in_map`].
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct ClassChange {
     #[serde(flatten)]
@@ -81,12 +81,7 @@ impl Operator {
 
     /// Defines a class, unless this is a `dry_run`. New objects get the definition when it returns. Stored ones follow, as
     /// [`Operator::reencoding`] shows. Repeating it changes nothing. [`Error::Invalid`] says why it is refused.
-    #[runtime::boxed]
-    pub async fn set_class(&self, request: &ClassRequest, dry_run: bool, deadline: Instant) -> Result<ClassChange, Error> {
-        Ok(self.set_class_in_map(request, dry_run, deadline).await?.0)
-    }
-
-    /// As [`Operator::set_class`], and also returns the map before and after.
+    /// It also returns the map before and after.
     #[runtime::boxed]
     pub async fn set_class_in_map(
         &self,

@@ -76,22 +76,7 @@ impl Operator {
 
     /// Waits until all replicas on the lost `drive` are replaced. `progress` gets the number left, at first and whenever it changes.
     /// [`Incomplete`](super::Error::Incomplete) after `deadline`, which the last query may overrun; the replacement goes on.
-    pub async fn wait_until_replaced(
-        &self,
-        drive: DriveId,
-        mut progress: impl FnMut(usize),
-        deadline: Instant,
-    ) -> Result<(), super::Error> {
-        let mut reported = None;
-        let on_change = |left, _: Option<&str>| {
-            if reported.replace(left) != Some(left) {
-                progress(left);
-            }
-        };
-        self.follow_replacement(drive, on_change, deadline).await
-    }
-
-    /// Like [`Operator::wait_until_replaced`]. `progress` also gets what holds the replacement up, if anything is known to.
+    /// `progress` also gets what holds the replacement up, if anything is known to.
     pub async fn follow_replacement(
         &self,
         drive: DriveId,

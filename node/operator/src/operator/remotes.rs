@@ -101,18 +101,7 @@ impl RemoteOwner {
 impl Operator {
     /// Probes a bucket, stores it as a remote, and returns its kind. [`Error::Invalid`] if the bucket cannot be reached or used. Refused
     /// if the name is taken, unless by the very same remote.
-    #[runtime::boxed]
-    pub async fn add_remote(
-        &self,
-        owner: RemoteOwner,
-        name: &str,
-        settings: &RemoteSettings,
-        deadline: Instant,
-    ) -> Result<RemoteKind, Error> {
-        self.add_remote_with(owner, name, settings, &RemoteOptionsChange::default(), deadline).await
-    }
-
-    /// [`Operator::add_remote`] with options. Any but the default need level 8.
+    /// Any options but the default need level 8.
     #[runtime::boxed]
     pub async fn add_remote_with(
         &self,
@@ -148,12 +137,7 @@ impl Operator {
     }
 
     /// Changes a remote, also one in use. Unless only the rate changes, it is probed first. [`Error::Invalid`] if it is another bucket now.
-    #[runtime::boxed]
-    pub async fn change_remote(&self, owner: RemoteOwner, name: &str, change: &RemoteSettings, deadline: Instant) -> Result<(), Error> {
-        self.change_remote_with(owner, name, change, &RemoteOptionsChange::default(), deadline).await
-    }
-
-    /// [`Operator::change_remote`] that also changes options. Any but the default need level 8.
+    /// Any options but the default need level 8.
     #[runtime::boxed]
     pub async fn change_remote_with(
         &self,

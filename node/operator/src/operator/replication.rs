@@ -7,9 +7,7 @@ use metadata::{Partitions, Visit, Walks};
 use node_server::plural::count;
 use node_server::replication::link::LinkReview;
 use node_server::replication::verifier::PassPurpose;
-use node_server::replication::{
-    Difference, Gap, GapKind, LinkSummary, LinkVerdict, ReplicationLink, VerifyOptions, VerifyTotals, stranded,
-};
+use node_server::replication::{Gap, GapKind, LinkSummary, LinkVerdict, ReplicationLink, VerifyOptions, stranded};
 use placement::replication::SenderKind;
 use protocol::{RankedId, VersionId};
 use runtime::time::{Instant, now, sleep, timeout_at};
@@ -122,17 +120,6 @@ impl Operator {
         }
         let set = Walks::new(self.groups.clone()).set_link_paused(&link.partitions(), &link.remote, is_paused, deadline).await;
         set.map_err(|error| Error::Incomplete(format!("{link}: not all partitions have the change ({error}): repeat the command")))
-    }
-
-    /// [`Operator::compare_link`] in coarser terms. It names neither pending versions nor keys that only the remote has.
-    pub async fn verify_link(
-        &self,
-        link: &ReplicationLink,
-        options: VerifyOptions,
-        mut found: impl FnMut(Difference) + Send,
-    ) -> Result<VerifyTotals, Error> {
-        let found = |gap: Gap| gap.into_difference().into_iter().for_each(&mut found);
-        Ok(self.compare_link(link, options, &[], found).await?.totals)
     }
 
     /// Compares what clients see of the bucket and of its remote, and calls `found` for each gap. Those of the `accepted` kinds stay out of

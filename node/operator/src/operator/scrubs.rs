@@ -40,7 +40,8 @@ impl Operator {
     /// Brings those of `scrubs` up to date that were running.
     #[runtime::boxed]
     pub async fn follow_scrubs(&self, scrubs: &mut [DriveScrub], deadline: Instant) {
-        let heard = report::ask_with_addenda(&self.view.rpc, &nodes(scrubs), deadline).await;
+        let survey = report::survey(&self.view.rpc, &nodes(scrubs), deadline).await;
+        let heard = (survey.answers, survey.addenda);
         scrubs.iter_mut().filter(|scrub| scrub.status.running).for_each(|scrub| scrub.update(&heard));
     }
 }

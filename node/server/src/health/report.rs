@@ -44,6 +44,8 @@ const NOTES: usize = 7;
 pub static COMMIT: OnceLock<&str> = OnceLock::new();
 
 /// The state of a node. Fields are never removed and never change meaning. Fields that an older release lacks are 0 or empty.
+///
+/// This type is released and closed. Additions go into [`NodeFacts`], read through [`NodeSurvey`].
 #[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
@@ -93,6 +95,8 @@ struct SentReport {
 }
 
 /// What a node reports beyond the fields of [`Report`].
+///
+/// This type is released and closed. Additions go into [`NodeFacts`], read through [`NodeSurvey`].
 #[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Addendum {

@@ -69,6 +69,8 @@ pub struct BucketUsage<U = Usage> {
 }
 
 /// Bytes are those that clients see, without parity.
+///
+/// This type is released and closed. Additions go into [`DetailedUsage`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Usage {
     /// Of all versions, and of the parts of unfinished uploads.

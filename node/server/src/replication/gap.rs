@@ -139,6 +139,8 @@ impl std::fmt::Display for GapKind {
 }
 
 /// A version of this cluster that the remote does not have, or does not serve: a [`Gap`] in coarser terms.
+///
+/// This type is released and closed. Additions go into [`Gap`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Difference {
     pub key: String,

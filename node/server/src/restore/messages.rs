@@ -49,6 +49,8 @@ pub enum LeaseReply {
 }
 
 /// The result is `()` unless a comment names it.
+///
+/// This type is released and closed. Additions go into [`MirrorStep`].
 #[derive(Serialize, Deserialize)]
 pub enum Step {
     CheckLease,
