@@ -81,6 +81,7 @@ mod maximum;
 mod minio_drives;
 mod mirror_flags;
 mod node_folders;
+mod preview;
 pub mod process;
 mod ready_made;
 mod remote_flags;

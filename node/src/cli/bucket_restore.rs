@@ -1,5 +1,6 @@
 //! `keepstone bucket restore`: a bucket or folder as it was at a point in time.
 
+use crate::cli::preview::PreviewFlags;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, served};
 use node::bucket_restore::{BucketRestore, RestoreAction, RestoreEvent, RestoreTotals, RestoredKey};
@@ -24,9 +25,8 @@ pub struct RestoreFlags {
     /// Keep the objects that did not exist at that time
     #[arg(long)]
     keep_new: bool,
-    /// Make the changes
-    #[arg(long)]
-    apply: bool,
+    #[command(flatten)]
+    mode: PreviewFlags,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -44,7 +44,8 @@ struct RestoreEnding {
     has_keys: bool,
 }
 
-pub async fn run(RestoreFlags { name, time, prefix, keep_new, apply, json, store }: RestoreFlags) -> Result<(), Failure> {
+pub async fn run(RestoreFlags { name, time, prefix, keep_new, mode, json, store }: RestoreFlags) -> Result<(), Failure> {
+    let apply = mode.apply;
     let mut restore = BucketRestore::new(&name, time);
     (restore.prefix, restore.keep_new, restore.apply) = (prefix.unwrap_or_default(), keep_new, apply);
     let (operator, node) = (store.connect()?, store.node()?);

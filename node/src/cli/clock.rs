@@ -1,5 +1,6 @@
 //! `keepstone clock`: what an operator does when cluster time and the clocks are far apart.
 
+use crate::cli::preview::{PreviewFlags, apply_help};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, soon};
 use clap::Subcommand;
@@ -14,16 +15,17 @@ use std::time::Duration;
 #[derive(Subcommand)]
 pub enum ClockCommand {
     /// Declare that the nodes' clocks are right, when `status` says that cluster time is ahead of them or has stopped behind them
+    #[command(mut_args = apply_help("Accept the clocks. Without it, the command only shows both times and what would happen"))]
     Accept {
         #[command(flatten)]
         store: StoreFlags,
-        /// Accept the clocks. Without it, the command only shows both times and what would happen
-        #[arg(long)]
-        apply: bool,
+        #[command(flatten)]
+        mode: PreviewFlags,
     },
 }
 
-pub async fn run(ClockCommand::Accept { store, apply }: ClockCommand) -> Result<(), Failure> {
+pub async fn run(ClockCommand::Accept { store, mode }: ClockCommand) -> Result<(), Failure> {
+    let apply = mode.apply;
     let operator = store.connect()?;
     operator.placement().require_level_of(feature::CLOCK_ACCEPTANCE, soon()).await?;
     let status = operator.placement().clock_status(soon()).await?;

@@ -26,6 +26,7 @@ Every command of `keepstone`, as its `--help` describes it. The [index](../READM
 - **`SIZE`** is a number of bytes, or a number with a unit. `10G` and `10GB` count in powers of 1000, `10Gi` and `10GiB` in powers of 1024.
 - **Output.** Results go to stdout, and remarks to stderr. So does the header of a list, so that a pipe gets only the rows; `drive list` and
   `usage` keep theirs on stdout. Text is for people and may change. Scripts should use `--json`, whose keys stay.
+- **Previews.** Every command that has a preview takes `--dry-run`. Those that preview by default act only with `--apply`.
 - **Exit codes.** 0 is success, 1 is failure, and 2 is an invalid command line.
 - **Former names** keep working. The [audit log](../operating/admin.md) records a command under its former name, whichever was typed.
 

@@ -4,6 +4,7 @@ mod confirm;
 mod restore;
 
 use crate::cli::list::{ListFlags, json_list};
+use crate::cli::preview::{PreviewFlags, apply_help};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, duration, files, soon};
 use clap::Subcommand;
@@ -47,6 +48,7 @@ pub enum GroupCommand {
     /// This is the last resort. Changes that only the lost replicas had are gone, even acknowledged ones. Stop the nodes first, and pass
     /// every drive that can be read. The group is recovered from the newest replica, on that replica's drive. Recover each group that has
     /// no quorum, the root group (0) first. Then start the nodes: the root group adds new replicas
+    #[command(mut_args = apply_help("Carry out the recovery. Without this flag, only print the plan and what would be lost"))]
     Recover {
         /// The group's number, as `metadata-group inspect` prints it
         #[arg(long, value_name = "NUMBER")]
@@ -58,9 +60,8 @@ pub enum GroupCommand {
         /// Recover from this replica instead of the best one
         #[arg(long, value_name = "REPLICA")]
         from: Option<u64>,
-        /// Carry out the recovery. Without this flag, only print the plan and what would be lost
-        #[arg(long)]
-        apply: bool,
+        #[command(flatten)]
+        mode: PreviewFlags,
         /// Drive folders
         #[arg(required = true, value_name = "DIR")]
         drives: Vec<PathBuf>,
@@ -80,9 +81,9 @@ pub enum GroupCommand {
 pub async fn run(command: GroupCommand) -> Result<(), Failure> {
     match command {
         GroupCommand::Inspect { drives } => inspect_groups(&drives),
-        GroupCommand::Recover { group, lost, from, apply, drives } => {
+        GroupCommand::Recover { group, lost, from, mode, drives } => {
             let lost = lost.into_iter().map(ReplicaId).collect();
-            recover_group(GroupId(group), &recover::RecoveryRequest { from: from.map(ReplicaId), lost }, apply, &drives)
+            recover_group(GroupId(group), &recover::RecoveryRequest { from: from.map(ReplicaId), lost }, mode.apply, &drives)
         }
         GroupCommand::Restore(flags) => restore::run(flags).await,
         GroupCommand::Confirm(flags) => confirm::run(flags).await,

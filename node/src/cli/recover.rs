@@ -2,6 +2,7 @@
 
 use crate::cli::backup::SourceFlags;
 use crate::cli::node_folders::NodeFolders;
+use crate::cli::preview::{PreviewFlags, apply_help};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{FIND_WAIT, Failure, adopt, data_folder, drive, files, metadata_group, output};
 use clap::{Args, FromArgMatches};
@@ -17,17 +18,17 @@ use std::path::{Path, PathBuf};
 /// Run it on any node, with as many nodes started as possible. It chooses among `drive failover`, `drive replace`, `metadata-group restore`
 /// and the others, and is safe to repeat. It exits with 0 if all is well, or if --apply has carried out a step
 #[derive(clap::Args)]
+#[command(mut_args = apply_help("Carry out the steps that lose nothing"))]
 pub struct Flags {
     #[command(flatten)]
     store: StoreFlags,
     /// The drives of a node that cannot start, or that has lost its configuration
     #[arg(value_name = "DIR", conflicts_with_all = ["finish", "backup"])]
     drives: Vec<PathBuf>,
-    /// Carry out the steps that lose nothing
-    #[arg(long)]
-    apply: bool,
+    #[command(flatten)]
+    mode: PreviewFlags,
     /// Also carry out the step that formats, gives up or loses something. It is refused unless the plan still has this digest
-    #[arg(long, value_name = "DIGEST", requires = "apply")]
+    #[arg(long, value_name = "DIGEST", requires = "apply", conflicts_with = "preview")]
     accept: Option<String>,
     /// End a recovery: first confirm the permissions, and then the deletion of what has lost its metadata
     #[arg(long, conflicts_with = "backup")]
@@ -56,7 +57,7 @@ impl Flags {
         if self.backup.is_none() && self.source.has_id() {
             return Err("--id chooses a backup: add --backup SOURCE".into());
         }
-        let plan = if self.drives.is_empty() { self.of_nodes(self.apply).await? } else { self.of_drives().await? };
+        let plan = if self.drives.is_empty() { self.of_nodes(self.mode.apply).await? } else { self.of_drives().await? };
         if self.json {
             println!("{}", output::json(&plan));
         } else {
@@ -101,7 +102,7 @@ impl Flags {
         if configured != Ok(Some(drives.cluster())) {
             let mut plan = drives.plan_adoption().await;
             plan.causes.extend(configured.err());
-            return if self.apply && plan.is_due(self.accept.as_deref()) { self.adopt(plan.digest.is_some()).await } else { Ok(plan) };
+            return if self.mode.apply && plan.is_due(self.accept.as_deref()) { self.adopt(plan.digest.is_some()).await } else { Ok(plan) };
         }
         if !self.of_nodes(false).await?.finds_no_node {
             let advice = "Run `keepstone recover` without folders, or first stop all nodes";

@@ -28,6 +28,26 @@ fn the_help_groups_commands_by_task_and_former_names_lead_to_the_same_commands()
 }
 
 #[test]
+fn every_preview_takes_dry_run_but_never_beside_a_flag_that_acts() {
+    let run = |line: String| said(&line.split(' ').collect::<Vec<_>>());
+    for (command, acting_flags) in [
+        ("bucket restore", &["--apply"][..]),
+        ("policy confirm", &["--apply", "--close photos", "--accept-unfinished"]),
+        ("backup take-over", &["--apply"]),
+        ("recover", &["--apply", "--accept 0123"]),
+        ("clock accept", &["--apply"]),
+        ("metadata-group recover", &["--apply"]),
+        ("metadata-group restore", &["--apply"]),
+        ("metadata-group confirm", &["--apply"]),
+    ] {
+        for flag in acting_flags {
+            let refusal = run(format!("{command} --dry-run {flag}")).stderr;
+            assert!(refusal.contains("'--dry-run' cannot be used with"), "{command} {flag}: {refusal}");
+        }
+    }
+}
+
+#[test]
 fn every_duration_takes_a_unit_and_only_those_that_were_seconds_take_none() {
     let folder = tempfile::tempdir().unwrap();
     // No store runs there, so a command line that is understood fails later.

@@ -2,6 +2,7 @@
 
 use super::SourceFlags;
 use crate::cli::list::{ListFlags, json_list};
+use crate::cli::preview::{PreviewFlags, apply_help};
 use crate::cli::{Failure, files, soon};
 use node::takeover::{Automation, ItemState, TakeoverItem, TakeoverProgress, TakeoverRequest};
 use runtime::time::{now, since};
@@ -15,6 +16,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 /// It brings no objects, and removes or replaces nothing. Afterwards only the keys in the nodes' own files work, until
 /// `keepstone policy confirm --apply`. It is safe to repeat
 #[derive(clap::Args)]
+#[command(mut_args = apply_help("Make the changes. Without this flag, only print them"))]
 pub struct TakeoverFlags {
     /// The folder with the other cluster's backups, or https://HOST/BUCKET
     source: String,
@@ -35,9 +37,8 @@ pub struct TakeoverFlags {
     /// Continue despite conflicts: keep what this cluster has, and leave out the items that are listed
     #[arg(long)]
     skip_conflicts: bool,
-    /// Make the changes. Without this flag, only print them
-    #[arg(long)]
-    apply: bool,
+    #[command(flatten)]
+    mode: PreviewFlags,
     #[command(flatten)]
     flags: ListFlags,
 }
@@ -50,7 +51,7 @@ impl TakeoverFlags {
         let mut request = TakeoverRequest::default();
         (request.same_accounts, request.enable) = (self.same_account.into_iter().collect(), self.enable.into_iter().collect());
         request.same_buckets = self.same_bucket.into_iter().collect();
-        (request.skip_conflicts, request.apply) = (self.skip_conflicts, self.apply);
+        (request.skip_conflicts, request.apply) = (self.skip_conflicts, self.mode.apply);
         let (mut items, mut told) = (Vec::new(), now());
         let report = |progress: TakeoverProgress<'_>| match progress {
             TakeoverProgress::Planned(planned) => {

@@ -1,6 +1,7 @@
 //! `keepstone metadata-group confirm`: says what a confirmation of group recoveries would delete, and gives it.
 
 use crate::cli::lost_objects::BucketNames;
+use crate::cli::preview::{PreviewFlags, apply_help};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{Failure, soon};
 use node::plural::count;
@@ -8,15 +9,16 @@ use placement::feature;
 use repair::{Inventory, RecoveryReview};
 
 #[derive(clap::Args)]
+#[command(mut_args = apply_help("Permanently delete what is listed"))]
 pub struct Flags {
     #[command(flatten)]
     store: StoreFlags,
-    /// Permanently delete what is listed
-    #[arg(long)]
-    apply: bool,
+    #[command(flatten)]
+    mode: PreviewFlags,
 }
 
-pub async fn run(Flags { store, apply }: Flags) -> Result<(), Failure> {
+pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
+    let apply = mode.apply;
     let operator = store.connect()?;
     operator.placement().require_level_of(feature::RECOVERY_CONFIRMATION, soon()).await?;
     // Before the review, so that it counts the orphan blobs of these nodes.

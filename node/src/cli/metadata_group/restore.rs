@@ -2,6 +2,7 @@
 
 use crate::cli::Failure;
 use crate::cli::backup::SourceFlags;
+use crate::cli::preview::{PreviewFlags, apply_help};
 use crate::cli::store_flags::StoreFlags;
 use node::plural::count;
 use node::restore::{AbsentPolicy, RestoreRequest};
@@ -10,6 +11,7 @@ use protocol::{GroupId, ROOT};
 const NO_COPY: &str = "nothing was changed: no drive that answers has a readable metadata copy. Start all nodes, or use --backup SOURCE";
 
 #[derive(clap::Args)]
+#[command(mut_args = apply_help("Carry out the restore. Without this flag, only print the plan and what would be lost"))]
 pub struct Flags {
     #[command(flatten)]
     store: StoreFlags,
@@ -27,12 +29,12 @@ pub struct Flags {
     /// Continue without the drives that do not answer, because they are permanently lost. `most`: even if half of the nodes or more are gone
     #[arg(long, value_name = "HOW_MANY", num_args = 0..=1, require_equals = true, default_missing_value = "some", value_parser = ["some", "most"])]
     allow_absent: Option<String>,
-    /// Carry out the restore. Without this flag, only print the plan and what would be lost
-    #[arg(long)]
-    apply: bool,
+    #[command(flatten)]
+    mode: PreviewFlags,
 }
 
-pub async fn run(Flags { store, backup, copy, source, empty, allow_absent, apply }: Flags) -> Result<(), Failure> {
+pub async fn run(Flags { store, backup, copy, source, empty, allow_absent, mode }: Flags) -> Result<(), Failure> {
+    let apply = mode.apply;
     let operator =
         store.connect().map_err(|error| format!("{error}\nA restore needs running nodes. They start without their metadata."))?;
     let empty = match empty.as_deref() {

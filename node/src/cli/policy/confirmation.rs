@@ -1,5 +1,6 @@
 //! `keepstone policy confirm`: prints the permissions of a recovered root group, or puts them in force.
 
+use crate::cli::preview::{PreviewFlags, apply_help};
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, account, oidc, role, sign_on, soon, token, user};
 use clap::Args;
@@ -13,17 +14,17 @@ use serde_json::Value;
 use std::time::Duration;
 
 #[derive(Args)]
+#[command(mut_args = apply_help("Re-enable the permissions. Without this flag, only print them"))]
 pub struct Confirmation {
     #[command(flatten)]
     store: StoreFlags,
-    /// Re-enable the permissions. Without this flag, only print them
-    #[arg(long)]
-    apply: bool,
+    #[command(flatten)]
+    mode: PreviewFlags,
     /// First replace this bucket's policy by one that denies everything, until a root key of its account sets another. May be repeated
-    #[arg(long, value_name = "BUCKET", requires = "apply")]
+    #[arg(long, value_name = "BUCKET", requires = "apply", conflicts_with = "preview")]
     close: Vec<String>,
     /// Confirm although `backup take-over` was interrupted, and some of its rights and restrictions are missing
-    #[arg(long, requires = "apply")]
+    #[arg(long, requires = "apply", conflicts_with = "preview")]
     accept_unfinished: bool,
 }
 
@@ -37,7 +38,7 @@ impl Confirmation {
         let unfinished = operator.unfinished_takeover(soon()).await?.filter(|_| !self.accept_unfinished).map(|source| {
             format!("the takeover of {source} is not complete: repeat `keepstone backup take-over`, or add --accept-unfinished")
         });
-        if !self.apply {
+        if !self.mode.apply {
             account::print_all(&unconfirmed.accounts);
             user::print_all(&user::without_keys(&operator).await?);
             role::print_all(&unconfirmed.roles);
