@@ -34,6 +34,8 @@ impl SlotRepairer {
 impl Prover {
     async fn follow_reads(&self, take: &(dyn Fn() -> Vec<FailedRead> + Sync)) {
         let mut undecided: Vec<FailedRead> = Vec::new();
+        // The undecided reads that have already started their search.
+        let mut searched: Vec<FailedRead> = Vec::new();
         loop {
             let mut reads = take();
             undecided.retain(|read| !reads.contains(read));
@@ -42,7 +44,7 @@ impl Prover {
             sleep(pause).await;
             for read in reads {
                 let begun = now();
-                if let Err(error) = self.check_read(&read).await {
+                if let Err(error) = self.check_read(&read, &mut searched).await {
                     tracing::debug!(key = read.1, %error, "whether a failed read met a lost object is not known yet");
                     self.losses.note_undecided_reads(true);
                     undecided.push(read);
@@ -50,12 +52,13 @@ impl Prover {
                 sleep((since(begun) * REST).min(POLL_INTERVAL)).await;
             }
             undecided.truncate(UNDECIDED_MAX);
+            searched.retain(|read| undecided.contains(read));
             self.losses.note_undecided_reads(!undecided.is_empty());
         }
     }
 
     /// Start a search if the read has met an unknown loss. Fails if that cannot be decided now.
-    async fn check_read(&self, read: &FailedRead) -> Result<(), Failure> {
+    async fn check_read(&self, read: &FailedRead, searched: &mut Vec<FailedRead>) -> Result<(), Failure> {
         let Some((partition, stored)) = self.find_entry(read).await? else { return Ok(()) };
         if self.is_known(partition, &stored.at).await? {
             return Ok(());
@@ -71,13 +74,16 @@ impl Prover {
         if seen.lost.is_empty() || self.find_entry(read).await?.is_none() {
             return Ok(());
         }
-        tracing::warn!(key = stored.key, %partition, "a read found too few shards of an object; searching all records for lost objects");
-        self.losses.seek();
+        if !searched.contains(read) {
+            tracing::warn!(key = stored.key, %partition, "a read found too few shards of an object; searching all records for losses");
+            self.losses.seek();
+            searched.push(read.clone());
+        }
         // A search may take hours to reach this object, so it is recorded here. Nodes that have just started must first have time to
         // report their stray slots.
         sleep(APART_HURRIED).await;
-        if !self.is_known(partition, &stored.at).await? {
-            self.judge(&self.walks, partition, vec![stored], depth).await?;
+        if !self.is_known(partition, &stored.at).await? && !self.judge(&self.walks, partition, vec![stored], depth).await? {
+            return Err("the loss cannot be proved now, as during a rebuild".into());
         }
         Ok(())
     }
