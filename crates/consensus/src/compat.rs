@@ -1,6 +1,6 @@
 //! Released functions that only forward to their successors. They keep their paths and signatures; product code does not call them.
 
-use crate::{Error, GroupSpec, Host, HostDrive, Settings, StateMachine};
+use crate::{ChildGroup, Error, GroupSpec, Host, HostDrive, HostMemory, Settings, StateMachine};
 use protocol::{DriveId, GroupId};
 use runtime::rpc::Rpc;
 use std::collections::BTreeMap;
@@ -38,5 +38,18 @@ impl Host {
         machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync + 'static,
     ) -> (Host, Vec<(DriveId, Error)>) {
         Host::open_with_children(settings, rpc, drives, groups, Vec::new(), fences, machine).await
+    }
+
+    /// [`Host::open_with_memory`] that knows only `children` and `fences`.
+    pub async fn open_with_children(
+        settings: Settings,
+        rpc: Rpc,
+        drives: Vec<HostDrive>,
+        groups: Vec<GroupSpec>,
+        children: Vec<ChildGroup>,
+        fences: BTreeMap<GroupId, u64>,
+        machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync + 'static,
+    ) -> (Host, Vec<(DriveId, Error)>) {
+        Host::open_with_memory(settings, rpc, drives, groups, HostMemory { children, fences, ..HostMemory::default() }, machine).await
     }
 }

@@ -76,21 +76,7 @@ impl Host {
     /// replicas and reported in the second result; the host runs with the others. A single replica that is damaged
     /// or missing is left out, too, and says so in its status.
     ///
-    /// `children` are all [child groups](Host::learn_children) that the drives have noted. Their replicas run, but none is created.
-    /// The [`fences`](Host::raise_fences) hold before any replica runs.
-    pub async fn open_with_children(
-        settings: Settings,
-        rpc: Rpc,
-        drives: Vec<HostDrive>,
-        groups: Vec<GroupSpec>,
-        children: Vec<ChildGroup>,
-        fences: BTreeMap<GroupId, u64>,
-        machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync + 'static,
-    ) -> (Host, Vec<(DriveId, Error)>) {
-        Host::open_with_memory(settings, rpc, drives, groups, HostMemory { children, fences, ..HostMemory::default() }, machine).await
-    }
-
-    /// [`Host::open_with`], which obeys `memory` before any replica runs.
+    /// `memory` is obeyed before any replica runs.
     pub async fn open_with_memory(
         settings: Settings,
         rpc: Rpc,
@@ -199,7 +185,7 @@ impl Host {
         self.shared.has(drive)
     }
 
-    /// Give a new log to a drive that [`Host::open_with_children`] reported as [`Error::Damaged`]. Its former replicas are then
+    /// Give a new log to a drive that [`Host::open_with_memory`] reported as [`Error::Damaged`]. Its former replicas are then
     /// [to be replaced](Host::to_be_replaced), and it takes new ones. Their state files are deleted, but only if `may_delete_states` agrees.
     ///
     /// The error says what to wait for: above all, every group needs a quorum without this drive. The call is safe to repeat. The host
