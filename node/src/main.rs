@@ -1,5 +1,8 @@
 //! The `keepstone` binary: parses the command line, and dispatches to [`cli`].
 
+// The standard macros panic on a closed pipe, and never reach the client of `--endpoint`. `cli/output.rs` has their replacements.
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 mod cli;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};

@@ -139,14 +139,14 @@ pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
         AccessKeyCommand::Restrict { store, access_key, policy, user } => {
             let operator = connect_to_change(&store, &access_key)?;
             operator.restrict_identity(&access_key, user.as_deref(), &policy, soon()).await?;
-            println!("{access_key} is restricted to {}: within {IN_FORCE_S} s every node will apply the change", policy.join(", "));
+            outln!("{access_key} is restricted to {}: within {IN_FORCE_S} s every node will apply the change", policy.join(", "));
             // The key is restricted, whether or not this remark can be made.
             if let Ok(Some(rights)) = operator.key_rights(&access_key, soon()).await {
                 for kept in rights.policies.iter().filter(|entry| !policy.contains(entry)) {
-                    eprintln!("It keeps the Deny in {kept}: `keepstone policy detach` removes it.");
+                    errln!("It keeps the Deny in {kept}: `keepstone policy detach` removes it.");
                 }
             }
-            eprintln!("Role sessions that it began keep their rights: `keepstone access-key end-sessions {access_key}` ends them.");
+            errln!("Role sessions that it began keep their rights: `keepstone access-key end-sessions {access_key}` ends them.");
             warn_of_missing_buckets(&operator, &policy).await;
         }
         AccessKeyCommand::List(flags) => listing::run(flags).await?,
@@ -158,24 +158,24 @@ pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
             })?;
             let still = if issued.identity.enabled { "" } else { " It is still disabled." };
             show(&issued, still, json);
-            eprintln!("Within {IN_FORCE_S} s every node will refuse the old secret key.");
+            errln!("Within {IN_FORCE_S} s every node will refuse the old secret key.");
             warn_if_expired(&operator, &access_key).await;
         }
         AccessKeyCommand::Disable { store, access_key } => {
             let operator = connect_to_change(&store, &access_key)?;
             operator.set_identity_enabled(&access_key, false, soon()).await.map_err(|error| late(&error))?;
-            println!("{access_key} is disabled: within {IN_FORCE_S} s every node will refuse its requests");
+            outln!("{access_key} is disabled: within {IN_FORCE_S} s every node will refuse its requests");
         }
         AccessKeyCommand::Enable { store, access_key } => {
             let operator = connect_to_change(&store, &access_key)?;
             operator.set_identity_enabled(&access_key, true, soon()).await.map_err(|error| late(&error))?;
-            println!("{access_key} is enabled");
+            outln!("{access_key} is enabled");
             warn_if_expired(&operator, &access_key).await;
         }
         AccessKeyCommand::EndSessions { store, access_key } => {
             let is_node_key = store.is_own_key(&access_key)?;
             store.connect()?.end_identity_sessions(&access_key, is_node_key, soon()).await?;
-            println!("the sessions of {access_key} are ended: within {IN_FORCE_S} s every node will refuse them");
+            outln!("the sessions of {access_key} are ended: within {IN_FORCE_S} s every node will refuse them");
         }
         AccessKeyCommand::Remove { store, access_key } => remove(&connect_to_change(&store, &access_key)?, &access_key).await?,
     }
@@ -186,7 +186,7 @@ pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
 async fn warn_if_expired(operator: &Operator, access_key: &str) {
     let directory = operator.placement().directory_now(soon()).await;
     if directory.is_ok_and(|directory| directory.key_expiry(access_key).has_passed(runtime::time::wall_ms())) {
-        eprintln!("The key has expired, so it is still refused. Its account can remove the expiry with UpdateAccessKey of the IAM API.");
+        errln!("The key has expired, so it is still refused. Its account can remove the expiry with UpdateAccessKey of the IAM API.");
     }
 }
 
@@ -202,9 +202,9 @@ async fn create(operator: &Operator, label: &str, owner: OwnerFlags, json: bool)
     // The key exists, whether or not this remark can be made.
     if let Ok(Some(rights)) = operator.key_rights(&issued.identity.access_key, soon()).await {
         let full = if rights.is_full() { " It may read, write and delete everything there." } else { "" };
-        eprintln!("It belongs to the {rights}, in account {}.{full}", rights.owner.account);
+        errln!("It belongs to the {rights}, in account {}.{full}", rights.owner.account);
         if keyless.iter().any(|user| user.rights.owner == rights.owner) {
-            eprintln!("This user existed already, so the key also gets what buckets and roles grant to it.");
+            errln!("This user existed already, so the key also gets what buckets and roles grant to it.");
         }
         warn_of_missing_buckets(operator, &rights.policies).await;
     }
@@ -223,7 +223,7 @@ async fn import(store: &StoreFlags, file: &Path, default: &RequestedOwner) -> Re
                 Ok(is_new) => {
                     served::note_key(&keys.access_key);
                     let outcome = if is_new { "is imported" } else { "was imported before, and is unchanged" };
-                    println!("{} {outcome}{}", keys.access_key, if is_new && !keys.enabled { ", disabled" } else { "" });
+                    outln!("{} {outcome}{}", keys.access_key, if is_new && !keys.enabled { ", disabled" } else { "" });
                     warn_of_missing_buckets(&operator, keys.owner.policies.as_deref().unwrap_or_default()).await;
                     continue;
                 }
@@ -233,7 +233,7 @@ async fn import(store: &StoreFlags, file: &Path, default: &RequestedOwner) -> Re
                 Err(error) => error.to_string(),
             },
         };
-        println!("{} is left out: {why}", entry.place);
+        outln!("{} is left out: {why}", entry.place);
         left_out += 1;
     }
     match left_out {
@@ -246,11 +246,11 @@ async fn remove(operator: &Operator, access_key: &str) -> Result<(), Failure> {
     // Only for a remark, which must not hold up the removal.
     let rights = operator.key_rights(access_key, now() + FIND_WAIT).await;
     operator.remove_identity(access_key, soon()).await.map_err(|error| late(&error))?;
-    println!("{access_key} is removed: within {IN_FORCE_S} s every node will refuse its requests");
+    outln!("{access_key} is removed: within {IN_FORCE_S} s every node will refuse its requests");
     if let Ok(Some(rights)) = rights
         && user::without_keys(operator).await.is_ok_and(|users| users.iter().any(|user| user.rights.owner == rights.owner))
     {
-        eprintln!("The {rights} stays without a key, and keeps its grants. `keepstone user remove` removes it.");
+        errln!("The {rights} stays without a key, and keeps its grants. `keepstone user remove` removes it.");
     }
     Ok(())
 }
@@ -280,11 +280,8 @@ fn connect_to_change(store: &StoreFlags, access_key: &str) -> Result<Operator, F
 fn show(issued: &IssuedKeys, remark: &str, is_json: bool) {
     served::note_key(&issued.identity.access_key);
     match is_json {
-        true => println!("{}", json(&KeyPair::from(issued))),
-        false => print!("{issued}"),
+        true => outln!("{}", json(&KeyPair::from(issued))),
+        false => out!("{issued}"),
     }
-    eprintln!(
-        "The secret key is shown only once. If you lose it, run `keepstone access-key rotate {}`.{remark}",
-        issued.identity.access_key
-    );
+    errln!("The secret key is shown only once. If you lose it, run `keepstone access-key rotate {}`.{remark}", issued.identity.access_key);
 }

@@ -68,24 +68,24 @@ pub async fn run(command: AccountCommand) -> Result<(), Failure> {
     match command {
         AccountCommand::Create { store, name, settings } => {
             let created = store.connect()?.create_account(&name, &settings.into(), soon()).await?;
-            println!("account = \"{}\"\ncanonical_id = \"{}\"", created.account.id, created.canonical_id);
-            eprintln!("It has no access key yet: run `keepstone access-key create --account {name} --root`.");
+            outln!("account = \"{}\"\ncanonical_id = \"{}\"", created.account.id, created.canonical_id);
+            errln!("It has no access key yet: run `keepstone access-key create --account {name} --root`.");
         }
         AccountCommand::List(flags) => {
             flags.print(&Vec::from_iter(flags.store.connect()?.accounts(soon()).await?.iter().map(AccountRow::from)))
         }
         AccountCommand::Rename { store, account, name } => {
             let (operator, id) = store.connect_to_account(Some(&account)).await?;
-            println!("{}", summary(&operator.rename_account(id, &name, soon()).await?));
+            outln!("{}", summary(&operator.rename_account(id, &name, soon()).await?));
         }
         AccountCommand::Set { store, account, settings } => {
             let (operator, id) = store.connect_to_account(Some(&account)).await?;
-            println!("{}", summary(&operator.change_account(id, &settings.into(), soon()).await?));
+            outln!("{}", summary(&operator.change_account(id, &settings.into(), soon()).await?));
         }
         AccountCommand::Remove { store, account } => {
             let (operator, id) = store.connect_to_account(Some(&account)).await?;
             operator.remove_account(id, soon()).await?;
-            println!("account {id} is removed");
+            outln!("account {id} is removed");
         }
     }
     Ok(())
@@ -111,9 +111,9 @@ pub async fn fetch_names(operator: &Operator) -> Result<BTreeMap<AccountId, Stri
 /// For a review of permissions: prints each account, and below it the owner of each of its keys.
 pub fn print_all(accounts: &[ListedAccount]) {
     for ListedAccount { account, canonical_id, keys } in accounts {
-        println!("{}\n  canonical id {canonical_id}", summary(account));
+        outln!("{}\n  canonical id {canonical_id}", summary(account));
         for (access_key, rights) in keys {
-            println!("  {access_key}  {rights}");
+            outln!("  {access_key}  {rights}");
         }
     }
 }

@@ -186,7 +186,7 @@ impl AdoptionRun<'_> {
     /// Does the checks that an invitation leaves to the cluster.
     async fn ask_peers(&mut self, secrets: &Secrets, addresses: AddressBook) -> Result<(), Failure> {
         if !self.found.is_alone() {
-            eprintln!("asking the other nodes");
+            errln!("asking the other nodes");
             let silence = self.found.ask_peers(Secrets { encryption: Encryption::Require, ..secrets.clone() }, addresses).await?;
             self.notes.extend(silence.map(|why| format!("WARNING: no other node answers, so the cluster secret is unchecked: {why}")));
         }
@@ -217,11 +217,11 @@ impl AdoptionRun<'_> {
         let (node, cluster) = (self.found.node, self.found.note.map.head.cluster.to_string());
         if self.flags.json {
             let missing_drives = self.found.missing().iter().map(|drive| drive.id.0).collect();
-            return println!("{}", json(&AdoptAnswer { changed, cluster, node, missing_drives, notes: self.notes }));
+            return outln!("{}", json(&AdoptAnswer { changed, cluster, node, missing_drives, notes: self.notes }));
         }
         let done = if changed { "adopted" } else { "nothing was changed; found" };
-        println!("{done} {} of node {node} of cluster {cluster}", count(self.drives.len() as u64, "drive"));
-        self.notes.iter().for_each(|note| println!("{note}"));
+        outln!("{done} {} of node {node} of cluster {cluster}", count(self.drives.len() as u64, "drive"));
+        self.notes.iter().for_each(|note| outln!("{note}"));
     }
 }
 

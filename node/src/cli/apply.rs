@@ -58,11 +58,11 @@ pub async fn run(Flags { file, dry_run, json, store }: Flags) -> Result<(), Fail
     }
     let lines = Vec::from_iter(plan.steps.iter().map(|(line, _)| line.as_str()));
     match lines.len() as u64 {
-        steps if json => println!("{}", output::json(&ApplyAnswer { changed: steps > 0 && !dry_run, plan: lines, remarks: &plan.remarks })),
-        0 if declaration.is_empty() => println!("{} declares nothing", file.display()),
-        0 => println!("nothing to change"),
-        steps if dry_run => println!("nothing was changed; without --dry-run, this makes {}", count(steps, "change")),
-        steps => println!("made {}", count(steps, "change")),
+        steps if json => outln!("{}", output::json(&ApplyAnswer { changed: steps > 0 && !dry_run, plan: lines, remarks: &plan.remarks })),
+        0 if declaration.is_empty() => outln!("{} declares nothing", file.display()),
+        0 => outln!("nothing to change"),
+        steps if dry_run => outln!("nothing was changed; without --dry-run, this makes {}", count(steps, "change")),
+        steps => outln!("made {}", count(steps, "change")),
     }
     Ok(())
 }

@@ -107,7 +107,7 @@ pub async fn run(audited: Option<AuditedCommand>, work: impl Future<Output = Res
     match (logged_at, &result) {
         (Some(node), _) => _ = log(node, if result.is_ok() { "done" } else { "failed" }).await,
         (None, Ok(())) if log(own, "done").await.is_none() => {
-            eprintln!("This command is in no audit log: no node of this release answered.")
+            errln!("This command is in no audit log: no node of this release answered.")
         }
         (None, _) => {}
     }

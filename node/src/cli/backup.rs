@@ -114,10 +114,10 @@ pub async fn run(command: BackupCommand) -> Result<(), Failure> {
         BackupCommand::List { source: None, flags, .. } => {
             let list = flags.store.connect()?.backups(soon()).await?;
             if flags.json {
-                println!("{}", json(&list));
+                outln!("{}", json(&list));
             } else {
                 print_table(&["ID", "STATE", "DESTINATION", "SIZE", "HOLD OR FAILURE"], list.backups.iter().map(cells).collect(), NONE);
-                list.summary.lines().into_iter().chain(list.summary.troubles(false)).for_each(|line| println!("{line}"));
+                list.summary.lines().into_iter().chain(list.summary.troubles(false)).for_each(|line| outln!("{line}"));
             }
         }
         BackupCommand::List { source: Some(source), remote, flags } => {
@@ -154,18 +154,18 @@ impl CreateFlags {
             Some(folder) => open_folder(folder)?,
             None => operator.backup_remote(&self.to.expect("clap requires it")).await?,
         };
-        let progress = |file: &GroupFile| eprintln!("group {}: {}, {}", file.group, count(file.rows, "row"), size(file.bytes));
+        let progress = |file: &GroupFile| errln!("group {}: {}, {}", file.group, count(file.rows, "row"), size(file.bytes));
         let taken = operator.create_backup(&store, BackupRequest { hold: self.hold, keep: self.keep }, progress).await;
         let taken = taken.map_err(|error| format!("the backup failed: {error}"))?;
         let (manifest, pruned) = (&taken.manifest, Vec::from_iter(taken.pruned.iter().flatten().map(BackupId::to_string)));
         let mut text = format!("backup {} is in {}, and was read back: {}", manifest.id, store.label(), extent(manifest));
         text.extend(pruned.iter().map(|id| format!("\nbackup {id} is released and deleted")));
         print(self.flags.json, &answer(manifest, Some(pruned)), &text);
-        eprintln!(
+        errln!(
             "Data that is deleted from now on keeps its space until {}, or `keepstone backup release`.",
             format_iso(manifest.hold_until_ms)
         );
-        eprintln!("Keep the backup and the store secret (`keepstone encryption-key export`) away from the cluster's machines.");
+        errln!("Keep the backup and the store secret (`keepstone encryption-key export`) away from the cluster's machines.");
         taken.pruned.map(drop).map_err(|error| format!("the backup is complete, but older ones were not deleted: {error}").into())
     }
 }
@@ -192,7 +192,7 @@ impl ScheduleFlags {
                 .schedule_backups(&remote, every, keep, hold, &secret)
                 .await
                 .map_err(|error| format!("nothing was scheduled: {error}"))?;
-            eprintln!("A restore needs the store secret, and the remote's address and keys. Keep them away from the cluster's machines.");
+            errln!("A restore needs the store secret, and the remote's address and keys. Keep them away from the cluster's machines.");
             let delay = lasting((every * keep).min(hold));
             format!("a backup goes to {remote} now and every {}; deleted data keeps its space for up to {delay}", lasting(every))
         };
@@ -214,7 +214,7 @@ fn open_folder(folder: &Path) -> Result<Store, Failure> {
 }
 
 fn print(is_json: bool, answer: &impl Serialize, text: &str) {
-    if is_json { println!("{}", json(answer)) } else { println!("{text}") }
+    if is_json { outln!("{}", json(answer)) } else { outln!("{text}") }
 }
 
 /// A backup in a folder or a bucket.

@@ -31,11 +31,11 @@ pub async fn run(config: &Path) -> Result<(), Failure> {
     drives::bootstrap(bootstrap.map.cluster, node, &slots)?;
     config.folders().clear_state()?;
     let verb = if config.drives.len() == 1 { "belongs" } else { "belong" };
-    println!("{} of node {node} {verb} to cluster {}", count(config.drives.len() as u64, "drive"), bootstrap.map.cluster);
-    println!("with {}, {}", bootstrap.scheme, Tolerance::at_bootstrap(&bootstrap, config.cluster.stand_ins));
-    println!("{}", Survival::at_bootstrap(&bootstrap));
+    outln!("{} of node {node} {verb} to cluster {}", count(config.drives.len() as u64, "drive"), bootstrap.map.cluster);
+    outln!("with {}, {}", bootstrap.scheme, Tolerance::at_bootstrap(&bootstrap, config.cluster.stand_ins));
+    outln!("{}", Survival::at_bootstrap(&bootstrap));
     if let Some(advice) = partition_advice(bootstrap.map.nodes.len(), bootstrap.partitions.len()) {
-        eprintln!("keepstone: {advice}");
+        errln!("keepstone: {advice}");
     }
     Ok(())
 }

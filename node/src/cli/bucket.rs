@@ -67,7 +67,7 @@ pub async fn run(command: BucketCommand) -> Result<(), Failure> {
         BucketCommand::Create { bucket: BucketFlags { store, name }, account, versioning, object_lock } => {
             let (operator, account) = store.connect_to_account(account.as_deref()).await?;
             operator.create_bucket(account, &name, object_lock, ANSWER_WAIT).await?;
-            println!("bucket {name} is created");
+            outln!("bucket {name} is created");
             if versioning && !object_lock {
                 let advice = format!("Run `keepstone bucket set {name} --versioning enabled`");
                 let set = operator.set_bucket_versioning(&name, true, ANSWER_WAIT).await;
@@ -83,17 +83,17 @@ pub async fn run(command: BucketCommand) -> Result<(), Failure> {
         BucketCommand::Show { bucket: BucketFlags { store, name }, json } => {
             let buckets = store.connect()?.bucket_summaries(&UsageScope::Bucket(name), ANSWER_WAIT).await?;
             let bucket = buckets.first().ok_or("the bucket has just been removed")?;
-            println!("{}", if json { serde_json::to_string(bucket)? } else { describe(bucket) });
+            outln!("{}", if json { serde_json::to_string(bucket)? } else { describe(bucket) });
             check_counted(&buckets)?;
         }
         BucketCommand::Set { bucket: BucketFlags { store, name }, versioning } => {
             store.connect()?.set_bucket_versioning(&name, versioning == "enabled", ANSWER_WAIT).await?;
-            println!("versioning of bucket {name} is {versioning}");
+            outln!("versioning of bucket {name} is {versioning}");
         }
         BucketCommand::Restore(flags) => bucket_restore::run(flags).await?,
         BucketCommand::Remove(BucketFlags { store, name }) => {
             store.connect()?.remove_bucket(&name, ANSWER_WAIT).await?;
-            println!("bucket {name} is removed");
+            outln!("bucket {name} is removed");
         }
     }
     Ok(())

@@ -53,32 +53,32 @@ pub async fn run(RestoreFlags { name, time, prefix, keep_new, mode, json, store 
     let observer = |event: RestoreEvent<'_>| match event {
         RestoreEvent::Key(key) if json => {
             let comma = if std::mem::replace(&mut locked(&ending).has_keys, true) { "," } else { "" };
-            print!("{comma}\n{}", serde_json::to_string(key).expect("text and numbers"));
+            out!("{comma}\n{}", serde_json::to_string(key).expect("text and numbers"));
         }
-        RestoreEvent::Key(key) => println!("{}", line(key)),
-        RestoreEvent::Progress(totals) => eprintln!("{} ...", summary(&totals, apply)),
+        RestoreEvent::Key(key) => outln!("{}", line(key)),
+        RestoreEvent::Progress(totals) => errln!("{} ...", summary(&totals, apply)),
         RestoreEvent::End(totals) => {
             locked(&ending).totals = totals;
             if !json {
-                println!("{}", summary(&totals, apply));
+                outln!("{}", summary(&totals, apply));
             }
         }
         _ => {}
     };
     if json {
-        print!("{{\"keys\":[");
+        out!("{{\"keys\":[");
     }
     let outcome = restore.run(&operator, node, &observer, served::interrupted()).await;
     let mut ending = locked(&ending);
     ending.error = outcome.as_ref().err().map(ToString::to_string);
     if json {
-        println!("\n],{}", serde_json::to_string(&*ending)?.trim_start_matches('{'));
+        outln!("\n],{}", serde_json::to_string(&*ending)?.trim_start_matches('{'));
     }
     outcome?;
     let RestoreTotals { unchanged, undeleted, reverted, hidden, .. } = ending.totals;
     match (unchanged, undeleted + reverted + hidden) {
         (0, 0) => return Err("no version has such a key, so there is nothing to restore: check the bucket and --prefix".into()),
-        (_, 1..) if !apply => eprintln!("Nothing was changed. To restore, repeat the command with --apply."),
+        (_, 1..) if !apply => errln!("Nothing was changed. To restore, repeat the command with --apply."),
         _ => {}
     }
     Ok(())

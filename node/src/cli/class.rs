@@ -92,11 +92,11 @@ impl ClassCommand {
                 let (classes, map) = (operator.classes(step_end()).await?, operator.placement().seeded_map(soon()).await?);
                 let cold: Vec<&str> = map.cold_tiers().into_iter().map(ClassName::as_str).collect();
                 if is_json {
-                    println!("{}", json(&ClassList { classes, cold_tiers: cold, survival: Survival::of_store(&map) }));
+                    outln!("{}", json(&ClassList { classes, cold_tiers: cold, survival: Survival::of_store(&map) }));
                 } else {
                     let own = classes.iter().filter(|class| class.like.is_none());
                     print_table(&HEADER, own.map(|class| cells(class, &map)).collect(), "There are no classes.");
-                    println!("{}", remarks(&classes, &map, &cold, operator.shared_disks(now() + DISKS_WAIT).await));
+                    outln!("{}", remarks(&classes, &map, &cold, operator.shared_disks(now() + DISKS_WAIT).await));
                 }
                 Ok(())
             }
@@ -125,12 +125,12 @@ impl SetFlags {
         lines.extend(operator.shared_disks(now() + DISKS_WAIT).await);
         tell(&in_map.side_effects());
         if operator.backups(soon()).await.is_ok_and(|list| list.backups.iter().any(|backup| backup.held_until_ms.is_some())) {
-            eprintln!(
+            errln!(
                 "Backups hold the old shards, so the drives need room for both schemes until the holds end: see `keepstone backup list`"
             );
         }
         if waits {
-            eprintln!("{}", amount(&change));
+            errln!("{}", amount(&change));
             follow(&operator, wait).await?;
         }
         lines.push(if waits { "all stored objects have the scheme of their class".to_owned() } else { amount(&change) });
@@ -156,7 +156,7 @@ async fn follow(operator: &Operator, wait: Duration) -> Result<(), Failure> {
             Err(error) => return Err(error.into()),
         };
         if line != last {
-            eprintln!("{line}");
+            errln!("{line}");
             last = line;
         }
         if since(begun) >= wait {

@@ -31,8 +31,8 @@ pub async fn run(ClockCommand::Accept { store, mode }: ClockCommand) -> Result<(
     let status = operator.placement().clock_status(soon()).await?;
     let clocks_ms =
         status.clocks_ms.ok_or("no majority of the root voters' clocks agrees: synchronize them, and see `keepstone status`")?;
-    println!("the clocks:   {}", format_time(clocks_ms));
-    println!("cluster time: {}", if status.cluster_ms == 0 { "not set".to_owned() } else { format_time(status.cluster_ms) });
+    outln!("the clocks:   {}", format_time(clocks_ms));
+    outln!("cluster time: {}", if status.cluster_ms == 0 { "not set".to_owned() } else { format_time(status.cluster_ms) });
     let catching_up = |from_ms: u64| {
         let gain = STEP_MS_MAX / 1000 / MARK_EVERY.as_secs() - 1;
         lasting(Duration::from_millis(clocks_ms.saturating_sub(from_ms) / gain))
@@ -40,32 +40,32 @@ pub async fn run(ClockCommand::Accept { store, mode }: ClockCommand) -> Result<(
     match (status.doubt, status.after_acceptance_ms()) {
         (None, _) => {
             if status.cluster_ms > 0 && clocks_ms.saturating_sub(status.cluster_ms) > STEP_MS_MAX {
-                println!("Cluster time catches up by itself, in about {}.", catching_up(status.cluster_ms));
+                outln!("Cluster time catches up by itself, in about {}.", catching_up(status.cluster_ms));
             }
             let idle = "there is nothing to accept: cluster time is not in doubt";
             if apply {
                 return Err(idle.into());
             }
-            println!("{idle}");
+            outln!("{idle}");
             return Ok(());
         }
         (_, None) => return Err("clocks before 2025 cannot be accepted: set them".into()),
         (Some(ClockDoubt::Ahead), _) => {
-            println!("Cluster time goes back to the clocks. No lock ends sooner, and open invitations end. Take a new backup afterwards.");
-            println!("Lifecycles count the days of objects anew that were written while it was ahead.");
-            println!("If the clocks are slow, those objects may later expire EARLY, and new default retentions are too short.");
+            outln!("Cluster time goes back to the clocks. No lock ends sooner, and open invitations end. Take a new backup afterwards.");
+            outln!("Lifecycles count the days of objects anew that were written while it was ahead.");
+            outln!("If the clocks are slow, those objects may later expire EARLY, and new default retentions are too short.");
         }
         (_, Some(next_ms)) => {
-            println!("Cluster time goes on from {}, and catches up in about {}.", format_time(next_ms), catching_up(next_ms));
-            println!("Locks and holds end as it passes their dates: if the clocks are wrong, they end EARLY.");
-            println!("Default retentions work at once. Lifecycles count the days of all objects anew.");
+            outln!("Cluster time goes on from {}, and catches up in about {}.", format_time(next_ms), catching_up(next_ms));
+            outln!("Locks and holds end as it passes their dates: if the clocks are wrong, they end EARLY.");
+            outln!("Default retentions work at once. Lifecycles count the days of all objects anew.");
         }
     }
     if apply {
         operator.placement().accept_clock(&status, soon()).await?;
-        println!("the clocks are accepted");
+        outln!("the clocks are accepted");
     } else {
-        println!("nothing was changed. If the clocks are right, repeat the command with --apply");
+        outln!("nothing was changed. If the clocks are right, repeat the command with --apply");
     }
     Ok(())
 }

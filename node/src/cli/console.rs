@@ -19,10 +19,10 @@ pub async fn run(flags: Flags) -> Result<(), Failure> {
     let link = Operator::at(contacts).console_link(node, flags.scope, &author::name(), soon()).await;
     let link = link.map_err(|why| format!("{why}. Start node {node}, or run this command on another node"))?;
     let link = link.ok_or_else(|| format!("the admin port of node {node} is off: see `[admin] listen`, or --admin of `keepstone up`"))?;
-    println!("{link}");
-    eprintln!("Open this link in a browser. It logs in with the scope {} for an hour, so keep it private.", flags.scope.name());
+    outln!("{link}");
+    errln!("Open this link in a browser. It logs in with the scope {} for an hour, so keep it private.", flags.scope.name());
     if let Some((port, _)) = link.strip_prefix("http://127.0.0.1:").and_then(|rest| rest.split_once('/')) {
-        eprintln!("From another machine, first run `ssh -L {port}:127.0.0.1:{port} THIS_HOST` there.");
+        errln!("From another machine, first run `ssh -L {port}:127.0.0.1:{port} THIS_HOST` there.");
     }
     Ok(())
 }

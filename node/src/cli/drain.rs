@@ -99,16 +99,16 @@ pub fn step_end() -> Instant {
 
 /// Prints the side effects of a change at once, before the command waits.
 pub fn tell(side_effects: &[String]) {
-    side_effects.iter().for_each(|line| eprintln!("keepstone: {line}"));
+    side_effects.iter().for_each(|line| errln!("keepstone: {line}"));
 }
 
 impl ChangeFlags {
     /// Prints a result, as `text` or as the object `answer`.
     pub fn print(&self, text: &str, answer: impl Serialize) {
         match (self.json, self.dry_run) {
-            (true, _) => println!("{}", json(&ChangeAnswer { answer, dry_run: self.dry_run })),
-            (false, true) => println!("dry run, nothing was changed. Otherwise: {text}"),
-            (false, false) => println!("{text}"),
+            (true, _) => outln!("{}", json(&ChangeAnswer { answer, dry_run: self.dry_run })),
+            (false, true) => outln!("dry run, nothing was changed. Otherwise: {text}"),
+            (false, false) => outln!("{text}"),
         }
     }
 }
@@ -123,7 +123,7 @@ impl DrainFlags {
         } else if flags.dry_run || self.no_wait {
             ("draining", format!("{hardware} is draining, which adds {} to what has to move", size(change.moving_bytes)))
         } else {
-            eprintln!("{hardware} is draining. The drain goes on if you interrupt this command");
+            errln!("{hardware} is draining. The drain goes on if you interrupt this command");
             let mut progress = DrainProgress::new(&hardware, self.wait);
             loop {
                 match operator.remainder(&hardware, step_end()).await {
@@ -209,9 +209,9 @@ impl DrainProgress<'_> {
             Err(error) => return Err(error.into()),
         };
         if line != self.last {
-            eprintln!("{line}{}", estimate.map_or(String::new(), |time| format!("; about {} left", lasting(time))));
+            errln!("{line}{}", estimate.map_or(String::new(), |time| format!("; about {} left", lasting(time))));
         }
-        reasons.difference(&self.reasons).for_each(|reason| eprintln!("  {reason}"));
+        reasons.difference(&self.reasons).for_each(|reason| errln!("  {reason}"));
         (self.last, self.reasons) = (line, reasons);
         if since(self.begun) >= self.wait {
             return Err(format!("{} is not empty yet, so do not wipe it. The work goes on: repeat this command", self.hardware).into());

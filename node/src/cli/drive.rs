@@ -130,10 +130,10 @@ async fn wait_for(folder: &Path, device: u64, wait: Duration) -> Result<(), Stri
         if answer.is_none() {
             let left = left_to_rebuild(folder, device)?;
             if std::mem::take(&mut silent) {
-                println!("{}: the drive is replaced", folder.display());
+                outln!("{}: the drive is replaced", folder.display());
             }
             let Some(left) = left else {
-                println!("the rebuild is complete");
+                outln!("the rebuild is complete");
                 return Ok(());
             };
             if let Some(lost) = left.strip_prefix(LOST) {
@@ -141,10 +141,10 @@ async fn wait_for(folder: &Path, device: u64, wait: Duration) -> Result<(), Stri
                 return Err(format!("the rebuild has ended, but there are {}", lost.trim()));
             }
             for line in progress.news(&left) {
-                println!("{line}");
+                outln!("{line}");
             }
         } else if let Some(line) = watch.news() {
-            println!("{line}");
+            outln!("{line}");
         }
         sleep(LOOK).await;
     }
@@ -238,7 +238,7 @@ mod tests {
     fn a_request_of_root_belongs_to_the_owner_of_its_folder() {
         let folder = tempfile::tempdir().unwrap();
         if std::os::unix::fs::chown(folder.path(), Some(65_534), None).is_err() {
-            return eprintln!("SKIPPED TEST a_request_of_root_belongs_to_the_owner_of_its_folder: it needs root");
+            return errln!("SKIPPED TEST a_request_of_root_belongs_to_the_owner_of_its_folder: it needs root");
         }
         let request = folder.path().join(drive::REQUEST);
         fs::write(&request, "an earlier one").unwrap();

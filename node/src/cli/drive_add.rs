@@ -113,7 +113,7 @@ impl Add {
             .into());
         }
         if let Some(warning) = folders.missing_mount(&folder) {
-            eprintln!("keepstone: {warning}");
+            errln!("keepstone: {warning}");
         }
         if !self.dry_run {
             files::write_synced(&path, &request.encode())?;
@@ -136,7 +136,7 @@ impl Add {
                 return Err(why.trim().to_owned());
             }
             if let Some(line) = watch.news() {
-                eprintln!("{line}");
+                errln!("{line}");
             }
             if since(begun) >= self.wait {
                 let (node, request) = (folders.node, request.display());
@@ -153,10 +153,10 @@ impl Add {
         let (state, holds, waiting) = (drive.state.to_string(), drive.holds.to_string(), map.waiting_advice());
         if self.json {
             let drive = AddedDrive { id: drive.id, node: drive.node, state, holds, media: drive.media.clone() };
-            println!("{}", json(&AdditionAnswer { changed, drive, waiting }));
+            outln!("{}", json(&AdditionAnswer { changed, drive, waiting }));
         } else {
-            println!("{drive} {what} (state: {}, holds: {holds})", state_word(drive));
-            waiting.into_iter().for_each(|advice| println!("{advice}"));
+            outln!("{drive} {what} (state: {}, holds: {holds})", state_word(drive));
+            waiting.into_iter().for_each(|advice| outln!("{advice}"));
         }
     }
 }

@@ -22,20 +22,20 @@ impl Failover {
     pub async fn run(self) -> Result<(), Failure> {
         let operator =
             self.store.connect().map_err(|error| format!("{error}\nA failover needs a running node. It starts without a quorum."))?;
-        println!("checking which drive holds all metadata");
+        outln!("checking which drive holds all metadata");
         let mut has_acted = false;
         let report = |line: &str| {
             has_acted = true;
-            println!("{line}");
+            outln!("{line}");
         };
         operator.fail_over(self.unchecked, report).await?;
         if !has_acted {
-            println!("all metadata groups answer, so there is nothing to do. If writes fail, `keepstone status` says why");
+            outln!("all metadata groups answer, so there is nothing to do. If writes fail, `keepstone status` says why");
             return Ok(());
         }
-        println!("the store serves again");
-        println!("the metadata is now on ONE drive. Until a second drive works, objects above 8 KiB need `single_copy_writes`");
-        println!("bring the other drive back and restart its node, or swap its disk and run `keepstone drive replace FOLDER`");
+        outln!("the store serves again");
+        outln!("the metadata is now on ONE drive. Until a second drive works, objects above 8 KiB need `single_copy_writes`");
+        outln!("bring the other drive back and restart its node, or swap its disk and run `keepstone drive replace FOLDER`");
         Ok(())
     }
 }

@@ -24,10 +24,10 @@ pub async fn run(flags: Flags) -> Result<(), Failure> {
         return Err("no node reports on its drives: see `keepstone status`".into());
     }
     if flags.json {
-        println!("{}", list::json_list("drives", &drives));
+        outln!("{}", list::json_list("drives", &drives));
         return Ok(());
     }
-    println!("{}", list::aligned(&HEADINGS, drives.iter().map(row).collect()).join("\n"));
+    outln!("{}", list::aligned(&HEADINGS, drives.iter().map(row).collect()).join("\n"));
     Ok(())
 }
 

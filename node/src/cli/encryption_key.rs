@@ -63,25 +63,23 @@ pub async fn run(command: EncryptionKeyCommand) -> Result<(), Failure> {
     match command {
         EncryptionKeyCommand::Create { name, store } => {
             let is_new = store.connect()?.create_key(&name, soon()).await?;
-            println!("encryption key {name} {}", if is_new { "is created" } else { "exists already" });
-            eprintln!("{BACK_UP}");
+            outln!("encryption key {name} {}", if is_new { "is created" } else { "exists already" });
+            errln!("{BACK_UP}");
         }
         EncryptionKeyCommand::List(flags) => list(&flags).await?,
         EncryptionKeyCommand::Rotate { name, store } => {
             store.connect()?.rotate_key(&name, soon()).await?;
-            println!("key {name} has a new generation; `keepstone encryption-key retire {name}` moves existing objects to it");
+            outln!("key {name} has a new generation; `keepstone encryption-key retire {name}` moves existing objects to it");
         }
         EncryptionKeyCommand::Retire { name, store } => {
             let rewrapped = store.connect()?.retire_key(&name).await?;
-            println!("nothing is under a former generation of key {name}; versions and uploads rewrapped: {rewrapped}");
+            outln!("nothing is under a former generation of key {name}; versions and uploads rewrapped: {rewrapped}");
         }
         EncryptionKeyCommand::Export { store } => export(&store).await?,
         EncryptionKeyCommand::Adopt { lost, store } => {
             store.connect()?.adopt_store_secret(lost, soon()).await?;
-            println!("the store uses the configured secret; give each access key a new secret key with `keepstone access-key rotate`");
-            eprintln!(
-                "Objects under the lost secret cannot be read. Run `keepstone encryption-key retire NAME` for each key: it lists them"
-            );
+            outln!("the store uses the configured secret; give each access key a new secret key with `keepstone access-key rotate`");
+            errln!("Objects under the lost secret cannot be read. Run `keepstone encryption-key retire NAME` for each key: it lists them");
         }
     }
     Ok(())
@@ -102,7 +100,7 @@ async fn list(flags: &ListFlags) -> Result<(), Failure> {
     let rows = ring.keys.into_iter().map(|(name, key)| EncryptionKeyRow::new(name, &key));
     flags.print(&Vec::from_iter(rows));
     if let Some(fingerprint) = ring.fingerprint {
-        eprintln!("the store secret has the fingerprint {fingerprint}");
+        errln!("the store secret has the fingerprint {fingerprint}");
     }
     Ok(())
 }
@@ -112,13 +110,13 @@ async fn export(store: &StoreFlags) -> Result<(), Failure> {
     let operator = store.connect()?;
     operator.check_store_secret(soon()).await?;
     if operator.key_ring(soon()).await?.fingerprint.is_none() {
-        eprintln!("The store has recorded no fingerprint yet, so this secret is unchecked. Export it again once a key exists");
+        errln!("The store has recorded no fingerprint yet, so this secret is unchecked. Export it again once a key exists");
     }
     let secrets = match &store.config {
         Some(config) => files::read_node_config(config)?.secrets,
         None => data_folder::running_on(&store.data)?.1,
     };
-    println!("{}", hex::encode(&secrets.store.0));
-    eprintln!("This is the store secret of the cluster with the id {}. Keep both on another machine", operator.founded().map.cluster);
+    outln!("{}", hex::encode(&secrets.store.0));
+    errln!("This is the store secret of the cluster with the id {}. Keep both on another machine", operator.founded().map.cluster);
     Ok(())
 }

@@ -167,7 +167,7 @@ impl RemoteCall {
         let head = head.header(header::AUTHORIZATION, format!("Bearer {}", self.token)).body(())?;
         let remark = async {
             sleep(REMARK_AFTER).await;
-            eprintln!("keepstone: waiting for {url}");
+            errln!("keepstone: waiting for {url}");
             std::future::pending::<std::convert::Infallible>().await
         };
         let answer = runtime::select! {
@@ -199,7 +199,7 @@ impl RemoteCall {
                     continue;
                 }
                 match serde_json::from_slice(&std::mem::take(&mut line)).map_err(|_| "a line cannot be read".to_owned())? {
-                    CommandEvent::Stdout(text) => print!("{text}"),
+                    CommandEvent::Stdout(text) => out!("{text}"),
                     CommandEvent::Stderr(text) => output::to_stderr(format_args!("{text}")),
                     CommandEvent::Done => return Ok(Ok(())),
                     CommandEvent::Failed(why) => return Ok(Err(why)),

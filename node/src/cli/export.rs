@@ -125,7 +125,7 @@ fn open_drives(paths: &BTreeSet<PathBuf>) -> Result<Vec<Arc<dyn Disk>>, String> 
             Ok(disk) => drives.push(disk),
             Err((Some(Reason::InUse), _)) => return Err(format!("{} is in use: stop its node first", path.display())),
             Err((Some(Reason::PermissionDenied), error)) => return Err(format!("{error}. Run this as the node's user, or as root")),
-            Err((_, error)) => eprintln!("note: going on without {error}"),
+            Err((_, error)) => errln!("note: going on without {error}"),
         }
     }
     Ok(drives)
@@ -156,7 +156,7 @@ async fn print_progress(progress: ExportProgress) {
         sleep(PROGRESS_EVERY).await;
         let (step, report) = progress.now();
         let rate = (report.bytes - bytes) as f64 / since(began).as_secs_f64();
-        eprintln!("{step}: {}, {}/s", amounts(&report), size(rate as u64));
+        errln!("{step}: {}, {}/s", amounts(&report), size(rate as u64));
         bytes = report.bytes;
     }
 }
@@ -168,18 +168,18 @@ fn amounts(report: &ExportReport) -> String {
 }
 
 fn print_report(report: &ExportReport, flags: &Flags) -> Result<(), Failure> {
-    report.remarks.iter().take(PRINTED_MAX).for_each(|remark| eprintln!("note: {remark}"));
+    report.remarks.iter().take(PRINTED_MAX).for_each(|remark| errln!("note: {remark}"));
     if report.older_versions > 0 {
-        eprintln!("note: {} left out; --versions writes them", count(report.older_versions, "older version"));
+        errln!("note: {} left out; --versions writes them", count(report.older_versions, "older version"));
     }
     if report.uploads > 0 {
-        eprintln!("note: {} left out", count(report.uploads, "unfinished multipart upload"));
+        errln!("note: {} left out", count(report.uploads, "unfinished multipart upload"));
     }
     if let Some(newest) = report.newest_ms.map(remote::format_time) {
-        eprintln!("note: the newest object on these drives is from {newest}. If you expect later ones, the drives may be old snapshots");
+        errln!("note: the newest object on these drives is from {newest}. If you expect later ones, the drives may be old snapshots");
     }
-    report.doubts.iter().take(PRINTED_MAX).for_each(|doubt| eprintln!("WARNING: {doubt}"));
-    println!(
+    report.doubts.iter().take(PRINTED_MAX).for_each(|doubt| errln!("WARNING: {doubt}"));
+    outln!(
         "{}",
         if flags.json { output::json(&tree::Summary::of(report)) } else { format!("{}: {}", flags.to.display(), amounts(report)) }
     );

@@ -28,7 +28,7 @@ pub async fn run(Flags { address, live }: Flags) -> Result<(), Failure> {
     let answer = runtime::time::timeout(WAIT, fetch_status(address, question)).await.unwrap_or_else(|_| Err("timed out".into()));
     let fault = match answer {
         Ok(StatusCode::OK) => {
-            println!("{question}");
+            outln!("{question}");
             return Ok(());
         }
         Ok(StatusCode::SERVICE_UNAVAILABLE) => format!("the node at {address} runs, but cannot serve objects. `keepstone status` says why"),

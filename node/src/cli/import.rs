@@ -62,28 +62,24 @@ pub async fn run(Flags { url, source, bucket, account, options, accept, json, st
     let buckets = bucket.into_iter().chain(location.bucket).collect();
     let import = Import { source, origin: location.origin, buckets, node, account, options, observer };
     if json {
-        print!("{{\"dry_run\":{},\"findings\":[", options.dry_run);
+        out!("{{\"dry_run\":{},\"findings\":[", options.dry_run);
     }
-    let accepted = AcceptedGaps::new(accept, |remark| eprintln!("{remark}"));
+    let accepted = AcceptedGaps::new(accept, |remark| errln!("{remark}"));
     let outcome = import.run_accepting(&operator, &accepted, async { _ = runtime::process::stop_requested().await }).await;
     let reports = std::mem::take(&mut printer.lock().expect("printing does not panic").reports);
     if json {
-        println!(
-            "\n],\"buckets\":{},\"error\":{}}}",
-            output::json(&reports),
-            output::json(&outcome.as_ref().err().map(ToString::to_string))
-        );
+        outln!("\n],\"buckets\":{},\"error\":{}}}", output::json(&reports), output::json(&outcome.as_ref().err().map(ToString::to_string)));
     }
     outcome?;
     if !options.delete && reports.iter().any(|report| report.gone_from_source > 0 && !report.finished) {
-        eprintln!("Versions that are gone from the source stay here. --delete removes them.");
+        errln!("Versions that are gone from the source stay here. --delete removes them.");
     }
     if !options.dry_run && !options.finish && reports.iter().any(|report| !report.finished && report.failed == 0) {
-        eprintln!("When the source's writers have stopped, run this command with --finish. That also brings lifecycle rules and policies.");
+        errln!("When the source's writers have stopped, run this command with --finish. That also brings lifecycle rules and policies.");
     }
     let is_whole = reports.iter().all(|report| report.finished && report.left_out + report.failed == 0);
     if options.finish && is_whole && !reports.is_empty() {
-        eprintln!("Check your applications before you erase the source.");
+        errln!("Check your applications before you erase the source.");
     }
     match reports.iter().fold((0, 0), |(left_out, failed), report| (left_out + report.left_out, failed + report.failed)) {
         (0, 0) => Ok(()),
@@ -95,13 +91,13 @@ impl ImportPrinter {
     fn print(&mut self, event: ImportEvent<'_>) {
         match event {
             ImportEvent::Finding(finding) if self.json => {
-                print!("{}\n{}", if std::mem::replace(&mut self.has_findings, true) { "," } else { "" }, output::json(&finding));
+                out!("{}\n{}", if std::mem::replace(&mut self.has_findings, true) { "," } else { "" }, output::json(&finding));
             }
-            ImportEvent::Finding(finding) => println!("{finding}"),
-            ImportEvent::Progress(report) => eprintln!("{} ...", self.line(report)),
+            ImportEvent::Finding(finding) => outln!("{finding}"),
+            ImportEvent::Progress(report) => errln!("{} ...", self.line(report)),
             ImportEvent::Done(report) => {
                 if !self.json {
-                    println!("{}{}", self.line(report), if report.finished { "; its import is finished" } else { "" });
+                    outln!("{}{}", self.line(report), if report.finished { "; its import is finished" } else { "" });
                 }
                 self.reports.push(report.clone());
             }

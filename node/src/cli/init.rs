@@ -70,7 +70,7 @@ pub fn run(init: &Init) -> Result<(), Failure> {
         setup.finish(COMMAND, &folders, &Repair::default(), &BTreeMap::new())?;
     }
     for warning in folders.disk_warnings() {
-        eprintln!("keepstone: {warning}");
+        errln!("keepstone: {warning}");
     }
     init.report(&bootstrap);
     Ok(())

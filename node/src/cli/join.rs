@@ -115,13 +115,13 @@ impl Invite {
             (Some(token.encode()), token.addresses)
         };
         match token {
-            token if is_json => println!("{}", json(&InvitationAnswer { token, zone, uses, minutes, addresses })),
-            None => println!("no invitation was made; one would lead to {}", addresses.join(", ")),
+            token if is_json => outln!("{}", json(&InvitationAnswer { token, zone, uses, minutes, addresses })),
+            None => outln!("no invitation was made; one would lead to {}", addresses.join(", ")),
             Some(token) => {
-                println!("{token}");
-                eprintln!("Keep this secret. It admits {} within {}. There, run:", count(uses.into(), "machine"), lasting(lifetime));
+                outln!("{token}");
+                errln!("Keep this secret. It admits {} within {}. There, run:", count(uses.into(), "machine"), lasting(lifetime));
                 let command = if adopt.is_some() { "adopt --token-file FILE" } else { "join --token-file FILE --address HOST:7100" };
-                eprintln!("  keepstone node {command} FOLDER...");
+                errln!("  keepstone node {command} FOLDER...");
             }
         }
         Ok(())
@@ -149,7 +149,7 @@ impl Join {
         setup::check_empty(&folders)?;
         let token = read_token(&self.token_file)?;
         for warning in folders.disk_warnings() {
-            eprintln!("keepstone: {warning}");
+            errln!("keepstone: {warning}");
         }
         let listen = setup.rpc_listen.or_else(|| node::discovery::default_listen(&setup.address)).expect("the address was checked");
         let zone = self.witness.then(|| WITNESS_ZONE.to_owned()).or_else(|| self.zone.clone());

@@ -33,7 +33,7 @@ impl ListFlags {
     /// Prints `items` as a table, or as one JSON object.
     pub fn print<T: Listed>(&self, items: &[T]) {
         match self.json {
-            true => println!("{}", json_list(T::KEY, items)),
+            true => outln!("{}", json_list(T::KEY, items)),
             false => print_table(T::HEADER, items.iter().map(T::cells).collect(), T::NONE),
         }
     }
@@ -47,11 +47,11 @@ pub fn json_list<T: Serialize>(key: &str, items: &[T]) -> String {
 /// Prints the table, or the remark `none` if it has no rows.
 pub fn print_table(header: &[&str], rows: Vec<Vec<String>>, none: &str) {
     if rows.is_empty() {
-        return eprintln!("{none}");
+        return errln!("{none}");
     }
     let lines = aligned(header, rows);
-    eprintln!("{}", lines[0]);
-    println!("{}", lines[1..].join("\n"));
+    errln!("{}", lines[0]);
+    outln!("{}", lines[1..].join("\n"));
 }
 
 /// The header and the rows as lines, in columns. An empty cell shows a dash.

@@ -99,7 +99,7 @@ async fn list_lost(store: &StoreFlags, json: bool) -> Result<(), Failure> {
                 (false, true) => ("away", &mut tally.moved),
             };
             *number += 1;
-            println!("{}", line(state, &buckets.of(object.bucket), &object, json));
+            outln!("{}", line(state, &buckets.of(object.bucket), &object, json));
         }
     };
     inventory.list_losses(found).await;
@@ -107,17 +107,17 @@ async fn list_lost(store: &StoreFlags, json: bool) -> Result<(), Failure> {
     tally.is_final = forgotten.is_empty();
     unchecked.extend(forgotten);
     if tally.lost > 0 && !operator.request_loss_search(soon()).await {
-        eprintln!("No node took note of the lost objects, so `keepstone status` may not show them yet.");
+        errln!("No node took note of the lost objects, so `keepstone status` may not show them yet.");
     }
     let Tally { lost, on_absent_drives, moved, .. } = tally;
     if json {
         let summary = LossSummary { lost, away: on_absent_drives + moved, not_checked: &unchecked };
-        println!("{}", output::json(&LossLine::Last { summary }));
+        outln!("{}", output::json(&LossLine::Last { summary }));
     } else {
-        unchecked.iter().for_each(|what| println!("NOT CHECKED: {what}"));
+        unchecked.iter().for_each(|what| outln!("NOT CHECKED: {what}"));
         let moved = if moved > 0 { format!(", {moved} whose data may have moved") } else { String::new() };
         let more = if unchecked.is_empty() { "" } else { "; more may be lost in what was not checked" };
-        println!("{} lost, {on_absent_drives} on drives that are away{moved}{more}", count(lost, "object"));
+        outln!("{} lost, {on_absent_drives} on drives that are away{moved}{more}", count(lost, "object"));
     }
     match tally.advice() {
         Some(advice) => Err(advice.into()),
@@ -189,8 +189,8 @@ async fn list_outdated(operator: &Operator, inventory: &repair::Inventory, bucke
     for (home, key) in operator.keys_of(&inventory.list_orphans().await.map_err(|error| error.to_string())?).await? {
         let bucket = buckets.of(home.bucket);
         match json {
-            true => println!("{}", output::json(&LossLine::Outdated { state: "outdated", bucket: &bucket, key: &key })),
-            false => println!("outdated {bucket} {key:?}: a later write of this key may be lost"),
+            true => outln!("{}", output::json(&LossLine::Outdated { state: "outdated", bucket: &bucket, key: &key })),
+            false => outln!("outdated {bucket} {key:?}: a later write of this key may be lost"),
         }
     }
     Ok(())

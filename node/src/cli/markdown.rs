@@ -56,7 +56,7 @@ pub fn run(mut keepstone: Command) -> Result<(), Failure> {
             }
         }
     }
-    print!("{page}");
+    out!("{page}");
     Ok(())
 }
 

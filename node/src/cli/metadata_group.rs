@@ -95,9 +95,9 @@ pub async fn run(command: GroupCommand) -> Result<(), Failure> {
 async fn group_status(ListFlags { store, json }: ListFlags) -> Result<(), Failure> {
     let status = store.find().await?.status(soon()).await?;
     if json {
-        println!("{}", json_list("groups", &Vec::from_iter(status.groups.into_iter().map(GroupRow::from))));
+        outln!("{}", json_list("groups", &Vec::from_iter(status.groups.into_iter().map(GroupRow::from))));
     } else {
-        print!("{status}");
+        out!("{status}");
     }
     Ok(())
 }
@@ -107,9 +107,9 @@ async fn replace_drive(store: &StoreFlags, drive: DriveId, wait: Duration) -> Re
     let until = now() + wait;
     operator.lose_drive(drive, soon()).await?;
     let progress = |left, obstacle: Option<&str>| {
-        println!("drive {drive}: {} left to replace", count(left as u64, "replica"));
+        outln!("drive {drive}: {} left to replace", count(left as u64, "replica"));
         if let Some(obstacle) = obstacle {
-            println!("waiting: {obstacle}");
+            outln!("waiting: {obstacle}");
         }
     };
     Ok(operator.follow_replacement(drive, progress, until).await?)
@@ -117,35 +117,35 @@ async fn replace_drive(store: &StoreFlags, drive: DriveId, wait: Duration) -> Re
 
 fn inspect_groups(paths: &[PathBuf]) -> Result<(), Failure> {
     let (surveys, unreadable) = node::survey::survey(&drives_at(paths, runtime::disk::open_folder)?);
-    surveys.iter().for_each(|survey| print!("{survey}"));
-    unreadable.iter().for_each(|reason| println!("{reason}"));
-    println!("other drives may hold newer replicas: inspect all readable drives together before you decide");
+    surveys.iter().for_each(|survey| out!("{survey}"));
+    unreadable.iter().for_each(|reason| outln!("{reason}"));
+    outln!("other drives may hold newer replicas: inspect all readable drives together before you decide");
     Ok(())
 }
 
 fn recover_group(group: GroupId, wish: &recover::RecoveryRequest, apply: bool, paths: &[PathBuf]) -> Result<(), Failure> {
     let drives = drives_at(paths, runtime::disk::open_folder)?;
     let (surveys, unreadable) = node::survey::survey(&drives);
-    unreadable.iter().for_each(|reason| println!("{reason}"));
+    unreadable.iter().for_each(|reason| outln!("{reason}"));
     let survey = surveys.into_iter().find(|survey| survey.group == group).ok_or(recover::Refusal::Nothing)?;
-    print!("{survey}");
+    out!("{survey}");
     let plan = recover::plan(&survey, wish, runtime::time::wall_ms() / 1000, runtime::entropy::u64())?;
-    print!("{plan}");
+    out!("{plan}");
     if !apply {
-        println!("nothing was changed; add --apply to recover the group");
+        outln!("nothing was changed; add --apply to recover the group");
         return Ok(());
     }
     let done = recover::carry_out(&plan, &drives, &settings::ConsensusSettings::default())?;
     let to = plan.refounding.whole_to;
     let new = done.members.voters.first().map_or(ReplicaId(0), |voter| voter.replica);
-    println!(
+    outln!(
         "group {group} is recovered as replica {new} on {}, with all entries to {to}: start its node; the root group will add voters",
         plan.label
     );
-    println!(
+    outln!(
         "see `keepstone metadata-group status`; for each lost drive, run: keepstone metadata-group replace --config FILE --drive NUMBER"
     );
-    println!("if it gets a new disk, run `keepstone drive replace FOLDER` instead; at the end, run `keepstone metadata-group confirm`");
+    outln!("if it gets a new disk, run `keepstone drive replace FOLDER` instead; at the end, run `keepstone metadata-group confirm`");
     Ok(())
 }
 

@@ -51,15 +51,15 @@ pub async fn run(
         started = node::Node::start_configured(settings, slots, local, config.mirror.options(config.leniency.options())) => started?,
     };
     if let Some(url) = running.serve_admin(admin).await.map_err(|error| format!("{error}; see `[admin]` in the node's file"))?.url() {
-        println!("node {node} has its console at {url}; `keepstone console` prints a link that logs in");
+        outln!("node {node} has its console at {url}; `keepstone console` prints a link that logs in");
     }
-    let tell_metrics = |address| println!("node {node} serves metrics at http://{address}/metrics");
+    let tell_metrics = |address| outln!("node {node} serves metrics at http://{address}/metrics");
     let told = running.metrics_address();
     told.into_iter().for_each(tell_metrics);
-    println!("node {node} runs; waiting for a quorum of the root group");
+    outln!("node {node} runs; waiting for a quorum of the root group");
     let lacks_a_drive = !running.refused().is_empty() || !running.without_replicas().is_empty();
     if lacks_a_drive && running.map_note().is_some_and(|note| note.map.head.voters == 2) {
-        println!(
+        outln!(
             "a drive is out of service, and the metadata is on two. If S3 does not start in two minutes, run `keepstone drive failover`"
         );
     }
@@ -68,9 +68,9 @@ pub async fn run(
         let endpoint = running.ready().await.map_err(|error| format!("{error}; see `[s3]` in the node's configuration file"))?;
         if let Some(website) = &config.file.website {
             let address = running.serve_websites(website).await.map_err(|error| format!("{error}; see `[website]` in the node's file"))?;
-            println!("node {node} serves websites at {scheme}://{address}");
+            outln!("node {node} serves websites at {scheme}://{address}");
         }
-        println!("node {node} serves S3 at {scheme}://{endpoint}");
+        outln!("node {node} serves S3 at {scheme}://{endpoint}");
         running.metrics_address().filter(|_| told.is_none()).into_iter().for_each(tell_metrics);
         if let Some(founded) = running.region().filter(|founded| *founded != configured) {
             journal::say(

@@ -67,7 +67,7 @@ pub async fn run(command: ProviderCommand) -> Result<(), Failure> {
                 refuse_if_operators_come_from(&operator, &account.to_string(), &issuer).await?;
             }
             let arn = operator.put_provider(account, &issuer, audience, keys, soon()).await?;
-            println!("{arn}");
+            outln!("{arn}");
         }
         ProviderCommand::List(flags) => {
             flags.print(&Vec::from_iter(flags.store.connect()?.providers(soon()).await?.iter().map(ProviderWithKeys::of)));
@@ -75,7 +75,7 @@ pub async fn run(command: ProviderCommand) -> Result<(), Failure> {
         ProviderCommand::Remove(ProviderFlags { store, issuer, account }) => {
             let (operator, account) = store.connect_to_account(account.as_deref()).await?;
             operator.remove_provider(account, &issuer, soon()).await?;
-            println!("provider {issuer} is removed: within {IN_FORCE_S} s every node will refuse its sessions");
+            outln!("provider {issuer} is removed: within {IN_FORCE_S} s every node will refuse its sessions");
         }
     }
     Ok(())
@@ -122,8 +122,8 @@ impl Listed for ProviderWithKeys {
 pub fn print_all(providers: &[ListedProvider]) {
     for ListedProvider { arn, provider } in providers {
         let source = provider.source.as_ref().map_or("a file", |source| &source.url);
-        println!("{arn}\n  issuer {}\n  audiences {}", provider.issuer, provider.audiences.join(", "));
-        println!("  keys {}, from {source}", provider.keys.count());
+        outln!("{arn}\n  issuer {}\n  audiences {}", provider.issuer, provider.audiences.join(", "));
+        outln!("  keys {}, from {source}", provider.keys.count());
     }
 }
 

@@ -40,6 +40,6 @@ pub async fn run(flags: Flags) -> Result<(), Failure> {
         }),
         (Err(reasons), true) => json(&StopAnswer::No { ok: false, reasons }),
     };
-    println!("{text}");
+    outln!("{text}");
     answer.map(drop).map_err(|_| "not ok to stop".into())
 }

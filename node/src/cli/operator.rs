@@ -62,7 +62,7 @@ pub async fn run(command: OperatorCommand) -> Result<(), Failure> {
         }
         OperatorCommand::Remove { store, name } => {
             store.connect()?.remove_login(&name, soon()).await?;
-            println!("operator {name} is removed: within {IN_FORCE_S} s every node will refuse its sessions");
+            outln!("operator {name} is removed: within {IN_FORCE_S} s every node will refuse its sessions");
         }
     }
     Ok(())
@@ -76,10 +76,10 @@ impl LoginFlags {
 
     fn report(&self, password: &str, state: &str) {
         if self.password_file.is_none() {
-            println!("{password}");
-            eprintln!("This password is shown only once.");
+            outln!("{password}");
+            errln!("This password is shown only once.");
         }
-        eprintln!("Operator {} {state}.", self.name);
+        errln!("Operator {} {state}.", self.name);
     }
 }
 
@@ -96,6 +96,6 @@ impl Listed for ListedLogin {
 /// For a review of permissions: prints one line for each login.
 pub fn print_all(logins: &[ListedLogin]) {
     for login in logins {
-        println!("{}  {} operator  password set {}", login.name, login.scope.name(), format_iso(login.password_set_ms));
+        outln!("{}  {} operator  password set {}", login.name, login.scope.name(), format_iso(login.password_set_ms));
     }
 }

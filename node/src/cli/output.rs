@@ -12,15 +12,15 @@ use std::sync::OnceLock;
 static CLOSED: OnceLock<()> = OnceLock::new();
 static FAILED: OnceLock<String> = OnceLock::new();
 
-macro_rules! print {
+macro_rules! out {
     ($($text:tt)*) => { $crate::cli::output::to_stdout(format_args!($($text)*)) };
 }
 
-macro_rules! println {
+macro_rules! outln {
     ($($text:tt)*) => { $crate::cli::output::to_stdout(format_args!("{}\n", format_args!($($text)*))) };
 }
 
-macro_rules! eprintln {
+macro_rules! errln {
     ($($text:tt)*) => { $crate::cli::output::to_stderr(format_args!("{}\n", format_args!($($text)*))) };
 }
 

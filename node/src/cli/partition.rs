@@ -77,7 +77,7 @@ async fn list(ListFlags { store, json }: ListFlags, shows_ranges: bool) -> Resul
         ListedPartition { row, above }
     });
     if json {
-        println!("{}", json_list("partitions", &Vec::from_iter(listed)));
+        outln!("{}", json_list("partitions", &Vec::from_iter(listed)));
     } else {
         let columns = HEADER.len() - usize::from(!shows_ranges);
         print_table(&HEADER[..columns], listed.map(|listed| cells(listed)[..columns].to_vec()).collect(), "There are no partitions.");
@@ -101,10 +101,10 @@ fn cells(ListedPartition { row, above }: ListedPartition) -> [String; 6] {
 
 async fn split(store: &StoreFlags, partition: GroupId, wait: Duration, is_json: bool) -> Result<(), Failure> {
     let operator = store.find_to_watch().await?;
-    let done = operator.split_partition(partition, |text| eprintln!("partition {partition}: {text}"), now() + wait).await?;
+    let done = operator.split_partition(partition, |text| errln!("partition {partition}: {text}"), now() + wait).await?;
     match is_json {
-        true => println!("{}", json(&done)),
-        false => println!("partition {partition} is split: {}", done.text),
+        true => outln!("{}", json(&done)),
+        false => outln!("partition {partition} is split: {}", done.text),
     }
     Ok(())
 }

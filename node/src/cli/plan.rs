@@ -72,9 +72,9 @@ pub fn run(flags: &Flags) -> Result<(), Failure> {
     speeds.link_bits_per_s = flags.link_rate.or(is_guessed.then_some(LINK_BITS_PER_S));
     let sizing = ClusterPlan::new(hardware, speeds, assumptions, flags.scheme)?;
     if flags.json {
-        println!("{}", serde_json::to_string(&sizing)?);
+        outln!("{}", serde_json::to_string(&sizing)?);
     } else {
-        print!("{sizing}");
+        out!("{sizing}");
     }
     Ok(())
 }

@@ -71,24 +71,24 @@ pub async fn run(command: PolicyCommand) -> Result<(), Failure> {
         PolicyCommand::Put { store, name, file } => {
             let text = files::read_document(&file, access::POLICY_TEXT_BYTES_MAX)?;
             store.connect()?.put_policy(&name, &text, soon()).await?;
-            println!("policy {name} is stored: {}", in_force());
+            outln!("policy {name} is stored: {}", in_force());
         }
-        PolicyCommand::Get { store, name } => println!("{}", store.connect()?.policy(&name, soon()).await?.trim_end()),
+        PolicyCommand::Get { store, name } => outln!("{}", store.connect()?.policy(&name, soon()).await?.trim_end()),
         PolicyCommand::List(flags) => {
             let names = flags.store.connect()?.policy_names(soon()).await?;
             flags.print(&Vec::from_iter(names.into_iter().map(PolicyRow::from)));
-            eprintln!(
+            errln!(
                 "ready-made: full, read-write, read-only, iam-admin, bucket:NAME, bucket:NAME:read-write, bucket:NAME:read-only, bucket:NAME:replica"
             );
-            eprintln!("with AWS's names: {}", Vec::from_iter(access::iam_ready_made().filter(|name| *name != "iam-admin")).join(", "));
+            errln!("with AWS's names: {}", Vec::from_iter(access::iam_ready_made().filter(|name| *name != "iam-admin")).join(", "));
         }
         PolicyCommand::Remove { store, name } => {
             let operator = store.connect()?;
             let was_held = user::without_keys(&operator).await?.iter().any(|user| user.rights.policies.contains(&name));
             operator.remove_policy(&name, soon()).await?;
-            println!("policy {name} is removed");
+            outln!("policy {name} is removed");
             if was_held {
-                eprintln!(
+                errln!(
                     "Users without a key have lost it. If it contained a Deny, they have lost all their policies: see `keepstone user list`."
                 );
             }
@@ -106,13 +106,13 @@ impl Attachment {
         let Attachment { store, name, user, account } = self;
         let (operator, account) = store.connect_to_account(account.as_deref()).await?;
         operator.set_policy_attached(account, &user, &name, attached, soon()).await?;
-        println!("policy {name} is {} {user}: {}", if attached { "attached to" } else { "detached from" }, in_force());
+        outln!("policy {name} is {} {user}: {}", if attached { "attached to" } else { "detached from" }, in_force());
         // The change is made, whether or not this remark can be.
         let is_named = |rights: &KeyRights| rights.owner.account == account && rights.owner.user.as_ref() == Some(&user);
         if let Some(changed) = operator.users(soon()).await.into_iter().flatten().find(|listed| is_named(&listed.rights)) {
-            eprintln!("{}", other_policies(&changed.rights, &user, &name));
+            errln!("{}", other_policies(&changed.rights, &user, &name));
         }
-        eprintln!("Role sessions that the user began keep their rights: `keepstone access-key end-sessions KEY` ends them.");
+        errln!("Role sessions that the user began keep their rights: `keepstone access-key end-sessions KEY` ends them.");
         if attached {
             warn_of_missing_buckets(&operator, &[name]).await;
         }

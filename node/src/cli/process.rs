@@ -25,7 +25,7 @@ pub fn run(log: &str, command: impl Future<Output = Result<(), Failure>>) -> Exi
         Err(reason) => {
             journal::say(Level::ERROR, &reason);
             if Reason::decode(&reason.to_string()) == Some(Reason::InUse) {
-                eprintln!("Keepstone may be running already on this folder: use that one, or stop it first");
+                errln!("Keepstone may be running already on this folder: use that one, or stop it first");
             }
             ExitCode::FAILURE
         }

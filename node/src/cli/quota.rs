@@ -77,7 +77,7 @@ async fn change(QuotaFlags { store, account, bucket }: QuotaFlags, change: impl 
         None => (format!("account {}", account.unwrap_or_default()), QuotaTarget::Account(id), UsageScope::Account(id)),
     };
     let quota = operator.change_quota(&target, change, soon()).await?;
-    println!("quota of {name}: {}", describe(quota));
+    outln!("quota of {name}: {}", describe(quota));
     if quota != Quota::default()
         && let Ok(report) = operator.detailed_usage(&scope, soon()).await
     {
@@ -89,13 +89,13 @@ async fn change(QuotaFlags { store, account, bucket }: QuotaFlags, change: impl 
             buckets: beyond(quota.buckets, report.buckets.len() as u64),
         };
         if exceeded != Quota::default() {
-            eprintln!("{name} already holds {}. Nothing is deleted, but requests that add to that are refused", describe(exceeded));
+            errln!("{name} already holds {}. Nothing is deleted, but requests that add to that are refused", describe(exceeded));
         }
         let markers = beyond(quota.objects, sum(|usage| usage.delete_markers)).map(|count| format!("{count} delete markers"));
         let metadata =
             beyond(quota.metadata_bytes(), sum(|usage| usage.metadata_bytes)).map(|bytes| format!("{} of metadata", size(bytes)));
         for held in markers.into_iter().chain(metadata) {
-            eprintln!("{name} already holds {held}. Nothing is deleted, but new objects are refused");
+            errln!("{name} already holds {held}. Nothing is deleted, but new objects are refused");
         }
     }
     Ok(())

@@ -67,7 +67,7 @@ pub async fn run(command: RateLimitCommand) -> Result<(), Failure> {
 async fn change(LimitFlags { store, account }: LimitFlags, change: impl Fn(RateLimit) -> RateLimit) -> Result<(), Failure> {
     let (operator, id) = store.connect_to_account(Some(&account)).await?;
     let limit = operator.change_limit(id, change, soon()).await?;
-    println!("limit of account {account} on each node: {}", describe(limit));
+    outln!("limit of account {account} on each node: {}", describe(limit));
     Ok(())
 }
 

@@ -11,9 +11,9 @@ pub async fn warn_of_missing_buckets(operator: &Operator, policies: &[String]) {
         match operator.placement().bucket_now(bucket, deadline).await {
             Ok(_) => {}
             Err(placement::Error::NoSuchBucket) => {
-                eprintln!("warning: there is no bucket {bucket}. Check the name in {policy}, or create the bucket");
+                errln!("warning: there is no bucket {bucket}. Check the name in {policy}, or create the bucket");
             }
-            Err(error) => eprintln!("warning: cannot check whether the bucket {bucket} exists: {error}"),
+            Err(error) => errln!("warning: cannot check whether the bucket {bucket} exists: {error}"),
         }
     }
 }

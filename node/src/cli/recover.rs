@@ -59,9 +59,9 @@ impl Flags {
         }
         let plan = if self.drives.is_empty() { self.of_nodes(self.mode.apply).await? } else { self.of_drives().await? };
         if self.json {
-            println!("{}", output::json(&plan));
+            outln!("{}", output::json(&plan));
         } else {
-            print!("{plan}");
+            out!("{plan}");
         }
         if plan.well || !plan.done.is_empty() { Ok(()) } else { Err("no step was carried out".into()) }
     }
@@ -82,10 +82,10 @@ impl Flags {
         };
         let mut backup = None;
         if let Some(source) = &self.backup {
-            eprintln!("reading the backup through");
+            errln!("reading the backup through");
             backup.insert(self.source.open(source, &contacts.secrets.store.0).await?).verify().await?;
         }
-        eprintln!("asking all nodes");
+        errln!("asking all nodes");
         let operator = Operator::find_at(contacts, now() + FIND_WAIT).await;
         let recovery = Recovery::new(&operator, &machine).with_backup(backup.as_ref()).finishing(self.finish);
         Ok(if apply { recovery.apply(self.accept.as_deref(), remark).await? } else { recovery.plan(remark).await })
@@ -108,7 +108,7 @@ impl Flags {
             let advice = "Run `keepstone recover` without folders, or first stop all nodes";
             return Err(format!("other nodes of this store answer, so these drives alone decide nothing. {advice}").into());
         }
-        eprintln!("reading the metadata replicas on the drives");
+        errln!("reading the metadata replicas on the drives");
         let Some(digest) = &self.accept else { return Ok(drives.plan()) };
         // That releases their shared locks.
         drop(drives);
@@ -149,7 +149,7 @@ impl Flags {
 }
 
 fn remark(line: &str) {
-    eprintln!("{line}");
+    errln!("{line}");
 }
 
 impl LocalMachine for NodeFolders {

@@ -12,13 +12,13 @@ pub fn completions(command: clap::Command, shell: clap_complete::Shell) -> Resul
     // The generator would panic on a closed pipe.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, "keepstone", &mut script);
-    print!("{}", String::from_utf8(script)?);
+    out!("{}", String::from_utf8(script)?);
     Ok(())
 }
 
 /// Prints the page of health checks.
 pub fn checks() -> Result<(), Failure> {
-    print!("{}", node::overview::check_reference());
+    out!("{}", node::overview::check_reference());
     Ok(())
 }
 

@@ -98,12 +98,12 @@ pub async fn run(command: RemoteCommand) -> Result<(), Failure> {
             let ((operator, owner), name) = (named.connect().await?, &named.name);
             let kind = operator.add_remote_with(owner, name, &settings, &options, soon()).await?;
             if named.backup {
-                println!("remote {name} is added: use it with `keepstone backup schedule --to {name}`");
+                outln!("remote {name} is added: use it with `keepstone backup schedule --to {name}`");
             } else {
-                println!("arn:aws:s3:::{name}");
-                eprintln!("The remote is {}. Name this ARN as the destination of a replication rule.", describe(kind));
+                outln!("arn:aws:s3:::{name}");
+                errln!("The remote is {}. Name this ARN as the destination of a replication rule.", describe(kind));
                 if kind != RemoteKind::Keepstone && operator.is_remote_minio(owner, name, soon()).await.unwrap_or(false) {
-                    eprintln!(
+                    errln!(
                         "warning: MinIO does not list `a/b` while `a` is a key too, even a deleted one, and it renames `/a` to `a`. \
                          No import brings such objects back. `keepstone replication verify` names them as unlisted"
                     );
@@ -116,12 +116,12 @@ pub async fn run(command: RemoteCommand) -> Result<(), Failure> {
             settings.trusted = settings.trusted.or(system_ca.then(String::new));
             let (operator, owner) = named.connect().await?;
             operator.change_remote_with(owner, &named.name, &settings, &options, soon()).await?;
-            println!("remote {} is changed; all nodes know within {IN_FORCE_S} s", named.name);
+            outln!("remote {} is changed; all nodes know within {IN_FORCE_S} s", named.name);
             if settings.url.is_some() && !named.backup {
-                eprintln!("Completed versions are not sent again. `keepstone replication verify` shows whether the new address has them.");
+                errln!("Completed versions are not sent again. `keepstone replication verify` shows whether the new address has them.");
             }
             if options != RemoteOptionsChange::default() {
-                eprintln!("This applies to what is sent from now on. `keepstone replication resume` tries failed versions again at once.");
+                errln!("This applies to what is sent from now on. `keepstone replication resume` tries failed versions again at once.");
             }
         }
         RemoteCommand::List(flags) => {
@@ -132,7 +132,7 @@ pub async fn run(command: RemoteCommand) -> Result<(), Failure> {
         RemoteCommand::Remove { named } => {
             let (operator, owner) = named.connect().await?;
             operator.remove_remote(owner, &named.name, soon()).await?;
-            println!("remote {} is removed", named.name);
+            outln!("remote {} is removed", named.name);
         }
     }
     Ok(())
@@ -163,12 +163,10 @@ impl ConnectionFlags {
         let bytes_per_second = self.rate.map(|rate| maximum::changed(Some(rate), None));
         let settings = RemoteSettings { url, bytes_per_second, ..self.access.settings()? };
         if settings.url.as_deref().and_then(|url| Url::parse(url).ok()).is_some_and(|url| !url.is_tls() && !url.is_loopback()) {
-            eprintln!("warning: without https, replicas can be read on the network, and encrypted objects are not replicated");
+            errln!("warning: without https, replicas can be read on the network, and encrypted objects are not replicated");
         }
         if settings.credentials.as_ref().is_some_and(|credentials| credentials.session_token.is_some()) {
-            eprintln!(
-                "warning: these credentials are temporary. Nothing is sent after they expire, until `keepstone remote set` renews them"
-            );
+            errln!("warning: these credentials are temporary. Nothing is sent after they expire, until `keepstone remote set` renews them");
         }
         Ok(settings)
     }

@@ -158,14 +158,14 @@ async fn status(operator: &Operator, bucket: Option<&str>, json: bool) -> Result
     }
     if json {
         let accepted = accepted.iter().map(|(bucket, key)| SenderRow { bucket, access_key: key, accepted: None }).collect();
-        println!("{}", output::json(&ReplicationAnswer { links: &links, accepted, troubles: &troubles }));
+        outln!("{}", output::json(&ReplicationAnswer { links: &links, accepted, troubles: &troubles }));
     } else {
-        links.iter().for_each(|link| println!("{}", describe(link)));
+        links.iter().for_each(|link| outln!("{}", describe(link)));
         if links.is_empty() {
-            println!("{} has no replication rules", bucket.unwrap_or("this cluster"));
+            outln!("{} has no replication rules", bucket.unwrap_or("this cluster"));
         }
-        accepted.iter().for_each(|(bucket, key)| println!("{bucket} accepts replicas from {key}"));
-        troubles.iter().for_each(|trouble| println!("- {trouble}"));
+        accepted.iter().for_each(|(bucket, key)| outln!("{bucket} accepts replicas from {key}"));
+        troubles.iter().for_each(|trouble| outln!("- {trouble}"));
     }
     if troubles.is_empty() { Ok(()) } else { Err("replication needs attention".into()) }
 }
@@ -219,8 +219,8 @@ impl SenderFlags {
             return Err(format!("{bucket} did not accept this key: see `keepstone replication status {bucket}`").into());
         }
         match self.json {
-            true => println!("{}", output::json(&SenderRow { bucket, access_key: key, accepted: Some(is_accepted) })),
-            false => println!("{bucket} {} replicas from {key}", if is_accepted { "accepts" } else { "no longer accepts" }),
+            true => outln!("{}", output::json(&SenderRow { bucket, access_key: key, accepted: Some(is_accepted) })),
+            false => outln!("{bucket} {} replicas from {key}", if is_accepted { "accepts" } else { "no longer accepts" }),
         }
         Ok(())
     }
@@ -244,7 +244,7 @@ impl LinkFlags {
 
     fn print(&self, link: &ReplicationLink, fields: impl Serialize, text: &str) {
         let line = LinkLine { fields, bucket: &link.bucket.name, remote: link.remote_name() };
-        println!("{}", if self.json { output::json(&line) } else { format!("{link}: {text}") });
+        outln!("{}", if self.json { output::json(&line) } else { format!("{link}: {text}") });
     }
 
     async fn list_failed(&self, operator: &Operator, link: &ReplicationLink) -> Result<(), Failure> {
@@ -269,7 +269,7 @@ impl LinkFlags {
         let show = |summary: &LinkSummary| {
             if since(shown) >= PROGRESS_EVERY {
                 shown = now();
-                eprintln!("{}", describe(summary));
+                errln!("{}", describe(summary));
             }
         };
         match accepts_unsent {
@@ -296,7 +296,7 @@ impl CompareFlags {
         let show_progress = async {
             loop {
                 sleep(COMPARING_EVERY).await;
-                eprintln!("{link}: still comparing after {}", lasting(since(begun)));
+                errln!("{link}: still comparing after {}", lasting(since(begun)));
             }
         };
         let verdict = runtime::select! {
@@ -312,12 +312,12 @@ impl CompareFlags {
         self.links.print(link, &verdict, &text);
         if verdict.older_missing > 0 {
             let versions = count(verdict.older_missing, "older version");
-            eprintln!("note: {link}: the remote has deleted or lost {versions}. It orders versions by arrival, so no resync sends them.");
+            errln!("note: {link}: the remote has deleted or lost {versions}. It orders versions by arrival, so no resync sends them.");
         }
         let excluded = excluded - verdict.older_missing;
         if excluded > 0 {
             let replicas = if self.replicas { "" } else { " To include those that came by replication, add --replicas." };
-            eprintln!("note: {link}: the remote may lack {}, which the rules do not send.{replicas}", count(excluded, "version"));
+            errln!("note: {link}: the remote may lack {}, which the rules do not send.{replicas}", count(excluded, "version"));
         }
         if verdict.open.is_empty() {
             return Ok(());

@@ -195,7 +195,7 @@ impl NodeChange {
             NodeChange::Set { node, address, zone, rack, flags } => {
                 let node = NodeId(node);
                 if address.is_some() {
-                    eprintln!("keepstone: a new address needs node {node} to have been stopped for 5 s, and a quorum without it");
+                    errln!("keepstone: a new address needs node {node} to have been stopped for 5 s, and a quorum without it");
                 }
                 change(&flags, MapEdit::SetNode { node, address, zone, rack }, |map| show_node(map, &map.nodes[&node], &[])).await
             }
@@ -234,12 +234,12 @@ async fn list(ListFlags { store, json: is_json }: ListFlags) -> Result<(), Failu
     if !is_json {
         let header = ["NODE", "ZONE", "RACK", "ADDRESS", "DRIVE", "STATE", "SIZE", "MEDIA", "HOLDS", "SHARDS", "FOLDER"];
         print_table(&header, map.members().flat_map(|node| rows(&map, node, &loads)).collect(), "There are no nodes.");
-        [class_line, format!("balance: {balance}")].into_iter().chain(map.waiting_advice()).for_each(|line| println!("{line}"));
+        [class_line, format!("balance: {balance}")].into_iter().chain(map.waiting_advice()).for_each(|line| outln!("{line}"));
         return Ok(());
     }
     let nodes = map.members().map(|node| show_node(&map, node, &loads).1).collect();
     let (version, balance_paused) = (map.head.version, map.head.balance_paused);
-    println!("{}", json(&NodeList { version, nodes, class, balance, balance_paused, moved_bytes }));
+    outln!("{}", json(&NodeList { version, nodes, class, balance, balance_paused, moved_bytes }));
     Ok(())
 }
 

@@ -59,26 +59,26 @@ pub async fn run(command: RoleCommand) -> Result<(), Failure> {
             let open = Policy::parse(Kind::Trust, &trust).ok().and_then(|trust| trust.open_trust());
             let duration_s_max = max_duration.as_secs().try_into().unwrap_or(u32::MAX);
             let arn = operator.put_role(account, &role.name, trust, policy.clone(), duration_s_max, soon()).await?;
-            println!("{arn}");
+            outln!("{arn}");
             warn(&arn, open);
             warn_of_missing_buckets(&operator, &policy).await;
         }
         RoleCommand::Get(role) => {
             let (operator, account) = role.connect().await?;
             let stored = operator.role(account, &role.name, soon()).await?;
-            println!("{}", stored.trust.trim_end());
+            outln!("{}", stored.trust.trim_end());
             warn(&role.name, stored.open_trust());
         }
         RoleCommand::List(flags) => list(&flags).await?,
         RoleCommand::EndSessions(role) => {
             let (operator, account) = role.connect().await?;
             operator.end_role_sessions(account, &role.name, soon()).await?;
-            println!("the sessions of role {} are ended: within {IN_FORCE_S} s every node will refuse them", role.name);
+            outln!("the sessions of role {} are ended: within {IN_FORCE_S} s every node will refuse them", role.name);
         }
         RoleCommand::Remove(role) => {
             let (operator, account) = role.connect().await?;
             operator.remove_role(account, &role.name, soon()).await?;
-            println!("role {} is removed: within {IN_FORCE_S} s every node will refuse its sessions", role.name);
+            outln!("role {} is removed: within {IN_FORCE_S} s every node will refuse its sessions", role.name);
         }
     }
     Ok(())
@@ -107,14 +107,14 @@ async fn list(flags: &ListFlags) -> Result<(), Failure> {
 pub fn print_all(roles: &[ListedRole]) {
     for ListedRole { arn, role } in roles {
         let policies = if role.policies.is_empty() { "no policy".to_owned() } else { role.policies.join(", ") };
-        println!("{arn}  at most {} s  with {policies}", role.duration_s_max);
+        outln!("{arn}  at most {} s  with {policies}", role.duration_s_max);
         warn(arn, role.open_trust());
     }
 }
 
 fn warn(role: &str, open: Option<OpenTrust>) {
     if let Some(open) = open {
-        eprintln!("warning: role {role}: {open}. Then run `keepstone role end-sessions`");
+        errln!("warning: role {role}: {open}. Then run `keepstone role end-sessions`");
     }
 }
 

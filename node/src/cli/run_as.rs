@@ -37,7 +37,7 @@ pub fn leave_root(folders: &[PathBuf], is_of_store: impl Fn(&OsStr) -> bool) -> 
     for (path, _, folder) in opened {
         match folder.give(owner, &is_of_store) {
             Ok(0) => {}
-            Ok(_) => eprintln!("keepstone: {} and the store's files in it now belong to user {owner}, in place of root", path.display()),
+            Ok(_) => errln!("keepstone: {} and the store's files in it now belong to user {owner}, in place of root", path.display()),
             Err(error) => failed(path, error)?,
         }
     }

@@ -78,7 +78,7 @@ pub async fn run_until(
 pub async fn shut_down(node: node::Node, flags: StopFlags) -> Result<(), Failure> {
     let StopFlags { stop_delay: delay, stop_wait: wait } = flags;
     let finishing = async {
-        eprintln!("keepstone: stopping; running requests get up to {} s, or until a second signal", (delay + wait).as_secs());
+        errln!("keepstone: stopping; running requests get up to {} s, or until a second signal", (delay + wait).as_secs());
         node.finish_requests(delay, wait).await;
     };
     runtime::select! {

@@ -43,9 +43,9 @@ pub async fn run(flags: Flags) -> Result<(), Failure> {
     let is_complete = scrubs.iter().all(|scrub| scrub.error.is_none());
     let damaged: u64 = scrubs.iter().map(|scrub| scrub.status.damaged_slots).sum();
     if flags.json {
-        println!("{}", json(&ScrubAnswer { complete: is_complete, damaged_slots: damaged, drives: scrubs }));
+        outln!("{}", json(&ScrubAnswer { complete: is_complete, damaged_slots: damaged, drives: scrubs }));
     } else {
-        scrubs.iter().for_each(|scrub| println!("drive {} (node {}): {}", scrub.drive, scrub.node, outcome(scrub)));
+        scrubs.iter().for_each(|scrub| outln!("drive {} (node {}): {}", scrub.drive, scrub.node, outcome(scrub)));
     }
     match (is_complete, damaged) {
         (true, 0) => Ok(()),
@@ -62,7 +62,7 @@ async fn follow(operator: &Operator, scrubs: &mut [DriveScrub]) {
         let percent = (read * 100).checked_div(total).unwrap_or(0);
         if said.replace(percent) != Some(percent) {
             let running = scrubs.iter().filter(|scrub| scrub.status.running).count();
-            eprintln!("scrubbing {}: {percent} %, {} read", count(running as u64, "drive"), size(read));
+            errln!("scrubbing {}: {percent} %, {} read", count(running as u64, "drive"), size(read));
         }
         sleep(LOOK).await;
         operator.follow_scrubs(scrubs, soon()).await;

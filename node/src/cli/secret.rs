@@ -3,6 +3,6 @@
 use crate::cli::{Failure, files};
 
 pub fn run() -> Result<(), Failure> {
-    println!("{}", files::new_cluster_secret());
+    outln!("{}", files::new_cluster_secret());
     Ok(())
 }

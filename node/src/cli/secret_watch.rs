@@ -47,7 +47,7 @@ impl SecretWatch {
         if found != self.in_use {
             node.trust(&found);
             let accepted = if found.second.is_some() { "two cluster secrets" } else { "one cluster secret" };
-            eprintln!("keepstone: the secret files changed: this node now accepts {accepted}");
+            errln!("keepstone: the secret files changed: this node now accepts {accepted}");
             self.in_use = found;
         }
         Ok(())

@@ -35,14 +35,14 @@ pub async fn run(Flags { store, json }: Flags) -> Result<(), Failure> {
         partitions: founded.partitions.len(),
     };
     match json {
-        true => println!("{}", serde_json::to_string(&settings)?),
-        false => print!("{}", toml::to_string(&settings)?),
+        true => outln!("{}", serde_json::to_string(&settings)?),
+        false => out!("{}", toml::to_string(&settings)?),
     }
     // The file of `keepstone up` has none of these settings but the region, which cannot differ.
     if let Some(config) = &store.config {
         let (contacts, faults) = files::read_node_config(config)?.contacts()?;
         for difference in faults.iter().map(ToString::to_string).chain(file_edits::advice(&founded, Some(&live), &contacts.configured)) {
-            eprintln!("the cluster's file of this node differs: {difference}");
+            errln!("the cluster's file of this node differs: {difference}");
         }
     }
     Ok(())

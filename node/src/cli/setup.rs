@@ -110,7 +110,7 @@ impl SetupFlags {
     }
 
     pub fn report(&self, text: &str, answer: &impl Serialize) {
-        println!("{}", if self.json { json(answer) } else { text.to_owned() });
+        outln!("{}", if self.json { json(answer) } else { text.to_owned() });
     }
 
     /// Checks, without changing anything, that no file is in the way and that the folders are distinct. Their node id is a founder's.
@@ -224,7 +224,7 @@ credentials_file = "{CREDENTIALS}"
             let made: Vec<String> =
                 [&home, &folders.state].into_iter().chain(&folders.listed).map(|path| path.display().to_string()).collect();
             let (home, made) = (home.display(), made.join(", "));
-            eprintln!(
+            errln!(
                 "keepstone: {home} belongs to user {user}, but the new files to root. If the node runs as that user, first run `chown -R {user}` on {made}"
             );
         }

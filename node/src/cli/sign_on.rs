@@ -70,7 +70,7 @@ pub async fn run(command: SignOnCommand) -> Result<(), Failure> {
         }
         SignOnCommand::Remove { store, name } => {
             store.connect()?.remove_sign_on(&name, soon()).await?;
-            println!("sign-on {name} is removed: within {IN_FORCE_S} s every node will refuse its sessions");
+            outln!("sign-on {name} is removed: within {IN_FORCE_S} s every node will refuse its sessions");
         }
     }
     Ok(())
@@ -85,12 +85,12 @@ async fn put(flags: SignOnFlags) -> Result<(), Failure> {
     settings.session_names = flags.session_names.map(|rule| if rule == "sub" { SessionNames::Sub } else { SessionNames::UserName });
     let (operator, account) = flags.store.connect_to_account(flags.account.as_deref()).await?;
     let stored = operator.put_sign_on(account, &flags.name, settings, soon()).await?;
-    println!("{}", stored.redirect_urls.join("\n"));
-    eprintln!("Allow exactly this as the client's redirect address at the provider. Operators: {}.", operators(&stored));
+    outln!("{}", stored.redirect_urls.join("\n"));
+    errln!("Allow exactly this as the client's redirect address at the provider. Operators: {}.", operators(&stored));
     let issuer = Provider::name(&stored.issuer);
-    eprintln!("For private folders, use ${{{issuer}:sub}} in policies.");
+    errln!("For private folders, use ${{{issuer}:sub}} in policies.");
     if stored.session_names == SessionNames::Sub {
-        eprintln!("Session names derive from sub: a policy that names a session by its user's name does not apply.");
+        errln!("Session names derive from sub: a policy that names a session by its user's name does not apply.");
     }
     warn(&stored);
     Ok(())
@@ -98,7 +98,7 @@ async fn put(flags: SignOnFlags) -> Result<(), Failure> {
 
 fn warn(sign_on: &ListedSignOn) {
     if let Some(warning) = sign_on.session_names.warning(&sign_on.name) {
-        eprintln!("warning: {warning}");
+        errln!("warning: {warning}");
     }
 }
 
@@ -116,7 +116,7 @@ impl Listed for ListedSignOn {
 /// For a review of permissions: prints one line for each sign-on.
 pub fn print_all(sign_ons: &[ListedSignOn]) {
     for one in sign_ons {
-        println!("sign-on {} of {}: {}, client {}, operators: {}", one.name, one.account, one.issuer, one.client_id, operators(one));
+        outln!("sign-on {} of {}: {}, client {}, operators: {}", one.name, one.account, one.issuer, one.client_id, operators(one));
     }
 }
 

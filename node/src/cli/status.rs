@@ -38,9 +38,9 @@ pub async fn run(store: &StoreFlags, json: bool) -> Result<(), Failure> {
         }
     };
     if json {
-        println!("{}", overview.json());
+        outln!("{}", overview.json());
     } else {
-        print!("{overview}");
+        out!("{overview}");
     }
     if overview.is_well() { Ok(()) } else { Err("the store has problems".into()) }
 }

@@ -36,13 +36,13 @@ pub enum TokenCommand {
 pub async fn run(command: TokenCommand) -> Result<(), Failure> {
     match command {
         TokenCommand::Create { store, name, scope, expires } => {
-            println!("{}", store.connect()?.create_token(&name, scope, expires, soon()).await?);
-            eprintln!("The token is shown only once. Send it to the admin port as `Authorization: Bearer TOKEN`.");
+            outln!("{}", store.connect()?.create_token(&name, scope, expires, soon()).await?);
+            errln!("The token is shown only once. Send it to the admin port as `Authorization: Bearer TOKEN`.");
         }
         TokenCommand::List(flags) => flags.print(&flags.store.connect()?.tokens(soon()).await?),
         TokenCommand::Remove { store, name } => {
             store.connect()?.remove_token(&name, soon()).await?;
-            println!("token {name} is removed: within {IN_FORCE_S} s every node will refuse it");
+            outln!("token {name} is removed: within {IN_FORCE_S} s every node will refuse it");
         }
     }
     Ok(())
@@ -61,7 +61,7 @@ impl Listed for AdminToken {
 /// For a review of permissions: prints one line for each token.
 pub fn print_all(tokens: &[AdminToken]) {
     for token in tokens {
-        println!("{}  {} token  made {}  {}", token.name, token.scope.name(), format_iso(token.created_ms), expiry(token));
+        outln!("{}  {} token  made {}  {}", token.name, token.scope.name(), format_iso(token.created_ms), expiry(token));
     }
 }
 

@@ -75,17 +75,17 @@ pub async fn run(flags: Flags) -> Result<(), Failure> {
         was_answered |= page.is_ok();
         if answers.insert(node, Some(page.is_ok())) != Some(Some(page.is_ok())) {
             match &page {
-                Ok(_) => eprintln!("tracing node {node}"),
-                Err(why) => eprintln!("the requests of node {node} are missing: {why}"),
+                Ok(_) => errln!("tracing node {node}"),
+                Err(why) => errln!("the requests of node {node} are missing: {why}"),
             }
         }
         asked.push(ask(node, page.as_ref().map_or(cursor, |page| Some(page.next)), ASK_EVERY));
         let page = page.unwrap_or_default();
         if page.missed > 0 {
-            eprintln!("missed {} requests of node {node}: they came faster than they were read", page.missed);
+            errln!("missed {} requests of node {node}: they came faster than they were read", page.missed);
         }
         for request in page.requests.iter().take(left.try_into().unwrap_or(usize::MAX)) {
-            println!("{}", line(node, request, flags.json));
+            outln!("{}", line(node, request, flags.json));
             left -= 1;
         }
     }

@@ -230,7 +230,7 @@ pub async fn serve(running: RunningCluster) -> Result<(), Failure> {
     running.node.open();
     // Polled second, when signals are listened for: a script may answer the banner with one at once.
     let announced = async {
-        print!("{}", running.banner);
+        out!("{}", running.banner);
         running.identity.watch(address).await
     };
     runtime::select! {

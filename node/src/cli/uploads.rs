@@ -38,12 +38,12 @@ pub async fn run(Flags { store, abort_after, abort_after_days, keep, json }: Fla
         operator.placement().set_upload_expiry(UploadExpiry { after_ms: abort_after_days.map(|days| days * DAY_MS) }, soon()).await?;
     }
     match operator.placement().upload_expiry(soon()).await?.after_ms.map(|ms| ms.div_ceil(DAY_MS)) {
-        days if json => println!("{}", output::json(&ExpiryAnswer { abort_after_days: days })),
+        days if json => outln!("{}", output::json(&ExpiryAnswer { abort_after_days: days })),
         Some(days) => {
             let unit = if days == 1 { "day" } else { "days" };
-            println!("unfinished uploads are aborted {days} {unit} after they began, unless a lifecycle rule covers them");
+            outln!("unfinished uploads are aborted {days} {unit} after they began, unless a lifecycle rule covers them");
         }
-        None => println!("unfinished uploads are kept, unless a lifecycle rule covers them"),
+        None => outln!("unfinished uploads are kept, unless a lifecycle rule covers them"),
     }
     Ok(())
 }

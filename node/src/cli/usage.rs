@@ -28,12 +28,12 @@ pub async fn run(Flags { store, account, bucket, json }: Flags) -> Result<(), Fa
     let scope = bucket.map(UsageScope::Bucket).or(account.map(|_| UsageScope::Account(id))).unwrap_or(UsageScope::All);
     let report = operator.detailed_usage(&scope, soon()).await?;
     if json {
-        println!("{}", serde_json::to_string(&report)?);
+        outln!("{}", serde_json::to_string(&report)?);
     } else {
-        print!("{}", text(&report));
+        out!("{}", text(&report));
     }
     if report.buckets.iter().flat_map(|bucket| &bucket.usage).any(|usage| usage.counting) {
-        eprintln!("data from before the upgrade is not all counted yet: old versions, markers, parts, metadata and classes may be too low");
+        errln!("data from before the upgrade is not all counted yet: old versions, markers, parts, metadata and classes may be too low");
     }
     match report.silent_partitions.first() {
         Some(silent) => Err(format!("some figures are unknown, because partition {silent} does not answer: see `keepstone status`").into()),

@@ -52,9 +52,9 @@ pub async fn run(command: UserCommand) -> Result<(), Failure> {
             let (operator, id) = store.connect_to_account(account.as_deref()).await?;
             let is_new = operator.create_user(id, &name, &policy, soon()).await?;
             let policies = if policy.is_empty() { "no policy".to_owned() } else { policy.join(", ") };
-            println!("user {name} {}, with {policies}", if is_new { "is created" } else { "exists already" });
+            outln!("user {name} {}, with {policies}", if is_new { "is created" } else { "exists already" });
             let account = account.map(|account| format!(" --account {account}")).unwrap_or_default();
-            eprintln!("To give it an access key, run `keepstone access-key create --user {name}{account}`.");
+            errln!("To give it an access key, run `keepstone access-key create --user {name}{account}`.");
             warn_of_missing_buckets(&operator, &policy).await;
         }
         UserCommand::List(flags) => {
@@ -69,7 +69,7 @@ pub async fn run(command: UserCommand) -> Result<(), Failure> {
         UserCommand::Remove(UserFlags { store, name, account }) => {
             let (operator, account) = store.connect_to_account(account.as_deref()).await?;
             operator.remove_user(account, &name, soon()).await?;
-            println!("user {name} is removed");
+            outln!("user {name} is removed");
         }
     }
     Ok(())
@@ -89,7 +89,7 @@ impl Listed for UserInAccount {
 /// For a review of permissions: prints one line for each user.
 pub fn print_all(users: &[ListedUser]) {
     for ListedUser { rights, id, keys } in users {
-        println!("{}  {id}  {rights}  {}", rights.owner.account, if keys.is_empty() { "no key".to_owned() } else { keys.join(" ") });
+        outln!("{}  {id}  {rights}  {}", rights.owner.account, if keys.is_empty() { "no key".to_owned() } else { keys.join(" ") });
     }
 }
 

@@ -40,7 +40,7 @@ pub async fn watch_root_group(contacts: Contacts) -> Infallible {
         let answers = operator.placement().standing(now() + ROOT_WAIT).await.is_ok();
         if answered && !answers {
             let nodes = silent_nodes(&contacts).await;
-            eprintln!("keepstone: waiting for the root group, which needs most of its nodes{nodes}");
+            errln!("keepstone: waiting for the root group, which needs most of its nodes{nodes}");
         }
         answered = answers;
         sleep(PAUSE).await;

@@ -56,7 +56,7 @@ pub async fn run(command: WebhookCommand) -> Result<(), Failure> {
             let webhook = Webhook { url, token, trusted: read(ca_file)? };
             let (operator, account) = target.store.connect_to_account(target.account.as_deref()).await?;
             let arn = operator.add_target(account, &target.name, &webhook, replace, soon()).await?;
-            println!("{arn}");
+            outln!("{arn}");
         }
         WebhookCommand::List(flags) => {
             let webhooks = flags.store.connect()?.targets(soon()).await?;
@@ -65,7 +65,7 @@ pub async fn run(command: WebhookCommand) -> Result<(), Failure> {
         WebhookCommand::Remove { target: WebhookFlags { store, name, account } } => {
             let (operator, account) = store.connect_to_account(account.as_deref()).await?;
             operator.remove_target(account, &name, soon()).await?;
-            println!("webhook {name} is removed");
+            outln!("webhook {name} is removed");
         }
     }
     Ok(())

@@ -29,7 +29,7 @@ pub async fn run(flags: ListFlags) -> Result<(), Failure> {
     });
     flags.print(&Vec::from_iter(rows));
     if let Some((own, _)) = flags.store.own_key()? {
-        eprintln!("this node also accepts {own}, from its credentials file");
+        errln!("this node also accepts {own}, from its credentials file");
     }
     Ok(())
 }

@@ -59,8 +59,8 @@ impl<'a> Plan<'a> {
     }
 
     pub fn print(&self) {
-        self.steps.iter().for_each(|(line, _)| println!("{line}"));
-        self.remarks.iter().for_each(|remark| eprintln!("keepstone: {remark}"));
+        self.steps.iter().for_each(|(line, _)| outln!("{line}"));
+        self.remarks.iter().for_each(|remark| errln!("keepstone: {remark}"));
     }
 
     /// Stops at the first step that fails.

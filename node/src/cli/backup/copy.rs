@@ -31,7 +31,7 @@ impl CopyFlags {
         if self.on || self.off {
             operator.set_metadata_copy(self.on).await?;
         }
-        let copies = operator.copy_metadata(|line| eprintln!("{line}")).await?;
+        let copies = operator.copy_metadata(|line| errln!("{line}")).await?;
         let text = match copies.first() {
             Some(one) => format!("the metadata copy is current: {}, on {}", size(one.bytes), count(copies.len() as u64, "drive")),
             None if self.off => "the metadata copy is turned off and deleted. A drive that is away loses its copy when it returns".into(),

@@ -47,7 +47,7 @@ impl TakeoverFlags {
     pub async fn run(self) -> Result<(), Failure> {
         let (operator, is_json) = (self.flags.store.connect()?, self.flags.json);
         let backup = self.chosen.open(&self.source, &files::read_store_secret(&self.store_secret_file)?.0).await?;
-        eprintln!("reading backup {} of cluster {}", backup.manifest().id, backup.manifest().cluster);
+        errln!("reading backup {} of cluster {}", backup.manifest().id, backup.manifest().cluster);
         let mut request = TakeoverRequest::default();
         (request.same_accounts, request.enable) = (self.same_account.into_iter().collect(), self.enable.into_iter().collect());
         request.same_buckets = self.same_bucket.into_iter().collect();
@@ -60,7 +60,7 @@ impl TakeoverFlags {
             }
             TakeoverProgress::Done(done, all) if since(told) >= PROGRESS_EVERY => {
                 told = now();
-                eprintln!("{done} of {all} changes are made");
+                errln!("{done} of {all} changes are made");
             }
             _ => {}
         };
@@ -69,20 +69,20 @@ impl TakeoverFlags {
         if !request.apply {
             let suspends = has(ItemState::Add) && request.enable.is_empty();
             let effect = if suspends { ". Then all clients get 503 until `keepstone policy confirm --apply`" } else { "" };
-            eprintln!("Nothing was changed; add --apply{effect}.");
+            errln!("Nothing was changed; add --apply{effect}.");
             return Ok(());
         }
-        eprintln!("The takeover is complete{}.", if has(ItemState::Conflict) { ", without the conflicting items" } else { "" });
+        errln!("The takeover is complete{}.", if has(ItemState::Conflict) { ", without the conflicting items" } else { "" });
         if operator.unconfirmed_permissions(soon()).await?.is_some() {
-            eprintln!("Clients get 503 for now. Repeat what was revoked since the backup, and run `keepstone policy confirm`.");
+            errln!("Clients get 503 for now. Repeat what was revoked since the backup, and run `keepstone policy confirm`.");
         }
         if has(ItemState::Off) {
-            eprintln!(
+            errln!(
                 "To switch on what is off, run this command with `--enable lifecycles,links,notifications,schedule`, or with some of them."
             );
         }
         if request.enable.contains(&Automation::Schedule) {
-            eprintln!("This cluster's backups need its own store secret: keep `keepstone encryption-key export` on another machine.");
+            errln!("This cluster's backups need its own store secret: keep `keepstone encryption-key export` on another machine.");
         }
         Ok(())
     }
@@ -90,16 +90,16 @@ impl TakeoverFlags {
 
 fn print_plan(items: &[TakeoverItem], is_json: bool) {
     if is_json {
-        return println!("{}", json_list("items", items));
+        return outln!("{}", json_list("items", items));
     }
     for (state, word) in [(ItemState::Add, "add"), (ItemState::Off, "off"), (ItemState::Note, "note"), (ItemState::Conflict, "CONFLICT")] {
         for item in items.iter().filter(|item| item.state == state) {
             let reason = item.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
             // Clients chose some of these names, and a terminal shows them.
-            println!("{}", format!("{word:9}{}{reason}", item.what).replace(char::is_control, "?"));
+            outln!("{}", format!("{word:9}{}{reason}", item.what).replace(char::is_control, "?"));
         }
     }
     let [add, same, off, conflict] = [ItemState::Add, ItemState::Same, ItemState::Off, ItemState::Conflict]
         .map(|state| items.iter().filter(|item| item.state == state).count());
-    println!("{add} to add, {same} here already, {off} off, {conflict} in conflict");
+    outln!("{add} to add, {same} here already, {off} off, {conflict} in conflict");
 }

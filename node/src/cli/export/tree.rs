@@ -156,7 +156,7 @@ impl FileTree {
                 checked_bytes += line.bytes;
                 progress.begin(format!("verifying file {} of an earlier run ({} so far)", self.unmet + 1, size(checked_bytes)));
                 if let Err(why) = self.verify(&line) {
-                    eprintln!("{:?}: {why}", line.path);
+                    errln!("{:?}: {why}", line.path);
                     changed += 1;
                 }
                 self.index.append(&[&text[..], b"\n"])?;
@@ -218,7 +218,7 @@ impl FileTree {
                 Err(why) => {
                     self.skipped += 1;
                     if self.skipped <= super::PRINTED_MAX as u64 {
-                        eprintln!("skipped {} {:?}: {why}", version.bucket.as_deref().unwrap_or("?"), version.key);
+                        errln!("skipped {} {:?}: {why}", version.bucket.as_deref().unwrap_or("?"), version.key);
                     }
                     Line { version: &version, path: None, crc64nvme: None, outcome: Outcome::Skipped, reason: Some(why) }
                 }

@@ -71,7 +71,7 @@ pub async fn run(Flags { store, folder, keys }: Flags) -> Result<(), Failure> {
     let names = std::iter::once("_index.jsonl".to_owned()).chain((2..).map(|run: u64| format!("_index-{run}.jsonl")));
     let listed = names.map(|name| folder.join(name)).find(|path| !files::exists(path)).expect("the names never end");
     files::write_secret(&listed, &index)?;
-    println!(
+    outln!(
         "salvaged {} of {}, {} with a known name: see {}",
         count(saved, "blob"),
         count(orphans.by_home.len() as u64, "key"),

@@ -29,58 +29,56 @@ pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
         review.map_err(|error| format!("nothing was confirmed, as the store could not be checked; see `keepstone status`: {error}"))?;
     let buckets = BucketNames::fetch(&operator).await?;
     print_missing_shards(&operator.inventory(soon()).await?, &buckets).await?;
-    missed.iter().for_each(|missed| println!("{missed}"));
-    diverged.iter().for_each(|diverged| println!("{diverged}"));
+    missed.iter().for_each(|missed| outln!("{missed}"));
+    diverged.iter().for_each(|diverged| outln!("{diverged}"));
     if diverged.iter().any(|diverged| diverged.group == protocol::ROOT) {
-        println!("the root group may have lost changes of buckets, keys and policies: repeat any withdrawal of a right");
+        outln!("the root group may have lost changes of buckets, keys and policies: repeat any withdrawal of a right");
     }
     if review.unconfirmed.is_empty() && review.orphans == 0 && review.silent_drives.is_empty() && missed.is_empty() && diverged.is_empty() {
-        println!("nothing waits for a confirmation");
+        outln!("nothing waits for a confirmation");
         return Ok(());
     }
     print_review(&review, &buckets);
     let replicas = diverged.iter().filter(|one| !one.is_copy()).count();
     if replicas < diverged.len() {
-        println!("- the metadata copies that are ahead, with the names and small objects that only they hold");
-        println!("  (`keepstone recover` says how to export them, or to restore from them)");
+        outln!("- the metadata copies that are ahead, with the names and small objects that only they hold");
+        outln!("  (`keepstone recover` says how to export them, or to restore from them)");
     }
     if replicas > 0 {
-        println!("- the files of {}, with the names and small objects that only they hold", count(replicas as u64, "diverged replica"));
-        println!("  (to keep them, first stop their nodes and copy the folders raft/ of their drives)");
+        outln!("- the files of {}, with the names and small objects that only they hold", count(replicas as u64, "diverged replica"));
+        outln!("  (to keep them, first stop their nodes and copy the folders raft/ of their drives)");
     }
     if !diverged.is_empty() {
-        println!("- the data of objects that were deleted in their groups");
+        outln!("- the data of objects that were deleted in their groups");
     }
     let marks = operator.restore_marks(&review.unconfirmed).await?;
     let deleted: std::collections::BTreeSet<_> = marks.values().flat_map(|mark| &mark.deleted).collect();
     if !deleted.is_empty() {
-        println!("- the restored objects of {} that clients had deleted", count(deleted.len() as u64, "bucket"));
+        outln!("- the restored objects of {} that clients had deleted", count(deleted.len() as u64, "bucket"));
     }
     if review.orphans > 0 && !apply {
-        println!("`keepstone lost-objects salvage DIR` saves the orphan blobs as files");
+        outln!("`keepstone lost-objects salvage DIR` saves the orphan blobs as files");
     }
     if review.unconfirmed.contains_key(&protocol::ROOT) {
         let map = operator.placement().live_map_now(soon()).await?;
         let classes: Vec<String> = map.defined_classes().map(|(name, class)| format!("{name} {}", class.scheme)).collect();
-        println!("a confirmation re-encodes stored objects to the scheme of their class, even if that is weaker: {}", classes.join(", "));
-        println!("  if the recovery has forgotten a `keepstone class set`, repeat that first, with --no-wait");
+        outln!("a confirmation re-encodes stored objects to the scheme of their class, even if that is weaker: {}", classes.join(", "));
+        outln!("  if the recovery has forgotten a `keepstone class set`, repeat that first, with --no-wait");
     }
     if apply {
         operator.confirm_recoveries(&review, soon()).await?;
         operator.confirm_missed_restores(&missed, soon()).await?;
         operator.confirm_diverged_replicas(&diverged, soon()).await?;
-        println!("confirmed: deleted objects give their space back within minutes, orphan blobs after the next scrub round");
+        outln!("confirmed: deleted objects give their space back within minutes, orphan blobs after the next scrub round");
         if !marks.is_empty() {
-            println!("take a new backup now. `keepstone status` shows groups that still lack voters, and links that wait to be resumed");
+            outln!("take a new backup now. `keepstone status` shows groups that still lack voters, and links that wait to be resumed");
         }
     } else {
         let moved = operator.inventory(soon()).await?.reattach(false).await.map_err(|error| error.to_string())?.blobs;
         if moved > 0 {
-            println!("{} of existing objects had moved: --apply first reattaches them, so keep those objects", count(moved, "blob"));
+            outln!("{} of existing objects had moved: --apply first reattaches them, so keep those objects", count(moved, "blob"));
         }
-        println!(
-            "nothing was deleted. Check `keepstone lost-objects list`, and set lost locks and lifecycle rules again; then add --apply"
-        );
+        outln!("nothing was deleted. Check `keepstone lost-objects list`, and set lost locks and lifecycle rules again; then add --apply");
     }
     Ok(())
 }
@@ -90,42 +88,39 @@ async fn print_missing_shards(inventory: &Inventory, buckets: &BucketNames) -> R
     let search = inventory.find_missing_shards(|entry| {
         let line = format!("LACKS SHARDS: {:?} in {}", entry.key, buckets.of(entry.bucket));
         if last.as_ref() != Some(&line) {
-            println!("{}", last.insert(line));
+            outln!("{}", last.insert(line));
         }
     });
     let silent = search
         .await
         .map_err(|error| format!("nothing was confirmed, as the objects could not be checked; see `keepstone status`: {error}"))?;
-    silent.iter().for_each(|drive| println!("drive {drive} does not answer, so its shards were not counted"));
+    silent.iter().for_each(|drive| outln!("drive {drive} does not answer, so its shards were not counted"));
     if last.is_some() {
-        println!("shards that an undone deletion has freed are not rebuilt. Repeat this command after any confirmation, once");
-        println!("  `keepstone status` is well. Upload the objects that it still names again, or delete them");
+        outln!("shards that an undone deletion has freed are not rebuilt. Repeat this command after any confirmation, once");
+        outln!("  `keepstone status` is well. Upload the objects that it still names again, or delete them");
     }
     Ok(())
 }
 
 fn print_review(review: &RecoveryReview, buckets: &BucketNames) {
-    review.unconfirmed.keys().for_each(|group| println!("group {group} was recovered, and may have lost acknowledged commands"));
-    println!("a confirmation permanently deletes:");
-    println!("- {}: the data of failed uploads, and of writes whose metadata is lost", count(review.orphans, "orphan blob"));
-    println!("  (except moved data that an object still needs)");
+    review.unconfirmed.keys().for_each(|group| outln!("group {group} was recovered, and may have lost acknowledged commands"));
+    outln!("a confirmation permanently deletes:");
+    outln!("- {}: the data of failed uploads, and of writes whose metadata is lost", count(review.orphans, "orphan blob"));
+    outln!("  (except moved data that an object still needs)");
     for (bucket, (blobs, bytes)) in &review.orphans_by_bucket {
-        println!("    {}: {}, {}", buckets.of(*bucket), count(*blobs, "blob"), count(*bytes, "byte"));
+        outln!("    {}: {}, {}", buckets.of(*bucket), count(*blobs, "blob"), count(*bytes, "byte"));
     }
     let unmeasured = review.orphans - review.orphans_by_bucket.values().map(|(blobs, _)| blobs).sum::<u64>();
     if unmeasured > 0 {
-        println!("    not measured: {}", count(unmeasured, "blob"));
+        outln!("    not measured: {}", count(unmeasured, "blob"));
     }
     if !review.unconfirmed.is_empty() {
-        println!("- the data of {}: at least {}", count(review.deleted, "deleted object"), count(review.deleted_bytes, "byte"));
-        println!("- stray slots that no object needs");
-        println!("- the metadata files of any drive whose Raft log is still damaged");
-        println!("  (a restore replaces such logs, and the former replicas' files that it has set aside stay in raft/)");
+        outln!("- the data of {}: at least {}", count(review.deleted, "deleted object"), count(review.deleted_bytes, "byte"));
+        outln!("- stray slots that no object needs");
+        outln!("- the metadata files of any drive whose Raft log is still damaged");
+        outln!("  (a restore replaces such logs, and the former replicas' files that it has set aside stay in raft/)");
     }
-    review.lifecycles.iter().for_each(|bucket| println!("- all that the lifecycle rules of {} expire", buckets.of(*bucket)));
-    review
-        .unadopted
-        .iter()
-        .for_each(|volume| println!("volume {volume} was forgotten, and too few of its slots were found: its files stay"));
-    review.silent_drives.iter().for_each(|drive| println!("NOT CHECKED: drive {drive} does not answer, and may hold more"));
+    review.lifecycles.iter().for_each(|bucket| outln!("- all that the lifecycle rules of {} expire", buckets.of(*bucket)));
+    review.unadopted.iter().for_each(|volume| outln!("volume {volume} was forgotten, and too few of its slots were found: its files stay"));
+    review.silent_drives.iter().for_each(|drive| outln!("NOT CHECKED: drive {drive} does not answer, and may hold more"));
 }

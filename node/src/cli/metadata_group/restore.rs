@@ -46,7 +46,7 @@ pub async fn run(Flags { store, backup, copy, source, empty, allow_absent, mode 
     };
     let backup = match backup {
         Some(backup) => Some(source.open(&backup, &store.contacts_to_watch()?.1.secrets.store.0).await?),
-        None if copy => Some(operator.metadata_copy(|line| println!("{line}")).await.ok_or(NO_COPY)?),
+        None if copy => Some(operator.metadata_copy(|line| outln!("{line}")).await.ok_or(NO_COPY)?),
         None if source.has_id() => return Err("--id chooses a backup: add --backup SOURCE".into()),
         None => None,
     };
@@ -54,21 +54,21 @@ pub async fn run(Flags { store, backup, copy, source, empty, allow_absent, mode 
     let mut has_plan = false;
     let report = |line: &str| {
         has_plan = true;
-        println!("{line}");
+        outln!("{line}");
     };
     let groups = operator.restore(RestoreRequest { backup: backup.as_ref(), empty, absent, apply }, report).await?;
     if groups.is_empty() && (apply || !has_plan) {
-        println!("all groups answer, so there is nothing to restore. `keepstone status` says whether a confirmation is due");
+        outln!("all groups answer, so there is nothing to restore. `keepstone status` says whether a confirmation is due");
     } else if apply {
-        println!(
+        outln!(
             "restored {}. Each runs on one drive until it has got its voters: see `keepstone status`",
             count(groups.len() as u64, "group")
         );
-        println!(
+        outln!(
             "nothing is deleted yet. Next: `keepstone policy confirm`, `keepstone lost-objects list`, `keepstone lost-objects salvage DIR`, `keepstone metadata-group confirm`"
         );
     } else {
-        println!("nothing was changed; add --apply to restore");
+        outln!("nothing was changed; add --apply to restore");
     }
     Ok(())
 }

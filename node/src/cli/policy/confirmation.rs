@@ -32,7 +32,7 @@ impl Confirmation {
     pub async fn run(self) -> Result<(), Failure> {
         let operator = self.store.connect()?;
         let Some(unconfirmed) = operator.unconfirmed_permissions(soon()).await? else {
-            println!("the permissions are in force: there is nothing to confirm");
+            outln!("the permissions are in force: there is nothing to confirm");
             return if self.close.is_empty() { Ok(()) } else { Err("no bucket was closed".into()) };
         };
         let unfinished = operator.unfinished_takeover(soon()).await?.filter(|_| !self.accept_unfinished).map(|source| {
@@ -51,8 +51,8 @@ impl Confirmation {
                 print_bucket(&bucket.name, operator.bucket_permissions(&bucket.name, soon()).await?);
             }
             print_destinations(&operator).await?;
-            unfinished.iter().for_each(|unfinished| println!("WARNING: {unfinished}"));
-            println!("nothing was changed; repeat the changes that were lost, and add --apply");
+            unfinished.iter().for_each(|unfinished| outln!("WARNING: {unfinished}"));
+            outln!("nothing was changed; repeat the changes that were lost, and add --apply");
             return Ok(());
         }
         if let Some(unfinished) = unfinished {
@@ -60,10 +60,10 @@ impl Confirmation {
         }
         for name in &self.close {
             operator.close_bucket(name, soon()).await.map_err(|error| format!("{name}: {error}; the permissions are not confirmed"))?;
-            println!("bucket {name} is closed");
+            outln!("bucket {name} is closed");
         }
         operator.confirm_permissions(soon()).await?;
-        println!("the permissions are in force again");
+        outln!("the permissions are in force again");
         Ok(())
     }
 }
@@ -71,13 +71,13 @@ impl Confirmation {
 /// What stands behind the entries `group:NAME` and `account:NAME`, and when keys expire.
 fn print_of_tenants(directory: &Directory) {
     for (row, group) in directory.all::<UserGroup>() {
-        println!("group {row} with {}", if group.policies.is_empty() { "no policy".to_owned() } else { group.policies.join(", ") });
+        outln!("group {row} with {}", if group.policies.is_empty() { "no policy".to_owned() } else { group.policies.join(", ") });
     }
     for (row, policy) in directory.all::<AccountPolicy>() {
-        println!("policy {row} at version {}", policy.default);
+        outln!("policy {row} at version {}", policy.default);
     }
     for (access_key, expiry) in directory.all::<KeyExpiry>() {
-        expiry.at_ms.iter().for_each(|at_ms| println!("access key {access_key} works until {}", format_iso(*at_ms)));
+        expiry.at_ms.iter().for_each(|at_ms| outln!("access key {access_key} works until {}", format_iso(*at_ms)));
     }
 }
 
@@ -85,13 +85,13 @@ fn print_of_tenants(directory: &Directory) {
 async fn print_destinations(operator: &Operator) -> Result<(), Failure> {
     for remote in operator.remotes(soon()).await? {
         let owner = if remote.owner == "backup" { "for backups".to_owned() } else { format!("of account {}", remote.owner) };
-        println!("remote {} {owner}: {}", remote.name, remote.url);
+        outln!("remote {} {owner}: {}", remote.name, remote.url);
     }
-    operator.targets(soon()).await?.iter().for_each(|target| println!("webhook {}: {}", target.arn, target.host));
+    operator.targets(soon()).await?.iter().for_each(|target| outln!("webhook {}: {}", target.arn, target.host));
     // Unlike the list of backups, the catalog needs no partition.
     if let Some(schedule) = BackupCatalog::of(&*operator.placement().directory_now(soon()).await?).schedule {
         let (every, remote) = (lasting(Duration::from_millis(schedule.every_ms)), schedule.remote.trim_start_matches("backup/"));
-        println!("backups are scheduled every {every} to {remote}, and all but {} are deleted there", schedule.keep);
+        outln!("backups are scheduled every {every} to {remote}, and all but {} are deleted there", schedule.keep);
     }
     Ok(())
 }
@@ -105,14 +105,14 @@ fn print_bucket(name: &str, BucketPermissions { owner, is_public, grants_to_othe
         (settings.lock.is_some(), ", object lock"),
     ];
     let marks: String = marks.iter().filter_map(|(is_set, mark)| is_set.then_some(*mark)).collect();
-    println!("bucket {name} of {owner}: {}{marks}", settings.ownership_in_force().name());
+    outln!("bucket {name} of {owner}: {}{marks}", settings.ownership_in_force().name());
     if let Some(replication) = &settings.replication {
-        replication.remotes.iter().for_each(|remote| println!("  replicates to {remote}"));
-        replication.senders.iter().for_each(|sender| println!("  accepts replicas from {}", sender.access_key.escape_debug()));
+        replication.remotes.iter().for_each(|remote| outln!("  replicates to {remote}"));
+        replication.senders.iter().for_each(|sender| outln!("  accepts replicas from {}", sender.access_key.escape_debug()));
     }
     if let Some(text) = &settings.policy {
         // A client wrote it, and a terminal shows it.
         let policy = serde_json::from_str::<Value>(text).unwrap_or_else(|_| Value::from(text.to_string()));
-        println!("  {}", policy.to_string().replace(char::is_control, "?"));
+        outln!("  {}", policy.to_string().replace(char::is_control, "?"));
     }
 }

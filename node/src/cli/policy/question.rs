@@ -36,11 +36,11 @@ impl Question {
         };
         let answer = operator.test_access(signer, &question, soon()).await?;
         if answer.bucket_is_missing {
-            eprintln!("There is no such bucket. It is assumed to be a new one of the caller's account.");
+            errln!("There is no such bucket. It is assumed to be a new one of the caller's account.");
         }
-        println!("{}: {}", if answer.allowed { "allowed" } else { "denied" }, answer.reason);
+        outln!("{}: {}", if answer.allowed { "allowed" } else { "denied" }, answer.reason);
         if answer.depends_on_object {
-            eprintln!("This depends on the object. It is assumed to be private, of the bucket's owner, and tagged only as --with says.");
+            errln!("This depends on the object. It is assumed to be private, of the bucket's owner, and tagged only as --with says.");
         }
         if answer.allowed { Ok(()) } else { Err("not allowed".into()) }
     }
