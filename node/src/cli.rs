@@ -97,7 +97,6 @@ pub mod store_flags;
 mod variables;
 mod waiting;
 
-use runtime::time::{Instant, now};
 use std::time::Duration;
 
 /// Why a command failed. [`process::run`] prints it.
@@ -109,8 +108,3 @@ const ANSWER_WAIT: Duration = Duration::from_secs(10);
 const FIND_WAIT: Duration = Duration::from_secs(2);
 /// Within this many seconds every node applies a change of access keys or permissions.
 const IN_FORCE_S: u64 = placement::IDENTITY_AGE_MAX.as_secs();
-
-/// The deadline of one call to the cluster.
-fn soon() -> Instant {
-    now() + ANSWER_WAIT
-}

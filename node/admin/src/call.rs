@@ -2,10 +2,11 @@
 
 use crate::fault::Fault;
 use crate::session::Session;
-use crate::state::{State, soon};
+use crate::state::{ANSWER_WAIT, State};
 use access::AccountId;
 use gateway::admin::AdminClient;
 use node_operator::operator::Operator;
+use runtime::time::now;
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -79,7 +80,7 @@ impl Call {
 
     /// The account that the input names; by default the first.
     pub async fn account(&self) -> Result<AccountId, Fault> {
-        Ok(self.operator().account_id(self.optional("account"), soon()).await?)
+        Ok(self.operator().account_id(self.optional("account"), now() + ANSWER_WAIT).await?)
     }
 
     pub fn limit(&self) -> usize {

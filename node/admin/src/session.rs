@@ -13,7 +13,7 @@
 use crate::audit;
 use crate::fault::Fault;
 use crate::sign_outs::{self, SESSION_MS, SessionId};
-use crate::state::{State, soon};
+use crate::state::{ANSWER_WAIT, State};
 use access::Caller;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -196,7 +196,7 @@ impl Session {
         let Some(id) = id else { return Ok(session) };
         let directory = match session.credential {
             Credential::Link { .. } => placement.directory(now() + LINK_WAIT).await.ok().or_else(|| placement.last_directory()),
-            _ => Some(placement.directory(soon()).await.map_err(unchecked)?),
+            _ => Some(placement.directory(now() + ANSWER_WAIT).await.map_err(unchecked)?),
         };
         if directory.is_some_and(|directory| sign_outs::has_ended(&directory, &session.realm(), id)) { Err(ended()) } else { Ok(session) }
     }
@@ -279,10 +279,10 @@ impl Credential {
 
 /// What `find` sees in the directory. 503 while no right may be derived from that.
 async fn look_up<T>(placement: &placement::Client, find: impl Fn(&Directory) -> Option<T>) -> Result<Option<T>, Fault> {
-    let mut directory = placement.directory(soon()).await.map_err(unchecked)?;
+    let mut directory = placement.directory(now() + ANSWER_WAIT).await.map_err(unchecked)?;
     if find(&directory).is_none() {
         // It may be newer than the copy. Concurrent callers share one query.
-        directory = placement.directory_now(soon()).await.map_err(unchecked)?;
+        directory = placement.directory_now(now() + ANSWER_WAIT).await.map_err(unchecked)?;
     }
     directory.trusted().map(|()| find(&directory)).map_err(unchecked)
 }

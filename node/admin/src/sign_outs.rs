@@ -3,9 +3,9 @@
 //! Always holds: a row has a bounded size, and yet no ended session comes back. When a row is full, its oldest sign-out is replaced by the
 //! end of all sessions that are at least as old. Each realm has its own row, so that can end no session of another account or scope.
 
-use crate::state::soon;
+use crate::state::ANSWER_WAIT;
 use placement::{Directory, Edit, Row, feature};
-use runtime::time::wall_ms;
+use runtime::time::{now, wall_ms};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -43,7 +43,7 @@ pub(crate) fn has_ended(directory: &Directory, realm: &str, session: SessionId) 
 
 /// Ends a session at all nodes, and forgets the sign-outs of expired ones. Refused below level 8.
 pub(crate) async fn end(placement: &placement::Client, realm: &str, session: SessionId) -> Result<(), placement::Error> {
-    placement.require_level_of(feature::CONSOLE_LOGINS, soon()).await?;
+    placement.require_level_of(feature::CONSOLE_LOGINS, now() + ANSWER_WAIT).await?;
     let add = |directory: &Directory, edit: &mut Edit| {
         let now_ms = wall_ms();
         for (name, row) in directory.all::<SignOuts>() {
@@ -54,7 +54,7 @@ pub(crate) async fn end(placement: &placement::Client, realm: &str, session: Ses
         edit.put(realm, &directory.get::<SignOuts>(realm).as_deref().cloned().unwrap_or_default().with(session, now_ms));
         Ok(())
     };
-    placement.edit(soon(), add).await
+    placement.edit(now() + ANSWER_WAIT, add).await
 }
 
 impl SessionId {

@@ -49,11 +49,6 @@ pub(crate) struct State {
     overview: runtime::sync::Mutex<Option<(Instant, Arc<Overview>)>>,
 }
 
-/// The deadline of one call to the cluster.
-pub(crate) fn soon() -> Instant {
-    now() + ANSWER_WAIT
-}
-
 impl State {
     pub fn new(
         mut settings: Settings,
@@ -97,7 +92,7 @@ impl State {
     pub async fn has_first_login(&self) -> bool {
         let Ok(mut pending) = runtime::time::timeout(ANSWER_WAIT, self.first_login.lock()).await else { return false };
         let Some((name, password)) = pending.as_ref() else { return true };
-        match self.operator.create_first_login(name, password, soon()).await {
+        match self.operator.create_first_login(name, password, now() + ANSWER_WAIT).await {
             Ok(()) => {}
             Err(error @ (Error::Invalid(_) | Error::Store(placement::Error::Refused(_)))) => {
                 tracing::warn!(%error, "cannot create the first operator; `keepstone operator create` makes one");
@@ -127,7 +122,7 @@ impl State {
         }
         // Without a quorum, an overview takes all the time that it is given.
         let has_quorum = self.operator.placement().standing(now() + BRIEF_WAIT).await.is_ok();
-        let mut overview = self.operator.brief_overview(&[], if has_quorum { soon() } else { now() + BRIEF_WAIT }).await;
+        let mut overview = self.operator.brief_overview(&[], if has_quorum { now() + ANSWER_WAIT } else { now() + BRIEF_WAIT }).await;
         if has_quorum {
             self.operator.size_partitions(&mut overview, now() + BRIEF_WAIT).await;
             self.operator.count_objects(&mut overview, now() + BRIEF_WAIT).await;

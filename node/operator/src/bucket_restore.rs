@@ -16,13 +16,13 @@ use placement::feature;
 use protocol::NodeId;
 use remote::{Client, Entry, Fault, Listing};
 use rule::KeyHistory;
-use runtime::time::{Instant, now, sleep, timeout, wall_ms};
+use runtime::time::{now, sleep, timeout, wall_ms};
 use serde::Serialize;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use versions::{BucketVersions, retry};
 
-const WAIT: Duration = Duration::from_secs(30);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// A run that takes longer stops, and is repeated.
 const SESSION_S: u64 = 7 * 86_400;
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
@@ -113,7 +113,7 @@ impl BucketRestore {
         if self.time_ms > wall_ms() {
             return Err(Error::Invalid(format!("that time is in the future: it is {} now", remote::format_time(wall_ms()))));
         }
-        let view = operator.placement().bucket_view_now(&self.bucket, soon()).await?;
+        let view = operator.placement().bucket_view_now(&self.bucket, now() + REPLY_TIMEOUT).await?;
         match view.bucket.versioning {
             protocol::Versioning::Enabled => {}
             protocol::Versioning::Suspended => return Err(Error::Invalid(format!("{SUSPENDED}: enable it first"))),
@@ -122,9 +122,9 @@ impl BucketRestore {
             }
         }
         let no_port = |why: String| Error::Invalid(format!("{why}. Start node {node}, or run this command on another node"));
-        let port = operator.s3_port(node, soon()).await.map_err(no_port)?;
-        operator.placement().require_level_of(feature::BUCKET_RESTORE, soon()).await?;
-        operator.check_store_secret(soon()).await?;
+        let port = operator.s3_port(node, now() + REPLY_TIMEOUT).await.map_err(no_port)?;
+        operator.placement().require_level_of(feature::BUCKET_RESTORE, now() + REPLY_TIMEOUT).await?;
+        operator.check_store_secret(now() + REPLY_TIMEOUT).await?;
         let credentials = gateway::admin::operator_credentials(operator.secret_keys(), view.owner(), SESSION_S);
         let client = Client::pinned(&port.endpoint(credentials)).map_err(|error| no_port(error.to_string()))?;
         let versions = BucketVersions::new(client.bucket(&self.bucket));
@@ -140,7 +140,7 @@ impl RestorePass<'_> {
             outcome = Box::pin(self.walk()) => outcome,
             () = self.show_progress() => unreachable!("it does not end"),
         };
-        let _ = timeout(WAIT, self.versions.abort_uploads()).await;
+        let _ = timeout(REPLY_TIMEOUT, self.versions.abort_uploads()).await;
         let totals = *self.totals();
         (self.observer)(RestoreEvent::End(totals));
         let why = match outcome {
@@ -255,8 +255,4 @@ fn explain(error: &remote::Error) -> String {
         (_, Some("BadRequest")) => "the version needs its customer's encryption key (SSE-C): copy it with a client".to_owned(),
         _ => error.to_string(),
     }
-}
-
-fn soon() -> Instant {
-    now() + WAIT
 }

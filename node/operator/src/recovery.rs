@@ -23,14 +23,14 @@ use crate::restore::diagnosis::RestoreOutline;
 use node_server::backup::Backup;
 use plan::Action;
 use protocol::{DriveId, NodeId};
-use runtime::time::{Instant, now, sleep};
+use runtime::time::{now, sleep};
 use std::time::Duration;
 
 /// The longest wait for one answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
 /// The longest wait until a running node has taken a new drive, and how often its folder is looked at.
 const REPLACEMENT_WAIT: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The machine of a node, as the command sees it. The node may run or not.
 pub trait LocalMachine: Sync {
@@ -126,18 +126,18 @@ impl<'a> Recovery<'a> {
             Action::Replace { pairs, node_runs } => self.replace(pairs, *node_runs, report).await.map_err(Error::Incomplete)?,
             Action::GiveUp(drives) => {
                 for drive in drives {
-                    operator.lose_drive(*drive, soon()).await?;
+                    operator.lose_drive(*drive, now() + ANSWER_WAIT).await?;
                 }
             }
-            Action::ConfirmPermissions => operator.confirm_permissions(soon()).await?,
+            Action::ConfirmPermissions => operator.confirm_permissions(now() + ANSWER_WAIT).await?,
             Action::ConfirmLosses { review, missed, diverged, follows_restore } => {
                 if *follows_restore {
                     // Once all its groups answer, nothing shows whether a restore has come to its end.
                     operator.restore_as(&RestoreOutline::default(), None, report).await?;
                 }
-                operator.confirm_recoveries(review, soon()).await?;
-                operator.confirm_missed_restores(missed, soon()).await?;
-                operator.confirm_diverged_replicas(diverged, soon()).await?;
+                operator.confirm_recoveries(review, now() + ANSWER_WAIT).await?;
+                operator.confirm_missed_restores(missed, now() + ANSWER_WAIT).await?;
+                operator.confirm_diverged_replicas(diverged, now() + ANSWER_WAIT).await?;
             }
         }
         Ok(())
@@ -164,12 +164,12 @@ impl<'a> Recovery<'a> {
                         drive::REQUEST
                     ));
                 }
-                sleep(LOOK_EVERY).await;
+                sleep(POLL_INTERVAL).await;
             }
             report(&format!("{folder}: drive {drive} is replaced, and the rebuild runs in the background"));
         }
         // The node opens a drive after it has formatted it.
-        sleep(4 * LOOK_EVERY).await;
+        sleep(4 * POLL_INTERVAL).await;
         Ok(())
     }
 }
@@ -179,8 +179,4 @@ fn outdated(digest: &str) -> Error {
         "nothing was given up: the present plan does not have the digest {digest:?}. Run the command without --apply and --accept, and \
          read the plan again"
     ))
-}
-
-fn soon() -> Instant {
-    now() + ANSWER_WAIT
 }

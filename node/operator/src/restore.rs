@@ -35,7 +35,7 @@ use node_server::restore::messages::Step;
 use placement::backups::BackupCatalog;
 use plan::{ClusterSurvey, GroupPlan, RowSource};
 use protocol::{GroupId, ROOT};
-use runtime::time::{Instant, now, sleep, wall_ms};
+use runtime::time::{now, sleep, wall_ms};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use table::Settlement;
@@ -157,7 +157,7 @@ impl<'a> RestoreRun<'a> {
         let is_used = self.plans.iter().any(|plan| matches!(plan.source, RowSource::Backup { .. }));
         if is_used
             && backup.manifest().hold_until_ms >= wall_ms()
-            && let Ok(directory) = self.view.placement.directory_now(soon()).await
+            && let Ok(directory) = self.view.placement.directory_now(now() + ANSWER_WAIT).await
             && BackupCatalog::of(&directory).entries.get(&backup.manifest().id.0).is_none_or(|entry| entry.held_until_ms.is_none())
         {
             (self.report)("WARNING: the backup's hold was released, so objects that were replaced since may have no data");
@@ -169,7 +169,7 @@ impl<'a> RestoreRun<'a> {
         request.backup.iter().for_each(|backup| self.learn_table(&backup.ranges().table));
         let (mut intact, mut lost) = self.probe(self.survey.newest_members()).await;
         if intact.iter().any(|members| members.group == ROOT) && !self.survey.may_be_older() {
-            let table = self.view.placement.partition_table_now(soon()).await.map_err(|error| error.to_string())?;
+            let table = self.view.placement.partition_table_now(now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
             self.learn_table(&table);
             let mut new = self.survey.newest_members();
             new.retain(|members| intact.iter().chain(&lost).all(|probed| probed.group != members.group));
@@ -234,7 +234,7 @@ impl<'a> RestoreRun<'a> {
         }
         self.store_table(self.survey.table.clone()).await?;
         for plan in &plans {
-            self.view.groups.read(plan.group(), Default::default(), soon()).await.map_err(|error| error.to_string())?;
+            self.view.groups.read(plan.group(), Default::default(), now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
         }
         self.until_recorded().await;
         self.until_serving(partitions).await
@@ -251,7 +251,7 @@ impl<'a> RestoreRun<'a> {
 
     /// Waits a while until the root group has recorded all recoveries. It refuses a confirmation before that.
     async fn until_recorded(&mut self) {
-        let (view, end) = (self.view, soon());
+        let (view, end) = (self.view, now() + ANSWER_WAIT);
         let is_recorded = |row: &placement::Group| view.groups.known(row.group).is_ok_and(|known| known.recovery_number() <= row.era);
         while now() < end && !view.placement.groups(end).await.is_ok_and(|rows| rows.iter().all(is_recorded)) {
             sleep(PROBE_WAIT / 10).await;
@@ -315,8 +315,4 @@ impl<'a> RestoreRun<'a> {
 
 fn unreadable(group: GroupId, error: &node_server::backup::Error) -> String {
     format!("{error}. If the backup is damaged, choose another, or give up this group's file with --empty={group}")
-}
-
-fn soon() -> Instant {
-    now() + ANSWER_WAIT
 }

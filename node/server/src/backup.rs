@@ -33,12 +33,11 @@ use gateway::secret_keys::SecretKeys;
 use protocol::encryption::Fingerprint;
 use protocol::{ClusterId, GroupId};
 use runtime::rpc::Rpc;
-use runtime::time::{Instant, now};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The longest wait for a Raft group.
-const WAIT: Duration = Duration::from_secs(20);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What a backup consists of. It is a disk format, like the types of its fields.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -117,8 +116,4 @@ impl Error {
     fn of_group(group: GroupId, reason: impl ToString) -> Error {
         Error::Group { group, reason: reason.to_string() }
     }
-}
-
-fn soon() -> Instant {
-    now() + WAIT
 }

@@ -24,8 +24,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// Between two looks at this node's drives and rows.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often this node's drives and rows are checked.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Between two questions to peers. Their notes lead to a root group that moved while this node was cut off.
 const ASK_EVERY: Duration = Duration::from_secs(5);
 const PEERS_ASKED: usize = 2;
@@ -135,7 +135,7 @@ impl MapFollower {
                 Ok(map) => _ = self.adopt(&map).await,
                 Err(error) => tracing::warn!(%error, "waiting for the root group"),
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -144,7 +144,7 @@ impl MapFollower {
         let is_open = |folder: &String| self.drive_table.open().iter().any(|(_, disk)| disk.label() == folder);
         let end = now() + ADDITION_WAIT;
         while now() < end && !folders.iter().all(is_open) {
-            sleep(LOOK / 10).await;
+            sleep(POLL_INTERVAL / 10).await;
         }
     }
 
@@ -164,7 +164,7 @@ impl MapFollower {
         loop {
             let latest = updates.borrow_and_update().clone();
             match latest {
-                Some(map) if !self.adopt(&map).await => sleep(LOOK).await,
+                Some(map) if !self.adopt(&map).await => sleep(POLL_INTERVAL).await,
                 _ => updates.changed().await.expect("the client that feeds it is held here"),
             }
         }
@@ -235,7 +235,7 @@ impl MapFollower {
                     self.written.send_replace(version);
                 }
             }
-            let _ = timeout(LOOK, notes.changed()).await;
+            let _ = timeout(POLL_INTERVAL, notes.changed()).await;
         }
     }
 
@@ -269,7 +269,7 @@ impl MapFollower {
                     }
                 }
             }
-            let _ = timeout(LOOK, notes.changed()).await;
+            let _ = timeout(POLL_INTERVAL, notes.changed()).await;
         }
     }
 

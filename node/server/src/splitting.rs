@@ -33,8 +33,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks at which partitions the node leads.
-const LOOK: Duration = Duration::from_millis(500);
+/// How often the node checks which partitions it leads.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The leaders that run, each with its term.
 type Leaders = BTreeMap<GroupId, (u64, Task<()>)>;
@@ -73,7 +73,7 @@ impl Splitter {
             self.tools.led.failure().map_or(Ok(()), |failure| Err(failure.into()))
         };
         let measuring = job.clone().keep(|| sizes::measure(&tools.host, &tools.led));
-        futures::join!(job.repeat(JobPace::every(LOOK).at_once(), round), measuring);
+        futures::join!(job.repeat(JobPace::every(POLL_INTERVAL).at_once(), round), measuring);
     }
 
     /// Tells which partitions the node leads and may work on.

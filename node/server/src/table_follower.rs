@@ -21,8 +21,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// Between two looks for drives that lack the note.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often the node checks for drives that lack the note.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest that a slow drive delays the next version on the others.
 const WRITE_WAIT: Duration = Duration::from_secs(3);
 /// The longest that a caller waits for all drives.
@@ -122,7 +122,7 @@ impl TableFollower {
             if is_durable && drives.into_iter().all(|(drive, disk)| writes.has(drive, version) || times(&disk).is_hung()) {
                 self.written.send_replace(version);
             }
-            let _ = timeout(LOOK, tables.changed()).await;
+            let _ = timeout(POLL_INTERVAL, tables.changed()).await;
         }
     }
 }

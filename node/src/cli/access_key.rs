@@ -7,7 +7,7 @@ use crate::cli::list::ListFlags;
 use crate::cli::output::json;
 use crate::cli::ready_made::warn_of_missing_buckets;
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, IN_FORCE_S, files, served, soon, user};
+use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, IN_FORCE_S, files, served, user};
 use clap::{Args, Subcommand};
 use node::answers::KeyPair;
 use node::operator::{self, IssuedKeys, Operator, RequestedOwner};
@@ -138,10 +138,10 @@ pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
         AccessKeyCommand::Import { store, file, owner } => import(&store, &file, &owner.into()).await?,
         AccessKeyCommand::Restrict { store, access_key, policy, user } => {
             let operator = connect_to_change(&store, &access_key)?;
-            operator.restrict_identity(&access_key, user.as_deref(), &policy, soon()).await?;
+            operator.restrict_identity(&access_key, user.as_deref(), &policy, now() + ANSWER_WAIT).await?;
             outln!("{access_key} is restricted to {}: within {IN_FORCE_S} s every node will apply the change", policy.join(", "));
             // The key is restricted, whether or not this remark can be made.
-            if let Ok(Some(rights)) = operator.key_rights(&access_key, soon()).await {
+            if let Ok(Some(rights)) = operator.key_rights(&access_key, now() + ANSWER_WAIT).await {
                 for kept in rights.policies.iter().filter(|entry| !policy.contains(entry)) {
                     errln!("It keeps the Deny in {kept}: `keepstone policy detach` removes it.");
                 }
@@ -152,7 +152,7 @@ pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
         AccessKeyCommand::List(flags) => listing::run(flags).await?,
         AccessKeyCommand::Rotate { store, access_key, json } => {
             let operator = connect_to_change(&store, &access_key)?;
-            let issued = operator.rotate_identity(&access_key, soon()).await.map_err(|error| match error {
+            let issued = operator.rotate_identity(&access_key, now() + ANSWER_WAIT).await.map_err(|error| match error {
                 Error::Unknown(_) => format!("{error}. Its secret key may have changed already: rotate again"),
                 other => other.to_string(),
             })?;
@@ -163,18 +163,18 @@ pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
         }
         AccessKeyCommand::Disable { store, access_key } => {
             let operator = connect_to_change(&store, &access_key)?;
-            operator.set_identity_enabled(&access_key, false, soon()).await.map_err(|error| late(&error))?;
+            operator.set_identity_enabled(&access_key, false, now() + ANSWER_WAIT).await.map_err(|error| late(&error))?;
             outln!("{access_key} is disabled: within {IN_FORCE_S} s every node will refuse its requests");
         }
         AccessKeyCommand::Enable { store, access_key } => {
             let operator = connect_to_change(&store, &access_key)?;
-            operator.set_identity_enabled(&access_key, true, soon()).await.map_err(|error| late(&error))?;
+            operator.set_identity_enabled(&access_key, true, now() + ANSWER_WAIT).await.map_err(|error| late(&error))?;
             outln!("{access_key} is enabled");
             warn_if_expired(&operator, &access_key).await;
         }
         AccessKeyCommand::EndSessions { store, access_key } => {
             let is_node_key = store.is_own_key(&access_key)?;
-            store.connect()?.end_identity_sessions(&access_key, is_node_key, soon()).await?;
+            store.connect()?.end_identity_sessions(&access_key, is_node_key, now() + ANSWER_WAIT).await?;
             outln!("the sessions of {access_key} are ended: within {IN_FORCE_S} s every node will refuse them");
         }
         AccessKeyCommand::Remove { store, access_key } => remove(&connect_to_change(&store, &access_key)?, &access_key).await?,
@@ -184,7 +184,7 @@ pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
 
 /// The change is made, whether or not this remark can be.
 async fn warn_if_expired(operator: &Operator, access_key: &str) {
-    let directory = operator.placement().directory_now(soon()).await;
+    let directory = operator.placement().directory_now(now() + ANSWER_WAIT).await;
     if directory.is_ok_and(|directory| directory.key_expiry(access_key).has_passed(runtime::time::wall_ms())) {
         errln!("The key has expired, so it is still refused. Its account can remove the expiry with UpdateAccessKey of the IAM API.");
     }
@@ -200,7 +200,7 @@ async fn create(operator: &Operator, label: &str, owner: OwnerFlags, json: bool)
     })?;
     show(&issued, "", json);
     // The key exists, whether or not this remark can be made.
-    if let Ok(Some(rights)) = operator.key_rights(&issued.identity.access_key, soon()).await {
+    if let Ok(Some(rights)) = operator.key_rights(&issued.identity.access_key, now() + ANSWER_WAIT).await {
         let full = if rights.is_full() { " It may read, write and delete everything there." } else { "" };
         errln!("It belongs to the {rights}, in account {}.{full}", rights.owner.account);
         if keyless.iter().any(|user| user.rights.owner == rights.owner) {
@@ -219,7 +219,7 @@ async fn import(store: &StoreFlags, file: &Path, default: &RequestedOwner) -> Re
         let why = match entry.keys(default) {
             Err(why) => why.to_owned(),
             Ok(keys) if own_key.as_ref() == Some(&keys.access_key) => "the node's credentials file has this access key".to_owned(),
-            Ok(keys) => match operator.import_identity(&keys, soon()).await {
+            Ok(keys) => match operator.import_identity(&keys, now() + ANSWER_WAIT).await {
                 Ok(is_new) => {
                     served::note_key(&keys.access_key);
                     let outcome = if is_new { "is imported" } else { "was imported before, and is unchanged" };
@@ -245,7 +245,7 @@ async fn import(store: &StoreFlags, file: &Path, default: &RequestedOwner) -> Re
 async fn remove(operator: &Operator, access_key: &str) -> Result<(), Failure> {
     // Only for a remark, which must not hold up the removal.
     let rights = operator.key_rights(access_key, now() + FIND_WAIT).await;
-    operator.remove_identity(access_key, soon()).await.map_err(|error| late(&error))?;
+    operator.remove_identity(access_key, now() + ANSWER_WAIT).await.map_err(|error| late(&error))?;
     outln!("{access_key} is removed: within {IN_FORCE_S} s every node will refuse its requests");
     if let Ok(Some(rights)) = rights
         && user::without_keys(operator).await.is_ok_and(|users| users.iter().any(|user| user.rights.owner == rights.owner))

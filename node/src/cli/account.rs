@@ -2,12 +2,13 @@
 
 use crate::cli::list::{ListFlags, Listed, optional};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, soon};
+use crate::cli::{ANSWER_WAIT, Failure};
 use access::{AccountId, Ownership, PublicAccessBlock};
 use clap::{Args, Subcommand};
 use node::answers::AccountRow;
 use node::operator::{AccountChange, ListedAccount, Operator};
 use placement::Account;
+use runtime::time::now;
 use std::collections::BTreeMap;
 
 #[derive(Subcommand)]
@@ -67,24 +68,24 @@ pub struct AccountFlags {
 pub async fn run(command: AccountCommand) -> Result<(), Failure> {
     match command {
         AccountCommand::Create { store, name, settings } => {
-            let created = store.connect()?.create_account(&name, &settings.into(), soon()).await?;
+            let created = store.connect()?.create_account(&name, &settings.into(), now() + ANSWER_WAIT).await?;
             outln!("account = \"{}\"\ncanonical_id = \"{}\"", created.account.id, created.canonical_id);
             errln!("It has no access key yet: run `keepstone access-key create --account {name} --root`.");
         }
         AccountCommand::List(flags) => {
-            flags.print(&Vec::from_iter(flags.store.connect()?.accounts(soon()).await?.iter().map(AccountRow::from)))
+            flags.print(&Vec::from_iter(flags.store.connect()?.accounts(now() + ANSWER_WAIT).await?.iter().map(AccountRow::from)))
         }
         AccountCommand::Rename { store, account, name } => {
             let (operator, id) = store.connect_to_account(Some(&account)).await?;
-            outln!("{}", summary(&operator.rename_account(id, &name, soon()).await?));
+            outln!("{}", summary(&operator.rename_account(id, &name, now() + ANSWER_WAIT).await?));
         }
         AccountCommand::Set { store, account, settings } => {
             let (operator, id) = store.connect_to_account(Some(&account)).await?;
-            outln!("{}", summary(&operator.change_account(id, &settings.into(), soon()).await?));
+            outln!("{}", summary(&operator.change_account(id, &settings.into(), now() + ANSWER_WAIT).await?));
         }
         AccountCommand::Remove { store, account } => {
             let (operator, id) = store.connect_to_account(Some(&account)).await?;
-            operator.remove_account(id, soon()).await?;
+            operator.remove_account(id, now() + ANSWER_WAIT).await?;
             outln!("account {id} is removed");
         }
     }
@@ -105,7 +106,7 @@ impl Listed for AccountRow {
 
 /// The name of each account by its number.
 pub async fn fetch_names(operator: &Operator) -> Result<BTreeMap<AccountId, String>, Failure> {
-    Ok(operator.accounts(soon()).await?.into_iter().map(|listed| (listed.account.id, listed.account.name)).collect())
+    Ok(operator.accounts(now() + ANSWER_WAIT).await?.into_iter().map(|listed| (listed.account.id, listed.account.name)).collect())
 }
 
 /// For a review of permissions: prints each account, and below it the owner of each of its keys.

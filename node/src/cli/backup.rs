@@ -9,11 +9,12 @@ pub use source::SourceFlags;
 use crate::cli::list::{ListFlags, Listed, optional, print_table};
 use crate::cli::output::json;
 use crate::cli::remote_flags::RemoteFlags;
-use crate::cli::{Failure, duration, files, soon};
+use crate::cli::{ANSWER_WAIT, Failure, duration, files};
 use gateway::gate::signing::format_iso;
 use node::backup::{BackupId, BackupRequest, GroupFile, ListedBackup, Manifest, Store};
 use node::overview::{lasting, size};
 use node::plural::count;
+use runtime::time::now;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -112,7 +113,7 @@ pub async fn run(command: BackupCommand) -> Result<(), Failure> {
         BackupCommand::Copy(flags) => flags.run().await?,
         BackupCommand::TakeOver(flags) => flags.run().await?,
         BackupCommand::List { source: None, flags, .. } => {
-            let list = flags.store.connect()?.backups(soon()).await?;
+            let list = flags.store.connect()?.backups(now() + ANSWER_WAIT).await?;
             if flags.json {
                 outln!("{}", json(&list));
             } else {
@@ -138,7 +139,7 @@ pub async fn run(command: BackupCommand) -> Result<(), Failure> {
         BackupCommand::Release { ids, all, flags } => {
             let operator = flags.store.connect()?;
             let released: Vec<_> = operator.release_backups((!all).then_some(&ids[..])).await?.iter().map(BackupId::to_string).collect();
-            let held = operator.backups(soon()).await?.summary.held_bytes;
+            let held = operator.backups(now() + ANSWER_WAIT).await?.summary.held_bytes;
             let others = held.filter(|bytes| *bytes > 0).map(|bytes| format!("; other backups still hold {}", size(bytes)));
             let text = format!("released {}{}", count(released.len() as u64, "hold"), others.unwrap_or_default());
             print(flags.json, &ReleaseAnswer { released, held_bytes: held }, &text);
@@ -175,7 +176,7 @@ impl ScheduleFlags {
         let ScheduleFlags { to, store_secret_file, every, keep, hold, off, flags } = self;
         let operator = flags.store.connect()?;
         let text = if off {
-            operator.unschedule_backups(soon()).await?;
+            operator.unschedule_backups(now() + ANSWER_WAIT).await?;
             "no backups are scheduled; existing ones keep their files and holds".to_owned()
         } else {
             let (remote, copy) = to.zip(store_secret_file).expect("clap requires them");
@@ -196,7 +197,7 @@ impl ScheduleFlags {
             let delay = lasting((every * keep).min(hold));
             format!("a backup goes to {remote} now and every {}; deleted data keeps its space for up to {delay}", lasting(every))
         };
-        print(flags.json, &operator.backups(soon()).await?.summary, &text);
+        print(flags.json, &operator.backups(now() + ANSWER_WAIT).await?.summary, &text);
         Ok(())
     }
 }

@@ -4,7 +4,7 @@ use crate::cli::drain::{ChangeFlags, step_end, tell};
 use crate::cli::list::{ListFlags, print_table};
 use crate::cli::output::json;
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, duration, soon};
+use crate::cli::{ANSWER_WAIT, Failure, duration};
 use clap::{ArgGroup, Args, Subcommand};
 use node::operator::{ClassChange, ClassRequest, Error, ListedClass, Operator};
 use node::overview::{reencoding_line, size};
@@ -89,7 +89,7 @@ impl ClassCommand {
             ClassCommand::Set(flags) => flags.run().await,
             ClassCommand::List(ListFlags { store, json: is_json }) => {
                 let operator = connect(&store).await?;
-                let (classes, map) = (operator.classes(step_end()).await?, operator.placement().seeded_map(soon()).await?);
+                let (classes, map) = (operator.classes(step_end()).await?, operator.placement().seeded_map(now() + ANSWER_WAIT).await?);
                 let cold: Vec<&str> = map.cold_tiers().into_iter().map(ClassName::as_str).collect();
                 if is_json {
                     outln!("{}", json(&ClassList { classes, cold_tiers: cold, survival: Survival::of_store(&map) }));
@@ -107,7 +107,7 @@ impl ClassCommand {
 /// A cluster that does not answer at all is not waited for.
 async fn connect(store: &StoreFlags) -> Result<Operator, Failure> {
     let operator = store.connect()?;
-    operator.placement().seeded_map(soon()).await?;
+    operator.placement().seeded_map(now() + ANSWER_WAIT).await?;
     Ok(operator)
 }
 
@@ -124,7 +124,7 @@ impl SetFlags {
         lines.push(once_well(&in_map.after));
         lines.extend(operator.shared_disks(now() + DISKS_WAIT).await);
         tell(&in_map.side_effects());
-        if operator.backups(soon()).await.is_ok_and(|list| list.backups.iter().any(|backup| backup.held_until_ms.is_some())) {
+        if operator.backups(now() + ANSWER_WAIT).await.is_ok_and(|list| list.backups.iter().any(|backup| backup.held_until_ms.is_some())) {
             errln!(
                 "Backups hold the old shards, so the drives need room for both schemes until the holds end: see `keepstone backup list`"
             );
@@ -149,7 +149,7 @@ async fn follow(operator: &Operator, wait: Duration) -> Result<(), Failure> {
     use placement::Error::{Busy, Unavailable, Unknown};
     let (begun, mut last) = (now(), String::new());
     loop {
-        let line = match operator.reencoding(soon()).await {
+        let line = match operator.reencoding(now() + ANSWER_WAIT).await {
             Ok(progress) if progress.is_done() => return Ok(()),
             Ok(progress) => reencoding_line(&progress),
             Err(Error::Store(error @ (Busy | Unavailable(_) | Unknown(_)))) => format!("no answer: {error}"),

@@ -2,7 +2,7 @@
 
 use crate::cli::preview::{PreviewFlags, apply_help};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, soon};
+use crate::cli::{ANSWER_WAIT, Failure};
 use clap::Subcommand;
 use node::overview::lasting;
 use placement::clock::ClockDoubt;
@@ -10,6 +10,7 @@ use placement::feature;
 use placement::root::time::STEP_MS_MAX;
 use placement::service::MARK_EVERY;
 use remote::format_time;
+use runtime::time::now;
 use std::time::Duration;
 
 #[derive(Subcommand)]
@@ -27,8 +28,8 @@ pub enum ClockCommand {
 pub async fn run(ClockCommand::Accept { store, mode }: ClockCommand) -> Result<(), Failure> {
     let apply = mode.apply;
     let operator = store.connect()?;
-    operator.placement().require_level_of(feature::CLOCK_ACCEPTANCE, soon()).await?;
-    let status = operator.placement().clock_status(soon()).await?;
+    operator.placement().require_level_of(feature::CLOCK_ACCEPTANCE, now() + ANSWER_WAIT).await?;
+    let status = operator.placement().clock_status(now() + ANSWER_WAIT).await?;
     let clocks_ms =
         status.clocks_ms.ok_or("no majority of the root voters' clocks agrees: synchronize them, and see `keepstone status`")?;
     outln!("the clocks:   {}", format_time(clocks_ms));
@@ -62,7 +63,7 @@ pub async fn run(ClockCommand::Accept { store, mode }: ClockCommand) -> Result<(
         }
     }
     if apply {
-        operator.placement().accept_clock(&status, soon()).await?;
+        operator.placement().accept_clock(&status, now() + ANSWER_WAIT).await?;
         outln!("the clocks are accepted");
     } else {
         outln!("nothing was changed. If the clocks are right, repeat the command with --apply");

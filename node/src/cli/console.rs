@@ -1,9 +1,10 @@
 //! `keepstone console`: a link that logs in.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, author, soon};
+use crate::cli::{ANSWER_WAIT, Failure, author};
 use gateway::admin::AdminScope;
 use node::operator::Operator;
+use runtime::time::now;
 
 #[derive(clap::Args)]
 pub struct Flags {
@@ -16,7 +17,7 @@ pub struct Flags {
 
 pub async fn run(flags: Flags) -> Result<(), Failure> {
     let (node, contacts) = flags.store.contacts_to_watch()?;
-    let link = Operator::at(contacts).console_link(node, flags.scope, &author::name(), soon()).await;
+    let link = Operator::at(contacts).console_link(node, flags.scope, &author::name(), now() + ANSWER_WAIT).await;
     let link = link.map_err(|why| format!("{why}. Start node {node}, or run this command on another node"))?;
     let link = link.ok_or_else(|| format!("the admin port of node {node} is off: see `[admin] listen`, or --admin of `keepstone up`"))?;
     outln!("{link}");

@@ -142,7 +142,7 @@ impl RemoveFlags {
     pub async fn run(self, hardware: Hardware) -> Result<(), Failure> {
         let (flags, operator) = (&self.change, self.change.store.connect()?);
         // A cluster that does not answer at all is not waited for.
-        let before = operator.placement().seeded_map(crate::cli::soon()).await?;
+        let before = operator.placement().seeded_map(now() + crate::cli::ANSWER_WAIT).await?;
         let not_removed = |left: Option<Remainder>| RemovalAnswer::Planned { removed: false, safe_to_wipe: false, left };
         if self.lost {
             operator.give_up(&hardware, self.accept_data_loss, flags.dry_run, step_end()).await?;

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// How often the folder is looked at.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A node that has begun a replacement waits 10 s for the root group, and then formats the folder.
 const BEGUN_WAIT: Duration = Duration::from_secs(15);
 const CONTINUES: &str = "the drive is replaced, but the rebuild is not complete; it continues in the background";
@@ -146,7 +146,7 @@ async fn wait_for(folder: &Path, device: u64, wait: Duration) -> Result<(), Stri
         } else if let Some(line) = watch.news() {
             outln!("{line}");
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     Err(if silent { withdraw(folder).await } else { CONTINUES.to_owned() })
 }
@@ -157,7 +157,7 @@ async fn withdraw(folder: &Path) -> String {
     let text = fs::File::open(&request).and_then(|file| fs::remove_file(&request).and_then(|()| std::io::read_to_string(file)));
     let until = now() + if text.as_deref().is_ok_and(is_begun) { BEGUN_WAIT } else { Duration::ZERO };
     while !has_superblock(folder) && now() < until {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     let what = match &text {
         _ if has_superblock(folder) => return CONTINUES.to_owned(),

@@ -5,7 +5,7 @@ use crate::cli::output::json;
 use crate::cli::reshape::state_word;
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::waiting::RequestWatch;
-use crate::cli::{Failure, duration, files, soon};
+use crate::cli::{ANSWER_WAIT, Failure, duration, files};
 use node::addition::AdditionRequest;
 use node::replacement::REFUSED;
 use placement::{Holds, LiveMap, MapDrive};
@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// How often the folder is looked at.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Add an empty folder as a new drive of this machine's node. Data then moves to it automatically
 ///
@@ -93,8 +93,8 @@ impl Add {
         if !is_drive {
             crate::cli::drive::check(&folder)?;
         }
-        operator.placement().seeded_map(soon()).await?;
-        let map = operator.placement().live_map_now(soon()).await?;
+        operator.placement().seeded_map(now() + ANSWER_WAIT).await?;
+        let map = operator.placement().live_map_now(now() + ANSWER_WAIT).await?;
         if is_drive {
             let drive = map.drives_of(folders.node).find(|drive| resolved(drive.label.as_ref()) == resolved(&folder));
             let used = || format!("{} holds a drive already. If that was removed, empty the folder first", folder.display());
@@ -122,7 +122,7 @@ impl Add {
                 folders.remember(&folder)?;
             }
             self.wait_for(&folder, &folders).await?;
-            map = LiveMap::clone(&*operator.placement().live_map_now(soon()).await?);
+            map = LiveMap::clone(&*operator.placement().live_map_now(now() + ANSWER_WAIT).await?);
         }
         let drive = map.drive_by_uuid(request.uuid).ok_or("the request is gone, but no drive was added. Is the disk still mounted?")?;
         self.report(&map, drive, if self.dry_run { "would be added" } else { "was added" }, !self.dry_run);
@@ -144,7 +144,7 @@ impl Add {
                     "node {node} has not added the drive yet. The request stays valid for a day. To cancel, delete {request}"
                 ));
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

@@ -1,9 +1,10 @@
 //! `keepstone drive list`: a table of all drives.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, list, soon};
+use crate::cli::{ANSWER_WAIT, Failure, list};
 use gateway::gate::signing::format_iso;
 use node::overview::{DriveCondition, ListedDrive, size};
+use runtime::time::now;
 
 const HEADINGS: [&str; 13] =
     ["DRIVE", "NODE", "ZONE", "STATE", "SIZE", "USED", "SHARDS", "METADATA", "READ", "SYNC", "ERRORS", "SCRUBBED", "FOLDER"];
@@ -19,7 +20,7 @@ pub struct Flags {
 
 /// Fails only if no node reports on its drives.
 pub async fn run(flags: Flags) -> Result<(), Failure> {
-    let drives = flags.store.find_to_watch().await?.brief_overview(&[], soon()).await.drives();
+    let drives = flags.store.find_to_watch().await?.brief_overview(&[], now() + ANSWER_WAIT).await.drives();
     if drives.iter().all(|drive| drive.state == DriveCondition::Unknown) {
         return Err("no node reports on its drives: see `keepstone status`".into());
     }

@@ -2,11 +2,12 @@
 
 use crate::cli::list::{ListFlags, Listed};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, data_folder, files, soon};
+use crate::cli::{ANSWER_WAIT, Failure, data_folder, files};
 use clap::Subcommand;
 use gateway::gate::signing::format_iso;
 use node::answers::EncryptionKeyRow;
 use protocol::encryption::Fingerprint;
+use runtime::time::now;
 
 const BACK_UP: &str = "Without the store secret, all objects under these keys are lost. Keep what `keepstone encryption-key export` prints on another machine";
 
@@ -62,13 +63,13 @@ fn fingerprint(text: &str) -> Result<Fingerprint, &'static str> {
 pub async fn run(command: EncryptionKeyCommand) -> Result<(), Failure> {
     match command {
         EncryptionKeyCommand::Create { name, store } => {
-            let is_new = store.connect()?.create_key(&name, soon()).await?;
+            let is_new = store.connect()?.create_key(&name, now() + ANSWER_WAIT).await?;
             outln!("encryption key {name} {}", if is_new { "is created" } else { "exists already" });
             errln!("{BACK_UP}");
         }
         EncryptionKeyCommand::List(flags) => list(&flags).await?,
         EncryptionKeyCommand::Rotate { name, store } => {
-            store.connect()?.rotate_key(&name, soon()).await?;
+            store.connect()?.rotate_key(&name, now() + ANSWER_WAIT).await?;
             outln!("key {name} has a new generation; `keepstone encryption-key retire {name}` moves existing objects to it");
         }
         EncryptionKeyCommand::Retire { name, store } => {
@@ -77,7 +78,7 @@ pub async fn run(command: EncryptionKeyCommand) -> Result<(), Failure> {
         }
         EncryptionKeyCommand::Export { store } => export(&store).await?,
         EncryptionKeyCommand::Adopt { lost, store } => {
-            store.connect()?.adopt_store_secret(lost, soon()).await?;
+            store.connect()?.adopt_store_secret(lost, now() + ANSWER_WAIT).await?;
             outln!("the store uses the configured secret; give each access key a new secret key with `keepstone access-key rotate`");
             errln!("Objects under the lost secret cannot be read. Run `keepstone encryption-key retire NAME` for each key: it lists them");
         }
@@ -96,7 +97,7 @@ impl Listed for EncryptionKeyRow {
 }
 
 async fn list(flags: &ListFlags) -> Result<(), Failure> {
-    let ring = flags.store.connect()?.key_ring(soon()).await?;
+    let ring = flags.store.connect()?.key_ring(now() + ANSWER_WAIT).await?;
     let rows = ring.keys.into_iter().map(|(name, key)| EncryptionKeyRow::new(name, &key));
     flags.print(&Vec::from_iter(rows));
     if let Some(fingerprint) = ring.fingerprint {
@@ -108,8 +109,8 @@ async fn list(flags: &ListFlags) -> Result<(), Failure> {
 /// A backup of the wrong secret would be worse than none, so the store is asked first.
 async fn export(store: &StoreFlags) -> Result<(), Failure> {
     let operator = store.connect()?;
-    operator.check_store_secret(soon()).await?;
-    if operator.key_ring(soon()).await?.fingerprint.is_none() {
+    operator.check_store_secret(now() + ANSWER_WAIT).await?;
+    if operator.key_ring(now() + ANSWER_WAIT).await?.fingerprint.is_none() {
         errln!("The store has recorded no fingerprint yet, so this secret is unchecked. Export it again once a key exists");
     }
     let secrets = match &store.config {

@@ -3,11 +3,12 @@
 mod salvage;
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{ANSWER_WAIT, Failure, output, soon};
+use crate::cli::{ANSWER_WAIT, Failure, output};
 use node::operator::Operator;
 use node::plural::count;
 use protocol::{BucketId, DriveId};
 use repair::{LossFinding, UnreadableObject};
+use runtime::time::now;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -86,8 +87,10 @@ pub async fn run(command: LostObjectsCommand) -> Result<(), Failure> {
 
 async fn list_lost(store: &StoreFlags, json: bool) -> Result<(), Failure> {
     let operator = store.connect()?;
-    let inventory =
-        operator.inventory(soon()).await.map_err(|error| format!("nothing could be checked; see `keepstone status`: {error}"))?;
+    let inventory = operator
+        .inventory(now() + ANSWER_WAIT)
+        .await
+        .map_err(|error| format!("nothing could be checked; see `keepstone status`: {error}"))?;
     let buckets = BucketNames::fetch(&operator).await?;
     let (mut tally, mut unchecked) = (Tally::default(), unverified_drives(&operator).await);
     let found = |finding| match finding {
@@ -106,7 +109,7 @@ async fn list_lost(store: &StoreFlags, json: bool) -> Result<(), Failure> {
     let forgotten = list_forgotten(&operator, &inventory, &buckets, json).await;
     tally.is_final = forgotten.is_empty();
     unchecked.extend(forgotten);
-    if tally.lost > 0 && !operator.request_loss_search(soon()).await {
+    if tally.lost > 0 && !operator.request_loss_search(now() + ANSWER_WAIT).await {
         errln!("No node took note of the lost objects, so `keepstone status` may not show them yet.");
     }
     let Tally { lost, on_absent_drives, moved, .. } = tally;
@@ -153,18 +156,19 @@ impl Tally {
 
 /// The drives that had damage and are still being scrubbed. The listing takes the shards that they have not read yet for whole.
 async fn unverified_drives(operator: &Operator) -> BTreeSet<String> {
-    let drives = operator.brief_overview(&[], soon()).await.drives().into_iter();
+    let drives = operator.brief_overview(&[], now() + ANSWER_WAIT).await.drives().into_iter();
     let unverified = drives.filter(|one| one.scrub.as_ref().is_some_and(|scrub| scrub.after_damage)).map(|one| one.drive);
     unverified.map(|id| format!("drive {id} had damage, and its scrub has not ended: wait with `keepstone scrub --drive {id}`")).collect()
 }
 
 /// What recoveries and restores that are not confirmed may have lost. After a restore it prints the outdated keys.
 async fn list_forgotten(operator: &Operator, inventory: &repair::Inventory, buckets: &BucketNames, json: bool) -> Vec<String> {
-    let (missed, diverged) = (operator.missed_restores(soon()), operator.diverged_replicas(soon()));
-    let (confirmed, missed, diverged) = match futures::try_join!(operator.placement().confirmed_recoveries(soon()), missed, diverged) {
-        Ok(all) => all,
-        Err(error) => return vec![format!("whether a group was recovered: {error}")],
-    };
+    let (missed, diverged) = (operator.missed_restores(now() + ANSWER_WAIT), operator.diverged_replicas(now() + ANSWER_WAIT));
+    let (confirmed, missed, diverged) =
+        match futures::try_join!(operator.placement().confirmed_recoveries(now() + ANSWER_WAIT), missed, diverged) {
+            Ok(all) => all,
+            Err(error) => return vec![format!("whether a group was recovered: {error}")],
+        };
     let missed: Vec<String> = missed.iter().map(ToString::to_string).chain(diverged.iter().map(ToString::to_string)).collect();
     let groups = confirmed.unconfirmed(inventory.partitions().recoveries());
     let marks = operator.restore_marks(&groups).await.unwrap_or_default();

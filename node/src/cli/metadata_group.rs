@@ -6,7 +6,7 @@ mod restore;
 use crate::cli::list::{ListFlags, json_list};
 use crate::cli::preview::{PreviewFlags, apply_help};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, duration, files, soon};
+use crate::cli::{ANSWER_WAIT, Failure, duration, files};
 use clap::Subcommand;
 use node::answers::GroupRow;
 use node::plural::count;
@@ -93,7 +93,7 @@ pub async fn run(command: GroupCommand) -> Result<(), Failure> {
 }
 
 async fn group_status(ListFlags { store, json }: ListFlags) -> Result<(), Failure> {
-    let status = store.find().await?.status(soon()).await?;
+    let status = store.find().await?.status(now() + ANSWER_WAIT).await?;
     if json {
         outln!("{}", json_list("groups", &Vec::from_iter(status.groups.into_iter().map(GroupRow::from))));
     } else {
@@ -105,7 +105,7 @@ async fn group_status(ListFlags { store, json }: ListFlags) -> Result<(), Failur
 async fn replace_drive(store: &StoreFlags, drive: DriveId, wait: Duration) -> Result<(), Failure> {
     let operator = store.find().await?;
     let until = now() + wait;
-    operator.lose_drive(drive, soon()).await?;
+    operator.lose_drive(drive, now() + ANSWER_WAIT).await?;
     let progress = |left, obstacle: Option<&str>| {
         outln!("drive {drive}: {} left to replace", count(left as u64, "replica"));
         if let Some(obstacle) = obstacle {

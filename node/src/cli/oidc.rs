@@ -2,11 +2,12 @@
 
 use crate::cli::list::{ListFlags, Listed};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, IN_FORCE_S, files, served, soon};
+use crate::cli::{ANSWER_WAIT, Failure, IN_FORCE_S, files, served};
 use clap::{Args, Subcommand};
 use gateway::oidc::{KEY_SET_BYTES_MAX, KeySet, KeySource, Provider, TokenFile};
 use node::answers::ProviderRow;
 use node::operator::{ListedProvider, Operator, ProviderKeys};
+use runtime::time::now;
 use serde::Serialize;
 use std::path::PathBuf;
 
@@ -62,19 +63,19 @@ pub async fn run(command: ProviderCommand) -> Result<(), Failure> {
     match command {
         ProviderCommand::Put { provider: ProviderFlags { store, issuer, account }, audience, keys } => {
             let (operator, keys) = (store.connect()?, keys.load(&issuer).await?);
-            let account = operator.account_id(account.as_deref(), soon()).await?;
+            let account = operator.account_id(account.as_deref(), now() + ANSWER_WAIT).await?;
             if served::current().is_some() {
                 refuse_if_operators_come_from(&operator, &account.to_string(), &issuer).await?;
             }
-            let arn = operator.put_provider(account, &issuer, audience, keys, soon()).await?;
+            let arn = operator.put_provider(account, &issuer, audience, keys, now() + ANSWER_WAIT).await?;
             outln!("{arn}");
         }
         ProviderCommand::List(flags) => {
-            flags.print(&Vec::from_iter(flags.store.connect()?.providers(soon()).await?.iter().map(ProviderWithKeys::of)));
+            flags.print(&Vec::from_iter(flags.store.connect()?.providers(now() + ANSWER_WAIT).await?.iter().map(ProviderWithKeys::of)));
         }
         ProviderCommand::Remove(ProviderFlags { store, issuer, account }) => {
             let (operator, account) = store.connect_to_account(account.as_deref()).await?;
-            operator.remove_provider(account, &issuer, soon()).await?;
+            operator.remove_provider(account, &issuer, now() + ANSWER_WAIT).await?;
             outln!("provider {issuer} is removed: within {IN_FORCE_S} s every node will refuse its sessions");
         }
     }
@@ -83,7 +84,7 @@ pub async fn run(command: ProviderCommand) -> Result<(), Failure> {
 
 /// A token that set the keys of such a provider could give itself an operator's login.
 async fn refuse_if_operators_come_from(operator: &Operator, account: &str, issuer: &str) -> Result<(), Failure> {
-    let sign_ons = operator.sign_ons(soon()).await?;
+    let sign_ons = operator.sign_ons(now() + ANSWER_WAIT).await?;
     let is_same = |other: &str| Provider::name(other) == Provider::name(issuer);
     let Some(one) = sign_ons.iter().find(|one| one.account == account && is_same(&one.issuer) && !one.operators.is_empty()) else {
         return Ok(());

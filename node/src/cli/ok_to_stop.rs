@@ -2,8 +2,9 @@
 
 use crate::cli::output::json;
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, soon};
+use crate::cli::{ANSWER_WAIT, Failure};
 use protocol::NodeId;
+use runtime::time::now;
 use serde::Serialize;
 
 #[derive(clap::Args)]
@@ -28,7 +29,7 @@ enum StopAnswer<'a> {
 /// Prints the answer, and fails unless it is yes.
 pub async fn run(flags: Flags) -> Result<(), Failure> {
     let nodes: Vec<NodeId> = flags.nodes.iter().copied().map(NodeId).collect();
-    let answer = flags.store.find_to_watch().await?.brief_overview(&nodes, soon()).await.ok_to_stop(&nodes);
+    let answer = flags.store.find_to_watch().await?.brief_overview(&nodes, now() + ANSWER_WAIT).await.ok_to_stop(&nodes);
     let text = match (&answer, flags.json) {
         (Ok(left), false) => format!("ok to stop: {left}"),
         (Err(reasons), false) => format!("NOT OK TO STOP\n- {}", reasons.join("\n- ")),

@@ -4,10 +4,11 @@
 
 use crate::cli::list::{ListFlags, Listed};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, IN_FORCE_S, files, soon};
+use crate::cli::{ANSWER_WAIT, Failure, IN_FORCE_S, files};
 use gateway::admin::{AdminScope, PasswordHash};
 use gateway::gate::signing::format_iso;
 use node::operator::ListedLogin;
+use runtime::time::now;
 use std::path::PathBuf;
 
 #[derive(clap::Subcommand)]
@@ -51,17 +52,17 @@ pub async fn run(command: OperatorCommand) -> Result<(), Failure> {
             if login.store.is_own_key(&login.name)? {
                 return Err(format!("{} is an access key: choose another name", login.name).into());
             }
-            operator.create_login(&login.name, scope, &password, soon()).await?;
+            operator.create_login(&login.name, scope, &password, now() + ANSWER_WAIT).await?;
             login.report(&password, &format!("can sign in to the console with the scope {}", scope.name()));
         }
-        OperatorCommand::List(flags) => flags.print(&flags.store.connect()?.logins(soon()).await?),
+        OperatorCommand::List(flags) => flags.print(&flags.store.connect()?.logins(now() + ANSWER_WAIT).await?),
         OperatorCommand::Reset(login) => {
             let (operator, password) = (login.store.connect()?, login.password()?);
-            operator.set_password(&login.name, &password, None, soon()).await?;
+            operator.set_password(&login.name, &password, None, now() + ANSWER_WAIT).await?;
             login.report(&password, &format!("has a new password. Within {IN_FORCE_S} s every node will refuse its earlier sessions"));
         }
         OperatorCommand::Remove { store, name } => {
-            store.connect()?.remove_login(&name, soon()).await?;
+            store.connect()?.remove_login(&name, now() + ANSWER_WAIT).await?;
             outln!("operator {name} is removed: within {IN_FORCE_S} s every node will refuse its sessions");
         }
     }

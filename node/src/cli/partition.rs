@@ -3,7 +3,7 @@
 use crate::cli::list::{ListFlags, json_list, optional, print_table};
 use crate::cli::output::json;
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{ANSWER_WAIT, Failure, duration, soon};
+use crate::cli::{ANSWER_WAIT, Failure, duration};
 use clap::Subcommand;
 use node::operator::PartitionRow;
 use node::overview::size;
@@ -68,7 +68,7 @@ pub async fn run(command: PartitionCommand) -> Result<(), Failure> {
 
 async fn list(ListFlags { store, json }: ListFlags, shows_ranges: bool) -> Result<(), Failure> {
     let operator = store.find_to_watch().await?;
-    let (rows, table) = operator.list_partitions(soon()).await?;
+    let (rows, table) = operator.list_partitions(now() + ANSWER_WAIT).await?;
     let buckets = if shows_ranges { operator.buckets(ANSWER_WAIT).await? } else { Vec::new() };
     let names: BTreeMap<BucketId, String> = buckets.into_iter().map(|bucket| (bucket.id, bucket.name)).collect();
     let listed = rows.into_iter().map(|row| {

@@ -6,11 +6,12 @@ mod question;
 use crate::cli::list::{ListFlags, Listed};
 use crate::cli::ready_made::warn_of_missing_buckets;
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, IN_FORCE_S, files, soon, user};
+use crate::cli::{ANSWER_WAIT, Failure, IN_FORCE_S, files, user};
 use access::AccountId;
 use clap::{Args, Subcommand};
 use node::answers::PolicyRow;
 use node::operator::KeyRights;
+use runtime::time::now;
 use std::path::PathBuf;
 
 #[derive(Subcommand)]
@@ -70,12 +71,12 @@ pub async fn run(command: PolicyCommand) -> Result<(), Failure> {
     match command {
         PolicyCommand::Put { store, name, file } => {
             let text = files::read_document(&file, access::POLICY_TEXT_BYTES_MAX)?;
-            store.connect()?.put_policy(&name, &text, soon()).await?;
+            store.connect()?.put_policy(&name, &text, now() + ANSWER_WAIT).await?;
             outln!("policy {name} is stored: {}", in_force());
         }
-        PolicyCommand::Get { store, name } => outln!("{}", store.connect()?.policy(&name, soon()).await?.trim_end()),
+        PolicyCommand::Get { store, name } => outln!("{}", store.connect()?.policy(&name, now() + ANSWER_WAIT).await?.trim_end()),
         PolicyCommand::List(flags) => {
-            let names = flags.store.connect()?.policy_names(soon()).await?;
+            let names = flags.store.connect()?.policy_names(now() + ANSWER_WAIT).await?;
             flags.print(&Vec::from_iter(names.into_iter().map(PolicyRow::from)));
             errln!(
                 "ready-made: full, read-write, read-only, iam-admin, bucket:NAME, bucket:NAME:read-write, bucket:NAME:read-only, bucket:NAME:replica"
@@ -85,7 +86,7 @@ pub async fn run(command: PolicyCommand) -> Result<(), Failure> {
         PolicyCommand::Remove { store, name } => {
             let operator = store.connect()?;
             let was_held = user::without_keys(&operator).await?.iter().any(|user| user.rights.policies.contains(&name));
-            operator.remove_policy(&name, soon()).await?;
+            operator.remove_policy(&name, now() + ANSWER_WAIT).await?;
             outln!("policy {name} is removed");
             if was_held {
                 errln!(
@@ -105,11 +106,11 @@ impl Attachment {
     async fn set(self, attached: bool) -> Result<(), Failure> {
         let Attachment { store, name, user, account } = self;
         let (operator, account) = store.connect_to_account(account.as_deref()).await?;
-        operator.set_policy_attached(account, &user, &name, attached, soon()).await?;
+        operator.set_policy_attached(account, &user, &name, attached, now() + ANSWER_WAIT).await?;
         outln!("policy {name} is {} {user}: {}", if attached { "attached to" } else { "detached from" }, in_force());
         // The change is made, whether or not this remark can be.
         let is_named = |rights: &KeyRights| rights.owner.account == account && rights.owner.user.as_ref() == Some(&user);
-        if let Some(changed) = operator.users(soon()).await.into_iter().flatten().find(|listed| is_named(&listed.rights)) {
+        if let Some(changed) = operator.users(now() + ANSWER_WAIT).await.into_iter().flatten().find(|listed| is_named(&listed.rights)) {
             errln!("{}", other_policies(&changed.rights, &user, &name));
         }
         errln!("Role sessions that the user began keep their rights: `keepstone access-key end-sessions KEY` ends them.");

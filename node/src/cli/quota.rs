@@ -3,10 +3,11 @@
 use crate::cli::list::{ListFlags, Listed, optional};
 use crate::cli::maximum::{Maximum, changed, listed};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, soon};
+use crate::cli::{ANSWER_WAIT, Failure};
 use clap::{ArgGroup, Args, Subcommand};
 use node::operator::{DetailedUsage, Quota, QuotaTarget, UsageScope};
 use node::overview::size;
+use runtime::time::now;
 use serde::Serialize;
 
 #[derive(Subcommand)]
@@ -60,7 +61,7 @@ pub async fn run(command: QuotaCommand) -> Result<(), Failure> {
         }
         QuotaCommand::Remove { target } => change(target, |_| Quota::default()).await,
         QuotaCommand::List(flags) => {
-            let report = flags.store.connect()?.usage(&UsageScope::All, soon()).await?;
+            let report = flags.store.connect()?.usage(&UsageScope::All, now() + ANSWER_WAIT).await?;
             let row = |kind, name, account, quota| QuotaRow { kind, name, account, quota };
             let accounts = report.accounts.into_iter().map(|it| row("account", it.name, it.account, it.quota));
             let all = accounts.chain(report.buckets.into_iter().map(|it| row("bucket", it.name, it.account, it.quota)));
@@ -76,10 +77,10 @@ async fn change(QuotaFlags { store, account, bucket }: QuotaFlags, change: impl 
         Some(bucket) => (format!("bucket {bucket}"), QuotaTarget::Bucket(bucket.clone()), UsageScope::Bucket(bucket)),
         None => (format!("account {}", account.unwrap_or_default()), QuotaTarget::Account(id), UsageScope::Account(id)),
     };
-    let quota = operator.change_quota(&target, change, soon()).await?;
+    let quota = operator.change_quota(&target, change, now() + ANSWER_WAIT).await?;
     outln!("quota of {name}: {}", describe(quota));
     if quota != Quota::default()
-        && let Ok(report) = operator.detailed_usage(&scope, soon()).await
+        && let Ok(report) = operator.detailed_usage(&scope, now() + ANSWER_WAIT).await
     {
         let sum = |figure: fn(&DetailedUsage) -> u64| report.buckets.iter().flat_map(|bucket| &bucket.usage).map(figure).sum::<u64>();
         let beyond = |maximum: Option<u64>, used: u64| maximum.filter(|maximum| used > *maximum).map(|_| used);

@@ -3,10 +3,11 @@
 use crate::cli::list::{ListFlags, Listed, optional};
 use crate::cli::maximum::{Maximum, changed, listed};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, soon};
+use crate::cli::{ANSWER_WAIT, Failure};
 use clap::{ArgGroup, Args, Subcommand};
 use node::operator::{RateLimit, UsageScope};
 use node::overview::size;
+use runtime::time::now;
 use serde::Serialize;
 
 #[derive(Subcommand)]
@@ -56,7 +57,7 @@ pub async fn run(command: RateLimitCommand) -> Result<(), Failure> {
         }
         RateLimitCommand::Remove { target } => change(target, |_| RateLimit::default()).await,
         RateLimitCommand::List(flags) => {
-            let report = flags.store.connect()?.usage(&UsageScope::All, soon()).await?;
+            let report = flags.store.connect()?.usage(&UsageScope::All, now() + ANSWER_WAIT).await?;
             let limited = report.accounts.into_iter().filter(|account| account.limit != RateLimit::default());
             flags.print(&Vec::from_iter(limited.map(|it| RateLimitRow { account: it.account, name: it.name, limit: it.limit })));
             Ok(())
@@ -66,7 +67,7 @@ pub async fn run(command: RateLimitCommand) -> Result<(), Failure> {
 
 async fn change(LimitFlags { store, account }: LimitFlags, change: impl Fn(RateLimit) -> RateLimit) -> Result<(), Failure> {
     let (operator, id) = store.connect_to_account(Some(&account)).await?;
-    let limit = operator.change_limit(id, change, soon()).await?;
+    let limit = operator.change_limit(id, change, now() + ANSWER_WAIT).await?;
     outln!("limit of account {account} on each node: {}", describe(limit));
     Ok(())
 }

@@ -4,12 +4,13 @@ use crate::cli::list::{ListFlags, Listed};
 use crate::cli::maximum::{self, Maximum};
 use crate::cli::remote_flags::RemoteFlags;
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, IN_FORCE_S, soon};
+use crate::cli::{ANSWER_WAIT, Failure, IN_FORCE_S};
 use clap::{ArgGroup, Args, Subcommand};
 use gateway::remotes::RemoteKind;
 use node::operator::{ListedRemote, Operator, RemoteOptionsChange, RemoteOwner, RemoteSettings};
 use node::overview::size;
 use runtime::fetch::Url;
+use runtime::time::now;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -96,13 +97,13 @@ pub async fn run(command: RemoteCommand) -> Result<(), Failure> {
             let settings = RemoteSettings { unversioned, ..connection.settings(Some(url))? };
             let options = connection.options()?;
             let ((operator, owner), name) = (named.connect().await?, &named.name);
-            let kind = operator.add_remote_with(owner, name, &settings, &options, soon()).await?;
+            let kind = operator.add_remote_with(owner, name, &settings, &options, now() + ANSWER_WAIT).await?;
             if named.backup {
                 outln!("remote {name} is added: use it with `keepstone backup schedule --to {name}`");
             } else {
                 outln!("arn:aws:s3:::{name}");
                 errln!("The remote is {}. Name this ARN as the destination of a replication rule.", describe(kind));
-                if kind != RemoteKind::Keepstone && operator.is_remote_minio(owner, name, soon()).await.unwrap_or(false) {
+                if kind != RemoteKind::Keepstone && operator.is_remote_minio(owner, name, now() + ANSWER_WAIT).await.unwrap_or(false) {
                     errln!(
                         "warning: MinIO does not list `a/b` while `a` is a key too, even a deleted one, and it renames `/a` to `a`. \
                          No import brings such objects back. `keepstone replication verify` names them as unlisted"
@@ -115,7 +116,7 @@ pub async fn run(command: RemoteCommand) -> Result<(), Failure> {
             options.no_tags = options.no_tags.or(tags.then_some(false));
             settings.trusted = settings.trusted.or(system_ca.then(String::new));
             let (operator, owner) = named.connect().await?;
-            operator.change_remote_with(owner, &named.name, &settings, &options, soon()).await?;
+            operator.change_remote_with(owner, &named.name, &settings, &options, now() + ANSWER_WAIT).await?;
             outln!("remote {} is changed; all nodes know within {IN_FORCE_S} s", named.name);
             if settings.url.is_some() && !named.backup {
                 errln!("Completed versions are not sent again. `keepstone replication verify` shows whether the new address has them.");
@@ -125,13 +126,13 @@ pub async fn run(command: RemoteCommand) -> Result<(), Failure> {
             }
         }
         RemoteCommand::List(flags) => {
-            let remotes = flags.store.connect()?.remotes_with_options(soon()).await?.into_iter();
+            let remotes = flags.store.connect()?.remotes_with_options(now() + ANSWER_WAIT).await?.into_iter();
             let rows = remotes.map(|(remote, options)| RemoteRow { remote, no_tags: options.no_tags, kms_keys: options.kms_keys });
             flags.print(&Vec::from_iter(rows));
         }
         RemoteCommand::Remove { named } => {
             let (operator, owner) = named.connect().await?;
-            operator.remove_remote(owner, &named.name, soon()).await?;
+            operator.remove_remote(owner, &named.name, now() + ANSWER_WAIT).await?;
             outln!("remote {} is removed", named.name);
         }
     }

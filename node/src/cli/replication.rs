@@ -1,7 +1,7 @@
 //! `keepstone replication`: accept replicas, and watch, pause, verify and resync the links of buckets.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, duration, output, served, soon};
+use crate::cli::{ANSWER_WAIT, Failure, duration, output, served};
 use clap::{Args, Subcommand};
 use gateway::admin::AdminScope;
 use node::operator::{FailedVersion, Operator};
@@ -148,7 +148,7 @@ pub async fn run(command: ReplicationCommand) -> Result<(), Failure> {
 }
 
 async fn status(operator: &Operator, bucket: Option<&str>, json: bool) -> Result<(), Failure> {
-    let mut accepted = operator.accepted_keys(soon()).await?;
+    let mut accepted = operator.accepted_keys(now() + ANSWER_WAIT).await?;
     accepted.retain(|(name, _)| bucket.is_none_or(|bucket| bucket == name));
     let (links, mut troubles) = fetch_summaries(operator, bucket).await?;
     troubles.extend(links.iter().flat_map(LinkSummary::troubles));
@@ -172,8 +172,8 @@ async fn status(operator: &Operator, bucket: Option<&str>, json: bool) -> Result
 
 /// Also returns a line for each link whose unsent versions could not be counted.
 async fn fetch_summaries(operator: &Operator, bucket: Option<&str>) -> Result<(Vec<LinkSummary>, Vec<String>), Failure> {
-    let links = operator.replication_links(bucket, soon()).await?;
-    let summaries = operator.link_summaries(&links, soon()).await?;
+    let links = operator.replication_links(bucket, now() + ANSWER_WAIT).await?;
+    let summaries = operator.link_summaries(&links, now() + ANSWER_WAIT).await?;
     if !summaries.iter().any(|summary| summary.backfilling) {
         return Ok((summaries, Vec::new()));
     }
@@ -189,7 +189,7 @@ async fn fetch_summaries(operator: &Operator, bucket: Option<&str>) -> Result<(V
             troubles.push(format!("replication of {link} may have unsent versions: {advice} ({error})"));
         }
     }
-    Ok((operator.link_summaries(&links, soon()).await?, troubles))
+    Ok((operator.link_summaries(&links, now() + ANSWER_WAIT).await?, troubles))
 }
 
 fn describe(link: &LinkSummary) -> String {
@@ -204,7 +204,7 @@ fn describe(link: &LinkSummary) -> String {
 impl SenderFlags {
     async fn set_accepted(&self, is_accepted: bool) -> Result<(), Failure> {
         let (operator, bucket, given) = (self.store.connect()?, &self.bucket, &self.identity);
-        let identities = operator.placement().identities(soon()).await?;
+        let identities = operator.placement().identities(now() + ANSWER_WAIT).await?;
         let named: Vec<_> = identities.iter().filter(|identity| !given.is_empty() && identity.name == *given).collect();
         let key = match named[..] {
             _ if identities.iter().any(|identity| identity.access_key == *given) || self.store.is_own_key(given)? => given,
@@ -214,8 +214,8 @@ impl SenderFlags {
             _ => return Err("several access keys have this name: give the access key from `keepstone access-key list`".into()),
         };
         if is_accepted {
-            operator.accept_replicas(bucket, key, soon()).await?;
-        } else if !operator.revoke_replicas(bucket, key, soon()).await? {
+            operator.accept_replicas(bucket, key, now() + ANSWER_WAIT).await?;
+        } else if !operator.revoke_replicas(bucket, key, now() + ANSWER_WAIT).await? {
             return Err(format!("{bucket} did not accept this key: see `keepstone replication status {bucket}`").into());
         }
         match self.json {
@@ -230,7 +230,7 @@ impl LinkFlags {
     /// One link that fails does not keep `work` from the others.
     async fn for_each(&self, work: impl AsyncFn(&Operator, &ReplicationLink) -> Result<(), Failure>) -> Result<(), Failure> {
         let (operator, mut failures) = (self.store.connect()?, Vec::new());
-        let mut links = operator.replication_links(Some(&self.bucket), soon()).await?;
+        let mut links = operator.replication_links(Some(&self.bucket), now() + ANSWER_WAIT).await?;
         links.retain(|link| self.remote.as_deref().is_none_or(|name| name == link.remote_name()));
         if links.is_empty() {
             let remote = self.remote.as_ref().map(|name| format!(" for the remote {name:?}")).unwrap_or_default();
@@ -253,7 +253,7 @@ impl LinkFlags {
     }
 
     async fn set_paused(&self, operator: &Operator, link: &ReplicationLink, is_paused: bool) -> Result<(), Failure> {
-        operator.set_link_paused(link, is_paused, soon()).await?;
+        operator.set_link_paused(link, is_paused, now() + ANSWER_WAIT).await?;
         self.print(link, LinkOutcome::Paused(is_paused), if is_paused { "paused" } else { "resumed" });
         Ok(())
     }

@@ -4,7 +4,7 @@ use crate::cli::class::ClassCommand;
 use crate::cli::drain::{ChangeFlags, DrainFlags, RemoveFlags, step_end, tell};
 use crate::cli::list::{ListFlags, optional, print_table};
 use crate::cli::output::json;
-use crate::cli::{Failure, soon};
+use crate::cli::{ANSWER_WAIT, Failure};
 use clap::{ArgGroup, Subcommand};
 use node::answers::NodeRow;
 use node::operator::Hardware;
@@ -13,6 +13,7 @@ use placement::live_map::survives_word;
 use placement::movement::DriveLoad;
 use placement::{Holds, LiveMap, MapDrive, MapEdit, MapNode, Membership, StorageClass};
 use protocol::{DriveId, NodeId};
+use runtime::time::now;
 use serde::Serialize;
 
 #[derive(Subcommand)]
@@ -225,9 +226,9 @@ async fn change<T: Serialize>(flags: &ChangeFlags, edit: MapEdit, show: impl FnO
 
 async fn list(ListFlags { store, json: is_json }: ListFlags) -> Result<(), Failure> {
     let operator = store.connect()?;
-    let map = operator.placement().live_map_now(soon()).await?;
+    let map = operator.placement().live_map_now(now() + ANSWER_WAIT).await?;
     // A leader that is new, or of an older release, has no count.
-    let movement = operator.placement().movement(soon()).await.ok().filter(|movement| movement.counted);
+    let movement = operator.placement().movement(now() + ANSWER_WAIT).await.ok().filter(|movement| movement.counted);
     let moved_bytes = movement.as_ref().map(|movement| movement.moved_bytes);
     let (balance, loads) = movement.map_or(("not counted yet".to_owned(), Vec::new()), |count| (count.balance.to_string(), count.drives));
     let (class_line, class) = show_class(&map);

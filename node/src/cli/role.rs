@@ -3,11 +3,12 @@
 use crate::cli::list::{ListFlags, Listed};
 use crate::cli::ready_made::warn_of_missing_buckets;
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, IN_FORCE_S, duration, files, soon};
+use crate::cli::{ANSWER_WAIT, Failure, IN_FORCE_S, duration, files};
 use access::{AccountId, Kind, OpenTrust, Policy};
 use clap::{Args, Subcommand};
 use node::answers::RoleRow;
 use node::operator::{ListedRole, Operator};
+use runtime::time::now;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -58,26 +59,26 @@ pub async fn run(command: RoleCommand) -> Result<(), Failure> {
             let (operator, account) = role.connect().await?;
             let open = Policy::parse(Kind::Trust, &trust).ok().and_then(|trust| trust.open_trust());
             let duration_s_max = max_duration.as_secs().try_into().unwrap_or(u32::MAX);
-            let arn = operator.put_role(account, &role.name, trust, policy.clone(), duration_s_max, soon()).await?;
+            let arn = operator.put_role(account, &role.name, trust, policy.clone(), duration_s_max, now() + ANSWER_WAIT).await?;
             outln!("{arn}");
             warn(&arn, open);
             warn_of_missing_buckets(&operator, &policy).await;
         }
         RoleCommand::Get(role) => {
             let (operator, account) = role.connect().await?;
-            let stored = operator.role(account, &role.name, soon()).await?;
+            let stored = operator.role(account, &role.name, now() + ANSWER_WAIT).await?;
             outln!("{}", stored.trust.trim_end());
             warn(&role.name, stored.open_trust());
         }
         RoleCommand::List(flags) => list(&flags).await?,
         RoleCommand::EndSessions(role) => {
             let (operator, account) = role.connect().await?;
-            operator.end_role_sessions(account, &role.name, soon()).await?;
+            operator.end_role_sessions(account, &role.name, now() + ANSWER_WAIT).await?;
             outln!("the sessions of role {} are ended: within {IN_FORCE_S} s every node will refuse them", role.name);
         }
         RoleCommand::Remove(role) => {
             let (operator, account) = role.connect().await?;
-            operator.remove_role(account, &role.name, soon()).await?;
+            operator.remove_role(account, &role.name, now() + ANSWER_WAIT).await?;
             outln!("role {} is removed: within {IN_FORCE_S} s every node will refuse its sessions", role.name);
         }
     }
@@ -96,7 +97,7 @@ impl Listed for RoleRow {
 
 async fn list(flags: &ListFlags) -> Result<(), Failure> {
     let operator = flags.store.connect()?;
-    let (roles, directory) = (operator.roles(soon()).await?, operator.placement().directory(soon()).await?);
+    let (roles, directory) = (operator.roles(now() + ANSWER_WAIT).await?, operator.placement().directory(now() + ANSWER_WAIT).await?);
     let rows = roles.iter().filter_map(|role| RoleRow::new(role, &directory));
     flags.print(&Vec::from_iter(rows));
     roles.iter().for_each(|listed| warn(&listed.arn, listed.role.open_trust()));

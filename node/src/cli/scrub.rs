@@ -2,7 +2,7 @@
 
 use crate::cli::output::json;
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, soon};
+use crate::cli::{ANSWER_WAIT, Failure};
 use node::operator::{DriveScrub, Operator};
 use node::overview::size;
 use node::plural::count;
@@ -11,8 +11,8 @@ use runtime::time::{now, since, sleep};
 use serde::Serialize;
 use std::time::Duration;
 
-/// Between two questions to the nodes.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often the nodes are asked for their progress.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The command gives up when all unfinished scrubs have been held up for this long. A node restarts in less.
 const STUCK_MAX: Duration = Duration::from_secs(60);
 
@@ -38,7 +38,7 @@ struct ScrubAnswer {
 /// Fails unless every drive was read to its end without damage.
 pub async fn run(flags: Flags) -> Result<(), Failure> {
     let operator = flags.store.find_to_watch().await?;
-    let mut scrubs = operator.start_scrubs(flags.drive.map(DriveId), soon()).await?;
+    let mut scrubs = operator.start_scrubs(flags.drive.map(DriveId), now() + ANSWER_WAIT).await?;
     follow(&operator, &mut scrubs).await;
     let is_complete = scrubs.iter().all(|scrub| scrub.error.is_none());
     let damaged: u64 = scrubs.iter().map(|scrub| scrub.status.damaged_slots).sum();
@@ -64,8 +64,8 @@ async fn follow(operator: &Operator, scrubs: &mut [DriveScrub]) {
             let running = scrubs.iter().filter(|scrub| scrub.status.running).count();
             errln!("scrubbing {}: {percent} %, {} read", count(running as u64, "drive"), size(read));
         }
-        sleep(LOOK).await;
-        operator.follow_scrubs(scrubs, soon()).await;
+        sleep(POLL_INTERVAL).await;
+        operator.follow_scrubs(scrubs, now() + ANSWER_WAIT).await;
         if scrubs.iter().any(|scrub| scrub.status.running && scrub.error.is_none()) {
             moved = now();
         }

@@ -1,8 +1,9 @@
 //! `keepstone settings`: the cluster-wide settings that are in force, and where a node's cluster file differs.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, files, soon};
+use crate::cli::{ANSWER_WAIT, Failure, files};
 use node::file_edits;
+use runtime::time::now;
 use serde::Serialize;
 
 #[derive(clap::Args)]
@@ -26,7 +27,7 @@ struct SettingsInForce {
 
 pub async fn run(Flags { store, json }: Flags) -> Result<(), Failure> {
     let operator = store.find().await?;
-    let (founded, live) = (operator.founding(soon()).await?, operator.placement().live_map_now(soon()).await?);
+    let (founded, live) = (operator.founding(now() + ANSWER_WAIT).await?, operator.placement().live_map_now(now() + ANSWER_WAIT).await?);
     let settings = SettingsInForce {
         id: founded.map.cluster.to_string(),
         region: founded.region.clone(),

@@ -2,10 +2,11 @@
 
 use crate::cli::list::{ListFlags, Listed};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, IN_FORCE_S, files, soon};
+use crate::cli::{ANSWER_WAIT, Failure, IN_FORCE_S, files};
 use gateway::admin::AdminScope;
 use gateway::oidc::{OperatorRule, Provider, SessionNames};
 use node::operator::{ListedSignOn, SignOnSettings};
+use runtime::time::now;
 use std::path::PathBuf;
 
 #[derive(clap::Subcommand)]
@@ -64,12 +65,12 @@ pub async fn run(command: SignOnCommand) -> Result<(), Failure> {
     match command {
         SignOnCommand::Put(flags) => put(*flags).await?,
         SignOnCommand::List(flags) => {
-            let sign_ons = flags.store.connect()?.sign_ons(soon()).await?;
+            let sign_ons = flags.store.connect()?.sign_ons(now() + ANSWER_WAIT).await?;
             flags.print(&sign_ons);
             sign_ons.iter().for_each(warn);
         }
         SignOnCommand::Remove { store, name } => {
-            store.connect()?.remove_sign_on(&name, soon()).await?;
+            store.connect()?.remove_sign_on(&name, now() + ANSWER_WAIT).await?;
             outln!("sign-on {name} is removed: within {IN_FORCE_S} s every node will refuse its sessions");
         }
     }
@@ -84,7 +85,7 @@ async fn put(flags: SignOnFlags) -> Result<(), Failure> {
     settings.operators = [flags.admin_claim, flags.view_claim].concat();
     settings.session_names = flags.session_names.map(|rule| if rule == "sub" { SessionNames::Sub } else { SessionNames::UserName });
     let (operator, account) = flags.store.connect_to_account(flags.account.as_deref()).await?;
-    let stored = operator.put_sign_on(account, &flags.name, settings, soon()).await?;
+    let stored = operator.put_sign_on(account, &flags.name, settings, now() + ANSWER_WAIT).await?;
     outln!("{}", stored.redirect_urls.join("\n"));
     errln!("Allow exactly this as the client's redirect address at the provider. Operators: {}.", operators(&stored));
     let issuer = Provider::name(&stored.issuer);

@@ -2,7 +2,7 @@
 
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::waiting::explain_silence;
-use crate::cli::{FIND_WAIT, Failure, files, soon};
+use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, files};
 use node::file_edits;
 use node::operator::Operator;
 use node::overview::Overview;
@@ -46,7 +46,7 @@ pub async fn run(store: &StoreFlags, json: bool) -> Result<(), Failure> {
 }
 
 async fn look(operator: &Operator) -> Overview {
-    let mut overview = operator.brief_overview(&[], soon()).await;
+    let mut overview = operator.brief_overview(&[], now() + ANSWER_WAIT).await;
     operator.size_partitions(&mut overview, now() + COUNT_WAIT).await;
     operator.count_objects(&mut overview, now() + COUNT_WAIT).await;
     overview

@@ -2,7 +2,7 @@
 
 use crate::cli::node_folders::NodeFolders;
 use crate::cli::waiting::explain_silence;
-use crate::cli::{FIND_WAIT, Failure, data_folder, files, served, soon};
+use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, data_folder, files, served};
 use access::AccountId;
 use clap::Args;
 use node::config::Credentials;
@@ -76,7 +76,7 @@ impl StoreFlags {
     /// Connects, and looks up an account by name or number. `None` means the first account.
     pub async fn connect_to_account(&self, named: Option<&str>) -> Result<(Operator, AccountId), Failure> {
         let operator = self.connect()?;
-        let account = operator.account_id(named, soon()).await?;
+        let account = operator.account_id(named, now() + ANSWER_WAIT).await?;
         Ok((operator, account))
     }
 

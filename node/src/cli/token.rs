@@ -2,9 +2,10 @@
 
 use crate::cli::list::{ListFlags, Listed};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, IN_FORCE_S, duration, soon};
+use crate::cli::{ANSWER_WAIT, Failure, IN_FORCE_S, duration};
 use gateway::admin::{AdminScope, AdminToken};
 use gateway::gate::signing::format_iso;
+use runtime::time::now;
 use std::time::Duration;
 
 #[derive(clap::Subcommand)]
@@ -36,12 +37,12 @@ pub enum TokenCommand {
 pub async fn run(command: TokenCommand) -> Result<(), Failure> {
     match command {
         TokenCommand::Create { store, name, scope, expires } => {
-            outln!("{}", store.connect()?.create_token(&name, scope, expires, soon()).await?);
+            outln!("{}", store.connect()?.create_token(&name, scope, expires, now() + ANSWER_WAIT).await?);
             errln!("The token is shown only once. Send it to the admin port as `Authorization: Bearer TOKEN`.");
         }
-        TokenCommand::List(flags) => flags.print(&flags.store.connect()?.tokens(soon()).await?),
+        TokenCommand::List(flags) => flags.print(&flags.store.connect()?.tokens(now() + ANSWER_WAIT).await?),
         TokenCommand::Remove { store, name } => {
-            store.connect()?.remove_token(&name, soon()).await?;
+            store.connect()?.remove_token(&name, now() + ANSWER_WAIT).await?;
             outln!("token {name} is removed: within {IN_FORCE_S} s every node will refuse it");
         }
     }

@@ -1,7 +1,7 @@
 //! `keepstone trace`: the S3 requests of all nodes, as they end.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{FIND_WAIT, Failure, duration, output, soon};
+use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, duration, output};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use gateway::admin::{TraceFilter, TracedRequest};
@@ -49,7 +49,9 @@ struct TraceLine<'a> {
 pub async fn run(flags: Flags) -> Result<(), Failure> {
     let operator = &flags.store.find_to_watch().await?;
     let account = match flags.account {
-        Some(name) if access::AccountId::parse(&name).is_none() => Some(operator.account_id(Some(&name), soon()).await?.to_string()),
+        Some(name) if access::AccountId::parse(&name).is_none() => {
+            Some(operator.account_id(Some(&name), now() + ANSWER_WAIT).await?.to_string())
+        }
         number => number,
     };
     let duration_us_min = flags.slower_than.unwrap_or_default().as_micros().try_into()?;

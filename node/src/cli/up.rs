@@ -179,7 +179,7 @@ struct IdentityFile {
 }
 
 impl IdentityFile {
-    const LOOK_EVERY: Duration = Duration::from_secs(2);
+    const POLL_INTERVAL: Duration = Duration::from_secs(2);
     const REPEAT_EVERY: Duration = Duration::from_secs(60);
 
     /// Logs an error while the file lacks the id and secret in use. Reads without yielding: not for a thread that serves requests.
@@ -187,7 +187,7 @@ impl IdentityFile {
         let path = self.data.join(IDENTITY);
         let mut logged = None;
         loop {
-            runtime::time::sleep(Self::LOOK_EVERY).await;
+            runtime::time::sleep(Self::POLL_INTERVAL).await;
             let found = files::read_secret_toml::<Identity>(&path).ok().and_then(|identity| identity.proved().ok());
             if found.as_ref() == Some(&self.in_use) {
                 // The folder's disk was replaced, and commands must find this process there too. If the write fails, they say so.

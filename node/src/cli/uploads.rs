@@ -1,10 +1,11 @@
 //! `keepstone uploads`: when the cluster aborts multipart uploads that are never finished.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, duration, output, soon};
+use crate::cli::{ANSWER_WAIT, Failure, duration, output};
 use clap::Args;
 use placement::UploadExpiry;
 use protocol::lifecycle::DAY_MS;
+use runtime::time::now;
 use serde::Serialize;
 
 #[derive(Args)]
@@ -35,9 +36,12 @@ struct ExpiryAnswer {
 pub async fn run(Flags { store, abort_after, abort_after_days, keep, json }: Flags) -> Result<(), Failure> {
     let (operator, abort_after_days) = (store.connect()?, abort_after.or(abort_after_days));
     if keep || abort_after_days.is_some() {
-        operator.placement().set_upload_expiry(UploadExpiry { after_ms: abort_after_days.map(|days| days * DAY_MS) }, soon()).await?;
+        operator
+            .placement()
+            .set_upload_expiry(UploadExpiry { after_ms: abort_after_days.map(|days| days * DAY_MS) }, now() + ANSWER_WAIT)
+            .await?;
     }
-    match operator.placement().upload_expiry(soon()).await?.after_ms.map(|ms| ms.div_ceil(DAY_MS)) {
+    match operator.placement().upload_expiry(now() + ANSWER_WAIT).await?.after_ms.map(|ms| ms.div_ceil(DAY_MS)) {
         days if json => outln!("{}", output::json(&ExpiryAnswer { abort_after_days: days })),
         Some(days) => {
             let unit = if days == 1 { "day" } else { "days" };

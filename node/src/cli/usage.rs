@@ -1,11 +1,12 @@
 //! `keepstone usage`: what accounts and buckets hold.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, list, soon};
+use crate::cli::{ANSWER_WAIT, Failure, list};
 use clap::Args;
 use metadata::usage::Amount;
 use node::operator::{DetailedUsage, UsageReport, UsageScope};
 use node::overview::size;
+use runtime::time::now;
 use std::collections::BTreeMap;
 
 #[derive(Args)]
@@ -26,7 +27,7 @@ pub struct Flags {
 pub async fn run(Flags { store, account, bucket, json }: Flags) -> Result<(), Failure> {
     let (operator, id) = store.connect_to_account(account.as_deref()).await?;
     let scope = bucket.map(UsageScope::Bucket).or(account.map(|_| UsageScope::Account(id))).unwrap_or(UsageScope::All);
-    let report = operator.detailed_usage(&scope, soon()).await?;
+    let report = operator.detailed_usage(&scope, now() + ANSWER_WAIT).await?;
     if json {
         outln!("{}", serde_json::to_string(&report)?);
     } else {

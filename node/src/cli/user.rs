@@ -3,10 +3,11 @@
 use crate::cli::list::{ListFlags, Listed};
 use crate::cli::ready_made::warn_of_missing_buckets;
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, account, soon};
+use crate::cli::{ANSWER_WAIT, Failure, account};
 use clap::{Args, Subcommand};
 use node::answers::UserRow;
 use node::operator::{ListedUser, Operator};
+use runtime::time::now;
 use serde::Serialize;
 
 #[derive(Subcommand)]
@@ -50,7 +51,7 @@ pub async fn run(command: UserCommand) -> Result<(), Failure> {
     match command {
         UserCommand::Create { user: UserFlags { store, name, account }, policy } => {
             let (operator, id) = store.connect_to_account(account.as_deref()).await?;
-            let is_new = operator.create_user(id, &name, &policy, soon()).await?;
+            let is_new = operator.create_user(id, &name, &policy, now() + ANSWER_WAIT).await?;
             let policies = if policy.is_empty() { "no policy".to_owned() } else { policy.join(", ") };
             outln!("user {name} {}, with {policies}", if is_new { "is created" } else { "exists already" });
             let account = account.map(|account| format!(" --account {account}")).unwrap_or_default();
@@ -59,7 +60,7 @@ pub async fn run(command: UserCommand) -> Result<(), Failure> {
         }
         UserCommand::List(flags) => {
             let operator = flags.store.connect()?;
-            let (users, names) = (operator.users(soon()).await?, account::fetch_names(&operator).await?);
+            let (users, names) = (operator.users(now() + ANSWER_WAIT).await?, account::fetch_names(&operator).await?);
             let rows = users.into_iter().map(|user| {
                 let account_name = names.get(&user.rights.owner.account).cloned().unwrap_or_default();
                 UserInAccount { row: UserRow::from(user), account_name }
@@ -68,7 +69,7 @@ pub async fn run(command: UserCommand) -> Result<(), Failure> {
         }
         UserCommand::Remove(UserFlags { store, name, account }) => {
             let (operator, account) = store.connect_to_account(account.as_deref()).await?;
-            operator.remove_user(account, &name, soon()).await?;
+            operator.remove_user(account, &name, now() + ANSWER_WAIT).await?;
             outln!("user {name} is removed");
         }
     }
@@ -95,5 +96,5 @@ pub fn print_all(users: &[ListedUser]) {
 
 /// The users that have no key.
 pub async fn without_keys(operator: &Operator) -> Result<Vec<ListedUser>, Failure> {
-    Ok(operator.users(soon()).await?.into_iter().filter(|user| user.keys.is_empty()).collect())
+    Ok(operator.users(now() + ANSWER_WAIT).await?.into_iter().filter(|user| user.keys.is_empty()).collect())
 }

@@ -2,10 +2,11 @@
 
 use crate::cli::list::{ListFlags, Listed};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, files, soon};
+use crate::cli::{ANSWER_WAIT, Failure, files};
 use clap::{Args, Subcommand};
 use gateway::events::Webhook;
 use node::answers::WebhookRow;
+use runtime::time::now;
 use std::path::PathBuf;
 
 const FILE_BYTES_MAX: usize = 32 << 10;
@@ -55,16 +56,16 @@ pub async fn run(command: WebhookCommand) -> Result<(), Failure> {
             let token = read(token_file)?.map(|token| token.trim().to_owned());
             let webhook = Webhook { url, token, trusted: read(ca_file)? };
             let (operator, account) = target.store.connect_to_account(target.account.as_deref()).await?;
-            let arn = operator.add_target(account, &target.name, &webhook, replace, soon()).await?;
+            let arn = operator.add_target(account, &target.name, &webhook, replace, now() + ANSWER_WAIT).await?;
             outln!("{arn}");
         }
         WebhookCommand::List(flags) => {
-            let webhooks = flags.store.connect()?.targets(soon()).await?;
+            let webhooks = flags.store.connect()?.targets(now() + ANSWER_WAIT).await?;
             flags.print(&Vec::from_iter(webhooks.into_iter().map(WebhookRow::from)));
         }
         WebhookCommand::Remove { target: WebhookFlags { store, name, account } } => {
             let (operator, account) = store.connect_to_account(account.as_deref()).await?;
-            operator.remove_target(account, &name, soon()).await?;
+            operator.remove_target(account, &name, now() + ANSWER_WAIT).await?;
             outln!("webhook {name} is removed");
         }
     }

@@ -9,7 +9,7 @@ use crate::fault::Fault;
 use crate::schema::Schema::{Flag, List, Object, OneOf, Text};
 use crate::schema::{COUNT, Fields};
 use crate::session::Rights;
-use crate::state::{BRIEF_WAIT, soon};
+use crate::state::{ANSWER_WAIT, BRIEF_WAIT};
 use access::{AccountId, Action, Ask, Caller, CanonicalId, Facts, GivenValues, Resource};
 use futures::future::join_all;
 use node_operator::operator::{BucketSummary, DetailedUsage, Quota, UsageScope, bucket_facts};
@@ -67,12 +67,12 @@ pub async fn list_buckets(call: &Call) -> Outcome<Page<BucketRow>> {
     };
     let (mut after, mut views) = (call.text("after").to_owned(), Vec::new());
     'pages: loop {
-        let mut page = placement.list_buckets(&after, LISTED_AT_ONCE, soon()).await?;
+        let mut page = placement.list_buckets(&after, LISTED_AT_ONCE, now() + ANSWER_WAIT).await?;
         let Some(last) = page.last() else { break };
         after = last.name.clone();
         page.retain(|bucket| bucket.name.starts_with(prefix) && account.is_none_or(|id| id == AccountId::of_bucket_owner(&bucket.owner)));
         for some in page.chunks(FETCHED_AT_ONCE) {
-            let fetches: Vec<_> = some.iter().map(|bucket| placement.bucket_view(&bucket.name, soon())).collect();
+            let fetches: Vec<_> = some.iter().map(|bucket| placement.bucket_view(&bucket.name, now() + ANSWER_WAIT)).collect();
             for fetched in join_all(fetches).await {
                 match fetched {
                     Err(placement::Error::NoSuchBucket) => {}
@@ -89,7 +89,8 @@ pub async fn list_buckets(call: &Call) -> Outcome<Page<BucketRow>> {
 }
 
 pub async fn get_bucket(call: &Call) -> Outcome<BucketRow> {
-    let (viewer, view) = (Viewer::of(call).await?, call.operator().placement().bucket_view_now(call.text("bucket"), soon()).await?);
+    let (viewer, view) =
+        (Viewer::of(call).await?, call.operator().placement().bucket_view_now(call.text("bucket"), now() + ANSWER_WAIT).await?);
     if !viewer.sees(&view) {
         return Err(Fault::forbidden("this key may not list the bucket"));
     }
@@ -102,7 +103,7 @@ impl Viewer {
             Rights::User(caller) => Some((caller.clone(), call.state.gateway()?.circumstances(&call.client, &call.headers).1)),
             Rights::Operator(_) => None,
         };
-        Ok(Viewer { directory: call.operator().placement().directory(soon()).await?, user })
+        Ok(Viewer { directory: call.operator().placement().directory(now() + ANSWER_WAIT).await?, user })
     }
 
     fn may(&self, action: Action, view: Option<&BucketView>) -> bool {

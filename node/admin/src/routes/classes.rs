@@ -4,7 +4,7 @@ use crate::call::{Call, Outcome, Page};
 use crate::fault::Fault;
 use crate::schema::Schema::{Flag, Number, Object, OneOf, Text};
 use crate::schema::{COUNT, Fields, Schema, TEXTS};
-use crate::state::{ANSWER_WAIT, soon};
+use crate::state::ANSWER_WAIT;
 use node_operator::operator::{ClassChange, ClassRequest, ListedClass};
 use placement::durability::Domain;
 use protocol::{ClassName, Scheme};
@@ -57,7 +57,7 @@ pub struct ChangedClass {
 }
 
 pub async fn list_classes(call: &Call) -> Outcome<Page<ListedClass>> {
-    Ok(call.page(call.operator().classes(soon()).await?, |row| row.class.to_owned()))
+    Ok(call.page(call.operator().classes(now() + ANSWER_WAIT).await?, |row| row.class.to_owned()))
 }
 
 pub async fn change_class(call: &Call) -> Outcome<ChangedClass> {

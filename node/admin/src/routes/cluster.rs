@@ -4,7 +4,7 @@ use crate::call::{Call, Done, Outcome, Page, done};
 use crate::fault::Fault;
 use crate::schema::Schema::{Code, Described, Flag, List, Number, Object, OneOf, Partly, Text};
 use crate::schema::{COUNT, Fields, Schema, TEXTS};
-use crate::state::{ANSWER_WAIT, BRIEF_WAIT, STEP_MS, soon};
+use crate::state::{ANSWER_WAIT, BRIEF_WAIT, STEP_MS};
 use node_operator::answers::{DrainEffect, EncryptionKeyRow, GroupRow, NodeRow};
 use node_operator::operator::{DriveScrub, Hardware};
 use node_server::backup::BackupList;
@@ -114,7 +114,7 @@ pub async fn get_status(call: &Call) -> Outcome {
 }
 
 pub async fn get_backups(call: &Call) -> Outcome<BackupList> {
-    Ok(call.operator().backups(soon()).await?)
+    Ok(call.operator().backups(now() + ANSWER_WAIT).await?)
 }
 
 pub async fn get_hardware(call: &Call) -> Outcome<HardwareAnswer> {
@@ -151,13 +151,13 @@ pub async fn get_traffic(call: &Call) -> Outcome<TrafficAnswer> {
 }
 
 pub async fn list_nodes(call: &Call) -> Outcome<Page<NodeRow<DriveId>>> {
-    let map = call.operator().placement().live_map_now(soon()).await?;
+    let map = call.operator().placement().live_map_now(now() + ANSWER_WAIT).await?;
     let rows = map.members().map(|node| NodeRow::new(node, map.drives_of(node.id).map(|drive| drive.id).collect()));
     Ok(call.page(rows, |row| sortable(row.node.0)))
 }
 
 pub async fn list_groups(call: &Call) -> Outcome<Page<GroupRow>> {
-    let groups = call.operator().status(soon()).await?.groups;
+    let groups = call.operator().status(now() + ANSWER_WAIT).await?.groups;
     Ok(call.page(groups.into_iter().map(GroupRow::from), |row| sortable(row.group.0)))
 }
 
@@ -167,7 +167,7 @@ pub(super) fn sortable(id: u64) -> String {
 }
 
 pub async fn start_scrubs(call: &Call) -> Outcome<StartedScrubs> {
-    Ok(StartedScrubs { drives: call.operator().start_scrubs(call.number("drive").map(DriveId), soon()).await? })
+    Ok(StartedScrubs { drives: call.operator().start_scrubs(call.number("drive").map(DriveId), now() + ANSWER_WAIT).await? })
 }
 
 pub async fn drain(call: &Call) -> Outcome<DrainAnswer> {
@@ -182,18 +182,18 @@ pub async fn drain(call: &Call) -> Outcome<DrainAnswer> {
 }
 
 pub async fn set_balance(call: &Call) -> Outcome<Done> {
-    done(call.operator().change_map(&MapEdit::PauseBalance(call.flag("paused")), false, soon()).await)
+    done(call.operator().change_map(&MapEdit::PauseBalance(call.flag("paused")), false, now() + ANSWER_WAIT).await)
 }
 
 pub async fn list_keys(call: &Call) -> Outcome<Page<EncryptionKeyRow>> {
-    let keys = call.operator().key_ring(soon()).await?.keys;
+    let keys = call.operator().key_ring(now() + ANSWER_WAIT).await?.keys;
     Ok(call.page(keys.into_iter().map(|(name, key)| EncryptionKeyRow::new(name, &key)), |row| row.name.clone()))
 }
 
 pub async fn create_key(call: &Call) -> Outcome<Done> {
-    done(call.operator().create_key(call.text("key"), soon()).await)
+    done(call.operator().create_key(call.text("key"), now() + ANSWER_WAIT).await)
 }
 
 pub async fn rotate_key(call: &Call) -> Outcome<Done> {
-    done(call.operator().rotate_key(call.text("key"), soon()).await)
+    done(call.operator().rotate_key(call.text("key"), now() + ANSWER_WAIT).await)
 }

@@ -4,9 +4,10 @@ use crate::call::{Call, Done, Outcome, Page, done};
 use crate::fault::Fault;
 use crate::schema::Schema::{Flag, Text};
 use crate::schema::{COUNT, Fields, TEXTS};
-use crate::state::{ANSWER_WAIT, soon};
+use crate::state::ANSWER_WAIT;
 use node_operator::answers::{AccessKeyRow, KeyPair, UserRow};
 use node_operator::operator::{KeyRights, RequestedOwner};
+use runtime::time::now;
 use std::collections::BTreeMap;
 
 pub const USER: Fields = &[("account", Text), ("name", Text), ("id", Text), ("policies", TEXTS), ("keys", TEXTS)];
@@ -24,18 +25,19 @@ pub const IDENTITY: Fields = &[
 pub const NEW_IDENTITY: Fields = &[("name?", Text), ("account?", Text), ("root?", Flag), ("user?", Text), ("policies?", TEXTS)];
 
 pub async fn list_users(call: &Call) -> Outcome<Page<UserRow>> {
-    let users = call.operator().users(soon()).await?;
+    let users = call.operator().users(now() + ANSWER_WAIT).await?;
     Ok(call.page(users.into_iter().map(UserRow::from), |row| format!("{}/{}", row.name, row.account)))
 }
 
 pub async fn remove_user(call: &Call) -> Outcome<Done> {
-    done(call.operator().remove_user(call.account().await?, call.text("user"), soon()).await)
+    done(call.operator().remove_user(call.account().await?, call.text("user"), now() + ANSWER_WAIT).await)
 }
 
 pub async fn list_identities(call: &Call) -> Outcome<Page<AccessKeyRow>> {
-    let identities = call.operator().identities(soon()).await?.0;
-    let rights: BTreeMap<String, KeyRights> = call.operator().accounts(soon()).await?.into_iter().flat_map(|listed| listed.keys).collect();
-    let directory = call.operator().placement().directory_now(soon()).await?;
+    let identities = call.operator().identities(now() + ANSWER_WAIT).await?.0;
+    let rights: BTreeMap<String, KeyRights> =
+        call.operator().accounts(now() + ANSWER_WAIT).await?.into_iter().flat_map(|listed| listed.keys).collect();
+    let directory = call.operator().placement().directory_now(now() + ANSWER_WAIT).await?;
     let rows = identities.into_iter().map(|identity| {
         let rights = rights.get(&identity.access_key);
         AccessKeyRow::new(identity, rights).with_expiry(&directory)
@@ -50,25 +52,25 @@ pub async fn create_identity(call: &Call) -> Outcome<KeyPair> {
 }
 
 pub async fn change_identity(call: &Call) -> Outcome<Done> {
-    done(call.operator().set_identity_enabled(stored_key(call)?, call.flag("enabled"), soon()).await)
+    done(call.operator().set_identity_enabled(stored_key(call)?, call.flag("enabled"), now() + ANSWER_WAIT).await)
 }
 
 pub async fn remove_identity(call: &Call) -> Outcome<Done> {
-    done(call.operator().remove_identity(stored_key(call)?, soon()).await)
+    done(call.operator().remove_identity(stored_key(call)?, now() + ANSWER_WAIT).await)
 }
 
 pub async fn rotate_identity(call: &Call) -> Outcome<KeyPair> {
-    Ok(KeyPair::from(&call.operator().rotate_identity(stored_key(call)?, soon()).await?))
+    Ok(KeyPair::from(&call.operator().rotate_identity(stored_key(call)?, now() + ANSWER_WAIT).await?))
 }
 
 pub async fn restrict_identity(call: &Call) -> Outcome<Done> {
     let policies = call.texts("policies").unwrap_or_default();
-    done(call.operator().restrict_identity(stored_key(call)?, call.optional("user"), &policies, soon()).await)
+    done(call.operator().restrict_identity(stored_key(call)?, call.optional("user"), &policies, now() + ANSWER_WAIT).await)
 }
 
 pub async fn end_identity_sessions(call: &Call) -> Outcome<Done> {
     let access_key = call.text("access_key");
-    done(call.operator().end_identity_sessions(access_key, access_key == call.state.settings.node_key, soon()).await)
+    done(call.operator().end_identity_sessions(access_key, access_key == call.state.settings.node_key, now() + ANSWER_WAIT).await)
 }
 
 fn stored_key(call: &Call) -> Result<&str, Fault> {

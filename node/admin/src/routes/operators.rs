@@ -10,11 +10,11 @@ use crate::fault::Fault;
 use crate::schema::Schema::Text;
 use crate::schema::{COUNT, Fields};
 use crate::session::{Credential, Login, unchecked};
-use crate::state::soon;
+use crate::state::ANSWER_WAIT;
 use gateway::admin::{OperatorLogin, PasswordHash};
 use http::StatusCode;
 use node_operator::operator::ListedLogin;
-use runtime::time::wall_ms;
+use runtime::time::{now, wall_ms};
 
 pub const OPERATOR: Fields = &[("name", Text), SCOPE, ("password_set_ms", COUNT)];
 
@@ -36,11 +36,11 @@ pub async fn change_password(call: &Call) -> Outcome<OpenedSession> {
 }
 
 pub async fn list_operators(call: &Call) -> Outcome<Page<ListedLogin>> {
-    Ok(call.page(call.operator().logins(soon()).await?, |row| row.name.clone()))
+    Ok(call.page(call.operator().logins(now() + ANSWER_WAIT).await?, |row| row.name.clone()))
 }
 
 pub async fn remove_operator(call: &Call) -> Outcome<Done> {
-    done(call.operator().remove_login(call.text("operator"), soon()).await)
+    done(call.operator().remove_login(call.text("operator"), now() + ANSWER_WAIT).await)
 }
 
 async fn replace_password(call: &Call) -> Outcome<OpenedSession> {
@@ -49,7 +49,7 @@ async fn replace_password(call: &Call) -> Outcome<OpenedSession> {
     };
     let login = authenticate(call, name).await?.ok_or_else(|| Fault::forbidden("the present password is wrong"))?;
     call.state.logins.admit_change(&call.session().author(), wall_ms())?;
-    let voucher = call.operator().set_password(name, call.text("new_password"), Some(&login.voucher), soon()).await?;
+    let voucher = call.operator().set_password(name, call.text("new_password"), Some(&login.voucher), now() + ANSWER_WAIT).await?;
     Ok(OpenedSession::new(call, Credential::Login(Login { voucher, ..login }), None))
 }
 
@@ -62,8 +62,8 @@ async fn authenticate(call: &Call, name: &str) -> Result<Option<Login>, Fault> {
         if !call.state.has_first_login().await {
             return Err(Fault::unavailable("the first operator is not stored yet: try again, or see `keepstone status`"));
         }
-        operator.check_store_secret(soon()).await.map_err(unchecked)?;
-        let directory = operator.placement().directory(soon()).await.map_err(unchecked)?;
+        operator.check_store_secret(now() + ANSWER_WAIT).await.map_err(unchecked)?;
+        let directory = operator.placement().directory(now() + ANSWER_WAIT).await.map_err(unchecked)?;
         directory.trusted().map_err(unchecked)?;
         Ok((directory.get::<OperatorLogin>(name), logins.turn().await?))
     };

@@ -4,9 +4,10 @@ use super::cluster::sortable;
 use crate::call::{Call, Outcome, Page};
 use crate::schema::Schema::{Flag, Object, OneOf, Text};
 use crate::schema::{COUNT, Fields, Schema};
-use crate::state::soon;
+use crate::state::ANSWER_WAIT;
 use node_operator::operator::{PartitionRow, SplitStep};
 use protocol::GroupId;
+use runtime::time::now;
 
 const SPLIT: Schema = Object(&[
     ("state", OneOf(&["waiting", "starting", "copying", "forking"])),
@@ -38,11 +39,11 @@ pub const STEP: Schema = Object(&[
 ]);
 
 pub async fn list_partitions(call: &Call) -> Outcome<Page<PartitionRow>> {
-    let (rows, _) = call.operator().list_partitions(soon()).await?;
+    let (rows, _) = call.operator().list_partitions(now() + ANSWER_WAIT).await?;
     Ok(call.page(rows, |row| sortable(row.partition.0)))
 }
 
 pub async fn request_split(call: &Call) -> Outcome<SplitStep> {
     let partition = GroupId(call.number("partition").expect("the route requires it"));
-    Ok(call.operator().request_split(partition, call.number("last_child").map(GroupId), soon()).await?)
+    Ok(call.operator().request_split(partition, call.number("last_child").map(GroupId), now() + ANSWER_WAIT).await?)
 }

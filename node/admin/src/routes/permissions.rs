@@ -4,9 +4,10 @@ use crate::call::{Call, CreatedResource, Done, Outcome, Page, done};
 use crate::fault::Fault;
 use crate::schema::Schema::{Flag, Object, Text, Whole};
 use crate::schema::{COUNT, Fields, Schema, TEXTS};
-use crate::state::soon;
+use crate::state::ANSWER_WAIT;
 use node_operator::answers::{PolicyRow, RoleRow};
 use node_operator::operator::{AccessAnswer, AccessQuestion, SigningIdentity};
+use runtime::time::now;
 use serde::Serialize;
 
 pub const QUESTION: Fields = &[("access_key?", Text), ("action", Text), ("resource", Text), ("values?", TEXTS)];
@@ -29,29 +30,35 @@ pub struct NamedPolicy {
 }
 
 pub async fn list_policies(call: &Call) -> Outcome<Page<PolicyRow>> {
-    let names = call.operator().policy_names(soon()).await?;
+    let names = call.operator().policy_names(now() + ANSWER_WAIT).await?;
     Ok(call.page(names.into_iter().map(PolicyRow::from), |row| row.name.clone()))
 }
 
 pub async fn get_policy(call: &Call) -> Outcome<NamedPolicy> {
     let name = call.text("policy");
-    Ok(NamedPolicy { name: name.to_owned(), document: call.operator().policy(name, soon()).await? })
+    Ok(NamedPolicy { name: name.to_owned(), document: call.operator().policy(name, now() + ANSWER_WAIT).await? })
 }
 
 pub async fn put_policy(call: &Call) -> Outcome<Done> {
-    done(call.operator().put_policy(call.text("policy"), call.text("document"), soon()).await)
+    done(call.operator().put_policy(call.text("policy"), call.text("document"), now() + ANSWER_WAIT).await)
 }
 
 pub async fn remove_policy(call: &Call) -> Outcome<Done> {
-    done(call.operator().remove_policy(call.text("policy"), soon()).await)
+    done(call.operator().remove_policy(call.text("policy"), now() + ANSWER_WAIT).await)
 }
 
 pub async fn attach_policy(call: &Call) -> Outcome<Done> {
-    done(call.operator().set_policy_attached(call.account().await?, call.text("user"), call.text("policy"), true, soon()).await)
+    done(
+        call.operator().set_policy_attached(call.account().await?, call.text("user"), call.text("policy"), true, now() + ANSWER_WAIT).await,
+    )
 }
 
 pub async fn detach_policy(call: &Call) -> Outcome<Done> {
-    done(call.operator().set_policy_attached(call.account().await?, call.text("user"), call.text("policy"), false, soon()).await)
+    done(
+        call.operator()
+            .set_policy_attached(call.account().await?, call.text("user"), call.text("policy"), false, now() + ANSWER_WAIT)
+            .await,
+    )
 }
 
 pub async fn test_policy(call: &Call) -> Outcome<AccessAnswer> {
@@ -64,25 +71,27 @@ pub async fn test_policy(call: &Call) -> Outcome<AccessAnswer> {
         Some(key) if key == call.state.settings.node_key => SigningIdentity::NodeKey,
         Some(key) => SigningIdentity::Stored(key),
     };
-    Ok(call.operator().test_access(signer, &question, soon()).await?)
+    Ok(call.operator().test_access(signer, &question, now() + ANSWER_WAIT).await?)
 }
 
 pub async fn list_roles(call: &Call) -> Outcome<Page<RoleRow>> {
-    let roles = call.operator().roles(soon()).await?;
-    let directory = call.operator().placement().directory(soon()).await?;
+    let roles = call.operator().roles(now() + ANSWER_WAIT).await?;
+    let directory = call.operator().placement().directory(now() + ANSWER_WAIT).await?;
     Ok(call.page(roles.iter().filter_map(|role| RoleRow::new(role, &directory)), |row| format!("{}/{}", row.name, row.account)))
 }
 
 pub async fn put_role(call: &Call) -> Outcome<CreatedResource> {
     let (account, trust, policies) = (call.account().await?, call.text("trust").to_owned(), call.texts("policies").unwrap_or_default());
     let duration_s_max = call.number("duration_s_max").unwrap_or(3600).try_into().expect("the table bounds it");
-    Ok(CreatedResource { arn: call.operator().put_role(account, call.text("role"), trust, policies, duration_s_max, soon()).await? })
+    Ok(CreatedResource {
+        arn: call.operator().put_role(account, call.text("role"), trust, policies, duration_s_max, now() + ANSWER_WAIT).await?,
+    })
 }
 
 pub async fn remove_role(call: &Call) -> Outcome<Done> {
-    done(call.operator().remove_role(call.account().await?, call.text("role"), soon()).await)
+    done(call.operator().remove_role(call.account().await?, call.text("role"), now() + ANSWER_WAIT).await)
 }
 
 pub async fn end_role_sessions(call: &Call) -> Outcome<Done> {
-    done(call.operator().end_role_sessions(call.account().await?, call.text("role"), soon()).await)
+    done(call.operator().end_role_sessions(call.account().await?, call.text("role"), now() + ANSWER_WAIT).await)
 }

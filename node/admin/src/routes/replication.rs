@@ -4,9 +4,10 @@ use crate::call::{Call, Done, Outcome, Page, done};
 use crate::fault::Fault;
 use crate::schema::Schema::{Flag, OneOf, Text};
 use crate::schema::{COUNT, Fields, TEXTS};
-use crate::state::soon;
+use crate::state::ANSWER_WAIT;
 use node_operator::operator::ListedRemote;
 use node_server::replication::LinkSummary;
+use runtime::time::now;
 
 pub const REMOTE: Fields = &[
     ("owner", Text),
@@ -38,17 +39,17 @@ pub const LINK: Fields = &[
 ];
 
 pub async fn list_remotes(call: &Call) -> Outcome<Page<ListedRemote>> {
-    Ok(call.page(call.operator().remotes(soon()).await?, |row| format!("{}/{}", row.name, row.owner)))
+    Ok(call.page(call.operator().remotes(now() + ANSWER_WAIT).await?, |row| format!("{}/{}", row.name, row.owner)))
 }
 
 pub async fn list_links(call: &Call) -> Outcome<Page<LinkSummary>> {
-    let links = call.operator().replication_links(None, soon()).await?;
-    Ok(call.page(call.operator().link_summaries(&links, soon()).await?, |row| format!("{}/{}", row.bucket, row.remote)))
+    let links = call.operator().replication_links(None, now() + ANSWER_WAIT).await?;
+    Ok(call.page(call.operator().link_summaries(&links, now() + ANSWER_WAIT).await?, |row| format!("{}/{}", row.bucket, row.remote)))
 }
 
 pub async fn change_link(call: &Call) -> Outcome<Done> {
-    let links = call.operator().replication_links(Some(call.text("bucket")), soon()).await?;
+    let links = call.operator().replication_links(Some(call.text("bucket")), now() + ANSWER_WAIT).await?;
     let link = links.iter().find(|link| link.remote_name() == call.text("remote"));
     let link = link.ok_or_else(|| Fault::not_found("the bucket has no replication rule for this remote"))?;
-    done(call.operator().set_link_paused(link, call.flag("paused"), soon()).await)
+    done(call.operator().set_link_paused(link, call.flag("paused"), now() + ANSWER_WAIT).await)
 }

@@ -5,13 +5,13 @@ use crate::fault::Fault;
 use crate::schema::Schema::{Object, OneOf, Secret, Text, Whole};
 use crate::schema::{COUNT, Fields, Schema, TEXTS};
 use crate::session::{Claim, Credential, Rights};
-use crate::state::soon;
+use crate::state::ANSWER_WAIT;
 use crate::{audit, objects, sign_outs};
 use gateway::admin::AdminToken;
 use placement::accounts::{KeyOwner, User};
 use placement::roles::Role;
 use protocol::NodeId;
-use runtime::time::wall_ms;
+use runtime::time::{now, wall_ms};
 use serde::Serialize;
 use std::time::Duration;
 
@@ -136,7 +136,8 @@ pub async fn get_session(call: &Call) -> Outcome<SessionAnswer> {
         holder: None,
     };
     if let Rights::User(caller) = &session.rights {
-        let (directory, account) = (call.operator().placement().directory(soon()).await?, caller.account().expect("a key has an account"));
+        let (directory, account) =
+            (call.operator().placement().directory(now() + ANSWER_WAIT).await?, caller.account().expect("a key has an account"));
         let owner = directory.get::<KeyOwner>(&session.name);
         let user = owner.as_ref().and_then(|owner| directory.get::<User>(&owner.user_row()?));
         let others = directory.all::<KeyOwner>().into_iter().filter(|(key, other)| Some(other) == owner.as_ref() && *key != session.name);
@@ -156,14 +157,14 @@ pub async fn get_session(call: &Call) -> Outcome<SessionAnswer> {
 }
 
 pub async fn list_tokens(call: &Call) -> Outcome<Page<AdminToken>> {
-    Ok(call.page(call.operator().tokens(soon()).await?, |row| row.name.clone()))
+    Ok(call.page(call.operator().tokens(now() + ANSWER_WAIT).await?, |row| row.name.clone()))
 }
 
 pub async fn create_token(call: &Call) -> Outcome<CreatedToken> {
     let (scope, lifetime) = (call.text("scope").parse().map_err(Fault::invalid)?, call.number("expires_s").map(Duration::from_secs));
-    Ok(CreatedToken { token: call.operator().create_token(call.text("name"), scope, lifetime, soon()).await? })
+    Ok(CreatedToken { token: call.operator().create_token(call.text("name"), scope, lifetime, now() + ANSWER_WAIT).await? })
 }
 
 pub async fn remove_token(call: &Call) -> Outcome<Done> {
-    done(call.operator().remove_token(call.text("token"), soon()).await)
+    done(call.operator().remove_token(call.text("token"), now() + ANSWER_WAIT).await)
 }

@@ -11,7 +11,7 @@ use crate::fault::Fault;
 use crate::schema::Schema::{Flag, List, Object, OneOf, Secret, Text};
 use crate::schema::{COUNT, Fields, Schema, TEXTS};
 use crate::session::{self, Credential, Login, unchecked};
-use crate::state::{BRIEF_WAIT, soon};
+use crate::state::{ANSWER_WAIT, BRIEF_WAIT};
 use gateway::admin::{Body, HttpResponse, SignedOnUser};
 use gateway::oidc::{CodeRequest, SignOn, SignOnError};
 use http::{HeaderValue, StatusCode, Uri, header};
@@ -127,11 +127,11 @@ pub async fn finish_sign_on(call: &Call) -> Outcome<OfferedSessions> {
 }
 
 pub async fn list_sign_ons(call: &Call) -> Outcome<Page<ListedSignOn>> {
-    Ok(call.page(call.operator().sign_ons(soon()).await?, |row| row.name.clone()))
+    Ok(call.page(call.operator().sign_ons(now() + ANSWER_WAIT).await?, |row| row.name.clone()))
 }
 
 pub async fn remove_sign_on(call: &Call) -> Outcome<Done> {
-    done(call.operator().remove_sign_on(call.text("sign_on"), soon()).await)
+    done(call.operator().remove_sign_on(call.text("sign_on"), now() + ANSWER_WAIT).await)
 }
 
 async fn identify(call: &Call) -> Result<SignedOnUser, Fault> {
@@ -149,7 +149,8 @@ async fn identify(call: &Call) -> Result<SignedOnUser, Fault> {
 /// The sign-on that the path names, and its voucher.
 async fn find(call: &Call) -> Result<(Arc<Directory>, Arc<SignOn>, String), Fault> {
     // Concurrent callers share one query.
-    let (directory, name) = (call.operator().placement().directory_now(soon()).await.map_err(unchecked)?, call.text("sign_on"));
+    let (directory, name) =
+        (call.operator().placement().directory_now(now() + ANSWER_WAIT).await.map_err(unchecked)?, call.text("sign_on"));
     directory.trusted().map_err(unchecked)?;
     let found = directory.get::<SignOn>(name).and_then(|sign_on| Some((sign_on.voucher(name, &directory)?, sign_on)));
     let (voucher, sign_on) = found.ok_or_else(|| Fault::not_found("there is no such sign-on, or its provider was removed"))?;

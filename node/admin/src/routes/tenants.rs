@@ -5,7 +5,7 @@ use crate::fault::Fault;
 use crate::schema::Schema::{Described, Flag, Object, OneOf, Text, Whole};
 use crate::schema::{COUNT, Fields, Schema};
 use crate::session::Rights;
-use crate::state::{BRIEF_WAIT, soon};
+use crate::state::{ANSWER_WAIT, BRIEF_WAIT};
 use access::{AccountId, Caller, IamAction, IamAsk, Ownership};
 use node_operator::answers::AccountRow;
 use node_operator::operator::{AccountChange, DetailedUsage, QuotaTarget, UsageScope};
@@ -66,8 +66,8 @@ pub struct CreatedAccount {
 }
 
 pub async fn list_accounts(call: &Call) -> Outcome<Page<AccountWithUsage>> {
-    let accounts = call.operator().accounts(soon()).await?;
-    let directory = call.operator().placement().directory(soon()).await?;
+    let accounts = call.operator().accounts(now() + ANSWER_WAIT).await?;
+    let directory = call.operator().placement().directory(now() + ANSWER_WAIT).await?;
     let report = call.operator().detailed_usage(&UsageScope::All, now() + 2 * BRIEF_WAIT).await;
     let used: BTreeMap<&str, _> = report.iter().flat_map(|report| &report.accounts).map(|one| (one.account.as_str(), one)).collect();
     let rows = accounts.iter().map(|listed| {
@@ -89,7 +89,7 @@ pub async fn get_account(call: &Call) -> Outcome<Allowance> {
         Rights::Operator(_) => call.account().await?,
         Rights::User(caller) => own_account(call, caller).await?,
     };
-    let directory = call.operator().placement().directory_now(soon()).await?;
+    let directory = call.operator().placement().directory_now(now() + ANSWER_WAIT).await?;
     let name = directory.account(id).ok_or_else(|| Fault::not_found("the account has been removed"))?.name.clone();
     let report = call.operator().detailed_usage(&UsageScope::Account(id), now() + 2 * BRIEF_WAIT).await;
     let used = report.ok().and_then(|report| report.accounts.into_iter().next());
@@ -99,7 +99,8 @@ pub async fn get_account(call: &Call) -> Outcome<Allowance> {
 
 /// The account that the input names, if `caller` manages it. Any other gets the same refusal, whether it exists or not.
 async fn own_account(call: &Call, caller: &Caller) -> Result<AccountId, Fault> {
-    let named = call.operator().placement().directory(soon()).await?.account_named(call.text("account")).map(|account| account.id);
+    let named =
+        call.operator().placement().directory(now() + ANSWER_WAIT).await?.account_named(call.text("account")).map(|account| account.id);
     let id = named.filter(|id| caller.account() == Some(*id)).ok_or_else(|| Fault::forbidden("a user can see only its own account"))?;
     let (arn, values) = (format!("arn:aws:iam::{id}:user/"), call.state.gateway()?.circumstances(&call.client, &call.headers).1);
     if !access::decide_iam(caller, &IamAsk::new(IamAction::ListUsers, &arn, &values)).allowed {
@@ -109,23 +110,27 @@ async fn own_account(call: &Call, caller: &Caller) -> Result<AccountId, Fault> {
 }
 
 pub async fn create_account(call: &Call) -> Outcome<CreatedAccount> {
-    Ok(CreatedAccount { account: call.operator().create_account(call.text("name"), &settings(call), soon()).await?.account.id.to_string() })
+    Ok(CreatedAccount {
+        account: call.operator().create_account(call.text("name"), &settings(call), now() + ANSWER_WAIT).await?.account.id.to_string(),
+    })
 }
 
 pub async fn change_account(call: &Call) -> Outcome<Done> {
-    done(call.operator().rename_and_change_account(call.account().await?, call.optional("name"), &settings(call), soon()).await)
+    done(
+        call.operator().rename_and_change_account(call.account().await?, call.optional("name"), &settings(call), now() + ANSWER_WAIT).await,
+    )
 }
 
 pub async fn remove_account(call: &Call) -> Outcome<Done> {
-    done(call.operator().remove_account(call.account().await?, soon()).await)
+    done(call.operator().remove_account(call.account().await?, now() + ANSWER_WAIT).await)
 }
 
 pub async fn set_account_quota(call: &Call) -> Outcome<Done> {
-    done(call.operator().set_quota(&QuotaTarget::Account(call.account().await?), quota(call), soon()).await)
+    done(call.operator().set_quota(&QuotaTarget::Account(call.account().await?), quota(call), now() + ANSWER_WAIT).await)
 }
 
 pub async fn set_bucket_quota(call: &Call) -> Outcome<Done> {
-    done(call.operator().set_quota(&QuotaTarget::Bucket(call.text("bucket").to_owned()), quota(call), soon()).await)
+    done(call.operator().set_quota(&QuotaTarget::Bucket(call.text("bucket").to_owned()), quota(call), now() + ANSWER_WAIT).await)
 }
 
 pub async fn set_limit(call: &Call) -> Outcome<Done> {
@@ -134,7 +139,7 @@ pub async fn set_limit(call: &Call) -> Outcome<Done> {
         read_bytes_per_s: call.number("read_bytes_per_s"),
         write_bytes_per_s: call.number("write_bytes_per_s"),
     };
-    done(call.operator().set_limit(call.account().await?, limit, soon()).await)
+    done(call.operator().set_limit(call.account().await?, limit, now() + ANSWER_WAIT).await)
 }
 
 fn quota(call: &Call) -> Quota {

@@ -12,14 +12,14 @@ use placement::replication::SenderKind;
 use placement::{BucketView, Holder, feature};
 use protocol::NodeId;
 use remote::{Client, Credentials, Endpoint, Request};
-use runtime::time::{Instant, now};
+use runtime::time::now;
 use sha2::{Digest, Sha256};
 use std::time::Duration;
 
 /// The label of a key goes on with its bucket. Those of earlier releases end here.
 const LABEL: &str = gateway::admin::IMPORT_KEY_LABEL;
 const LABEL_BYTES_MAX: usize = 64;
-const WAIT: Duration = Duration::from_secs(30);
+pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct ImportDestination<'a> {
     pub operator: &'a Operator,
@@ -36,12 +36,13 @@ impl<'a> ImportDestination<'a> {
     #[runtime::boxed(?Send)]
     pub async fn open(operator: &'a Operator, node: NodeId, account: Option<&str>) -> Result<Self, Error> {
         let no_port = |why: String| Error::Invalid(format!("{why}. Start node {node}, or run this command on another node"));
-        let port = operator.s3_port(node, soon()).await.map_err(no_port)?;
-        operator.placement().require_level_of(feature::IMPORTS, soon()).await?;
-        if let Err(error) = operator.placement().require_level_of(feature::FOREIGN_VERSION_IDS, soon()).await {
+        let port = operator.s3_port(node, now() + REPLY_TIMEOUT).await.map_err(no_port)?;
+        operator.placement().require_level_of(feature::IMPORTS, now() + REPLY_TIMEOUT).await?;
+        if let Err(error) = operator.placement().require_level_of(feature::FOREIGN_VERSION_IDS, now() + REPLY_TIMEOUT).await {
             tracing::warn!(%error, "the cluster is below level 8, so the copies will not show the version ids of the source");
         }
-        let (account, metadata) = (operator.account_id(account, soon()).await?, operator.metadata_writer(soon()).await?);
+        let (account, metadata) =
+            (operator.account_id(account, now() + REPLY_TIMEOUT).await?, operator.metadata_writer(now() + REPLY_TIMEOUT).await?);
         let endpoint = port.endpoint(Credentials { access_key: "unused".into(), secret_key: "unused".into(), session_token: None });
         let client = Client::pinned(&endpoint).map_err(|error| no_port(error.to_string()))?;
         Ok(ImportDestination { operator, account, access_key: None, endpoint, client, metadata })
@@ -51,7 +52,7 @@ impl<'a> ImportDestination<'a> {
     #[runtime::boxed(?Send)]
     pub async fn issue_key(&mut self, bucket: &str) -> Result<(), Error> {
         let account = self.account;
-        let new = self.operator.issue_key(&label(bucket), |_| Holder::Root(account), soon()).await?;
+        let new = self.operator.issue_key(&label(bucket), |_| Holder::Root(account), now() + REPLY_TIMEOUT).await?;
         self.access_key = Some(new.identity.access_key.clone());
         let credentials = Credentials { access_key: new.identity.access_key, secret_key: new.secret_key, session_token: None };
         self.client = Client::pinned(&Endpoint { credentials, ..self.endpoint.clone() }).expect("only its keys have changed");
@@ -61,7 +62,7 @@ impl<'a> ImportDestination<'a> {
     /// Removes the keys of other passes over this bucket, whenever those were killed. With `also_unnamed`, also those that name no bucket.
     pub async fn remove_other_keys(&self, bucket: &str, also_unnamed: bool) -> Attempt<()> {
         let label = label(bucket);
-        for identity in self.operator.placement().identities(soon()).await.map_err(ImportObstacle::failed)? {
+        for identity in self.operator.placement().identities(now() + REPLY_TIMEOUT).await.map_err(ImportObstacle::failed)? {
             let is_left = identity.name == label || (also_unnamed && identity.name == LABEL);
             if is_left && self.access_key.as_ref() != Some(&identity.access_key) {
                 self.remove_key(&identity.access_key).await.map_err(ImportObstacle::failed)?;
@@ -72,7 +73,7 @@ impl<'a> ImportDestination<'a> {
 
     /// The bucket of this name, if it exists. Fails if it is another account's.
     pub async fn find(&self, name: &str) -> Attempt<Option<BucketView>> {
-        match self.operator.placement().bucket_view_now(name, soon()).await {
+        match self.operator.placement().bucket_view_now(name, now() + REPLY_TIMEOUT).await {
             Ok(view) if view.owner() == self.account => Ok(Some(view)),
             Ok(view) => Err(ImportObstacle::Failed(format!("it exists here in account {}: name that with --account", view.owner()))),
             Err(placement::Error::NoSuchBucket) => Ok(None),
@@ -120,7 +121,7 @@ impl<'a> ImportDestination<'a> {
     }
 
     async fn remove_key(&self, access_key: &str) -> Result<(), placement::Error> {
-        match self.operator.remove_identity(access_key, soon()).await {
+        match self.operator.remove_identity(access_key, now() + REPLY_TIMEOUT).await {
             Err(placement::Error::NoSuchIdentity) => Ok(()),
             other => other,
         }
@@ -130,8 +131,4 @@ impl<'a> ImportDestination<'a> {
 fn label(bucket: &str) -> String {
     let named = format!("{LABEL} {}", bucket.escape_default());
     if named.len() <= LABEL_BYTES_MAX { named } else { format!("{LABEL} #{}", hex::encode(&Sha256::digest(bucket)[..16])) }
-}
-
-pub(super) fn soon() -> Instant {
-    now() + WAIT
 }

@@ -3,10 +3,11 @@
 //! Always holds: the row is stored before the first copy. A pass from another store would replace and delete the copies of the first.
 
 use super::ImportOptions;
-use super::destination::soon;
+use super::destination::REPLY_TIMEOUT;
 use super::obstacle::{Attempt, ImportObstacle};
 use placement::{Client, Directory, Edit, Row};
 use protocol::BucketId;
+use runtime::time::now;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -37,7 +38,7 @@ pub(super) async fn claim(placement: &Client, bucket: BucketId, origin: &str, op
         }
         Ok(None)
     };
-    let Some(known) = placement.edit(soon(), put).await.map_err(ImportObstacle::failed)? else { return Ok(()) };
+    let Some(known) = placement.edit(now() + REPLY_TIMEOUT, put).await.map_err(ImportObstacle::failed)? else { return Ok(()) };
     Err(ImportObstacle::Failed(format!(
         "it is being imported from {known}, and a pass from another store could replace or delete those copies. \
          Nothing was changed: if {origin} is the same store, give --same-source"
@@ -50,16 +51,16 @@ pub(super) async fn forget(placement: &Client, bucket: BucketId) -> Result<(), p
         edit.remove::<ImportSource>(&bucket.0.to_string());
         Ok(())
     };
-    placement.edit(soon(), remove).await
+    placement.edit(now() + REPLY_TIMEOUT, remove).await
 }
 
 /// The rows of deleted buckets, if the table is full.
 async fn rows_to_evict(placement: &Client) -> Result<Vec<String>, placement::Error> {
-    let rows = placement.directory_now(soon()).await?.all::<ImportSource>();
+    let rows = placement.directory_now(now() + REPLY_TIMEOUT).await?.all::<ImportSource>();
     if rows.len() < ImportSource::ROWS_MAX {
         return Ok(Vec::new());
     }
-    let live: BTreeSet<String> = placement.all_buckets(soon()).await?.iter().map(|bucket| bucket.id.0.to_string()).collect();
+    let live: BTreeSet<String> = placement.all_buckets(now() + REPLY_TIMEOUT).await?.iter().map(|bucket| bucket.id.0.to_string()).collect();
     Ok(rows.into_iter().map(|(name, _)| name).filter(|name| !live.contains(name)).collect())
 }
 

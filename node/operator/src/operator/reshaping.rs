@@ -21,7 +21,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// By then the root leader, and the gateways that hear it, have left the volumes that a change of the class sealed.
 const CLASS_IN_FORCE: Duration = Duration::from_secs(3);
 /// A drive that has just joined has reported its free space by then, and so has every drive to a new root leader.
@@ -134,7 +134,7 @@ impl Operator {
                 None => self.placement.edit_map(Some(before.head.version), edit.clone(), deadline).await,
             };
             match outcome {
-                Err(placement::Error::StaleAttempt) => sleep(LOOK_EVERY).await,
+                Err(placement::Error::StaleAttempt) => sleep(POLL_INTERVAL).await,
                 Err(error) => return Err(error.into()),
                 Ok(after) => {
                     if !after.defined_classes().eq(before.defined_classes()) {
@@ -179,7 +179,7 @@ impl Operator {
             if self.placement.silence(node, deadline).await? >= SILENCE_MIN {
                 return Ok(());
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         Err(refused(format!("node {node} still runs. Stop it, set the address, and then start it at the new one")))
     }
@@ -206,7 +206,7 @@ impl Operator {
             };
             match of_unknown_room(after, &loads) {
                 None => return Err(refused(why)),
-                Some(_) if now() < until => sleep(LOOK_EVERY).await,
+                Some(_) if now() < until => sleep(POLL_INTERVAL).await,
                 Some(drive) => {
                     let advice = "Try again once `keepstone drive list` shows its size";
                     return Err(refused(format!("{drive} has not reported its free space, and the others have too little. {advice}")));
@@ -231,7 +231,7 @@ impl Operator {
         while now() < deadline {
             match self.placement.movement(deadline).await? {
                 movement if movement.counted => return Ok(movement),
-                _ => sleep(LOOK_EVERY).await,
+                _ => sleep(POLL_INTERVAL).await,
             }
         }
         Err(placement::Error::Unavailable("the root leader is still counting what the drives hold: try again".into()).into())

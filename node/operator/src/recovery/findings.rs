@@ -1,6 +1,6 @@
 //! Asks the nodes, the root group and this machine for all that a plan depends on. It changes nothing.
 
-use super::{FolderState, Recovery, soon};
+use super::{ANSWER_WAIT, FolderState, Recovery};
 use crate::restore::diagnosis::{self, GroupTrouble};
 use node_server::backup::Backup;
 use node_server::drives::replacement::is_pending;
@@ -109,7 +109,7 @@ impl Recovery<'_> {
     #[runtime::boxed]
     pub(super) async fn find(&self, report: &mut (dyn FnMut(&str) + Send)) -> (Findings, Option<Backup>) {
         let mut found = Findings::new(self.operator.founded().map.cluster, self.machine.node());
-        let mut overview = self.operator.brief_overview(&[], soon()).await;
+        let mut overview = self.operator.brief_overview(&[], now() + ANSWER_WAIT).await;
         found.read_checks(&overview);
         if found.is_well {
             return (found, None);
@@ -123,12 +123,12 @@ impl Recovery<'_> {
             (map, source) = self.diagnose(&mut found, &overview, report).await;
             if found.groups.is_none() {
                 // They were only electing a leader.
-                overview = self.operator.brief_overview(&[], soon()).await;
+                overview = self.operator.brief_overview(&[], now() + ANSWER_WAIT).await;
                 found.read_checks(&overview);
             }
         }
         if found.groups.is_none() {
-            map = self.operator.placement().live_map_now(soon()).await.ok().map(|map| LiveMap::clone(&map));
+            map = self.operator.placement().live_map_now(now() + ANSWER_WAIT).await.ok().map(|map| LiveMap::clone(&map));
         }
         if let Some(map) = map {
             self.find_drives(&mut found, &map, &overview).await;
@@ -211,12 +211,13 @@ impl Recovery<'_> {
 
     /// Giving drives up helps if others can take their place, or if a confirmation waits for them.
     async fn expendable(&self, found: &Findings) -> Vec<DriveId> {
-        let Ok(health) = self.operator.placement().health(soon()).await else { return Vec::new() };
+        let Ok(health) = self.operator.placement().health(now() + ANSWER_WAIT).await else { return Vec::new() };
         // This machine alone may be cut off from a node.
         let is_missed = |away: &&AwayDrive| !away.drive.lost && (away.why.is_some() || health.suspected_nodes.contains(&away.drive.node));
         let drives: Vec<DriveId> = found.away.iter().filter(is_missed).map(|away| away.drive.id).collect();
         let drain = MapEdit::Drain { drives: drives.clone(), cancel: false };
-        let helps = !drives.is_empty() && (found.awaits_finish() || self.operator.change_map(&drain, true, soon()).await.is_ok());
+        let helps =
+            !drives.is_empty() && (found.awaits_finish() || self.operator.change_map(&drain, true, now() + ANSWER_WAIT).await.is_ok());
         if helps { drives } else { Vec::new() }
     }
 

@@ -3,10 +3,11 @@
 use super::choice::use_copies_ahead;
 use super::findings::Findings;
 use super::plan::{Action, Loss, RecoveryPlan, StepKind, numbered};
-use super::{ANSWER_WAIT, Recovery, soon};
+use super::{ANSWER_WAIT, Recovery};
 use futures::StreamExt;
 use node_server::plural::count;
 use protocol::ROOT;
+use runtime::time::now;
 use sha2::{Digest, Sha256};
 
 /// Buckets whose permissions are read at a time.
@@ -41,10 +42,10 @@ impl Recovery<'_> {
     }
 
     async fn plan_permissions(&self, found: &Findings, plan: &mut RecoveryPlan) -> Result<(), Failure> {
-        if let Some(source) = self.operator.unfinished_takeover(soon()).await? {
+        if let Some(source) = self.operator.unfinished_takeover(now() + ANSWER_WAIT).await? {
             return Err(format!("the takeover of {source} is not complete: repeat `keepstone backup take-over`").into());
         }
-        let recovered = self.operator.placement().groups(soon()).await?.first().map(|root| root.era);
+        let recovered = self.operator.placement().groups(now() + ANSWER_WAIT).await?.first().map(|root| root.era);
         plan.causes.push("the permissions may be outdated, so only the access keys in the nodes' own files work".to_owned());
         let (content, public) = self.hash_permissions().await?;
         plan.causes
@@ -68,10 +69,11 @@ impl Recovery<'_> {
     async fn hash_permissions(&self) -> Result<(Vec<u8>, Vec<String>), Failure> {
         let (operator, mut hash, mut public) = (self.operator, Sha256::new(), Vec::new());
         // Accounts, users, roles, policies, logins and tokens are all in the directory.
-        hash.update(operator.placement().standing(soon()).await?.edited.to_be_bytes());
-        let identities = operator.identities(soon()).await?.0;
+        hash.update(operator.placement().standing(now() + ANSWER_WAIT).await?.edited.to_be_bytes());
+        let identities = operator.identities(now() + ANSWER_WAIT).await?.0;
         hash.update(protocol::wire::encode(&identities));
-        let read = |bucket: placement::Bucket| async move { (operator.bucket_permissions(&bucket.name, soon()).await, bucket.name) };
+        let read =
+            |bucket: placement::Bucket| async move { (operator.bucket_permissions(&bucket.name, now() + ANSWER_WAIT).await, bucket.name) };
         let mut buckets = futures::stream::iter(operator.buckets(ANSWER_WAIT).await?).map(read).buffered(READ_AT_ONCE);
         while let Some((permissions, name)) = buckets.next().await {
             let permissions = permissions?;
@@ -84,9 +86,10 @@ impl Recovery<'_> {
     async fn plan_losses(&self, found: &Findings, plan: &mut RecoveryPlan) -> Result<(), Failure> {
         let operator = self.operator;
         // Before the review, so that it counts the orphan blobs of these nodes.
-        let (missed, diverged) = (operator.missed_restores(soon()).await?, operator.diverged_replicas(soon()).await?);
-        let earlier = operator.placement().confirmed_recoveries(soon()).await?;
-        let review = operator.inventory(soon()).await?.review().await.map_err(|error| error.to_string())?;
+        let (missed, diverged) =
+            (operator.missed_restores(now() + ANSWER_WAIT).await?, operator.diverged_replicas(now() + ANSWER_WAIT).await?);
+        let earlier = operator.placement().confirmed_recoveries(now() + ANSWER_WAIT).await?;
+        let review = operator.inventory(now() + ANSWER_WAIT).await?.review().await.map_err(|error| error.to_string())?;
         if !review.silent_drives.is_empty() {
             let drives = numbered("drive", &review.silent_drives);
             return Err(format!("{drives} must first be brought back, replaced or given up").into());

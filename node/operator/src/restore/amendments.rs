@@ -2,7 +2,7 @@
 //! group. So a restored partition takes no write under outdated settings.
 
 use super::plan::{GroupPlan, RowSource};
-use super::{RestoreRun, soon, splits};
+use super::{ANSWER_WAIT, RestoreRun, splits};
 use access::AccountId;
 use metadata::Range;
 use metadata::catalog::CatalogEntry;
@@ -16,6 +16,7 @@ use placement::root::restoring::{FoundBucket, RootAmendment};
 use placement::{Bucket, PartitionTable};
 use protocol::{BucketId, GroupId, ROOT, Volume, VolumeId, wire};
 use repair::FoundVolumes;
+use runtime::time::now;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -118,15 +119,15 @@ impl RestoreRun<'_> {
             if own.is_empty() || bucket.state == placement::BucketState::Creating || is_removed(&bucket.id) {
                 continue;
             }
-            let view = placement.bucket_view_now(&bucket.name, soon()).await.map_err(|error| error.to_string())?;
-            let lifecycle = placement.bucket_lifecycle(&bucket.name, soon()).await.map_err(|error| error.to_string())?;
+            let view = placement.bucket_view_now(&bucket.name, now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
+            let lifecycle = placement.bucket_lifecycle(&bucket.name, now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
             for (plan, lineage, _) in own {
                 let commands = gateway::restoring_commands(&view, &lifecycle, *lineage).map_err(|error| error.to_string())?;
                 leases.ask::<()>(plan.node(), &Step::AmendPartition(plan.group(), PartitionAmendment::Settings(commands))).await?;
             }
         }
         let of_root = metadata::Walks::new(self.view.groups.clone()).recoveries(&[]);
-        let is_root_trusted = placement.are_confirmed(of_root, soon()).await.map_err(|error| error.to_string())?;
+        let is_root_trusted = placement.are_confirmed(of_root, now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
         for plan in plans {
             let (group, mut deleted) = (plan.group(), Vec::new());
             for (id, entries) in catalogs {
@@ -177,7 +178,7 @@ impl RestoreRun<'_> {
         if let Some(node) = self.plans.iter().find(|plan| plan.group() == group).map(GroupPlan::node) {
             return self.leases.ask(node, &Step::Query { group, query }).await;
         }
-        let answer = self.view.groups.read(group, query.into(), soon()).await.map_err(|error| error.to_string())?;
+        let answer = self.view.groups.read(group, query.into(), now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
         wire::decode(&answer).map_err(|error| error.to_string())
     }
 }

@@ -13,7 +13,7 @@
 
 use super::lease::{self, Leases};
 use super::plan::ClusterSurvey;
-use super::{PROBE_WAIT, RestoreRequest, RestoreRun, soon};
+use super::{ANSWER_WAIT, PROBE_WAIT, RestoreRequest, RestoreRun};
 use crate::recovery_number::{CHECKED_FAILOVER_WAIT_S, OPERATOR_WAIT_S};
 use consensus::restore::Survivor;
 use consensus::{Members, ReplicaPlace};
@@ -136,13 +136,13 @@ impl RestoreRun<'_> {
         }
         // The child of an open split may be abandoned, and removed, as soon as the root group runs.
         for group in groups.into_iter().filter(|group| self.survey.is_serving(*group)) {
-            self.view.groups.read(group, Default::default(), soon()).await.map_err(|error| error.to_string())?;
+            self.view.groups.read(group, Default::default(), now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;
         }
         if plans.is_empty() {
             // Until a drive that hangs is noticed, its groups answer reads.
             self.view
                 .placement
-                .open_writer(soon())
+                .open_writer(now() + ANSWER_WAIT)
                 .await
                 .map_err(|error| format!("the root group takes no write ({error}); a drive may hang"))?;
         }
@@ -168,7 +168,7 @@ impl RestoreRun<'_> {
 
     /// Waits a while until the node has [confirmed](node_server::health::mirror) `failovers`. The status shows it if that takes longer.
     async fn until_confirmed(&mut self, failovers: Failovers) {
-        let (placement, end) = (&self.view.placement, soon());
+        let (placement, end) = (&self.view.placement, now() + ANSWER_WAIT);
         while now() < end && !placement.confirmed_recoveries(end).await.is_ok_and(|done| due_confirmations(&failovers, &done).is_empty()) {
             sleep(PROBE_WAIT / 10).await;
         }

@@ -6,7 +6,7 @@
 
 use super::plan::GroupPlan;
 use super::splits::{self, RunningRanges, SplitVerdict};
-use super::{PROBE_WAIT, RestoreRequest, RestoreRun, order, soon};
+use super::{ANSWER_WAIT, PROBE_WAIT, RestoreRequest, RestoreRun, order};
 use consensus::{Members, ReplicaPlace};
 use futures::future::try_join_all;
 use metadata::Walks;
@@ -59,8 +59,9 @@ impl RestoreRun<'_> {
     pub(super) async fn judge_splits(&mut self, intact: &[Members], lost: &[Members], request: &RestoreRequest<'_>) -> Result<(), String> {
         let (walks, before) = (&Walks::new(self.view.groups.clone()), self.survey.table.clone());
         let asked = intact.iter().map(|members| members.group).filter(|group| splits::may_have_split(&before, *group));
-        let ask =
-            |group| async move { walks.split_state(group, soon()).await.map(|state| (group, state)).map_err(|error| of(group, error)) };
+        let ask = |group| async move {
+            walks.split_state(group, now() + ANSWER_WAIT).await.map(|state| (group, state)).map_err(|error| of(group, error))
+        };
         let running: RunningRanges = try_join_all(asked.map(ask)).await?.into_iter().collect();
         let (copies, find_lost) = (self.survey.copies(request), |group: GroupId| lost.iter().find(|members| members.group == group));
         let mut verdicts = Vec::new();
@@ -95,9 +96,9 @@ impl RestoreRun<'_> {
         for (ChildRow { parent, child, .. }, verdict) in self.settlement.verdicts.clone() {
             let is_active = match verdict {
                 SplitVerdict::AskParent => {
-                    walks.abandon(parent, child, soon()).await.map_err(|error| of(parent, error))? == SplitOutcome::HandedOver
+                    walks.abandon(parent, child, now() + ANSWER_WAIT).await.map_err(|error| of(parent, error))? == SplitOutcome::HandedOver
                 }
-                SplitVerdict::BarChild => walks.bar(child, soon()).await.map_err(|error| of(child, error))?,
+                SplitVerdict::BarChild => walks.bar(child, now() + ANSWER_WAIT).await.map_err(|error| of(child, error))?,
                 SplitVerdict::Active | SplitVerdict::Abandoned | SplitVerdict::NeverActivated => false,
             };
             if is_active {
@@ -135,8 +136,8 @@ impl RestoreRun<'_> {
             return Ok(());
         }
         let placement = &self.view.placement;
-        placement.offer_partition_table(&table, soon()).await.map_err(|error| of(ROOT, error))?;
-        let stored = placement.partition_table_now(soon()).await.map_err(|error| of(ROOT, error))?;
+        placement.offer_partition_table(&table, now() + ANSWER_WAIT).await.map_err(|error| of(ROOT, error))?;
+        let stored = placement.partition_table_now(now() + ANSWER_WAIT).await.map_err(|error| of(ROOT, error))?;
         self.spread(PartitionTable::clone(&stored)).await?;
         self.learn_unless_replanned(&stored)
     }
@@ -145,8 +146,8 @@ impl RestoreRun<'_> {
     pub(super) async fn until_serving(&mut self, plans: &[GroupPlan]) -> Result<(), String> {
         let walks = Walks::new(self.view.groups.clone());
         for group in plans.iter().map(GroupPlan::group).filter(|group| self.survey.needs_range(*group)) {
-            let end = soon();
-            while walks.split_state(group, soon()).await.map_err(|error| of(group, error))?.0.awaits_range {
+            let end = now() + ANSWER_WAIT;
+            while walks.split_state(group, now() + ANSWER_WAIT).await.map_err(|error| of(group, error))?.0.awaits_range {
                 if now() >= end {
                     return Err(format!("group {group} runs, but serves no key before it has got its range: see `keepstone status`"));
                 }

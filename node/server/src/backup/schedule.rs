@@ -3,14 +3,14 @@
 //! Always holds: safety does not depend on which node leads: the catalog decides each step. Without backups, no partition is asked.
 
 use super::upkeep::Heartbeats;
-use super::{BackupClient, BackupRequest, Error, Store, soon};
+use super::{BackupClient, BackupRequest, Error, REPLY_TIMEOUT, Store};
 use gateway::remotes::Remote;
 use placement::backups::{BackupCatalog, BackupSchedule, shortened};
 use placement::feature;
 use runtime::time::{Backoff, now, sleep, wall_ms};
 use std::time::Duration;
 
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Between two passes over the holds while the catalog stays the same: with some holds, and with none.
 const RECONCILE_EVERY: Duration = Duration::from_secs(15);
 const RECONCILE_IDLE: Duration = Duration::from_secs(3600);
@@ -25,11 +25,11 @@ impl BackupClient {
 
     /// After a pause, the cached catalog, if this node leads.
     async fn look(&self, leads_root: &(dyn Fn() -> bool + Sync)) -> Option<BackupCatalog> {
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
         if !leads_root() || self.placement.level() < feature::BACKUPS {
             return None;
         }
-        Some(BackupCatalog::of(&*self.placement.directory(soon()).await.ok()?))
+        Some(BackupCatalog::of(&*self.placement.directory(now() + REPLY_TIMEOUT).await.ok()?))
     }
 
     async fn end_holds(&self, leads_root: &(dyn Fn() -> bool + Sync)) {
@@ -65,7 +65,7 @@ impl BackupClient {
                 Some(error) => tracing::warn!(error, "a scheduled backup failed; it will be retried"),
                 None => backoff.reset(),
             }
-            let recording = self.placement.edit_backups(soon(), |catalog, _| {
+            let recording = self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| {
                 if catalog.schedule.as_ref() == Some(&schedule) && (failure.is_none() || leads_root()) {
                     catalog.failure = failure.as_deref().map(shortened);
                 }
@@ -87,10 +87,10 @@ impl BackupClient {
 
     /// Tests the remote of `schedule`, and stores the schedule as beginning now.
     pub async fn schedule(&self, schedule: placement::backups::BackupSchedule) -> Result<(), Error> {
-        let cluster = self.placement.founding(soon()).await?.map.cluster;
+        let cluster = self.placement.founding(now() + REPLY_TIMEOUT).await?.map.cluster;
         self.open_remote(&schedule.remote).await?.check(cluster).await?;
         let schedule = placement::backups::BackupSchedule { since_ms: self.fetch_clock_ms().await?, ..schedule };
-        let setting = self.placement.edit_backups(soon(), |catalog, directory| {
+        let setting = self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, directory| {
             directory.get::<Remote>(&schedule.remote).ok_or_else(|| placement::Error::Refused("the remote was just removed".into()))?;
             (catalog.schedule, catalog.failure) = (Some(schedule.clone()), None);
             Ok(())
@@ -102,7 +102,7 @@ impl BackupClient {
     pub async fn open_remote(&self, row_name: &str) -> Result<Store, Error> {
         let name = super::summary::remote_name(row_name);
         let failed = |reason: String| Error::Store { action: "use", place: format!("the remote {name}"), reason };
-        let directory = self.placement.directory_now(soon()).await?;
+        let directory = self.placement.directory_now(now() + REPLY_TIMEOUT).await?;
         let row = directory.get::<Remote>(row_name).ok_or_else(|| failed("add it first, with `keepstone remote add --backup`".into()))?;
         let bucket = row.open(&self.keys).map_err(|error| failed(error.to_string()))?;
         let answer = match remote::replica::probe(&bucket).await {

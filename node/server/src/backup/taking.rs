@@ -9,7 +9,7 @@
 
 use super::name::{BackupId, FileName};
 use super::writer::RowWriter;
-use super::{Backup, BackupClient, BackupRanges, Error, GroupFile, Manifest, Store, envelope, ranges, soon};
+use super::{Backup, BackupClient, BackupRanges, Error, GroupFile, Manifest, REPLY_TIMEOUT, Store, envelope, ranges};
 use crate::health::report::{self, ReportAnswer};
 use consensus::GroupSpec;
 use consensus::export::Export;
@@ -94,27 +94,28 @@ impl BackupClient {
     /// Enters the backup in the catalog, and returns its manifest without groups.
     async fn begin(&self, store: &Store, request: BackupRequest, is_scheduled: bool) -> Result<Manifest, Error> {
         request.check()?;
-        self.placement.require_level_of(feature::BACKUPS, soon()).await?;
-        self.placement.directory_now(soon()).await?.check_fingerprint(StoreKey::new(&self.keys).fingerprint())?;
-        let (bootstrap, map) = (self.placement.founding(soon()).await?, (*self.placement.seeded_map(soon()).await?).clone());
+        self.placement.require_level_of(feature::BACKUPS, now() + REPLY_TIMEOUT).await?;
+        self.placement.directory_now(now() + REPLY_TIMEOUT).await?.check_fingerprint(StoreKey::new(&self.keys).fingerprint())?;
+        let (bootstrap, map) =
+            (self.placement.founding(now() + REPLY_TIMEOUT).await?, (*self.placement.seeded_map(now() + REPLY_TIMEOUT).await?).clone());
         self.fetch_confirmed_holds().await?;
         // A restored catalog may lack the numbers of backups in the destination.
         let (cluster, level) = (bootstrap.map.cluster, self.placement.level());
         let unused = store.numbers(cluster).await?.last_key_value().map_or(0, |(last, _)| last + 1);
         let started_ms = self.fetch_clock_ms().await?;
-        let hold_until_ms = started_ms.max(self.placement.cluster_time_ms(soon()).await?) + request.hold.as_millis() as u64;
+        let hold_until_ms = started_ms.max(self.placement.cluster_time_ms(now() + REPLY_TIMEOUT).await?) + request.hold.as_millis() as u64;
         let number_min = unused.max(started_ms / 1000);
-        let begun = self
-            .placement
-            .edit_backups(soon(), |catalog, _| catalog.begin(number_min, store.label(), is_scheduled, started_ms..hold_until_ms));
+        let begun = self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| {
+            catalog.begin(number_min, store.label(), is_scheduled, started_ms..hold_until_ms)
+        });
         let id = BackupId(begun.await?);
         Ok(Manifest { id, cluster, level, started_ms, completed_ms: 0, hold_until_ms, bootstrap, map, groups: Vec::new() })
     }
 
     /// The median of the nodes' clocks. One wrong clock would spoil all later ids, and cluster time lags after an outage.
     pub async fn fetch_clock_ms(&self) -> Result<u64, Error> {
-        let nodes: Vec<_> = self.placement.live_map(soon()).await?.members().map(|node| node.id).collect();
-        let answers = report::ask(&self.rpc, &nodes, soon()).await.into_values();
+        let nodes: Vec<_> = self.placement.live_map(now() + REPLY_TIMEOUT).await?.members().map(|node| node.id).collect();
+        let answers = report::ask(&self.rpc, &nodes, now() + REPLY_TIMEOUT).await.into_values();
         let mut ahead: Vec<i64> =
             answers.filter_map(|answer| if let ReportAnswer::Said(_, ms) = answer { Some(ms) } else { None }).collect();
         ahead.sort_unstable();
@@ -159,10 +160,10 @@ impl BackupClient {
             of_partitions.await?;
         }
         manifest.groups.push(self.write_group(store, name, ROOT, None).await.map(|(file, _)| file).inspect(progress)?);
-        manifest.map = (*self.placement.live_map_now(soon()).await?).clone();
-        manifest.level = self.placement.standing(soon()).await?.level;
+        manifest.map = (*self.placement.live_map_now(now() + REPLY_TIMEOUT).await?).clone();
+        manifest.level = self.placement.standing(now() + REPLY_TIMEOUT).await?.level;
         if manifest.level >= feature::PARTITION_SPLITS {
-            let table = self.placement.partition_table_now(soon()).await?;
+            let table = self.placement.partition_table_now(now() + REPLY_TIMEOUT).await?;
             if table.rows().next().is_some() {
                 ranges.table.merge(&table);
             }
@@ -227,12 +228,12 @@ impl BackupClient {
     }
 
     async fn advance(&self, id: BackupId, state: BackupState) -> Result<(), placement::Error> {
-        self.placement.edit_backups(soon(), |catalog, _| catalog.advance(id.0, state.clone())).await
+        self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| catalog.advance(id.0, state.clone())).await
     }
 
     /// The root leader then releases the holds. If this fails, it notices the missing heartbeats.
     async fn abandon(&self, manifest: &Manifest, why: &Error) {
-        let failing = self.placement.edit_backups(soon(), |catalog, _| {
+        let failing = self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| {
             catalog.entries.entry(manifest.id.0).and_modify(|entry| entry.fail(&why.to_string()));
             Ok(())
         });
@@ -241,14 +242,15 @@ impl BackupClient {
 
     /// The root leader releases the holds of what the catalog has retired.
     async fn prune(&self, store: &Store, newest: &Manifest, keep: u32, is_scheduled: bool) -> Result<Vec<BackupId>, Error> {
-        let (cluster, known) = (newest.cluster, BackupCatalog::of(&*self.placement.directory_now(soon()).await?).entries);
+        let (cluster, known) = (newest.cluster, BackupCatalog::of(&*self.placement.directory_now(now() + REPLY_TIMEOUT).await?).entries);
         let mut stored = store.numbers(cluster).await?;
         for (number, has_manifest) in stored.clone() {
             if has_manifest && !known.contains_key(&number) && !self.is_of_same_bootstrap(store, BackupId(number), newest).await {
                 stored.remove(&number);
             }
         }
-        let retired = self.placement.edit_backups(soon(), |catalog, _| Ok(catalog.retire(&stored, keep, is_scheduled))).await?;
+        let retired =
+            self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| Ok(catalog.retire(&stored, keep, is_scheduled))).await?;
         runtime::probe::waypoint("backup-retired").await;
         store.delete(cluster, &retired).await?;
         Ok(retired.into_iter().map(BackupId).collect())

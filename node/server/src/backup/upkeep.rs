@@ -3,7 +3,7 @@
 //! Always holds: a hold is released only after the catalog has ended it, or when both cluster time and this node's clock have reached its
 //! end. While a recovery is unconfirmed, only an operator ends one.
 
-use super::{BackupClient, BackupId, Error, soon};
+use super::{BackupClient, BackupId, Error, REPLY_TIMEOUT};
 use crate::table_follower::position;
 use metadata::hold::{HoldChange, Holds};
 use metadata::{ActiveChild, Partitions, Visit, Walks};
@@ -27,10 +27,10 @@ impl BackupClient {
     /// Ends the holds of `chosen`, or all holds, and returns those that there were. [`Error::Refused`] for an unknown id.
     pub async fn release(&self, chosen: Option<&[BackupId]>) -> Result<BTreeSet<BackupId>, Error> {
         let is_chosen = |number: &u64| chosen.is_none_or(|chosen| chosen.contains(&BackupId(*number)));
-        self.placement.require_level_of(feature::BACKUPS, soon()).await?;
+        self.placement.require_level_of(feature::BACKUPS, now() + REPLY_TIMEOUT).await?;
         let mut answers = self.fetch_holds().await?;
         let held: BTreeSet<u64> = answers.values().flatten().flat_map(Holds::keys).copied().filter(is_chosen).collect();
-        let ending = self.placement.edit_backups(soon(), |catalog, _| {
+        let ending = self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| {
             if let Some(id) = chosen.into_iter().flatten().find(|id| !held.contains(&id.0) && !catalog.entries.contains_key(&id.0)) {
                 return Ok(Some(*id));
             }
@@ -63,8 +63,9 @@ impl BackupClient {
     /// One pass of the root leader. Returns whether any hold may be left.
     pub(super) async fn reconcile(&self, heard: &mut Heartbeats) -> Result<bool, Error> {
         // Before the holds, so that a backup that is past running here has placed all of its own.
-        let before = BackupCatalog::of(&*self.placement.directory_now(soon()).await?);
-        let (answers, now_ms) = (self.fetch_holds().await?, self.placement.stored_clock_status(soon()).await?.reached_ms.min(wall_ms()));
+        let before = BackupCatalog::of(&*self.placement.directory_now(now() + REPLY_TIMEOUT).await?);
+        let (answers, now_ms) =
+            (self.fetch_holds().await?, self.placement.stored_clock_status(now() + REPLY_TIMEOUT).await?.reached_ms.min(wall_ms()));
         self.check_confirmed(answers.keys().copied().collect()).await?;
         heard.retain(|number, (state, _)| before.entries.get(number).is_some_and(|entry| entry.state == *state));
         let mut ended = BTreeMap::new();
@@ -76,7 +77,7 @@ impl BackupClient {
             };
             ended.extend(entry.held_until_ms.filter(|until_ms| is_over || *until_ms <= now_ms).map(|_| (*number, entry)));
         }
-        let ending = self.placement.edit_backups(soon(), |catalog, _| {
+        let ending = self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| {
             for (_, entry) in catalog.entries.iter_mut().filter(|(number, entry)| ended.get(*number) == Some(&&**entry)) {
                 if entry.is_running() { entry.fail("its process stopped, or outlasted its hold") } else { entry.release() }
             }
@@ -104,12 +105,12 @@ impl BackupClient {
 
     /// Call it after the answers that it is to vouch for, with the partitions that were `asked`: only they reveal a recovery.
     async fn check_confirmed(&self, asked: Vec<GroupId>) -> Result<(), Error> {
-        if !self.placement.diverged_groups(soon()).await?.is_empty() {
+        if !self.placement.diverged_groups(now() + REPLY_TIMEOUT).await?.is_empty() {
             // The last backup may have the lost writes, and a new one would take its place.
             let why = "a metadata replica has diverged, or a copy is ahead: see `keepstone recover`, and confirm the loss first";
             return Err(Error::Refused(why.into()));
         }
-        match self.placement.are_confirmed(Walks::new(self.groups.clone()).recoveries(&asked), soon()).await? {
+        match self.placement.are_confirmed(Walks::new(self.groups.clone()).recoveries(&asked), now() + REPLY_TIMEOUT).await? {
             true => Ok(()),
             false => Err(Error::Refused("a metadata group was recovered or restored: run `keepstone metadata-group confirm` first".into())),
         }
@@ -117,12 +118,13 @@ impl BackupClient {
 
     /// With the table, so that a partition which has forgotten a split cannot speak for its child.
     pub(super) async fn fetch_partitions(&self) -> Result<Partitions, Error> {
-        let partitions = Partitions::new(&Walks::new(self.groups.clone()), &self.placement.founding(soon()).await?.partitions);
+        let partitions =
+            Partitions::new(&Walks::new(self.groups.clone()), &self.placement.founding(now() + REPLY_TIMEOUT).await?.partitions);
         if self.placement.level() < feature::PARTITION_SPLITS {
             return Ok(partitions);
         }
         let mut children = Vec::new();
-        for row in self.placement.partition_table(soon()).await?.active() {
+        for row in self.placement.partition_table(now() + REPLY_TIMEOUT).await?.active() {
             children.push(ActiveChild::new(row.lineage, row.child, position(&row.low)));
         }
         Ok(partitions.with_table(children))
@@ -130,12 +132,12 @@ impl BackupClient {
 
     pub(super) async fn fetch_holds(&self) -> Result<BTreeMap<GroupId, Result<Holds, Error>>, Error> {
         let partitions = self.fetch_partitions().await?;
-        let answers = partitions.cover(|visit: Visit| async move { visit.walks.holds(visit.partition, soon()).await }).await;
+        let answers = partitions.cover(|visit: Visit| async move { visit.walks.holds(visit.partition, now() + REPLY_TIMEOUT).await }).await;
         Ok(answers.into_iter().map(|it| (it.partition, it.result.map_err(|error| Error::of_group(it.partition, error)))).collect())
     }
 
     pub(super) async fn change_hold(&self, partition: GroupId, change: HoldChange) -> Result<(), Error> {
-        let (walks, deadline) = (Walks::new(self.groups.clone()), soon());
+        let (walks, deadline) = (Walks::new(self.groups.clone()), now() + REPLY_TIMEOUT);
         loop {
             match walks.change_hold(partition, change, deadline).await {
                 Err(metadata::Error::Unknown(_) | metadata::Error::Busy) if now() + PAUSE < deadline => sleep(PAUSE).await,

@@ -20,8 +20,8 @@ use std::time::Duration;
 
 /// The tick of a [`timed::CallTimer`].
 const TICK: Duration = Duration::from_secs(1);
-/// Between two looks at the path and the free space. The root leader relies on the next heartbeat to say that a drive has filled up.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// How often path and free space are checked. The root leader relies on the next heartbeat to say that a drive has filled up.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Ticks between two sums of the metadata's files.
 const SUM_TICKS: u64 = 10;
 /// Ticks between two attempts to take leadership from a hung drive.
@@ -136,7 +136,7 @@ impl DriveWatch {
                     self.update_loss_note(&mut has_loss_note).await;
                 }
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 

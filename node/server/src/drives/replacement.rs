@@ -37,7 +37,7 @@ use std::time::Duration;
 pub use crate::drives::rebuild_end::LOST;
 
 /// How often the folders of drives that are missing are looked at.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest wait for the root group.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
 /// A file on a new drive: how much is left to rebuild, as a line of text. A second line is a warning about missing spares. The file is
@@ -126,7 +126,7 @@ impl DriveReplacer {
         let mut waiting = WaitingNote::new(self.follower.local.state.clone());
         let mut rebuilds = Rebuilds::default();
         loop {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
             self.say_what_is_left(&mut rebuilds).await;
             let (mut asked, mut causes) = (Vec::new(), Causes::new());
             self.drive_table.extend_places(self.follower.local.folder_count.as_ref().map_or(0, |count| count()));

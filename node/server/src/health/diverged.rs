@@ -10,7 +10,7 @@ use runtime::time::{now, timeout};
 use std::sync::Arc;
 use std::time::Duration;
 
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest wait for a drive or the root group.
 const WAIT: Duration = Duration::from_secs(10);
 /// Rows in one edit.
@@ -18,7 +18,7 @@ const EDITED_MAX: usize = 64;
 
 /// Never returns.
 pub(crate) async fn watch(job: Job, follower: Arc<MapFollower>) {
-    job.repeat(JobPace::every(LOOK), async move |(): &mut ()| look(&follower).await).await;
+    job.repeat(JobPace::every(POLL_INTERVAL), async move |(): &mut ()| look(&follower).await).await;
 }
 
 async fn look(follower: &MapFollower) -> Result<(), RoundFailure> {

@@ -43,7 +43,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const LISTEN_PAUSE: Duration = Duration::from_secs(5);
 /// How often the root group's leader builds an overview, and the time limit for one. After a slow overview it pauses `LOOK_REST` times as
 /// long as that took. The pause is capped, because failures also make an overview slow, and then fresh figures matter most.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const LOOK_WAIT: Duration = Duration::from_secs(10);
 const LOOK_REST: u32 = 20;
 const LOOK_REST_MAX: Duration = Duration::from_secs(30);
@@ -206,10 +206,10 @@ impl Source {
         }
     }
 
-    /// Only a scrape asks the partitions, and at most every [`LOOK_EVERY`]. Empty if the root group does not answer.
+    /// Only a scrape asks the partitions, and at most every [`POLL_INTERVAL`]. Empty if the root group does not answer.
     async fn fetch_accounts(&self) -> Vec<AccountUsage<DetailedUsage>> {
         let mut last = self.accounts.lock().await;
-        if let Some((_, accounts)) = last.as_ref().filter(|(asked, _)| since(*asked) < LOOK_EVERY) {
+        if let Some((_, accounts)) = last.as_ref().filter(|(asked, _)| since(*asked) < POLL_INTERVAL) {
             return accounts.clone();
         }
         let (asked, walks) = (now(), metadata::Walks::new(self.view.groups.clone()));
@@ -233,7 +233,7 @@ impl Source {
             let begun = now();
             let seen = if self.leads() { Some(self.view.brief_overview(&[], begun + LOOK_WAIT).await) } else { None };
             *self.seen() = seen.map(|seen| (begun, seen));
-            sleep((since(begun) * LOOK_REST).clamp(LOOK_EVERY, LOOK_REST_MAX)).await;
+            sleep((since(begun) * LOOK_REST).clamp(POLL_INTERVAL, LOOK_REST_MAX)).await;
         }
     }
 

@@ -25,9 +25,9 @@ use std::time::Duration;
 
 /// The job fails, with advice for the operator, exactly while the mirror is stopped.
 pub(crate) const JOB: &str = "watch-mirror";
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest wait for a drive or the root group.
-const WAIT: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// A stop is logged once it has lasted for this many rounds.
 const STOPPED_ROUNDS: u64 = 3;
 /// A mirror fails over by itself once it has been stopped for this many seconds. A disk that resets, or is mounted late, needs less.
@@ -90,7 +90,7 @@ struct MirrorWatch {
 /// Never returns.
 pub(crate) async fn watch(job: Job, follower: Arc<MapFollower>, orders: MirrorOrders) {
     let round = async move |watch: &mut MirrorWatch| Ok(watch.look(&follower, &orders).await?);
-    job.repeat(JobPace::every(LOOK).tolerating(Duration::ZERO), round).await;
+    job.repeat(JobPace::every(POLL_INTERVAL).tolerating(Duration::ZERO), round).await;
 }
 
 impl MirrorWatch {
@@ -210,7 +210,7 @@ impl MirrorWatch {
         let mut all = Vec::new();
         let disks: Vec<_> = follower.drive_table.open().into_iter().filter(|(drive, _)| at.1.contains(drive)).collect();
         for (_, disk) in disks {
-            let Ok(Ok(noted)) = timeout(WAIT, FAILOVERS.try_read(&disk)).await else { return };
+            let Ok(Ok(noted)) = timeout(REPLY_TIMEOUT, FAILOVERS.try_read(&disk)).await else { return };
             all.push(noted);
         }
         self.is_in_doubt = all.iter().any(Reading::is_damaged);
@@ -225,7 +225,8 @@ impl MirrorWatch {
     }
 
     async fn remember(&mut self, follower: &MapFollower, known: (Fences, BTreeSet<DriveId>, Option<u8>)) {
-        if self.remembered.as_ref() == Some(&known) || follower.groups.read(ROOT, Default::default(), soon()).await.is_err() {
+        if self.remembered.as_ref() == Some(&known) || follower.groups.read(ROOT, Default::default(), now() + REPLY_TIMEOUT).await.is_err()
+        {
             return;
         }
         let (numbers, _, voters) = known.clone();
@@ -244,7 +245,7 @@ impl MirrorWatch {
         if self.is_confirmed || self.failovers.is_empty() {
             return;
         }
-        let Ok(confirmed) = follower.placement.confirmed_recoveries(soon()).await else { return };
+        let Ok(confirmed) = follower.placement.confirmed_recoveries(now() + REPLY_TIMEOUT).await else { return };
         let mut due = due_confirmations(&self.failovers, &confirmed);
         // An abandoned child never runs again, so its failover would stay due for good.
         let table = follower.table();
@@ -252,7 +253,7 @@ impl MirrorWatch {
         self.is_confirmed = due.is_empty();
         due.retain(|group, number| running(replicas, *group).any(|members| members.recovery_number() == *number));
         if !due.is_empty()
-            && let Err(error) = follower.placement.confirm_recoveries(due, 0, soon()).await
+            && let Err(error) = follower.placement.confirm_recoveries(due, 0, now() + REPLY_TIMEOUT).await
         {
             tracing::debug!(%error, "a failover cannot be confirmed yet");
         }
@@ -269,9 +270,9 @@ impl MirrorWatch {
             let mut successors = running(replicas, group).filter(|members| members.recovery_number() == failover.number);
             let Some(members) = successors.find(|members| members.place(replica).is_none()) else { continue };
             let outcome = if end.is_some_and(|end| applied.max(committed) > *end) {
-                timeout(WAIT, host.keep_former(drive, group, replica)).await
+                timeout(REPLY_TIMEOUT, host.keep_former(drive, group, replica)).await
             } else if is_mirrored(members, voters) {
-                timeout(WAIT, host.remove_former(drive, group, replica)).await
+                timeout(REPLY_TIMEOUT, host.remove_former(drive, group, replica)).await
             } else {
                 continue;
             };
@@ -364,10 +365,6 @@ fn advice_for(stopped: &BTreeSet<GroupId>, replicas: &[ReplicaStatus], failovers
 /// The configurations of the running replicas of `group`.
 fn running(replicas: &[ReplicaStatus], group: GroupId) -> impl Iterator<Item = &Members> {
     replicas.iter().filter(move |replica| replica.group == group).filter_map(|replica| replica.members.as_ref())
-}
-
-fn soon() -> Instant {
-    now() + WAIT
 }
 
 #[cfg(test)]

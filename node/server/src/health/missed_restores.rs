@@ -13,8 +13,9 @@ use runtime::time::{Instant, now, sleep};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Between two looks at the fences, and the longest wait for a drive or the root group.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often the fences are checked.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest wait for a drive or the root group.
 const WAIT: Duration = Duration::from_secs(10);
 
 /// A node that came back with replicas from before a restore. Displayed as one sentence without a full stop.
@@ -88,7 +89,7 @@ impl std::fmt::Display for MissedRestore {
 pub(crate) async fn report(follower: &MapFollower) {
     let mut reported = Fences::new();
     loop {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         let Some((all, mut fences)) = follower.host.upgrade().map(|host| (host.fences(), host.fences_with_former_replicas())) else {
             continue;
         };

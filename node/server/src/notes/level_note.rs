@@ -16,8 +16,8 @@ use std::time::Duration;
 /// From level 2 on.
 const NAMES: [&str; 8] = ["level-2", "level-3", "level-4", "level-5", "level-6", "level-7", "level-8", "level-9"];
 const _: () = assert!(LEVEL - LEVEL_2 < NAMES.len() as u32, "each level needs a note");
-/// Between two looks at the level that this node knows.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// How often the node's cached format level is checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The highest level that any of these drives has a note of; 1 without a note.
 pub async fn read(drives: &[MountedDrive]) -> u32 {
@@ -45,14 +45,14 @@ pub async fn keep(placement: placement::Client, table: Arc<DriveTable>) {
                 }
             }
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Allows large slots at level 7. Until then an older node may have to rebuild any slot.
 pub async fn allow_large_slots(placement: placement::Client, storage: Weak<storage::Server>) {
     while placement.level() < feature::LARGE_SLOTS {
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     if let Some(storage) = storage.upgrade() {
         storage.allow_large_slots();

@@ -5,12 +5,12 @@
 //!
 //! It also searches a link for unsent versions whenever the settings of its bucket have changed.
 
-use super::inspection::soon;
+use super::inspection::GROUP_WAIT;
 use super::link::{ByteDifferences, LastVerification, LinkReview, ReplicationLink};
 use super::verifier::{LinkVerifier, PassPurpose};
 use placement::{Directory, Edit, feature};
 use runtime::shrinkable;
-use runtime::time::{sleep, wall_ms};
+use runtime::time::{now, sleep, wall_ms};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -80,8 +80,8 @@ impl LinkVerifier {
     /// Fails with the reason of the last search that did not reach its end.
     async fn search_changed_links(&self) -> Result<(), String> {
         let mut outcome = Ok(());
-        for link in ReplicationLink::fetch_all(&self.placement, soon()).await.map_err(|error| error.to_string())? {
-            let directory = self.placement.directory(soon()).await.map_err(|error| error.to_string())?;
+        for link in ReplicationLink::fetch_all(&self.placement, now() + GROUP_WAIT).await.map_err(|error| error.to_string())? {
+            let directory = self.placement.directory(now() + GROUP_WAIT).await.map_err(|error| error.to_string())?;
             if LinkReview::of(&directory, &link, link.bucket.attempt).unsent_keys.is_none()
                 && let Err(error) = Box::pin(self.verify(&link, PassPurpose::Unsent, &mut |_| {})).await
             {
@@ -92,8 +92,8 @@ impl LinkVerifier {
     }
 
     async fn verify_due_links(&self) -> Result<(), placement::Error> {
-        let directory = self.placement.directory_now(soon()).await?;
-        let mut links = ReplicationLink::fetch_all(&self.placement, soon()).await?;
+        let directory = self.placement.directory_now(now() + GROUP_WAIT).await?;
+        let mut links = ReplicationLink::fetch_all(&self.placement, now() + GROUP_WAIT).await?;
         let names: BTreeSet<String> = links.iter().map(ReplicationLink::row_name).collect();
         let remove_stale = |_: &Directory, edit: &mut Edit| {
             let rows = directory.all::<LastVerification>();
@@ -104,7 +104,7 @@ impl LinkVerifier {
             rows.iter().filter(|(name, _)| !names.contains(name)).for_each(|(name, _)| edit.remove::<LinkReview>(name));
             Ok(())
         };
-        self.placement.edit(soon(), remove_stale).await?;
+        self.placement.edit(now() + GROUP_WAIT, remove_stale).await?;
 
         let last = |link: &ReplicationLink| directory.get::<LastVerification>(&link.row_name());
         links.sort_by_cached_key(|link| last(link).map(|last| last.time_ms));
@@ -117,7 +117,7 @@ impl LinkVerifier {
                         edit.put(&link.row_name(), &LastVerification { time_ms: wall_ms(), differing_keys: None });
                         Ok(())
                     };
-                    self.placement.edit(soon(), begin).await?;
+                    self.placement.edit(now() + GROUP_WAIT, begin).await?;
                 }
                 Some(last) if last.differing_keys.is_some() && wall_ms().abs_diff(last.time_ms) < interval_ms => continue,
                 Some(_) => {}

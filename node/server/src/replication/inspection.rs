@@ -13,13 +13,13 @@ use metadata::replication::{ReplicationRules, VersionState};
 use metadata::{Lock, LockMode, Retention};
 use protocol::{Lifecycle, RankedId, Version, VersionId, key_hash};
 use remote::{Entry, Fault, Listing, Response};
-use runtime::time::{Backoff, Instant, now, sleep};
+use runtime::time::{Backoff, now, sleep};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The longest wait for a group. It outlasts an election.
-const GROUP_WAIT: Duration = Duration::from_secs(30);
+pub(super) const GROUP_WAIT: Duration = Duration::from_secs(30);
 const RETRIES_MAX: u32 = 3;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(2));
 
@@ -142,7 +142,7 @@ impl KeyInspector<'_> {
 
     pub async fn read_states(&self, versions: &mut [LocalVersion]) -> Result<(), Error> {
         let names: Vec<_> = versions.iter().map(|version| (version.key.clone(), version.id)).collect();
-        let states = self.metadata.walks().version_states(&self.link.partitions(), &self.link.remote, &names, soon()).await?;
+        let states = self.metadata.walks().version_states(&self.link.partitions(), &self.link.remote, &names, now() + GROUP_WAIT).await?;
         versions.iter_mut().zip(states).for_each(|(version, state)| version.state = state);
         Ok(())
     }
@@ -341,7 +341,7 @@ impl KeyInspector<'_> {
     async fn is_rolled_back(&self, version: &LocalVersion, theirs: &[Entry]) -> Result<bool, Error> {
         let Some(id) = latest(theirs).and_then(|entry| entry.version_id.as_deref()) else { return Ok(false) };
         let (walks, bucket) = (self.metadata.walks(), self.link.partitions());
-        let removed = walks.removed_versions(&bucket, &self.link.remote, &version.key, version.id, soon()).await?;
+        let removed = walks.removed_versions(&bucket, &self.link.remote, &version.key, version.id, now() + GROUP_WAIT).await?;
         let ranked = RankedId::parse(id).filter(|_| self.facts.kind == RemoteKind::Keepstone);
         Ok(removed.iter().any(|it| it.remote_version.as_deref() == Some(id) || ranked.is_some_and(|id| it.had_id(&version.key, id))))
     }
@@ -361,7 +361,7 @@ impl KeyInspector<'_> {
 
     /// The named version or marker, or the current one.
     async fn fetch_version(&self, key: &str, id: Option<VersionId>) -> Result<Option<(RankedId, VersionDetails)>, Error> {
-        let (found, _) = self.metadata.get_seen(&self.link.partitions(), key, id, soon()).await?;
+        let (found, _) = self.metadata.get_seen(&self.link.partitions(), key, id, now() + GROUP_WAIT).await?;
         let Some(version) = found.version else { return Ok(None) };
         let ranked = found.extra.ranked_id(self.link.bucket.id, version.revision());
         let (tags, headers) = Version::record(version).map(|record| (record.tags, record.headers)).unwrap_or_default();
@@ -429,8 +429,4 @@ pub(super) async fn patiently<T, F: Future<Output = Result<T, remote::Error>>>(r
         sleep(BACKOFF.nth_pause(retries)).await;
         retries += 1;
     }
-}
-
-pub(super) fn soon() -> Instant {
-    now() + GROUP_WAIT
 }

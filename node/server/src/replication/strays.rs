@@ -3,10 +3,11 @@
 //! Always holds: a stray passes only on evidence that this side has removed it. That is a lifecycle rule that is due, the link's record of
 //! the removal, or a Keepstone's word that it exchanged the version with this side. A restore or a younger bucket voids that word.
 
-use super::inspection::{Error, KeyInspector, patiently, soon};
+use super::inspection::{Error, GROUP_WAIT, KeyInspector, patiently};
 use gateway::remotes::RemoteKind;
 use protocol::lifecycle::{Expiration, Filter, Lifecycle};
 use remote::Entry;
+use runtime::time::now;
 
 /// Why `entry` is a gap. `None` if it is deliberate.
 pub(super) async fn judge(inspector: &KeyInspector<'_>, entry: &Entry) -> Result<Option<&'static str>, Error> {
@@ -14,7 +15,7 @@ pub(super) async fn judge(inspector: &KeyInspector<'_>, entry: &Entry) -> Result
     let (walks, bucket, is_keepstone) = (metadata.walks(), link.partitions(), facts.kind == RemoteKind::Keepstone);
     let id = entry.version_id.as_deref().filter(|id| *id != "null");
     if is_due(&inspector.lifecycle, entry, facts.now_ms)
-        || (!is_keepstone && walks.was_removed(&bucket, &link.remote, &entry.key, id, soon()).await?)
+        || (!is_keepstone && walks.was_removed(&bucket, &link.remote, &entry.key, id, now() + GROUP_WAIT).await?)
     {
         return Ok(None);
     }
@@ -36,7 +37,7 @@ pub(super) async fn judge(inspector: &KeyInspector<'_>, entry: &Entry) -> Result
     } else {
         "no deletion of it is known here"
     };
-    let (found, _) = metadata.get_seen(&bucket, &entry.key, None, soon()).await?;
+    let (found, _) = metadata.get_seen(&bucket, &entry.key, None, now() + GROUP_WAIT).await?;
     Ok(found.version.is_none().then_some(reason))
 }
 

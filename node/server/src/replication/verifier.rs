@@ -6,7 +6,7 @@
 
 use super::comparison::{Comparison, LinkFacts, LocalVersion, VersionDetails};
 use super::gap::{Gap, GapKind, LinkVerdict, VerifyOptions};
-use super::inspection::{ByteReading, ComparedVersion, Error, KeyInspector, ListedKey, patiently, soon};
+use super::inspection::{ByteReading, ComparedVersion, Error, GROUP_WAIT, KeyInspector, ListedKey, patiently};
 use super::link::{ByteDifferences, LastVerification, LinkReview, ReplicationLink};
 use super::remote_rules::RemoteRules;
 use futures::{StreamExt, stream};
@@ -20,7 +20,7 @@ use protocol::VersionId;
 use protocol::lifecycle::DAY_MS;
 use remote::{Element, Entry, Listing};
 use runtime::rpc::Rpc;
-use runtime::time::wall_ms;
+use runtime::time::{now, wall_ms};
 use std::io;
 
 const KEYS_AT_ONCE: usize = 16;
@@ -137,7 +137,7 @@ impl LinkVerifier {
             }
             Ok(())
         };
-        self.placement.edit(soon(), put).await?;
+        self.placement.edit(now() + GROUP_WAIT, put).await?;
         verdict.totals.differing_keys = differing.keys + if accepted.contains(&GapKind::Unsent) { 0 } else { unsent.keys };
         Ok(verdict)
     }
@@ -145,10 +145,10 @@ impl LinkVerifier {
     /// Also returns what is known of the link under the bucket's present settings.
     async fn prepare<'a>(&self, link: &'a ReplicationLink, purpose: PassPurpose<'_>) -> Result<(KeyInspector<'a>, LinkReview), Error> {
         let walks = Walks::new(self.groups.clone());
-        if let Some(problem) = super::stranded::fetch_problem(&self.placement, &walks, link, soon()).await? {
+        if let Some(problem) = super::stranded::fetch_problem(&self.placement, &walks, link, now() + GROUP_WAIT).await? {
             return Err(io::Error::other(format!("it {problem}")).into());
         }
-        let view = self.placement.bucket_view_now(&link.bucket.name, soon()).await?;
+        let view = self.placement.bucket_view_now(&link.bucket.name, now() + GROUP_WAIT).await?;
         let rules = gateway::replication::rules_of(&view.access).map_err(|error| io::Error::other(error.to_string()))?;
         if view.access.spreading || view.bucket.id != link.bucket.id || rules.rules.iter().all(|rule| rule.remote != link.remote) {
             return Err(io::Error::other("the bucket's settings are changing: repeat the command").into());
@@ -157,7 +157,7 @@ impl LinkVerifier {
         if !is_enabled && matches!(purpose, PassPurpose::Command(..)) {
             return Err(io::Error::other("all its rules are disabled, so they select nothing to compare: enable one").into());
         }
-        let directory = self.placement.directory_now(soon()).await?;
+        let directory = self.placement.directory_now(now() + GROUP_WAIT).await?;
         let row = directory.get::<Remote>(&link.remote).ok_or_else(|| io::Error::other("the remote was removed"))?;
         let remote = row.open(&self.secret_keys)?;
         let (with_replicas, reading) = match purpose {
@@ -168,8 +168,8 @@ impl LinkVerifier {
         // A partition's recoveries are known once it has answered.
         let (partitions, bucket) = (Partitions::of_bucket(&walks, &link.partitions()), link.bucket.id);
         let ask = |visit: Visit| async move {
-            let links = visit.walks.links(visit.partition, Some(bucket), soon()).await?;
-            visit.walks.last_recovery(visit.partition, soon()).await.map(|recovery| (links, recovery))
+            let links = visit.walks.links(visit.partition, Some(bucket), now() + GROUP_WAIT).await?;
+            visit.walks.last_recovery(visit.partition, now() + GROUP_WAIT).await.map(|recovery| (links, recovery))
         };
         let (parts, recoveries): (Vec<_>, Vec<_>) = partitions.try_cover(ask).await?.into_iter().unzip();
         let sent: u64 = parts.iter().flatten().filter(|part| part.remote == link.remote).map(|part| part.sent.versions).sum();
@@ -182,9 +182,9 @@ impl LinkVerifier {
             PassPurpose::Daily => review.accepted.clone(),
             PassPurpose::Unsent => Vec::new(),
         };
-        let lifecycle = self.placement.bucket_lifecycle(&link.bucket.name, soon()).await?.set;
+        let lifecycle = self.placement.bucket_lifecycle(&link.bucket.name, now() + GROUP_WAIT).await?.set;
         let restored_ms = recoveries.into_iter().flatten().map(|number| number.saturating_mul(1000)).max();
-        let writer = self.placement.open_writer(soon()).await?;
+        let writer = self.placement.open_writer(now() + GROUP_WAIT).await?;
         let metadata = metadata::Client::new(self.groups.clone(), writer);
         let reader = DigestReader::new(gateway::Cluster {
             placement: self.placement.clone(),
@@ -380,8 +380,8 @@ impl VerifyPass<'_> {
     async fn enqueue(&mut self) -> Result<(), Error> {
         let (KeyInspector { link, metadata, .. }, [versions, changes]) = (self.inspector, std::mem::take(&mut self.to_send));
         let (walks, bucket) = (metadata.walks(), link.partitions());
-        let queued = walks.enqueue_versions(&bucket, &link.remote, &versions, self.options.replicas, soon()).await?
-            + walks.enqueue_changes(&bucket, &link.remote, &changes, soon()).await?;
+        let queued = walks.enqueue_versions(&bucket, &link.remote, &versions, self.options.replicas, now() + GROUP_WAIT).await?
+            + walks.enqueue_changes(&bucket, &link.remote, &changes, now() + GROUP_WAIT).await?;
         self.verdict.totals.queued += queued;
         // They were replaced meanwhile, or no rule selects them any more.
         let refused = ((versions.len() + changes.len()) as u64).saturating_sub(queued);
@@ -397,7 +397,7 @@ impl VerifyPass<'_> {
         let (after_key, after) = last.map(|last| (last.key.clone(), VersionId::Ranked(last.ranked))).unzip();
         let query = VersionQuery { after_key, max: runtime::shrinkable("replication-verify-page", 1000, 3), ..VersionQuery::default() };
         let (bucket, mut versions) = (link.partitions(), Vec::<LocalVersion>::new());
-        for entry in metadata.list_versions_after(&bucket, query, after, soon()).await?.entries {
+        for entry in metadata.list_versions_after(&bucket, query, after, now() + GROUP_WAIT).await?.entries {
             let Some((key, id, facts)) = entry.version(bucket.id) else { continue };
             let (is_current, object, modified_ms) = match &entry {
                 ListedVersion::Object { latest, bytes, etag, modified_ms, .. } => (*latest, Some((*bytes, etag.clone())), *modified_ms),

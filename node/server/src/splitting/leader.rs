@@ -22,15 +22,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The longest wait for a group.
-const WAIT: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The same for a new child. If it stays silent, the table activates it later.
 const ACTIVATION_WAIT: Duration = Duration::from_secs(2);
 /// The same for the checkpoints of learners.
 const CHECKPOINT_WAIT: Duration = Duration::from_secs(60);
 /// Pauses after a round that has changed nothing.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
-/// Between two looks at the desk while there is nothing to do. They cost no request.
-const LOOK: Duration = Duration::from_millis(500);
+/// How often an idle leader polls the `SplitDesk`, which is in memory and costs no request.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// After each command that prunes, the leader rests for this multiple of its duration, as expiry does.
 const PRUNE_REST: u32 = 4;
 
@@ -88,7 +88,7 @@ impl PartitionLeader {
 
     async fn take_round(&mut self) -> Result<NextRound, RoundFailure> {
         let (tools, partition) = (self.tools.clone(), self.partition);
-        let (state, recovery_number) = match self.walks.split_state(partition, soon()).await {
+        let (state, recovery_number) = match self.walks.split_state(partition, now() + REPLY_TIMEOUT).await {
             // A replica of an older release has answered.
             Err(metadata::Error::Malformed(_)) if tools.follower.table().is_empty() => (SplitState::default(), 0),
             read => read?,
@@ -102,7 +102,7 @@ impl PartitionLeader {
             _ => {}
         }
         let is_whole = tools.follower.is_unsplit() && !state.awaits_range && state.ownership == Ownership::WHOLE;
-        let table = if is_whole { Arc::default() } else { tools.follower.fetch(soon()).await? };
+        let table = if is_whole { Arc::default() } else { tools.follower.fetch(now() + REPLY_TIMEOUT).await? };
         let members = tools.groups.known(partition)?;
         let facts = PartitionFacts { partition, state: &state, recovery_number, members: &members, table: &table };
         let step = next_step(&facts);
@@ -136,13 +136,13 @@ impl PartitionLeader {
             SplitStep::ReportActive => self.record(partition, SplitEvidence::ChildActive).await?,
             SplitStep::ActivateByTable => {
                 probe!("split-child-activated-by-the-table");
-                self.walks.activate_by_table(partition, soon()).await?;
+                self.walks.activate_by_table(partition, now() + REPLY_TIMEOUT).await?;
             }
             SplitStep::ClaimRange(ownership) => {
                 // Below this level nothing has split, and the root group takes no claim.
-                if self.tools.placement.standing(soon()).await?.level >= feature::PARTITION_SPLITS {
+                if self.tools.placement.standing(now() + REPLY_TIMEOUT).await?.level >= feature::PARTITION_SPLITS {
                     let high = ownership.range.high.as_ref().map(border);
-                    self.tools.placement.claim_range(partition, facts.recovery_number, high, soon()).await?;
+                    self.tools.placement.claim_range(partition, facts.recovery_number, high, now() + REPLY_TIMEOUT).await?;
                 }
                 self.set_range(facts.recovery_number, ownership).await?;
             }
@@ -161,7 +161,7 @@ impl PartitionLeader {
                 let evidence = if self.bar(row).await? { SplitEvidence::ChildActive } else { unless_active };
                 self.record(row.child, evidence).await?;
             }
-            SplitStep::RemoveLearners(row) => self.tools.groups.remove_learners(&child_group(row), soon()).await?,
+            SplitStep::RemoveLearners(row) => self.tools.groups.remove_learners(&child_group(row), now() + REPLY_TIMEOUT).await?,
             SplitStep::Prune => self.prune(facts).await?,
             SplitStep::Disagree(how) => return Err(how.into()),
             SplitStep::MissChild(child) => {
@@ -186,11 +186,11 @@ impl PartitionLeader {
             let findings = tools.led.edit(partition, self.term, |findings| findings.clone()).unwrap_or_default();
             if self.starter.try_begin(&tools.desk, facts, findings).await? {
                 // The node may still take the store for unsplit.
-                tools.follower.fetch(soon()).await?;
+                tools.follower.fetch(now() + REPLY_TIMEOUT).await?;
                 return Ok(NextRound::Now);
             }
             self.note(|findings| findings.obstacle = self.starter.obstacle());
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -201,7 +201,7 @@ impl PartitionLeader {
             probe!("split-objected-to");
             return self.abandon(row.child, &why).await;
         }
-        let Some(reports) = tools.host.learners(&group, soon()).await else { return Ok(NextRound::Later) };
+        let Some(reports) = tools.host.learners(&group, now() + REPLY_TIMEOUT).await else { return Ok(NextRound::Later) };
         self.learners.take_if(|watch| watch.child != row.child);
         match self.learners.get_or_insert_with(|| LearnerWatch::new(row.child, now())).judge(row.state, facts.members, &reports, now()) {
             CopyProgress::Failed(why) => {
@@ -209,7 +209,7 @@ impl PartitionLeader {
                 return self.abandon(row.child, &why).await;
             }
             CopyProgress::Missing => {
-                tools.groups.add_learners(&group, soon()).await?;
+                tools.groups.add_learners(&group, now() + REPLY_TIMEOUT).await?;
                 waypoint("split-learners-added").await;
                 return Ok(NextRound::Later);
             }
@@ -224,7 +224,10 @@ impl PartitionLeader {
             return self.hand_over(facts, row).await;
         }
         waypoint("split-learners-ready").await;
-        tools.placement.advance_split(row.child, SplitEvidence::LearnersReady { recovery_number: facts.recovery_number }, soon()).await?;
+        tools
+            .placement
+            .advance_split(row.child, SplitEvidence::LearnersReady { recovery_number: facts.recovery_number }, now() + REPLY_TIMEOUT)
+            .await?;
         waypoint("split-forking").await;
         Ok(NextRound::Now)
     }
@@ -241,7 +244,7 @@ impl PartitionLeader {
             }
         };
         // If the outcome is unknown, the next round finds it in the rows.
-        if self.walks.hand_over(self.partition, row.child, hash, soon()).await? == SplitOutcome::HandedOver {
+        if self.walks.hand_over(self.partition, row.child, hash, now() + REPLY_TIMEOUT).await? == SplitOutcome::HandedOver {
             waypoint("split-handed-over").await;
             self.activate(&child(row), Some(hash)).await;
         } else {
@@ -297,7 +300,7 @@ impl PartitionLeader {
     }
 
     async fn abandon(&mut self, child: GroupId, why: &str) -> Result<NextRound, RoundFailure> {
-        if self.walks.abandon(self.partition, child, soon()).await? == SplitOutcome::HandedOver {
+        if self.walks.abandon(self.partition, child, now() + REPLY_TIMEOUT).await? == SplitOutcome::HandedOver {
             probe!("split-abandonment-came-second");
             return Ok(NextRound::Now);
         }
@@ -319,12 +322,12 @@ impl PartitionLeader {
     }
 
     async fn was_never_formed(&self, row: &ChildRow) -> bool {
-        self.tools.host.learners(&child_group(row), soon()).await.is_some_and(|reports| has_no_quorum(&reports))
+        self.tools.host.learners(&child_group(row), now() + REPLY_TIMEOUT).await.is_some_and(|reports| has_no_quorum(&reports))
     }
 
     /// Whether the child is active. If not, its parent can no longer activate it.
     async fn bar(&self, row: &ChildRow) -> Result<bool, RoundFailure> {
-        let is_active = match self.walks.bar(row.child, soon()).await {
+        let is_active = match self.walks.bar(row.child, now() + REPLY_TIMEOUT).await {
             Ok(is_active) => is_active,
             Err(_) if self.was_never_formed(row).await => {
                 probe!("split-child-never-formed");
@@ -340,7 +343,7 @@ impl PartitionLeader {
     }
 
     async fn record(&self, child: GroupId, evidence: SplitEvidence) -> Result<(), RoundFailure> {
-        let state = self.tools.placement.advance_split(child, evidence, soon()).await?;
+        let state = self.tools.placement.advance_split(child, evidence, now() + REPLY_TIMEOUT).await?;
         if matches!(evidence, SplitEvidence::ParentRecovered { .. } | SplitEvidence::ChildBarred { .. }) {
             probe!("split-ended-after-a-recovery");
             tracing::warn!(partition = %self.partition, %child, %state, "ended a split that a recovery had interrupted");
@@ -351,7 +354,7 @@ impl PartitionLeader {
 
     async fn set_range(&self, recovery_number: u64, ownership: Ownership) -> Result<(), RoundFailure> {
         waypoint("split-before-set-range").await;
-        Ok(self.walks.set_range(self.partition, recovery_number, ownership, soon()).await?)
+        Ok(self.walks.set_range(self.partition, recovery_number, ownership, now() + REPLY_TIMEOUT).await?)
     }
 
     /// Removes all foreign rows. While they are complete they may be the last copy, so their owners must answer first.
@@ -359,13 +362,13 @@ impl PartitionLeader {
         let (partition, SplitState { ownership, complete, .. }) = (self.partition, facts.state);
         if *complete != ownership.range {
             let owners = Partitions::new(&self.walks, &[facts.table.lineage(partition)]).within(complete.clone());
-            owners.try_cover(|visit: Visit| async move { visit.walks.restore_mark(visit.partition, soon()).await }).await?;
+            owners.try_cover(|visit: Visit| async move { visit.walks.restore_mark(visit.partition, now() + REPLY_TIMEOUT).await }).await?;
         }
         self.note(|findings| findings.failure = None);
         loop {
             waypoint("split-before-prune").await;
             let begun = now();
-            if self.walks.prune(partition, ownership.range.clone(), soon()).await? {
+            if self.walks.prune(partition, ownership.range.clone(), now() + REPLY_TIMEOUT).await? {
                 tracing::info!(%partition, "a partition has removed the rows that a split has moved");
                 return Ok(());
             }
@@ -376,8 +379,4 @@ impl PartitionLeader {
     fn note(&self, edit: impl FnOnce(&mut LeaderFindings)) {
         self.tools.led.edit(self.partition, self.term, edit);
     }
-}
-
-fn soon() -> Instant {
-    now() + WAIT
 }

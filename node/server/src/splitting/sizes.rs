@@ -11,8 +11,8 @@ use protocol::GroupId;
 use runtime::time::{Instant, now, since, sleep, timeout};
 use std::time::Duration;
 
-/// Between two looks at the files, and the longest wait for one.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often the state files are checked, and the longest wait for one.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// After a measurement the node rests for this multiple of its duration.
 const REST: u32 = 49;
 /// The least time between two measurements of one partition.
@@ -26,13 +26,13 @@ pub(super) async fn measure(host: &consensus::Host, led: &LedPartitions) {
 async fn look_at_files(host: &consensus::Host, led: &LedPartitions) {
     loop {
         let look = |(partition, term): (GroupId, u64)| async move {
-            if let Ok(Some(bytes)) = timeout(LOOK, host.file_bytes(partition)).await {
+            if let Ok(Some(bytes)) = timeout(POLL_INTERVAL, host.file_bytes(partition)).await {
                 led.edit(partition, term, |findings| findings.file_bytes = Some(bytes));
             }
         };
         let looks: Vec<_> = due_files(host, led).into_iter().map(look).collect();
         join_all(looks).await;
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -49,10 +49,10 @@ fn leading(host: &consensus::Host) -> impl Iterator<Item = ReplicaStatus> {
 }
 
 async fn read_pages(host: &consensus::Host, led: &LedPartitions) {
-    let mut pause = LOOK;
+    let mut pause = POLL_INTERVAL;
     loop {
         sleep(pause).await;
-        pause = LOOK;
+        pause = POLL_INTERVAL;
         let Some((partition, before, applied)) = most_due(host, led) else { continue };
         let begun = now();
         let used_bytes = within_term(led, partition, before.term, host.used_bytes(partition)).await;
@@ -62,7 +62,7 @@ async fn read_pages(host: &consensus::Host, led: &LedPartitions) {
                 findings.measured = used_bytes.map(|used_bytes| MeasuredSize { used_bytes, at: now(), applied });
             }
         });
-        pause = (since(begun) * REST).max(LOOK / 10);
+        pause = (since(begun) * REST).max(POLL_INTERVAL / 10);
     }
 }
 
@@ -70,7 +70,7 @@ async fn read_pages(host: &consensus::Host, led: &LedPartitions) {
 async fn within_term(led: &LedPartitions, partition: GroupId, term: u64, measurement: impl Future<Output = Option<u64>>) -> Option<u64> {
     let term_ends = async {
         while led.edit(partition, term, |_| ()).is_some() {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     runtime::select! {
@@ -92,7 +92,7 @@ fn most_due(host: &consensus::Host, led: &LedPartitions) -> Option<(GroupId, Lea
 }
 
 fn is_outdated(measured: Option<MeasuredSize>, applied: u64, at: Instant) -> bool {
-    measured.is_none_or(|last| last.applied != applied && at >= last.at + runtime::shrinkable("split-size", INTERVAL, LOOK))
+    measured.is_none_or(|last| last.applied != applied && at >= last.at + runtime::shrinkable("split-size", INTERVAL, POLL_INTERVAL))
 }
 
 #[cfg(test)]

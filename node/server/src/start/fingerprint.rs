@@ -13,8 +13,8 @@ use std::time::Duration;
 /// One try to ask the root group, and the pause after it.
 const TRY: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(200);
-/// Between two comparisons.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// How often the store secret's fingerprint is compared.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How often a difference is logged.
 const REPEAT_EVERY: Duration = Duration::from_secs(600);
 
@@ -34,7 +34,7 @@ impl FingerprintCheck {
         loop {
             match self.placement.directory_now(time::now() + TRY).await {
                 Ok(directory) if self.compare(&directory, "S3 is not served", &mut logged) => break,
-                Ok(_) => time::sleep(LOOK_EVERY).await,
+                Ok(_) => time::sleep(POLL_INTERVAL).await,
                 Err(error) => {
                     tracing::warn!(%error, "waiting for the root group");
                     time::sleep(PAUSE).await;
@@ -60,7 +60,7 @@ impl FingerprintCheck {
                     tracing::debug!(%error, "the store secret's fingerprint is not recorded yet");
                 }
             }
-            time::sleep(LOOK_EVERY).await;
+            time::sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -1,9 +1,10 @@
 //! `keepstone access-key list`.
 
 use crate::cli::list::{ListFlags, Listed, optional};
-use crate::cli::{Failure, soon};
+use crate::cli::{ANSWER_WAIT, Failure};
 use gateway::gate::signing::format_iso;
 use node::answers::AccessKeyRow;
+use runtime::time::now;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -16,8 +17,8 @@ struct KeyInAccount {
 
 pub async fn run(flags: ListFlags) -> Result<(), Failure> {
     let operator = flags.store.connect()?;
-    let (identities, accounts) = (operator.identities(soon()).await?.0, operator.accounts(soon()).await?);
-    let directory = operator.placement().directory_now(soon()).await?;
+    let (identities, accounts) = (operator.identities(now() + ANSWER_WAIT).await?.0, operator.accounts(now() + ANSWER_WAIT).await?);
+    let directory = operator.placement().directory_now(now() + ANSWER_WAIT).await?;
     let owners: BTreeMap<_, _> =
         accounts.iter().flat_map(|listed| listed.keys.iter().map(move |(key, rights)| (key, (&listed.account, rights)))).collect();
     let rows = identities.into_iter().map(|identity| {

@@ -8,11 +8,12 @@ use super::document::{element, is_same, leaves};
 use super::inputs::require;
 use super::quota::DeclaredQuota;
 use super::step::Step;
-use crate::cli::{ANSWER_WAIT, Failure, quota, soon};
+use crate::cli::{ANSWER_WAIT, Failure, quota};
 use access::AccountId;
 use node::operator::{BucketSummary, Operator, Quota};
 use placement::Directory;
 use placement::accounts::{KeyOwner, User};
+use runtime::time::now;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -35,7 +36,7 @@ enum Owner<'a> {
 impl<'a> Plan<'a> {
     /// Fails if the declaration names what does not exist, or could be met only by deleting. `own_key` is the node's access key.
     pub async fn make(operator: &Operator, declaration: &'a Declaration, own_key: Option<&str>) -> Result<Plan<'a>, Failure> {
-        let directory = operator.placement().directory_now(soon()).await?;
+        let directory = operator.placement().directory_now(now() + ANSWER_WAIT).await?;
         let mut plan = Plan { steps: Vec::new(), remarks: Vec::new(), declaration, directory };
         let about = |subject: String| move |why: Failure| format!("{subject}: {why}. Nothing was changed");
         declaration.account.iter().for_each(|account| plan.add_account(account));
@@ -46,7 +47,7 @@ impl<'a> Plan<'a> {
         for bucket in &declaration.bucket {
             plan.add_bucket(operator, bucket).await.map_err(about(format!("bucket {}", bucket.name)))?;
         }
-        let identities = operator.identities(soon()).await?.0;
+        let identities = operator.identities(now() + ANSWER_WAIT).await?.0;
         let disabled = BTreeSet::from_iter(identities.iter().filter(|identity| !identity.enabled).map(|identity| &identity.access_key));
         for key in &declaration.key {
             let name = &key.access_key;
@@ -137,7 +138,7 @@ impl<'a> Plan<'a> {
     async fn add_bucket(&mut self, operator: &Operator, declared: &'a DeclaredBucket) -> Result<(), Failure> {
         let (bucket, account) = (declared.name.as_str(), declared.account.as_deref());
         let (subject, owner) = (format!("bucket {bucket}"), self.owner(account)?);
-        let present = match operator.placement().bucket_view_now(bucket, soon()).await {
+        let present = match operator.placement().bucket_view_now(bucket, now() + ANSWER_WAIT).await {
             Ok(view) if declared.is_only_if_missing => {
                 if declared.public.is_some() && !BucketSummary::of(&view, &self.directory, None).public {
                     self.remarks.push(format!("{subject} exists and stays private: `keepstone apply` can make it public"));

@@ -3,7 +3,7 @@
 use super::SourceFlags;
 use crate::cli::list::{ListFlags, json_list};
 use crate::cli::preview::{PreviewFlags, apply_help};
-use crate::cli::{Failure, files, soon};
+use crate::cli::{ANSWER_WAIT, Failure, files};
 use node::takeover::{Automation, ItemState, TakeoverItem, TakeoverProgress, TakeoverRequest};
 use runtime::time::{now, since};
 use std::path::PathBuf;
@@ -73,7 +73,7 @@ impl TakeoverFlags {
             return Ok(());
         }
         errln!("The takeover is complete{}.", if has(ItemState::Conflict) { ", without the conflicting items" } else { "" });
-        if operator.unconfirmed_permissions(soon()).await?.is_some() {
+        if operator.unconfirmed_permissions(now() + ANSWER_WAIT).await?.is_some() {
             errln!("Clients get 503 for now. Repeat what was revoked since the backup, and run `keepstone policy confirm`.");
         }
         if has(ItemState::Off) {

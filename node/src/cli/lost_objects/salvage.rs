@@ -5,9 +5,10 @@
 use super::BucketNames;
 use crate::cli::output::json;
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, files, soon};
+use crate::cli::{ANSWER_WAIT, Failure, files};
 use node::plural::count;
 use protocol::{BlobRef, Home};
+use runtime::time::now;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -42,7 +43,7 @@ pub async fn run(Flags { store, folder, keys }: Flags) -> Result<(), Failure> {
     let guesses = keys.map(|file| files::read_lines(&file, KEYS_BYTES_MAX)).transpose()?.unwrap_or_default();
     let operator = store.connect()?;
     let failed = |error: &dyn std::fmt::Display| format!("nothing was salvaged; see `keepstone status`: {error}");
-    let inventory = operator.inventory(soon()).await.map_err(|error| failed(&error))?;
+    let inventory = operator.inventory(now() + ANSWER_WAIT).await.map_err(|error| failed(&error))?;
     files::create_folder(&folder)?;
     let orphans = inventory.list_orphans().await.map_err(|error| failed(&error))?;
     let (buckets, mut keys) = (BucketNames::fetch(&operator).await?, operator.keys_of(&orphans).await?);
@@ -78,7 +79,7 @@ pub async fn run(Flags { store, folder, keys }: Flags) -> Result<(), Failure> {
         keys.len(),
         listed.display()
     );
-    let lost = operator.placement().lost_drives(soon()).await?;
+    let lost = operator.placement().lost_drives(now() + ANSWER_WAIT).await?;
     match orphans.silent.iter().find(|drive| !lost.contains(drive)) {
         Some(drive) => Err(format!("drive {drive} does not answer, and may hold more: bring it back, and repeat the command").into()),
         None if missed > 0 => {

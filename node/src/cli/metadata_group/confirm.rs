@@ -3,10 +3,11 @@
 use crate::cli::lost_objects::BucketNames;
 use crate::cli::preview::{PreviewFlags, apply_help};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, soon};
+use crate::cli::{ANSWER_WAIT, Failure};
 use node::plural::count;
 use placement::feature;
 use repair::{Inventory, RecoveryReview};
+use runtime::time::now;
 
 #[derive(clap::Args)]
 #[command(mut_args = apply_help("Permanently delete what is listed"))]
@@ -20,15 +21,15 @@ pub struct Flags {
 pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
     let apply = mode.apply;
     let operator = store.connect()?;
-    operator.placement().require_level_of(feature::RECOVERY_CONFIRMATION, soon()).await?;
+    operator.placement().require_level_of(feature::RECOVERY_CONFIRMATION, now() + ANSWER_WAIT).await?;
     // Before the review, so that it counts the orphan blobs of these nodes.
-    let missed = operator.missed_restores(soon()).await?;
-    let diverged = operator.diverged_replicas(soon()).await?;
-    let review = operator.inventory(soon()).await?.review().await;
+    let missed = operator.missed_restores(now() + ANSWER_WAIT).await?;
+    let diverged = operator.diverged_replicas(now() + ANSWER_WAIT).await?;
+    let review = operator.inventory(now() + ANSWER_WAIT).await?.review().await;
     let review =
         review.map_err(|error| format!("nothing was confirmed, as the store could not be checked; see `keepstone status`: {error}"))?;
     let buckets = BucketNames::fetch(&operator).await?;
-    print_missing_shards(&operator.inventory(soon()).await?, &buckets).await?;
+    print_missing_shards(&operator.inventory(now() + ANSWER_WAIT).await?, &buckets).await?;
     missed.iter().for_each(|missed| outln!("{missed}"));
     diverged.iter().for_each(|diverged| outln!("{diverged}"));
     if diverged.iter().any(|diverged| diverged.group == protocol::ROOT) {
@@ -60,21 +61,21 @@ pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
         outln!("`keepstone lost-objects salvage DIR` saves the orphan blobs as files");
     }
     if review.unconfirmed.contains_key(&protocol::ROOT) {
-        let map = operator.placement().live_map_now(soon()).await?;
+        let map = operator.placement().live_map_now(now() + ANSWER_WAIT).await?;
         let classes: Vec<String> = map.defined_classes().map(|(name, class)| format!("{name} {}", class.scheme)).collect();
         outln!("a confirmation re-encodes stored objects to the scheme of their class, even if that is weaker: {}", classes.join(", "));
         outln!("  if the recovery has forgotten a `keepstone class set`, repeat that first, with --no-wait");
     }
     if apply {
-        operator.confirm_recoveries(&review, soon()).await?;
-        operator.confirm_missed_restores(&missed, soon()).await?;
-        operator.confirm_diverged_replicas(&diverged, soon()).await?;
+        operator.confirm_recoveries(&review, now() + ANSWER_WAIT).await?;
+        operator.confirm_missed_restores(&missed, now() + ANSWER_WAIT).await?;
+        operator.confirm_diverged_replicas(&diverged, now() + ANSWER_WAIT).await?;
         outln!("confirmed: deleted objects give their space back within minutes, orphan blobs after the next scrub round");
         if !marks.is_empty() {
             outln!("take a new backup now. `keepstone status` shows groups that still lack voters, and links that wait to be resumed");
         }
     } else {
-        let moved = operator.inventory(soon()).await?.reattach(false).await.map_err(|error| error.to_string())?.blobs;
+        let moved = operator.inventory(now() + ANSWER_WAIT).await?.reattach(false).await.map_err(|error| error.to_string())?.blobs;
         if moved > 0 {
             outln!("{} of existing objects had moved: --apply first reattaches them, so keep those objects", count(moved, "blob"));
         }

@@ -2,7 +2,7 @@
 
 use crate::cli::preview::{PreviewFlags, apply_help};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{ANSWER_WAIT, Failure, account, oidc, role, sign_on, soon, token, user};
+use crate::cli::{ANSWER_WAIT, Failure, account, oidc, role, sign_on, token, user};
 use clap::Args;
 use gateway::gate::signing::format_iso;
 use node::operator::{BucketPermissions, Operator};
@@ -10,6 +10,7 @@ use node::overview::lasting;
 use placement::Directory;
 use placement::backups::BackupCatalog;
 use placement::iam::{AccountPolicy, KeyExpiry, UserGroup};
+use runtime::time::now;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -31,24 +32,24 @@ pub struct Confirmation {
 impl Confirmation {
     pub async fn run(self) -> Result<(), Failure> {
         let operator = self.store.connect()?;
-        let Some(unconfirmed) = operator.unconfirmed_permissions(soon()).await? else {
+        let Some(unconfirmed) = operator.unconfirmed_permissions(now() + ANSWER_WAIT).await? else {
             outln!("the permissions are in force: there is nothing to confirm");
             return if self.close.is_empty() { Ok(()) } else { Err("no bucket was closed".into()) };
         };
-        let unfinished = operator.unfinished_takeover(soon()).await?.filter(|_| !self.accept_unfinished).map(|source| {
+        let unfinished = operator.unfinished_takeover(now() + ANSWER_WAIT).await?.filter(|_| !self.accept_unfinished).map(|source| {
             format!("the takeover of {source} is not complete: repeat `keepstone backup take-over`, or add --accept-unfinished")
         });
         if !self.mode.apply {
             account::print_all(&unconfirmed.accounts);
             user::print_all(&user::without_keys(&operator).await?);
             role::print_all(&unconfirmed.roles);
-            print_of_tenants(&*operator.placement().directory_now(soon()).await?);
+            print_of_tenants(&*operator.placement().directory_now(now() + ANSWER_WAIT).await?);
             oidc::print_all(&unconfirmed.providers);
-            token::print_all(&operator.tokens(soon()).await?);
-            crate::cli::operator::print_all(&operator.logins(soon()).await?);
-            sign_on::print_all(&operator.sign_ons(soon()).await?);
+            token::print_all(&operator.tokens(now() + ANSWER_WAIT).await?);
+            crate::cli::operator::print_all(&operator.logins(now() + ANSWER_WAIT).await?);
+            sign_on::print_all(&operator.sign_ons(now() + ANSWER_WAIT).await?);
             for bucket in operator.buckets(ANSWER_WAIT).await? {
-                print_bucket(&bucket.name, operator.bucket_permissions(&bucket.name, soon()).await?);
+                print_bucket(&bucket.name, operator.bucket_permissions(&bucket.name, now() + ANSWER_WAIT).await?);
             }
             print_destinations(&operator).await?;
             unfinished.iter().for_each(|unfinished| outln!("WARNING: {unfinished}"));
@@ -59,10 +60,13 @@ impl Confirmation {
             return Err(format!("nothing was confirmed: {unfinished}").into());
         }
         for name in &self.close {
-            operator.close_bucket(name, soon()).await.map_err(|error| format!("{name}: {error}; the permissions are not confirmed"))?;
+            operator
+                .close_bucket(name, now() + ANSWER_WAIT)
+                .await
+                .map_err(|error| format!("{name}: {error}; the permissions are not confirmed"))?;
             outln!("bucket {name} is closed");
         }
-        operator.confirm_permissions(soon()).await?;
+        operator.confirm_permissions(now() + ANSWER_WAIT).await?;
         outln!("the permissions are in force again");
         Ok(())
     }
@@ -83,13 +87,13 @@ fn print_of_tenants(directory: &Directory) {
 
 /// Where the cluster sends data. A destination that was removed may have come back.
 async fn print_destinations(operator: &Operator) -> Result<(), Failure> {
-    for remote in operator.remotes(soon()).await? {
+    for remote in operator.remotes(now() + ANSWER_WAIT).await? {
         let owner = if remote.owner == "backup" { "for backups".to_owned() } else { format!("of account {}", remote.owner) };
         outln!("remote {} {owner}: {}", remote.name, remote.url);
     }
-    operator.targets(soon()).await?.iter().for_each(|target| outln!("webhook {}: {}", target.arn, target.host));
+    operator.targets(now() + ANSWER_WAIT).await?.iter().for_each(|target| outln!("webhook {}: {}", target.arn, target.host));
     // Unlike the list of backups, the catalog needs no partition.
-    if let Some(schedule) = BackupCatalog::of(&*operator.placement().directory_now(soon()).await?).schedule {
+    if let Some(schedule) = BackupCatalog::of(&*operator.placement().directory_now(now() + ANSWER_WAIT).await?).schedule {
         let (every, remote) = (lasting(Duration::from_millis(schedule.every_ms)), schedule.remote.trim_start_matches("backup/"));
         outln!("backups are scheduled every {every} to {remote}, and all but {} are deleted there", schedule.keep);
     }

@@ -1,9 +1,10 @@
 //! `keepstone policy test`: whether one action would be allowed, and why.
 
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{Failure, soon};
+use crate::cli::{ANSWER_WAIT, Failure};
 use clap::Args;
 use node::operator::{AccessQuestion, SigningIdentity};
+use runtime::time::now;
 
 #[derive(Args)]
 pub struct Question {
@@ -34,7 +35,7 @@ impl Question {
             key if self.store.is_own_key(key)? => SigningIdentity::NodeKey,
             key => SigningIdentity::Stored(key),
         };
-        let answer = operator.test_access(signer, &question, soon()).await?;
+        let answer = operator.test_access(signer, &question, now() + ANSWER_WAIT).await?;
         if answer.bucket_is_missing {
             errln!("There is no such bucket. It is assumed to be a new one of the caller's account.");
         }

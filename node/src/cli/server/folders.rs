@@ -3,7 +3,8 @@
 use crate::cli::apply::DeclaredBucket;
 use crate::cli::data_folder::layout::{self, FOLDERS_MAX, IDENTITY};
 use crate::cli::node_folders::name_apart;
-use crate::cli::{Failure, drive, files, minio_drives, soon};
+use crate::cli::{ANSWER_WAIT, Failure, drive, files, minio_drives};
+use runtime::time::now;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
@@ -93,7 +94,7 @@ pub fn first_buckets(data: &Path, found: Option<&[String]>) -> Result<Vec<Declar
 
 /// Notes that those buckets are created, and names the `empty` folders that are no bucket.
 pub async fn finish_buckets(data: &Path, empty: &[String], root: &placement::Client) -> Result<(), files::Error> {
-    let (path, deadline) = (data.join(FIRST_BUCKETS), soon());
+    let (path, deadline) = (data.join(FIRST_BUCKETS), now() + ANSWER_WAIT);
     for name in empty {
         if matches!(root.bucket_now(name, deadline).await, Err(placement::Error::NoSuchBucket)) {
             tracing::warn!("folders become buckets only at the first start. To get this one, add --bucket {name}");

@@ -19,8 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks at the drives' state, which is in memory. A request also waits this long for its order.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// How often the keeper polls the drives' state, which is in memory. A request also waits this long for its order.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Between two listings of a folder that has files, or two attempts to empty it on a drive that runs low.
 const LIST_EVERY: Duration = Duration::from_secs(30);
 /// Ended orders whose outcomes can still be fetched.
@@ -109,7 +109,7 @@ impl CopyKeeper {
         let mut states = self.state.subscribe();
         loop {
             self.look_at_drives().await;
-            let ordered = timeout(LOOK_EVERY, async { states.wait_for(|state| state.order.is_some()).await.ok()?.order }).await;
+            let ordered = timeout(POLL_INTERVAL, async { states.wait_for(|state| state.order.is_some()).await.ok()?.order }).await;
             if let Ok(Some(Order { drive, work, .. })) = ordered {
                 self.end_order(self.carry_out(drive, work).await);
             }
@@ -196,7 +196,7 @@ impl CopyKeeper {
         let disk = self.drive_table.open_disks().remove(&drive).ok_or("the drive is closed")?;
         let failing = async {
             while disk.closed().is_none() && !times(&disk).is_hung() {
-                sleep(LOOK_EVERY).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         runtime::select! {
@@ -209,7 +209,7 @@ impl CopyKeeper {
         match request {
             CopyRequest::List => wire::encode(&Ok::<_, String>(self.list_manifests().await)),
             CopyRequest::Read { drive, name, offset } => wire::encode(&self.on_drive(drive, |disk| read_piece(disk, name, offset)).await),
-            CopyRequest::Obey(order) => wire::encode(&timeout(LOOK_EVERY, self.obey(order)).await.unwrap_or(Ok(false))),
+            CopyRequest::Obey(order) => wire::encode(&timeout(POLL_INTERVAL, self.obey(order)).await.unwrap_or(Ok(false))),
         }
     }
 

@@ -1,10 +1,10 @@
 //! The requests that a node's keeper of copies serves (RPC service 14). The order of variants and fields is a wire format.
 
-use crate::backup::soon;
+use crate::backup::REPLY_TIMEOUT;
 use bytes::Bytes;
 use protocol::{DriveId, NodeId, wire};
 use runtime::rpc::{Class, Method, Rpc};
-use runtime::time::sleep;
+use runtime::time::{now, sleep};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -74,7 +74,7 @@ pub(super) async fn call<T: DeserializeOwned>(rpc: &Rpc, node: NodeId, request: 
     let mut tries = TRIES;
     loop {
         tries -= 1;
-        match rpc.call(node, Class::Bulk, ASK, 0, wire::encode(request).into(), Vec::new(), soon()).await {
+        match rpc.call(node, Class::Bulk, ASK, 0, wire::encode(request).into(), Vec::new(), now() + REPLY_TIMEOUT).await {
             Ok(reply) => return wire::decode::<Result<T, String>>(&reply.body).map_err(|_| format!("node {node} is stopping"))?,
             Err(error) if tries == 0 => return Err(error.to_string()),
             Err(_) => sleep(PAUSE).await,

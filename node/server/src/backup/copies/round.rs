@@ -6,7 +6,7 @@ use super::choice::{Candidate, take_best};
 use super::keeper::CopyKeeper;
 use super::messages::{Work, order};
 use super::{CopySetting, DRIVES_MAX, DriveCopy, EVERY_S_MAX, EVERY_S_MIN, TIME_PARTS, is_low};
-use crate::backup::{BackupClient, Error, soon};
+use crate::backup::{BackupClient, Error, REPLY_TIMEOUT};
 use crate::health::report::{self, NodeSurvey, ReportAnswer};
 use placement::{LiveMap, feature};
 use protocol::{DriveId, NodeId};
@@ -17,8 +17,8 @@ use std::time::Duration;
 
 /// A round ends after so many drives have failed.
 const FAILURES_MAX: usize = 3;
-/// Between two looks whether this node leads, and a round is due.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// How often the node checks whether it leads, and a round is due.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const PAUSE_MIN: Duration = Duration::from_secs(EVERY_S_MIN);
 const NO_DRIVE: &str = "no data drive is open and has room: free some space, or back up elsewhere with `keepstone backup create`";
 
@@ -36,7 +36,7 @@ impl CopyKeeper {
     pub async fn lead_rounds(self: Arc<Self>, leads_root: impl Fn() -> bool) {
         let mut next = now() + PAUSE_MIN;
         loop {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
             if !leads_root() || self.client.placement.level() < feature::METADATA_COPY {
                 self.note_failure(None);
             } else if now() >= next {
@@ -54,14 +54,14 @@ impl CopyKeeper {
 impl BackupClient {
     /// Renews the copies now, and returns them. While they are turned off, it deletes them instead, and returns none.
     pub async fn copy_metadata(&self, report: &mut (dyn FnMut(&str) + Send)) -> Result<Vec<DriveCopy>, Error> {
-        self.placement.require_level_of(feature::METADATA_COPY, soon()).await?;
+        self.placement.require_level_of(feature::METADATA_COPY, now() + REPLY_TIMEOUT).await?;
         Round { client: self, report, is_forced: true, spent: Duration::ZERO }.run().await
     }
 
     /// Turns copies on or off, from the next round on.
     pub async fn set_metadata_copy(&self, is_on: bool) -> Result<(), placement::Error> {
-        self.placement.require_level_of(feature::METADATA_COPY, soon()).await?;
-        let setting = self.placement.edit(soon(), |directory, edit| {
+        self.placement.require_level_of(feature::METADATA_COPY, now() + REPLY_TIMEOUT).await?;
+        let setting = self.placement.edit(now() + REPLY_TIMEOUT, |directory, edit| {
             edit.put_unless_default(directory, CopySetting::NAME, &CopySetting { is_off: !is_on });
             Ok(())
         });
@@ -72,15 +72,19 @@ impl BackupClient {
 impl Round<'_> {
     async fn run(&mut self) -> Result<Vec<DriveCopy>, Error> {
         let BackupClient { rpc, placement, .. } = self.client;
-        let (is_off, map) = (CopySetting::of(&*placement.directory_now(soon()).await?).is_off, placement.seeded_map(soon()).await?);
+        let (is_off, map) = (
+            CopySetting::of(&*placement.directory_now(now() + REPLY_TIMEOUT).await?).is_off,
+            placement.seeded_map(now() + REPLY_TIMEOUT).await?,
+        );
         let nodes = Vec::from_iter(map.members().map(|node| node.id));
-        let survey = report::survey(rpc, &nodes, soon()).await;
+        let survey = report::survey(rpc, &nodes, now() + REPLY_TIMEOUT).await;
         let mut surplus = folders(&survey);
         if is_off {
             return self.delete(surplus).await.map(|()| Vec::new());
         }
         self.client.fetch_confirmed_holds().await?;
-        let voters = placement.groups(soon()).await?.into_iter().flat_map(|group| group.voters).map(|voter| voter.drive).collect();
+        let voters =
+            placement.groups(now() + REPLY_TIMEOUT).await?.into_iter().flat_map(|group| group.voters).map(|voter| voter.drive).collect();
         let mut candidates = candidates(&map, &survey, &voters);
         let (mut chosen, mut copies, mut failures) = (Vec::new(), Vec::new(), Vec::new());
         let (clock_ms, begun) = (self.client.fetch_clock_ms().await?, now());
@@ -117,7 +121,7 @@ impl Round<'_> {
         let outcome = order(rpc, node, drive, Work::Renew { clock_ms }).await;
         self.spent += since(begun);
         outcome?;
-        let reported = folders(&report::survey(rpc, &[node], soon()).await).remove(&(node, drive)).flatten();
+        let reported = folders(&report::survey(rpc, &[node], now() + REPLY_TIMEOUT).await).remove(&(node, drive)).flatten();
         Ok(reported.ok_or("its node does not report the new copy")?.seen_at(clock_ms))
     }
 

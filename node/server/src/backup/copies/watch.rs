@@ -8,7 +8,7 @@
 use super::comparison::{CopiedBranches, complete_copies, is_marked};
 use super::keeper::CopyKeeper;
 use super::{COPY_AHEAD, TIME_PARTS};
-use crate::backup::{Error, Store, soon};
+use crate::backup::{Error, REPLY_TIMEOUT, Store};
 use placement::{Directory, DivergedReplica, Edit};
 use protocol::DriveId;
 use runtime::disk::{self, Disk};
@@ -85,7 +85,7 @@ impl CopyKeeper {
                 tracing::debug!(%drive, %error, "the metadata copy cannot be marked as ahead");
             }
         }
-        let rows = rows_of(&*self.client.placement.directory_now(soon()).await?, drive);
+        let rows = rows_of(&*self.client.placement.directory_now(now() + REPLY_TIMEOUT).await?, drive);
         let unrecorded = behind.iter().filter(|group| rows.iter().all(|row| row.group != **group));
         let unrecorded = Vec::from_iter(unrecorded.map(|group| DivergedReplica::of_copy(*group, self.client.rpc.node(), drive)));
         if !unrecorded.is_empty() {
@@ -121,7 +121,7 @@ impl CopyKeeper {
                 some.iter().for_each(|row| change(edit, row));
                 Ok(())
             };
-            self.client.placement.edit(soon(), change_all).await?;
+            self.client.placement.edit(now() + REPLY_TIMEOUT, change_all).await?;
         }
         Ok(())
     }

@@ -5,11 +5,12 @@
 
 use super::{CopySetting, SPACE_PARTS};
 use crate::backup::name::FileName;
-use crate::backup::{Backup, BackupClient, BackupId, BackupRanges, Error, GroupFile, Manifest, Store, soon};
+use crate::backup::{Backup, BackupClient, BackupId, BackupRanges, Error, GroupFile, Manifest, REPLY_TIMEOUT, Store};
 use consensus::export::{Export, ExportPage};
 use gateway::encryption::keys::StoreKey;
 use protocol::{ClusterId, DriveId, ROOT};
 use runtime::disk::Disk;
+use runtime::time::now;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,12 +21,13 @@ type Verified<'a> = &'a (dyn Fn(BackupId, Option<u64>) + Sync);
 impl BackupClient {
     /// Afterwards `drive` has an intact copy with every write that was acknowledged before this call.
     pub(super) async fn renew_copy(&self, drive: DriveId, disk: Arc<dyn Disk>, clock_ms: u64, verified: Verified<'_>) -> Result<(), Error> {
-        let directory = self.placement.directory_now(soon()).await?;
+        let directory = self.placement.directory_now(now() + REPLY_TIMEOUT).await?;
         directory.check_fingerprint(StoreKey::new(&self.keys).fingerprint())?;
         if CopySetting::of(&directory).is_off {
             return Err(Error::Refused("the metadata copy was turned off".into()));
         }
-        let (bootstrap, map) = (self.placement.founding(soon()).await?, (*self.placement.seeded_map(soon()).await?).clone());
+        let (bootstrap, map) =
+            (self.placement.founding(now() + REPLY_TIMEOUT).await?, (*self.placement.seeded_map(now() + REPLY_TIMEOUT).await?).clone());
         let (cluster, level) = (bootstrap.map.cluster, directory.level());
         self.check_not_ahead(&disk, cluster, None).await?;
         let store = Store::of_drive_within(disk.clone(), map.drives.get(&drive).map_or(0, |drive| drive.bytes) / SPACE_PARTS);

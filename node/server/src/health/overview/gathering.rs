@@ -100,13 +100,16 @@ impl ClusterView {
 
     async fn ask_nodes(&self, deadline: Instant) -> NodeSurvey {
         let all: Vec<NodeId> = self.last_map().nodes.iter().map(|node| node.id).collect();
-        let soon = || deadline.min(now() + SUSPECT_WAIT);
-        let health =
-            if all.len() > runtime::shrinkable("many-nodes", FEW_NODES_MAX, 1) { self.placement.health(soon()).await.ok() } else { None };
+        let brief_deadline = || deadline.min(now() + SUSPECT_WAIT);
+        let health = if all.len() > runtime::shrinkable("many-nodes", FEW_NODES_MAX, 1) {
+            self.placement.health(brief_deadline()).await.ok()
+        } else {
+            None
+        };
         let (suspects, others): (Vec<NodeId>, Vec<NodeId>) =
             all.into_iter().partition(|node| health.as_ref().is_some_and(|health| health.suspected_nodes.contains(node)));
         let (suspects, mut survey) =
-            futures::join!(report::survey(&self.rpc, &suspects, soon()), report::survey(&self.rpc, &others, deadline));
+            futures::join!(report::survey(&self.rpc, &suspects, brief_deadline()), report::survey(&self.rpc, &others, deadline));
         survey.update(suspects);
         survey
     }
