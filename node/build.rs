@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// What the binary is built from.
-const SOURCES: [&str; 10] = [
+const SOURCES: [&str; 15] = [
     "Cargo.toml",
     "Cargo.lock",
     "crates",
@@ -15,8 +15,13 @@ const SOURCES: [&str; 10] = [
     "node/build.rs",
     "node/src",
     "node/admin",
+    "node/backup",
     "node/console",
+    "node/health",
+    "node/local",
     "node/operator",
+    "node/recovery",
+    "node/replication",
     "node/server",
 ];
 

@@ -7,7 +7,18 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The packages outside `crates/` whose sources run inside a simulation.
-const PACKAGES: [&str; 5] = ["node", "node/admin", "node/operator", "node/server", "jepsen-like"];
+const PACKAGES: [&str; 10] = [
+    "node",
+    "node/admin",
+    "node/backup",
+    "node/health",
+    "node/local",
+    "node/operator",
+    "node/recovery",
+    "node/replication",
+    "node/server",
+    "jepsen-like",
+];
 /// What comes before a name, and what it declares.
 const MARKS: [(&str, &str); 4] =
     [("shrinkable(\"", "LIMITS"), ("probe!(\"", "PROBES"), ("waypoint(\"", "PROBES"), ("planted(\"", "PLANTED")];

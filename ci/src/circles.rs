@@ -3,8 +3,6 @@
 //! A folder's root file (`x.rs`, `x/mod.rs`, `lib.rs`) and its parts may use each other: that is normal Rust. Every other circle
 //! is refused, also one among the parts alone. A path counts for the file that defines the item, not for one that re-exports it.
 //! Test code is ignored, and so are method calls, which name no file.
-//!
-//! The same graph shows the imports that run against [`ONE_WAY`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -25,23 +23,6 @@ const EXCEPTIONS: [Exception; 4] = [
     ("jepsen-like/src", "workload::tags workload::versions", "tags are steps of the versions workload"),
     ("jepsen-like/src", "plan::again plan::draw", "follow-up faults are drawn with the same functions as the others"),
 ];
-
-/// In the crate at `folder`, the modules `from` use nothing of the module `to`, other than `except`. Each name includes its parts.
-struct OneWay {
-    folder: &'static str,
-    from: &'static [&'static str],
-    to: &'static str,
-    except: &'static [&'static str],
-    why: &'static str,
-}
-
-const ONE_WAY: [OneWay; 1] = [OneWay {
-    folder: "node/server/src",
-    from: &["crate::backup", "crate::drives", "crate::notes"],
-    to: "crate::health",
-    except: &["crate::health::facts", "crate::health::report"],
-    why: "a source of facts does not import the verdicts on them",
-}];
 
 /// The longest chain of re-exports that is followed. It also ends the search for a name that seems to import itself.
 const REEXPORTS_MAX: usize = 8;
@@ -72,7 +53,6 @@ fn check_with(tree: &Tree, exceptions: &[Exception]) -> Vec<String> {
         let mut modules = Modules(BTreeMap::new());
         modules.load(tree, "crate", root, folder);
         let graph = modules.graph();
-        wrong.extend(ONE_WAY.iter().filter(|rule| rule.folder == folder).flat_map(|rule| modules.against(&graph, rule)));
         for circle in refused(&graph, graph.keys().copied().collect()) {
             let names = circle.iter().map(|name| name.trim_start_matches("crate::")).collect::<Vec<_>>().join(" ");
             match stale.iter().position(|(place, excused, _)| *place == folder && *excused == names) {
@@ -135,14 +115,6 @@ impl Modules {
         let mut globs = imports.iter().filter(|import| import.name == "*").map(|glob| self.resolve(from, &glob.path, reexports - 1));
         let source = globs.find(|source| *source != from && blank::words(&self.0[*source].code, first).next().is_some());
         source.map_or(from, |source| self.resolve(source, path, reexports - 1))
-    }
-
-    /// The imports that break `rule`.
-    fn against(&self, graph: &Graph, rule: &OneWay) -> Vec<String> {
-        let is_in = |name: &str, roots: &[&str]| roots.iter().any(|root| name == *root || name.starts_with(&format!("{root}::")));
-        let uses = graph.iter().flat_map(|(from, used)| used.keys().map(move |to| (*from, *to)));
-        let wrong = uses.filter(|(from, to)| is_in(from, rule.from) && is_in(to, &[rule.to]) && !is_in(to, rule.except));
-        wrong.map(|(from, to)| format!("{} uses {}: {}", self.0[from].path, self.0[to].path, rule.why)).collect()
     }
 
     /// The shortest refused round within `circle`, one import a line. A large circle is opened one such round at a time.
@@ -248,21 +220,6 @@ mod tests {
         }
         assert!(circles(&[("f/p", "use crate::a::A;"), ("a", "use crate::f::F;"), ("f/mod", "use other::{p::P, Q};")]).is_empty());
         assert!(circles(&[("lib", "#[cfg(test)] mod s; #[cfg(test)] mod t;"), ("s", "use crate::t;"), ("t", "use crate::s;")]).is_empty());
-    }
-
-    #[test]
-    fn a_source_of_facts_may_import_reports_but_no_verdict() {
-        for (code, wrong) in [("use crate::health::report::R;", 0), ("use crate::health::{overview::O};", 1), ("use crate::O;", 1)] {
-            let tree = Tree::of(&[
-                ("node/server/src/lib.rs", "mod drives; mod health; pub use health::overview::O;"),
-                ("node/server/src/health.rs", "mod overview; mod report;"),
-                ("node/server/src/health/overview.rs", ""),
-                ("node/server/src/health/report.rs", ""),
-                ("node/server/src/drives.rs", "mod watch;"),
-                ("node/server/src/drives/watch.rs", code),
-            ]);
-            assert_eq!(check_with(&tree, &[]).len(), wrong, "{code}");
-        }
     }
 
     #[test]

@@ -29,16 +29,16 @@ const READERS: &[(&str, &str)] = &[
     ("crates/placement/src/root/", FOUNDING),
     ("crates/placement/src/service/blob_movers.rs", GROUPS),
     ("crates/repair/src/references.rs", "compares a node's list with the founding"),
-    ("node/operator/src/export/", "adds the children by the table, and checks the range in the rows of each"),
+    ("node/recovery/src/export/", "adds the children by the table, and checks the range in the rows of each"),
     ("node/operator/src/operator.rs", FOUNDING),
-    ("node/operator/src/restore/diagnosis.rs", GROUPS),
-    ("node/operator/src/restore/plan.rs", GROUPS),
+    ("node/recovery/src/restore/diagnosis.rs", GROUPS),
+    ("node/recovery/src/restore/plan.rs", GROUPS),
     ("node/operator/src/sizing/text.rs", OTHER),
-    ("node/server/src/health/tolerance.rs", FOUNDING),
-    ("node/server/src/raft_groups.rs", FOUNDING),
-    ("node/server/src/replication/summary.rs", ROUTING),
-    ("node/server/src/restore/agent.rs", GROUPS),
-    ("node/server/src/settings.rs", FOUNDING),
+    ("node/health/src/tolerance.rs", FOUNDING),
+    ("node/local/src/raft_groups.rs", FOUNDING),
+    ("node/replication/src/summary.rs", ROUTING),
+    ("node/recovery/src/agent.rs", GROUPS),
+    ("node/local/src/settings.rs", FOUNDING),
     ("node/server/src/start/", FOUNDING),
     ("node/src/cli/init.rs", FOUNDING),
     ("node/src/cli/metadata_group/restore.rs", GROUPS),
@@ -162,10 +162,7 @@ mod tests {
     #[test]
     fn founding_and_tests_are_free_and_a_needless_exception_is_named() {
         let body = "groups.extend(&bootstrap.partitions);";
-        assert_eq!(
-            ["node/server/src/raft_groups.rs", "node/tests/a.rs", "sim/src/a.rs", AUDIT].map(|path| count(path, body)),
-            [0, 0, 0, 1]
-        );
+        assert_eq!(["node/local/src/raft_groups.rs", "node/tests/a.rs", "sim/src/a.rs", AUDIT].map(|path| count(path, body)), [0, 0, 0, 1]);
         assert_eq!(check(&Tree::of(&[("node/server/src/start/launch.rs", body)])).len(), READERS.len() - 1);
     }
 }

@@ -206,7 +206,7 @@ enum NodeCommand {
 }
 
 fn main() -> ExitCode {
-    node_server::health::report::COMMIT.get_or_init(|| COMMIT);
+    node_local::report::COMMIT.get_or_init(|| COMMIT);
     let (Cli { command, log, remote }, matches) = cli::default_config::parse(cli::help::by_task(Cli::command()));
     let definition = Cli::command();
     cli::process::run(&log, async {

@@ -19,6 +19,9 @@ const HOOKS: [&str; 9] = [
     "runtime::side",
 ];
 
+/// Crates that promise nothing. Their items are guarded only under the paths by which other crates re-export them.
+const INTERNAL: [&str; 5] = ["node_backup", "node_health", "node_local", "node_recovery", "node_replication"];
+
 /// (start of a foreign definition's path, the module that exports it). Other items are in `std::MODULE`, or at the root of their crate.
 const FOREIGN: &[(&str, &str)] = &[
     ("clap_builder::", "clap"),
@@ -64,7 +67,9 @@ impl<'a> Libraries<'a> {
         }
         for root in documents.iter().map(|document| Item::of(document, &document["root"])) {
             libraries.crates.insert(root.name());
-            libraries.export(root, root.name());
+            if !INTERNAL.contains(&root.name()) {
+                libraries.export(root, root.name());
+            }
         }
         for paths in libraries.exported.values_mut() {
             paths.sort_by_key(|path| (path.len(), path.clone()));

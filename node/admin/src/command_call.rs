@@ -8,7 +8,7 @@ use crate::fault::Fault;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use gateway::admin::AdminScope;
-use node_server::discovery::Contacts;
+use node_local::discovery::Contacts;
 use protocol::NodeId;
 use runtime::sync::{OwnedSemaphorePermit, Receiver, Sender, channel, oneshot};
 use serde::{Deserialize, Serialize};

@@ -131,7 +131,7 @@ pub(crate) fn s3_url(call: &Call) -> Option<String> {
             true => format!("{}:{}", Authority::try_from(call.headers.get(header::HOST)?.as_bytes()).ok()?.host(), address.port()),
             false => address.to_string(),
         };
-        node_server::config::origin(&format!("{scheme}://{host}")).ok()
+        node_local::config::origin(&format!("{scheme}://{host}")).ok()
     })
 }
 

@@ -3,7 +3,7 @@
 //! Always holds: tokens cross a network unencrypted only if the operator has asked for that.
 
 use crate::command_call::CommandCall;
-use node_server::config::{ADMIN, AdminSection, MetricsAddress};
+use node_local::config::{ADMIN, AdminSection, MetricsAddress};
 use runtime::net::TcpListener;
 use runtime::sync::Sender;
 use runtime::tls::Acceptor;

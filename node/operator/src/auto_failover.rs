@@ -1,9 +1,9 @@
 //! The failover that a node runs by itself. It takes the steps of `keepstone drive failover`, under the same lease, and never goes on
 //! in doubt.
 
-use crate::restore::failover::{self, FailoverKind};
-use node_server::health::mirror::{FailoverAlarm, READS_ONLY};
-use node_server::health::overview::ClusterView;
+use node_health::mirror::{FailoverAlarm, READS_ONLY};
+use node_health::overview::ClusterView;
+use node_recovery::restore::failover::{self, FailoverKind};
 use node_server::start::Roles;
 use runtime::jobs::Job;
 use runtime::time::{Backoff, timeout};

@@ -1,9 +1,12 @@
-//! Released functions that only forward to their successors. New code calls the successors.
+//! Released names: functions that only forward to their successors, and the paths of items that now live in internal crates.
+//! New code uses the successors and those crates.
+//!
+//! Always holds: items are re-exported by name, so that nothing else of an internal crate becomes a promise.
 
 use crate::import::{AcceptedGaps, Import};
 use crate::operator::{ClassChange, ClassRequest, Error, Operator, RemoteOptionsChange, RemoteOwner, RemoteSettings};
 use gateway::remotes::RemoteKind;
-use node_server::replication::{Difference, Gap, ReplicationLink, VerifyOptions, VerifyTotals};
+use node_replication::{Difference, Gap, ReplicationLink, VerifyOptions, VerifyTotals};
 use protocol::DriveId;
 use runtime::time::Instant;
 
@@ -60,4 +63,24 @@ impl Import {
     pub async fn run(&self, operator: &Operator, stop: impl Future<Output = ()>) -> Result<(), Error> {
         self.run_accepting(operator, &AcceptedGaps::new(Vec::new(), |_| ()), stop).await
     }
+}
+
+pub mod export {
+    pub use node_recovery::export::{Destination, ExportProgress, ExportReport, ExportRequest, ExportedVersion, MemoryDestination, export};
+}
+
+pub mod recover {
+    pub use node_recovery::offline::{Plan, RecoveryRequest, Refusal, carry_out, plan};
+}
+
+pub mod restore {
+    pub use node_recovery::restore::{AbsentPolicy, RestoreRequest};
+}
+
+pub mod survey {
+    pub use node_recovery::survey::{Survey, SurveyedReplica, survey};
+}
+
+pub mod takeover {
+    pub use node_recovery::takeover::{Automation, ItemState, TakeoverItem, TakeoverProgress, TakeoverRequest};
 }

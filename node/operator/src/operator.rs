@@ -44,9 +44,9 @@ pub use identities::{IdentityList, IssuedKeys, RequestedOwner};
 pub use imported_keys::ExistingKeys;
 pub use keys::{KeyRing, RetirementWalk};
 pub use logins::ListedLogin;
-pub use node_server::discovery::connect_rpc;
-pub use node_server::health::partition_list::{PartitionRow, SplitProgress};
-pub use node_server::health::usage::{AccountUsage, BucketUsage, DetailedUsage, Usage, UsageReport, UsageScope};
+pub use node_health::partition_list::{PartitionRow, SplitProgress};
+pub use node_health::usage::{AccountUsage, BucketUsage, DetailedUsage, Usage, UsageReport, UsageScope};
+pub use node_local::discovery::connect_rpc;
 pub use partitions::SplitStep;
 pub use placement::tenants::{Quota, RateLimit};
 pub use providers::{ListedProvider, ProviderKeys};
@@ -64,10 +64,10 @@ pub use tenants::QuotaTarget;
 pub use users::ListedUser;
 
 use gateway::secret_keys::SecretKeys;
-use node_server::discovery::Contacts;
-use node_server::health::overview::{ClusterView, Overview};
-use node_server::secrets::Secrets;
-use node_server::settings::Bootstrap;
+use node_health::overview::{ClusterView, Overview};
+use node_local::discovery::Contacts;
+use node_local::secrets::Secrets;
+use node_local::settings::Bootstrap;
 use placement::Bucket;
 use protocol::{ClusterMap, GroupId};
 use runtime::rpc::Rpc;
@@ -107,7 +107,7 @@ impl Operator {
 
     fn over(rpc: Rpc, bootstrap: &Bootstrap, map: ClusterMap, secrets: &Secrets) -> Operator {
         let secret_keys = SecretKeys::new(&secrets.store, map.cluster);
-        let groups = consensus::Client::new(rpc.clone(), node_server::raft_groups::groups(bootstrap));
+        let groups = consensus::Client::new(rpc.clone(), node_local::raft_groups::groups(bootstrap));
         let placement = placement::Client::new(rpc.clone(), groups.clone());
         let partitions = bootstrap.partitions.clone();
         let view = ClusterView { map: map.clone(), partitions, rpc, placement: placement.clone(), groups: groups.clone() };

@@ -19,8 +19,8 @@ pub use plan::{Loss, PlannedStep, RecoveryPlan, StepActor, StepKind};
 pub use stopped::{StoppedStore, plan_after_adoption};
 
 use crate::operator::{Error, Operator};
-use crate::restore::diagnosis::RestoreOutline;
-use node_server::backup::Backup;
+use node_backup::Backup;
+use node_recovery::restore::diagnosis::RestoreOutline;
 use plan::Action;
 use protocol::{DriveId, NodeId};
 use runtime::time::{now, sleep};
@@ -154,7 +154,7 @@ impl<'a> Recovery<'a> {
             report(&format!("waiting until the node has taken {folder}"));
             while self.machine.state_of(folder) != FolderState::Drive {
                 if let FolderState::Requested(text) = self.machine.state_of(folder)
-                    && let Some(why) = text.strip_prefix(node_server::drives::replacement::REFUSED)
+                    && let Some(why) = text.strip_prefix(node_local::drives::replacement::REFUSED)
                 {
                     return Err(format!("{folder}: {}", why.trim()));
                 }

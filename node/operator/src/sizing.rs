@@ -11,7 +11,7 @@ mod text;
 pub use hardware::{Hardware, SurvivedLosses};
 pub use speeds::{DriveKind, Speeds};
 
-use node_server::settings::REBUILD_AFTER;
+use node_local::settings::REBUILD_AFTER;
 use placement::default_scheme;
 use placement::liveness::CLOSED_MAX;
 use placement::partitions::SPLIT_BYTES;

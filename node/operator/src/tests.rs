@@ -1,6 +1,6 @@
 //! What the tests of several modules start from.
 
-use node_server::notes::map_note::MapNote;
+use node_local::notes::map_note::MapNote;
 use placement::{Bootstrap, LiveMap};
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, Node, NodeId, Scheme};
 

@@ -1,7 +1,7 @@
 //! Read-only access to the root group's rows, for the simulator's checks of raw drives.
 
-pub use crate::raft_groups::{groups, machine};
 use consensus::rows::MemoryRows;
+pub use node_local::raft_groups::{groups, machine};
 use placement::commands::{Answer, Query, Reply};
 pub use placement::root::time::{AGREE_MS as CLUSTER_TIME_AGREE_MS, STEP_MS_MAX as CLUSTER_TIME_STEP_MS_MAX};
 pub use placement::{Bucket, IDENTITY_AGE_MAX, Identity};

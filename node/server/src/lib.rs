@@ -1,23 +1,14 @@
 #![doc = include_str!("../README.md")]
 
-pub mod backup;
 mod compat;
-pub mod config;
-pub mod discovery;
-pub mod drives;
-pub mod file_edits;
-pub mod health;
 pub mod inspect;
-pub mod look_alikes;
-mod map_follower;
-mod memory;
-pub mod notes;
-pub mod plural;
-pub mod raft_groups;
-pub mod replication;
-pub mod restore;
-pub mod secrets;
-pub mod settings;
+mod monitoring;
 pub mod splitting;
 pub mod start;
-pub mod table_follower;
+#[cfg(test)]
+mod tests;
+
+pub use compat::{
+    backup, config, discovery, drives, file_edits, health, look_alikes, notes, plural, raft_groups, replication, restore, secrets,
+    settings, table_follower,
+};

@@ -8,7 +8,6 @@
 
 mod beginning;
 mod copying;
-mod figures;
 mod findings;
 mod leader;
 mod load;
@@ -19,11 +18,11 @@ mod step;
 #[cfg(not(madsim))]
 mod tests;
 
-pub use figures::{SplitCounts, SplitFigures};
 pub(crate) use meter::LoadMeters;
+pub use node_local::split_figures::{SplitCounts, SplitFigures};
 
-use crate::table_follower::TableFollower;
 use leader::{LeaderTools, PartitionLeader};
+use node_local::table_follower::TableFollower;
 use placement::feature;
 use placement::partitions::SplitDesk;
 use protocol::GroupId;

@@ -17,21 +17,21 @@ mod returning;
 pub mod serving;
 mod stores;
 
-use crate::drives::{self, DriveFolder, RefusedDrive};
-use crate::health::metrics::ListenerState;
-use crate::health::mirror::FailoverAlarm;
-use crate::health::overview::ClusterView;
-use crate::health::report::Reporter;
-use crate::map_follower::MapFollower;
-use crate::notes::map_note::MapNote;
-use crate::plural::count;
-use crate::secrets::Secrets;
-use crate::settings::{Bootstrap, LocalSettings, NodeOptions, Settings};
+use crate::monitoring::ListenerState;
 use gateway::secret_keys::SecretKeys;
 use identity_check::IdentityCheck;
 use joining::Admissions;
 use launch::Launch;
 use membership::Membership;
+use node_health::mirror::FailoverAlarm;
+use node_health::overview::ClusterView;
+use node_local::drives::{self, DriveFolder, RefusedDrive};
+use node_local::map_follower::MapFollower;
+use node_local::notes::map_note::MapNote;
+use node_local::plural::count;
+use node_local::report::Reporter;
+use node_local::secrets::Secrets;
+use node_local::settings::{Bootstrap, LocalSettings, NodeOptions, Settings};
 use protocol::NodeId;
 use runtime::rpc::Rpc;
 use runtime::sync::watch;
@@ -76,7 +76,7 @@ pub struct Roles {
 }
 
 /// Returns the present addresses and secrets; `None` if the node has stopped, or listens to no operator.
-pub type ContactSource = Box<dyn Fn() -> Option<crate::discovery::Contacts> + Send + Sync>;
+pub type ContactSource = Box<dyn Fn() -> Option<node_local::discovery::Contacts> + Send + Sync>;
 
 /// A node cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -183,7 +183,7 @@ impl Roles {
     }
 
     /// Waits until S3 is served, then opens the website port and returns its address. Fails if that is taken, or at a second call.
-    pub async fn serve_websites(&self, website: &crate::config::Website) -> Result<SocketAddr, Error> {
+    pub async fn serve_websites(&self, website: &node_local::config::Website) -> Result<SocketAddr, Error> {
         self.ready().await?;
         let port = self.ready.borrow().iter().flatten().find_map(|served| served.websites.upgrade());
         let port = port.ok_or_else(|| Error::Gateway("it has stopped".to_owned()))?;
@@ -237,7 +237,7 @@ impl Roles {
             let mut addresses = follower.local.addresses.clone().or_from(&follower.founding.map);
             addresses.overrides.insert(follower.rpc.node(), own.to_string());
             let (note, secrets) = (follower.note().as_deref().cloned(), secrets.borrow().clone());
-            Some(crate::discovery::Contacts { configured: follower.founding.clone(), secrets, addresses, note })
+            Some(node_local::discovery::Contacts { configured: follower.founding.clone(), secrets, addresses, note })
         })
     }
 
@@ -252,7 +252,7 @@ impl Roles {
     }
 
     /// The node's current report.
-    pub fn report(&self) -> crate::health::report::Report {
+    pub fn report(&self) -> node_local::report::Report {
         self.reporter.report()
     }
 

@@ -7,7 +7,7 @@ use crate::cli::served;
 use node::discovery::Contacts;
 use node::operator::Operator;
 use node::waiting_note;
-use node_server::health::report::{self, ReportAnswer};
+use node_local::report::{self, ReportAnswer};
 use runtime::time::{Instant, now, since, sleep, wall_ms};
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};

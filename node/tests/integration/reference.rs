@@ -21,7 +21,7 @@ fn first_cells(page: &str) -> Vec<Vec<&str>> {
 
 /// The string literals of a source file of the status, outside comments and tests.
 fn strings(file: &str) -> Vec<String> {
-    let source = read(&format!("server/src/health/{file}.rs"));
+    let source = read(&format!("{file}.rs"));
     let code = source.split("#[cfg(test)]").next().unwrap().lines().filter(|line| !line.trim_start().starts_with("//"));
     code.collect::<Vec<_>>().join(" ").split('"').skip(1).step_by(2).map(str::to_owned).collect()
 }
@@ -74,7 +74,7 @@ fn the_page_of_configuration_keys_names_exactly_those_of_the_files() {
 fn the_page_of_status_lines_names_each_line_and_no_other() {
     let page = read("../docs/reference/status.md");
     let phrases = first_cells(page.split("## JSON").next().unwrap()).concat();
-    let lines = strings("overview/text");
+    let lines = strings("health/src/overview/text");
     // Advice follows a line, and begins with a capital or a sign.
     let is_line = |text: &&String| {
         text.split(' ').filter(|word| !word.contains('{')).count() >= LINE_WORDS_MIN
@@ -84,14 +84,15 @@ fn the_page_of_status_lines_names_each_line_and_no_other() {
         assert!(phrases.iter().any(|phrase| line.contains(phrase)), "give this line a row in docs/reference/status.md: {line}");
     }
     let others = [
-        "overview/backups",
-        "overview/classes",
-        "overview/copy_checks",
-        "overview/replication",
-        "overview/spares",
-        "overview/splits",
-        "survival",
-        "tolerance",
+        "backup/src/status",
+        "health/src/overview/classes",
+        "health/src/overview/copy_checks",
+        "health/src/overview/replication",
+        "health/src/overview/spares",
+        "health/src/overview/splits",
+        "health/src/survival",
+        "health/src/tolerance",
+        "replication/src/faults",
     ]
     .map(strings)
     .concat();
@@ -102,7 +103,7 @@ fn the_page_of_status_lines_names_each_line_and_no_other() {
 
 #[test]
 fn the_page_of_metrics_names_those_of_replication() {
-    let served = strings("overview/replication").into_iter().filter(|text| text.starts_with("replication_"));
+    let served = strings("health/src/overview/replication").into_iter().filter(|text| text.starts_with("replication_"));
     let page = read("../docs/reference/metrics.md");
     let named = first_cells(&page).concat().into_iter().filter_map(|name| name.strip_prefix("keepstone_")?.split('{').next());
     let named: BTreeSet<String> = named.filter(|name| name.starts_with("replication_")).map(str::to_owned).collect();

@@ -6,7 +6,7 @@ use crate::schema::Schema::{Flag, OneOf, Text};
 use crate::schema::{COUNT, Fields, TEXTS};
 use crate::state::ANSWER_WAIT;
 use node_operator::operator::ListedRemote;
-use node_server::replication::LinkSummary;
+use node_replication::LinkSummary;
 use runtime::time::now;
 
 pub const REMOTE: Fields = &[

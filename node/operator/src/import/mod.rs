@@ -32,7 +32,7 @@ use crate::operator::{Error, Operator};
 use bucket_settings::LateSettings;
 use destination::ImportDestination;
 use metadata::BucketRef;
-use node_server::plural::count;
+use node_local::plural::count;
 use obstacle::{Attempt, ImportObstacle};
 use pass::{BucketPass, PassLog};
 use protocol::NodeId;

@@ -7,7 +7,7 @@ use super::gap::ImportGap;
 use super::obstacle::{Attempt, ImportObstacle, retry};
 use super::pass::BucketPass;
 use http::Method;
-use node_server::plural::count;
+use node_local::plural::count;
 use remote::{Client, Error, Request};
 use runtime::time::{Instant, now, sleep};
 use serde::Deserialize;

@@ -1,11 +1,11 @@
-//! The operator's commands for [metadata backups](node_server::backup). They need level 6. Each step has a time limit of its own.
+//! The operator's commands for [metadata backups](node_backup). They need level 6. Each step has a time limit of its own.
 
 use super::Operator;
-use crate::takeover::{TakeoverProgress, TakeoverRequest};
 use gateway::encryption::keys::StoreKey;
 use gateway::remotes::Remote;
 use gateway::secret_keys::SecretKeys;
-use node_server::backup::{Backup, BackupClient, BackupId, BackupList, BackupRequest, DriveCopy, Error, GroupFile, Store, TakenBackup};
+use node_backup::{Backup, BackupClient, BackupId, BackupList, BackupRequest, DriveCopy, Error, GroupFile, Store, TakenBackup};
+use node_recovery::takeover::{TakeoverProgress, TakeoverRequest};
 use placement::backups::BackupSchedule;
 use runtime::rpc::Secret;
 use runtime::time::{Instant, now};
@@ -59,7 +59,7 @@ impl Operator {
         self.backup_client().await?.schedule(schedule).await
     }
 
-    /// [Takes over](crate::takeover) the settings in another cluster's backup. `report` gets the plan, and then the progress. Fails with
+    /// [Takes over](node_recovery::takeover) the settings in another cluster's backup. `report` gets the plan, and then the progress. Fails with
     /// nothing changed on conflicts that the request does not skip, and for this cluster's own backup. Any other error says whether to repeat
     /// the call. Rights need level 8, and suspend all permissions until [`Operator::confirm_permissions`].
     pub async fn take_over(
@@ -69,7 +69,7 @@ impl Operator {
         mut report: impl FnMut(TakeoverProgress<'_>) + Send,
     ) -> Result<(), Error> {
         self.check_store_secret(now() + WAIT).await?;
-        crate::takeover::run(&self.backup_client().await?, backup, request, &mut report).await
+        node_recovery::takeover::run(&self.backup_client().await?, backup, request, &mut report).await
     }
 
     /// Ends the schedule, if there is one. Backups keep their files and holds.
@@ -111,7 +111,7 @@ impl Operator {
     /// The [best](Backup::newest_copy) copy on the running nodes, for a [restore](Self::restore). It needs no group. `report` hears of the
     /// copies and nodes that are passed over.
     pub async fn metadata_copy(&self, mut report: impl FnMut(&str) + Send) -> Option<Backup> {
-        crate::restore::find_nodes(&self.view.rpc).await.map_err(|why| report(&why)).ok()?;
+        node_recovery::restore::find_nodes(&self.view.rpc).await.map_err(|why| report(&why)).ok()?;
         Backup::fetch_newest_copy(&self.view.rpc, &self.secret_keys, &mut report).await
     }
 

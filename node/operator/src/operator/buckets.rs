@@ -11,7 +11,7 @@ use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use md5::{Digest, Md5};
-use node_server::discovery;
+use node_local::discovery;
 use placement::{BucketView, Directory};
 use protocol::{NodeId, Versioning};
 use runtime::rpc::Class;

@@ -4,8 +4,8 @@
 
 use super::reshaping::{planned, refused};
 use super::{Error, MapChange, Operator};
-use node_server::health::report;
-use node_server::health::survival::traced_shared_disks;
+use node_health::survival::traced_shared_disks;
+use node_local::report;
 use placement::durability::{Domain, ToleratedLosses, durability, nines};
 use placement::live_map::survives_word;
 use placement::relocation::Reencoding;
@@ -30,7 +30,7 @@ pub struct ListedClass {
     pub survives: String,
     /// Bytes on the drives for each byte of a large object.
     pub cost: f64,
-    /// Those that its shards survive. The metadata may survive fewer: see [`Survival`](node_server::health::survival::Survival).
+    /// Those that its shards survive. The metadata may survive fewer: see [`Survival`](node_health::survival::Survival).
     pub losses: ToleratedLosses,
     /// See [`nines`].
     pub nines: u32,

@@ -1,7 +1,7 @@
 //! How an operator finds a cluster whose nodes change, and invites more.
 
 use super::Operator;
-use node_server::discovery::{self, Contacts};
+use node_local::discovery::{self, Contacts};
 use node_server::start::founding::{self, FoundingAnswer, FoundingState};
 use node_server::start::joining::Token;
 use placement::{Error, Invitation, feature};

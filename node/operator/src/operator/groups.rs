@@ -3,8 +3,8 @@
 use super::Operator;
 use consensus::client::GroupView;
 use consensus::{Members, ReplicaPlace};
-use node_server::health::partition_list::unlisted_children;
-use node_server::health::report::{self, ReportAnswer};
+use node_health::partition_list::unlisted_children;
+use node_local::report::{self, ReportAnswer};
 use placement::partitions::ChildRow;
 use placement::{Error, Group, Replacement};
 use protocol::{ClusterMap, DriveId, GroupId, NodeId, ROOT, ReplicaId};
@@ -220,7 +220,7 @@ fn how_far(members: &Members, enters: ReplicaId) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use node_server::raft_groups::presumed;
+    use node_local::raft_groups::presumed;
     use placement::partitions::Border;
     use protocol::{BucketId, ClusterId, Drive, DriveState, GroupId, Node};
     use std::net::SocketAddr;

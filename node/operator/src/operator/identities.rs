@@ -184,7 +184,7 @@ KSAEBAGBAFAYDQQCIK  enabled   made 1970-01-01T00:00:00Z, rotated 3 times  backup
     fn a_secret_key_is_written_as_files_with_credentials_have_it_and_not_for_debugging() {
         let issued = IssuedKeys { identity: identity(1, true, 5), secret_key: "SECRET".into() };
         assert_eq!(issued.to_string(), "access_key = \"KSAEBAGBAFAYDQQCIK\"\nsecret_key = \"SECRET\"\n");
-        let parsed: node_server::config::Credentials = node_server::config::parse(std::path::Path::new("c"), &issued.to_string()).unwrap();
+        let parsed: node_local::config::Credentials = node_local::config::parse(std::path::Path::new("c"), &issued.to_string()).unwrap();
         assert_eq!(parsed.secret_key, "SECRET");
         assert!(!format!("{issued:?}").contains("SECRET"));
     }

@@ -5,7 +5,7 @@
 use super::{Error, Operator};
 use metadata::split::{Child, SplitPhase};
 use metadata::{ActiveChild, Position, Walks};
-use node_server::health::partition_list::PartitionRow;
+use node_health::partition_list::PartitionRow;
 use placement::partitions::ChildRow;
 use placement::{Group, PartitionTable};
 use protocol::{GroupId, ROOT};

@@ -5,7 +5,7 @@
 use super::{Error, Operator};
 use access::AccountId;
 use gateway::remotes::{Remote, RemoteKind, RemoteOptions};
-use node_server::replication::ReplicationLink;
+use node_replication::ReplicationLink;
 use placement::Error::Refused;
 use placement::{Directory, Edit, feature};
 use remote::replica::ProbeAnswer;

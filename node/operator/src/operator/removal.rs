@@ -6,9 +6,9 @@
 
 use super::reshaping::{Hardware, refused};
 use super::{Error, Operator};
-use node_server::health::overview::size;
-use node_server::health::partition_list::{unlisted_children, unlisted_owners};
-use node_server::plural::count;
+use node_health::partition_list::{unlisted_children, unlisted_owners};
+use node_local::plural::count;
+use node_local::units::size;
 use placement::movement::DriveLoad;
 use placement::{LiveMap, MapDrive, MapEdit, Membership};
 use protocol::{DriveId, NodeId, ROOT, Volume};

@@ -4,12 +4,11 @@
 //! class. The checks here add what it does not know or cannot walk: free space, the schemes of stored volumes, and which nodes run.
 
 use super::{Error, Operator};
-use node_server::discovery::is_loopback;
-use node_server::health::overview::size;
-use node_server::health::report;
-use node_server::health::survival::Survival;
-use node_server::look_alikes;
-use node_server::plural::count;
+use node_health::survival::Survival;
+use node_local::discovery::is_loopback;
+use node_local::plural::count;
+use node_local::units::size;
+use node_local::{look_alikes, report};
 use placement::durability::Domain;
 use placement::live_map::{Resizing, survived_by, survives_word};
 use placement::movement::{DriveLoad, Movement};

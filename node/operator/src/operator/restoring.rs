@@ -1,12 +1,12 @@
 //! The operator's commands after a loss of all replicas of a group.
 
 use super::{Error, Operator};
-use crate::restore::diagnosis::{GroupTrouble, RestoreOutline};
-use crate::restore::{self, RestoreRequest};
 use metadata::restoring::RestoreMark;
 use metadata::{BucketRef, VersionQuery, Walks};
-use node_server::backup::Backup;
-use node_server::health::missed_restores::MissedRestore;
+use node_backup::Backup;
+use node_health::missed_restores::MissedRestore;
+use node_recovery::restore::diagnosis::{GroupTrouble, RestoreOutline};
+use node_recovery::restore::{self, RestoreRequest};
 use placement::recoveries::RecoveryNumbers;
 use placement::{Directory, Edit};
 use protocol::{GroupId, Home, ROOT, WriterId};
@@ -19,7 +19,7 @@ use std::time::Duration;
 const WAIT: Duration = Duration::from_secs(10);
 
 impl Operator {
-    /// [Restores](crate::restore) the groups that have no quorum, and returns them. The nodes must run. `report` gets the plan and the
+    /// [Restores](node_recovery::restore) the groups that have no quorum, and returns them. The nodes must run. `report` gets the plan and the
     /// progress, a line at a time. Every error is [`Error::Incomplete`], and says whether anything was changed.
     pub async fn restore(&self, request: RestoreRequest<'_>, mut report: impl FnMut(&str) + Send) -> Result<Vec<GroupId>, Error> {
         self.restore_within(request, None, &mut report).await
@@ -62,7 +62,7 @@ impl Operator {
         let inventory = self.inventory(now() + WAIT).await?;
         if !inventory.review().await?.unconfirmed.is_empty() {
             let found = inventory.reattach(true).await?;
-            report(&format!("found {}", node_server::plural::count(found.blobs, "moved blob")));
+            report(&format!("found {}", node_local::plural::count(found.blobs, "moved blob")));
             for drive in found.silent_drives {
                 report(&format!("WARNING: drive {drive} does not answer, and may hold more. If it returns, repeat the command"));
             }
@@ -108,7 +108,7 @@ impl Operator {
     /// Has one node search all partitions for unreadable objects now, so that the status names them. False if no node agrees by `deadline`.
     #[runtime::boxed]
     pub async fn request_loss_search(&self, deadline: Instant) -> bool {
-        node_server::health::report::start_loss_search(&self.view.rpc, deadline).await
+        node_local::report::start_loss_search(&self.view.rpc, deadline).await
     }
 
     pub(super) async fn confirm_restores(&self, recoveries: &RecoveryNumbers) -> Result<(), metadata::Error> {

@@ -1,8 +1,8 @@
 //! Starts full scrubs of drives, and follows them. Each includes a comparison with the other drives, which finds missing shards.
 
 use super::{Error, Operator};
-use node_server::health::overview::DriveCondition;
-use node_server::health::report::{self, Addenda, DriveComparison, ReportAnswer};
+use node_health::overview::DriveCondition;
+use node_local::report::{self, Addenda, DriveComparison, ReportAnswer};
 use protocol::{DriveId, NodeId};
 use runtime::time::Instant;
 use serde::Serialize;

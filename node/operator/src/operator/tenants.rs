@@ -2,7 +2,7 @@
 
 use super::{Error, Operator};
 use access::AccountId;
-use node_server::health::usage::{DetailedUsage, UsageReport, UsageScope};
+use node_health::usage::{DetailedUsage, UsageReport, UsageScope};
 use placement::tenants::{Quota, RateLimit};
 use placement::{Directory, Edit, Row, feature};
 use protocol::BucketId;

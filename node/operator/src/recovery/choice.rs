@@ -5,10 +5,10 @@
 use super::FolderState;
 use super::findings::{Findings, OF_CONFIRMATIONS};
 use super::plan::{Action, Loss, RecoveryPlan, StepKind, listed, numbered, quoted};
-use crate::restore::AbsentPolicy;
-use crate::restore::diagnosis::{GroupTrouble, RestoreOutline, RestoredFrom};
-use node_server::backup::COPY_FOLDER;
-use node_server::health::mirror::SET_BACK;
+use node_backup::COPY_FOLDER;
+use node_health::mirror::SET_BACK;
+use node_recovery::restore::AbsentPolicy;
+use node_recovery::restore::diagnosis::{GroupTrouble, RestoreOutline, RestoredFrom};
 use protocol::{DriveId, GroupId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,11 +1,11 @@
 //! Asks the nodes, the root group and this machine for all that a plan depends on. It changes nothing.
 
 use super::{ANSWER_WAIT, FolderState, Recovery};
-use crate::restore::diagnosis::{self, GroupTrouble};
-use node_server::backup::Backup;
-use node_server::drives::replacement::is_pending;
-use node_server::health::check::{CheckResult, Subject};
-use node_server::health::overview::{DriveCondition, Overview};
+use node_backup::Backup;
+use node_health::check::{CheckResult, Subject};
+use node_health::overview::{DriveCondition, Overview};
+use node_local::drives::replacement::is_pending;
+use node_recovery::restore::diagnosis::{self, GroupTrouble};
 use placement::{LiveMap, MapDrive, MapEdit, Membership};
 use protocol::{ClusterId, DriveId, NodeId};
 use runtime::time::now;

@@ -5,7 +5,7 @@ use super::findings::Findings;
 use super::plan::{Action, Loss, RecoveryPlan, StepKind, numbered};
 use super::{ANSWER_WAIT, Recovery};
 use futures::StreamExt;
-use node_server::plural::count;
+use node_local::plural::count;
 use protocol::ROOT;
 use runtime::time::now;
 use sha2::{Digest, Sha256};

@@ -3,10 +3,10 @@
 //! Always holds: a plan has at most one step for the command itself, so a digest stands for one decision. It has a digest exactly if
 //! that step has losses.
 
-use crate::restore::diagnosis::RestoreOutline;
-use node_server::health::missed_restores::MissedRestore;
-use node_server::health::overview::size;
-use node_server::plural::count;
+use node_health::missed_restores::MissedRestore;
+use node_local::plural::count;
+use node_local::units::size;
+use node_recovery::restore::diagnosis::RestoreOutline;
 use placement::DivergedReplica;
 use protocol::{ClusterId, DriveId, GroupId, ROOT};
 use repair::RecoveryReview;

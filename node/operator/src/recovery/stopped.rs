@@ -5,9 +5,9 @@
 
 use super::plan::{Loss, RecoveryPlan, StepKind, listed, numbered, quoted};
 use crate::operator::Error;
-use crate::recover::{self, RecoveryRequest, Refusal};
-use crate::survey::{Survey, survey};
-use node_server::notes::map_note::{MAP, MapNote};
+use node_local::notes::map_note::{MAP, MapNote};
+use node_recovery::offline::{self, RecoveryRequest, Refusal};
+use node_recovery::survey::{Survey, survey};
 use node_server::start::adoption::Adoption;
 use protocol::{ClusterId, DriveId, GroupId};
 use runtime::disk::Disk;
@@ -89,7 +89,7 @@ impl StoppedStore {
             return Err(super::outdated(accepted));
         }
         for one in &recoveries {
-            recover::carry_out(one, &self.drives, &consensus::Settings::default()).map_err(Error::Incomplete)?;
+            offline::carry_out(one, &self.drives, &consensus::Settings::default()).map_err(Error::Incomplete)?;
             report(&format!("group {} is recovered on {}", one.refounding.group, one.label));
         }
         let mut left = RecoveryPlan { done: vec![StepKind::RecoverStopped], ..RecoveryPlan::default() };
@@ -100,7 +100,7 @@ impl StoppedStore {
         Ok(left)
     }
 
-    fn look(&self) -> (RecoveryPlan, Vec<recover::Plan>) {
+    fn look(&self) -> (RecoveryPlan, Vec<offline::Plan>) {
         let (surveys, unreadable) = survey(&self.drives);
         let mut plan = RecoveryPlan::default();
         plan.causes.extend(["no node of the store answers".to_owned()].into_iter().chain(unreadable));
@@ -110,7 +110,7 @@ impl StoppedStore {
         let is_mirror = self.note().is_some_and(|note| note.map.head.voters == 2);
         for survey in surveys.iter().filter(|_| !is_mirror) {
             let (group, request) = (survey.group, without_the_absent(survey));
-            match recover::plan(survey, &request, runtime::time::wall_ms() / 1000, runtime::entropy::u64()) {
+            match offline::plan(survey, &request, runtime::time::wall_ms() / 1000, runtime::entropy::u64()) {
                 Ok(one) => {
                     let lost = request.lost.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
                     let lost = if lost.is_empty() { lost } else { format!(" --lost {lost}") };

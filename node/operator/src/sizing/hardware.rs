@@ -1,8 +1,8 @@
 //! A planned cluster of equal zones, racks, nodes and drives, and the losses that a scheme survives on it.
 
 use super::{PARTITION_BYTES, require};
-use node_server::health::survival::{Survival, settled_map};
-use node_server::health::tolerance::{Layout, Tolerance};
+use node_health::survival::{Survival, settled_map};
+use node_health::tolerance::{Layout, Tolerance};
 use placement::durability::{Domain, ToleratedLosses};
 use placement::stand_in::StandIns;
 use placement::{Bootstrap, durability};
@@ -113,11 +113,11 @@ impl SurvivedLosses {
     /// `None` if the scheme does not fit. `map` comes from [`uniform_map`].
     pub(super) fn of(map: &ClusterMap, scheme: Scheme) -> Option<SurvivedLosses> {
         let found = Some(durability(map, scheme)).filter(|found| found.fits)?;
-        let region = node_server::config::default_region();
+        let region = node_local::config::default_region();
         let cluster = Bootstrap { map: map.clone(), partitions: vec![GroupId(1)], scheme, best_effort: false, region };
         let Tolerance { reads, writes } = Tolerance::at_bootstrap(&cluster, StandIns::Any);
         let layout = Layout::new(map.clone(), scheme, Some(StandIns::Any), BTreeMap::new());
-        let without_one = |kind: Domain| layout.scheme_without(node_server::health::tolerance::domains(map, kind).values().next()?).ok();
+        let without_one = |kind: Domain| layout.scheme_without(node_health::tolerance::domains(map, kind).values().next()?).ok();
         let settled = settled_map(&cluster);
         Some(SurvivedLosses {
             shards_survive: found.losses,

@@ -4,9 +4,9 @@ use super::{
     ClusterPlan, DRIVE_SLOTS_MAX, DriveKind, ExceededLimit, FURTHER_BLOB_BYTES, Hardware, MAP_DRIVES_MAX, RECORD_BYTES, SchemeEstimate,
     Sizing, Speeds,
 };
-use node_server::health::overview::size;
-use node_server::plural::count;
-use node_server::settings::REBUILD_AFTER;
+use node_local::plural::count;
+use node_local::settings::REBUILD_AFTER;
+use node_local::units::size;
 use placement::changes::WATCHERS_MAX;
 use placement::durability::ToleratedLosses;
 use placement::partitions::SPLIT_BYTES;

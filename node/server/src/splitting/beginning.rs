@@ -4,9 +4,9 @@
 
 use super::findings::LeaderFindings;
 use super::step::PartitionFacts;
-use crate::table_follower::border;
 use metadata::split::Median;
 use metadata::{Position, Walks};
+use node_local::table_follower::border;
 use placement::partitions::{SplitDesk, SplitObstacle};
 use protocol::{BucketId, GroupId};
 use runtime::jobs::RoundFailure;

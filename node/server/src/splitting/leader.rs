@@ -4,13 +4,13 @@
 
 use super::beginning::SplitStarter;
 use super::copying::{CopyProgress, LearnerWatch, has_no_quorum};
-use super::figures::SplitFigures;
 use super::findings::{LeaderFindings, LedPartitions};
 use super::step::{PartitionFacts, SplitStep, UrgentStep, concerning, freeze_time, next_step, urgent_step, was_activated};
-use crate::table_follower::{TableFollower, border, child, child_group, position};
 use consensus::GroupSpec;
 use metadata::split::{Child, Median, Ownership, SplitOutcome, SplitPhase, SplitState};
 use metadata::{Partitions, Visit, Walks};
+use node_local::split_figures::SplitFigures;
+use node_local::table_follower::{TableFollower, border, child, child_group, position};
 use placement::partitions::{ChildRow, ChildState, SplitDesk, SplitEvidence, SplitObstacle};
 use placement::{PartitionTable, feature};
 use protocol::GroupId;

@@ -5,11 +5,11 @@
 //! - A range is set only after the open split has ended, and widened only over rows that are complete.
 //! - Pruning waits until the table shows the partition and its neighbour as active.
 
-use crate::table_follower::{child, position};
 use consensus::members::ID_STEP_MAX;
 use consensus::{Members, ReplicaPlace};
 use metadata::Range;
 use metadata::split::{Child, Ownership, SplitOutcome, SplitPhase, SplitState};
+use node_local::table_follower::{child, position};
 use placement::PartitionTable;
 use placement::partitions::{ChildRow, ChildState, SplitEvidence};
 use protocol::GroupId;

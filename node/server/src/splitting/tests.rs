@@ -1,14 +1,14 @@
 //! The job and backups against real groups: one host with the root group and one partition, over a real folder.
 
 use super::*;
-use crate::backup::{BackupClient, BackupRequest, GroupFile, Store};
-use crate::drives::DriveTable;
-use crate::table_follower::{border, child, child_group};
 use consensus::{Host, HostDrive, LearnerReport, ReplicaPlace, Rows, RowsMut, StateMachine};
 use gateway::secret_keys::SecretKeys;
 use metadata::split::{Median, Ownership, SplitOutcome, SplitState};
 use metadata::staging::MaybeSplitPartition;
 use metadata::{BucketRef, Partition, Position, Range, Walks};
+use node_backup::{BackupClient, BackupRequest, GroupFile, Store};
+use node_local::drives::DriveTable;
+use node_local::table_follower::{border, child, child_group};
 use placement::partitions::{ChildRow, ChildState};
 use placement::{Changes, DriveHealth, Heartbeat, PartitionTable, Root, Service};
 use protocol::{BucketId, ClusterId, DriveId, NodeId, ROOT, ReplicaId, WriterId};
@@ -93,7 +93,7 @@ impl OnlyNode {
         let (listening, folder) = (rpc.listen().await.unwrap(), tempfile::tempdir().unwrap());
         let own = format!("[[node]]\nid = 1\nzone = 'z'\naddress = '{}'\ndrives = 1", rpc.address().unwrap());
         let file = format!("id = '{CLUSTER}'\nsecret_file = 's'\nscheme = 'replicas(1)'\nbest_effort = true\npartitions = 1\n{own}");
-        let bootstrap = crate::settings::bootstrap(&toml::from_str(&file).unwrap()).unwrap();
+        let bootstrap = node_local::settings::bootstrap(&toml::from_str(&file).unwrap()).unwrap();
         let (drive, disk) = (bootstrap.map.nodes[0].drives[0].id, runtime::disk::open_folder(folder.path()).unwrap());
         let drives = vec![HostDrive { drive, disk, bootstrap: consensus::Bootstrap::First }];
         let (settings, changes) = (consensus::Settings { tick: Duration::from_millis(20), ..Default::default() }, Changes::default());
@@ -101,7 +101,7 @@ impl OnlyNode {
         let machine = move |group: GroupId| -> Arc<dyn StateMachine> {
             if group == ROOT { fed.fed_by(Arc::new(Root)) } else { Arc::new(RecoverablePartition) }
         };
-        let (host, failed) = Host::open_with(settings, rpc.clone(), drives, crate::raft_groups::groups(&bootstrap), machine).await;
+        let (host, failed) = Host::open_with(settings, rpc.clone(), drives, node_local::raft_groups::groups(&bootstrap), machine).await;
         assert!(failed.is_empty(), "{failed:?}");
         let host = Arc::new(host);
         let service = Service::start(rpc.clone(), host.clone(), bootstrap, changes, Duration::from_secs(600));

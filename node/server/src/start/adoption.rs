@@ -2,11 +2,6 @@
 //!
 //! Always holds: the drives are only read. The state folder's note `recoveries` is never rebuilt: a stale drive would vouch for itself.
 
-use crate::discovery::{AddressBook, Contacts};
-use crate::health::report::{self, ReportAnswer};
-use crate::notes::founding_note::FOUNDING;
-use crate::notes::map_note::{MAP, MapNote};
-use crate::secrets::Secrets;
 use crate::start::joining::{self, Token, Welcome};
 use crate::start::returning::{check_member, still_answers};
 use consensus::inspect::{LogView, stored_replicas};
@@ -14,6 +9,11 @@ use consensus::stopped_rows::{StoppedReplica, StoppedRows};
 use drive::{Identity, Inspection};
 use gateway::encryption::keys::StoreKey;
 use gateway::secret_keys::SecretKeys;
+use node_local::discovery::{AddressBook, Contacts};
+use node_local::notes::founding_note::FOUNDING;
+use node_local::notes::map_note::{MAP, MapNote};
+use node_local::report::{self, ReportAnswer};
+use node_local::secrets::Secrets;
 use placement::{Bootstrap, LiveMap, MapDrive};
 use protocol::encryption::Fingerprint;
 use protocol::{DriveId, NodeId, ROOT};
@@ -62,7 +62,7 @@ impl Adoption {
         let mut adoption = Adoption::of(&found)?;
         for disk in disks {
             if adoption.fingerprint.is_none() {
-                adoption.fingerprint = crate::backup::Store::of_drive(disk.clone()).fingerprint().await;
+                adoption.fingerprint = node_backup::Store::of_drive(disk.clone()).fingerprint().await;
             }
         }
         Ok(adoption)
@@ -206,7 +206,7 @@ fn read_root(drive: DriveId, disk: &Arc<dyn Disk>) -> Option<(RowAge, StoppedRow
     let _ = logs.advance(disk.as_ref());
     let read = |key| {
         let log = logs.replicas().get(&key).cloned().unwrap_or_default();
-        let replica = StoppedReplica::open((drive, disk), key, &log, crate::raft_groups::machine(ROOT), None).ok()?;
+        let replica = StoppedReplica::open((drive, disk), key, &log, node_local::raft_groups::machine(ROOT), None).ok()?;
         Some(((replica.members().recovery_number(), replica.whole_to()), replica.replay().ok()?))
     };
     stored_replicas(disk.as_ref()).ok()?.into_iter().filter(|(group, _)| *group == ROOT).filter_map(read).max_by_key(|(age, _)| *age)
@@ -218,7 +218,7 @@ mod tests {
     use protocol::ClusterId;
 
     fn found(ordinal: u16) -> FoundDrive {
-        let mut note = crate::notes::map_note::tests::note();
+        let mut note = crate::tests::note();
         (note.map.head.mark, note.map.head.version) = (Some(1), ordinal.into());
         let identity = Identity { cluster: ClusterId(5), drive: DriveId::at_bootstrap(NodeId(1), ordinal), uuid: 7, mounts: 1 };
         FoundDrive { label: "d".into(), identity, founding: None, note: Some(note), fingerprint: None }

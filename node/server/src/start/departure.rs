@@ -1,9 +1,9 @@
 //! How a running node stops serving, and the changes of the map after which it must.
 
 use super::Roles;
-use crate::discovery;
-use crate::notes::map_note::MapNote;
 use crate::start::founding;
+use node_local::discovery;
+use node_local::notes::map_note::MapNote;
 use runtime::time::{sleep, timeout};
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 //! Always holds: a node that starts with another secret serves no S3, and says so in its log and its report. Its drives and replicas keep
 //! working, because they need no store secret.
 
-use crate::health::report::Reporter;
+use node_local::report::Reporter;
 use placement::{Directory, Error};
 use protocol::encryption::Fingerprint;
 use runtime::time::{self, Instant};

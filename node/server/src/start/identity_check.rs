@@ -10,10 +10,10 @@
 //! - It is displaced only on proof: another process has authenticated as this node and answered. Silence proves nothing.
 //! - One that has served gives way later than one that has not. So of two that both find the other, the newcomer ends.
 
-use crate::map_follower::MapFollower;
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use node_local::map_follower::MapFollower;
 use protocol::{NodeId, ROOT, wire};
 use runtime::rpc::{self, Class, Method, Reply, Request, Rpc};
 use runtime::sync::watch;

@@ -1,7 +1,7 @@
 //! How a machine joins a cluster by invitation. This file is the newcomer's side.
 //!
 //! Always holds: the nonce is durable before the cluster sees it. So a repeated join gets the same node id, and a wiped machine gets a new
-//! one. Drives are not part of a join: the running node [adds](crate::drives::addition) them.
+//! one. Drives are not part of a join: the running node [adds](node_local::drives::addition) them.
 
 mod admission;
 mod token;
@@ -9,9 +9,9 @@ mod token;
 pub(crate) use admission::Admissions;
 pub use token::Token;
 
-use crate::config::{Credentials, Encryption, Repair};
-use crate::notes::map_note::MapNote;
-use crate::secrets::Secrets;
+use node_local::config::{Credentials, Encryption, Repair};
+use node_local::notes::map_note::MapNote;
+use node_local::secrets::Secrets;
 use placement::stand_in::StandIns;
 use protocol::{DriveId, NodeId, wire};
 use runtime::disk::Disk;
@@ -239,7 +239,7 @@ mod tests {
             RejoinRequest { tag: [0; 32], secret: [7; 32], node: NodeId(2), drives: vec![(DriveId(3), 4)], nonce: 9, dry_run: true };
         assert_eq!(wire::encode(&request), [&[1][..], &[0; 32], &[7; 32], &[2, 1, 3, 4, 9, 1]].concat());
 
-        let (reply, note) = (|reply: &Result<JoinReply, JoinFailure>| wire::encode(reply), crate::notes::map_note::tests::note());
+        let (reply, note) = (|reply: &Result<JoinReply, JoinFailure>| wire::encode(reply), crate::tests::note());
         assert_eq!(reply(&Ok(JoinReply::WouldJoin { zone: "b".into() })), [1, 0, 1, 1, b'b']);
         assert_eq!(reply(&Err(JoinFailure::Passing("p".into()))), [1, 1, 0, 1, b'p']);
         assert_eq!(reply(&Err(JoinFailure::Refused("r".into()))), [1, 1, 1, 1, b'r']);

@@ -9,24 +9,24 @@ use super::leadership::leads_root;
 use super::membership::Membership;
 use super::serving::{Local, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
 use super::stores::Stores;
-use crate::backup::{BackupClient, CopyKeeper};
-use crate::drives::old_copies::{self, MissingVoters};
-use crate::drives::replacement::DriveReplacer;
-use crate::drives::spare_watch::SpareWatch;
-use crate::drives::{DriveTable, MountedDrive, drive_watch, lost_logs};
-use crate::health::metrics::{self, ListenerState};
-use crate::health::overview::ClusterView;
-use crate::health::report::Reporter;
-use crate::health::{diverged, mirror};
-use crate::map_follower::MapFollower;
-use crate::notes::level_note;
-use crate::notes::mirror_note::MirrorNote;
-use crate::settings::{Bootstrap, LocalSettings, Settings};
+use crate::monitoring::{self, ListenerState};
 use crate::splitting::Splitter;
-use crate::table_follower::TableFollower;
-use crate::{file_edits, restore};
 use gateway::secret_keys::SecretKeys;
 use metadata::Walks;
+use node_backup::{BackupClient, CopyKeeper};
+use node_health::overview::ClusterView;
+use node_health::{diverged, mirror};
+use node_local::drives::old_copies::{self, MissingVoters};
+use node_local::drives::replacement::DriveReplacer;
+use node_local::drives::spare_watch::SpareWatch;
+use node_local::drives::{DriveTable, MountedDrive, drive_watch, lost_logs};
+use node_local::file_edits;
+use node_local::map_follower::MapFollower;
+use node_local::notes::level_note;
+use node_local::notes::mirror_note::MirrorNote;
+use node_local::report::Reporter;
+use node_local::settings::{Bootstrap, LocalSettings, Settings};
+use node_local::table_follower::TableFollower;
 use placement::Heartbeat;
 use placement::partitions::SplitDesk;
 use protocol::{GroupId, NodeId};
@@ -154,7 +154,7 @@ impl<'a> Launch<'a> {
             without_replicas,
         );
         self.tasks.push(self.job("renew-logs").spawn_vital(renewing));
-        self.tasks.push(self.job("restore").spawn_vital(restore::agent::serve(host, &self.follower)));
+        self.tasks.push(self.job("restore").spawn_vital(node_recovery::agent::serve(host, &self.follower)));
         self.tasks.push(task::spawn(diverged::watch(self.job("watch-diverged-replicas"), self.follower.clone())));
         self.tasks.push(task::spawn(repairer.inventory().name_buckets(self.led())));
         self.tasks.push(repairer.prove_records(settings.scrub_within, self.led()));
@@ -195,8 +195,8 @@ impl<'a> Launch<'a> {
             placement: self.placement(),
             groups: host.client(),
         };
-        let source = metrics::Source::new(reporter.clone(), view.clone(), ready.clone(), self.follower.splits.clone(), host, storage);
-        let (metrics, telling) = metrics::start(settings.metrics, source).await;
+        let source = monitoring::Source::new(reporter.clone(), view.clone(), ready.clone(), self.follower.splits.clone(), host, storage);
+        let (metrics, telling) = monitoring::start(settings.metrics, source).await;
         self.tasks.push(self.job("serve-metrics").spawn_vital(telling));
         (reporter, view, metrics)
     }
@@ -206,7 +206,7 @@ impl<'a> Launch<'a> {
         let (due, alarm) = watch::channel(None);
         let orders = mirror::MirrorOrders { auto_failover, single_copy, due };
         self.tasks.push(task::spawn(mirror::watch(self.job(mirror::JOB), self.follower.clone(), orders)));
-        mirror::FailoverAlarm { due: alarm, takes_writes: single_copy }
+        mirror::FailoverAlarm::new(alarm, single_copy)
     }
 
     /// Carries out the requests in drive folders.

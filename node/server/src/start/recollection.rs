@@ -3,18 +3,17 @@
 //! Always holds: drives from a second bootstrap never run in, or beside, a cluster that this node knows to have grown.
 
 use super::Error;
-use crate::discovery::{self, Contacts};
-use crate::drives::addition;
-use crate::drives::{self, DriveFolder, MountedDrive, Mounts, RefusedDrive};
-use crate::look_alikes;
-use crate::notes::failover_notes::read_recoveries_in;
-use crate::notes::fence_note::{self, Fences};
-use crate::notes::founding_note;
-use crate::notes::loss_note::LossNotes;
-use crate::notes::map_note::{MAP, MapNote};
-use crate::notes::mirror_note::MirrorNote;
-use crate::settings::{Bootstrap, LocalSettings, Settings};
 use crate::start::founding::{self, FoundingState};
+use node_local::discovery::{self, Contacts};
+use node_local::drives::{self, DriveFolder, MountedDrive, Mounts, RefusedDrive, addition};
+use node_local::look_alikes;
+use node_local::notes::failover_notes::read_recoveries_in;
+use node_local::notes::fence_note::{self, Fences};
+use node_local::notes::founding_note;
+use node_local::notes::loss_note::LossNotes;
+use node_local::notes::map_note::{MAP, MapNote};
+use node_local::notes::mirror_note::MirrorNote;
+use node_local::settings::{Bootstrap, LocalSettings, Settings};
 use placement::{LiveMap, MapDrive, Membership};
 use protocol::{DriveId, NodeId};
 use runtime::rpc::{self, Rpc};

@@ -3,15 +3,14 @@
 //! Its files may name no node that still runs: those of the first machine name none at all. It then listens, and learns the map from a node
 //! that dials it.
 
-use crate::discovery::{self, Caller, Contacts};
-use crate::drives::DriveFolder;
-use crate::drives::replacement;
-use crate::map_follower::{Callers, serve_note};
-use crate::notes::waiting_note::{Causes, WaitingNote};
-use crate::raft_groups;
-use crate::settings::{Bootstrap, ListenPolicy, LocalSettings, Settings};
 use crate::start::founding::{self, FoundingAnswer, FoundingState};
 use crate::start::serving::WRITER_TRY;
+use node_local::discovery::{self, Caller, Contacts};
+use node_local::drives::{DriveFolder, replacement};
+use node_local::map_follower::{Callers, serve_note};
+use node_local::notes::waiting_note::{Causes, WaitingNote};
+use node_local::raft_groups;
+use node_local::settings::{Bootstrap, ListenPolicy, LocalSettings, Settings};
 use protocol::NodeId;
 use runtime::rpc::{self, Rpc};
 use runtime::sync::watch;

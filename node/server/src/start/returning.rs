@@ -1,8 +1,8 @@
 //! What both a machine and its cluster check before the machine adopts a node's drives. Pure.
 
-use crate::notes::map_note::MapNote;
 use crate::start::founding;
 use drive::Identity;
+use node_local::notes::map_note::MapNote;
 use protocol::NodeId;
 
 /// Fails unless the cluster of `note` has `node`, and may have given it these drives.

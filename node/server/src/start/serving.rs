@@ -2,8 +2,8 @@
 //!
 //! Always holds: S3 is served only after the root group has given this start a writer id.
 
-use crate::drives::DriveTable;
 use crate::start::identity_check::IdentityCheck;
+use node_local::drives::DriveTable;
 use runtime::rpc::Rpc;
 use runtime::sync::watch;
 use runtime::time;

@@ -1,13 +1,13 @@
 //! The second phase of a start: opens the Raft replicas and the slots on the mounted drives. A drive that fails here is refused.
 
 use super::membership::Membership;
-use crate::drives::{self, MountedDrive, RefusedDrive};
-use crate::notes::mirror_note::MirrorRecord;
-use crate::notes::table_note;
-use crate::raft_groups;
-use crate::settings::Settings;
 use crate::splitting::LoadMeters;
-use crate::table_follower::child_groups;
+use node_local::drives::{self, MountedDrive, RefusedDrive};
+use node_local::notes::mirror_note::MirrorRecord;
+use node_local::notes::table_note;
+use node_local::raft_groups;
+use node_local::settings::Settings;
+use node_local::table_follower::child_groups;
 use protocol::{DriveId, GroupId, ROOT};
 use std::sync::Arc;
 

@@ -1,10 +1,10 @@
 use super::*;
-use crate::table_follower::border;
 use ChildState::{Abandoned, Active, Copying, Forking};
 use consensus::members::Change;
 use consensus::{GroupSpec, ReplicaPlace};
 use metadata::Position;
 use metadata::split::FreezeStamp;
+use node_local::table_follower::border;
 use protocol::{BucketId, DriveId, NodeId, ReplicaId, wire};
 
 const PARENT: GroupId = GroupId(1);

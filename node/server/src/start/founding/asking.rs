@@ -1,9 +1,9 @@
 //! The bootstrap protocol (RPC service 4): nodes exchange their [`FoundingState`] until each knows whether it may run.
 
 use super::{Step, step};
-use crate::drives::{MountedDrive, RefusedDrive};
-use crate::notes::founding_note;
 use bytes::Bytes;
+use node_local::drives::{MountedDrive, RefusedDrive};
+use node_local::notes::founding_note;
 use placement::Bootstrap;
 use protocol::{NodeId, wire};
 use runtime::probe::waypoint;
@@ -179,7 +179,7 @@ async fn by_root_group(rpc: &Rpc, file: &Bootstrap, heard: &BTreeMap<NodeId, Fou
     if !heard.values().any(older) {
         return None;
     }
-    let groups = consensus::Client::new(rpc.clone(), crate::raft_groups::groups(file));
+    let groups = consensus::Client::new(rpc.clone(), node_local::raft_groups::groups(file));
     placement::Client::new(rpc.clone(), groups).founding(time::now() + ATTEMPT).await.ok()
 }
 

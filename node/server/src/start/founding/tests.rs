@@ -1,7 +1,7 @@
 //! The bootstrap, step by step, and in a model where nodes are killed while their files are edited.
 
 use super::*;
-use crate::config::{ClusterFile, ClusterNode};
+use node_local::config::{ClusterFile, ClusterNode};
 use std::slice::from_ref;
 
 fn founding(nodes: u64) -> Bootstrap {
@@ -24,7 +24,7 @@ fn founding(nodes: u64) -> Bootstrap {
         region: "us-east-1".to_string(),
         node: (1..=nodes).map(node).collect(),
     };
-    crate::settings::bootstrap(&file).unwrap()
+    node_local::settings::bootstrap(&file).unwrap()
 }
 
 fn heard(standings: &[FoundingState]) -> BTreeMap<NodeId, FoundingAnswer> {

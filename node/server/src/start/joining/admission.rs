@@ -5,16 +5,15 @@
 
 use super::JoinFailure::{Passing, Refused};
 use super::{Applicant, JoinFailure, JoinReply, JoinRequest, RejoinRequest, Token, Welcome, dial_back_proof, token};
-use crate::config::{Credentials, Repair};
-use crate::discovery::is_loopback;
-use crate::health::report;
-use crate::look_alikes;
-use crate::map_follower::MapFollower;
-use crate::notes::map_note::MapNote;
-use crate::secrets::Secrets;
-use crate::settings::Settings;
 use crate::start::returning;
 use futures::FutureExt;
+use node_local::config::{Credentials, Repair};
+use node_local::discovery::is_loopback;
+use node_local::map_follower::MapFollower;
+use node_local::notes::map_note::MapNote;
+use node_local::secrets::Secrets;
+use node_local::settings::Settings;
+use node_local::{look_alikes, report};
 use placement::stand_in::StandIns;
 use placement::{Error, LiveMap, Newcomer};
 use protocol::encryption::Fingerprint;

@@ -1,0 +1,96 @@
+//! The metadata copy: a backup without a hold, which the cluster keeps on up to three of its own data drives.
+//!
+//! In a *round*, the root leader or a command chooses the drives. The *keeper* on each drive's node writes a whole copy.
+//!
+//! Always holds:
+//! - A copy is in no catalog, and ends no hold.
+//! - No copy is written or deleted while a group is silent or a recovery is unconfirmed.
+//! - A drive's copy is deleted only after a newer one was read back, if the drive runs low, or if copies are turned off.
+//! - A copy that is [ahead](comparison) of a group is neither replaced nor deleted before a restore or an operator's confirmation.
+
+mod choice;
+mod comparison;
+pub(crate) mod keeper;
+pub(crate) mod messages;
+mod round;
+mod search;
+mod watch;
+mod writing;
+
+use super::Manifest;
+use node_local::facts::DriveCopy;
+use placement::{Directory, Row};
+use protocol::DriveId;
+use runtime::note::Note;
+use serde::{Deserialize, Serialize};
+
+/// The folder of a drive that holds its copy.
+pub const COPY_FOLDER: &str = "metadata-copy";
+/// Marks a drive whose copy has changes that a group has lost. Commands on stopped drives cannot ask the groups.
+pub const COPY_AHEAD: Note<()> = Note::mark("copy-ahead");
+/// Most drives with a copy.
+const DRIVES_MAX: usize = 3;
+/// A copy takes at most one part in so many of its drive. Together with its successor, that is 5%.
+const SPACE_PARTS: u64 = 40;
+/// Free space that never makes a copy negligible.
+const RESERVE_BYTES: u64 = 1 << 30;
+/// Copying takes at most one part in so many of the time.
+const TIME_PARTS: u32 = 50;
+/// The interval is this long for each MiB of the copy, and at least this long. So a young store is covered soon.
+const EVERY_S_MIN: u64 = 60;
+/// No size makes the interval longer than this.
+const EVERY_S_MAX: u64 = 3600;
+
+/// What a node reports of the copy on `drive`, which has every write from before `current_ms`.
+fn summarise(drive: DriveId, manifest: &Manifest, current_ms: u64) -> DriveCopy {
+    let by_size = (manifest.bytes() >> 20).saturating_mul(EVERY_S_MIN).clamp(EVERY_S_MIN, EVERY_S_MAX);
+    let by_time = manifest.completed_ms.saturating_sub(manifest.started_ms) * DRIVES_MAX as u64 * u64::from(TIME_PARTS) / 1000;
+    let mut copy = DriveCopy::default();
+    copy.drive = drive.0;
+    copy.current_ms = current_ms;
+    copy.every_s = by_size.max(by_time);
+    copy.bytes = manifest.bytes();
+    copy
+}
+
+/// `copy` with its age at `now_ms`. A date in the future counts as old, because a restore refuses it.
+fn aged(copy: &DriveCopy, now_ms: u64) -> DriveCopy {
+    let mut copy = copy.clone();
+    copy.age_s = now_ms.abs_diff(copy.current_ms) / 1000;
+    copy
+}
+
+/// A row of the root group, which exists only while copies are turned off.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+pub struct CopySetting {
+    pub is_off: bool,
+}
+
+impl Row for CopySetting {
+    const TABLE: &'static str = "metadata-copy";
+    const ROWS_MAX: usize = 1;
+}
+
+impl CopySetting {
+    const NAME: &str = "setting";
+
+    pub fn of(directory: &Directory) -> CopySetting {
+        directory.get::<CopySetting>(Self::NAME).map(|row| *row).unwrap_or_default()
+    }
+}
+
+/// Whether objects need the space of a copy: less than a tenth of its file system is free, and the copy is not negligible beside that.
+pub(crate) fn is_low(free_bytes: u64, total_bytes: u64, copy_bytes: u64) -> bool {
+    free_bytes < total_bytes / 10 && free_bytes.saturating_sub(RESERVE_BYTES) / SPACE_PARTS <= copy_bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_nearly_full_drive_keeps_only_a_negligible_copy() {
+        let low = |free_gib: u64, copy_mib: u64| is_low(free_gib << 30, 1000 << 30, copy_mib << 20);
+        assert_eq!([low(100, 25_000), low(99, 25_000), low(41, 1000), low(41, 1024), low(1, 0)], [false, true, false, true, true]);
+    }
+}

@@ -1,0 +1,121 @@
+//! Compares the metadata copies on a drive with the running groups. A copy is *ahead* of a group that has lost entries which the copy has.
+//!
+//! Always holds: a copy is read before its groups are asked, and they answer after a linearizable read. So lag, and a commit index that a
+//! crash took back, never make it ahead. The leaders' signatures decide, so it stays ahead after its group has overtaken it.
+
+use super::COPY_AHEAD;
+use crate::name::FileName;
+use crate::{Backup, BackupClient, BackupId, Error, GroupFile, Store, envelope};
+use consensus::export::{Export, ExportBranch, ExportPage};
+use protocol::{ClusterId, GroupId, ROOT};
+use runtime::disk::Disk;
+use runtime::note::Reading;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+const KEPT: &str = "its metadata copy has changes that the store has lost, so it is kept: run `keepstone recover`";
+
+/// How far each group had come in some copies.
+#[derive(Default)]
+pub(super) struct CopiedBranches {
+    /// The copies that were read without a failure.
+    pub ids: BTreeSet<u64>,
+    by_group: BTreeMap<GroupId, Vec<ExportBranch>>,
+}
+
+impl BackupClient {
+    /// Fails if the drive has a copy other than `except` that is ahead, or if a group does not answer.
+    pub(super) async fn check_not_ahead(&self, disk: &Arc<dyn Disk>, cluster: ClusterId, except: Option<BackupId>) -> Result<(), Error> {
+        let store = Store::of_drive(disk.clone());
+        let mut ids = complete_copies(&store, cluster).await?;
+        ids.retain(|id| Some(BackupId(*id)) != except);
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let copied = self.read_branches(&store, cluster, &ids).await;
+        if is_marked(disk).await || !self.fetch_groups_behind(&copied).await?.is_empty() {
+            return Err(Error::Refused(KEPT.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// What cannot be read proves nothing. Otherwise a damaged copy would never be replaced.
+    pub(super) async fn read_branches(&self, store: &Store, cluster: ClusterId, ids: &BTreeSet<u64>) -> CopiedBranches {
+        let mut copied = CopiedBranches::default();
+        for &id in ids {
+            let name = FileName { id: BackupId(id), cluster, segment: None };
+            let Ok(copy) = Backup::read(store, self.keys.clone(), name).await else { continue };
+            copied.ids.insert(id);
+            for file in &copy.manifest.groups {
+                let mut branch = ExportBranch::new(file.head.clone());
+                if read_leaders(&copy, file, &mut branch).await.is_err() {
+                    copied.ids.remove(&id);
+                }
+                copied.by_group.entry(file.group).or_default().push(branch);
+            }
+        }
+        copied
+    }
+
+    /// The groups that `copied` is ahead of. A group that does not answer is an error, unless another one is behind.
+    pub(super) async fn fetch_groups_behind(&self, copied: &CopiedBranches) -> Result<Vec<GroupId>, Error> {
+        let mut behind = Vec::new();
+        let mut failure = None;
+        // A child that the store has forgotten cannot be asked. Its parent has then lost the split, or was recovered.
+        let partitions = self.fetch_holds().await?;
+        for (&group, saved) in &copied.by_group {
+            let fetched = match partitions.get(&group) {
+                None if group != ROOT => continue,
+                Some(Err(silence)) => Err(Error::Refused(silence.to_string())),
+                _ => self.fetch_branch(group).await,
+            };
+            match fetched {
+                Ok(live) => behind.extend(saved.iter().any(|saved| live.has_lost(saved)).then_some(group)),
+                Err(error) => failure = Some(error),
+            }
+        }
+        match failure {
+            Some(error) if behind.is_empty() => Err(error),
+            _ => Ok(behind),
+        }
+    }
+
+    async fn fetch_branch(&self, group: GroupId) -> Result<ExportBranch, Error> {
+        let voters = self.groups.known(group).map_or(1, |members| members.voters.len());
+        let mut why = String::new();
+        // Backwards, so that the leader is asked first: a follower may be down.
+        for attempt in (0..voters).rev() {
+            let fetching = async { Export::open(&self.rpc, &self.groups, group, attempt).await?.into_branch().await };
+            match fetching.await {
+                Ok(branch) => return Ok(branch),
+                Err(error) => why = error,
+            }
+        }
+        Err(Error::of_group(group, why))
+    }
+}
+
+/// The ids of the copies that have a manifest.
+pub(super) async fn complete_copies(store: &Store, cluster: ClusterId) -> Result<BTreeSet<u64>, Error> {
+    Ok(store.numbers(cluster).await?.into_iter().filter_map(|(id, is_complete)| is_complete.then_some(id)).collect())
+}
+
+pub(super) async fn is_marked(disk: &Arc<dyn Disk>) -> bool {
+    COPY_AHEAD.read(disk).await == Reading::Present(())
+}
+
+/// The leaders are among the sessions, which end the file. So this usually reads one segment.
+async fn read_leaders(copy: &Backup, file: &GroupFile, branch: &mut ExportBranch) -> Result<(), Error> {
+    for segment in (0..file.segments).rev() {
+        let name = FileName { id: copy.manifest.id, cluster: copy.manifest.cluster, segment: Some((file.group, file.attempt, segment)) };
+        let mut rest = envelope::open(&copy.keys, name, &copy.store.read(name).await?)?;
+        let mut is_done = false;
+        while let Some(page) = ExportPage::split_from(&mut rest) {
+            is_done |= page.table == 0 || branch.learn(&page);
+        }
+        if is_done {
+            break;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,166 @@
+//! One round over the metadata copies of a cluster, and the root leader's schedule of rounds.
+//!
+//! Always holds: a round keeps no record. It starts from what the nodes report, so any node or command can run the next one.
+
+use super::choice::{Candidate, take_best};
+use super::keeper::CopyKeeper;
+use super::messages::{Work, order};
+use super::{CopySetting, DRIVES_MAX, DriveCopy, EVERY_S_MAX, EVERY_S_MIN, TIME_PARTS, aged, is_low};
+use crate::{BackupClient, Error, REPLY_TIMEOUT};
+use node_local::report::{self, NodeSurvey, ReportAnswer};
+use placement::{LiveMap, feature};
+use protocol::{DriveId, NodeId};
+use runtime::time::{now, since, sleep};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A round ends after so many drives have failed.
+const FAILURES_MAX: usize = 3;
+/// How often the node checks whether it leads, and a round is due.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+const PAUSE_MIN: Duration = Duration::from_secs(EVERY_S_MIN);
+const NO_DRIVE: &str = "no data drive is open and has room: free some space, or back up elsewhere with `keepstone backup create`";
+
+struct Round<'a> {
+    client: &'a BackupClient,
+    report: &'a mut (dyn FnMut(&str) + Send),
+    /// Copies are renewed even if they are not due.
+    is_forced: bool,
+    /// The time that keepers have spent on copying.
+    spent: Duration,
+}
+
+impl CopyKeeper {
+    /// Never ends.
+    pub async fn lead_rounds(self: Arc<Self>, leads_root: impl Fn() -> bool) {
+        let mut next = now() + PAUSE_MIN;
+        loop {
+            sleep(POLL_INTERVAL).await;
+            if !leads_root() || self.client.placement.level() < feature::METADATA_COPY {
+                self.note_failure(None);
+            } else if now() >= next {
+                let mut report = |line: &str| tracing::debug!("{line}");
+                let mut round = Round { client: &self.client, report: &mut report, is_forced: false, spent: Duration::ZERO };
+                let outcome = round.run().await;
+                let due_s = outcome.iter().flatten().map(|copy| copy.every_s.saturating_sub(copy.age_s)).min().unwrap_or(0);
+                next = now() + Duration::from_secs(due_s.min(EVERY_S_MAX)).max(PAUSE_MIN).max(round.spent * (TIME_PARTS - 1));
+                self.note_failure(outcome.err().map(|error| error.to_string()));
+            }
+        }
+    }
+}
+
+impl BackupClient {
+    /// Renews the copies now, and returns them. While they are turned off, it deletes them instead, and returns none.
+    pub async fn copy_metadata(&self, report: &mut (dyn FnMut(&str) + Send)) -> Result<Vec<DriveCopy>, Error> {
+        self.placement.require_level_of(feature::METADATA_COPY, now() + REPLY_TIMEOUT).await?;
+        Round { client: self, report, is_forced: true, spent: Duration::ZERO }.run().await
+    }
+
+    /// Turns copies on or off, from the next round on.
+    pub async fn set_metadata_copy(&self, is_on: bool) -> Result<(), placement::Error> {
+        self.placement.require_level_of(feature::METADATA_COPY, now() + REPLY_TIMEOUT).await?;
+        let setting = self.placement.edit(now() + REPLY_TIMEOUT, |directory, edit| {
+            edit.put_unless_default(directory, CopySetting::NAME, &CopySetting { is_off: !is_on });
+            Ok(())
+        });
+        setting.await
+    }
+}
+
+impl Round<'_> {
+    async fn run(&mut self) -> Result<Vec<DriveCopy>, Error> {
+        let BackupClient { rpc, placement, .. } = self.client;
+        let (is_off, map) = (
+            CopySetting::of(&*placement.directory_now(now() + REPLY_TIMEOUT).await?).is_off,
+            placement.seeded_map(now() + REPLY_TIMEOUT).await?,
+        );
+        let nodes = Vec::from_iter(map.members().map(|node| node.id));
+        let survey = report::survey(rpc, &nodes, now() + REPLY_TIMEOUT).await;
+        let mut surplus = folders(&survey);
+        if is_off {
+            return self.delete(surplus).await.map(|()| Vec::new());
+        }
+        self.client.fetch_confirmed_holds().await?;
+        let voters =
+            placement.groups(now() + REPLY_TIMEOUT).await?.into_iter().flat_map(|group| group.voters).map(|voter| voter.drive).collect();
+        let mut candidates = candidates(&map, &survey, &voters);
+        let (mut chosen, mut copies, mut failures) = (Vec::new(), Vec::new(), Vec::new());
+        let (clock_ms, begun) = (self.client.fetch_clock_ms().await?, now());
+        while chosen.len() < DRIVES_MAX
+            && failures.len() < FAILURES_MAX
+            && let Some(best) = take_best(&mut candidates, &chosen)
+        {
+            let (place, name) = ((best.node, best.drive), map.drives[&best.drive].to_string());
+            match self.renew(place, &name, surplus.get(&place).cloned().flatten(), clock_ms + since(begun).as_millis() as u64).await {
+                Ok(copy) => {
+                    surplus.remove(&place);
+                    copies.push(copy);
+                    chosen.push(best);
+                }
+                Err(why) => {
+                    (self.report)(&format!("that has failed: {why}"));
+                    failures.push(format!("{name}: {why}"));
+                }
+            }
+        }
+        if chosen.is_empty() || (chosen.len() < DRIVES_MAX && !failures.is_empty()) {
+            return Err(Error::Refused(failures.into_iter().next().unwrap_or_else(|| NO_DRIVE.to_owned())));
+        }
+        self.delete(surplus).await.map(|()| copies)
+    }
+
+    async fn renew(&mut self, (node, drive): Place, name: &str, known: Option<DriveCopy>, clock_ms: u64) -> Result<DriveCopy, String> {
+        // Half, so that all copies come to be renewed in the same round.
+        if let Some(recent) = known.map(|copy| aged(&copy, clock_ms)).filter(|copy| !self.is_forced && copy.age_s < copy.every_s / 2) {
+            return Ok(recent);
+        }
+        (self.report)(&format!("copying the metadata to {name}"));
+        let (rpc, begun) = (&self.client.rpc, now());
+        let outcome = order(rpc, node, drive, Work::Renew { clock_ms }).await;
+        self.spent += since(begun);
+        outcome?;
+        let reported = folders(&report::survey(rpc, &[node], now() + REPLY_TIMEOUT).await).remove(&(node, drive)).flatten();
+        Ok(aged(&reported.ok_or("its node does not report the new copy")?, clock_ms))
+    }
+
+    async fn delete(&mut self, folders: Folders) -> Result<(), Error> {
+        let mut outcome = Ok(());
+        for (node, drive) in folders.into_keys() {
+            (self.report)(&format!("deleting the copy on drive {drive} of node {node}"));
+            let deleted = order(&self.client.rpc, node, drive, Work::Delete).await;
+            outcome = outcome.and(deleted.map_err(|why| Error::Refused(format!("the copy on drive {drive} is not deleted yet: {why}"))));
+        }
+        outcome
+    }
+}
+
+type Place = (NodeId, DriveId);
+/// The drives with files of a copy, each with that copy if it is usable.
+type Folders = BTreeMap<Place, Option<DriveCopy>>;
+
+fn folders(survey: &NodeSurvey) -> Folders {
+    let mut all = Folders::new();
+    for (node, facts) in &survey.facts {
+        all.extend(facts.metadata_copies.iter().flatten().map(|(drive, copy)| ((*node, DriveId(*drive)), copy.clone())));
+    }
+    all
+}
+
+fn candidates(map: &LiveMap, survey: &NodeSurvey, voters: &BTreeSet<DriveId>) -> Vec<Candidate> {
+    let (folders, mut all) = (folders(survey), Vec::new());
+    for (&node, answer) in &survey.answers {
+        let ReportAnswer::Said(report, _) = answer else { continue };
+        for one in
+            report.drives.iter().filter(|one| one.closed.is_none() && !one.is_failing() && !is_low(one.free_bytes, one.total_bytes, 0))
+        {
+            let (drive, zone) = (DriveId(one.drive), map.nodes[&node].zone.clone());
+            if map.drives.get(&drive).is_some_and(|row| row.takes_shards() && !row.lost) {
+                let (has_voters, has_copy) = (voters.contains(&drive), matches!(folders.get(&(node, drive)), Some(Some(_))));
+                all.push(Candidate { drive, node, zone, device: one.device, has_voters, has_copy, free_bytes: one.free_bytes });
+            }
+        }
+    }
+    all
+}

@@ -1,0 +1,106 @@
+//! Finds the metadata copy to restore from, on stopped drives or through running nodes. It needs no group.
+//!
+//! Always holds: copies rank by the root group's history, because clocks may have been wrong. Each that is passed over is reported.
+//! Groups may come from different copies, as they may from a backup and from replicas. The result then has the date of the oldest.
+
+use super::messages::{CopyRequest, Manifests, call};
+use crate::name::FileName;
+use crate::{Backup, Error, Store};
+use futures::StreamExt;
+use gateway::secret_keys::SecretKeys;
+use protocol::{ClusterId, GroupId, NodeId};
+use runtime::rpc::{Rpc, Secret};
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+/// Nodes that are asked at a time.
+const ASKED_AT_ONCE: usize = 256;
+
+impl Backup {
+    /// The newest copy in `stores`, which it reads through. A group that cannot be read there comes from the next copy. If each copy is
+    /// still left with [unreadable groups](Self::unreadable_groups), it is the one with the fewest. `report` hears of all damage, in lines
+    /// that begin with `WARNING: `.
+    pub async fn newest_copy(stores: &[Store], store_secret: &[u8], report: &mut (dyn FnMut(&str) + Send)) -> Option<Backup> {
+        newest(stores, &|cluster| SecretKeys::new(&Secret(store_secret.into()), cluster), report).await
+    }
+
+    /// The same for the drives of all nodes that `rpc` knows.
+    #[doc(hidden)]
+    pub async fn fetch_newest_copy(rpc: &Rpc, keys: &SecretKeys, report: &mut (dyn FnMut(&str) + Send)) -> Option<Backup> {
+        let ask = |node: NodeId| async move { (node, call::<Manifests>(rpc, node, &CopyRequest::List).await) };
+        let answers: Vec<_> = futures::stream::iter(rpc.known_peers()).map(ask).buffered(ASKED_AT_ONCE).collect().await;
+        let mut stores = Vec::new();
+        for (node, answer) in answers {
+            match answer {
+                Ok(drives) => stores.extend(drives.into_iter().map(|(drive, names)| Store::on_node(rpc.clone(), node, drive, names))),
+                Err(why) => report(&format!("WARNING: node {node} does not say whether it has a metadata copy: {why}")),
+            }
+        }
+        newest(&stores, &|_| keys.clone(), report).await
+    }
+
+    /// The groups that the search for this copy could read on no drive.
+    #[doc(hidden)]
+    pub fn unreadable_groups(&self) -> Vec<GroupId> {
+        self.damaged.iter().filter(|(_, other)| other.is_none()).map(|(group, _)| *group).collect()
+    }
+
+    /// Reads each group through, and takes it from the first of `older` that has it intact if that fails.
+    async fn mended(&self, older: &[Backup], report: &mut (dyn FnMut(&str) + Send)) -> Backup {
+        let mut mended = self.clone();
+        for at in 0..self.manifest.groups.len() {
+            let group = self.manifest.groups[at].group;
+            let Err(error) = self.verify_group(group).await else { continue };
+            report(&format!("WARNING: the metadata copy in {} has lost group {group}: {error}", self.store.label()));
+            let mut stand_in = None;
+            for other in older {
+                let (own, its) = (&self.manifest.map.head, &other.manifest.map.head);
+                if (own.cluster, own.mark) == (its.cluster, its.mark)
+                    && self.ranges.agree_on(&other.ranges, group)
+                    && let Some(file) = other.file(group)
+                    && other.verify_group(group).await.is_ok()
+                {
+                    report(&format!("taking group {group} from the copy in {}", other.store.label()));
+                    let manifest = Arc::make_mut(&mut mended.manifest);
+                    (manifest.groups[at], manifest.started_ms) = (file.clone(), manifest.started_ms.min(other.manifest.started_ms));
+                    stand_in = Some(other.clone());
+                    break;
+                }
+            }
+            Arc::make_mut(&mut mended.damaged).insert(group, stand_in);
+        }
+        mended
+    }
+}
+
+async fn newest(
+    stores: &[Store],
+    keys: &(dyn Fn(ClusterId) -> SecretKeys + Sync),
+    report: &mut (dyn FnMut(&str) + Send),
+) -> Option<Backup> {
+    let skipped = |store: &Store, error: Error| format!("WARNING: skipping a metadata copy in {}: {error}", store.label());
+    let mut found = Vec::new();
+    for store in stores {
+        for (id, cluster) in store.backups().await.map_err(|error| report(&skipped(store, error))).unwrap_or_default() {
+            match Backup::read(store, keys(cluster), FileName { id, cluster, segment: None }).await {
+                Ok(copy) => found.push(copy),
+                Err(error) => report(&skipped(store, error)),
+            }
+        }
+    }
+    found.sort_by_key(|copy| {
+        let root = copy.manifest.groups.last().map(|file| (file.head.members.recovery_number(), file.head.term, file.head.applied));
+        Reverse((root, copy.manifest.started_ms))
+    });
+    let mut incomplete = Vec::new();
+    for (at, copy) in found.iter().enumerate() {
+        report(&format!("reading the metadata copy of {} in {}", remote::format_time(copy.manifest.started_ms), copy.store.label()));
+        let mended = copy.mended(&found[at + 1..], report).await;
+        if mended.unreadable_groups().is_empty() {
+            return Some(mended);
+        }
+        incomplete.push(mended);
+    }
+    let best = incomplete.into_iter().min_by_key(|copy| copy.unreadable_groups().len());
+    best.inspect(|_| report("WARNING: all metadata copies are damaged: using what is left"))
+}

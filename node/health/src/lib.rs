@@ -1,0 +1,11 @@
+#![doc = include_str!("../README.md")]
+
+pub mod check;
+pub mod diverged;
+pub mod mirror;
+pub mod missed_restores;
+pub mod overview;
+pub mod partition_list;
+pub mod survival;
+pub mod tolerance;
+pub mod usage;

@@ -1,0 +1,77 @@
+//! What an overview says about the metadata copy on the data drives. A store without one is well.
+
+use super::judging::Finding;
+use super::{Overview, Root};
+use node_backup::DriveCopy;
+use node_local::plural::count;
+use node_local::units::{lasting, size};
+use placement::feature;
+use protocol::{DriveId, NodeId};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A copy may be late by its interval and this much. Nodes that have just started get as long.
+const LATE_S_MAX: u64 = 600;
+
+impl Overview {
+    /// The usable metadata copies on the nodes that answered, the newest first. It needs no metadata group.
+    pub fn metadata_copies(&self) -> Vec<&DriveCopy> {
+        let folders = self.facts.values().flat_map(|facts| facts.metadata_copies.iter().flatten());
+        let mut copies = Vec::from_iter(folders.filter_map(|(_, copy)| copy.as_ref()));
+        copies.sort_by_key(|copy| Reverse(copy.current_ms));
+        copies
+    }
+
+    pub(super) fn copies_ahead(&self, root: &Root) -> Vec<Finding> {
+        let finding = |(drive, node): (DriveId, NodeId)| {
+            let text = format!(
+                "the metadata was set back: its copy on drive {drive} of node {node} has changes that the store has lost. The copy is kept: \
+                 run `keepstone recover` to export it, restore from it, or accept the loss"
+            );
+            Finding::failed(drive, text)
+        };
+        root.drives_ahead().into_iter().map(finding).collect()
+    }
+
+    pub(super) fn uncompared_copies(&self, root: &Root) -> Vec<Finding> {
+        let ahead = root.drives_ahead();
+        let uncleared = self.facts.values().flat_map(|facts| facts.uncleared_copies.iter().flatten());
+        let text = |drive| format!("the metadata copy on drive {drive} is not yet compared with the store, and may be newer: ask again");
+        // No comparison ends while a partition is silent, which another check reports.
+        let waiting = uncleared.filter(|drive| !ahead.contains_key(drive) && self.silent.is_empty());
+        waiting.map(|drive| Finding::unknown(*drive, text(*drive))).collect()
+    }
+
+    pub(super) fn overdue_copy(&self, root: &Root) -> Vec<Finding> {
+        let is_due = root.wants_copy() && self.reports().any(|(_, report, _)| report.running_s > LATE_S_MAX);
+        let is_met = self.metadata_copies().iter().any(|copy| copy.age_s <= 2 * copy.every_s + LATE_S_MAX);
+        let text = "the data drives have no recent copy of the metadata: run `keepstone backup copy`, or take a backup";
+        Finding::of_cluster((is_due && !is_met).then_some(text))
+    }
+
+    pub(super) fn copy_line(&self) -> Option<String> {
+        let (copies, root) = (self.metadata_copies(), self.root.as_ref().ok());
+        let mut parts = Vec::from_iter(root.filter(|root| root.is_copy_off).map(|_| "turned off".to_owned()));
+        if let Some(newest) = copies.first() {
+            let (age, drives) = (lasting(Duration::from_secs(newest.age_s)), count(copies.len() as u64, "drive"));
+            parts.push(format!("{age} old, {}, on {drives}", size(newest.bytes)));
+        } else if root.is_some_and(Root::wants_copy) {
+            parts.push("none yet".to_owned());
+        }
+        let failure = self.facts.values().find_map(|facts| facts.copy_failures.as_ref()?.first());
+        parts.extend(failure.map(|why| format!("the last attempt failed: {why}")));
+        (!parts.is_empty()).then(|| format!("metadata copy: {}", parts.join("; ")))
+    }
+}
+
+impl Root {
+    /// The drives whose copies are ahead and wait for a confirmation, with their nodes.
+    fn drives_ahead(&self) -> BTreeMap<DriveId, NodeId> {
+        self.diverged.iter().filter(|row| row.is_copy() && !row.is_confirmed).map(|row| (row.place.drive, row.place.node)).collect()
+    }
+
+    fn wants_copy(&self) -> bool {
+        !self.is_copy_off && self.standing.level >= feature::METADATA_COPY
+    }
+}

@@ -1,0 +1,156 @@
+//! The checks of single drives.
+
+use super::Overview;
+use super::judging::Finding;
+use node_local::drives::ClosedReason;
+use node_local::plural::count;
+use node_local::report::{DriveReport, ReportAnswer};
+use node_local::units::size;
+use protocol::DriveId;
+use protocol::limits::takes_slots;
+use std::collections::BTreeSet;
+
+impl Overview {
+    /// Without the root group, the map may list drives that were replaced since.
+    pub(super) fn unreported_drives(&self) -> Vec<Finding> {
+        let Ok(root) = &self.root else { return Vec::new() };
+        let is_away = |id: &DriveId| root.declared_lost.contains(id) || root.health.closed_drives.iter().any(|(closed, _)| closed == id);
+        let mut missing = Vec::new();
+        for node in &self.map.nodes {
+            if let Some(ReportAnswer::Said(report, _)) = self.nodes.get(&node.id) {
+                missing.extend(node.drives.iter().map(|drive| drive.id).filter(|id| report.drives.iter().all(|one| one.drive != id.0)));
+            }
+        }
+        let advice = "run the command again, then check the node's list of drives";
+        let finding = |id: DriveId| Finding::unknown(id, format!("{} is missing from its node's report: {advice}", self.name(id)));
+        missing.into_iter().filter(|id| !is_away(id)).map(finding).collect()
+    }
+
+    /// Those of a node that is away are left to that node's line.
+    pub(super) fn offline_drives(&self) -> Vec<Finding> {
+        let away = self.away();
+        let closed = self.closed().into_iter().filter(|(drive, _)| self.map.drive(*drive).is_none_or(|(node, _)| !away.contains(&node.id)));
+        closed.map(|(drive, why)| Finding::failed(drive, self.away_drive(drive, &why))).collect()
+    }
+
+    /// Closed drives with their reasons. Those declared lost are left out if the root group answers.
+    pub fn closed(&self) -> Vec<(DriveId, String)> {
+        let drives = self.reports().flat_map(|(_, report, _)| &report.drives);
+        let reported = drives.filter_map(|drive| Some((DriveId(drive.drive), drive.closed.clone()?)));
+        let Ok(root) = &self.root else { return reported.collect() };
+        // The leader knows only what heartbeats have told it since its election.
+        let known: BTreeSet<&DriveId> = root.health.closed_drives.iter().map(|(drive, _)| drive).chain(&root.declared_lost).collect();
+        let news = reported.filter(|(drive, _)| !known.contains(drive) && self.map.drive(*drive).is_some());
+        root.health.closed_drives.iter().cloned().chain(news).collect()
+    }
+
+    fn away_drive(&self, drive: DriveId, why: &str) -> String {
+        let name = self.name(drive);
+        let reason = ClosedReason::decode(why);
+        if reason == Some(ClosedReason::Hangs) {
+            return format!(
+                "{name} hangs, so it counts as away until it answers: check its disk and the kernel's log. If the disk is dead, restart the machine with a new one and run {}",
+                self.replace_command(drive)
+            );
+        }
+        // Some reasons end with their own advice for an intact disk.
+        let intact =
+            if reason == Some(ClosedReason::NeedsRestart) { "" } else { " If the disk is intact, fix the cause and restart its node." };
+        format!("{name} is offline: {why}.{intact} If the disk is dead, swap it and run {}", self.replace_command(drive))
+    }
+
+    /// With the drive's folder, if a shell takes that as it is.
+    fn replace_command(&self, drive: DriveId) -> String {
+        let is_plain = |path: &&str| path.contains('/') && path.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter));
+        let folder = self.reported(drive).map(|(_, report)| report.label.as_str()).filter(is_plain).unwrap_or("FOLDER");
+        format!("`keepstone drive replace {folder} --drive {drive}` on its machine")
+    }
+
+    pub(super) fn failing(&self, drive: &DriveReport) -> Option<Finding> {
+        drive.is_failing().then(|| {
+            let what = match &drive.write_error {
+                Some(why) => format!("failed a test write ({why})"),
+                None => format!("has not answered for {}", count(drive.stalled_s, "second")),
+            };
+            let name = self.name(DriveId(drive.drive));
+            Finding::failed(drive, format!("{name} {what}, so writes that need it may fail: check its disk and the kernel's log"))
+        })
+    }
+
+    pub(super) fn missing_secret_copy(&self, drive: &DriveReport) -> Option<Finding> {
+        let why = self.facts.values().find_map(|facts| facts.missing_secret_copies.as_ref()?.get(&drive.drive))?;
+        let name = self.name(DriveId(drive.drive));
+        let effect = "so encrypted objects may be lost with the other disks";
+        Some(match why {
+            Some(why) => Finding::failed(drive, format!("{name} has no copy of the store secret, {effect}: {why}")),
+            None => Finding::unknown(drive, format!("{name} was not checked for its copy of the store secret yet: ask again")),
+        })
+    }
+
+    pub(super) fn scrubbing(&self, drive: &DriveReport) -> Option<Finding> {
+        let scrub = drive.scrub.as_ref().filter(|scrub| scrub.after_damage)?;
+        let (id, percent) = (DriveId(drive.drive), scrub.read_bytes.saturating_mul(100) / scrub.total_bytes.max(1));
+        let obstacle = scrub.obstacle.as_ref().map(|why| format!(", held up by: {why}")).unwrap_or_default();
+        let text = format!(
+            "{} had damage, so all of it is being scrubbed ({percent} %{obstacle}); until then volumes may survive fewer losses than shown here. Follow it with `keepstone scrub --drive {id}`",
+            self.name(id)
+        );
+        Some(Finding::failed(drive, text))
+    }
+
+    pub(super) fn unread(&self, drive: &DriveReport) -> Option<Finding> {
+        if drive.unread == 0 {
+            return None;
+        }
+        let (name, slots) = (self.name(DriveId(drive.drive)), count(drive.unread, "slot"));
+        Some(match &drive.unopenable_because {
+            Some(why) => Finding::failed(drive, format!("{name} serves no shards from {slots}: {why}. Fix the cause and restart its node")),
+            None => Finding::unknown(
+                drive,
+                format!("{name} has {slots} still to be checked after its node's start: wait before you stop another node"),
+            ),
+        })
+    }
+
+    pub(super) fn damaged(&self, drive: &DriveReport) -> Option<Finding> {
+        (drive.damage > 0).then(|| {
+            let (name, parts) = (self.name(DriveId(drive.drive)), count(drive.damage, "damaged part"));
+            let effect = "until then volumes may survive fewer losses than shown here";
+            Finding::failed(drive, format!("{name} has {parts}, which will be rebuilt from the other drives; {effect}"))
+        })
+    }
+
+    pub(super) fn full(&self, drive: &DriveReport) -> Option<Finding> {
+        is_full(drive).then(|| {
+            let (name, free) = (self.name(DriveId(drive.drive)), size(drive.free_bytes));
+            let advice = "delete objects, or free space on its disk";
+            Finding::failed(drive, format!("{name} is full ({free} free) and takes no new volumes: {advice}"))
+        })
+    }
+
+    pub(super) fn sizeless(&self, drive: &DriveReport) -> Option<Finding> {
+        let name = (drive.total_bytes == 0).then(|| self.name(DriveId(drive.drive)))?;
+        Some(Finding::unknown(drive, format!("{name} does not tell its free space, so it may fill up unnoticed")))
+    }
+
+    pub(super) fn open_drives(&self) -> impl Iterator<Item = &DriveReport> {
+        self.reports().flat_map(|(_, report, _)| &report.drives).filter(|drive| drive.closed.is_none())
+    }
+
+    /// `drive 20 (/disks/1 on node 2 at b1.example.com:7100, zone b)`. The only node of a cluster needs no name.
+    pub(super) fn name(&self, drive: DriveId) -> String {
+        let reported = self.reported(drive).map(|(node, report)| (node, &report.label));
+        let mapped = self.map.drive(drive).map(|(node, known)| (node.id, &known.label));
+        let Some((node, folder)) = reported.filter(|(_, label)| !label.is_empty()).or(mapped) else { return format!("drive {drive}") };
+        match self.addresses.get(&node).zip(self.map.node(node)) {
+            Some((_, known)) if self.map.nodes.len() == 1 => format!("drive {drive} ({folder}, zone {})", known.zone),
+            Some((address, known)) => format!("drive {drive} ({folder} on node {node} at {address}, zone {})", known.zone),
+            None => format!("drive {drive} ({folder} on node {node})"),
+        }
+    }
+}
+
+/// Whether a drive that is open takes no new slots for want of space.
+pub(super) fn is_full(drive: &DriveReport) -> bool {
+    drive.closed.is_none() && drive.total_bytes > 0 && !takes_slots(drive.free_bytes, drive.total_bytes)
+}

@@ -1,0 +1,232 @@
+//! Fetches the facts of an overview from the nodes, the root group and the partitions. It judges nothing.
+
+use super::spares::{self, Spares};
+use super::{Availability, ClusterView, Overview, PendingGarbage, Root, classes, growth, reach, stopping};
+use crate::missed_restores::MissedRestore;
+use crate::partition_list::unlisted_owners;
+use futures::future::try_join_all;
+use gateway::oidc::{SessionNames, SignOn};
+use node_backup::{BackupList, BackupSummary};
+use node_local::report::{self, NodeSurvey, ReportAnswer};
+use placement::level::LEVEL;
+use placement::{Error, feature};
+use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId};
+use runtime::time::{Instant, now};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The longest wait for the partitions. It leaves time for an election.
+const DELETED_WAIT: Duration = Duration::from_secs(3);
+/// The most entries read from a partition's garbage queue. A longer queue is reported as "or more".
+const DELETED_MAX: u32 = 256;
+/// With more nodes than this, some node is often away. Those that the root leader suspects then get only a short wait.
+const FEW_NODES_MAX: usize = 64;
+const SUSPECT_WAIT: Duration = Duration::from_millis(500);
+/// Drives that the root leader is asked about at a time.
+const DRIVES_AT_ONCE: usize = 256;
+
+impl ClusterView {
+    /// Builds an overview from the layouts of all volumes. It may overrun `deadline` by a few seconds.
+    #[runtime::boxed]
+    pub async fn overview(&self, deadline: Instant) -> Overview {
+        self.look(None, deadline).await
+    }
+
+    /// The same overview without fetching the volumes: the root leader counts them. [`Overview::ok_to_stop`] can then judge only the
+    /// nodes `stopping`, and refuses others.
+    #[runtime::boxed]
+    pub async fn brief_overview(&self, stopping: &[NodeId], deadline: Instant) -> Overview {
+        self.look(Some(stopping), deadline).await
+    }
+
+    async fn look(&self, stopping: Option<&[NodeId]>, deadline: Instant) -> Overview {
+        let mut survey = self.ask_nodes(deadline).await;
+        self.await_comparisons(&mut survey, deadline).await;
+        let (mut map, root) = match self.root(&mut survey, stopping, deadline).await {
+            Ok((map, root)) => (map, Ok(root)),
+            Err(error) => (self.last_map(), Err(error.to_string())),
+        };
+        map.nodes.iter_mut().for_each(|node| node.drives.retain(|drive| drive.state == DriveState::In));
+        // Only the root group knows where the partitions are. They get their own time limit, even if it used up the deadline.
+        let ((deleted, silent), losses) = match &root {
+            Ok(root) => futures::join!(self.deleted(now() + DELETED_WAIT), self.losses(root.standing.level, now() + DELETED_WAIT)),
+            Err(_) => ((None, Vec::new()), None),
+        };
+        let links = if root.is_ok() { self.links(now() + DELETED_WAIT).await } else { None };
+        let mut overview = Overview {
+            addresses: self.addresses(&map),
+            map,
+            nodes: survey.answers,
+            addenda: survey.addenda,
+            facts: survey.facts,
+            unreported: survey.unreported,
+            root,
+            deleted,
+            objects: None,
+            undecodable: self.placement.last_directory().iter().flat_map(|directory| directory.undecodable_tables()).collect(),
+            links,
+            losses,
+            added_troubles: Vec::new(),
+            silent,
+            not_in_force: BTreeMap::new(),
+        };
+        let said: Vec<(NodeId, Vec<String>)> = overview.reports().map(|(node, report, _)| (node, report.not_in_force.clone())).collect();
+        said.into_iter().for_each(|(node, said)| overview.add_not_in_force(node, said));
+        overview
+    }
+
+    /// A warning if some volumes or groups survive no further loss. They are counted as for an overview.
+    pub async fn spare_warning(self, deadline: Instant) -> Result<Option<String>, Error> {
+        let mut survey = self.ask_nodes(deadline).await;
+        let (_, root) = self.root(&mut survey, Some(&[]), deadline).await?;
+        match spares::warning(&root.volumes, &root.groups, root.uncounted) {
+            None if root.uncounted => Err(Error::Unavailable("the volumes could not all be counted in time".into())),
+            warning => Ok(warning),
+        }
+    }
+
+    fn last_map(&self) -> ClusterMap {
+        self.placement.known_map().map_or_else(|| self.map.clone(), |live| self.in_service(&live))
+    }
+
+    /// A founder may have its address only in the cluster file.
+    fn in_service(&self, live: &placement::LiveMap) -> ClusterMap {
+        let mut map = live.in_service();
+        for node in map.nodes.iter_mut().filter(|node| live.nodes[&node.id].address.is_none()) {
+            node.address = self.map.node(node.id).map_or(node.address, |known| known.address);
+        }
+        map
+    }
+
+    async fn ask_nodes(&self, deadline: Instant) -> NodeSurvey {
+        let all: Vec<NodeId> = self.last_map().nodes.iter().map(|node| node.id).collect();
+        let brief_deadline = || deadline.min(now() + SUSPECT_WAIT);
+        let health = if all.len() > runtime::shrinkable("many-nodes", FEW_NODES_MAX, 1) {
+            self.placement.health(brief_deadline()).await.ok()
+        } else {
+            None
+        };
+        let (suspects, others): (Vec<NodeId>, Vec<NodeId>) =
+            all.into_iter().partition(|node| health.as_ref().is_some_and(|health| health.suspected_nodes.contains(node)));
+        let (suspects, mut survey) =
+            futures::join!(report::survey(&self.rpc, &suspects, brief_deadline()), report::survey(&self.rpc, &others, deadline));
+        survey.update(suspects);
+        survey
+    }
+
+    async fn root(&self, survey: &mut NodeSurvey, stopping: Option<&[NodeId]>, deadline: Instant) -> Result<(ClusterMap, Root), Error> {
+        let mut health = self.placement.health(deadline).await?;
+        let live = self.placement.live_map_now(deadline).await?;
+        let mut map = self.in_service(&live);
+        survey.answers.retain(|node, _| map.node(*node).is_some());
+        let joined: Vec<NodeId> = live.members().map(|node| node.id).filter(|node| !survey.answers.contains_key(node)).collect();
+        survey.update(report::survey(&self.rpc, &joined, deadline).await);
+        let NodeSurvey { answers: nodes, addenda, facts, .. } = survey;
+        // The level tells whether a leader that refuses a question can be an older release.
+        let standing = self.placement.standing(deadline).await?;
+        let mut reach = self.placement.reachability(deadline).await?;
+        reach::discount_one_way_nodes(&mut reach, nodes);
+        let lost = self.placement.lost_drives(deadline).await?;
+        let growth = growth::Growth::new(&live);
+        let present = Availability::new(&map, nodes, &health, &lost);
+        let mut layout = present.layout(&map, live.head.class.scheme, nodes, &lost).writing_to(&live);
+        layout.single_copy = !facts.is_empty() && facts.values().all(|facts| facts.allows_single_copy == Some(true));
+        let is_silent = |node: NodeId| !matches!(nodes.get(&node), Some(ReportAnswer::Said(..)));
+        let is_given_up = |node: &protocol::Node| {
+            is_silent(node.id) && !node.drives.is_empty() && node.drives.iter().all(|drive| lost.contains(&drive.id))
+        };
+        map.nodes.retain(|node| !is_given_up(node));
+        let (groups, table) = self.learn_groups(stopping != Some(&[]), deadline).await?;
+        // A drive that was declared lost or removed is not expected back.
+        health.closed_drives.retain(|(drive, _)| !lost.contains(drive) && !growth::is_removed(&live, *drive));
+        let away = health.closed_drives.iter().map(|(drive, _)| *drive);
+        let is_of_member = |drive: &DriveId| live.drives.get(drive).is_none_or(|drive| !live.nodes[&drive.node].removed);
+        let leaving = self.leaving(lost.iter().copied().filter(is_of_member).chain(away).collect(), &groups, deadline).await?;
+        let rebuilding = self.placement.rebuilds(deadline).await?.len();
+        let obstacle = if standing.level < LEVEL { self.placement.level_obstacle(deadline).await? } else { None };
+        let can_confirm = standing.level >= feature::RECOVERY_CONFIRMATION;
+        let directory = self.placement.directory_now(deadline).await?;
+        let clock = match self.placement.clock_status(deadline).await {
+            Err(Error::Malformed(_)) if standing.level < feature::CLOCK_STATUS => None,
+            status => Some(status?),
+        };
+        let mut root = Root {
+            clock,
+            diverged: placement::DivergedReplica::all(&directory),
+            followers: self.survey_followers(&groups, &present, nodes, facts, deadline).await,
+            missed_restores: MissedRestore::unconfirmed(&directory),
+            recovered: if can_confirm { self.placement.unconfirmed_recoveries(deadline).await? } else { Vec::new() },
+            standing,
+            obstacle,
+            health,
+            reach,
+            leaving,
+            rebuilding,
+            short: groups.iter().filter(|group| group.is_short()).count(),
+            groups: Spares::default(),
+            stopped: BTreeSet::new(),
+            running: BTreeSet::new(),
+            volumes: Spares::default(),
+            damaged: BTreeMap::new(),
+            declared_lost: lost.clone(),
+            keys_of_lost_secrets: directory.keys_of_lost_secrets(),
+            session_names: directory.all::<SignOn>().iter().map(|(name, _)| (name.clone(), SessionNames::of(&directory, name))).collect(),
+            waits: BTreeMap::new(),
+            uncounted: false,
+            voters_move: groups.iter().any(|group| group.replacing.is_some() || group.doubtful),
+            layout,
+            growth: growth.with_groups(&live, &groups, obstacle),
+            classes: classes::ClassSurvey::fetch(&self.placement, &live, deadline).await?,
+            backups: BackupSummary::default(),
+            is_copy_off: node_backup::CopySetting::of(&directory).is_off,
+            splits: self.survey_partitions(&groups, &table, nodes, deadline).await?,
+        };
+        groups.iter().for_each(|group| root.add_group(group.group, &group.voters, &present));
+        unlisted_owners(&groups, &table).iter().for_each(|row| root.add_group(row.child, &row.learners, &present));
+        let unreliable =
+            stopping.map(|stopping| stopping::unreliable_drives(&map, nodes, addenda, &[stopping, &root.health.suspected_nodes].concat()));
+        root.uncounted = !self.count_volumes(&present, unreliable, &mut root, deadline).await?;
+        let partitions = metadata::Partitions::new(&metadata::Walks::new(self.groups.clone()), &self.partitions);
+        root.backups = BackupList::fetch_holds(&directory, &self.placement, &self.groups, &partitions, now() + DELETED_WAIT).await.summary;
+        Ok((map, root))
+    }
+
+    /// [`Root::leaving`] for these drives.
+    async fn leaving(
+        &self,
+        drives: Vec<DriveId>,
+        groups: &[placement::Group],
+        deadline: Instant,
+    ) -> Result<BTreeMap<DriveId, (Option<u64>, usize)>, Error> {
+        let mut volumes = Vec::new();
+        for batch in drives.chunks(DRIVES_AT_ONCE) {
+            volumes.extend(try_join_all(batch.iter().map(|drive| self.placement.left_on(*drive, deadline))).await?);
+        }
+        let replicas = |drive| groups.iter().filter(|group| group.voters.iter().any(|voter| voter.drive == drive)).count();
+        let left = drives.into_iter().zip(volumes).map(|(drive, volumes)| (drive, (volumes, replicas(drive))));
+        Ok(left.filter(|(_, left)| *left != (Some(0), 0)).collect())
+    }
+
+    /// Asked after the nodes and the root group: a node forgets a loss, and a rebuild ends, only once the partitions know.
+    async fn losses(&self, level: u32, deadline: Instant) -> Option<repair::LossSurvey> {
+        let walks = (level >= feature::LOSS_ROWS).then(|| metadata::Walks::new(self.groups.clone()))?;
+        Some(repair::LossSurvey::fetch(&self.placement, &walks, &self.partitions, deadline).await)
+    }
+
+    /// The pending garbage of all partitions, and the partitions that do not answer.
+    async fn deleted(&self, deadline: Instant) -> (Option<PendingGarbage>, Vec<GroupId>) {
+        let walks = metadata::Walks::new(self.groups.clone());
+        let ask = |visit: metadata::Visit| async move { visit.walks.garbage(visit.partition, None, DELETED_MAX, deadline).await };
+        let outcomes = metadata::Partitions::new(&walks, &self.partitions).cover(ask).await;
+        let (mut deleted, mut silent) = (PendingGarbage::default(), Vec::new());
+        for outcome in outcomes {
+            let Ok(queued) = outcome.result else {
+                silent.push(outcome.partition);
+                continue;
+            };
+            deleted.more |= queued.len() >= DELETED_MAX as usize || queued.iter().any(|entry| entry.more);
+            deleted.bytes += queued.iter().flat_map(|entry| &entry.blobs).map(|blob| u64::from(blob.bytes)).sum::<u64>();
+        }
+        (silent.is_empty().then_some(deleted), silent)
+    }
+}

@@ -1,0 +1,121 @@
+//! The checks of the metadata groups, and of what their recovery leaves to an operator.
+
+use super::judging::Finding;
+use super::{Overview, Root};
+use crate::check::Subject;
+use crate::missed_restores::MissedRestore;
+use node_local::plural::count;
+use node_local::report::{DriveReport, Report, StoppedReplica};
+use protocol::{DriveId, GroupId, NodeId, ROOT};
+use std::collections::BTreeSet;
+
+const CONFIRM: &str = "run `keepstone metadata-group confirm`";
+const SEE_GROUPS: &str = "see `keepstone metadata-group status`";
+
+impl Overview {
+    pub(super) fn silent_root(&self) -> Vec<Finding> {
+        let Err(why) = &self.root else { return Vec::new() };
+        let advice = "bring back the nodes and drives listed below";
+        vec![Finding::failed(ROOT, format!("the metadata has no majority online, so writes and many reads fail: {advice} ({why})"))]
+    }
+
+    pub(super) fn undecodable_rows(&self, _: &Root) -> Vec<Finding> {
+        let effect = "so problems may be missing here: use the cluster's release, or report this bug";
+        let line = |table| format!("a row of the root group's table {table} cannot be decoded, {effect}");
+        let reported = self.facts.values().flat_map(|facts| facts.undecodable_tables.iter().flatten());
+        let tables: BTreeSet<&String> = reported.chain(&self.undecodable).collect();
+        tables.into_iter().map(|table| Finding::unknown(Subject::Cluster, line(table))).collect()
+    }
+
+    pub(super) fn silent_partitions(&self, _: &Root) -> Vec<Finding> {
+        let effect = "so its objects cannot be read or written: bring back the nodes and drives listed here";
+        self.silent.iter().map(|group| Finding::failed(*group, format!("metadata group {group} does not answer, {effect}"))).collect()
+    }
+
+    pub(super) fn lacking_groups(&self, root: &Root) -> Vec<Finding> {
+        Finding::of_cluster((root.groups.lacking > 0).then(|| root.groups.describe("metadata group", "replica")))
+    }
+
+    /// While voters are missing, other checks say so, and the spread of the rest says nothing.
+    pub(super) fn crowded_voters(&self, root: &Root) -> Vec<Finding> {
+        if root.groups.lacking > 0 || root.short > 0 {
+            return Vec::new();
+        }
+        let domain = root.layout.holds_a_quorum(root.growth.for_replicas.as_ref().unwrap_or(&self.map));
+        let advice = format!("keep it online until the replicas have spread out; {SEE_GROUPS}");
+        Finding::of_cluster(domain.map(|domain| format!("a metadata group would have no majority without {domain}: {advice}")))
+    }
+
+    pub(super) fn short_groups(&self, root: &Root) -> Vec<Finding> {
+        let groups = count(root.short as u64, "metadata group");
+        Finding::of_cluster((root.short > 0).then(|| format!("too few voters in {groups}: {SEE_GROUPS}")))
+    }
+
+    pub(super) fn moving_voters(&self, root: &Root) -> Vec<Finding> {
+        Finding::of_cluster(root.voters_move.then_some("the voters of a metadata group are changing"))
+    }
+
+    /// Stopped metadata replicas on working drives. Replaced ones are left out if the root group answers.
+    pub(super) fn stopped_replicas(&self) -> Vec<Finding> {
+        let all = self.reports().flat_map(|(node, report, _)| report.stopped_replicas.iter().map(move |replica| (node, replica)));
+        let missed = all.filter(|(_, replica)| self.root.as_ref().map_or(true, |root| root.stopped.contains(&replica.id())));
+        let finding = |(node, StoppedReplica { group, replica, reason }): (NodeId, &StoppedReplica)| {
+            let what = format!("replica {replica} of metadata group {group} (node {node}) is out of service: {reason}");
+            Finding::failed(GroupId(*group), format!("{what}. Keep all other drives and nodes online until it is back"))
+        };
+        missed.map(finding).collect()
+    }
+
+    pub(super) fn lost_log(&self, drive: &DriveReport) -> Option<Finding> {
+        let name = drive.without_replicas.then(|| self.name(DriveId(drive.drive)))?;
+        let advice = match &self.root {
+            Ok(root) if root.groups.lacking == 0 && root.short == 0 => return None,
+            _ if !self.mirror_troubles().is_empty() => "If its folder raft/ was moved, stop its node and put the folder back",
+            Ok(_) if self.silent.is_empty() => {
+                "They are replaced within minutes, once any recovery is confirmed. If not, swap the disk and run `keepstone drive replace FOLDER`"
+            }
+            _ => {
+                "If its folder raft/ was moved, stop its node and put the folder back. Otherwise start all nodes and run `keepstone recover`. Do not wipe the drive"
+            }
+        };
+        Some(Finding::failed(drive, format!("{name} has lost its Raft log, so its metadata replicas are out of service. {advice}")))
+    }
+
+    pub(super) fn unconfirmed_recoveries(&self, root: &Root) -> Vec<Finding> {
+        let groups = (!root.recovered.is_empty()).then(|| count(root.recovered.len() as u64, "metadata group"));
+        let effect = "so deleted data keeps its space and lifecycle rules are paused";
+        Finding::of_cluster(groups.map(|groups| format!("the recovery of {groups} is not confirmed, {effect}: {CONFIRM}")))
+    }
+
+    pub(super) fn held_orphans(&self, node: NodeId, report: &Report) -> Option<Finding> {
+        let blobs = (report.held_orphans > 0).then(|| count(report.held_orphans, "blob"))?;
+        let effect = "so metadata may be lost, and it deletes none";
+        Some(Finding::failed(node, format!("node {node} found {blobs} that no object references, {effect}: {CONFIRM}")))
+    }
+
+    pub(super) fn missed_restores(&self, root: &Root) -> Vec<Finding> {
+        let advice = "see `keepstone lost-objects list` and `keepstone lost-objects salvage`";
+        let finding = |missed: &MissedRestore| Finding::failed(missed.node, format!("{missed}: {advice}, then {CONFIRM}"));
+        root.missed_restores.iter().map(finding).collect()
+    }
+
+    pub(super) fn unconfirmed_permissions(&self, root: &Root) -> Vec<Finding> {
+        Finding::of_cluster(root.standing.unconfirmed.then_some(
+            "the root group was recovered or has taken over a backup's settings, so only the keys in the nodes' credentials files work: \
+             run `keepstone policy confirm`",
+        ))
+    }
+
+    pub(super) fn shared_session_names(&self, root: &Root) -> Vec<Finding> {
+        Finding::of_cluster(root.session_names.iter().filter_map(|(name, rule)| rule.warning(name)))
+    }
+
+    pub(super) fn keys_of_lost_secrets(&self, root: &Root) -> Vec<Finding> {
+        let finding = |key: &String| {
+            let advice = format!("`keepstone encryption-key retire {key}` lists them. Delete them, and run it again");
+            let text = format!("objects that key {key} encrypted under the lost store secret cannot be read: {advice}");
+            Finding::failed(Subject::Key(key.clone()), text)
+        };
+        root.keys_of_lost_secrets.iter().map(finding).collect()
+    }
+}

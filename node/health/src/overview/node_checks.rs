@@ -1,0 +1,91 @@
+//! The checks of nodes: whether they answer, and how they are configured.
+
+use super::Overview;
+use super::judging::{Finding, some};
+use super::text::named;
+use crate::check::Subject;
+use node_local::report::{Report, ReportAnswer};
+use placement::stand_in::StandIns;
+use protocol::NodeId;
+use std::collections::{BTreeMap, BTreeSet};
+
+impl Overview {
+    /// Whether the node has answered at all, even if only that it is starting.
+    pub fn has_answered(&self, node: NodeId) -> bool {
+        self.unreported.contains_key(&node) || !matches!(self.nodes.get(&node), Some(ReportAnswer::Silent(_)) | None)
+    }
+
+    /// A zone of which no node answers is one finding.
+    pub(super) fn silent_nodes(&self) -> Vec<Finding> {
+        let (mut silent, one_way) = (self.away(), self.one_way_nodes());
+        silent.retain(|node| !one_way.contains_key(node) && !self.unreported.contains_key(node));
+        let mut zones: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
+        self.map.nodes.iter().for_each(|node| zones.entry(&node.zone).or_default().push(node.id));
+        let mut findings = Vec::new();
+        for (zone, nodes) in zones {
+            if nodes.len() > 1 && nodes.iter().all(|node| silent.contains(node)) {
+                let named = |node: &NodeId| Some(format!("node {node} at {}", self.addresses.get(node)?));
+                let named = some(nodes.iter().filter_map(named).collect(), "node").join(", ");
+                let advice = "start them, or check their machines and the network";
+                let text = format!("zone {zone}: none of its {} nodes answers ({named}): {advice}", nodes.len());
+                findings.push(Finding::failed(Subject::Zone(zone.to_owned()), text));
+            } else {
+                let advice = "start it, or check its machine and the network";
+                let finding = |node: NodeId| Finding::failed(node, format!("{} does not answer: {advice}", self.node_name(node)));
+                findings.extend(nodes.into_iter().filter(|node| silent.contains(node)).map(finding));
+            }
+        }
+        findings.extend(one_way.into_iter().map(|(node, text)| Finding::failed(node, text)));
+        findings
+    }
+
+    pub(super) fn unreported_nodes(&self) -> Vec<Finding> {
+        let effect = "so its drives count as away: run the command again, then see its log";
+        let members = self.unreported.iter().filter(|(node, _)| self.map.node(**node).is_some());
+        members.map(|(node, why)| Finding::unknown(*node, format!("{} {why}, {effect}", self.node_name(*node)))).collect()
+    }
+
+    pub(super) fn older_nodes(&self) -> Vec<Finding> {
+        let older: BTreeSet<NodeId> =
+            self.nodes.iter().filter(|(_, heard)| **heard == ReportAnswer::Older).map(|(node, _)| *node).collect();
+        let text = format!("{}: an older release, which does not report on its drives", named(&older));
+        Finding::of_cluster((!older.is_empty()).then_some(text))
+    }
+
+    pub(super) fn wrong_store_secret(&self, node: NodeId, report: &Report) -> Option<Finding> {
+        if let Some(complaint) = &report.wrong_store_secret {
+            return Some(Finding::failed(node, format!("{}: {complaint}", self.node_name(node))));
+        }
+        let text = "has not compared its store secret with the root group yet, so it serves no S3: wait, then see its log";
+        (!self.facts.get(&node)?.is_secret_compared?).then(|| Finding::unknown(node, format!("{} {text}", self.node_name(node))))
+    }
+
+    pub(super) fn differing_single_copy(&self) -> Vec<Finding> {
+        let with = |value| self.facts.iter().find(|(_, facts)| facts.allows_single_copy == Some(value)).map(|(node, _)| node);
+        let effect = "so writes during an outage depend on which node leads: set it alike on all nodes, and restart them";
+        Finding::of_cluster(
+            with(true).zip(with(false)).map(|(on, off)| format!("node {on} has `single_copy_writes` and node {off} has not, {effect}")),
+        )
+    }
+
+    pub(super) fn differing_stand_ins(&self) -> Vec<Finding> {
+        let allowing = |stand_ins| self.reports().find(|(_, report, _)| report.stand_ins == Some(stand_ins)).map(|(node, ..)| node);
+        let effect = "so either value may apply: give all nodes the same cluster file, and restart them";
+        let pair = allowing(StandIns::FullParity).zip(allowing(StandIns::Any));
+        Finding::of_cluster(pair.map(|(strict, lenient)| format!("`stand_ins` differs between nodes {strict} and {lenient}, {effect}")))
+    }
+
+    pub(super) fn look_alikes(&self) -> Vec<Finding> {
+        Finding::of_cluster(node_local::look_alikes::warning(&self.map))
+    }
+
+    pub(super) fn ignored_settings(&self) -> Vec<Finding> {
+        Finding::of_cluster(
+            self.not_in_force.iter().map(|(what, nodes)| format!("ignored in the configuration of {}: {what}", named(nodes))),
+        )
+    }
+
+    pub(super) fn callers_troubles(&self) -> Vec<Finding> {
+        Finding::of_cluster(&self.added_troubles)
+    }
+}

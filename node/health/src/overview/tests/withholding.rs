@@ -1,0 +1,283 @@
+//! Every check meets its fault, and every input is withheld, alone and on top of each fault.
+
+use super::*;
+use crate::check::CheckResult;
+use crate::overview::table::CHECKS;
+use crate::partition_list::PartitionRow;
+use node_local::report::{DriveComparison, LostObjects, NodeSurvey};
+use node_replication::LinkSummary;
+use placement::partitions::{Border, ChildRow};
+use protocol::ClassName;
+use runtime::jobs::JobStatus;
+
+type Change = fn(&mut Overview);
+
+/// The node that has the faults, and whose report is withheld.
+const NODE: NodeId = NodeId(2);
+const VOTER: ReplicaPlace = ReplicaPlace { replica: ReplicaId(2), node: NODE, drive: DriveId(20) };
+
+/// For each check, what makes it find something.
+const FAULTS: &[(&str, Change)] = &[
+    ("mirror-runs", |seen| job(seen, crate::mirror::JOB).failing_s = Some(1)),
+    ("mirror-takes-writes", |seen| seen.facts.entry(NODE).or_default().are_writes_paused = Some(true)),
+    ("root-answers", |seen| seen.root = Err(why())),
+    ("objects-readable", |seen| report(seen, 2).lost.push(LostObjects { objects: 1, ..Default::default() })),
+    ("objects-readable", |seen| seen.losses.as_mut().unwrap().owing.push(GroupId(1))),
+    ("recovery-confirmed", |seen| root(seen).recovered.push(GroupId(1))),
+    ("orphans-few", |seen| report(seen, 2).held_orphans = 1),
+    ("restore-reached-all", |seen| root(seen).missed_restores.push(MissedRestore { node: NODE, fences: Default::default() })),
+    ("replicas-agree", |seen| root(seen).diverged.push(placement::DivergedReplica::new(GroupId(1), VOTER))),
+    ("replicas-agree", |seen| seen.facts.entry(NODE).or_default().diverged_replicas = Some(vec![(GroupId(1), VOTER)])),
+    ("copy-not-ahead", |seen| root(seen).diverged.push(placement::DivergedReplica::of_copy(GroupId(1), NODE, VOTER.drive))),
+    ("copy-compared", |seen| seen.facts.entry(NODE).or_default().uncleared_copies = Some(vec![VOTER.drive])),
+    ("raft-log-present", |seen| (drive(seen).without_replicas, root(seen).short) = (true, 1)),
+    ("permissions-confirmed", |seen| root(seen).standing.unconfirmed = true),
+    ("fingerprint-matches", |seen| report(seen, 2).wrong_store_secret = Some(why())),
+    ("fingerprint-matches", |seen| seen.facts.entry(NODE).or_default().is_secret_compared = Some(false)),
+    ("secret-copied", |seen| seen.facts.entry(NODE).or_default().missing_secret_copies = Some([(VOTER.drive.0, Some(why()))].into())),
+    ("secret-copied", |seen| seen.facts.entry(NODE).or_default().missing_secret_copies = Some([(VOTER.drive.0, None)].into())),
+    ("keys-usable", |seen| root(seen).keys_of_lost_secrets.push(why())),
+    ("caller-satisfied", |seen| seen.add_trouble(why())),
+    ("store-writable", leave_no_target),
+    ("node-answers", |seen| root(seen).health.suspected_nodes.push(NodeId(5))),
+    ("node-reports", |seen| receive(seen, "[")),
+    ("nodes-connected", |seen| root(seen).reach.broken_links.push((NODE, NodeId(3), why()))),
+    ("drive-reported", |seen| report(seen, 2).drives.truncate(1)),
+    ("drive-online", |seen| drive(seen).closed = Some(why())),
+    ("drive-online", |seen| root(seen).health.closed_drives.push((DriveId(20), why()))),
+    ("replica-runs", |seen| {
+        report(seen, 2).stopped_replicas.push(StoppedReplica::default());
+        root(seen).stopped.insert(StoppedReplica::default().id());
+    }),
+    ("voter-follows", |seen| root(seen).followers.lagging = [(GroupId(1), vec![VOTER])].into()),
+    ("leader-reports", |seen| root(seen).followers.leaderless = [GroupId(1)].into()),
+    ("drive-writes", |seen| drive(seen).write_error = Some(why())),
+    ("drive-scrubbed", |seen| drive(seen).scrub = Some(scrub_after_damage())),
+    ("slots-opened", |seen| drive(seen).unread = 1),
+    ("drive-compared", |seen| {
+        seen.addenda.entry(NODE).or_default().comparisons.push(DriveComparison { drive: 20, is_doubted: true, ..Default::default() });
+    }),
+    ("volumes-whole", |seen| root(seen).volumes.add(5, 4, 6)),
+    ("groups-whole", |seen| root(seen).groups.add(2, 2, 3)),
+    ("voters-spread", |seen| root(seen).layout.groups.add([10, 20, 30].into_iter().map(DriveId), 2)),
+    ("partition-answers", |seen| seen.silent.push(GroupId(1))),
+    ("rows-decoded", |seen| seen.undecodable = [why()].into()),
+    ("rows-decoded", |seen| seen.facts.entry(NODE).or_default().undecodable_tables = Some(vec![why()])),
+    ("splits-read", |seen| root(seen).splits.failure = Some(why())),
+    ("split-advances", |seen| {
+        let mut child = ChildRow::new(GroupId(5), GroupId(1), GroupId(1), Border::new(protocol::BucketId(1), "m"), Vec::new(), 0);
+        child.begun_ms = 1;
+        root(seen).splits.rows.push(PartitionRow::new(GroupId(1), &[child].into_iter().collect(), 7_200_000));
+    }),
+    ("volumes-counted", |seen| root(seen).uncounted = true),
+    ("drive-rebuilt", |seen| root(seen).leaving = [(DriveId(20), (None, 0))].into()),
+    ("slots-settled", |seen| root(seen).rebuilding = 1),
+    ("rebuilds-unblocked", |seen| root(seen).waits = [(why(), 1)].into()),
+    ("slots-sound", |seen| root(seen).damaged = [(DriveId(20), 1)].into()),
+    ("drive-sound", |seen| drive(seen).damage = 1),
+    ("drive-has-space", |seen| drive(seen).free_bytes = 0),
+    ("volumes-spread", |seen| root(seen).health.volumes_at_risk = 1),
+    ("drives-admitted", |seen| root(seen).growth.waiting_advice = Some(why())),
+    ("moved-node-checked", |seen| root(seen).growth.moved.push(NODE)),
+    ("promise-kept", |seen| root(seen).growth.broken_promise = Some(why())),
+    ("spread-checked", |seen| root(seen).growth.is_walking = true),
+    ("drains-ended", |seen| root(seen).growth.draining = 1),
+    ("voter-count-settled", |seen| root(seen).growth.rises_to = Some(5)),
+    ("backup-on-schedule", |seen| root(seen).backups.failure = Some(why())),
+    ("backup-leaves-space", |seen| (root(seen).backups.held_bytes, drive(seen).free_bytes) = (Some(1), 0)),
+    ("objects-in-class", |seen| root(seen).classes.reencoding.get_or_insert_default().urgent_bytes = 1),
+    ("class-writable", leave_no_target),
+    ("voters-enough", |seen| root(seen).short = 1),
+    ("cluster-time-trusted", |seen| root(seen).clock = Some(Default::default())),
+    ("clocks-agree", |seen| root(seen).health.cluster_time_held = true),
+    ("single-copy-agrees", |seen| (1..=2).for_each(|id| seen.facts.entry(NodeId(id)).or_default().allows_single_copy = Some(id == 1))),
+    ("stand-ins-agree", |seen| (report(seen, 1).stand_ins, report(seen, 2).stand_ins) = (Some(StandIns::Any), Some(StandIns::FullParity))),
+    ("clock-near-median", |seen| {
+        let said = Box::new(report(seen, 2).clone());
+        seen.nodes.insert(NODE, ReportAnswer::Said(said, 600_000));
+    }),
+    ("replication-read", |seen| link(seen).all_counted = false),
+    ("replication-current", |seen| link(seen).lag_s = 7200),
+    ("replication-complete", |seen| link(seen).failed_versions = 1),
+    ("replication-verified", |seen| link(seen).differing_keys = Some(1)),
+    ("job-stable", |seen| job(seen, "scrub").recent_panic = Some(why())),
+    ("job-succeeds", |seen| job(seen, "scrub").failing_s = Some(600)),
+    ("voters-settled", |seen| root(seen).voters_move = true),
+    ("release-reports", |seen| drop(seen.nodes.insert(NODE, ReportAnswer::Older))),
+    ("drive-size-known", |seen| drive(seen).total_bytes = 0),
+    ("disks-known", |seen| drive(seen).device = Some(1)),
+    ("disks-known", |seen| backing(seen, 0, "pool tank").is_complete = false),
+    ("file-system-supported", |seen| backing(seen, 0, "sda").risk = Some(why())),
+    ("backup-held", |seen| root(seen).backups.age_s = Some(1)),
+    ("metadata-copied", |seen| (root(seen).standing.level, report(seen, 2).running_s) = (9, 601)),
+    ("session-names-unique", |seen| root(seen).session_names.push((why(), Default::default()))),
+    ("names-distinct", |seen| seen.map.nodes[0].zone = "Z1".into()),
+    ("configuration-in-force", |seen| seen.add_not_in_force(NODE, vec![why()])),
+];
+
+/// The ways in which evidence goes missing, each with the check that says so. Each erases all that its source had told.
+const GAPS: &[(&str, Change)] = &[
+    ("root-answers", |seen| {
+        (seen.root, seen.links, seen.silent, seen.undecodable, seen.losses) = (Err(why()), None, Vec::new(), BTreeSet::new(), None)
+    }),
+    ("node-answers", |seen| {
+        forget(seen);
+        seen.nodes.insert(NODE, ReportAnswer::Silent(why()));
+    }),
+    ("node-answers", forget),
+    ("node-reports", |seen| receive(seen, r#"{"version":"9.0.0","drives":"many"}"#)),
+    ("node-reports", |seen| receive(seen, "{}")),
+    ("drive-reported", |seen| {
+        if let Some(ReportAnswer::Said(report, _)) = seen.nodes.get_mut(&NODE) {
+            report.drives.clear();
+        }
+    }),
+    ("rows-decoded", |seen| {
+        seen.undecodable.insert(why());
+        seen.links.iter_mut().flatten().for_each(|link| link.differing_keys = None);
+        seen.root.iter_mut().for_each(|root| (root.session_names, root.diverged) = Default::default());
+        seen.root.iter_mut().for_each(|root| (root.missed_restores, root.keys_of_lost_secrets, root.backups) = Default::default());
+    }),
+    ("partition-answers", |seen| {
+        seen.silent.push(GroupId(1));
+        seen.losses.iter_mut().for_each(|survey| (survey.owing, survey.unanswered) = (Vec::new(), vec![(GroupId(1), why())]));
+        seen.root.iter_mut().for_each(|root| root.backups.held_bytes = None);
+    }),
+    ("volumes-counted", |seen| {
+        if let Ok(root) = &mut seen.root {
+            root.uncounted = true;
+            (root.volumes, root.damaged, root.waits) = Default::default();
+        }
+    }),
+    ("splits-read", |seen| seen.root.iter_mut().for_each(|root| (root.splits.rows, root.splits.failure) = (Vec::new(), Some(why())))),
+    ("replication-read", |seen| seen.links = None),
+    ("replication-read", |seen| link(seen).all_counted = false),
+];
+
+fn why() -> String {
+    "why".to_owned()
+}
+
+fn drive(seen: &mut Overview) -> &mut DriveReport {
+    &mut report(seen, NODE.0).drives[0]
+}
+
+fn job<'a>(seen: &'a mut Overview, name: &str) -> &'a mut JobStatus {
+    let jobs = &mut seen.addenda.entry(NODE).or_default().jobs;
+    jobs.push(JobStatus::default());
+    jobs[0].name = name.to_owned();
+    &mut jobs[0]
+}
+
+fn link(seen: &mut Overview) -> &mut LinkSummary {
+    &mut seen.links.insert(vec![LinkSummary { all_counted: true, ..Default::default() }])[0]
+}
+
+fn leave_no_target(seen: &mut Overview) {
+    let scheme = root(seen).layout.class;
+    let founding = placement::Bootstrap { map: map(6), partitions: Vec::new(), scheme, best_effort: true, region: String::new() };
+    let mut live = placement::LiveMap::founded(&founding, &[], &[]);
+    live.head.classes.insert(ClassName::Glacier, live.class(ClassName::Standard));
+    root(seen).layout = Availability::default().layout(&seen.map, scheme, &seen.nodes, &[]).writing_to(&live);
+}
+
+fn forget(seen: &mut Overview) {
+    seen.nodes.remove(&NODE);
+    seen.addenda.remove(&NODE);
+    seen.facts.remove(&NODE);
+    seen.unreported.remove(&NODE);
+    seen.not_in_force.clear();
+    seen.root.iter_mut().for_each(|root| root.followers = Default::default());
+}
+
+fn receive(seen: &mut Overview, sent: &str) {
+    forget(seen);
+    let survey = NodeSurvey::decode(NODE, sent.as_bytes(), 0);
+    seen.nodes.extend(survey.answers);
+    seen.unreported.extend(survey.unreported);
+}
+
+fn after(changes: &[Change]) -> Overview {
+    let mut seen = well(6);
+    changes.iter().for_each(|change| change(&mut seen));
+    seen
+}
+
+fn judged(seen: &Overview, code: &str) -> judging::JudgedCheck {
+    CHECKS.iter().find(|check| check.code == code).unwrap().run(seen)
+}
+
+#[test]
+fn every_check_has_its_own_code_a_remedy_and_a_fault() {
+    let codes = BTreeSet::from_iter(check_codes());
+    assert_eq!(codes.len(), CHECKS.len());
+    assert_eq!(codes, FAULTS.iter().map(|(code, _)| *code).collect(), "give each check a row in FAULTS");
+    for row in well(6).checks() {
+        assert!(row.result == CheckResult::Passed && !row.text.is_empty() && !row.remedy.is_empty(), "{row:?}");
+    }
+}
+
+#[test]
+fn a_fault_shows_alike_in_verdict_text_json_metrics_and_ok_to_stop() {
+    for &(code, fault) in FAULTS {
+        let seen = after(&[fault]);
+        let (judged, text) = (judged(&seen, code), seen.to_string());
+        assert!(judged.findings.first().is_some_and(|finding| text.contains(&finding.text)), "{code}: {text}");
+        let is_required = judged.check.severity.is_required();
+        assert_eq!((!seen.is_well(), text.contains(code)), (is_required, is_required), "{code}: {text}");
+        let (word, value) = if judged.result() == CheckResult::Failed { ("failed", 0.0) } else { ("unknown", -1.0) };
+        let json: serde_json::Value = serde_json::from_str(&seen.json()).unwrap();
+        assert!(json["checks"].as_array().unwrap().iter().any(|row| row["code"] == code && row["result"] == word), "{code}");
+        let (_, _, samples) = seen.gauges().into_iter().find(|(name, ..)| *name == "cluster_check").unwrap();
+        assert!(samples.iter().any(|(labels, sample)| labels[0].1 == code && *sample == value), "{code}");
+        assert!(judged.check.against_stopping.is_none_or(|words| without(&seen, &[6]).contains(words)), "{code}");
+    }
+}
+
+#[test]
+fn without_any_one_input_the_store_is_not_well_and_says_why() {
+    let mut withheld = Vec::new();
+    for &(code, gap) in GAPS {
+        let seen = after(&[gap]);
+        assert!(!seen.is_well() && !judged(&seen, code).findings.is_empty() && !seen.to_string().contains("older"), "{code}: {seen}");
+        for (input, cause) in seen.judged(|_| true).filter_map(|judged| judged.gap) {
+            assert_eq!(cause, code);
+            withheld.push(input);
+        }
+    }
+    for input in CHECKS.iter().flat_map(|check| check.inputs()) {
+        assert!(withheld.contains(&input), "give {input:?} a row in GAPS");
+    }
+}
+
+#[test]
+fn no_withheld_input_lets_the_check_of_a_fault_pass() {
+    let pairs = FAULTS.iter().flat_map(|fault| GAPS.iter().map(move |gap| (*fault, *gap)));
+    let hidden = pairs.filter(|((code, fault), (_, gap))| judged(&after(&[*fault, *gap]), code).result() == CheckResult::Passed);
+    let hidden: Vec<_> = hidden.map(|((code, _), (cause, _))| (code, cause)).collect();
+    assert!(hidden.is_empty(), "these checks read an input that they do not name: {hidden:?}");
+}
+
+#[test]
+fn the_partitions_decide_about_losses_that_no_node_reports() {
+    let changes: [fn(&mut repair::LossSurvey); 3] = [
+        |survey| survey.owing.push(GroupId(1)),
+        |survey| survey.unanswered.push((GroupId(1), why())),
+        |survey| survey.lost.push(repair::PartitionLosses { partition: GroupId(1), objects: 1, some: Vec::new() }),
+    ];
+    let results = changes.map(|change| {
+        let mut seen = well(6);
+        change(seen.losses.as_mut().unwrap());
+        judged(&seen, "objects-readable").result()
+    });
+    assert_eq!(results, [CheckResult::Unknown, CheckResult::Unknown, CheckResult::Failed]);
+}
+
+#[test]
+fn the_rows_of_one_check_are_limited() {
+    let mut seen = well(600);
+    (1..=600).for_each(|node| report(&mut seen, node).drives[0].damage = 1);
+    let rows = judged(&seen, "drive-sound").rows();
+    assert_eq!((rows.len(), rows[0].subject.to_string()), (101, "drive:10".to_owned()));
+    assert_eq!((rows[100].result, rows[100].text.as_str()), (CheckResult::Failed, "and 500 more damaged drives"));
+}

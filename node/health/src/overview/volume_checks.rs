@@ -1,0 +1,76 @@
+//! The checks of volumes: whether they are whole, how their rebuilds stand, and whether new ones can be made.
+
+use super::judging::Finding;
+use super::{Overview, Root};
+use crate::check::Subject;
+use node_local::plural::count;
+use node_local::units::{lasting, size};
+
+impl Overview {
+    pub(super) fn refused_writes(&self, root: &Root) -> Vec<Finding> {
+        Finding::of_cluster(root.write_scheme().err().map(|why| format!("writes are refused: {why}")))
+    }
+
+    pub(super) fn unwritable_classes(&self, root: &Root) -> Vec<Finding> {
+        let refused = root.layout.unwritable_classes(&Default::default()).into_iter();
+        refused
+            .map(|(class, why)| Finding::failed(Subject::Class(class.to_string()), format!("writes to {class} are refused: {why}")))
+            .collect()
+    }
+
+    pub(super) fn lacking_volumes(&self, root: &Root) -> Vec<Finding> {
+        Finding::of_cluster((root.volumes.lacking > 0).then(|| root.volumes.describe("volume", "drive")))
+    }
+
+    pub(super) fn uncounted_volumes(&self, root: &Root) -> Vec<Finding> {
+        let text = "the volumes could not all be counted in time, so problems may be missing here: run the command again";
+        Vec::from_iter(root.uncounted.then(|| Finding::unknown(Subject::Cluster, text)))
+    }
+
+    pub(super) fn leaving_drives(&self, root: &Root) -> Vec<Finding> {
+        let left = root.leaving.iter().map(|(drive, (volumes, replicas))| {
+            let volumes = volumes.map_or_else(|| "an unknown number of volumes".to_owned(), |volumes| count(volumes, "volume"));
+            let replicas = count(*replicas as u64, "metadata replica");
+            Finding::failed(*drive, format!("{}: {volumes} and {replicas} are still to be rebuilt", self.name(*drive)))
+        });
+        left.collect()
+    }
+
+    pub(super) fn running_rebuilds(&self, root: &Root) -> Vec<Finding> {
+        if root.rebuilding == 0 {
+            return Vec::new();
+        }
+        let (speed, lasts) = self.rebuilding();
+        let waiting = root.slots_left() - root.rebuilding as u64;
+        let wait = if waiting > 0 { format!(", {waiting} queued") } else { String::new() };
+        let end = lasts.map(|lasts| format!(", about {} left", lasting(lasts))).unwrap_or_default();
+        let end = if speed > 0 { format!("; {}/s{end}", size(speed)) } else { end };
+        let (slots, are) = (count(root.rebuilding as u64, "slot"), if root.rebuilding == 1 { "is" } else { "are" });
+        Finding::of_cluster([format!("{slots} {are} being rebuilt{wait}{end}")])
+    }
+
+    pub(super) fn waiting_rebuilds(&self, root: &Root) -> Vec<Finding> {
+        Finding::of_cluster(root.waits.iter().map(|(why, volumes)| {
+            format!("{} {} to be rebuilt: {why}", count(*volumes, "volume"), if *volumes == 1 { "waits" } else { "wait" })
+        }))
+    }
+
+    pub(super) fn damaged_slots(&self, root: &Root) -> Vec<Finding> {
+        let except = if self.lost().0 > 0 { ", except for the parts of lost objects" } else { "" };
+        let damaged = root.damaged.iter().map(|(drive, slots)| {
+            let (name, slots) = (self.name(*drive), count(*slots, "slot"));
+            Finding::failed(*drive, format!("{name}: {slots} with damaged parts will be rebuilt from the other drives{except}"))
+        });
+        damaged.collect()
+    }
+
+    pub(super) fn volumes_at_risk(&self, root: &Root) -> Vec<Finding> {
+        let volumes = (root.health.volumes_at_risk > 0).then(|| count(root.health.volumes_at_risk, "volume"));
+        let outlook = "the data is spread again once enough drives are available";
+        Finding::of_cluster(volumes.map(|volumes| format!("{volumes} may not survive the loss of a zone or node: {outlook}")))
+    }
+
+    pub(super) fn weak_objects(&self, root: &Root) -> Vec<Finding> {
+        Finding::of_cluster(root.classes.trouble(self.stand_in_bytes(root).into_keys().filter_map(|scheme| scheme.parse().ok())))
+    }
+}

@@ -1,0 +1,523 @@
+//! The drives of a node: which are mounted, which are refused, and when folders may be formatted. Folders may be listed in any order. The
+//! map decides which drives exist; the configuration does not.
+//!
+//! Always holds: [`bootstrap`] formats only while no drive of the node has had replicas or a bootstrap record. A refused drive is reported
+//! with its reason, and the node runs with the others.
+
+pub mod addition;
+pub mod drive_watch;
+pub mod lost_logs;
+pub mod old_copies;
+mod rebuild_end;
+pub mod replacement;
+mod secret_copies;
+pub mod spare_watch;
+
+pub use secret_copies::SecretKeeper;
+
+use crate::notes::founding_note::FOUNDING;
+use crate::notes::loss_note::{self, LossNotes};
+use crate::notes::text_notes;
+use drive::{Identity, Inspection};
+use placement::{Bootstrap, DriveHealth};
+use protocol::{ClusterId, DriveId, NodeId};
+use runtime::disk::timed::CallTimes;
+use runtime::disk::{Disk, Space};
+use runtime::note::{Note, Reading};
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+
+/// Written durably after a drive's first replicas exist; before it, missing replicas may be created.
+const REPLICAS_CREATED: Note<()> = Note::mark("replicas-created");
+
+/// What heartbeats and reports give as the reason why a hung drive is closed. Unlike other closed drives, it comes back by itself.
+pub const HANGS: &str = "it hangs";
+/// Why a drive that has left the cluster is closed.
+pub(crate) const REMOVED: &str = "it was removed from the cluster";
+
+/// What the text means with which a drive is closed. Reports carry only the text, so its words stay.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ClosedReason {
+    Hangs,
+    Removed,
+    /// The text itself tells the operator to restart the node.
+    NeedsRestart,
+}
+
+impl ClosedReason {
+    pub fn decode(why: &str) -> Option<ClosedReason> {
+        match why {
+            HANGS => Some(ClosedReason::Hangs),
+            _ if why.contains(REMOVED) => Some(ClosedReason::Removed),
+            _ => why.contains(drive::START_AGAIN).then_some(ClosedReason::NeedsRestart),
+        }
+    }
+}
+
+/// A drive that is not used, and why.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RefusedDrive {
+    pub drive: DriveId,
+    pub label: String,
+    pub reason: String,
+}
+
+/// A drive in use.
+#[derive(Clone)]
+pub struct MountedDrive {
+    pub identity: Identity,
+    pub disk: Arc<dyn Disk>,
+    /// This drive's copy of the bootstrap record.
+    pub founding: Option<Bootstrap>,
+    /// Its first replicas exist, or did.
+    pub has_had_replicas: bool,
+    /// The first start of the cluster on this drive: its replicas may be created.
+    pub first_start: bool,
+}
+
+/// A configured folder: its open disk, or the reason why it could not be opened.
+pub type DriveFolder = Result<Arc<dyn Disk>, RefusedDrive>;
+
+/// Opens the folder at this position in the node file.
+pub type OpenFolder = Arc<dyn Fn(usize) -> DriveFolder + Send + Sync>;
+
+/// Drives may not be formatted.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum Error {
+    #[error("{label}: {reason}")]
+    Refused { label: String, reason: String },
+    #[error("{label} belongs to cluster {found} already; nothing was formatted")]
+    InUse { label: String, found: ClusterId },
+}
+
+/// Two folders hold the same drive. Running on the older copy would undo acknowledged writes and votes, so the operator must choose.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{0} and {1} hold the same drive, one of them as a copy{hint}. Take the copy out of the node's file, then start again", .folders.0, .folders.1)]
+pub struct DuplicateDrive {
+    folders: (String, String),
+    hint: String,
+}
+
+impl Error {
+    fn refused(label: &str, error: &dyn std::fmt::Display) -> Error {
+        Error::Refused { label: label.to_string(), reason: without_label(label, &error.to_string()).to_string() }
+    }
+}
+
+/// Strips the drive's label from the start of `reason`, so that a message names the drive only once.
+pub fn without_label<'a>(label: &str, reason: &'a str) -> &'a str {
+    reason.strip_prefix(label).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(reason)
+}
+
+/// Whether a formatted drive has neither replicas nor a bootstrap record.
+fn is_unused(disk: &Arc<dyn Disk>) -> bool {
+    matches!(has_had_replicas(disk), Ok(false)) && FOUNDING.read_blocking(disk) == Reading::Absent
+}
+
+/// Whether [`bootstrap`] would format anything: no drive was ever used, and at least one is empty.
+pub fn is_first_start(drives: &[DriveFolder]) -> bool {
+    let mut has_empty = false;
+    let unused = drives.iter().all(|disk| {
+        let Ok(disk) = disk else { return false };
+        match drive::inspect(disk) {
+            Ok(Inspection::Empty) => {
+                has_empty = true;
+                true
+            }
+            Ok(Inspection::Formatted(_)) => is_unused(disk),
+            Ok(Inspection::Foreign { .. } | Inspection::Corrupt { .. } | Inspection::NewerFormat { .. }) | Err(_) => false,
+        }
+    });
+    unused && has_empty
+}
+
+/// Format the node's empty drives as first members of `cluster`. Refuses as a whole if any drive was used before,
+/// belongs elsewhere, or cannot be read. Repeatable: a crash on the way is mended by calling it again.
+pub fn bootstrap(cluster: ClusterId, node: NodeId, drives: &[DriveFolder]) -> Result<(), Error> {
+    let mut empty = Vec::new();
+    for (disk, id) in drives.iter().zip(ids(node)) {
+        let disk = disk.as_ref().map_err(|refused| Error::Refused { label: refused.label.clone(), reason: refused.reason.clone() })?;
+        let label = disk.label().to_string();
+        match drive::inspect(disk).map_err(|error| Error::refused(&label, &error))? {
+            Inspection::Empty => empty.push((disk, id)),
+            Inspection::Formatted(identity) if identity.cluster == cluster && identity.drive == id && is_unused(disk) => {}
+            Inspection::Formatted(identity) => return Err(Error::InUse { label, found: identity.cluster }),
+            Inspection::Foreign { example } => {
+                return Err(Error::Refused { label, reason: format!("holds files that Keepstone did not write, such as {example}") });
+            }
+            Inspection::NewerFormat { detail } => return Err(Error::Refused { label, reason: detail }),
+            Inspection::Corrupt { detail } => return Err(Error::Refused { label, reason: format!("superblock damaged: {detail}") }),
+        }
+    }
+    for (disk, id) in empty {
+        drive::format(disk, cluster, id).map_err(|error| Error::refused(disk.label(), &error))?;
+    }
+    Ok(())
+}
+
+/// Mounts the node's drives. The superblock identifies a drive, so the order of the folders does not matter. Blocks.
+pub fn mount(cluster: ClusterId, node: NodeId, drives: Vec<DriveFolder>) -> Result<(Vec<MountedDrive>, Vec<RefusedDrive>), DuplicateDrive> {
+    mount_with_notes(cluster, node, drives).map(|Mounts { mounted, refused, .. }| (mounted, refused))
+}
+
+/// What a node found in its folders.
+#[derive(Default)]
+pub struct Mounts {
+    pub mounted: Vec<MountedDrive>,
+    pub refused: Vec<RefusedDrive>,
+    pub loss_notes: LossNotes,
+}
+
+/// As [`mount`].
+pub fn mount_with_notes(cluster: ClusterId, node: NodeId, drives: Vec<DriveFolder>) -> Result<Mounts, DuplicateDrive> {
+    let Mounts { mut mounted, mut refused, mut loss_notes } = Mounts::default();
+    let seats = seats(cluster, node, &drives)?;
+    for (disk, drive) in drives.into_iter().zip(seats) {
+        let disk = match disk {
+            Ok(disk) => disk,
+            Err(why) => {
+                refused.push(RefusedDrive { drive, ..why });
+                continue;
+            }
+        };
+        match mount_one(&disk, cluster, drive) {
+            Ok((identity, founding, files)) => {
+                let has = |name: &str| files.iter().any(|file| file.name == name);
+                if has(loss_note::NOTE.name()) {
+                    loss_notes.add_found(drive);
+                }
+                mounted.push(MountedDrive { identity, disk, founding, has_had_replicas: has(REPLICAS_CREATED.name()), first_start: false });
+            }
+            Err(error) => {
+                let label = disk.label().to_string();
+                let reason = without_label(&label, &error.to_string()).to_string();
+                refused.push(RefusedDrive { drive, label, reason });
+            }
+        }
+    }
+    Ok(Mounts { mounted, refused, loss_notes })
+}
+
+/// The drive id of each folder. A superblock of this node decides it. Any other folder gets an unused id, if possible the one that matches
+/// its position in the list.
+fn seats(cluster: ClusterId, node: NodeId, drives: &[DriveFolder]) -> Result<Vec<DriveId>, DuplicateDrive> {
+    let mut named: BTreeMap<usize, Identity> = BTreeMap::new();
+    for (ordinal, disk) in drives.iter().enumerate() {
+        let Ok(disk) = disk else { continue };
+        let Ok(Inspection::Formatted(identity)) = drive::inspect(disk) else { continue };
+        if identity.cluster != cluster || !identity.drive.is_of(node) {
+            continue;
+        }
+        if let Some((twin, other)) = named.iter().find(|(_, other)| other.drive == identity.drive) {
+            let label =
+                |ordinal: usize| drives[ordinal].as_ref().map_or_else(|refused| refused.label.clone(), |disk| disk.label().to_owned());
+            let folders = (label(*twin), label(ordinal));
+            let hint = match other.mounts.cmp(&identity.mounts) {
+                Ordering::Equal => String::new(),
+                Ordering::Less => format!("; {} was used last", folders.1),
+                Ordering::Greater => format!("; {} was used last", folders.0),
+            };
+            return Err(DuplicateDrive { folders, hint });
+        }
+        named.insert(ordinal, identity);
+    }
+    let mut taken: BTreeSet<DriveId> = named.values().map(|identity| identity.drive).collect();
+    let own = ids(node).take(drives.len());
+    let seat = |(ordinal, own): (usize, DriveId)| match named.get(&ordinal) {
+        Some(identity) => identity.drive,
+        None => {
+            let drive = [own].into_iter().chain(ids(node)).find(|drive| !taken.contains(drive)).unwrap_or(own);
+            taken.insert(drive);
+            drive
+        }
+    };
+    Ok(own.enumerate().map(seat).collect())
+}
+
+/// The current drives of a running node.
+pub struct DriveTable {
+    state: Mutex<State>,
+    secret_keeper: OnceLock<SecretKeeper>,
+}
+
+struct State {
+    /// The drive in each folder, in the order of the node file.
+    places: Vec<Option<Weak<dyn Disk>>>,
+    disks: BTreeMap<DriveId, Arc<dyn Disk>>,
+    /// Drives that were refused at the start, and why.
+    refused: BTreeMap<DriveId, String>,
+    /// Drives without their replicas.
+    logless: BTreeSet<DriveId>,
+    /// Free and total bytes of each file system, as they were last found.
+    spaces: BTreeMap<DriveId, (u64, u64)>,
+    facts: BTreeMap<DriveId, DriveFacts>,
+}
+
+/// What was last found out about a drive, for reports.
+#[derive(Clone, Default)]
+pub(crate) struct DriveFacts {
+    /// The label of a drive that was refused at the start.
+    pub label: String,
+    /// The drives whose place it took.
+    pub replaces: Vec<DriveId>,
+    pub metadata_bytes: Option<u64>,
+    pub write_error: Option<String>,
+    /// The last outcome of the [`SecretKeeper`].
+    pub secret_copy: Option<Result<(), String>>,
+}
+
+impl DriveTable {
+    /// The table after startup. `places` has one entry for each configured folder.
+    pub fn new(
+        places: Vec<Option<Weak<dyn Disk>>>,
+        mounted: &[MountedDrive],
+        refused: &[RefusedDrive],
+        without_replicas: &[RefusedDrive],
+    ) -> Arc<DriveTable> {
+        let disks = mounted.iter().map(|drive| (drive.identity.drive, drive.disk.clone())).collect();
+        let facts = refused.iter().map(|one| (one.drive, DriveFacts { label: one.label.clone(), ..DriveFacts::default() })).collect();
+        let refused = refused.iter().map(|refused| (refused.drive, refused.reason.clone())).collect();
+        let logless = without_replicas.iter().map(|drive| drive.drive).collect();
+        let state = Mutex::new(State { places, disks, refused, logless, spaces: BTreeMap::new(), facts });
+        Arc::new(DriveTable { state, secret_keeper: OnceLock::new() })
+    }
+
+    /// The positions of folders that hold no open drive.
+    pub fn empty_places(&self) -> Vec<usize> {
+        let state = self.state();
+        let is_open = |disk: &Weak<dyn Disk>| {
+            disk.upgrade().is_some_and(|disk| disk.closed().is_none() && state.disks.values().any(|known| Arc::ptr_eq(known, &disk)))
+        };
+        let is_empty = |disk: &Option<Weak<dyn Disk>>| !disk.as_ref().is_some_and(is_open);
+        state.places.iter().enumerate().filter(|(_, disk)| is_empty(disk)).map(|(place, _)| place).collect()
+    }
+
+    /// The node has at least `count` folders from now on.
+    pub(crate) fn extend_places(&self, count: usize) {
+        let places = &mut self.state().places;
+        places.resize(count.max(places.len()), None);
+    }
+
+    /// Closes and forgets a drive that has left the cluster.
+    pub(crate) fn release(&self, drive: DriveId) {
+        let released = self.state().disks.remove(&drive);
+        self.state().refused.remove(&drive);
+        if let Some(disk) = released {
+            disk.close(REMOVED);
+        }
+    }
+
+    /// The open drives with their disks.
+    pub fn open(&self) -> Vec<(DriveId, Arc<dyn Disk>)> {
+        self.state().disks.iter().filter(|(_, disk)| disk.closed().is_none()).map(|(drive, disk)| (*drive, disk.clone())).collect()
+    }
+
+    /// Adds a new drive.
+    pub fn put(&self, place: usize, drive: DriveId, disk: Arc<dyn Disk>, without_replicas: bool) {
+        let space = space(&disk);
+        let mut state = self.state();
+        state.spaces.insert(drive, space);
+        state.refused.remove(&drive);
+        state.places[place] = Some(Arc::downgrade(&disk));
+        state.disks.insert(drive, disk);
+        if without_replicas {
+            state.logless.insert(drive);
+        }
+    }
+
+    /// The drive can host replicas again.
+    pub fn note_new_log(&self, drive: DriveId) {
+        self.state().logless.remove(&drive);
+    }
+
+    /// Drives that are open.
+    pub fn drives(&self) -> BTreeSet<DriveId> {
+        self.state().disks.iter().filter(|(_, disk)| disk.closed().is_none()).map(|(drive, _)| *drive).collect()
+    }
+
+    /// The drives that do not hang.
+    pub fn disks(&self) -> Vec<Arc<dyn Disk>> {
+        self.state().disks.values().filter(|disk| !times(disk).is_hung()).cloned().collect()
+    }
+
+    /// The drives that are open, hung ones included.
+    pub fn open_disks(&self) -> BTreeMap<DriveId, Arc<dyn Disk>> {
+        self.state().disks.iter().filter(|(_, disk)| disk.closed().is_none()).map(|(drive, disk)| (*drive, disk.clone())).collect()
+    }
+
+    pub(crate) fn facts(&self) -> BTreeMap<DriveId, DriveFacts> {
+        self.state().facts.clone()
+    }
+
+    pub(crate) fn note(&self, drive: DriveId, change: impl FnOnce(&mut DriveFacts)) {
+        change(self.state().facts.entry(drive).or_default());
+    }
+
+    pub(crate) fn note_space(&self, drive: DriveId, space: Space) {
+        self.state().spaces.insert(drive, (space.free, space.total));
+    }
+
+    /// The health of each drive. `failed` lists those whose replicas have stopped. Queries the file systems, and hangs if one does.
+    pub fn health(&self, failed: &BTreeSet<DriveId>) -> Vec<DriveHealth> {
+        // Outside the lock, so that a hanging file system blocks no other caller.
+        let disks = self.state().disks.clone();
+        let spaces = disks.into_iter().filter(|(_, disk)| disk.closed().is_none()).map(|(drive, disk)| (drive, space(&disk))).collect();
+        self.state().spaces = spaces;
+        self.last_health(failed)
+    }
+
+    /// Like [`Self::health`], with the free space that was last found. Never waits for a file system.
+    pub fn last_health(&self, failed: &BTreeSet<DriveId>) -> Vec<DriveHealth> {
+        let mut state = self.state();
+        let State { disks, refused, .. } = &mut *state;
+        // Drop the handles of a closed drive, so that its folder can be unmounted and used again.
+        for (drive, disk) in disks.extract_if(.., |_, disk| disk.closed().is_some()) {
+            refused.insert(drive, disk.closed().unwrap_or_default());
+        }
+        let of_disk = |(drive, disk): (&DriveId, &Arc<dyn Disk>)| {
+            let closed = state.refused.get(drive).cloned().or_else(|| disk.closed());
+            let closed = closed.or_else(|| times(disk).is_hung().then(|| HANGS.to_owned()));
+            let (free_bytes, total_bytes) = state.spaces.get(drive).copied().unwrap_or_default();
+            let without_replicas = state.logless.contains(drive) || failed.contains(drive);
+            DriveHealth { drive: *drive, closed, without_replicas, free_bytes, total_bytes }
+        };
+        let absent = state.refused.iter().filter(|(drive, _)| !state.disks.contains_key(drive));
+        let absent = absent.map(|(drive, reason)| {
+            let closed = Some(reason.clone());
+            DriveHealth { drive: *drive, closed, without_replicas: false, free_bytes: 0, total_bytes: 0 }
+        });
+        state.disks.iter().map(of_disk).chain(absent).collect()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("nothing panics under this lock")
+    }
+}
+
+/// All zero for a drive without a timer.
+pub fn times(disk: &Arc<dyn Disk>) -> CallTimes {
+    disk.timer().map(|timer| timer.times()).unwrap_or_default()
+}
+
+/// Free and total bytes; 0 if they cannot be known.
+fn space(disk: &Arc<dyn Disk>) -> (u64, u64) {
+    disk.space().map_or((0, 0), |space| (space.free, space.total))
+}
+
+type MountOutcome = (Identity, Option<Bootstrap>, Vec<runtime::disk::Entry>);
+
+fn mount_one(disk: &Arc<dyn Disk>, cluster: ClusterId, id: DriveId) -> Result<MountOutcome, drive::Error> {
+    let identity = drive::mount(disk, cluster, id)?;
+    Ok((identity, FOUNDING.try_read_blocking(disk)?.intact(), disk.list("")?))
+}
+
+/// Refuses drives that the bootstrap record does not list, and reports listed drives of `node` that no folder holds.
+pub fn judge_by(founding: &Bootstrap, node: NodeId, mounted: &mut Vec<MountedDrive>, refused: &mut Vec<RefusedDrive>) {
+    let Some(known) = founding.map.node(node) else { return };
+    let is_known = |drive: DriveId| known.drives.iter().any(|known| known.id == drive) || drive.is_replacement();
+    let unknown =
+        mounted.extract_if(.., |drive| !is_known(drive.identity.drive)).map(|drive| (drive.identity.drive, drive.disk.label().to_owned()));
+    let count = known.drives.len();
+    let reason = format!("it is none of the {count} drives of this node: to add it, run `keepstone drive add FOLDER`");
+    let unknown: Vec<RefusedDrive> = unknown.map(|(drive, label)| RefusedDrive { drive, label, reason: reason.clone() }).collect();
+    for refused in refused.iter_mut().filter(|refused| !is_known(refused.drive)) {
+        refused.reason = reason.clone();
+    }
+    refused.extend(unknown);
+    let replaced: BTreeSet<DriveId> = mounted.iter().flat_map(|drive| text_notes::replaced_by(&drive.disk)).collect();
+    for drive in known.drives.iter().filter(|drive| !replaced.contains(&drive.id)) {
+        let found =
+            mounted.iter().any(|mounted| mounted.identity.drive == drive.id) || refused.iter().any(|refused| refused.drive == drive.id);
+        if !found {
+            let reason = "no folder of the node's file holds it: put its folder back into the file".to_owned();
+            refused.push(RefusedDrive { drive: drive.id, label: drive.label.clone(), reason });
+        }
+    }
+}
+
+/// Whether the drive's first replicas exist, or did.
+pub fn has_had_replicas(disk: &Arc<dyn Disk>) -> runtime::disk::Result<bool> {
+    Ok(disk.list("")?.iter().any(|entry| entry.name == REPLICAS_CREATED.name()))
+}
+
+/// Note durably that the drive's first replicas exist: from now on a missing one is a loss, never created again,
+/// as it may have voted.
+pub fn mark_replicas_created(disk: &Arc<dyn Disk>) -> runtime::disk::Result<()> {
+    REPLICAS_CREATED.keep_blocking(disk, &())
+}
+
+/// The drive ids of a node, by the ordinal of its folders.
+pub fn ids(node: NodeId) -> impl Iterator<Item = DriveId> {
+    (0..u16::MAX).map(move |ordinal| DriveId::at_bootstrap(node, ordinal))
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+#[allow(clippy::disallowed_methods, reason = "real folders")]
+mod tests {
+    use super::*;
+    use std::path::Path;
+
+    const CLUSTER: ClusterId = ClusterId(7);
+    const NODE: NodeId = NodeId(3);
+
+    fn slots(folder: &Path, names: &[&str]) -> Vec<DriveFolder> {
+        names
+            .iter()
+            .map(|name| {
+                std::fs::create_dir_all(folder.join(name)).unwrap();
+                Ok(runtime::disk::open_folder(&folder.join(name)).unwrap())
+            })
+            .collect()
+    }
+
+    #[test]
+    fn drives_that_never_held_anything_may_get_others_beside_them() {
+        let folder = tempfile::tempdir().unwrap();
+        bootstrap(CLUSTER, NODE, &slots(folder.path(), &["a", "b"])).unwrap();
+        let (mounted, refused) = mount(CLUSTER, NODE, slots(folder.path(), &["a", "b", "c"])).unwrap();
+        assert!(mounted.len() == 2 && refused.len() == 1, "the third was never formatted");
+        drop(mounted);
+        bootstrap(CLUSTER, NODE, &slots(folder.path(), &["a", "b", "c"])).unwrap();
+        let (mounted, _) = mount(CLUSTER, NODE, slots(folder.path(), &["a", "b", "c"])).unwrap();
+        assert_eq!(mounted.len(), 3);
+        mark_replicas_created(&mounted[1].disk).unwrap();
+        drop(mounted);
+        let refused = bootstrap(CLUSTER, NODE, &slots(folder.path(), &["a", "b", "c", "d"]));
+        assert!(matches!(refused, Err(Error::InUse { .. })), "{refused:?}");
+    }
+
+    #[test]
+    fn the_released_texts_keep_their_reasons() {
+        let reasons = ["it hangs", "it was removed from the cluster", "Bring it back and start again"].map(ClosedReason::decode);
+        assert_eq!(reasons, [ClosedReason::Hangs, ClosedReason::Removed, ClosedReason::NeedsRestart].map(Some));
+    }
+
+    #[test]
+    fn the_last_health_asks_no_file_system_as_that_may_hang() {
+        let folder = tempfile::tempdir().unwrap();
+        bootstrap(CLUSTER, NODE, &slots(folder.path(), &["a"])).unwrap();
+        let (mounted, _) = mount(CLUSTER, NODE, slots(folder.path(), &["a"])).unwrap();
+        let drive_table = DriveTable::new(Vec::new(), &mounted, &[], &[]);
+        let nobody = BTreeSet::new();
+        assert_eq!(drive_table.last_health(&nobody)[0].total_bytes, 0, "nobody asked yet");
+        let said = drive_table.health(&nobody);
+        assert!(said[0].total_bytes > 0, "{said:?}");
+        assert_eq!(drive_table.last_health(&nobody), said);
+    }
+
+    #[test]
+    fn a_drive_and_its_copy_start_nothing() {
+        let folder = tempfile::tempdir().unwrap();
+        bootstrap(CLUSTER, NODE, &slots(folder.path(), &["a", "b"])).unwrap();
+        std::fs::create_dir(folder.path().join("old")).unwrap();
+        for file in std::fs::read_dir(folder.path().join("a")).unwrap().map(|file| file.unwrap().path()).filter(|file| file.is_file()) {
+            std::fs::copy(&file, folder.path().join("old").join(file.file_name().unwrap())).unwrap();
+        }
+        assert_eq!(mount(CLUSTER, NODE, slots(folder.path(), &["a", "b"])).unwrap().0.len(), 2);
+        let Err(copied) = mount(CLUSTER, NODE, slots(folder.path(), &["old", "b", "a"])) else { panic!("it chose one") };
+        let said = copied.to_string();
+        assert!(said.contains("old and ") && said.contains("/a hold the same drive") && said.contains("/a was used last"), "{said}");
+    }
+}

@@ -1,0 +1,83 @@
+//! The part of a node's report that can grow. Callers can build `Report` and `Addendum`, so those gain no field.
+//!
+//! Always holds: every field is an `Option`, and `None` says only that the node's release does not know the field. A node that has not
+//! looked yet, or cannot, says so inside the value.
+
+use consensus::ReplicaPlace;
+use protocol::{DriveId, GroupId, ReplicaId, VolumeId};
+use runtime::disk::{Disk, FileSystem};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// What a drive is stored on: see [`runtime::disk::Backing`].
+#[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct DriveBacking {
+    pub disks: Vec<String>,
+    pub is_complete: bool,
+    /// What can go wrong on its file system, unless that is supported.
+    pub risk: Option<String>,
+}
+
+impl DriveBacking {
+    pub(crate) fn of(disk: &dyn Disk) -> Option<DriveBacking> {
+        let (backing, risk) = (disk.backing()?, disk.file_system().and_then(FileSystem::risk).map(str::to_owned));
+        Some(DriveBacking { disks: backing.disks.iter().cloned().collect(), is_complete: backing.is_complete, risk })
+    }
+}
+
+/// The metadata copy on one drive, as its node reports it.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct DriveCopy {
+    pub drive: u64,
+    /// It has every write that was acknowledged before this time, in milliseconds since 1970.
+    pub current_ms: u64,
+    /// How far that time is from its node's clock.
+    pub age_s: u64,
+    /// The age at which it is renewed.
+    pub every_s: u64,
+    pub bytes: u64,
+}
+
+/// What a node reports under the key `facts`. Fields are never removed and never change meaning.
+#[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct NodeFacts {
+    /// Whether it has compared its store secret with the store's since it started. Until then it serves no S3.
+    pub is_secret_compared: Option<bool>,
+    /// For each open drive that should have the store secret beside it and has not, by its id: why, or `None` until the node has looked.
+    pub missing_secret_copies: Option<BTreeMap<u64, Option<String>>>,
+    /// Tables of the root group in which it has met a row that it cannot decode.
+    pub undecodable_tables: Option<Vec<String>>,
+    /// For each group that it leads: the term, and the voters that do not follow.
+    pub lagging_voters: Option<Vec<(GroupId, u64, Vec<ReplicaId>)>>,
+    /// Its replicas that are set aside, whether or not the root group knows of them.
+    pub diverged_replicas: Option<Vec<(GroupId, ReplicaPlace)>>,
+    /// What each open drive is stored on, by its id. A drive that is no real folder has no entry.
+    pub backings: Option<BTreeMap<u64, DriveBacking>>,
+    /// For each slot that it is filling: its volume, and the bytes in its file so far.
+    pub fills: Option<Vec<(VolumeId, u64)>>,
+    /// See [`repair::SlotRepairer::filled_bytes_per_s`].
+    pub filled_bytes_per_s: Option<u64>,
+    /// Whether `single_copy_writes` is in force on it.
+    pub allows_single_copy: Option<bool>,
+    /// Whether its replicas refuse writes, as after an automatic failover.
+    pub are_writes_paused: Option<bool>,
+    /// For each open drive with files of a metadata copy, by its id: that copy, unless it is incomplete or damaged.
+    pub metadata_copies: Option<BTreeMap<u64, Option<DriveCopy>>>,
+    /// Why the copies were not renewed, if it leads the root group.
+    pub copy_failures: Option<Vec<String>>,
+    /// The open drives whose metadata copy is ahead of a group, or was not compared with all groups yet.
+    pub uncleared_copies: Option<Vec<DriveId>>,
+}
+
+impl NodeFacts {
+    /// What the drive with this id is stored on, if its node reports that.
+    pub fn backing(&self, drive: u64) -> Option<&DriveBacking> {
+        self.backings.as_ref()?.get(&drive)
+    }
+}

@@ -1,0 +1,19 @@
+#![doc = include_str!("../README.md")]
+
+pub mod config;
+pub mod discovery;
+pub mod drives;
+pub mod facts;
+pub mod file_edits;
+pub mod look_alikes;
+pub mod map_follower;
+pub mod memory;
+pub mod notes;
+pub mod plural;
+pub mod raft_groups;
+pub mod report;
+pub mod secrets;
+pub mod settings;
+pub mod split_figures;
+pub mod table_follower;
+pub mod units;

@@ -1,0 +1,515 @@
+//! A node's report on itself (RPC service 5), for `keepstone status` and for its own metrics.
+//!
+//! It is sent as JSON, so that releases with different fields understand each other. It is built from memory and waits for nothing.
+
+mod asking;
+
+pub use asking::NoReport;
+pub use asking::{NodeSurvey, ask, start_loss_search, start_scrubs, survey};
+
+use crate::drives::{DriveTable, times};
+use crate::facts::{DriveBacking, NodeFacts};
+use bytes::Bytes;
+use placement::stand_in::StandIns;
+use protocol::{DriveId, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId};
+use runtime::jobs::{JobPace, JobStatus};
+use runtime::rpc::{Method, Reply, Request, Rpc};
+use runtime::task::{Task, spawn};
+use runtime::time::{self, Instant};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::Duration;
+
+/// Number of this service among those of a node.
+const SERVICE: u8 = 5;
+/// Asks a node for its [`Report`].
+const REPORT: Method = Method(0x0501);
+/// Starts a full scrub of the drive whose number the request holds in JSON, or of all for `null`. The answer is a [`Report`].
+const SCRUB: Method = Method(0x0502);
+/// Starts a search of all partitions for lost objects. The answer is a [`Report`].
+const SEEK_LOSSES: Method = Method(0x0503);
+/// A drive that has stalled for this many seconds makes PUTs fail.
+const STALLED_S: u64 = runtime::rpc::flow::STALL_MAX.as_secs();
+/// The longest reason given for a stopped replica.
+const REASON_CHARS_MAX: usize = 200;
+/// Most unopenable slots, and most damaged ones, that are listed for one drive.
+const UNOPENABLE_MAX: usize = 64;
+const DAMAGED_MAX: usize = 64;
+/// How often the rebuilt bytes are sampled, and over how many samples the rate is computed.
+const NOTE_EVERY: Duration = Duration::from_secs(10);
+const NOTES: usize = 7;
+
+/// The commit of the binary, which sets it. As a constant here, each commit would rebuild this crate and all above it.
+pub static COMMIT: OnceLock<&str> = OnceLock::new();
+
+/// The state of a node. Fields are never removed and never change meaning. Fields that an older release lacks are 0 or empty.
+///
+/// This type is released and closed. Additions go into [`NodeFacts`], read through [`NodeSurvey`].
+#[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// The version of the binary.
+    pub version: String,
+    pub running_s: u64,
+    /// What its clock shows, in milliseconds since 1970.
+    pub clock_ms: u64,
+    pub drives: Vec<DriveReport>,
+    /// Damaged slots, up to a limit for each drive.
+    pub damaged_slots: Vec<(DriveId, VolumeId, SlotIndex)>,
+    /// Metadata replicas that are out of service although their drives are open.
+    pub stopped_replicas: Vec<StoppedReplica>,
+    /// The last log index that each metadata replica has applied.
+    pub applied: Vec<(GroupId, ReplicaId, u64)>,
+    /// Shard bytes rebuilt here since startup, and the recent rate.
+    pub rebuilt_bytes: u64,
+    pub rebuilt_bytes_per_s: u64,
+    /// Bytes of deleted objects reclaimed since startup.
+    pub given_back_bytes: u64,
+    pub scrubbed_bytes: u64,
+    /// Damaged shards that scrubs met since the start.
+    pub found_damaged: u64,
+    /// Configuration values that are ignored, because they are invalid or differ from the bootstrap record.
+    pub not_in_force: Vec<String>,
+    /// Objects that cannot be read, in the partitions where it found some.
+    pub lost: Vec<LostObjects>,
+    /// It searches for lost objects, as after a rebuild with gaps or a restart, so more may be lost than it names.
+    pub seeks_lost: bool,
+    /// Orphan blobs that its audit has found, if they are too many to delete unasked.
+    pub held_orphans: u64,
+    /// If its store secret is not the store's: what follows from that, and what to do.
+    pub wrong_store_secret: Option<String>,
+    /// The schemes that it allows during an outage.
+    pub stand_ins: Option<StandIns>,
+}
+
+/// What a node sends: the fields of its report, beside them those of its addendum, and its facts.
+#[derive(Default, Serialize, Deserialize)]
+struct SentReport {
+    #[serde(flatten)]
+    report: Report,
+    #[serde(flatten)]
+    addendum: Addendum,
+    #[serde(default)]
+    facts: NodeFacts,
+}
+
+/// What a node reports beyond the fields of [`Report`].
+///
+/// This type is released and closed. Additions go into [`NodeFacts`], read through [`NodeSurvey`].
+#[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Addendum {
+    pub jobs: Vec<JobStatus>,
+    /// Of its open drives.
+    pub comparisons: Vec<DriveComparison>,
+    /// See [`COMMIT`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
+}
+
+/// Those of the nodes that were asked. One that did not answer has an empty one.
+pub type Addenda = BTreeMap<NodeId, Addendum>;
+
+/// A drive's [`repair::ComparisonProgress`].
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DriveComparison {
+    pub drive: u64,
+    pub slots_left: u64,
+    pub is_doubted: bool,
+    pub lacking_slots: u64,
+    pub obstacle: Option<String>,
+}
+
+/// Objects of one partition that cannot be read.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LostObjects {
+    pub partition: u64,
+    /// As far as is known.
+    pub objects: u64,
+    /// Some of them.
+    pub some: Vec<LostObject>,
+}
+
+/// An object that cannot be read.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LostObject {
+    pub bucket: String,
+    pub key: String,
+    /// Drives that were declared lost, and may have what is missing.
+    pub drives: Vec<u64>,
+}
+
+/// A metadata replica that does not run, or whose state is not that of the others.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StoppedReplica {
+    pub group: u64,
+    pub replica: u64,
+    pub reason: String,
+}
+
+impl StoppedReplica {
+    pub fn id(&self) -> (GroupId, ReplicaId) {
+        (GroupId(self.group), ReplicaId(self.replica))
+    }
+}
+
+/// The state of one drive.
+#[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DriveReport {
+    pub drive: u64,
+    pub label: String,
+    /// Why the drive is closed, if it is. [`HANGS`](crate::drives::HANGS) while it hangs.
+    pub closed: Option<String>,
+    /// Its shards are served, and it has no metadata.
+    pub without_replicas: bool,
+    pub free_bytes: u64,
+    pub total_bytes: u64,
+    pub slots: u64,
+    /// Of them, slots that were not read yet since the start.
+    pub unread: u64,
+    /// Of those, slots that cannot be opened, up to a limit, and the reason of the first.
+    pub unopenable: Vec<(VolumeId, SlotIndex)>,
+    pub unopenable_because: Option<String>,
+    pub shards: u64,
+    /// Without headers.
+    pub shard_bytes: u64,
+    /// The same for each scheme, by its name.
+    pub shard_bytes_by_scheme: BTreeMap<String, u64>,
+    /// Ranges and files that are damaged.
+    pub damage: u64,
+    /// The share of its slots that were verified in this round of the scrub, from 0 to 1.
+    pub scrubbed: Option<f64>,
+    /// Its full scrub.
+    pub scrub: Option<storage::ScrubStatus>,
+    /// Drives of a node with the same number share a file system.
+    pub device: Option<u64>,
+    /// The size of its Raft log and state files, which hold the inline objects too.
+    pub metadata_bytes: Option<u64>,
+    /// The moving averages of reads and syncs, in microseconds.
+    pub read_us: Option<u64>,
+    pub sync_us: Option<u64>,
+    /// I/O errors since the node started.
+    pub errors: Option<u64>,
+    /// For how many seconds a call has waited while no sync ended.
+    pub stalled_s: u64,
+    /// Why the last test write to the idle drive failed.
+    pub write_error: Option<String>,
+}
+
+impl DriveReport {
+    /// Whether it is open, but takes no writes at present.
+    pub fn is_failing(&self) -> bool {
+        self.closed.is_none() && (self.stalled_s >= STALLED_S || self.write_error.is_some())
+    }
+
+    /// Whether more of its slots may be damaged than are listed.
+    pub fn may_hide_damage(&self) -> bool {
+        self.damage > 0 || self.scrub.as_ref().is_some_and(|scrub| scrub.after_damage)
+    }
+}
+
+/// The outcome of asking a node for its report.
+#[derive(Clone, PartialEq, Debug)]
+pub enum ReportAnswer {
+    /// The report, and how many milliseconds the node's clock is ahead of ours.
+    Said(Box<Report>, i64),
+    /// The node is proven to run a release without reports.
+    Older,
+    /// Why there is no report. The node may also be starting, or have sent one that cannot be read.
+    Silent(String),
+}
+
+/// Sets the facts about metadata copies.
+type CopySource = Box<dyn Fn(&mut NodeFacts) + Send + Sync>;
+
+/// Makes the reports of a node that runs.
+pub struct Reporter {
+    drive_table: Arc<DriveTable>,
+    // Weak: a connection must not keep the node alive.
+    host: Weak<consensus::Host>,
+    storage: Weak<storage::Server>,
+    repairer: Weak<repair::SlotRepairer>,
+    rounds: Arc<storage::Rounds>,
+    not_in_force: Mutex<Vec<String>>,
+    /// `None` until the secret was compared.
+    store_secret: Mutex<Option<Result<(), String>>>,
+    stand_ins: OnceLock<StandIns>,
+    single_copy: OnceLock<bool>,
+    placement: OnceLock<placement::Client>,
+    copies: OnceLock<CopySource>,
+    since: Instant,
+    /// How much was rebuilt by when.
+    rebuilt: Mutex<VecDeque<(Instant, u64)>>,
+}
+
+impl Reporter {
+    pub fn new(
+        drive_table: Arc<DriveTable>,
+        host: &Arc<consensus::Host>,
+        storage: &Arc<storage::Server>,
+        repairer: &Arc<repair::SlotRepairer>,
+        rounds: Arc<storage::Rounds>,
+        not_in_force: Vec<String>,
+    ) -> Arc<Reporter> {
+        let (host, storage, repairer) = (Arc::downgrade(host), Arc::downgrade(storage), Arc::downgrade(repairer));
+        Arc::new(Reporter {
+            drive_table,
+            host,
+            storage,
+            repairer,
+            rounds,
+            not_in_force: Mutex::new(not_in_force),
+            store_secret: Mutex::default(),
+            stand_ins: OnceLock::new(),
+            single_copy: OnceLock::new(),
+            placement: OnceLock::new(),
+            copies: OnceLock::new(),
+            since: time::now(),
+            rebuilt: Mutex::default(),
+        })
+    }
+
+    /// Sets the settings that the report names as not in force.
+    pub fn note_not_in_force(&self, ignored: Vec<String>) {
+        *self.not_in_force.lock().expect("nothing panics under this lock") = ignored;
+    }
+
+    /// Serves reports and samples the rebuild rate until the task is dropped.
+    pub fn run(self: &Arc<Reporter>, rpc: &Rpc) -> Task<()> {
+        let (asked, jobs) = (Arc::downgrade(self), rpc.jobs().clone());
+        rpc.register(
+            SERVICE,
+            Arc::new(move |request| {
+                // A node that is stopping sends a report without a version.
+                let (facts, report, comparisons) = asked.upgrade().map(|reporter| reporter.answer(&request)).unwrap_or_default();
+                let addendum = Addendum { jobs: jobs.statuses(), comparisons, commit: COMMIT.get().map(|commit| (*commit).to_owned()) };
+                let meta = Bytes::from(serde_json::to_vec(&SentReport { report, addendum, facts }).expect("text and numbers"));
+                Box::pin(std::future::ready(Reply { meta, body: Vec::new() }))
+            }),
+        );
+        let reporter = self.clone();
+        spawn(rpc.jobs().job("measure-rebuilds").repeat(JobPace::every(NOTE_EVERY).at_once(), async move |(): &mut ()| {
+            reporter.note_speed();
+            Ok(())
+        }))
+    }
+
+    fn answer(&self, request: &Request) -> (NodeFacts, Report, Vec<DriveComparison>) {
+        if request.method == SCRUB
+            && let (Some(storage), Ok(only)) = (self.storage.upgrade(), serde_json::from_slice::<Option<DriveId>>(&request.meta))
+        {
+            let chosen = storage.open_drives().into_iter().filter(|(id, _)| only.is_none_or(|only| only == *id));
+            for (id, _) in chosen {
+                storage.full_scrubs().request(id);
+                self.repairer.upgrade().iter().for_each(|repairer| repairer.compare_again(id));
+            }
+        }
+        if request.method == SEEK_LOSSES {
+            self.repairer.upgrade().iter().for_each(|repairer| repairer.losses().seek_now());
+        }
+        // In this order, the report shows all that a finished comparison has found.
+        let comparisons = self.repairer.upgrade().map(|repairer| comparisons(&repairer)).unwrap_or_default();
+        (self.facts(), self.report(), comparisons)
+    }
+
+    fn facts(&self) -> NodeFacts {
+        let directory = self.placement.get().and_then(placement::Client::last_directory);
+        let backings = self.drive_table.open().into_iter().filter_map(|(drive, disk)| Some((drive.0, DriveBacking::of(&*disk)?)));
+        let mut facts = NodeFacts {
+            metadata_copies: Some(BTreeMap::new()),
+            copy_failures: Some(Vec::new()),
+            uncleared_copies: Some(Vec::new()),
+            filled_bytes_per_s: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.filled_bytes_per_s())),
+            fills: Some(self.repairer.upgrade().map(|repairer| repairer.fills()).unwrap_or_default()),
+            allows_single_copy: Some(self.single_copy.get() == Some(&true)),
+            are_writes_paused: Some(self.placement.get().is_some_and(placement::Client::are_writes_paused)),
+            backings: Some(backings.collect()),
+            lagging_voters: Some(self.host.upgrade().map(|host| host.lagging_voters()).unwrap_or_default()),
+            diverged_replicas: Some(self.host.upgrade().map(|host| host.diverged_replicas()).unwrap_or_default()),
+            undecodable_tables: Some(directory.iter().flat_map(|directory| directory.undecodable_tables()).collect()),
+            missing_secret_copies: Some(self.drive_table.missing_secret_copies()),
+            is_secret_compared: Some(self.store_secret.lock().expect("nothing panics under this lock").is_some()),
+        };
+        self.copies.get().iter().for_each(|source| source(&mut facts));
+        facts
+    }
+
+    /// Sets [`Report::wrong_store_secret`].
+    pub fn note_wrong_store_secret(&self, complaint: Option<String>) {
+        *self.store_secret.lock().expect("nothing panics under this lock") = Some(complaint.map_or(Ok(()), Err));
+    }
+
+    /// Sets [`NodeFacts::allows_single_copy`], once.
+    pub fn note_single_copy(&self, is_allowed: bool) {
+        self.single_copy.get_or_init(|| is_allowed);
+    }
+
+    /// Sets [`Report::stand_ins`], once.
+    pub fn note_stand_ins(&self, stand_ins: StandIns) {
+        self.stand_ins.get_or_init(|| stand_ins);
+    }
+
+    /// Sets the client through which the node reads the root group's rows, once.
+    pub fn note_placement(&self, placement: placement::Client) {
+        self.placement.get_or_init(|| placement);
+    }
+
+    /// Sets what knows the node's metadata copies, once.
+    pub fn note_copies(&self, source: CopySource) {
+        self.copies.get_or_init(|| source);
+    }
+
+    /// The node's current report.
+    pub fn report(&self) -> Report {
+        let (rebuilt_bytes, rebuilt_bytes_per_s) = self.rebuilt();
+        let repairer = self.repairer.upgrade();
+        let drive::metrics::Figures { given_back_bytes, scrubbed_bytes, found_damaged } = drive::metrics::figures();
+        Report {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            running_s: time::since(self.since).as_secs(),
+            clock_ms: time::wall_ms(),
+            drives: self.drives(),
+            damaged_slots: self.storage.upgrade().map(|storage| damaged(&storage)).unwrap_or_default(),
+            stopped_replicas: self.host.upgrade().map(|host| stopped(&host, &self.drive_table.drives())).unwrap_or_default(),
+            applied: self.host.upgrade().iter().flat_map(|host| host.status()).map(|one| (one.group, one.replica, one.applied)).collect(),
+            rebuilt_bytes,
+            rebuilt_bytes_per_s,
+            given_back_bytes,
+            scrubbed_bytes,
+            found_damaged,
+            wrong_store_secret: self.store_secret.lock().expect("nothing panics under this lock").clone().and_then(Result::err),
+            stand_ins: self.stand_ins.get().copied(),
+            not_in_force: self.not_in_force.lock().expect("nothing panics under this lock").clone(),
+            lost: repairer.as_ref().map(|repairer| lost(repairer.losses().told())).unwrap_or_default(),
+            held_orphans: repairer.as_ref().map_or(0, |repairer| repairer.losses().held_orphans()),
+            seeks_lost: repairer.is_some_and(|repairer| repairer.losses().is_seeking()),
+        }
+    }
+
+    fn drives(&self) -> Vec<DriveReport> {
+        let (Some(host), Some(storage)) = (self.host.upgrade(), self.storage.upgrade()) else { return Vec::new() };
+        let open: BTreeMap<DriveId, Arc<drive::Drive>> = storage.open_drives().into_iter().collect();
+        let labels: BTreeMap<DriveId, String> = storage.status().into_iter().map(|status| (status.drive, status.label)).collect();
+        let (disks, facts) = (self.drive_table.open_disks(), self.drive_table.facts());
+        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        let report = |health: placement::DriveHealth| {
+            let placement::DriveHealth { drive, closed, without_replicas, free_bytes, total_bytes } = health;
+            let here = open.get(&drive);
+            let drive::DriveUsage { slots, unread, shards, bytes, damage } = here.map(|here| here.usage()).unwrap_or_default();
+            let scrubbed = here.and_then(|here| self.rounds.share(drive, here));
+            let (disk, facts) = (disks.get(&drive), facts.get(&drive).cloned().unwrap_or_default());
+            let (label, times) = (labels.get(&drive).cloned().unwrap_or(facts.label), disk.map(times));
+            let unopenable = here.map(|here| here.unopenable_slots(UNOPENABLE_MAX)).unwrap_or_default();
+            let by_scheme = here.into_iter().flat_map(|here| here.bytes_by_scheme());
+            DriveReport {
+                drive: drive.0,
+                label,
+                closed,
+                without_replicas,
+                free_bytes,
+                total_bytes,
+                slots,
+                unread,
+                unopenable: unopenable.iter().map(|(at, _)| (at.volume, at.slot)).collect(),
+                unopenable_because: unopenable.into_iter().next().map(|(_, why)| why),
+                shards,
+                shard_bytes: bytes,
+                shard_bytes_by_scheme: by_scheme.map(|(scheme, bytes)| (scheme.to_string(), bytes)).collect(),
+                damage,
+                scrubbed,
+                scrub: here.map(|_| storage.full_scrubs().status(drive)),
+                device: disk.and_then(|disk| disk.device()),
+                metadata_bytes: disk.and(facts.metadata_bytes),
+                read_us: times.and_then(|times| times.read).map(micros),
+                sync_us: times.and_then(|times| times.sync).map(micros),
+                errors: times.map(|times| times.errors),
+                stalled_s: times.map_or(0, |times| times.stalled_s()),
+                write_error: facts.write_error,
+            }
+        };
+        // A replaced drive's folder now holds a sound disk, which must not be swapped.
+        let is_replaced = |drive: DriveId| !disks.contains_key(&drive) && facts.values().any(|facts| facts.replaces.contains(&drive));
+        self.drive_table.last_health(&host.failed_drives()).into_iter().filter(|health| !is_replaced(health.drive)).map(report).collect()
+    }
+
+    fn note_speed(&self) {
+        let Some(repairer) = self.repairer.upgrade() else { return };
+        let mut rebuilt = self.rebuilt.lock().expect("nothing panics under this lock");
+        rebuilt.push_back((time::now(), repairer.filled_bytes()));
+        if rebuilt.len() > NOTES {
+            rebuilt.pop_front();
+        }
+    }
+
+    /// Bytes rebuilt since startup, and the recent rate in bytes a second.
+    fn rebuilt(&self) -> (u64, u64) {
+        let bytes = self.repairer.upgrade().map_or(0, |repairer| repairer.filled_bytes());
+        let rebuilt = self.rebuilt.lock().expect("nothing panics under this lock");
+        let Some((since, before)) = rebuilt.front() else { return (bytes, 0) };
+        let seconds = time::since(*since).as_secs_f64().max(1.0);
+        (bytes, (bytes.saturating_sub(*before) as f64 / seconds) as u64)
+    }
+}
+
+fn comparisons(repairer: &repair::SlotRepairer) -> Vec<DriveComparison> {
+    let sent = |(drive, progress): (DriveId, repair::ComparisonProgress)| {
+        let repair::ComparisonProgress { slots_left, is_doubted, lacking_slots, obstacle, .. } = progress;
+        DriveComparison { drive: drive.0, slots_left, is_doubted, lacking_slots, obstacle }
+    };
+    repairer.comparisons().into_iter().map(sent).collect()
+}
+
+pub fn lost(losses: Vec<repair::PartitionLosses>) -> Vec<LostObjects> {
+    let object =
+        |repair::LostObject { bucket, key, drives }| LostObject { bucket, key, drives: drives.iter().map(|drive| drive.0).collect() };
+    let of = |repair::PartitionLosses { partition, objects, some }| LostObjects {
+        partition: partition.0,
+        objects,
+        some: some.into_iter().map(object).collect(),
+    };
+    losses.into_iter().map(of).collect()
+}
+
+fn damaged(storage: &storage::Server) -> Vec<(DriveId, VolumeId, SlotIndex)> {
+    let of_drive = |(id, drive): (DriveId, Arc<drive::Drive>)| {
+        storage.full_scrubs().damaged(id, &drive).into_iter().take(DAMAGED_MAX).map(move |at| (id, at.volume, at.slot))
+    };
+    storage.open_drives().into_iter().flat_map(of_drive).collect()
+}
+
+fn stopped(host: &consensus::Host, open: &BTreeSet<DriveId>) -> Vec<StoppedReplica> {
+    let stopped = host.status().into_iter().filter(|replica| open.contains(&replica.drive)).filter_map(|replica| {
+        let reason = replica.trouble?.chars().take(REASON_CHARS_MAX).collect();
+        Some(StoppedReplica { group: replica.group.0, replica: replica.replica.0, reason })
+    });
+    stopped.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reports_of_other_programs_are_understood() {
+        let newer = r#"{"version":"9.0.0","weather":"fine","drives":[{"drive":7,"colour":"red","free_bytes":5}]}"#;
+        let report: Report = serde_json::from_str(newer).unwrap();
+        assert_eq!((report.version.as_str(), report.drives[0].free_bytes, report.running_s), ("9.0.0", 5, 0));
+        let slots = vec![(DriveId(1), VolumeId(2), SlotIndex(3))];
+        let report = Report { damaged_slots: slots, ..report };
+        let text = serde_json::to_string(&report).unwrap();
+        assert!(text.contains(r#""damaged_slots":[[1,2,3]]"#), "{text}");
+        assert_eq!(serde_json::from_str::<SentReport>(&text).unwrap().report, report);
+        let addendum =
+            Addendum { jobs: vec![JobStatus::default()], comparisons: vec![DriveComparison::default()], commit: Some("abc".into()) };
+        let text =
+            serde_json::to_string(&SentReport { report: report.clone(), addendum: addendum.clone(), ..SentReport::default() }).unwrap();
+        assert_eq!(serde_json::from_str::<SentReport>(&text).unwrap().addendum, addendum);
+        assert_eq!(serde_json::from_str::<Report>(&text).unwrap(), report);
+    }
+}

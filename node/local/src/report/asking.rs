@@ -1,0 +1,166 @@
+//! Asks nodes for their reports.
+//!
+//! Always holds: a node counts as an older release only on proof. Any other node without a usable report is silent.
+
+use super::{Addenda, REPORT, ReportAnswer, SCRUB, SEEK_LOSSES, SentReport};
+use crate::facts::NodeFacts;
+use bytes::Bytes;
+use futures::StreamExt;
+use protocol::{DriveId, NodeId};
+use runtime::rpc::{Class, Method, Reason, Rpc};
+use runtime::time::{self, Instant};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The longest wait for one node.
+const ATTEMPT: Duration = Duration::from_secs(3);
+/// Nodes that are asked at a time. With fewer, a silent zone uses up the time of the others. With more, handshakes time out.
+const ASKED_AT_ONCE: usize = 256;
+
+/// All that some nodes said of themselves. A node without a report has an empty addendum and empty facts.
+#[derive(Clone, PartialEq, Default, Debug)]
+#[non_exhaustive]
+pub struct NodeSurvey {
+    pub answers: BTreeMap<NodeId, ReportAnswer>,
+    pub addenda: Addenda,
+    pub facts: BTreeMap<NodeId, NodeFacts>,
+    /// The silent nodes that answered, but with no report.
+    pub unreported: BTreeMap<NodeId, NoReport>,
+}
+
+/// Why a node that answers has no report.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum NoReport {
+    #[error("is starting")]
+    Starting,
+    #[error("is stopping")]
+    Stopping,
+    #[error("sent a report that this program cannot read")]
+    Unreadable,
+}
+
+impl NodeSurvey {
+    /// Whether `node` answered, with or without a report.
+    pub fn has_reached(&self, node: NodeId) -> bool {
+        self.unreported.contains_key(&node) || !matches!(self.answers.get(&node), Some(ReportAnswer::Silent(_)) | None)
+    }
+
+    /// Replaces what the nodes of `newer` said before.
+    pub fn update(&mut self, newer: NodeSurvey) {
+        self.unreported.retain(|node, _| !newer.answers.contains_key(node));
+        self.unreported.extend(newer.unreported);
+        self.answers.extend(newer.answers);
+        self.addenda.extend(newer.addenda);
+        self.facts.extend(newer.facts);
+    }
+
+    fn of(node: NodeId, answer: ReportAnswer) -> NodeSurvey {
+        let (addenda, facts) = ([(node, Default::default())].into(), [(node, Default::default())].into());
+        NodeSurvey { answers: [(node, answer)].into(), addenda, facts, unreported: BTreeMap::new() }
+    }
+
+    fn without_report(node: NodeId, why: NoReport) -> NodeSurvey {
+        NodeSurvey { unreported: [(node, why)].into(), ..NodeSurvey::of(node, ReportAnswer::Silent(format!("node {node} {why}"))) }
+    }
+
+    /// `here_ms` is what this process's clock showed when the node read its own.
+    pub fn decode(node: NodeId, sent: &[u8], here_ms: u64) -> NodeSurvey {
+        match serde_json::from_slice::<SentReport>(sent) {
+            Err(_) => NodeSurvey::without_report(node, NoReport::Unreadable),
+            Ok(sent) if sent.report.version.is_empty() => NodeSurvey::without_report(node, NoReport::Stopping),
+            Ok(SentReport { report, addendum, facts }) => {
+                let ahead = i64::try_from(i128::from(report.clock_ms) - i128::from(here_ms)).unwrap_or(i64::MAX);
+                let said = NodeSurvey::of(node, ReportAnswer::Said(Box::new(report), ahead));
+                NodeSurvey { addenda: [(node, addendum)].into(), facts: [(node, facts)].into(), ..said }
+            }
+        }
+    }
+}
+
+/// Asks `nodes` for all that they report, with `until` as the deadline.
+pub async fn survey(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> NodeSurvey {
+    call(rpc, nodes, REPORT, Bytes::new(), until).await
+}
+
+/// Asks `nodes` for their reports, with `until` as the deadline.
+pub async fn ask(rpc: &Rpc, nodes: &[NodeId], until: Instant) -> BTreeMap<NodeId, ReportAnswer> {
+    survey(rpc, nodes, until).await.answers
+}
+
+/// Has `nodes` start a full scrub of `drive`, or of all their drives. A release without such scrubs just reports.
+pub async fn start_scrubs(rpc: &Rpc, nodes: &[NodeId], drive: Option<DriveId>) -> (BTreeMap<NodeId, ReportAnswer>, Addenda) {
+    let survey = call(rpc, nodes, SCRUB, serde_json::to_vec(&drive).expect("a number").into(), time::now() + 2 * ATTEMPT).await;
+    (survey.answers, survey.addenda)
+}
+
+/// Asks one node after the other to search for lost objects, until one does. A release without that method just reports.
+pub async fn start_loss_search(rpc: &Rpc, until: Instant) -> bool {
+    for node in rpc.known_peers() {
+        let answer = call(rpc, &[node], SEEK_LOSSES, Bytes::new(), until).await.answers.remove(&node);
+        if matches!(answer, Some(ReportAnswer::Said(report, _)) if report.seeks_lost) {
+            return true;
+        }
+    }
+    false
+}
+
+async fn call(rpc: &Rpc, nodes: &[NodeId], method: Method, meta: Bytes, until: Instant) -> NodeSurvey {
+    let ask = async |node: NodeId| {
+        let asked = time::wall_ms();
+        let until = until.min(time::now() + ATTEMPT);
+        match rpc.call(node, Class::Control, method, 0, meta.clone(), Vec::new(), until).await {
+            // Its clock was read about half-way.
+            Ok(received) => NodeSurvey::decode(node, &received.meta, asked.midpoint(time::wall_ms())),
+            // The only release without reports is also the only one without levels.
+            Err(error) if error.reason() == Some(Reason::NoService) => match placement::level::predates_levels(rpc, node, until).await {
+                true => NodeSurvey::of(node, ReportAnswer::Older),
+                false => NodeSurvey::without_report(node, NoReport::Starting),
+            },
+            Err(error) => NodeSurvey::of(node, ReportAnswer::Silent(error.to_string())),
+        }
+    };
+    let each: Vec<NodeSurvey> = futures::stream::iter(nodes.iter().copied()).map(ask).buffer_unordered(ASKED_AT_ONCE).collect().await;
+    let mut all = NodeSurvey::default();
+    each.into_iter().for_each(|one| all.update(one));
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use runtime::rpc::{Reply, Secret, Settings};
+    use std::sync::Arc;
+
+    const NODE: NodeId = NodeId(1);
+
+    /// What is heard of a node that has only these services, each with one answer to all requests.
+    async fn heard(services: &[(u8, &'static str)]) -> (ReportAnswer, Option<NoReport>) {
+        let (cluster, listen) = (protocol::ClusterId(1), "127.0.0.1:0".parse().unwrap());
+        let open = |node, peers| Rpc::new(Settings { node, cluster, secret: Secret(b"secret".as_slice().into()), listen, peers });
+        let node = open(NODE, BTreeMap::new());
+        for &(service, answer) in services {
+            node.register(service, Arc::new(move |_| Box::pin(std::future::ready(Reply { meta: answer.into(), body: Vec::new() }))));
+        }
+        let _listening = node.listen().await.unwrap();
+        let caller = open(NodeId(2), [(NODE, node.address().unwrap())].into());
+        for _ in 0..20 {
+            let mut survey = survey(&caller, &[NODE], time::now() + ATTEMPT).await;
+            if survey.has_reached(NODE) {
+                return (survey.answers.remove(&NODE).unwrap(), survey.unreported.remove(&NODE));
+            }
+            time::sleep(Duration::from_millis(500)).await;
+        }
+        panic!("the node never answers");
+    }
+
+    #[test]
+    fn only_a_node_that_shows_that_it_knows_no_levels_is_an_older_release() {
+        let (placement, reports) = (3, crate::report::SERVICE);
+        runtime::process::block_on(async {
+            assert!(matches!(heard(&[]).await, (ReportAnswer::Silent(_), Some(NoReport::Starting))));
+            assert!(matches!(heard(&[(reports, "[")]).await, (ReportAnswer::Silent(_), Some(NoReport::Unreadable))));
+            assert!(matches!(heard(&[(reports, r#"{"version":"0.1.0"}"#)]).await, (ReportAnswer::Said(..), None)));
+            assert_eq!(heard(&[(placement, "no such method")]).await, (ReportAnswer::Older, None));
+        });
+    }
+}

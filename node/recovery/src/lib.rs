@@ -1,0 +1,12 @@
+#![doc = include_str!("../README.md")]
+
+pub mod agent;
+pub mod export;
+pub mod messages;
+pub mod offline;
+mod recovery_number;
+pub mod restore;
+pub mod survey;
+pub mod takeover;
+#[cfg(test)]
+mod tests;
