@@ -112,7 +112,7 @@ impl Roles {
         options: NodeOptions,
     ) -> Result<Roles, Error> {
         let mut member = Membership::establish(&mut settings, &mut local, drives).await?;
-        let (mut mirror, fences) = recollection::read_mirror(&local, member.note.as_ref(), &member.mounted).await;
+        let (mut mirror, fences) = recollection::read_mirror(&local, member.note.as_ref(), &member.mounted, &member.fences).await;
         consensus::restore::merge_fences(&mut member.fences, fences);
         let stores = Stores::open(&settings, &mut member, mirror.record()).await;
         mirror.enforce(&stores.host);

@@ -4,18 +4,19 @@
 
 use super::Error;
 use crate::start::founding::{self, FoundingState};
+use consensus::inspect::{read_checkpoint, stored_replicas};
 use node_local::discovery::{self, Contacts};
 use node_local::drives::{self, DriveFolder, MountedDrive, Mounts, RefusedDrive, addition};
 use node_local::look_alikes;
-use node_local::notes::failover_notes::read_recoveries_in;
+use node_local::notes::failover_notes::{FAILOVERS, Failover, read_recoveries_in};
 use node_local::notes::fence_note::{self, Fences};
 use node_local::notes::founding_note;
 use node_local::notes::loss_note::LossNotes;
 use node_local::notes::map_note::{MAP, MapNote};
-use node_local::notes::mirror_note::MirrorNote;
+use node_local::notes::mirror_note::{MirrorNote, MirrorRecord};
 use node_local::settings::{Bootstrap, LocalSettings, Settings};
 use placement::{LiveMap, MapDrive, Membership};
-use protocol::{DriveId, NodeId};
+use protocol::{DriveId, GroupId, NodeId};
 use runtime::rpc::{self, Rpc};
 use runtime::time;
 use std::collections::BTreeMap;
@@ -141,7 +142,13 @@ async fn read_fences(node: NodeId, local: &LocalSettings, contacts: &Contacts, m
 }
 
 /// The note `mirror`, and the fences that the state folder knows. A damaged note counts as having overruled all but the last failover.
-pub(super) async fn read_mirror(local: &LocalSettings, map: Option<&MapNote>, mounted: &[MountedDrive]) -> (MirrorNote, Fences) {
+/// `known` are the fences of the drives and peers.
+pub(super) async fn read_mirror(
+    local: &LocalSettings,
+    map: Option<&MapNote>,
+    mounted: &[MountedDrive],
+    known: &Fences,
+) -> (MirrorNote, Fences) {
     let mut mirror = MirrorNote::read(local.state.clone(), map, mounted).await;
     // A drive that missed a failover or restore lacks its fence, and may hold an only voter, which would serve. The fence of an
     // interrupted failover counts too, even if both drives are back: otherwise the other drive would later pass for left behind.
@@ -151,9 +158,52 @@ pub(super) async fn read_mirror(local: &LocalSettings, map: Option<&MapNote>, mo
     };
     if mirror.is_damaged {
         mirror.overrule(fences.clone());
+    } else if mirror.record().pause.is_none() {
+        for (group, number) in fences.clone() {
+            if known.get(&group) < Some(&number) && needs_no_fence(mirror.record(), mounted, group, number).await {
+                fences.remove(&group);
+            }
+        }
     }
     consensus::restore::merge_fences(&mut fences, mirror.record().overruled.clone());
     (mirror, fences)
+}
+
+/// Whether a drive explains why the state folder has this recovery `number`, although no drive has it as a fence.
+async fn needs_no_fence(record: &MirrorRecord, mounted: &[MountedDrive], group: GroupId, number: u64) -> bool {
+    for drive in mounted {
+        let failovers = FAILOVERS.read(&drive.disk).await.intact().unwrap_or_default();
+        let is_explained = match failovers.get(&group).filter(|failover| failover.number == number) {
+            Some(failover) => was_abandoned(record, group, failover),
+            // Only an offline recovery starts a replica without a fence. A fence would report it as a missed restore.
+            None => has_recovered_replica(drive, group, number).await,
+        };
+        if is_explained {
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether the former voters went on after `failover` was interrupted ahead of its fence, as release 0.3.0 let them.
+fn was_abandoned(record: &MirrorRecord, group: GroupId, failover: &Failover) -> bool {
+    record.progress.get(&group).is_some_and(|(number, committed)| {
+        // A failover notes these ends before its number. They are forgotten once the mirror is whole again.
+        let mut ends = failover.former.iter().filter_map(|replica| record.former.get(&(group, *replica)));
+        *number < failover.number && ends.all(|end| committed > end)
+    })
+}
+
+/// Whether `drive` has a readable replica of `group` with at least this recovery `number`. No replica may run yet.
+async fn has_recovered_replica(drive: &MountedDrive, group: GroupId, number: u64) -> bool {
+    let disk = drive.disk.clone();
+    let id = drive.identity.drive;
+    let search = move || {
+        let replicas = stored_replicas(disk.as_ref()).unwrap_or_default().into_iter().filter(|(other, _)| *other == group);
+        let mut checkpoints = replicas.filter_map(|(_, replica)| read_checkpoint(disk.as_ref(), id, group, replica).ok().flatten());
+        checkpoints.any(|checkpoint| checkpoint.members.recovery_number() >= number)
+    };
+    runtime::disk::run(&drive.disk, search).await
 }
 
 /// Drops the drives that were emptied and removed, and reports each drive of `node` that no folder holds.
@@ -246,4 +296,26 @@ async fn mount(settings: &Settings, drives: Vec<DriveFolder>) -> Result<Mounts, 
         }
     }
     Ok(mounts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::{ROOT, ReplicaId};
+
+    #[test]
+    fn a_failover_was_abandoned_only_if_its_former_voters_went_on() {
+        let failover = Failover { number: 300, source_number: 0, former_fence: 0, former: vec![ReplicaId(7)], is_checked: true };
+        let is_abandoned = |progress: Option<(u64, u64)>, end: Option<u64>| {
+            let mut record = MirrorRecord::default();
+            record.progress.extend(progress.map(|progress| (ROOT, progress)));
+            record.former.extend(end.map(|end| ((ROOT, ReplicaId(7)), end)));
+            was_abandoned(&record, ROOT, &failover)
+        };
+        assert!(is_abandoned(Some((0, 51)), Some(50)), "they have committed more");
+        assert!(is_abandoned(Some((0, 50)), None), "the mirror was whole again");
+        assert!(!is_abandoned(Some((0, 50)), Some(50)), "it was only interrupted");
+        assert!(!is_abandoned(Some((300, 51)), None), "its copy has run");
+        assert!(!is_abandoned(None, None), "nothing is known");
+    }
 }
