@@ -147,6 +147,28 @@ mod slow {
     }
 
     #[test]
+    fn an_offline_recovery_of_a_mirror_raises_no_fence_at_a_later_start() {
+        let mut machines = Machines::new();
+        machines.run("a1", &format!("{INIT} /disks/2"));
+        machines.serve("a1", "keepstone node");
+        machines.until("a1", "keepstone status", WELL);
+        let note = machines.path("a1", "etc/keepstone/node.state/recoveries");
+        crate::machines::eventually(|| note.exists().then_some(()).ok_or_else(|| "there is no note".to_owned()));
+        machines.stop("a1", "TERM");
+        let before = std::fs::read(&note).unwrap();
+        let told = machines.attempt("a1", "keepstone group recover --group 0 /disks/1").unwrap_err();
+        let lost = told.rsplit_once("--lost ").unwrap().1.trim();
+        machines.run("a1", &format!("keepstone group recover --group 0 --apply /disks/1 --lost {lost}"));
+        machines.serve("a1", "keepstone node");
+        crate::machines::eventually(|| (std::fs::read(&note).unwrap() != before).then_some(()).ok_or_else(|| "it is not noted".to_owned()));
+        machines.stop("a1", "TERM");
+        machines.serve("a1", "keepstone node");
+        // Time to store a fence, which would pass for a missed restore.
+        std::thread::sleep(std::time::Duration::from_secs(3));
+        assert!(!machines.path("a1", "disks/1/fences").exists());
+    }
+
+    #[test]
     fn a_node_that_a_recovered_root_group_forgot_enters_again_under_its_ids() {
         let mut machines = Machines::new();
         machines.run("a1", &format!("{INIT} /disks/2 /disks/3"));
