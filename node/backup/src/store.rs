@@ -92,6 +92,15 @@ impl Store {
         super::envelope::fingerprint(&self.read(FileName { id, cluster, segment: None }).await.ok()?)
     }
 
+    /// Whether it is a drive whose metadata copy is marked as ahead of the store.
+    pub(crate) async fn is_marked_ahead(&self) -> bool {
+        match &self.medium {
+            Medium::Drive(disk, ..) => copies::COPY_AHEAD.read(disk).await == runtime::note::Reading::Present(()),
+            Medium::Node(names, ..) => names.iter().any(|name| name == copies::messages::LISTED_MARK),
+            _ => false,
+        }
+    }
+
     /// The number of each backup of `cluster` that has a file here, and whether it has a manifest.
     pub(crate) async fn numbers(&self, cluster: ClusterId) -> Result<BTreeMap<u64, bool>, Error> {
         let mut numbers = BTreeMap::new();

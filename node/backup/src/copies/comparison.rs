@@ -5,15 +5,22 @@
 
 use super::COPY_AHEAD;
 use crate::name::FileName;
-use crate::{Backup, BackupClient, BackupId, Error, GroupFile, Store, envelope};
+use crate::{Backup, BackupClient, BackupId, Error, GroupFile, REPLY_TIMEOUT, Store, envelope};
 use consensus::export::{Export, ExportBranch, ExportPage};
+use gateway::encryption::keys::StoreKey;
 use protocol::{ClusterId, GroupId, ROOT};
 use runtime::disk::Disk;
 use runtime::note::Reading;
+use runtime::time::{now, sleep};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
-const KEPT: &str = "its metadata copy has changes that the store has lost, so it is kept: run `keepstone recover`";
+/// Repetitions of a failed read, and the pause before each.
+const RETRIES: u32 = 3;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+pub(super) const KEPT: &str = "its metadata copy has changes that the store has lost, so it is kept: run `keepstone recover`";
 
 /// How far each group had come in some copies.
 #[derive(Default)]
@@ -32,19 +39,33 @@ impl BackupClient {
         if ids.is_empty() {
             return Ok(());
         }
-        let copied = self.read_branches(&store, cluster, &ids).await;
+        let copied = self.read_branches(&store, cluster, &ids).await?;
         if is_marked(disk).await || !self.fetch_groups_behind(&copied).await?.is_empty() {
             return Err(Error::Refused(KEPT.to_owned()));
         }
         Ok(())
     }
 
-    /// What cannot be read proves nothing. Otherwise a damaged copy would never be replaced.
-    pub(super) async fn read_branches(&self, store: &Store, cluster: ClusterId, ids: &BTreeSet<u64>) -> CopiedBranches {
+    /// Whether the copy `id` was read, and all groups have its entries.
+    pub(super) async fn is_redundant(&self, store: &Store, cluster: ClusterId, id: BackupId) -> bool {
+        let Ok(copied) = self.read_branches(store, cluster, &[id.0].into()).await else { return false };
+        !copied.ids.is_empty() && self.fetch_groups_behind(&copied).await.is_ok_and(|behind| behind.is_empty())
+    }
+
+    /// Skips what is damaged or stays unreadable, or such a copy would never be replaced. Fails if this node has a wrong secret.
+    pub(super) async fn read_branches(&self, store: &Store, cluster: ClusterId, ids: &BTreeSet<u64>) -> Result<CopiedBranches, Error> {
         let mut copied = CopiedBranches::default();
         for &id in ids {
             let name = FileName { id: BackupId(id), cluster, segment: None };
-            let Ok(copy) = Backup::read(store, self.keys.clone(), name).await else { continue };
+            let copy = match retried(|| Backup::read(store, self.keys.clone(), name)).await {
+                Ok(copy) => copy,
+                Err(Error::WrongSecret { .. }) => {
+                    let directory = self.placement.directory_now(now() + REPLY_TIMEOUT).await?;
+                    directory.check_fingerprint(StoreKey::new(&self.keys).fingerprint())?;
+                    continue;
+                }
+                Err(_) => continue,
+            };
             copied.ids.insert(id);
             for file in &copy.manifest.groups {
                 let mut branch = ExportBranch::new(file.head.clone());
@@ -54,7 +75,7 @@ impl BackupClient {
                 copied.by_group.entry(file.group).or_default().push(branch);
             }
         }
-        copied
+        Ok(copied)
     }
 
     /// The groups that `copied` is ahead of. A group that does not answer is an error, unless another one is behind.
@@ -97,7 +118,19 @@ impl BackupClient {
 
 /// The ids of the copies that have a manifest.
 pub(super) async fn complete_copies(store: &Store, cluster: ClusterId) -> Result<BTreeSet<u64>, Error> {
-    Ok(store.numbers(cluster).await?.into_iter().filter_map(|(id, is_complete)| is_complete.then_some(id)).collect())
+    Ok(retried(|| store.numbers(cluster)).await?.into_iter().filter_map(|(id, is_complete)| is_complete.then_some(id)).collect())
+}
+
+/// One I/O error must not let a copy pass as not ahead.
+async fn retried<T, F: Future<Output = Result<T, Error>>>(read: impl Fn() -> F) -> Result<T, Error> {
+    for _ in 0..RETRIES {
+        match read().await {
+            Err(Error::Store { .. }) => {}
+            outcome => return outcome,
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+    read().await
 }
 
 pub(super) async fn is_marked(disk: &Arc<dyn Disk>) -> bool {
@@ -108,7 +141,7 @@ pub(super) async fn is_marked(disk: &Arc<dyn Disk>) -> bool {
 async fn read_leaders(copy: &Backup, file: &GroupFile, branch: &mut ExportBranch) -> Result<(), Error> {
     for segment in (0..file.segments).rev() {
         let name = FileName { id: copy.manifest.id, cluster: copy.manifest.cluster, segment: Some((file.group, file.attempt, segment)) };
-        let mut rest = envelope::open(&copy.keys, name, &copy.store.read(name).await?)?;
+        let mut rest = envelope::open(&copy.keys, name, &retried(|| copy.store.read(name)).await?)?;
         let mut is_done = false;
         while let Some(page) = ExportPage::split_from(&mut rest) {
             is_done |= page.table == 0 || branch.learn(&page);

@@ -3,7 +3,8 @@
 //! Always holds: one task changes the folders, and does one thing at a time. It leaves a copy that is ahead to [another](super::watch).
 //! A drive that hangs ends the work on it.
 
-use super::messages::{CopyRequest, Manifests, Order, PIECE_BYTES, SERVICE, Work};
+use super::comparison::is_marked;
+use super::messages::{CopyRequest, LISTED_MARK, Manifests, Order, PIECE_BYTES, SERVICE, Work};
 use super::{COPY_FOLDER, DriveCopy, aged, is_low, summarise};
 use crate::name::FileName;
 use crate::{Backup, BackupClient, BackupId, Error, Store};
@@ -218,6 +219,11 @@ impl CopyKeeper {
         for drive in self.drive_table.drives() {
             let files = self.on_drive(drive, |disk| self.list_files(disk)).await.unwrap_or_default();
             files.keys().filter(|name| name.segment.is_none()).for_each(|name| found.entry(drive).or_default().push(name.to_string()));
+            if let Some(names) = found.get_mut(&drive)
+                && self.on_drive(drive, |disk| async move { Ok::<_, Error>(is_marked(&disk).await) }).await == Ok(true)
+            {
+                names.push(LISTED_MARK.to_owned());
+            }
         }
         found
     }

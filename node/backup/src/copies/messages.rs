@@ -30,7 +30,10 @@ pub(super) enum CopyRequest {
     Obey(Order),
 }
 
-/// The names of the manifests on each drive that has any.
+/// Follows the manifests of a drive whose copy is marked as ahead. Older releases skip it, because no file of a copy has this name.
+pub(crate) const LISTED_MARK: &str = "copy-ahead";
+
+/// The names of the manifests on each drive that has any, and perhaps [`LISTED_MARK`].
 pub(super) type Manifests = BTreeMap<DriveId, Vec<String>>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -85,6 +88,11 @@ pub(super) async fn call<T: DeserializeOwned>(rpc: &Rpc, node: NodeId, request: 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_mark_is_not_taken_for_a_manifest() {
+        assert!(crate::name::FileName::parse(LISTED_MARK).is_none());
+    }
 
     #[test]
     fn the_bytes_stay_as_documented() {

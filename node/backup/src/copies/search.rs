@@ -1,6 +1,7 @@
 //! Finds the metadata copy to restore from, on stopped drives or through running nodes. It needs no group.
 //!
-//! Always holds: copies rank by the root group's history, because clocks may have been wrong. Each that is passed over is reported.
+//! Always holds: copies that are marked as ahead come first, because a store that was set back may have overtaken them.
+//! Otherwise they rank by the root group's history, because clocks may have been wrong. Each that is passed over is reported.
 //! Groups may come from different copies, as they may from a backup and from replicas. The result then has the date of the oldest.
 
 use super::messages::{CopyRequest, Manifests, call};
@@ -19,7 +20,7 @@ const ASKED_AT_ONCE: usize = 256;
 impl Backup {
     /// The newest copy in `stores`, which it reads through. A group that cannot be read there comes from the next copy. If each copy is
     /// still left with [unreadable groups](Self::unreadable_groups), it is the one with the fewest. `report` hears of all damage, in lines
-    /// that begin with `WARNING: `.
+    /// that begin with `WARNING: `. Copies that are marked as ahead of the store count as newer than all others.
     pub async fn newest_copy(stores: &[Store], store_secret: &[u8], report: &mut (dyn FnMut(&str) + Send)) -> Option<Backup> {
         newest(stores, &|cluster| SecretKeys::new(&Secret(store_secret.into()), cluster), report).await
     }
@@ -81,17 +82,22 @@ async fn newest(
     let skipped = |store: &Store, error: Error| format!("WARNING: skipping a metadata copy in {}: {error}", store.label());
     let mut found = Vec::new();
     for store in stores {
+        let is_marked = store.is_marked_ahead().await;
         for (id, cluster) in store.backups().await.map_err(|error| report(&skipped(store, error))).unwrap_or_default() {
             match Backup::read(store, keys(cluster), FileName { id, cluster, segment: None }).await {
-                Ok(copy) => found.push(copy),
+                Ok(copy) => found.push((is_marked, copy)),
                 Err(error) => report(&skipped(store, error)),
             }
         }
     }
-    found.sort_by_key(|copy| {
+    found.sort_by_key(|(is_marked, copy)| {
         let root = copy.manifest.groups.last().map(|file| (file.head.members.recovery_number(), file.head.term, file.head.applied));
-        Reverse((root, copy.manifest.started_ms))
+        Reverse((*is_marked, root, copy.manifest.started_ms))
     });
+    if found.first().map(|first| first.0) != found.last().map(|last| last.0) {
+        report("WARNING: the metadata was set back, so copies that are marked as ahead come first. Name any other with --backup");
+    }
+    let found = Vec::from_iter(found.into_iter().map(|(_, copy)| copy));
     let mut incomplete = Vec::new();
     for (at, copy) in found.iter().enumerate() {
         report(&format!("reading the metadata copy of {} in {}", remote::format_time(copy.manifest.started_ms), copy.store.label()));

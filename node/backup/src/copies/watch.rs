@@ -5,12 +5,12 @@
 //!
 //! Always holds: it is deleted only if a linearizable read shows all its rows as confirmed. The rows go last.
 
+use super::COPY_AHEAD;
 use super::comparison::{CopiedBranches, complete_copies, is_marked};
 use super::keeper::CopyKeeper;
-use super::{COPY_AHEAD, TIME_PARTS};
 use crate::{Error, REPLY_TIMEOUT, Store};
 use placement::{Directory, DivergedReplica, Edit};
-use protocol::DriveId;
+use protocol::{DriveId, ROOT};
 use runtime::disk::{self, Disk};
 use runtime::time::{Instant, now, since, timeout};
 use std::collections::BTreeMap;
@@ -19,7 +19,10 @@ use std::time::Duration;
 
 /// Between two comparisons of a copy. Other machines may be set back while this node runs.
 const COMPARE_EVERY: Duration = Duration::from_secs(600);
-/// The same for a copy that is ahead, or could not be compared.
+/// A copy that is ahead, or could not be compared, rests for this fraction of the time for which that has lasted.
+const BACKOFF_PARTS: u32 = 10;
+/// The longest and the shortest pause before a retry, or a look for the confirmation. The status waits for both.
+const RETRY_MAX: Duration = Duration::from_secs(10);
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 /// Rows in one edit.
 const EDITED_MAX: usize = 64;
@@ -27,6 +30,22 @@ const EDITED_MAX: usize = 64;
 struct WatchedDrive {
     due: Instant,
     copied: CopiedBranches,
+    /// Since when its copy is ahead, or cannot be compared.
+    unsettled: Option<Instant>,
+    /// Until then, unconfirmed rows spare the comparison.
+    rests_until: Instant,
+    /// Stands for the mark on a drive that takes no writes.
+    is_known_ahead: bool,
+}
+
+impl WatchedDrive {
+    fn new(due: Instant) -> WatchedDrive {
+        WatchedDrive { due, copied: CopiedBranches::default(), unsettled: None, rests_until: now(), is_known_ahead: false }
+    }
+
+    fn backoff(&mut self) -> Duration {
+        since(*self.unsettled.get_or_insert_with(now)) / BACKOFF_PARTS
+    }
 }
 
 impl CopyKeeper {
@@ -47,19 +66,16 @@ impl CopyKeeper {
                 let begun = now();
                 // A copy that this process has written into an empty folder can wait.
                 let due = if self.is_cleared(drive) && !has_rows(drive) { begun + COMPARE_EVERY } else { begun };
-                let one = watched.entry(drive).or_insert_with(|| WatchedDrive { due, copied: CopiedBranches::default() });
+                let one = watched.entry(drive).or_insert_with(|| WatchedDrive::new(due));
                 let is_suspect = self.state.send_if_modified(|state| state.suspects.remove(&drive));
                 if begun < one.due && !is_suspect {
                     continue;
                 }
-                let outcome = self.on_drive(drive, |disk| self.compare(drive, disk, &mut one.copied)).await;
-                let pause = match outcome {
-                    Ok(true) => COMPARE_EVERY,
-                    // An operator may take days, so with many groups it rests longer.
-                    Ok(false) => (since(begun) * TIME_PARTS).clamp(RETRY_EVERY, 10 * RETRY_EVERY),
-                    Err(_) => RETRY_EVERY,
-                };
-                one.due = now() + pause;
+                let outcome = self.on_drive(drive, |disk| self.compare(drive, disk, &mut *one)).await;
+                match outcome {
+                    Ok(true) => *one = WatchedDrive { copied: std::mem::take(&mut one.copied), ..WatchedDrive::new(now() + COMPARE_EVERY) },
+                    _ => one.due = now() + one.backoff().clamp(RETRY_EVERY, RETRY_MAX),
+                }
                 match outcome {
                     Ok(is_cleared) => self.note_cleared(drive, is_cleared),
                     Err(error) => tracing::debug!(%drive, error, "the metadata copy cannot be compared yet"),
@@ -69,23 +85,38 @@ impl CopyKeeper {
     }
 
     /// Returns whether the drive is left without a copy that is ahead.
-    async fn compare(&self, drive: DriveId, disk: Arc<dyn Disk>, copied: &mut CopiedBranches) -> Result<bool, Error> {
+    async fn compare(&self, drive: DriveId, disk: Arc<dyn Disk>, watched: &mut WatchedDrive) -> Result<bool, Error> {
+        if now() < watched.rests_until && self.fetch_rows(drive).await?.iter().any(|row| !row.is_confirmed) {
+            return Ok(false);
+        }
         let store = Store::of_drive(disk.clone());
         // A folder that cannot be listed proves nothing, and no order can change it.
-        let ids = complete_copies(&store, self.cluster).await.unwrap_or_default();
-        if ids != copied.ids || ids.is_empty() {
-            *copied = self.client.read_branches(&store, self.cluster, &ids).await;
+        let listed = complete_copies(&store, self.cluster).await.ok();
+        let ids = listed.clone().unwrap_or_default();
+        if ids != watched.copied.ids || ids.is_empty() {
+            watched.copied = self.client.read_branches(&store, self.cluster, &ids).await?;
         }
-        let behind = self.client.fetch_groups_behind(copied).await?;
+        let mut behind = self.client.fetch_groups_behind(&watched.copied).await?;
         let was_marked = is_marked(&disk).await;
+        // Only a full read refutes a mark. The row lets an operator give up a copy that stays unreadable.
+        if was_marked && behind.is_empty() && listed.as_ref() != Some(&watched.copied.ids) {
+            behind.push(ROOT);
+        }
         if !behind.is_empty() {
             self.note_cleared(drive, false);
+            if !was_marked && !watched.is_known_ahead {
+                // A snapshot may have brought back the confirmation of an earlier loss.
+                let outdated = self.fetch_rows(drive).await?.into_iter().filter(|row| row.is_confirmed);
+                let reopened = Vec::from_iter(outdated.map(|row| DivergedReplica::new(row.group, row.place)));
+                self.edit_rows(&reopened, |edit, row| edit.put(&row.name(), row)).await?;
+            }
+            watched.is_known_ahead = true;
             // The rows must follow even if the drive takes no writes.
             if !was_marked && let Err(error) = COPY_AHEAD.keep(&disk, ()).await {
                 tracing::debug!(%drive, %error, "the metadata copy cannot be marked as ahead");
             }
         }
-        let rows = rows_of(&*self.client.placement.directory_now(now() + REPLY_TIMEOUT).await?, drive);
+        let rows = self.fetch_rows(drive).await?;
         let unrecorded = behind.iter().filter(|group| rows.iter().all(|row| row.group != **group));
         let unrecorded = Vec::from_iter(unrecorded.map(|group| DivergedReplica::of_copy(*group, self.client.rpc.node(), drive)));
         if !unrecorded.is_empty() {
@@ -99,6 +130,7 @@ impl CopyKeeper {
             return Ok(false);
         }
         if rows.iter().any(|row| !row.is_confirmed) {
+            watched.rests_until = now() + watched.backoff().min(COMPARE_EVERY);
             return Ok(false);
         }
         // A mark without rows is outdated: the groups were restored, or their newer drives are back. That copy stays as any other.
@@ -113,6 +145,10 @@ impl CopyKeeper {
         }
         self.edit_rows(&rows, |edit, row| edit.remove::<DivergedReplica>(&row.name())).await?;
         Ok(true)
+    }
+
+    async fn fetch_rows(&self, drive: DriveId) -> Result<Vec<DivergedReplica>, Error> {
+        Ok(rows_of(&*self.client.placement.directory_now(now() + REPLY_TIMEOUT).await?, drive))
     }
 
     async fn edit_rows(&self, rows: &[DivergedReplica], change: fn(&mut Edit, &DivergedReplica)) -> Result<(), Error> {

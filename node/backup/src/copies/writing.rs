@@ -3,6 +3,7 @@
 //! Always holds: the folder has at most two copies, and the older one goes only after the newer one was read back. Their ids decide
 //! which is newer, whatever the clocks show. Every export begins with a linearizable read, so the rows are fresh without a hold.
 
+use super::comparison::KEPT;
 use super::{CopySetting, SPACE_PARTS};
 use crate::name::FileName;
 use crate::{Backup, BackupClient, BackupId, BackupRanges, Error, GroupFile, Manifest, REPLY_TIMEOUT, Store};
@@ -53,7 +54,13 @@ impl BackupClient {
         }
         verified(id, Some(clock_ms));
         // Another machine may have been set back meanwhile.
-        self.check_not_ahead(&disk, cluster, Some(id)).await?;
+        if let Err(error) = self.check_not_ahead(&disk, cluster, Some(id)).await {
+            // With its higher id, a copy of the set-back state would hide the one that is ahead.
+            if matches!(&error, Error::Refused(why) if why == KEPT) && self.is_redundant(&store, cluster, id).await {
+                store.delete(cluster, &[id.0].into()).await?;
+            }
+            return Err(error);
+        }
         self.delete_copies(&store, cluster, Some(id)).await
     }
 

@@ -5,7 +5,6 @@
 use super::FolderState;
 use super::findings::{Findings, OF_CONFIRMATIONS};
 use super::plan::{Action, Loss, RecoveryPlan, StepKind, listed, numbered, quoted};
-use node_backup::COPY_FOLDER;
 use node_health::mirror::SET_BACK;
 use node_recovery::restore::AbsentPolicy;
 use node_recovery::restore::diagnosis::{GroupTrouble, RestoreOutline, RestoredFrom};
@@ -180,17 +179,16 @@ fn restore(found: &Findings, outline: &RestoreOutline, remarks: &[String], plan:
 
 /// A restore leaves running groups alone, so only the operator can choose the copy over them.
 pub(super) fn use_copies_ahead(found: &Findings, plan: &mut RecoveryPlan) {
-    let Some(first) = found.ahead.first() else { return };
+    if found.ahead.is_empty() {
+        return;
+    }
     let cause = |drive| format!("the metadata was set back: its copy on {drive} has changes that the store has lost");
     plan.causes.extend(found.ahead.iter().take(CAUSES_MAX).map(cause));
     let text = "To save the objects that the copy names, stop the nodes, and export them from all drives.";
     plan.advise(StepKind::Export, text, &["export DIR... --copy --to OUT"]);
-    let text = format!(
-        "Or go on from the copy, which LOSES all changes since the store was set back: stop all nodes, move the folder raft/ off every \
-         drive, start the nodes, and ask on node {}.",
-        first.node
-    );
-    plan.advise(StepKind::OtherSource, text, &[&format!("recover --backup {}", quoted(&format!("{}/{COPY_FOLDER}", first.label)))]);
+    let text = "Or go on from the copy, which LOSES all changes since the store was set back: stop all nodes, move the folder raft/ off \
+                every drive, start the nodes, and ask again. Check that it reads the copy on a drive that is named here.";
+    plan.advise(StepKind::OtherSource, text, &["recover"]);
 }
 
 fn replace_or_give_up(found: &Findings, plan: &mut RecoveryPlan) {
@@ -294,7 +292,7 @@ mod tests {
         found.problems.push(("copy-not-ahead", String::new()));
         let plan = plan(&found);
         assert_eq!(Vec::from_iter(plan.steps.iter().map(|step| step.kind)), [Export, OtherSource, Finish]);
-        assert_eq!(plan.steps[1].commands, ["keepstone recover --backup /disks/1/metadata-copy"]);
+        assert_eq!(plan.steps[1].commands, ["keepstone recover"]);
         assert!(plan.own_step().is_none(), "{plan}");
     }
 
