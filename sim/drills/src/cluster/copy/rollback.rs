@@ -11,7 +11,7 @@ use node::restore::RestoreRequest;
 use rand::Rng;
 use runtime::disk::{self, Open};
 use runtime::side::{self, Machine, SimDrive};
-use runtime::time::{now, sleep};
+use runtime::time::{now, since, sleep, timeout};
 use sim::cluster::Site;
 use sim::first_buckets::create_buckets;
 
@@ -80,11 +80,21 @@ impl CopyTrial {
         }
         let (late, early): (Vec<_>, Vec<_>) = machines.iter().partition(|machine| is_late && machine.drives().iter().any(is_witness));
         early.into_iter().for_each(Machine::restart);
+        let restarted = now();
+        if is_late {
+            // The other drives get copies of the set-back branch, unless the late machine holds that up.
+            sleep(4 * PAUSE).await;
+            let _ = timeout(4 * PAUSE, self.store.cluster.following_operator().copy_metadata(|_| ())).await;
+        }
         // Shorter than the audit's delay: a copy protects no orphan blob before it is compared.
-        sleep(8 * PAUSE).await;
+        sleep((8 * PAUSE).saturating_sub(since(restarted))).await;
         late.into_iter().for_each(Machine::restart);
         repeated("the alarm", || self.raises_alarm()).await?;
         self.keep_through_all(&witness, kept).await?;
+        if is_late {
+            let chosen_ms = chosen_since_ms(&self.drives()).await?;
+            same("the date of the copy that a restore takes", chosen_ms, chosen_since_ms(std::slice::from_ref(&witness)).await?)?;
+        }
         Ok(witness)
     }
 
@@ -142,6 +152,13 @@ impl CopyTrial {
         let report = export(request, &mut files, &ExportProgress::default()).await?;
         Ok((files, report))
     }
+}
+
+/// The start of the copy that a restore would take from `drives`.
+async fn chosen_since_ms(drives: &[SimDrive]) -> Result<u64, String> {
+    let stores = Vec::from_iter(drives.iter().map(|drive| Store::of_drive(drive.copy("an image").mount())));
+    let copy = Backup::newest_copy(&stores, &Site::Peer.secrets().store.0, &mut |line| tracing::info!(line, "search")).await;
+    Ok(copy.ok_or("the drives have no copy")?.manifest().started_ms)
 }
 
 fn names_the_copy(report: &ExportReport) -> bool {
