@@ -13,3 +13,5 @@ pub(crate) const VERSION_5: u32 = 5;
 pub(crate) const VERSION_6: u32 = 6;
 /// The commands and rows of level 9. It adds [`crate::PartitionCommand`], and stores inline bodies in [pieces](crate::pieces).
 pub(crate) const VERSION_7: u32 = 7;
+/// The commands and rows of level 10.
+pub(crate) const VERSION_8: u32 = 8;

@@ -17,7 +17,7 @@ use serde::Serialize;
 
 use crate::admission::{self, Admission};
 use crate::answers::{self, WithExtra};
-use crate::command_versions::{VERSION_6, VERSION_7};
+use crate::command_versions::{VERSION_6, VERSION_7, VERSION_8};
 use crate::commands::{self, Command, Query, Reply};
 use crate::envelope::{self, RequestHead};
 use crate::error::{UNKNOWN_COMMAND, UNKNOWN_QUERY, malformed};
@@ -44,7 +44,7 @@ pub struct Partition;
 
 impl StateMachine for Partition {
     fn version(&self) -> u32 {
-        VERSION_7
+        VERSION_8
     }
 
     fn keeps_history(&self, version: u32) -> bool {

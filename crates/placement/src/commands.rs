@@ -41,6 +41,8 @@ pub const VERSION_9: u32 = 9;
 pub const VERSION_10: u32 = 10;
 /// From this version on the cluster can enter level 9.
 pub const VERSION_11: u32 = 11;
+/// From this version on the cluster can enter level 10.
+pub const VERSION_12: u32 = 12;
 
 /// The level of accounts, permissions, encryption and locks.
 pub const LEVEL_2: u32 = 2;
@@ -58,6 +60,8 @@ pub const LEVEL_7: u32 = 7;
 pub const LEVEL_8: u32 = 8;
 /// The level of replicated losses and of doubted clocks.
 pub const LEVEL_9: u32 = 9;
+/// The level of doubts, and of ids that differ after a snapshot.
+pub const LEVEL_10: u32 = 10;
 /// The former names of the versions.
 pub use self::{VERSION_2 as SECOND, VERSION_3 as THIRD, VERSION_4 as FOURTH};
 

@@ -7,7 +7,7 @@
 //!
 //! Always holds: a released constant keeps its value.
 
-use crate::commands::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9};
+use crate::commands::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10};
 
 /// Accounts, users, policies and the other rows of the directory.
 pub const ACCOUNTS: u32 = LEVEL_2;
@@ -126,3 +126,6 @@ pub const SESSION_NAMES_FROM_SUB: u32 = LEVEL_9;
 pub const SPLITS_BY_LOAD: u32 = LEVEL_9;
 /// Preconditions that are given when a multipart upload is created, and checked when it completes.
 pub const UPLOAD_CONDITIONS: u32 = LEVEL_9;
+
+/// Rows that record evidence of lost writes, and stop deletions until an operator confirms them.
+pub const DOUBTS: u32 = LEVEL_10;

@@ -6,7 +6,7 @@
 //! Always holds: the level rises only when every node that was heard within [`AWAY`] runs a release that knows it, and every group applies
 //! its commands. From then on nodes refuse older releases, whose gateways would grant what the level denies.
 
-use crate::commands::{VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8, VERSION_9, VERSION_10, VERSION_11};
+use crate::commands::{VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8, VERSION_9, VERSION_10, VERSION_11, VERSION_12};
 use crate::messages::leader::{KNOWN_LEVEL, LeaderReply, Refusal};
 use crate::{Bootstrap, PartitionTable};
 use bytes::Bytes;
@@ -16,9 +16,9 @@ use runtime::rpc::{ANNOUNCED_LEVEL, Class, Rpc};
 use runtime::time::{Instant, now};
 use std::time::Duration;
 
-pub use crate::commands::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9};
+pub use crate::commands::{LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10};
 
-/// The highest level that this build knows. Level 9 is released and closed: the next change of a format or command needs level 10.
+/// The highest level that this build knows. Level 9 is released and closed. Level 10 takes every change until the next release.
 pub const LEVEL: u32 = ANNOUNCED_LEVEL as u32;
 /// A node that the root leader has not heard for this long is not waited for.
 pub const AWAY: Duration = Duration::from_secs(3600);
@@ -93,7 +93,8 @@ async fn of_group(groups: &consensus::Client, group: GroupId, level: u32, until:
         LEVEL_6 => (VERSION_8, 5),
         LEVEL_7 => (VERSION_9, 5),
         LEVEL_8 => (VERSION_10, 6),
-        _ => (VERSION_11, 7),
+        LEVEL_9 => (VERSION_11, 7),
+        _ => (VERSION_12, 8),
     };
     let needed = if group == ROOT { of_root } else { of_partitions };
     let is_raised = groups.known(group).is_ok_and(|members| members.machine >= needed)

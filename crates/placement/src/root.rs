@@ -25,7 +25,8 @@ pub mod writers;
 
 pub use tables::fingerprint_in;
 
-use crate::commands::{Answer, Command, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, Query, Reply, VERSION_9, VERSION_11};
+use crate::commands::{Answer, Command, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, Query, Reply};
+use crate::commands::{VERSION_9, VERSION_11, VERSION_12};
 use crate::root_messages::{RootCommand, RootQuery, RootReply};
 use crate::{Bootstrap, BucketAccess, Error};
 use buckets::{access_row, settings};
@@ -84,7 +85,7 @@ impl Verdict {
 
 impl StateMachine for Root {
     fn version(&self) -> u32 {
-        VERSION_11
+        VERSION_12
     }
 
     fn keeps_history(&self, version: u32) -> bool {
@@ -194,6 +195,7 @@ fn answer_root_query(rows: &Rows<'_>, query: RootQuery) -> Result<RootReply, Err
 fn apply_root_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: RootCommand) -> Result<Verdict<RootReply>, Error> {
     match command {
         RootCommand::EnterNinthLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_9).done()),
+        RootCommand::EnterTenthLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_10).done()),
         RootCommand::AcceptClock { cluster_ms, clocks_ms } => clock::accept(rows, counters, cluster_ms, clocks_ms),
         RootCommand::ClaimInvitation { hash, claimed } => invitations::claim(rows, &hash, &claimed).map(Verdict::done),
     }

@@ -6,7 +6,7 @@
 
 use crate::Error;
 use crate::clock::ClockStatus;
-use crate::commands::VERSION_11;
+use crate::commands::{VERSION_11, VERSION_12};
 use protocol::wire;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -24,6 +24,8 @@ pub enum RootCommand {
     AcceptClock { cluster_ms: u64, clocks_ms: u64 },
     /// Move an invitation from `hash` to `claimed`, which only one machine can name. Repeating it changes nothing.
     ClaimInvitation { hash: [u8; 32], claimed: [u8; 32] },
+    /// Raise the cluster to level 10. Repeating it changes nothing.
+    EnterTenthLevel,
 }
 
 /// A read of the root group's state.
@@ -51,7 +53,10 @@ pub type RootAnswer = (u64, Result<RootReply, Error>);
 impl RootCommand {
     /// The first command version that applies it.
     pub(crate) fn since(&self) -> u32 {
-        VERSION_11
+        match self {
+            RootCommand::EnterNinthLevel | RootCommand::AcceptClock { .. } | RootCommand::ClaimInvitation { .. } => VERSION_11,
+            RootCommand::EnterTenthLevel => VERSION_12,
+        }
     }
 
     /// Its bytes in the log.

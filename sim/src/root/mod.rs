@@ -203,7 +203,7 @@ impl RootModel {
             }
             self.time_ms = if is_due { *clocks_ms } else { self.time_ms };
         }
-        self.is_at_second_level |= *command == RootCommand::EnterNinthLevel && said.is_ok();
+        self.is_at_second_level |= matches!(command, RootCommand::EnterNinthLevel | RootCommand::EnterTenthLevel) && said.is_ok();
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use super::{RootLeader, WORK};
 use crate::commands::{Command, Query, Reply, unexpected};
-use crate::level::{AWAY, LEVEL, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, obstacle};
+use crate::level::{AWAY, LEVEL, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, obstacle};
 use crate::root_messages::RootCommand;
 use crate::{Error, feature};
 use runtime::rpc::Rpc;
@@ -59,7 +59,8 @@ impl RootLeader {
             LEVEL_6 => Command::EnterSixthLevel,
             LEVEL_7 => Command::EnterSeventhLevel,
             LEVEL_8 => Command::EnterEighthLevel,
-            _ => return self.propose_root(RootCommand::EnterNinthLevel, now() + WORK).await.map(drop),
+            LEVEL_9 => return self.propose_root(RootCommand::EnterNinthLevel, now() + WORK).await.map(drop),
+            _ => return self.propose_root(RootCommand::EnterTenthLevel, now() + WORK).await.map(drop),
         };
         self.propose(command, now() + WORK).await.map(drop)
     }

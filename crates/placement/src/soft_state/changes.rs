@@ -330,7 +330,7 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
     if let Some(command) = RootCommand::decode(command) {
         return match command {
             RootCommand::AcceptClock { .. } | RootCommand::ClaimInvitation { .. } => None,
-            RootCommand::EnterNinthLevel => Some(Change::Standing),
+            RootCommand::EnterNinthLevel | RootCommand::EnterTenthLevel => Some(Change::Standing),
         };
     }
     match wire::decode::<Command>(command).ok()? {
