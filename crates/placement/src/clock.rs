@@ -1,5 +1,6 @@
 //! How cluster time stands to the clocks, and what an operator has accepted. `docs/internals/time-and-expiry.md` has the rules.
 
+use crate::root::time::STEP_MS_MAX;
 use protocol::lifecycle::DAY_MS;
 use serde::{Deserialize, Serialize};
 
@@ -9,6 +10,8 @@ pub const FLOOR_MS: u64 = 1_735_689_600_000;
 pub(crate) const BEHIND_MS_MAX: u64 = 30 * DAY_MS;
 /// Cluster time that is further ahead of the clocks came from other clocks than these.
 pub(crate) const AHEAD_MS_MAX: u64 = 2 * 60_000;
+/// Clocks that jump further ahead while the voters run are not followed.
+pub(crate) const JUMP_MS_MAX: u64 = DAY_MS;
 
 /// Why cluster time stands still although most clocks agree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -20,6 +23,8 @@ pub enum ClockDoubt {
     Ahead,
     /// Cluster time is over 30 days behind the clocks, and catching up could end locks or holds, or expire objects.
     Behind,
+    /// The clocks have jumped over a day ahead while the voters ran, in such a store. From level 10 on.
+    Jumped,
 }
 
 /// Cluster time beside the clocks. All times are in milliseconds since 1970.
@@ -28,7 +33,8 @@ pub enum ClockDoubt {
 pub struct ClockStatus {
     /// 0 before the first mark.
     pub cluster_ms: u64,
-    /// What may end a lock, a hold or an object: cluster time or, while that is ahead, the median at the last mark.
+    /// What may end a lock, a hold or an object: cluster time, unless the clocks have shown less since. From level 10 on it then
+    /// rises by the rules of cluster time.
     pub reached_ms: u64,
     /// The median of the root voters' clocks, if most of them agree. Without it there is no `doubt`.
     pub clocks_ms: Option<u64>,
@@ -63,26 +69,39 @@ impl ClockAcceptance {
 }
 
 impl ClockStatus {
-    /// With the doubt that the times raise. `has_deadlines` is asked only if it matters.
-    pub(crate) fn judged(self, has_deadlines: impl FnOnce() -> bool) -> ClockStatus {
-        let trusted_ms = self.accepted_ms.unwrap_or(self.cluster_ms);
+    /// With the doubt that the times raise. `jumped_from_ms` is what the clocks would have shown at their last jump. `has_deadlines` is
+    /// asked only if it matters.
+    pub(crate) fn judged(self, jumped_from_ms: Option<u64>, has_deadlines: impl FnOnce() -> bool) -> ClockStatus {
         let doubt = match self.clocks_ms {
             Some(..FLOOR_MS) => Some(ClockDoubt::BeforeFloor),
             Some(shown) if self.cluster_ms.saturating_sub(shown) > AHEAD_MS_MAX => Some(ClockDoubt::Ahead),
-            Some(shown) if trusted_ms > 0 && shown.saturating_sub(trusted_ms) > BEHIND_MS_MAX => {
-                has_deadlines().then_some(ClockDoubt::Behind)
-            }
-            _ => None,
+            _ => self.leap(jumped_from_ms).filter(|_| has_deadlines()),
         };
         ClockStatus { doubt, ..self }
+    }
+
+    /// Why a store with deadlines does not follow the clocks forward.
+    pub(crate) fn leap(&self, jumped_from_ms: Option<u64>) -> Option<ClockDoubt> {
+        let trusted_ms = self.accepted_ms.unwrap_or(self.reached_ms);
+        let shown = self.clocks_ms.filter(|_| trusted_ms > 0)?;
+        if shown.saturating_sub(trusted_ms) > BEHIND_MS_MAX {
+            return Some(ClockDoubt::Behind);
+        }
+        // A new leader may report a jump that was accepted long ago.
+        (shown.saturating_sub(jumped_from_ms?.max(trusted_ms)) > JUMP_MS_MAX).then_some(ClockDoubt::Jumped)
+    }
+
+    /// As the rules below level 10 see it: they measure every gap from cluster time.
+    pub(crate) fn by_cluster_time(self) -> ClockStatus {
+        ClockStatus { reached_ms: self.cluster_ms, ..self }
     }
 
     /// Cluster time right after an acceptance. `None` if there is nothing that can be accepted.
     pub fn after_acceptance_ms(&self) -> Option<u64> {
         match self.doubt? {
             ClockDoubt::BeforeFloor => None,
-            ClockDoubt::Ahead => self.clocks_ms,
-            ClockDoubt::Behind => Some(self.cluster_ms.max(FLOOR_MS)),
+            ClockDoubt::Ahead => self.clocks_ms.map(|shown| shown.min(self.reached_ms.saturating_add(STEP_MS_MAX))),
+            ClockDoubt::Behind | ClockDoubt::Jumped => Some(self.reached_ms.max(FLOOR_MS)),
         }
     }
 }

@@ -26,6 +26,10 @@ pub enum RootCommand {
     ClaimInvitation { hash: [u8; 32], claimed: [u8; 32] },
     /// Raise the cluster to level 10. Repeating it changes nothing.
     EnterTenthLevel,
+    /// The clocks have jumped ahead, and would otherwise show `from_ms`. An earlier jump that still stops time stays.
+    NoteClockJump { from_ms: u64 },
+    /// Give no new volume an id up to `horizon`, because a drive refuses those. Repeating it changes nothing.
+    SkipVolumes { horizon: protocol::VolumeId },
 }
 
 /// A read of the root group's state.
@@ -55,7 +59,7 @@ impl RootCommand {
     pub(crate) fn since(&self) -> u32 {
         match self {
             RootCommand::EnterNinthLevel | RootCommand::AcceptClock { .. } | RootCommand::ClaimInvitation { .. } => VERSION_11,
-            RootCommand::EnterTenthLevel => VERSION_12,
+            RootCommand::NoteClockJump { .. } | RootCommand::EnterTenthLevel | RootCommand::SkipVolumes { .. } => VERSION_12,
         }
     }
 

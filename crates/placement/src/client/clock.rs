@@ -48,7 +48,7 @@ impl Client {
             // An older release has accepted nothing, and catches up across any gap.
             Err(Error::Malformed(_)) => {
                 let cluster_ms = self.cluster_time_ms(deadline).await?;
-                Ok(ClockStatus { cluster_ms, reached_ms: cluster_ms, clocks_ms, ..ClockStatus::default() }.judged(|| false))
+                Ok(ClockStatus { cluster_ms, reached_ms: cluster_ms, clocks_ms, ..ClockStatus::default() }.judged(None, || false))
             }
             Err(error) => Err(error),
         }

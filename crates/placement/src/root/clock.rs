@@ -6,14 +6,14 @@ use super::buckets::{access_row, settings};
 use super::time::{self, ClockRow};
 use super::{Counters, Verdict, invitations, recoveries, tables};
 use crate::backups::{self, BackupCatalog};
-use crate::clock::{ClockAcceptance, ClockStatus};
+use crate::clock::{ClockAcceptance, ClockDoubt, ClockStatus};
 use crate::root_messages::RootReply;
 use crate::{Error, feature};
 use consensus::{Rows, RowsMut};
 
 /// Accept the gap between cluster time, which must still be `cluster_ms`, and clocks that show `clocks_ms`.
 pub(super) fn accept(rows: &mut RowsMut<'_>, counters: &Counters, cluster_ms: u64, clocks_ms: u64) -> Result<Verdict<RootReply>, Error> {
-    let status = time::status(|key| rows.get(key), Some(clocks_ms)).judged(|| has_deadlines(rows));
+    let status = time::judge(rows, clocks_ms, has_deadlines);
     let Some(next_ms) = status.after_acceptance_ms().filter(|_| status.cluster_ms == cluster_ms) else {
         return Err(Error::Refused("cluster time is no longer in the same doubt: run the command again".into()));
     };
@@ -23,15 +23,24 @@ pub(super) fn accept(rows: &mut RowsMut<'_>, counters: &Counters, cluster_ms: u6
         invitations::end_all(rows);
         recoveries::set_back(rows, next_ms);
     }
-    let acceptance = ClockAcceptance::new(counters.revision + 1, status.acceptance, if goes_back { next_ms } else { 0 });
-    time::set(rows, next_ms, &ClockRow { clocks_ms: (clocks_ms > next_ms).then_some(clocks_ms), acceptance: Some(acceptance) });
+    let keeping_ages_to = |kept_ms| Some(ClockAcceptance::new(counters.revision + 1, status.acceptance, kept_ms));
+    let acceptance = match status.doubt {
+        Some(ClockDoubt::Behind) => keeping_ages_to(0),
+        _ if goes_back => keeping_ages_to(next_ms),
+        // An accepted jump counts as downtime. Otherwise nothing would ever expire on a machine that is suspended each weekend.
+        _ => status.acceptance,
+    };
+    time::set(rows, next_ms, &ClockRow { clocks_ms: (clocks_ms > next_ms).then_some(clocks_ms), acceptance });
     Ok(Verdict::Changed(RootReply::Done))
 }
 
 pub(super) fn query(rows: &Rows<'_>, clocks_ms: Option<u64>) -> ClockStatus {
     let has_deadlines = || find_deadline(tables::find_in(rows, backups::NAME), |from, to, visit| rows.scan(from, to, visit));
-    time::status(|key| rows.get(key), clocks_ms)
-        .judged(|| tables::query_standing(rows).level >= feature::CLOCK_ACCEPTANCE && has_deadlines())
+    let level = tables::query_standing(rows).level;
+    let status = time::status(|key| rows.get(key), clocks_ms);
+    let measured = if level >= feature::CLOCK_JUMPS { status } else { status.by_cluster_time() };
+    let judged = measured.judged(time::jumped_from_ms(|key| rows.get(key)), || level >= feature::CLOCK_ACCEPTANCE && has_deadlines());
+    ClockStatus { doubt: judged.doubt, ..status }
 }
 
 /// Whether the store has a bucket with object lock, a lifecycle, or a backup with a hold. Below level 9 none counts, as
@@ -58,8 +67,8 @@ fn find_deadline(catalog: Option<BackupCatalog>, scan: impl Fn(&[u8], &[u8], &mu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::{AHEAD_MS_MAX, BEHIND_MS_MAX, ClockDoubt, FLOOR_MS};
-    use crate::commands::{Command, Query, Reply, VERSION_10, VERSION_11};
+    use crate::clock::{AHEAD_MS_MAX, BEHIND_MS_MAX, FLOOR_MS, JUMP_MS_MAX};
+    use crate::commands::{Command, Query, Reply, VERSION_10, VERSION_11, VERSION_12};
     use crate::directory::{EncodedRow, key};
     use crate::root::testing::Model;
     use crate::root::time::STEP_MS_MAX;
@@ -168,10 +177,69 @@ mod tests {
         assert_eq!([first.kept_ms_max(0), second.kept_ms_max(first.number), second.kept_ms_max(0)], [NOW, NOW - YEAR, 0]);
     }
 
+    fn store_of_level_10(cluster_ms: u64, fill: fn(&mut RowsMut<'_>)) -> Model {
+        let mut model = store(cluster_ms, fill);
+        model.0.set_version(VERSION_12);
+        model.apply_root(RootCommand::EnterTenthLevel).1.unwrap();
+        model
+    }
+
+    #[test]
+    fn the_time_that_ends_locks_rises_by_one_step_at_most_under_any_clocks() {
+        fn holds(has_lock: bool, events: Vec<(u8, u8, bool)>) -> bool {
+            let mut model = store_of_level_10(NOW + 2 * YEAR, if has_lock { lock } else { |_| {} });
+            events.into_iter().all(|(era, minutes, is_acceptance)| {
+                let eras = [0, NOW, NOW + 2 * JUMP_MS_MAX, NOW + YEAR, NOW + 2 * YEAR - 2 * STEP_MS_MAX, NOW + 3 * YEAR];
+                let shown = eras[usize::from(era) % eras.len()] + u64::from(minutes % 30) * 60_000;
+                let before = status(&model, shown);
+                if is_acceptance && minutes > 200 {
+                    accepts(&mut model, before.cluster_ms, shown);
+                } else {
+                    mark(&mut model, shown);
+                }
+                status(&model, shown).reached_ms <= before.reached_ms + STEP_MS_MAX
+            })
+        }
+        quickcheck::quickcheck(holds as fn(bool, Vec<(u8, u8, bool)>) -> bool);
+    }
+
+    #[test]
+    fn a_wrong_first_clock_that_returns_is_doubted_and_a_short_lapse_is_caught_up() {
+        let mut model = store_of_level_10(NOW + YEAR, lock);
+        for shown in [NOW + YEAR - 2 * STEP_MS_MAX, NOW + YEAR, NOW + YEAR] {
+            mark(&mut model, shown);
+        }
+        assert_eq!(status(&model, NOW + YEAR).reached_ms, NOW + YEAR);
+        for (shown, doubt) in [(NOW, ClockDoubt::Ahead), (NOW + YEAR / 2, ClockDoubt::Ahead), (NOW + YEAR, ClockDoubt::Behind)] {
+            mark(&mut model, shown);
+            assert_eq!((status(&model, shown).reached_ms, status(&model, shown).doubt), (NOW, Some(doubt)));
+        }
+        assert!(accepts(&mut model, NOW + YEAR, NOW + YEAR));
+        assert_eq!(mark(&mut model, NOW + YEAR), NOW + STEP_MS_MAX);
+    }
+
+    #[test]
+    fn a_jump_stops_a_store_with_deadlines_until_it_is_undone_or_accepted() {
+        let far = NOW + 20 * JUMP_MS_MAX;
+        let jumped = |fill| {
+            let mut model = store_of_level_10(NOW, fill);
+            model.apply_root(RootCommand::NoteClockJump { from_ms: NOW }).1.unwrap();
+            model
+        };
+        assert_eq!(mark(&mut jumped(|_| {}), far), NOW + STEP_MS_MAX);
+        let mut undone = jumped(lock);
+        assert_eq!((mark(&mut undone, far), status(&undone, far).doubt), (NOW, Some(ClockDoubt::Jumped)));
+        assert_eq!([NOW + 1, far].map(|shown| mark(&mut undone, shown)), [NOW + 1, NOW + 1 + STEP_MS_MAX]);
+        let mut accepted = jumped(lock);
+        assert!(accepts(&mut accepted, NOW, far));
+        assert_eq!((mark(&mut accepted, far), status(&accepted, far).acceptance), (NOW + STEP_MS_MAX, None));
+    }
+
     #[test]
     fn the_bytes_stay_as_documented() {
         let acceptance = Some(ClockAcceptance::new(4, Some(ClockAcceptance::new(3, None, 0)), 5));
         assert_eq!(wire::encode(&ClockRow { clocks_ms: Some(300), acceptance }), [1, 1, 0xac, 2, 1, 4, 3, 5]);
         assert_eq!(RootCommand::AcceptClock { cluster_ms: 5, clocks_ms: 6 }.encode(), [1, 127, 1, 5, 6]);
+        assert_eq!(RootCommand::NoteClockJump { from_ms: 5 }.encode(), [1, 127, 4, 5]);
     }
 }

@@ -5,6 +5,7 @@
 //!
 //! - Cluster time goes back only by an operator's acceptance. Each mark but the first advances it by at most [`STEP_MS_MAX`].
 //! - **Doubt stops time.** From version 11 it stands still while there is a [`ClockDoubt`].
+//! - From version 12, both also hold for the rise of [`ClockStatus::reached_ms`], the time that ends locks.
 //! - It moves only while a majority of the voters report clocks within [`AGREE_MS`] of each other, and never past all of those.
 //! - So a minority of wrong or silent clocks can neither speed it up nor slow it down. If more are wrong, it stops unless they agree.
 //!
@@ -12,7 +13,8 @@
 
 use super::{Verdict, counters, decode_row, tables};
 use crate::clock::{BEHIND_MS_MAX, ClockAcceptance, ClockDoubt, ClockStatus};
-use crate::commands::{Reply, VERSION_11};
+use crate::commands::{Reply, VERSION_11, VERSION_12};
+use crate::root_messages::RootReply;
 use crate::{Error, feature};
 use bytes::Bytes;
 use consensus::RowsMut;
@@ -24,6 +26,8 @@ use std::collections::BTreeSet;
 
 const TIME: &[u8] = b"time";
 const CLOCK: &[u8] = b"clock";
+/// What the clocks would have shown when they jumped, for as long as that jump stops time.
+const JUMP: &[u8] = b"clock-jump";
 
 /// Largest advance of one mark: thirty times [`crate::service::MARK_EVERY`]. It limits the harm when most clocks are wrong together. After
 /// a month of downtime, cluster time catches up in a day.
@@ -38,7 +42,7 @@ const VOTERS_MAX: usize = 64;
 /// What is known of the clocks beside cluster time. The order of fields is a disk format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct ClockRow {
-    /// Below cluster time: the median, while cluster time is ahead of it. Above: the accepted clocks, until cluster time has caught up.
+    /// Below cluster time: [`ClockStatus::reached_ms`]. Above: the accepted clocks, until cluster time has caught up.
     pub clocks_ms: Option<u64>,
     pub acceptance: Option<ClockAcceptance>,
 }
@@ -68,8 +72,8 @@ pub(super) fn mark(
     let shown = median(shown.into_iter().map(Option::unwrap_or_default).collect());
     let mut held = Verdict::Unchanged(Reply::Time { now_ms: known });
     if rows.version() >= VERSION_11 {
-        let status = status(|key| rows.get(key), Some(shown)).judged(|| has_deadlines(rows));
-        if follow_clocks(rows, &status, shown) {
+        let status = judge(rows, shown, has_deadlines);
+        if follow_clocks(rows, &status, shown, has_deadlines) {
             held = Verdict::Changed(Reply::Time { now_ms: known });
         }
         if status.doubt.is_some() {
@@ -88,12 +92,40 @@ pub(super) fn mark(
     Ok(Verdict::Changed(Reply::Time { now_ms: next }))
 }
 
-/// Bring the [`ClockRow`] up to date. Returns whether it changed.
-fn follow_clocks(rows: &mut RowsMut<'_>, status: &ClockStatus, shown: u64) -> bool {
+/// The status that a command acts on, by the rules of its version.
+pub(super) fn judge(rows: &RowsMut<'_>, shown: u64, has_deadlines: fn(&RowsMut<'_>) -> bool) -> ClockStatus {
+    let status = status(|key| rows.get(key), Some(shown));
+    let status = if rows.version() >= VERSION_12 { status } else { status.by_cluster_time() };
+    status.judged(jumped_from_ms(|key| rows.get(key)), || has_deadlines(rows))
+}
+
+/// Store that the clocks have jumped ahead, so that a restart does not make it look like downtime. The next mark judges it.
+pub(super) fn note_jump(rows: &mut RowsMut<'_>, from_ms: u64) -> Verdict<RootReply> {
+    if rows.get(JUMP).is_some() {
+        return Verdict::Unchanged(RootReply::Done);
+    }
+    rows.put(JUMP, &wire::encode(&from_ms));
+    Verdict::Changed(RootReply::Done)
+}
+
+pub(super) fn jumped_from_ms(get: impl Fn(&[u8]) -> Option<Bytes>) -> Option<u64> {
+    decode_row(get(JUMP))
+}
+
+/// Bring the [`ClockRow`] up to date, and forget a jump that stops nothing. Returns whether a row changed.
+fn follow_clocks(rows: &mut RowsMut<'_>, status: &ClockStatus, shown: u64, has_deadlines: fn(&RowsMut<'_>) -> bool) -> bool {
     let step = |from_ms: u64| shown.min(from_ms.saturating_add(STEP_MS_MAX));
+    let jump = jumped_from_ms(|key| rows.get(key));
+    let is_stopped = status.doubt == Some(ClockDoubt::BeforeFloor) || (status.leap(jump).is_some() && has_deadlines(rows));
+    let lags = status.reached_ms < status.cluster_ms;
     let clocks_ms = match status.doubt {
-        Some(ClockDoubt::Ahead) => Some(shown),
+        Some(_) if lags && is_stopped => Some(status.reached_ms),
+        Some(ClockDoubt::Ahead) => Some(step(status.reached_ms)),
         Some(_) => status.accepted_ms,
+        // The clocks are back at cluster time. They may be the wrong ones that made it, so locks taken since must not end at once.
+        None if lags => Some(step(status.reached_ms)).filter(|_| {
+            status.reached_ms.saturating_add(STEP_MS_MAX) < step(status.cluster_ms).max(status.cluster_ms)
+        }),
         // In steps like cluster time, so that an acceptance covers no later jump. It falls with the clocks, and then covers less.
         None => status.accepted_ms.map(step).filter(|accepted_ms| *accepted_ms > step(status.cluster_ms)),
     };
@@ -108,7 +140,11 @@ fn follow_clocks(rows: &mut RowsMut<'_>, status: &ClockStatus, shown: u64) -> bo
     if is_changed {
         rows.put(CLOCK, &wire::encode(&row));
     }
-    is_changed
+    let ends_jump = jump.is_some() && !is_stopped;
+    if ends_jump {
+        rows.remove(JUMP);
+    }
+    is_changed || ends_jump
 }
 
 /// What the rows say, beside `clocks_ms`. It is not judged yet.

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 /// A clock further than this from the median is reported. At 15 minutes, its gateway refuses all clients.
 const CLOCK_MS_MAX: u64 = 60_000;
+/// Cluster time that catches up from further behind is reported.
+const LAG_MS_MAX: u64 = 3_600_000;
 
 impl Overview {
     pub(super) fn held_time(&self, root: &Root) -> Vec<Finding> {
@@ -24,13 +26,32 @@ impl Overview {
                 "cluster time cannot be checked, as the root leader hears too few clocks that agree",
             )];
         };
-        let (gap, shown) = (lasting(Duration::from_millis(status.cluster_ms.abs_diff(clocks_ms))), remote::format_time(clocks_ms));
+        let own_ms = if status.doubt == Some(ClockDoubt::Ahead) { status.cluster_ms } else { status.reached_ms };
+        let gap = lasting(Duration::from_millis(own_ms.abs_diff(clocks_ms)));
+        let shown = remote::format_time(clocks_ms);
         let effect = "so expiry waits and default retentions may get 503";
         let advice = "set the clocks or, if they are right, run `keepstone clock accept`";
         Finding::of_cluster(status.doubt.map(|doubt| match doubt {
             ClockDoubt::Ahead => format!("cluster time is {gap} ahead of the clocks ({shown}), {effect}: {advice}"),
             ClockDoubt::Behind => format!("cluster time has stopped {gap} behind the clocks ({shown}), {effect}: {advice}"),
+            ClockDoubt::Jumped => format!(
+                "the clocks ({shown}) have jumped, and are {gap} ahead of cluster time, so expiry and the ends of locks wait: {advice}"
+            ),
             _ => format!("cluster time has stopped as the clocks show {shown}, {effect}: set the clocks"),
+        }))
+    }
+
+    pub(super) fn hurried_time(&self, root: &Root) -> Vec<Finding> {
+        let advancing = root.clock.filter(|status| status.doubt.is_none() && status.reached_ms > 0);
+        Finding::of_cluster(advancing.and_then(|status| {
+            let clocks_ms = status.clocks_ms?;
+            let lag_ms = clocks_ms.checked_sub(status.reached_ms).filter(|lag_ms| *lag_ms > LAG_MS_MAX)?;
+            let lag = lasting(Duration::from_millis(lag_ms));
+            let shown = remote::format_time(clocks_ms);
+            Some(format!(
+                "cluster time is {lag} behind the clocks, and catches up at 30 times real speed, as after a stop. If {shown} is not \
+                 the true time, set the clocks: locks would end early"
+            ))
         }))
     }
 

@@ -30,8 +30,8 @@ const LIFE: Duration = Duration::from_millis(18 * SHORT_DAY_MS);
 const ROUND: Duration = Duration::from_secs(55);
 
 /// By how many days the clocks are off at first, and then; and the doubt once they are right.
-const CASES: [(i64, i64, Option<ClockDoubt>); 4] =
-    [(3650, 3650, Some(ClockDoubt::Ahead)), (-40, -40, Some(ClockDoubt::Behind)), (-20_000, -20_000, None), (0, 3650, None)];
+const CASES: [(i64, i64, Option<ClockDoubt>); 5] =
+    [(3650, 3650, Some(ClockDoubt::Ahead)), (-40, -40, Some(ClockDoubt::Behind)), (-20_000, -20_000, None), (0, 3650, None), (0, 20, None)];
 
 struct Trial {
     cluster: Arc<Cluster>,
@@ -79,12 +79,14 @@ impl Trial {
             let refusal = self.client().call_whole(&with_body(Request::object("PUT", VAULT, "record"), "x")).await.err();
             same("the answer to a default retention in doubt", refusal.and_then(|error| error.status()), Some(503))?;
         }
-        if doubt == Some(ClockDoubt::Ahead) && self.cluster.machines.len() > 1 {
-            // One node falls back to the first clock, which agrees with cluster time.
+        if doubt == Some(ClockDoubt::Ahead) {
+            // One node, perhaps the only one, falls back to the first clock, which agrees with cluster time.
             let relapse = Clock { offset_ms: first_days * DAY_MS as i64, ..Clock::default() };
             [clients, &self.cluster.machines[0]].into_iter().for_each(|machine| machine.set_clock(relapse));
             self.watch(ROUND, false).await?;
             set_clocks(&self.cluster, 0);
+            // The operator must not be shown a reading of the wrong clock.
+            sleep(ROUND / 2).await;
         }
 
         let (begun, after) = (time::now(), Duration::from_millis(self.random.random_range(0..5000)));
