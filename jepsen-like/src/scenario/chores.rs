@@ -11,7 +11,7 @@ use super::text::Time;
 use super::{Protection, Scenario};
 
 /// The levels of earlier releases.
-pub const OLDER_LEVELS: RangeInclusive<u32> = 1..=8;
+pub const OLDER_LEVELS: RangeInclusive<u32> = 1..=9;
 /// The sizes above which simulated partitions can be made to split.
 pub const SPLIT_KIB: [u32; 4] = [16, 32, 64, 128];
 
@@ -113,6 +113,8 @@ pub(super) fn unsound(scenario: &Scenario) -> Option<&'static str> {
     let Scenario { chores, knobs, cluster, .. } = scenario;
     let has_models = scenario.protections().any(|kind| kind != Protection::Lock) || knobs.identities;
     let recovers = scenario.nemeses.iter().any(|nemesis| nemesis.fault == Fault::GroupsRecovered);
+    let holds_blobs =
+        knobs.collect_after >= Some(Duration::from_secs(60)) && scenario.nemeses.iter().all(|nemesis| nemesis.fault != Fault::DriveFull);
     let may_be_mirror = (cluster.nodes(), cluster.drives_per_node) == (1, 2) || !scenario.changes.is_empty();
     let is_no_second = |kind| matches!(kind, Protection::Classes | Protection::Tiers) || knobs.protection == Some(kind);
     let rules = [
@@ -124,8 +126,8 @@ pub(super) fn unsound(scenario: &Scenario) -> Option<&'static str> {
         (chores.restore.is_some_and(|restore| !restore.from_copy) && chores.backup_every.is_none(), "`restore` needs `backup_every`"),
         (
             chores.restore.is_some_and(|restore| restore.from_copy)
-                && (chores.backup_every.is_some() || knobs.collect_after <= Some(2 * scenario.until())),
-            "a copy holds no blobs, so `from_copy` needs a `collect_after` of over twice the workloads' time, and no backups",
+                && (chores.backup_every.is_some() || (!holds_blobs && knobs.collect_after <= Some(2 * scenario.until()))),
+            "`from_copy` needs a `collect_after` of a minute, or beside full drives of over twice the workloads' time, and no backups",
         ),
         (
             chores.restore.is_some() && (has_models || chores.replicate),
@@ -136,7 +138,7 @@ pub(super) fn unsound(scenario: &Scenario) -> Option<&'static str> {
             "`restore` cannot be combined with groups-recovered or `failover_every`",
         ),
         (chores.failover_every.is_some() && !may_be_mirror, "`failover_every` needs one node with two drives, or changes"),
-        (chores.upgrade.is_some_and(|upgrade| !OLDER_LEVELS.contains(&upgrade.from_level)), "`from_level` is between 1 and 8"),
+        (chores.upgrade.is_some_and(|upgrade| !OLDER_LEVELS.contains(&upgrade.from_level)), "`from_level` is between 1 and 9"),
         (
             (chores.drive_deaths > 0 || chores.fill_at.is_some() || chores.auto_failover) && !chores.attended,
             "`drive_deaths`, `fill_at` and `auto_failover` need `attended`",

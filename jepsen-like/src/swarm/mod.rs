@@ -101,7 +101,7 @@ fn draw(world: RunsOn, has_splits: bool, seed: u64) -> String {
         mix.settings.skip_line()
     );
     let mut tables = vec![head, mix.layout.table()];
-    tables.extend(mix.settings.tables());
+    tables.extend(mix.settings.tables(&kinds));
     tables.extend(slow_hardware(&mut stream("hardware")).filter(|_| world == RunsOn::Sim));
     tables.extend(settings::workloads(&mix, &mut stream("workloads")));
     tables.extend(mix.changes.tables.iter().cloned());

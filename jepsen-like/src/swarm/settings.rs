@@ -7,7 +7,7 @@ use rand_chacha::ChaCha12Rng;
 use super::changes::Changes;
 use super::layout::Layout;
 use super::{Mix, chores, one};
-use crate::scenario::{Chores, LostGroups, Protection, RunsOn};
+use crate::scenario::{Chores, Fault, LostGroups, Protection, RunsOn};
 
 /// Each kind of workload, with its keys and the largest object of a light load.
 const WORKLOADS: [(&str, usize, &str); 8] = [
@@ -121,11 +121,13 @@ impl Settings {
     }
 
     /// `[knobs]`, and `[chores]` if it has any.
-    pub fn tables(&self) -> Vec<String> {
+    pub fn tables(&self, kinds: &[Fault]) -> Vec<String> {
         let flags = [("identities", self.identities), ("ranked", self.ranked), ("founding_cut", self.founding_cut)];
         let mut knobs = format!("[knobs]\npartitions = {}\n", self.partitions);
         knobs.extend(self.protection.map(|name| format!("protection = \"{name}\"\n")));
-        knobs.extend(self.chores.restore.filter(|restore| restore.from_copy).map(|_| "collect_after = \"3600s\"\n"));
+        // A copy keeps no deleted blobs while a drive is full.
+        let delay_s = if kinds.contains(&Fault::DriveFull) { 3600 } else { 60 };
+        knobs.extend(self.chores.restore.filter(|restore| restore.from_copy).map(|_| format!("collect_after = \"{delay_s}s\"\n")));
         knobs.extend(self.day.map(|seconds| format!("day = \"{seconds}s\"\n")));
         knobs.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| format!("{name} = true\n")));
         [knobs].into_iter().chain(chores::table(&self.chores)).collect()

@@ -41,7 +41,7 @@ mod slow {
 
     /// The nodes are starting without their metadata.
     fn restore(machines: &Machines) {
-        machines.until("a1", "keepstone metadata-group restore --copy", "which has no hold");
+        machines.until("a1", "keepstone metadata-group restore --copy", "two hours after this copy");
         machines.refuses("a1", "keepstone status", " old, ");
         machines.run("a1", manual("--copy --apply"));
         read_all(&machines.client("a1"));

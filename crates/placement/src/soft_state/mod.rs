@@ -3,6 +3,8 @@
 //! Always holds: any of it may be stale or lost. The [service](crate::service) acts on it only by commands that are checked again.
 
 pub mod changes;
+pub(crate) mod clock_watch;
+pub(crate) mod copy_hold;
 pub(crate) mod link_rates;
 pub mod liveness;
 pub(crate) mod loads;

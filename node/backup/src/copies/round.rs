@@ -8,7 +8,7 @@ use super::messages::{Work, order};
 use super::{CopySetting, DRIVES_MAX, DriveCopy, EVERY_S_MAX, EVERY_S_MIN, TIME_PARTS, aged, is_low};
 use crate::{BackupClient, Error, REPLY_TIMEOUT};
 use node_local::report::{self, NodeSurvey, ReportAnswer};
-use placement::{LiveMap, feature};
+use placement::{CopyHold, LiveMap, feature};
 use protocol::{DriveId, NodeId};
 use runtime::time::{now, since, sleep};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,19 +29,27 @@ struct Round<'a> {
     is_forced: bool,
     /// The time that keepers have spent on copying.
     spent: Duration,
+    hold: &'a CopyHold,
 }
 
 impl CopyKeeper {
-    /// Never ends.
-    pub async fn lead_rounds(self: Arc<Self>, leads_root: impl Fn() -> bool) {
+    /// Never ends. With `holds_garbage`, deleted objects keep their data while the copies reference it.
+    pub async fn lead_rounds(self: Arc<Self>, leads_root: impl Fn() -> bool, holds_garbage: bool) {
+        let hold: Arc<CopyHold> = if holds_garbage { self.client.groups.annex() } else { Arc::default() };
+        // Until this node has led a round. What it learns there only grows older, so it stays safe for a later term.
+        hold.set(Some(Duration::MAX));
         let mut next = now() + PAUSE_MIN;
         loop {
             sleep(POLL_INTERVAL).await;
             if !leads_root() || self.client.placement.level() < feature::METADATA_COPY {
                 self.note_failure(None);
+                if leads_root() && now() >= next {
+                    // This level has no copies.
+                    hold.set(None);
+                }
             } else if now() >= next {
                 let mut report = |line: &str| tracing::debug!("{line}");
-                let mut round = Round { client: &self.client, report: &mut report, is_forced: false, spent: Duration::ZERO };
+                let mut round = Round { client: &self.client, report: &mut report, is_forced: false, spent: Duration::ZERO, hold: &hold };
                 let outcome = round.run().await;
                 let due_s = outcome.iter().flatten().map(|copy| copy.every_s.saturating_sub(copy.age_s)).min().unwrap_or(0);
                 next = now() + Duration::from_secs(due_s.min(EVERY_S_MAX)).max(PAUSE_MIN).max(round.spent * (TIME_PARTS - 1));
@@ -55,7 +63,7 @@ impl BackupClient {
     /// Renews the copies now, and returns them. While they are turned off, it deletes them instead, and returns none.
     pub async fn copy_metadata(&self, report: &mut (dyn FnMut(&str) + Send)) -> Result<Vec<DriveCopy>, Error> {
         self.placement.require_level_of(feature::METADATA_COPY, now() + REPLY_TIMEOUT).await?;
-        Round { client: self, report, is_forced: true, spent: Duration::ZERO }.run().await
+        Round { client: self, report, is_forced: true, spent: Duration::ZERO, hold: &CopyHold::default() }.run().await
     }
 
     /// Turns copies on or off, from the next round on.
@@ -79,6 +87,9 @@ impl Round<'_> {
         let nodes = Vec::from_iter(map.members().map(|node| node.id));
         let survey = report::survey(rpc, &nodes, now() + REPLY_TIMEOUT).await;
         let mut surplus = folders(&survey);
+        // Without a copy, the hold begins now: the first one may take longer than garbage waits.
+        let newest_s = surplus.values().flatten().map(|copy| copy.age_s).min().unwrap_or(0);
+        self.hold.set((!is_off).then_some(Duration::from_secs(newest_s)));
         if is_off {
             return self.delete(surplus).await.map(|()| Vec::new());
         }
@@ -108,6 +119,8 @@ impl Round<'_> {
         if chosen.is_empty() || (chosen.len() < DRIVES_MAX && !failures.is_empty()) {
             return Err(Error::Refused(failures.into_iter().next().unwrap_or_else(|| NO_DRIVE.to_owned())));
         }
+        let oldest_s = copies.iter().map(|copy| copy.age_s).max().unwrap_or(0);
+        self.hold.set(Some(Duration::from_secs(oldest_s) + since(begun)));
         self.delete(surplus).await.map(|()| copies)
     }
 

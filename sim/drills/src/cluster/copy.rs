@@ -4,6 +4,7 @@
 //! - A drive keeps an intact copy whenever its power fails. Successive seeds try each of its operations.
 //! - A machine that has only its drives left comes back, by an invitation or by the secrets, also if its power fails meanwhile.
 //! - After re-encoding and the loss of all metadata, each object that was unchanged since the copy reads back.
+//! - With the default delay of collection, so does each object that was deleted since.
 //! - No copy is written or deleted until that restore is confirmed. Copies give way to objects, and to the operator.
 //! - A copy that is ahead of the store is reported, and stays with its shards until a restore or a confirmation.
 
@@ -48,12 +49,14 @@ pub async fn run(seed: u64, random: ChaCha12Rng) -> Verdict {
         let ((zones, drives_per_node, scheme, next), turn) = (STORES[seed as usize % STORES.len()], seed / STORES.len() as u64);
         let shape = Shape { zones, nodes_per_zone: 1, drives_per_node, scheme };
         let knobs = Knobs { partitions: 2, drives: Habits::default(), collect_after_ms: 500, ..Knobs::usual(&shape) };
-        let store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
+        let has_default_delay = seed % 7 == 6;
+        let first_knobs = Knobs { collect_after_ms: if has_default_delay { 60_000 } else { 500 }, ..knobs.clone() };
+        let store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &first_knobs), random };
         let mut trial = CopyTrial { store, objects: BTreeMap::new() };
-        let verdict = trial.go_through(next, turn).await;
+        let verdict = if has_default_delay { trial.restore_deleted_objects().await } else { trial.go_through(next, turn).await };
         trial.store.end((zones, drives_per_node), verdict)?;
 
-        // A new store, because only a root group that was never restored reuses the ids of the volumes that it forgets.
+        // A new store, so that only elections keep the volume ids of its branches apart.
         let knobs = Knobs { scrub_within_ms: 20_000, audit_after_ms: 50_000, ..knobs };
         trial.store.cluster = Cluster::start_at(Site::Peer, trial.store.random.random(), &shape, &knobs);
         trial.objects.clear();
@@ -76,6 +79,25 @@ impl CopyTrial {
         self.outdate_the_copy(next, turn).await?;
         self.lose_all_and_restore().await?;
         self.give_way().await
+    }
+
+    /// The copy cannot be renewed for far longer than garbage otherwise waits, and the root group gets a new leader meanwhile.
+    async fn restore_deleted_objects(&mut self) -> Verdict {
+        create_buckets(self.store.client(), vec![BUCKET.to_owned()], soon()).await?;
+        for _ in 0..12 {
+            self.add_object().await?;
+        }
+        self.renew().await?;
+        self.drives().iter().for_each(|drive| drive.set_refuses_writes(&[COPY_FOLDER]));
+        let client = self.store.client();
+        for key in self.objects.keys() {
+            repeated("a deletion", || client.delete(BUCKET, key)).await?;
+        }
+        sleep(30 * PAUSE).await;
+        self.cut_all_power();
+        self.store.cluster.machines.iter().for_each(Machine::restart);
+        sleep(30 * PAUSE).await;
+        self.lose_all_and_restore().await
     }
 
     async fn keep_unchanged_and_replace_rotten(&mut self) -> Verdict {
