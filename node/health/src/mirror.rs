@@ -44,6 +44,8 @@ const FAILS_OVER: &str = "one of two drives is out of service, so the store has 
 pub const READS_ONLY: &str = "the store serves only reads until its metadata is on two drives again: bring the missing drive back and \
                               restart the node, or swap its disk and run `keepstone drive replace FOLDER`. To accept deletions, small \
                               writes and changes of access keys on one drive, run `keepstone drive failover`";
+const CHANGES_SIDES: &str = "the store serves reads from an old copy of a drive, and changes to the newer drive by itself: wait. If that \
+                             keeps failing, `keepstone drive failover` stays on the old copy, and sets the newer metadata aside";
 const LEFT_BEHIND: &str = "the store went on from the other drive of its mirror, so the metadata here is outdated and is not served: \
                            bring that drive back and restart the node, or else run `keepstone recover`";
 /// What the log and the status say while a group [is set back](consensus::Host::is_set_back).
@@ -62,12 +64,14 @@ pub struct FailoverAlarm {
     pub due: watch::Receiver<Option<Arc<MapNote>>>,
     /// The operator has chosen writes on one drive, so none are paused.
     pub takes_writes: bool,
+    /// The drive to change to, if the failover is due because a paused mirror runs on an old copy of the other one.
+    pub newer_drive: watch::Receiver<Option<DriveId>>,
 }
 
 impl FailoverAlarm {
-    /// An alarm that the watch raises through the sender of `due`.
-    pub fn new(due: watch::Receiver<Option<Arc<MapNote>>>, takes_writes: bool) -> FailoverAlarm {
-        FailoverAlarm { due, takes_writes }
+    /// The alarm that a watch with these `orders` raises.
+    pub fn of(orders: &MirrorOrders) -> FailoverAlarm {
+        FailoverAlarm { due: orders.due.subscribe(), takes_writes: orders.single_copy, newer_drive: orders.newer_drive.subscribe() }
     }
 }
 
@@ -76,6 +80,7 @@ pub struct MirrorOrders {
     pub auto_failover: bool,
     pub single_copy: bool,
     pub due: watch::Sender<Option<Arc<MapNote>>>,
+    pub newer_drive: watch::Sender<Option<DriveId>>,
 }
 
 /// What a round leaves to the next.
@@ -105,6 +110,13 @@ impl MirrorWatch {
         let mut mirror = lock_note(follower).await;
         let Some((note, host)) = follower.note().zip(follower.host.upgrade()) else { return Ok(()) };
         let (voters, (working, replicas)) = (note.map.head.voters, working_replicas(follower, &host));
+        // Before anything that ends the pause: from the first write on, the two drives' histories could only be kept apart.
+        let newer_drive = newer_drive(&host, mirror.record(), &note, &replicas);
+        orders.newer_drive.send_replace(newer_drive);
+        if newer_drive.is_some() {
+            orders.due.send_replace(Some(note));
+            return Err(CHANGES_SIDES);
+        }
         let stopped = stopped_groups(follower, &replicas, voters);
         if stopped.is_empty()
             && let Err(error) = self.keep_note(follower, &mut mirror, &note, &replicas, orders.single_copy).await
@@ -269,14 +281,14 @@ impl MirrorWatch {
     /// Their files would take space, and hold up a drain, for good. But if the group went on from an old copy of the other drive, they
     /// are all that is left of the writes since.
     async fn dispose_of_former_replicas(&self, host: &consensus::Host, replicas: &[ReplicaStatus], voters: u8, record: &MirrorRecord) {
-        for &ReplicaStatus { group, replica, drive, applied, committed, .. } in replicas {
+        for status @ &ReplicaStatus { group, replica, drive, .. } in replicas {
             let end = record.former.get(&(group, replica));
             let Some(failover) = self.failovers.get(&group).filter(|failover| end.is_some() || failover.former.contains(&replica)) else {
                 continue;
             };
             let mut successors = running(replicas, group).filter(|members| members.recovery_number() == failover.number);
             let Some(members) = successors.find(|members| members.place(replica).is_none()) else { continue };
-            let outcome = if end.is_some_and(|end| applied.max(committed) > *end) {
+            let outcome = if record.is_outrun_by(status) {
                 timeout(REPLY_TIMEOUT, host.keep_former(drive, group, replica)).await
             } else if is_mirrored(members, voters) {
                 timeout(REPLY_TIMEOUT, host.remove_former(drive, group, replica)).await
@@ -300,6 +312,21 @@ pub async fn lock_note(follower: &MapFollower) -> futures::lock::MutexGuard<'_, 
 /// Whether the node keeps the note `mirror`. Releases before level 9 would ignore a pause.
 pub fn keeps_note(follower: &MapFollower) -> bool {
     follower.local.state.is_some() && follower.placement.level() >= feature::AUTO_FAILOVER
+}
+
+/// The drive that has committed more than a paused mirror went on with, if the store may still go on from it.
+fn newer_drive(host: &consensus::Host, record: &MirrorRecord, note: &MapNote, replicas: &[ReplicaStatus]) -> Option<DriveId> {
+    let claims = record.claims(note.map.head.version);
+    // No partition changes sides without the root group, which would lack its volumes.
+    if record.pause.as_ref()?.started.contains_key(&ROOT) && !claims.contains_key(&ROOT) {
+        return None;
+    }
+    let set_aside = Vec::from_iter(host.diverged_replicas().into_iter().map(|(group, place)| (group, place.replica)));
+    let is_newer = |replica: &&ReplicaStatus| {
+        // A replica that an earlier pause has set aside is no voter of this mirror.
+        claims.contains_key(&replica.group) && record.is_outrun_by(replica) && !set_aside.contains(&(replica.group, replica.replica))
+    };
+    replicas.iter().find(is_newer).map(|replica| replica.drive)
 }
 
 /// Another machine may only be cut off, and a replica that is being healed comes back by itself.

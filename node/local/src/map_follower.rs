@@ -288,7 +288,12 @@ impl MapFollower {
         for (drive, disk) in self.drive_table.open() {
             let Some(row) = note.map.drives.get(&drive).filter(|row| row.state != Membership::Removed) else { continue };
             let uuid = self.identities.iter().find(|identity| identity.drive == drive).map(|identity| identity.uuid);
-            let bytes = self.share_of(&disk).await.unwrap_or(row.bytes);
+            let mut bytes = self.share_of(&disk).await.unwrap_or(row.bytes);
+            // A drive that fails seems to leave its share of a file system to the others. It has not, and a new version of the map
+            // would end its claim in a mirror.
+            if row.bytes > 0 && bytes > row.bytes && note.map.head.voters == 2 && !self.do_all_drives_answer(note).await {
+                bytes = row.bytes;
+            }
             // Only the map can name the folders of a node that is dead.
             let label = disk.label().to_owned();
             if bytes != row.bytes || label != row.label || (row.uuid.is_none() && uuid.is_some()) {
@@ -300,6 +305,18 @@ impl MapFollower {
             self.placement.announce(node, address, drives, now() + WAIT).await?;
         }
         Ok(())
+    }
+
+    async fn do_all_drives_answer(&self, note: &MapNote) -> bool {
+        let open = self.drive_table.open_disks();
+        let rows = note.map.drives_of(self.rpc.node()).filter(|row| row.state != Membership::Removed && !row.lost);
+        for drive in Vec::from_iter(rows.map(|row| row.id)) {
+            let Some(disk) = open.get(&drive).filter(|disk| disk.closed().is_none()) else { return false };
+            if self.file_system(disk).await.is_none() {
+                return false;
+            }
+        }
+        true
     }
 
     /// The bytes of the file system of `disk`, divided among this node's drives on it. `None` if it does not answer.

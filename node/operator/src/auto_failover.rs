@@ -19,15 +19,16 @@ pub fn attach(roles: &mut Roles) {
     roles.adopt(runtime::task::spawn(job.clone().keep(move || answer(job.clone(), view.clone(), alarm.clone()))));
 }
 
-async fn answer(job: Job, view: ClusterView, FailoverAlarm { mut due, takes_writes, .. }: FailoverAlarm) {
+async fn answer(job: Job, view: ClusterView, FailoverAlarm { mut due, takes_writes, newer_drive, .. }: FailoverAlarm) {
     let (kind, mut pauses) = (if takes_writes { FailoverKind::Checked } else { FailoverKind::ForReads }, PAUSES);
     loop {
         let note = due.wait_for(Option::is_some).await.ok().and_then(|note| note.clone());
         let Some(note) = note.map(Arc::unwrap_or_clone) else { return };
+        let kind = newer_drive.borrow().map_or(kind, FailoverKind::ToNewer);
         let outcome = failover::run_on(&view, note, kind, &mut |line| tracing::warn!("automatic failover: {line}")).await;
         let outcome = outcome.map_err(|why| format!("the node's own `drive failover` failed: {why}"));
         match &outcome {
-            Ok(groups) if groups.is_empty() => {}
+            Ok(groups) if groups.is_empty() || matches!(kind, FailoverKind::ToNewer(_)) => {}
             Ok(_) if takes_writes => tracing::error!("new writes have one copy: bring the missing drive back, or replace it"),
             Ok(_) => tracing::error!("{READS_ONLY}"),
             Err(why) => tracing::error!("{why}"),

@@ -238,7 +238,14 @@ impl RestoreAgent {
         let mut mirror = lock_note(&follower).await;
         // An open split ends during the pause, and the absent drive would lack its child.
         let claim = follower.table().open().next().is_none().then_some(failover.source_number);
+        let replicas = self.host.status_of(group);
+        let is_newer = replicas.iter().any(|one| one.replica == from && mirror.record().is_outrun_by(one));
         let begin = |record: &mut MirrorRecord| {
+            if record.pause.as_ref().is_some_and(|pause| pause.claims.contains_key(&group)) {
+                // The paused group may have begun to regrow. Those replicas hold no write of a client.
+                let regrown = replicas.iter().filter(|one| one.members.is_some() && !former.contains(&one.replica));
+                record.former.extend(regrown.map(|one| ((group, one.replica), u64::MAX)));
+            }
             if pauses {
                 record.pause.get_or_insert_with(|| WritePause { map_version: note.map.head.version, ..WritePause::default() });
             }
@@ -274,7 +281,12 @@ impl RestoreAgent {
         self.fence(group, number).await?;
         runtime::probe::waypoint("failover-fenced").await;
         let staged = self.staged.remove(&group).ok_or("the group is not staged")?;
-        self.start(group, staged).await
+        self.start(group, staged).await?;
+        // Only now: after a crash before this, the watch must find the replica newer again, and repeat the failover.
+        if is_newer {
+            mirror.change(&note, |record| record.prefer(group, number, from, end)).await?;
+        }
+        Ok(())
     }
 
     async fn survey(&self) -> Result<NodeSurvey, String> {

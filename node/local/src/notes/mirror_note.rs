@@ -9,7 +9,7 @@
 use super::fence_note::Fences;
 use super::map_note::MapNote;
 use crate::drives::{MountedDrive, times};
-use consensus::{CommandScreen, Members, ReplicaPlace};
+use consensus::{CommandScreen, Members, ReplicaPlace, ReplicaStatus};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use placement::root::pause::{self, WRITES_PAUSED};
@@ -77,6 +77,19 @@ impl MirrorRecord {
             let known = self.former.entry((group, *replica)).or_insert(end);
             *known = if has_switched { end.min(*known) } else { end };
         }
+    }
+
+    /// Whether a replica that was left behind has committed more than its group went on with. The group then came from an old copy.
+    pub fn is_outrun_by(&self, replica: &ReplicaStatus) -> bool {
+        self.former.get(&(replica.group, replica.replica)).is_some_and(|end| replica.applied.max(replica.committed) > *end)
+    }
+
+    /// The paused group runs under this recovery `number` with all entries of `source`, which [had outrun it](Self::is_outrun_by).
+    /// The other drive is an old copy, and loses its claim.
+    pub fn prefer(&mut self, group: GroupId, number: u64, source: ReplicaId, end: u64) {
+        let Some(pause) = &mut self.pause else { return };
+        pause.claims.insert(group, number);
+        self.former.insert((group, source), end);
     }
 
     /// Whether the group has gone on from both drives during this pause.

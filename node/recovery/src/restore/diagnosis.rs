@@ -1,5 +1,6 @@
 //! What a failover or a restore would do with the groups that do not answer. It asks their own planners, and changes nothing.
 
+use super::failover::FailoverKind;
 use super::lease::{self, Leases};
 use super::plan::RowSource;
 use super::{AbsentPolicy, RestoreRequest, RestoreRun};
@@ -84,10 +85,10 @@ pub fn reason(refusal: &str) -> String {
 impl RestoreRun<'_> {
     async fn diagnose(&mut self, request: &RestoreRequest<'_>) -> Result<Option<GroupTrouble>, String> {
         let mut remarks = Vec::new();
-        match self.plan_failovers(false).await {
+        match self.plan_failovers(FailoverKind::Checked).await {
             Ok((_, plans)) if plans.is_empty() => {}
             Ok(_) => return Ok(Some(GroupTrouble::Mirror { doubt: None })),
-            Err(doubt) => match self.plan_failovers(true).await {
+            Err(doubt) => match self.plan_failovers(FailoverKind::Unchecked).await {
                 Ok((_, plans)) if plans.iter().any(|plan| plan.is_old_copy) => {
                     return Ok(Some(GroupTrouble::OldMirror(plans.iter().rev().map(|plan| plan.members.group).collect())));
                 }

@@ -21,7 +21,7 @@ use consensus::{Members, ReplicaPlace};
 use node_health::overview::ClusterView;
 use node_local::notes::failover_notes::{Failover, Failovers, due_confirmations};
 use node_local::notes::map_note::MapNote;
-use protocol::{GroupId, NodeId, ReplicaId};
+use protocol::{DriveId, GroupId, NodeId, ReplicaId};
 use runtime::time::{now, sleep, wall_ms};
 use std::collections::BTreeMap;
 
@@ -44,6 +44,8 @@ pub(super) struct FailoverPlan {
 pub enum FailoverKind {
     /// As `Checked`, and writes are paused.
     ForReads,
+    /// As `ForReads`, for groups that run already: they go on from this drive, which has committed more.
+    ToNewer(DriveId),
     Checked,
     /// The operator vouches for what the state folders cannot show.
     Unchecked,
@@ -84,7 +86,7 @@ pub async fn run_on(
 
 impl RestoreRun<'_> {
     async fn fail_over(&mut self, kind: FailoverKind) -> Result<Vec<GroupId>, String> {
-        let planned = self.plan_failovers(kind == FailoverKind::Unchecked).await;
+        let planned = self.plan_failovers(kind).await;
         let (intact, plans) = planned.map_err(|why| format!("nothing was changed: {why}"))?;
         let memories: Vec<MirrorMemory> = self.leases.ask_mirrors(&MirrorStep::Recall).await?;
         if kind == FailoverKind::Checked && memories.iter().any(|memory| memory.is_paused_in_doubt) {
@@ -96,12 +98,14 @@ impl RestoreRun<'_> {
     }
 
     /// The groups that need no failover, and a plan for each other one. Changes nothing.
-    pub(super) async fn plan_failovers(&mut self, is_unchecked: bool) -> Result<(Vec<Members>, Vec<FailoverPlan>), String> {
+    pub(super) async fn plan_failovers(&mut self, kind: FailoverKind) -> Result<(Vec<Members>, Vec<FailoverPlan>), String> {
+        let mirrors = self.leases.ask_all(&Step::SurveyMirror).await?;
+        let memories = self.leases.ask_mirrors(&MirrorStep::Recall).await?;
+        let mut survey = FailoverSurvey { cluster: &self.survey, mirrors, memories, is_unchecked: kind == FailoverKind::Unchecked };
+        let changing = if let FailoverKind::ToNewer(drive) = kind { survey.choose_side(drive)? } else { Vec::new() };
         // No probe decides this: a group whose drive hangs may still answer reads.
-        let (intact, mut lost): (Vec<_>, Vec<_>) =
-            self.survey.newest_members().into_iter().partition(|members| self.survey.may_elect(members));
-        let (mirrors, memories) = (self.leases.ask_all(&Step::SurveyMirror).await?, self.leases.ask_mirrors(&MirrorStep::Recall).await?);
-        let survey = FailoverSurvey { cluster: &self.survey, mirrors, memories, is_unchecked };
+        let is_intact = |members: &Members| self.survey.may_elect(members) && !changing.contains(&members.group);
+        let (intact, mut lost): (Vec<_>, Vec<_>) = self.survey.newest_members().into_iter().partition(is_intact);
         let (now_ms, random) = (wall_ms(), runtime::entropy::u64());
         // A child that was not made on this drive was never handed a key. Its parent's leader ends the split.
         let is_made = |group: GroupId| self.survey.nodes.values().flat_map(|node| &node.survivors).any(|one| one.members.group == group);
@@ -112,6 +116,7 @@ impl RestoreRun<'_> {
     }
 
     async fn carry_out_failovers(&mut self, intact: Vec<Members>, plans: &[FailoverPlan], kind: FailoverKind) -> Result<(), String> {
+        let pauses = matches!(kind, FailoverKind::ForReads | FailoverKind::ToNewer(_));
         intact.iter().for_each(|members| self.view.groups.learn(members.group, members));
         // An interrupted command may have started these.
         for members in intact.iter().filter(|members| members.recovery_number() > 0) {
@@ -126,7 +131,7 @@ impl RestoreRun<'_> {
             let name = self.survey.note.map.drives.get(&drive).map_or_else(|| format!("drive {drive}"), ToString::to_string);
             (self.report)(&format!("group {} goes on from {name}", members.group));
             let (from, failover) = (*from, failover.clone());
-            if kind == FailoverKind::ForReads {
+            if pauses {
                 let step = MirrorStep::FailOverForReads { members: members.clone(), from, failover };
                 self.leases.ask_encoded::<()>(node, step.encode()).await?;
             } else {
@@ -146,7 +151,7 @@ impl RestoreRun<'_> {
                 .await
                 .map_err(|error| format!("the root group takes no write ({error}); a drive may hang"))?;
         }
-        if kind != FailoverKind::ForReads && self.leases.ask_mirrors(&MirrorStep::Resume).await?.contains(&true) {
+        if !pauses && self.leases.ask_mirrors(&MirrorStep::Resume).await?.contains(&true) {
             (self.report)("the store no longer serves only reads, so the absent drive alone no longer suffices");
         }
         let serving = plans.iter().filter(|plan| self.survey.is_serving(plan.members.group));
@@ -176,6 +181,25 @@ impl RestoreRun<'_> {
 }
 
 impl FailoverSurvey<'_> {
+    /// Leaves the claimants on `drive` as their groups' only sources, and returns those groups. All change sides, also those that seem
+    /// to have committed no more: a commit index is written lazily.
+    fn choose_side(&mut self, drive: DriveId) -> Result<Vec<GroupId>, String> {
+        let is_claimant = |one: &Survivor| {
+            let claim = self.memories.iter().find_map(|memory| memory.claims.get(&one.members.group));
+            one.place.drive == drive && claim == Some(&one.members.recovery_number())
+        };
+        let complete = self.mirrors.values().flat_map(|mirror| &mirror.complete);
+        let groups = Vec::from_iter(complete.filter(|one| is_claimant(one)).map(|one| one.members.group));
+        let mut claimed = self.memories.iter().flat_map(|memory| memory.claims.keys());
+        if let Some(group) = claimed.find(|group| !groups.contains(group)) {
+            return Err(format!("drive {drive} is the newer one, but is not sure to hold all of group {group}"));
+        }
+        for mirror in self.mirrors.values_mut() {
+            mirror.complete.retain(|one| is_claimant(one) || !groups.contains(&one.members.group));
+        }
+        Ok(groups)
+    }
+
     /// Pure. `lost` is the newest known configuration of a group without a quorum. `random` keeps the new replica's id apart from others.
     fn plan(&self, lost: &Members, now_ms: u64, random: u64) -> Result<FailoverPlan, String> {
         let group = lost.group;
@@ -276,7 +300,7 @@ mod tests {
     use crate::messages::NodeSurvey;
     use consensus::GroupSpec;
     use node_local::notes::failover_notes::SeenRecoveries;
-    use protocol::{DriveId, ROOT};
+    use protocol::ROOT;
 
     const NOW_MS: u64 = 1_800_000_000_000;
     const FENCE: u64 = NOW_MS / 1000 - 60;

@@ -4,7 +4,7 @@
 //! - Once a write may have been acknowledged, the other drive serves nothing alone.
 //! - With `single_copy_writes` all writes resume, and later survive the loss of that drive.
 //! - A split that is open when the drive fails ends by itself, and all keys are read.
-//! - An old snapshot of a drive is not served. If it passes for current, the newer replicas are kept and reported.
+//! - An old snapshot of a drive is not served. If it passes for current, the store changes to the newer drive when that returns.
 
 use super::{BUCKET, DriveFailure, KeyState, MirrorTrial, OPERATIONS_A_GROUP, PATIENCE, PAUSE, lock};
 use crate::{Verdict, demand, done};
@@ -145,11 +145,14 @@ impl MirrorTrial<'_> {
         self.until_status("it does not fail over", |status| fails(status, "mirror-takes-writes") && !fails(status, "root-answers")).await?;
         self.absent = None;
         self.crash().await;
-        let is_mirrored = |status: &Overview| !fails(status, "mirror-takes-writes") && status.to_string().contains("has diverged");
-        self.until_status("the newer replicas are not reported", is_mirrored).await?;
-        sleep(PAUSE * 5).await;
-        let kept = done("listing replicas", consensus::inspect::stored_replicas(self.drive(1 - old).inspect().as_ref()))?;
-        demand(kept.len() >= self.groups() + 2, || format!("the newer drive has only {kept:?}"))
+        if self.store.random.random() {
+            // Between two groups, or within one.
+            let mut armed = runtime::side::arm_waypoint("failover-fenced", self.store.random.random_range(1..=2));
+            let _held = timeout(PAUSE * 5, armed.reached()).await;
+            self.crash().await;
+        }
+        self.until_mirrored().await?;
+        self.read_all().await
     }
 
     async fn until_failed_over(&self) -> Verdict {
