@@ -84,6 +84,8 @@ struct MachineState {
     copies_showed_ms: u64,
     /// Drives that show in the place of another, by ordinal.
     shown: BTreeMap<usize, SimDrive>,
+    /// Its next life passes the calls to the drive with this ordinal through an interceptor.
+    intercepted: Option<(usize, Arc<dyn disk::intercept::Interceptor>)>,
     /// Drives that some life refused, by ordinal, and the last reason.
     refused: BTreeMap<usize, String>,
     /// Its last life ended at its start, because it could use no drive.
@@ -295,12 +297,17 @@ impl Cluster {
         seat.stop.notify_one();
     }
 
+    /// In its next life, a node calls the drive with this `ordinal` through `interceptor`.
+    pub fn intercept_drive(&self, index: usize, ordinal: usize, interceptor: Arc<dyn disk::intercept::Interceptor>) {
+        lock(&self.seats[index]).intercepted = Some((ordinal, interceptor));
+    }
+
     /// A node runs the next program from its next life on.
     pub fn upgrade(&self, index: usize) {
         lock(&self.seats[index]).upgraded = true;
     }
 
-    /// A node of an earlier release runs this one from its next life on.
+    /// A node of an earlier release runs this one from its next life on, and holds no level.
     pub fn install_this_release(&self, index: usize) {
         lock(&self.seats[index]).older_level = None;
     }
@@ -422,13 +429,17 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
         if seat.upgraded {
             settings.machine = next::machine;
         }
-        settings.machine = seat.older_level.map_or(settings.machine, releases::machines);
+        seat.options.hold_level = seat.older_level.filter(|level| placement::level::HOLD_LEVELS.contains(level));
+        settings.machine = seat.older_level.filter(|_| seat.options.hold_level.is_none()).map_or(settings.machine, releases::machines);
         let mount = |(ordinal, drive): (usize, &SimDrive)| match seat.shown.get(&ordinal) {
             Some(other) => Ok(other.mount_again()),
             None if Canary::LyingDrive.is_on() && id == NodeId(1) => Ok(Arc::new(LyingDisk(drive.mount())) as Arc<dyn Disk>),
             None => Ok(drive.mount()),
         };
         let mut slots: Vec<DriveFolder> = drives.iter().take(seat.files.folders).enumerate().map(mount).collect();
+        if let Some((ordinal, interceptor)) = seat.intercepted.take() {
+            slots[ordinal] = slots[ordinal].clone().map(|disk| disk::intercept::wrap(disk, interceptor));
+        }
         // A node that has joined has no cluster file.
         if let Some(edited) = seat.edited.as_ref().filter(|_| !settings.configured.map.nodes.is_empty()) {
             settings.configured = edited.configured.clone();
@@ -448,6 +459,8 @@ async fn live(mut settings: settings::Settings, drives: Vec<SimDrive>, seat: Arc
         // Power that fails while the node starts takes its drives first: that life does not count as a refusal.
         let dark = |reason: &str| reason.contains("power was lost") || reason.contains("its process has ended");
         let refused = refused.iter().filter(|refused| !dark(&refused.reason) && !wiped.contains(&refused.drive));
+        // A drive that hangs is only skipped. It must join by itself, without a restart.
+        let refused = refused.filter(|refused| refused.reason != drives::HANGS);
         lock(&seat).refused.extend(refused.filter_map(|refused| Some((ordinal(refused)?, refused.reason.clone()))));
     };
     lock(&seat).starts += 1;

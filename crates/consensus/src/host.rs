@@ -1,7 +1,9 @@
 //! The replicas of one node: for each drive a shared log and the replicas that live on it.
 
 mod old_copies;
+mod rejoining;
 mod restoring;
+pub(crate) mod set_back;
 mod splitting;
 
 use crate::budget::EntryMemory;
@@ -15,7 +17,7 @@ use crate::opening::{DriveOpener, FoundLog, OpenedDrive};
 use crate::place::{Bootstrap, GroupSpec, HostDrive, ReplicaPlace};
 use crate::settings::Settings;
 use crate::status::ReplicaStatus;
-use crate::switchboard::Switchboard;
+use crate::switchboard::{Switchboard, VersionLimit};
 use crate::{Client, StateMachine, lost_log, methods};
 use futures::FutureExt;
 use protocol::{DriveId, GroupId, ReplicaId};
@@ -23,6 +25,7 @@ use runtime::disk::{self, Disk};
 use runtime::rpc::Rpc;
 use runtime::sync::{Receiver, Sender, oneshot};
 use runtime::task::{self, Task};
+use set_back::{AwaitedSource, NewerSources};
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::{Arc, Mutex};
@@ -42,7 +45,10 @@ pub struct Host {
     /// Holds the election floors, for the first seconds.
     floors: Mutex<Option<Task<()>>>,
     /// The groups whose logs fell short of [`HostMemory::progress`] at the start, with the recovery number of those logs.
-    set_back: BTreeMap<GroupId, u64>,
+    set_back: BTreeMap<GroupId, (u64, AwaitedSource)>,
+    /// That progress, and the logs as they were opened: a drive that [rejoins](Host::rejoin_drive) may complete a quorum.
+    progress: BTreeMap<GroupId, (u64, u64)>,
+    found_logs: Mutex<Vec<FoundLog>>,
 }
 
 /// What a node has noted of its groups outside their logs. The default knows nothing.
@@ -53,9 +59,14 @@ pub struct HostMemory {
     pub children: Vec<ChildGroup>,
     /// See [`Host::raise_fences`].
     pub fences: BTreeMap<GroupId, u64>,
+    /// Gives the highest [command version](StateMachine::version) to which this node may raise a group, as its leader or in a restore.
+    /// It is called at each tick, and must not block. Without it, a group takes the newest version that its members know.
+    pub version_limit: Option<VersionLimit>,
     /// For each group, a recovery number and an index that was committed under it. If the node has a quorum of the group, and none of
     /// its logs reaches that far, the group [is set back](Host::is_set_back).
     pub progress: BTreeMap<GroupId, (u64, u64)>,
+    /// If they are given, such a group runs anyway unless one of them could help. The caller must then report the loss.
+    pub sources: Option<NewerSources>,
 }
 
 /// The driver of a drive as it runs, and where its input goes.
@@ -85,7 +96,7 @@ impl Host {
         memory: HostMemory,
         machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync + 'static,
     ) -> (Host, Vec<(DriveId, Error)>) {
-        let HostMemory { children, fences, progress } = memory;
+        let HostMemory { children, fences, version_limit, progress, mut sources } = memory;
         let (node, peers) = (rpc.node(), rpc.known_peers());
         let founding: BTreeMap<GroupId, GroupSpec> = groups.into_iter().map(|spec| (spec.group, spec)).collect();
         let founded_here = founding.values().flat_map(|spec| &spec.voters).filter(|voter| voter.node == node).count();
@@ -93,13 +104,17 @@ impl Host {
         let replicas = if founded_here == 0 { 2 * founding.len() } else { founded_here };
         let cache_bytes = settings.cache_bytes;
         let (settings, drive_count) = (settings.shared_by(replicas, drives.len()), drives.len());
-        let shared = Arc::new(Switchboard::new(rpc, founding, settings, cache_bytes, Box::new(machine)));
+        let mut shared = Switchboard::new(rpc, founding, settings, cache_bytes, Box::new(machine));
+        shared.version_limit = version_limit;
+        let shared = Arc::new(shared);
         let mut host = Host {
             shared,
             drivers: Mutex::default(),
             renewing: Default::default(),
             floors: Mutex::default(),
             set_back: BTreeMap::new(),
+            progress: progress.clone(),
+            found_logs: Mutex::default(),
             drive_cache_bytes: cache_bytes / drive_count.max(1),
         };
         host.raise_fences(fences);
@@ -143,8 +158,11 @@ impl Host {
         let mut logs: Vec<FoundLog> = opened.iter().flat_map(|(_, found, _)| found.logs()).collect();
         let outdated = old_copies::find(&host.client(), node, &peers, &logs).await;
         logs.retain(|log| !outdated.contains(&log.key));
+        if let Some(sources) = &mut sources {
+            sources.has_absent_drive |= !failed.is_empty();
+        }
         // Before any election: new entries would soon carry an old log past the noted index.
-        host.set_back = old_copies::find_set_back(&logs, &progress);
+        host.set_back = set_back::find_waiting(&host.shared.rpc, &logs, &progress, &host.fences(), sources.as_ref()).await;
         let set_back: BTreeSet<Key> = logs.extract_if(.., |log| host.is_set_back(log.key.group)).map(|log| log.key).collect();
         if !logs.is_empty() {
             host.hold_floors(&logs);
@@ -152,16 +170,22 @@ impl Host {
         methods::register(&host.shared);
         for (drive, mut found, inbox) in opened {
             found.stop_those(&outdated, "it is an old copy, and would serve old metadata: it has to be replaced");
-            found.stop_those(&set_back, "it is older than the state folder remembers, as a snapshot would be: see `keepstone recover`");
+            found.stop_those(&set_back, "it is older than its node remembers, as a snapshot would be: see `keepstone recover`");
             host.start_driver(drive, found, inbox);
         }
+        host.found_logs = Mutex::new(logs);
         (host, failed)
     }
 
     /// Whether this node's replicas of `group` are stopped because all of them lack [committed entries](HostMemory::progress). That is
     /// not stored: it ends with a start on newer logs, or once a restore has fenced these.
     pub fn is_set_back(&self, group: GroupId) -> bool {
-        self.set_back.get(&group).is_some_and(|number| self.fences().get(&group).is_none_or(|fence| fence <= number))
+        self.set_back.get(&group).is_some_and(|(number, _)| self.fences().get(&group).is_none_or(|fence| fence <= number))
+    }
+
+    /// The groups that [are set back](Self::is_set_back), each with what it waits for.
+    pub fn waiting_groups(&self) -> Vec<(GroupId, AwaitedSource)> {
+        self.set_back.iter().filter(|(group, _)| self.is_set_back(**group)).map(|(group, (_, source))| (*group, *source)).collect()
     }
 
     /// Call it before any of the replicas with these `logs` runs.

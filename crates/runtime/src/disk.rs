@@ -253,6 +253,18 @@ pub fn open_folder(path: &std::path::Path) -> Result<Arc<dyn Disk>> {
     crate::side::open_folder(path)
 }
 
+/// As [`open_folder`], but blocks for at most `wait`. After that it returns a drive whose calls wait for the folder, and fail if that
+/// cannot be opened.
+pub fn open_folder_within(path: &std::path::Path, wait: Duration) -> Result<Arc<dyn Disk>> {
+    crate::side::open_folder_within(path, wait)
+}
+
+/// Runs `work` on a thread of its own, and blocks for at most `wait`. `None` if it has not returned by then; it goes on all the same.
+/// For a look at folders that are not open as drives, and may hang.
+pub fn unless_blocked<T: Send + 'static>(wait: Duration, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    crate::side::unless_blocked(wait, work)
+}
+
 /// Syncs of files and directories by this process so far; 0 in a simulation.
 pub fn syncs() -> u64 {
     crate::side::syncs()

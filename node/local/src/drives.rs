@@ -19,6 +19,7 @@ use crate::notes::founding_note::FOUNDING;
 use crate::notes::loss_note::{self, LossNotes};
 use crate::notes::text_notes;
 use drive::{Identity, Inspection};
+use futures::future::join_all;
 use placement::{Bootstrap, DriveHealth};
 use protocol::{ClusterId, DriveId, NodeId};
 use runtime::disk::timed::CallTimes;
@@ -158,7 +159,10 @@ pub fn bootstrap(cluster: ClusterId, node: NodeId, drives: &[DriveFolder]) -> Re
 
 /// Mounts the node's drives. The superblock identifies a drive, so the order of the folders does not matter. Blocks.
 pub fn mount(cluster: ClusterId, node: NodeId, drives: Vec<DriveFolder>) -> Result<(Vec<MountedDrive>, Vec<RefusedDrive>), DuplicateDrive> {
-    mount_with_notes(cluster, node, drives).map(|Mounts { mounted, refused, .. }| (mounted, refused))
+    let identities = drives.iter().map(read_identity).collect();
+    let seats = seats(cluster, node, &drives, identities)?;
+    let mounts = Mounts::of(drives.iter().zip(seats).map(|(folder, drive)| mount_one(folder, cluster, drive)).collect());
+    Ok((mounts.mounted, mounts.refused))
 }
 
 /// What a node found in its folders.
@@ -169,43 +173,56 @@ pub struct Mounts {
     pub loss_notes: LossNotes,
 }
 
-/// As [`mount`].
-pub fn mount_with_notes(cluster: ClusterId, node: NodeId, drives: Vec<DriveFolder>) -> Result<Mounts, DuplicateDrive> {
-    let Mounts { mut mounted, mut refused, mut loss_notes } = Mounts::default();
-    let seats = seats(cluster, node, &drives)?;
-    for (disk, drive) in drives.into_iter().zip(seats) {
-        let disk = match disk {
-            Ok(disk) => disk,
-            Err(why) => {
-                refused.push(RefusedDrive { drive, ..why });
-                continue;
-            }
-        };
-        match mount_one(&disk, cluster, drive) {
-            Ok((identity, founding, files)) => {
-                let has = |name: &str| files.iter().any(|file| file.name == name);
-                if has(loss_note::NOTE.name()) {
-                    loss_notes.add_found(drive);
+impl Mounts {
+    fn of(outcomes: Vec<MountOutcome>) -> Mounts {
+        let mut mounts = Mounts::default();
+        for outcome in outcomes {
+            match outcome {
+                Ok((drive, has_loss_note)) => {
+                    if has_loss_note {
+                        mounts.loss_notes.add_found(drive.identity.drive);
+                    }
+                    mounts.mounted.push(drive);
                 }
-                mounted.push(MountedDrive { identity, disk, founding, has_had_replicas: has(REPLICAS_CREATED.name()), first_start: false });
-            }
-            Err(error) => {
-                let label = disk.label().to_string();
-                let reason = without_label(&label, &error.to_string()).to_string();
-                refused.push(RefusedDrive { drive, label, reason });
+                Err(refused) => mounts.refused.push(refused),
             }
         }
+        mounts
     }
-    Ok(Mounts { mounted, refused, loss_notes })
+}
+
+/// As [`mount`], but each drive on its own threads, so that one that hangs holds on to no other.
+pub async fn mount_each(cluster: ClusterId, node: NodeId, drives: Vec<DriveFolder>) -> Result<Mounts, DuplicateDrive> {
+    let identities = join_all(drives.iter().map(|folder| run_on(folder.clone(), read_identity))).await;
+    let seats = seats(cluster, node, &drives, identities)?;
+    let mounting = drives.into_iter().zip(seats).map(|(folder, drive)| run_on(folder, move |folder| mount_one(folder, cluster, drive)));
+    Ok(Mounts::of(join_all(mounting).await))
+}
+
+/// Runs `work` on the folder's drive, or in place if it has none.
+async fn run_on<T: Send + 'static>(folder: DriveFolder, work: impl FnOnce(&DriveFolder) -> T + Send + 'static) -> T {
+    match folder.clone() {
+        Ok(disk) => runtime::disk::run(&disk, move || work(&folder)).await,
+        Err(_) => work(&folder),
+    }
+}
+
+fn read_identity(folder: &DriveFolder) -> Option<Identity> {
+    let Ok(Inspection::Formatted(identity)) = drive::inspect(folder.as_ref().ok()?) else { return None };
+    Some(identity)
 }
 
 /// The drive id of each folder. A superblock of this node decides it. Any other folder gets an unused id, if possible the one that matches
 /// its position in the list.
-fn seats(cluster: ClusterId, node: NodeId, drives: &[DriveFolder]) -> Result<Vec<DriveId>, DuplicateDrive> {
+fn seats(
+    cluster: ClusterId,
+    node: NodeId,
+    drives: &[DriveFolder],
+    identities: Vec<Option<Identity>>,
+) -> Result<Vec<DriveId>, DuplicateDrive> {
     let mut named: BTreeMap<usize, Identity> = BTreeMap::new();
-    for (ordinal, disk) in drives.iter().enumerate() {
-        let Ok(disk) = disk else { continue };
-        let Ok(Inspection::Formatted(identity)) = drive::inspect(disk) else { continue };
+    for (ordinal, identity) in identities.into_iter().enumerate() {
+        let Some(identity) = identity else { continue };
         if identity.cluster != cluster || !identity.drive.is_of(node) {
             continue;
         }
@@ -247,6 +264,8 @@ struct State {
     disks: BTreeMap<DriveId, Arc<dyn Disk>>,
     /// Drives that were refused at the start, and why.
     refused: BTreeMap<DriveId, String>,
+    /// The positions of folders that hung at the start, and are still waited for.
+    skipped: BTreeSet<usize>,
     /// Drives without their replicas.
     logless: BTreeSet<DriveId>,
     /// Free and total bytes of each file system, as they were last found.
@@ -279,7 +298,7 @@ impl DriveTable {
         let facts = refused.iter().map(|one| (one.drive, DriveFacts { label: one.label.clone(), ..DriveFacts::default() })).collect();
         let refused = refused.iter().map(|refused| (refused.drive, refused.reason.clone())).collect();
         let logless = without_replicas.iter().map(|drive| drive.drive).collect();
-        let state = Mutex::new(State { places, disks, refused, logless, spaces: BTreeMap::new(), facts });
+        let state = Mutex::new(State { places, disks, refused, skipped: BTreeSet::new(), logless, spaces: BTreeMap::new(), facts });
         Arc::new(DriveTable { state, secret_keeper: OnceLock::new() })
     }
 
@@ -290,7 +309,32 @@ impl DriveTable {
             disk.upgrade().is_some_and(|disk| disk.closed().is_none() && state.disks.values().any(|known| Arc::ptr_eq(known, &disk)))
         };
         let is_empty = |disk: &Option<Weak<dyn Disk>>| !disk.as_ref().is_some_and(is_open);
-        state.places.iter().enumerate().filter(|(_, disk)| is_empty(disk)).map(|(place, _)| place).collect()
+        state
+            .places
+            .iter()
+            .enumerate()
+            .filter(|(place, disk)| is_empty(disk) && !state.skipped.contains(place))
+            .map(|(place, _)| place)
+            .collect()
+    }
+
+    /// The folder at `place` hung at the start. It does not count as empty, because a look into it would hang too.
+    pub fn note_skipped(&self, place: usize) {
+        self.state().skipped.insert(place);
+    }
+
+    /// The skipped folder `label` has answered. `refusal` says why it is not used, if so.
+    pub fn note_answered(&self, place: usize, label: &str, refusal: Option<&str>) {
+        let mut state = self.state();
+        state.skipped.remove(&place);
+        // By its label: without the superblock, the start could only guess its id.
+        let Some(guessed) = state.refused.keys().copied().find(|id| state.facts.get(id).is_some_and(|facts| facts.label == label)) else {
+            return;
+        };
+        match refusal {
+            Some(reason) => _ = state.refused.insert(guessed, reason.to_owned()),
+            None => _ = state.refused.remove(&guessed),
+        }
     }
 
     /// The node has at least `count` folders from now on.
@@ -354,7 +398,8 @@ impl DriveTable {
         change(self.state().facts.entry(drive).or_default());
     }
 
-    pub(crate) fn note_space(&self, drive: DriveId, space: Space) {
+    /// Records the space that a drive was just found to have.
+    pub fn note_space(&self, drive: DriveId, space: Space) {
         self.state().spaces.insert(drive, (space.free, space.total));
     }
 
@@ -405,15 +450,44 @@ fn space(disk: &Arc<dyn Disk>) -> (u64, u64) {
     disk.space().map_or((0, 0), |space| (space.free, space.total))
 }
 
-type MountOutcome = (Identity, Option<Bootstrap>, Vec<runtime::disk::Entry>);
+/// A mounted drive, and whether it has the [note of lost objects](loss_note).
+type MountOutcome = Result<(MountedDrive, bool), RefusedDrive>;
 
-fn mount_one(disk: &Arc<dyn Disk>, cluster: ClusterId, id: DriveId) -> Result<MountOutcome, drive::Error> {
-    let identity = drive::mount(disk, cluster, id)?;
-    Ok((identity, FOUNDING.try_read_blocking(disk)?.intact(), disk.list("")?))
+fn mount_one(folder: &DriveFolder, cluster: ClusterId, id: DriveId) -> MountOutcome {
+    let disk = folder.clone().map_err(|why| RefusedDrive { drive: id, ..why })?;
+    let read = || Ok::<_, drive::Error>((drive::mount(&disk, cluster, id)?, FOUNDING.try_read_blocking(&disk)?.intact(), disk.list("")?));
+    let (identity, founding, files) = read().map_err(|error| {
+        let reason = without_label(disk.label(), &error.to_string()).to_owned();
+        RefusedDrive { drive: id, label: disk.label().to_owned(), reason }
+    })?;
+    let has = |name: &str| files.iter().any(|file| file.name == name);
+    let drive = MountedDrive { identity, disk, founding, has_had_replicas: has(REPLICAS_CREATED.name()), first_start: false };
+    Ok((drive, has(loss_note::NOTE.name())))
+}
+
+/// The drives whose place these have taken.
+pub async fn read_replaced(mounted: &[MountedDrive]) -> BTreeSet<DriveId> {
+    let mut replaced = BTreeSet::new();
+    for drive in mounted {
+        replaced.extend(text_notes::REPLACES.read(&drive.disk).await.intact().unwrap_or_default());
+    }
+    replaced
 }
 
 /// Refuses drives that the bootstrap record does not list, and reports listed drives of `node` that no folder holds.
 pub fn judge_by(founding: &Bootstrap, node: NodeId, mounted: &mut Vec<MountedDrive>, refused: &mut Vec<RefusedDrive>) {
+    let replaced: BTreeSet<DriveId> = mounted.iter().flat_map(|drive| text_notes::replaced_by(&drive.disk)).collect();
+    judge_founding_drives(founding, node, &replaced, mounted, refused);
+}
+
+/// As [`judge_by`] without I/O, given the [`replaced`](read_replaced) drives.
+pub fn judge_founding_drives(
+    founding: &Bootstrap,
+    node: NodeId,
+    replaced: &BTreeSet<DriveId>,
+    mounted: &mut Vec<MountedDrive>,
+    refused: &mut Vec<RefusedDrive>,
+) {
     let Some(known) = founding.map.node(node) else { return };
     let is_known = |drive: DriveId| known.drives.iter().any(|known| known.id == drive) || drive.is_replacement();
     let unknown =
@@ -425,7 +499,6 @@ pub fn judge_by(founding: &Bootstrap, node: NodeId, mounted: &mut Vec<MountedDri
         refused.reason = reason.clone();
     }
     refused.extend(unknown);
-    let replaced: BTreeSet<DriveId> = mounted.iter().flat_map(|drive| text_notes::replaced_by(&drive.disk)).collect();
     for drive in known.drives.iter().filter(|drive| !replaced.contains(&drive.id)) {
         let found =
             mounted.iter().any(|mounted| mounted.identity.drive == drive.id) || refused.iter().any(|refused| refused.drive == drive.id);

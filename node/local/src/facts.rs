@@ -59,6 +59,8 @@ pub struct NodeFacts {
     pub diverged_replicas: Option<Vec<(GroupId, ReplicaPlace)>>,
     /// What each open drive is stored on, by its id. A drive that is no real folder has no entry.
     pub backings: Option<BTreeMap<u64, DriveBacking>>,
+    /// For each open drive, by its id: its [least sync time](runtime::disk::timed::CallTimer::least_sync), in microseconds.
+    pub least_sync_us: Option<BTreeMap<u64, u64>>,
     /// For each slot that it is filling: its volume, and the bytes in its file so far.
     pub fills: Option<Vec<(VolumeId, u64)>>,
     /// See [`repair::SlotRepairer::filled_bytes_per_s`].
@@ -69,10 +71,18 @@ pub struct NodeFacts {
     pub are_writes_paused: Option<bool>,
     /// For each open drive with files of a metadata copy, by its id: that copy, unless it is incomplete or damaged.
     pub metadata_copies: Option<BTreeMap<u64, Option<DriveCopy>>>,
+    /// See [`repair::Losses::kept_orphan_bytes`].
+    pub kept_orphan_bytes: Option<u64>,
     /// Why the copies were not renewed, if it leads the root group.
     pub copy_failures: Option<Vec<String>>,
     /// The open drives whose metadata copy is ahead of a group, or was not compared with all groups yet.
     pub uncleared_copies: Option<Vec<DriveId>>,
+    /// Whether it has compared the notes `reached` in its folders with all groups that they name.
+    pub are_notes_compared: Option<bool>,
+    /// The groups that have lost what it has noted, until it learns of a confirmation.
+    pub groups_gone_back: Option<Vec<GroupId>>,
+    /// The groups whose replicas it has not started because they were set back, each with advice.
+    pub waiting_groups: Option<Vec<(GroupId, String)>>,
 }
 
 impl NodeFacts {

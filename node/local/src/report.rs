@@ -321,14 +321,21 @@ impl Reporter {
     fn facts(&self) -> NodeFacts {
         let directory = self.placement.get().and_then(placement::Client::last_directory);
         let backings = self.drive_table.open().into_iter().filter_map(|(drive, disk)| Some((drive.0, DriveBacking::of(&*disk)?)));
+        let least_syncs =
+            self.drive_table.open().into_iter().filter_map(|(drive, disk)| Some((drive.0, disk.timer()?.least_sync().as_micros() as u64)));
         let mut facts = NodeFacts {
             metadata_copies: Some(BTreeMap::new()),
             copy_failures: Some(Vec::new()),
             uncleared_copies: Some(Vec::new()),
+            are_notes_compared: Some(false),
+            groups_gone_back: Some(Vec::new()),
+            waiting_groups: Some(Vec::new()),
             filled_bytes_per_s: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.filled_bytes_per_s())),
+            kept_orphan_bytes: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.losses().kept_orphan_bytes())),
             fills: Some(self.repairer.upgrade().map(|repairer| repairer.fills()).unwrap_or_default()),
             allows_single_copy: Some(self.single_copy.get() == Some(&true)),
             are_writes_paused: Some(self.placement.get().is_some_and(placement::Client::are_writes_paused)),
+            least_sync_us: Some(least_syncs.collect()),
             backings: Some(backings.collect()),
             lagging_voters: Some(self.host.upgrade().map(|host| host.lagging_voters()).unwrap_or_default()),
             diverged_replicas: Some(self.host.upgrade().map(|host| host.diverged_replicas()).unwrap_or_default()),
@@ -360,7 +367,7 @@ impl Reporter {
         self.placement.get_or_init(|| placement);
     }
 
-    /// Sets what knows the node's metadata copies, once.
+    /// Sets what knows the node's metadata copies and its notes `reached`, once.
     pub fn note_copies(&self, source: CopySource) {
         self.copies.get_or_init(|| source);
     }

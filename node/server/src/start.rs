@@ -1,6 +1,7 @@
 //! Starts every role of a node on its drives, and stops them.
 //!
 //! A start has three phases: `membership` finds the node's cluster, `stores` opens replicas and slots, and `launch` spawns the tasks.
+//! If a drive hangs, `skipping` repeats them without it, and `rejoining` takes it in later.
 
 pub mod adoption;
 mod departure;
@@ -12,9 +13,11 @@ mod launch;
 mod leadership;
 mod membership;
 mod recollection;
+mod rejoining;
 mod renewal;
 mod returning;
 pub mod serving;
+mod skipping;
 mod stores;
 
 use crate::monitoring::ListenerState;
@@ -32,12 +35,15 @@ use node_local::plural::count;
 use node_local::report::Reporter;
 use node_local::secrets::Secrets;
 use node_local::settings::{Bootstrap, LocalSettings, NodeOptions, Settings};
+use node_local::witness::{FoundNotes, Witness};
 use protocol::NodeId;
+use runtime::disk::timed;
 use runtime::rpc::Rpc;
 use runtime::sync::watch;
 use runtime::task::Task;
 use runtime::time;
 use serving::{HeldBytes, Readiness};
+use skipping::{SkippedDrive, StartingDrives};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,6 +76,7 @@ pub struct Roles {
     admissions: Arc<Admissions>,
     identity: Arc<IdentityCheck>,
     alarm: FailoverAlarm,
+    witness: Arc<Witness>,
     _service: placement::Service,
     listener: Option<Task<()>>,
     tasks: Vec<Task<()>>,
@@ -103,32 +110,51 @@ fn lines(refused: &[RefusedDrive]) -> String {
 
 impl Roles {
     /// Mounts `drives`, recovers and runs. In a new cluster, this waits until all nodes have taken part in the bootstrap.
+    /// A drive that stands still for 20 s is skipped until it answers.
     /// The caller carries out [automatic failovers](Self::failover_alarm).
     #[runtime::boxed]
     pub async fn start_configured(
         mut settings: Settings,
         drives: Vec<DriveFolder>,
+        local: LocalSettings,
+        options: NodeOptions,
+    ) -> Result<Roles, Error> {
+        let untimed = settings.open_folder.clone();
+        settings.open_folder = Arc::new(move |place| untimed(place).map(timed::wrap));
+        let attempt = |drives, skipped| Roles::attempt(settings.clone(), drives, skipped, local.clone(), options.clone());
+        StartingDrives::new(drives).start(attempt).await
+    }
+
+    #[runtime::boxed]
+    async fn attempt(
+        settings: Settings,
+        drives: Vec<DriveFolder>,
+        skipped: Vec<SkippedDrive>,
         mut local: LocalSettings,
         options: NodeOptions,
     ) -> Result<Roles, Error> {
-        let mut member = Membership::establish(&mut settings, &mut local, drives).await?;
-        let (mut mirror, fences) = recollection::read_mirror(&local, member.note.as_ref(), &member.mounted, &member.fences).await;
+        let mut member = Membership::establish(&settings, &mut local, drives).await?;
+        let mark = member.note.as_ref().and_then(|note| note.map.head.mark);
+        let reached = FoundNotes::read(&member.mounted, local.state.as_ref(), mark).await;
+        let (mut mirror, fences) =
+            recollection::read_mirror(&local, member.note.as_ref(), &member.mounted, &member.fences, &reached.all).await;
         consensus::restore::merge_fences(&mut member.fences, fences);
-        let stores = Stores::open(&settings, &mut member, mirror.record()).await;
+        let stores = Stores::open(&settings, &mut member, options.hold_level, mirror.record(), &reached.latest).await;
         mirror.enforce(&stores.host);
         let stand_ins = placement::stand_in::StandInRules::new(settings.stand_ins, options.single_copy_writes);
         if options.single_copy_writes && !stand_ins.allows_single_copy() {
             tracing::warn!("ignoring `single_copy_writes`: `stand_ins = \"full-parity\"` overrides it");
         }
         member.listen_with_replicas(settings.listens).await?;
+        let mut service_options = placement::ServiceOptions::new(settings.rebuild_after, stand_ins);
+        service_options.level_gate = stores.level_gate.clone();
         // On every node: a replica of the root group may come to any.
-        let service = placement::Service::start_with_rules(
+        let service = placement::Service::start_configured(
             member.rpc.clone(),
             stores.host.clone(),
             member.founded.clone(),
             stores.changes.clone(),
-            settings.rebuild_after,
-            stand_ins,
+            service_options,
         );
 
         let (sender, ready) = watch::channel(None);
@@ -136,15 +162,19 @@ impl Roles {
         if let Some(keeper) = options.secret_keeper {
             launch.follower.drive_table.set_secret_keeper(keeper);
         }
+        // Before the slot repairer, whose first request tells the other nodes whether deletions must wait.
+        let witness = launch.bear_witness(reached);
+        let copies_deferral = launch.follower.placement.defer_deletions();
         let expiries = launch.walk_partitions(member.is_new_cluster);
         let (repairer, shards) = launch.keep_slots(&member, &ready);
         let (reporter, view, metrics) = launch.report(&mut member, &repairer, &ready).await;
         reporter.note_single_copy(stand_ins.allows_single_copy());
         let alarm = launch.watch_mirror(options.auto_failover, stand_ins.allows_single_copy());
+        launch.rejoin_drives(skipped, &repairer);
         launch.replace_drives(&view, &repairer);
         let keys = SecretKeys::new(&settings.secrets.store, member.map.cluster);
         launch.guard_copies(view, &keys);
-        launch.copy_metadata(&reporter, &keys);
+        launch.copy_metadata(&reporter, &keys, &witness, copies_deferral);
         launch.confirm_founding(std::mem::take(&mut member.mounted));
         let admissions = launch.serve(&member, &reporter, (shards.clone(), keys, expiries), options.gateway, sender);
 
@@ -166,6 +196,7 @@ impl Roles {
             admissions,
             identity,
             alarm,
+            witness,
             _service: service,
             listener,
             tasks,
@@ -279,11 +310,13 @@ impl Roles {
         {
             tracing::warn!("the last lines of access logs are lost: their drive does not answer");
         }
-        let Roles { host, listener, tasks, storage, _service, follower, .. } = self;
+        let Roles { host, listener, tasks, storage, _service, follower, witness, .. } = self;
         drop(tasks);
+        witness.note_stop().await;
         drop(_service);
+        let drives = departure::StoppingDrives::of(&follower);
         // Leaders must hear their followers to hand over.
-        futures::future::join(host.shut_down(), storage.index_tails(INDEX_WAIT)).await;
+        drives.abandon_stalled_during(&host, futures::future::join(host.shut_down(), storage.index_tails(INDEX_WAIT))).await;
         drop(listener);
         follower.leave().await;
         drop(storage);

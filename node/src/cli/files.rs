@@ -413,6 +413,9 @@ pub fn exists(path: &Path) -> bool {
     path.exists()
 }
 
+/// How long a start waits for a look at a drive's folder, before it leaves that drive to the node.
+pub const LOOK_WAIT: std::time::Duration = std::time::Duration::from_secs(3);
+
 /// The only line of a small file.
 pub fn read_line(path: &Path) -> Result<String, Error> {
     Ok(read(path)?.trim_matches(is_blank).to_string())

@@ -58,9 +58,9 @@ pub fn folders(node: NodeId, paths: &[PathBuf]) -> OpenFolder {
         let label = path.display().to_string();
         let refuse =
             |reason: String| RefusedDrive { drive, reason: drives::without_label(&label, &reason).to_string(), label: label.clone() };
-        if !files::exists(path) {
-            return Err(refuse("the folder is missing; bring it back, or mount its disk, and start again".to_string()));
-        }
-        runtime::disk::open_folder(path).map_err(|error| refuse(error.to_string()))
+        runtime::disk::open_folder_within(path, files::LOOK_WAIT).map_err(|error| match files::exists(path) {
+            true => refuse(error.to_string()),
+            false => refuse("the folder is missing; bring it back, or mount its disk, and start again".to_string()),
+        })
     })
 }

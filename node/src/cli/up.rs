@@ -251,6 +251,7 @@ impl ServeFlags {
 impl Store {
     /// Starts everything, and applies the declaration. Clients wait until [`serve`].
     pub async fn start(self) -> Result<RunningCluster, Failure> {
+        let hold_level = super::level_hold::read()?;
         files::create_folder(&self.data)?;
         self.layout.settle(&self.data)?;
         let identity = self.identity()?;
@@ -281,7 +282,9 @@ impl Store {
         }
         let is_on_one_disk = paths.iter().all(|path| path.starts_with(&self.data));
         if !is_on_one_disk {
-            folders.disk_warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+            let traced = folders.clone();
+            let warnings = runtime::disk::unless_blocked(files::LOOK_WAIT, move || traced.disk_warnings());
+            warnings.iter().flatten().for_each(|warning| tracing::warn!("{warning}"));
         }
         let slots = open_folders(THIS, &folders.drives());
         if first_start && drives::is_first_start(&slots) {
@@ -320,6 +323,7 @@ impl Store {
         let mut options = self.flags.leniency.options();
         options.starts_closed = true;
         let mut options = self.flags.mirror.options(options);
+        options.hold_level = hold_level;
         options.secret_keeper = copies.into_keeper();
         let mut node = Node::start_configured(settings, slots, local, options).await?;
         let admin = node.serve_admin(admin).await.map_err(Error::Admin)?;
@@ -402,6 +406,11 @@ impl Store {
 
 /// Whether none of the folders that exist holds anything of a mounted drive: a first start that was cut short.
 fn is_unused(paths: &[PathBuf]) -> bool {
+    // One used drive settles it, so a folder that hangs is asked only after the others. These looks take no lock, which could outlast them.
+    let has_run = |path: PathBuf| runtime::disk::unless_blocked(files::LOOK_WAIT, move || files::exists(&path.join("raft"))) == Some(true);
+    if paths.iter().cloned().any(has_run) {
+        return false;
+    }
     paths.iter().filter(|path| files::exists(path)).all(|path| match runtime::disk::open_folder(path) {
         Ok(disk) => match drive::inspect(&disk) {
             Ok(drive::Inspection::Empty) => true,

@@ -200,6 +200,76 @@ mod slow {
         until(|| status_of(&data, &[]), |said| said.success && drives.iter().all(|drive| !drive.join("objects-lost").exists()));
     }
 
+    /// While the file `$TRIGGER` exists, it blocks the opening of `$FOLDER`, and syncs below it.
+    const HANGING_SHIM: &str = r#"#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+static void hang(const char *path) {
+    while (strstr(path, getenv("FOLDER")) && !access(getenv("TRIGGER"), F_OK)) usleep(50000);
+
+    #[test]
+    fn a_copy_whose_slots_are_older_than_its_metadata_fails_the_scrub_and_keeps_the_former_contents() {
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path().join("data");
+        let up = filled(&data);
+        let files = || folders(&data).into_iter().flat_map(|drive| fs::read_dir(drive.join("slots")).unwrap()).map(|file| file.unwrap().path());
+        let older = Vec::from_iter(files().filter_map(|file| Some((fs::read(&file).ok()?, file))));
+        let client = up.client();
+        block_on(async { client.put("bucket", "7", Content::new(99, 200_000)).await.unwrap() });
+        drop(up);
+        files().for_each(|file| fs::remove_file(file).unwrap());
+        older.iter().for_each(|(bytes, file)| fs::write(file, bytes).unwrap());
+
+        let _up = Up::start(&data);
+        until(|| status_of(&data, &[]), |said| said.stdout.contains("missing from intact drives"));
+        let scrub = ask(&data, &["scrub"]);
+        assert!(!scrub.success && scrub.stdout.contains("24 checked, 1 unreadable"), "{scrub:?}");
+        let saved = folder.path().join("saved");
+        assert!(ask(&data, &["lost-objects", "salvage", saved.to_str().unwrap()]).stdout.contains("1 blob with former contents"));
+        let mut blobs = fs::read_dir(saved.join("bucket")).unwrap().map(|file| fs::read(file.unwrap().path()).unwrap());
+        assert!(blobs.any(|blob| blob[..] == Content::new(7, 200_000).bytes()[..]));
+    }
+}
+int open64(const char *path, int flags, int mode) {
+    hang(path);
+    return ((int (*)(const char *, int, ...))dlsym(RTLD_NEXT, "open64"))(path, flags, mode);
+}
+int fdatasync(int file) {
+    char link[40], path[4096] = "";
+    sprintf(link, "/proc/self/fd/%d", file);
+    if (readlink(link, path, 4095) > 0) hang(path);
+    return ((int (*)(int))dlsym(RTLD_NEXT, "fdatasync"))(file);
+}
+"#;
+
+    #[test]
+    fn a_process_stops_and_starts_beside_a_hung_drive_which_joins_when_it_answers() {
+        let folder = tempfile::tempdir().unwrap();
+        let [data, source, shim, trigger] = ["data", "shim.c", "shim.so", "trigger"].map(|name| folder.path().join(name));
+        fs::write(&source, HANGING_SHIM).unwrap();
+        let built = std::process::Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&shim, &source]).arg("-ldl").status();
+        assert!(built.unwrap().success());
+        let keys = ["--access-key", crate::server::ACCESS_KEY, "--secret-key", crate::server::SECRET_KEY];
+        let variables = [("LD_PRELOAD", shim.to_str().unwrap()), ("FOLDER", "/data/drive-1"), ("TRIGGER", trigger.to_str().unwrap())];
+        let content = Content::new(1, 100_000);
+
+        let up = Up::try_start_with(&data, &keys, &variables).unwrap();
+        block_on(up.client().create_bucket("bucket")).unwrap();
+        until(|| status_of(&data, &[]), |said| said.success && data.join("state/map").exists());
+        fs::write(&trigger, "").unwrap();
+        block_on(put_with_retries(&up.client(), "bucket", "during", content)).unwrap();
+        up.stop();
+
+        let up = Up::try_start_with(&data, &keys, &variables).unwrap();
+        block_on(async { up.client().get_stream("bucket", "during").await.unwrap().verify(content).await.unwrap() });
+        until(|| status_of(&data, &[]), |said| said.stdout.contains("drive-1, zone here) hangs"));
+        fs::remove_file(&trigger).unwrap();
+        until(|| status_of(&data, &[]), |said| said.success);
+    }
+
     /// Blocks writes while its token lives, as `fsfreeze` does. A failing test drops the token, so that the drive's threads end.
     #[derive(Default)]
     struct Freezer(std::sync::Mutex<Weak<()>>);

@@ -6,8 +6,9 @@ use consensus::ReplicaPlace;
 use node::inspect;
 use placement::Membership;
 use placement::durability::Domain;
-use placement::level::LEVEL;
-use protocol::{DriveId, Volume, VolumeState};
+use placement::level::LEVEL_9;
+use placement::stand_in::StandIns;
+use protocol::{DriveId, Scheme, Volume, VolumeState};
 use std::collections::BTreeSet;
 
 /// The requests that must succeed.
@@ -20,8 +21,8 @@ pub enum OwedRequests {
 
 impl Judge {
     /// What is owed without the drives in `places`. They must lie in one domain of the kind that the class promises to survive, and shards
-    /// and voters must have spread so far. Only if they `are_offline` may a stand-in scheme be needed.
-    pub fn owed_without(&self, places: &BTreeSet<DriveAddress>, are_offline: bool) -> OwedRequests {
+    /// and voters must have spread so far. `stand_ins` are those that the manual promises for their faults.
+    pub fn owed_without(&self, places: &BTreeSet<DriveAddress>, stand_ins: Option<StandIns>) -> OwedRequests {
         let (level, away) = (self.level(), Vec::from_iter(self.all_drives_at(places)));
         let (state, drives) = (self.advanced(), self.drives());
         let (logs, map) = (&state.logs, inspect::live_map(state.logs.root().rows()));
@@ -48,8 +49,15 @@ impl Judge {
                 .all(|members| has_majority(&members.voters) && has_majority(&members.outgoing))
             && inspect::volumes(logs.root().rows()).iter().all(is_readable);
         // A stand-in scheme is never a single copy, and older releases may have none.
-        let needed =
-            if level < LEVEL || !are_offline { map.map_or(self.cluster.bootstrap.scheme, |map| map.head.class.scheme).total() } else { 2 };
+        let class = map.map_or(self.cluster.bootstrap.scheme, |map| map.head.class.scheme);
+        let needed = match stand_ins.filter(|_| level >= LEVEL) {
+            Some(StandIns::Any) => 2,
+            // Up to three copies stand in for a code. More parity needs two data shards.
+            Some(StandIns::FullParity) if matches!(class, Scheme::ReedSolomon { .. }) => {
+                class.parity() + if class.parity() <= 2 { 1 } else { 2 }
+            }
+            _ => class.total(),
+        };
         match is_within {
             false => OwedRequests::Nothing,
             true if drives.promising().filter(|(id, _)| !away.contains(id)).count() < needed => OwedRequests::Reads,

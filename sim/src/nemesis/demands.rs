@@ -8,6 +8,7 @@ use crate::judge::OwedRequests;
 use crate::plan::{DriveAddress, PlannedFault};
 use jepsen_like::s3::{Client, Content, Error};
 use jepsen_like::scenario::{Fault, Scenario, WorkloadKind};
+use placement::stand_in::StandIns;
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
@@ -40,8 +41,10 @@ enum Part {
     Slow(DriveAddress),
     /// A drive is full, so writes may fail.
     Writes,
-    /// A drive is slow or failing, but not offline. Parity is not given up for it.
+    /// A drive answers, if late or with errors. No narrower scheme takes its place.
     StandIns,
+    /// A drive has begun to hang. Only a stand-in with full parity takes its place yet.
+    WeakStandIns,
     Everything,
 }
 
@@ -216,7 +219,7 @@ impl World {
         present.extend(self.judge.has_lost_a_group().then_some(Part::Everything));
         let (done, mut impaired) = (self.done.lock().expect("nothing panics under this lock"), self.impaired());
         present.extend(impaired.damaged.union(&done.rotten_states).map(|place| Part::Drive(*place)));
-        present.extend(impaired.hung_by.filter(|by| now() < *by).map(|_| Part::StandIns));
+        present.extend(impaired.hung_by.filter(|by| now() < *by).map(|_| Part::WeakStandIns));
         present.extend(impaired.struck.values().flatten());
         impaired.last.extend(present.into_iter().map(|part| (part, now())));
         impaired.last.iter().filter(|(_, last)| **last + CATCH_UP >= since).map(|(part, _)| *part).collect()
@@ -234,9 +237,10 @@ impl World {
             [Part::Drive(*place), Part::Slow(*place), Part::Node(place.node)].iter().any(|part| impaired.contains(part))
         };
         let away: BTreeSet<DriveAddress> = self.shape.drives().into_iter().filter(is_away).collect();
-        let mut owed = self.judge.owed_without(&away, !impaired.contains(&Part::StandIns));
+        let stand_ins = if impaired.contains(&Part::WeakStandIns) { StandIns::FullParity } else { StandIns::Any };
+        let mut owed = self.judge.owed_without(&away, (!impaired.contains(&Part::StandIns)).then_some(stand_ins));
         // Slow is not dead: even a store that cannot do without that drive reads on.
-        if away.len() == 1 && impaired.iter().all(|part| matches!(part, Part::Slow(_) | Part::StandIns)) {
+        if away.len() == 1 && impaired.iter().all(|part| matches!(part, Part::Slow(_) | Part::StandIns | Part::WeakStandIns)) {
             owed = owed.max(OwedRequests::Reads);
         }
         if impaired.contains(&Part::Writes) { owed.min(OwedRequests::Reads) } else { owed }

@@ -2,7 +2,7 @@
 //!
 //! Always holds: a stand-in scheme survives one more loss, unless the operator has allowed single copies and one drive is left. Only a
 //! silent node or a closed or lost drive narrows the scheme. A drive that is full, or slow for one gateway, does not: data would lose
-//! parity for good because of a busy moment.
+//! parity for good because of a busy moment. A drive that stands still narrows it only as far as the parity stays.
 
 use crate::Error;
 use crate::policy::durability::{Domain, Shape, cheaper, durability};
@@ -10,7 +10,7 @@ use crate::policy::scheme_choice::{Exclusion, SchemeChoice, choose_scheme, missi
 use protocol::limits::SLOTS_MAX;
 use protocol::{ClusterMap, DriveId, DriveState, Scheme};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Most copies that stand in for an erasure code. More would cost too much space for the parity that they add.
 const COPIES_MAX: u8 = 3;
@@ -105,6 +105,21 @@ impl StandIns {
     }
 }
 
+/// A stand-in with full parity that does without the `stalled` drives. They may answer at any moment, so they cost space but no parity.
+pub(crate) fn choose_without_stalled(
+    map: &ClusterMap,
+    class: Scheme,
+    unusable: &BTreeMap<DriveId, Exclusion>,
+    stalled: &BTreeSet<DriveId>,
+) -> Option<SchemeChoice> {
+    if stalled.is_empty() {
+        return None;
+    }
+    let mut unusable = unusable.clone();
+    unusable.extend(stalled.iter().map(|drive| (*drive, Exclusion::Drive("it stands still".to_owned()))));
+    StandIns::FullParity.choose(map, class, &unusable).ok()
+}
+
 fn online(map: &ClusterMap, unusable: &BTreeMap<DriveId, Exclusion>) -> Shape {
     let away = unusable.iter().filter(|(_, why)| matches!(why, Exclusion::Node(_) | Exclusion::Drive(_)));
     Shape::of(map, &away.map(|(drive, _)| *drive).collect())
@@ -194,6 +209,17 @@ mod tests {
         map.nodes[1].drives.truncate(2);
         map.nodes[2].drives.iter_mut().for_each(|drive| drive.state = DriveState::Out);
         assert_eq!(chosen(StandIns::Any, &map, "rs(2,2)", vec![closed(); 4]), "replicas(2) at risk");
+    }
+
+    #[test]
+    fn a_stalled_drive_costs_no_parity() {
+        let choose = |map: ClusterMap, class: &str| {
+            let drive = drives(&map)[0];
+            let choice = choose_without_stalled(&map, class.parse().unwrap(), &[(drive, Exclusion::Avoided)].into(), &[drive].into());
+            choice.map(|choice| choice.scheme)
+        };
+        assert_eq!(choose(map(1, 1, 6), "rs(4,2)"), Some(Scheme::ReedSolomon { k: 3, m: 2 }));
+        assert_eq!(choose(map(3, 1, 1), "replicas(3)"), None);
     }
 
     #[test]

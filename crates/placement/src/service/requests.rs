@@ -7,12 +7,14 @@ use super::offering::VolumeOffer;
 use super::{FULL, RootLeader, State};
 use crate::commands::{Command, Reply, unexpected};
 use crate::messages::leader::{
-    ASK, DIAL, HAND_OVER, HEARD, HEARTBEAT, KNOWN_LEVEL, LED, LeaderReply, LeaderRequest, PARTITION_REPORTS, Refusal,
+    ASK, DIAL, HAND_OVER, HEARD, HEARTBEAT, HELD_LEVEL, KNOWN_LEVEL, LED, LeaderReply, LeaderRequest, PARTITION_REPORTS, PERMIT_LEVEL,
+    Refusal,
 };
 use crate::soft_state::open_volumes::Decision;
 use crate::{Error, Health, Heartbeat};
 use bytes::Bytes;
 use protocol::{ClassName, DriveId, NodeId, Volume, wire};
+use runtime::rpc::flow::STALL_MAX;
 use runtime::rpc::{Reply as RpcReply, Request};
 use runtime::time::{Instant, now, since, timeout_at};
 use std::collections::BTreeSet;
@@ -27,7 +29,18 @@ impl RootLeader {
     pub(super) async fn serve(&self, request: Request) -> RpcReply {
         let answer = match request.method {
             HEARTBEAT => self.heartbeat(&request),
-            KNOWN_LEVEL => Ok(LeaderReply::KnownLevel(crate::level::LEVEL)),
+            KNOWN_LEVEL => Ok(LeaderReply::KnownLevel(self.level_gate.agreed_level())),
+            HELD_LEVEL => {
+                let agreed = self.level_gate.agreed_level();
+                Ok(if agreed < crate::level::LEVEL { LeaderReply::KnownLevel(agreed) } else { LeaderReply::Done })
+            }
+            PERMIT_LEVEL => match wire::decode(&request.meta) {
+                Ok(level) => {
+                    self.level_gate.permit(level);
+                    Ok(LeaderReply::Done)
+                }
+                Err(error) => Err(Refusal::Failed(Error::Malformed(error.to_string()))),
+            },
             HEARD => {
                 let heard = &mut self.state().heard;
                 heard.retain(|_, at| since(*at) < VOUCH_EVERY);
@@ -198,6 +211,7 @@ impl RootLeader {
         };
         match self.propose(command, limit).await {
             Ok((revision, Reply::Volume(volume))) => {
+                runtime::probe::never_twice("volume", &[volume.id.0]);
                 tracing::info!(volume = %volume.id, %class, %scheme, at_risk, "created a volume");
                 self.state().volumes.enter(revision, volume.clone(), class);
                 Ok(vec![volume])
@@ -222,7 +236,12 @@ impl RootLeader {
 
     fn decide(&self, class: ClassName, avoid: &BTreeSet<DriveId>, from: NodeId) -> Result<(Decision, Vec<Volume>), Error> {
         let cluster = self.cluster()?;
-        self.state().decide(&cluster, class, avoid, from, now())
+        // The writer's word is not enough: to a gateway on a bad link, sound drives stand still too.
+        let avoided = avoid.iter().filter_map(|drive| cluster.live.drives.get(drive));
+        let stalled = avoided.filter(|row| self.rpc.reported_stall(row.node, row.id) >= STALL_MAX).map(|row| row.id).collect();
+        let mut state = self.state();
+        state.volumes.stalled = stalled;
+        state.decide(&cluster, class, avoid, from, now())
     }
 
     /// Enter that a volume takes blobs from now on.

@@ -4,7 +4,7 @@
 
 use crate::commands::UnsealedVolumes;
 use crate::policy::scheme_choice::{Exclusion, SchemeChoice};
-use crate::policy::stand_in::{StandInRules, StandIns};
+use crate::policy::stand_in::{StandInRules, StandIns, choose_without_stalled};
 use crate::root::volumes::FIRST;
 use crate::{Allocator, Bootstrap, Error};
 use protocol::{ClassName, DriveId, Epoch, NodeId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
@@ -65,6 +65,8 @@ pub struct OpenVolumes {
     idle: BTreeSet<DriveId>,
     /// The root group is at command version 9, which allows more unsealed volumes.
     pub allows_many: bool,
+    /// For the next decision: the drives that its writer avoids, and that stand still by the word of their own nodes.
+    pub(crate) stalled: BTreeSet<DriveId>,
     /// The scheme of the last decision that found one.
     pub(crate) last_choice: Option<SchemeChoice>,
 }
@@ -260,7 +262,9 @@ impl OpenVolumes {
         for drive in avoid {
             excluded.entry(*drive).or_insert(Exclusion::Avoided);
         }
-        let choice = self.stand_ins.choose(&bootstrap.map, bootstrap.scheme, &excluded)?;
+        let stalled = std::mem::take(&mut self.stalled);
+        let without_stalled = |error| choose_without_stalled(&bootstrap.map, bootstrap.scheme, &excluded, &stalled).ok_or(error);
+        let choice = self.stand_ins.choose(&bootstrap.map, bootstrap.scheme, &excluded).or_else(without_stalled)?;
         self.last_choice = Some(choice);
         let healthy = |volume: &&Volume| volume.slots.iter().all(|slot| !unusable.contains_key(&slot.drive));
         let welcome = |volume: &&Volume| volume.slots.iter().all(|slot| !avoid.contains(&slot.drive));

@@ -71,6 +71,10 @@ impl PendingCalls {
         self.calls.iter_mut().for_each(|call| call.age_s += 1);
     }
 
+    pub fn count(&self) -> u32 {
+        self.calls.len() as u32
+    }
+
     pub fn oldest_s(&self) -> u64 {
         self.calls.first().map_or(0, |call| call.age_s)
     }

@@ -4,7 +4,8 @@
 
 use super::stall::{PendingCalls, UnsyncedWrites, transfer_time};
 use super::{Backing, Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space};
-use crate::time::{now, since};
+use crate::ticks::TICK;
+use crate::time::{now, since, sleep};
 use bytes::Bytes;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -12,10 +13,14 @@ use std::time::Duration;
 
 /// A drive hangs if a call is this many seconds old, and no sync has ended meanwhile.
 const HUNG_S: u64 = 20;
+/// The stall after which a drive hangs.
+pub const HUNG_AFTER: Duration = Duration::from_secs(HUNG_S);
 /// The same although other syncs end. A sound drive may need long for a large file.
 const HUNG_BESIDE_SYNCS_S: u64 = 50;
 /// About so many of the latest calls make up a latency.
 const AVERAGED_CALLS: u32 = 16;
+/// Why a drive is closed after [`CallTimer::revoke`].
+const REVOKED: &str = "the start begins again without a drive that hangs";
 
 /// What is known of a drive's calls since it was opened.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -52,6 +57,10 @@ pub struct CallTimer(Mutex<State>);
 struct State {
     pending: PendingCalls,
     times: CallTimes,
+    /// The latest syncs, each without the time that the drive's load explains.
+    idle_syncs: [Duration; AVERAGED_CALLS as usize],
+    label: String,
+    is_revoked: bool,
 }
 
 impl CallTimer {
@@ -68,7 +77,39 @@ impl CallTimer {
         CallTimes { pending_s: state.pending.oldest_s(), ..state.times }
     }
 
-    /// Called once in each [`TICK`](crate::rpc::flow::TICK).
+    /// The least that any of the last 16 syncs took beyond what its bytes and the drive's other calls explain. Zero before the 16th.
+    /// Unlike an average, it rises neither with load nor after a single stall.
+    pub fn least_sync(&self) -> Duration {
+        self.state().idle_syncs.iter().copied().min().unwrap_or_default()
+    }
+
+    /// Ends once the drive has stood still for `limit`. It counts the ticks itself, so it is for a drive that nothing else watches.
+    pub async fn count_until_stalled(&self, limit: Duration) {
+        let mut counted = Duration::ZERO;
+        while self.stall() < limit {
+            sleep(TICK).await;
+            self.tick_stall();
+            counted += TICK;
+            if counted.subsec_nanos() == 0 {
+                self.tick();
+            }
+        }
+    }
+
+    /// Closes this wrapper and its files, but not the wrapped drive. Once it is [idle](Self::until_idle), that drive is as a killed
+    /// process would leave it, and may be wrapped again.
+    pub fn revoke(&self) {
+        self.state().is_revoked = true;
+    }
+
+    /// Ends when all calls have returned.
+    pub async fn until_idle(&self) {
+        while self.state().pending.count() > 0 {
+            sleep(TICK).await;
+        }
+    }
+
+    /// Called once in each [`TICK`].
     pub(crate) fn tick_stall(&self) {
         self.state().pending.count_tick();
     }
@@ -84,8 +125,14 @@ impl CallTimer {
     }
 
     /// Makes the call, and gives its duration to `record` if it succeeds. `allowance` is the time that its bytes and seeks may take.
-    fn measure<T>(&self, allowance: Duration, call: impl FnOnce() -> Result<T>, record: fn(&mut State, Duration)) -> Result<T> {
-        let id = self.state().pending.begin(allowance);
+    fn measure<T>(&self, allowance: Duration, call: impl FnOnce() -> Result<T>, record: impl FnOnce(&mut State, Duration)) -> Result<T> {
+        let id = {
+            let mut state = self.state();
+            if state.is_revoked {
+                return Err(Error::Closed { drive: state.label.clone(), reason: REVOKED.to_owned() });
+            }
+            state.pending.begin(allowance)
+        };
         let begun = now();
         let outcome = call();
         let (took, mut state) = (since(begun), self.state());
@@ -106,7 +153,7 @@ fn record_read(State { times, .. }: &mut State, took: Duration) {
     times.read = Some(average(times.read, took));
 }
 
-fn record_sync(State { times, pending }: &mut State, took: Duration) {
+fn record_sync(State { times, pending, .. }: &mut State, took: Duration) {
     pending.note_progress();
     (times.sync, times.unsynced_s) = (Some(average(times.sync, took)), 0);
 }
@@ -117,7 +164,8 @@ fn average(former: Option<Duration>, took: Duration) -> Duration {
 
 /// `disk` with a [timer](Disk::timer) for all calls to it and to the files that it opens.
 pub fn wrap(disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
-    Arc::new(TimedDisk { disk, timer: Arc::default() })
+    let state = State { label: disk.label().to_owned(), ..State::default() };
+    Arc::new(TimedDisk { disk, timer: Arc::new(CallTimer(Mutex::new(state))) })
 }
 
 struct TimedDisk {
@@ -185,11 +233,14 @@ impl Disk for TimedDisk {
     }
 
     fn close(&self, reason: &str) {
-        self.disk.close(reason);
+        // A revoked user takes its errors for those of the drive.
+        if !self.timer.state().is_revoked {
+            self.disk.close(reason);
+        }
     }
 
     fn closed(&self) -> Option<String> {
-        self.disk.closed()
+        self.disk.closed().or_else(|| self.timer.state().is_revoked.then(|| REVOKED.to_owned()))
     }
 
     fn submit(&self, lane: Lane, job: Box<dyn FnOnce() + Send>) {
@@ -244,7 +295,13 @@ impl DiskFile for TimedFile {
     }
 
     fn sync(&self) -> Result<()> {
-        self.timer.measure(self.unsynced.take(self.timer.times().sync), || self.file.sync(), record_sync)
+        let allowance = self.unsynced.take(self.timer.times().sync);
+        let record = |state: &mut State, took: Duration| {
+            record_sync(state, took);
+            state.idle_syncs.rotate_right(1);
+            state.idle_syncs[0] = took.saturating_sub(allowance) / (1 + state.pending.count());
+        };
+        self.timer.measure(allowance, || self.file.sync(), record)
     }
 
     fn allocate(&self, bytes: u64) -> Result<()> {

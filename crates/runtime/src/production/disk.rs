@@ -12,9 +12,11 @@ mod backing;
 mod descriptors;
 mod direct;
 mod file;
+mod late;
 
 pub(crate) use backing::backing_of;
 pub(crate) use descriptors::files_left;
+pub(crate) use late::{open_folder_within, unless_blocked};
 
 use crate::disk::{Backing, Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space, ThreadPool, is_sound_name};
 use descriptors::{DRIVES, DescriptorTable};
@@ -31,6 +33,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
 /// Held exclusively by the process that has the drive open.
 const LOCK: &str = "lock";
@@ -142,9 +145,7 @@ struct State {
 
 impl Drop for State {
     fn drop(&mut self) {
-        if let Some(thread) = lock(&self.closing).take() {
-            let _ = thread.join();
-        }
+        join_or_detach(lock(&self.closing).take());
     }
 }
 
@@ -470,11 +471,18 @@ impl Drop for FolderDisk {
             threads.wake.notify_all();
         }
         let this_thread = std::thread::current().id();
-        for thread in lock(&self.running).drain(..) {
-            // The last handle may be dropped by a job of the drive itself: that thread ends by itself.
-            if thread.thread().id() != this_thread {
-                let _ = thread.join();
-            }
+        // The last handle may be dropped by a job of the drive itself: that thread ends by itself.
+        join_or_detach(lock(&self.running).drain(..).filter(|thread| thread.thread().id() != this_thread));
+    }
+}
+
+/// Waits a while for `threads`, so that the folder can be opened again at once. The kernel may never end a thread on a hung drive.
+/// Its call keeps the drive locked, because its write may still land.
+fn join_or_detach(threads: impl IntoIterator<Item = JoinHandle<()>>) {
+    let deadline = Instant::now() + crate::ticks::STALL_MAX;
+    for thread in threads {
+        while !thread.is_finished() && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_micros(200));
         }
     }
 }

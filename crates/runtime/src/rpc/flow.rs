@@ -67,6 +67,16 @@ impl Rpc {
         self.stall(target, waited) >= STALLED_AFTER
     }
 
+    /// For how long `drive` has stood still by the last word of its own `node`. A slow or silent connection adds nothing. Does no I/O,
+    /// and is zero without a connection.
+    pub fn reported_stall(&self, node: NodeId, drive: DriveId) -> Duration {
+        if node == self.node() {
+            return self.inner.services.drives.stall(drive);
+        }
+        let links = [Class::Control, Class::Bulk].into_iter().flat_map(|class| self.link(node, class));
+        links.filter_map(|link| link.reported_stall(drive)).max().unwrap_or_default()
+    }
+
     /// [`Rpc::stalled_for`] with [`STALLED_AFTER`].
     pub async fn stalled(&self, target: Target) {
         self.stalled_for(target, STALLED_AFTER).await;

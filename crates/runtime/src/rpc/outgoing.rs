@@ -189,6 +189,13 @@ impl Link {
         behind.max(connection.life.stall())
     }
 
+    /// What the peer's last pong said of `drive`.
+    pub fn reported_stall(&self, drive: DriveId) -> Option<Duration> {
+        let state = self.state();
+        let (connection, _) = state.current.as_ref().filter(|(connection, _)| !connection.calls.has_ended())?;
+        connection.drives().as_ref().map(|stalls| stalls.of(drive))
+    }
+
     /// Call and wait for the reply until `deadline`.
     pub async fn call(
         self: &Arc<Self>,

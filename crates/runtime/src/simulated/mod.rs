@@ -73,6 +73,18 @@ pub(crate) fn open_folder(path: &std::path::Path) -> crate::disk::Result<std::sy
 
 pub(crate) use open_folder as open_folder_to_read;
 
+pub(crate) fn open_folder_within(
+    path: &std::path::Path,
+    _wait: std::time::Duration,
+) -> crate::disk::Result<std::sync::Arc<dyn crate::disk::Disk>> {
+    open_folder(path)
+}
+
+/// Nothing blocks in a simulation.
+pub(crate) fn unless_blocked<T>(_wait: std::time::Duration, work: impl FnOnce() -> T) -> Option<T> {
+    Some(work())
+}
+
 /// A simulation has no folders.
 pub(crate) fn backing_of(_path: &std::path::Path) -> Option<crate::disk::Backing> {
     None

@@ -10,6 +10,11 @@ use protocol::DriveId;
 use protocol::limits::takes_slots;
 use std::collections::BTreeSet;
 
+/// No drive is slow below this time for a sync. A sound hard disk needs a tenth of it.
+const SLOW_SYNC_US_MIN: u64 = 250_000;
+/// A slow drive takes at least so many times as long as the others.
+const SLOW_FACTOR: u64 = 10;
+
 impl Overview {
     /// Without the root group, the map may list drives that were replaced since.
     pub(super) fn unreported_drives(&self) -> Vec<Finding> {
@@ -75,6 +80,24 @@ impl Overview {
             let name = self.name(DriveId(drive.drive));
             Finding::failed(drive, format!("{name} {what}, so writes that need it may fail: check its disk and the kernel's log"))
         })
+    }
+
+    /// Compares the drive's best recent sync with the usual one of its peers. A busy machine slows all its drives, so the peers are those
+    /// of its own node, if it has any.
+    pub(super) fn slow(&self, drive: &DriveReport) -> Option<Finding> {
+        let mut nodes = self.facts.values().filter_map(|facts| facts.least_sync_us.as_ref());
+        let of_node = nodes.find(|drives| drives.contains_key(&drive.drive))?;
+        let least_us = of_node.get(&drive.drive).copied().filter(|us| *us >= SLOW_SYNC_US_MIN)?;
+        let is_peer = |other: &&DriveReport| other.drive != drive.drive && (of_node.len() == 1 || of_node.contains_key(&other.drive));
+        let mut peers_us: Vec<u64> = self.open_drives().filter(is_peer).filter_map(|other| other.sync_us).collect();
+        peers_us.sort_unstable();
+        let usual_us = peers_us.get(peers_us.len() / 2).filter(|us| **us <= least_us / SLOW_FACTOR)?;
+        let name = self.name(DriveId(drive.drive));
+        let times = format!("its syncs take {} ms or more, those of other drives {} ms", least_us / 1000, usual_us.div_ceil(1000));
+        Some(Finding::failed(
+            drive,
+            format!("{name} is slow, and delays the writes that need it: {times}. Check its disk, and what else uses it"),
+        ))
     }
 
     pub(super) fn missing_secret_copy(&self, drive: &DriveReport) -> Option<Finding> {

@@ -18,6 +18,11 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[Nodes])
         .says("no mirror serves only reads", "bring the missing drive back or replace it, or run `keepstone drive failover`")
         .see("recover.md#one-of-two-drives-fails"),
+    Check::new("metadata-current", Critical, Whole(Overview::waiting_groups))
+        .needs(&[RootGroup, Nodes, Partitions])
+        .counts("such node")
+        .says("no metadata group waits because it was set back", "bring the absent drive or node back, or run `keepstone recover`")
+        .see("snapshots.md#a-group-waits"),
     Check::new("root-answers", Critical, Whole(Overview::silent_root))
         .says("the root group has a majority", "bring back the nodes and drives that are away, or run `keepstone recover`")
         .see("recover.md#a-group-has-no-quorum"),
@@ -28,6 +33,11 @@ pub(super) static CHECKS: &[Check] = &[
             "wipe no drive, bring lost drives back, and see `keepstone lost-objects list`",
         )
         .see("recover.md#objects-cannot-be-read"),
+    Check::new("objects-whole", Problem, Whole(Overview::short_objects))
+        .needs(&[Partitions])
+        .forbids_stopping("some objects lack shards, and may not be readable without these nodes: see `keepstone status`")
+        .says("no readable object is known to lack shards that a rebuild cannot restore", "confirm any recovery, keep 10% free, and wait")
+        .see("self-repair.md#objects-that-lack-shards"),
     Check::new("recovery-confirmed", Problem, WithRoot(Overview::unconfirmed_recoveries))
         .says("no recovery of a metadata group waits for confirmation", "run `keepstone recover --finish`")
         .see("recover.md#finish"),
@@ -53,6 +63,11 @@ pub(super) static CHECKS: &[Check] = &[
         .counts("such drive")
         .says("no metadata copy is known to have changes that the store has lost", "run `keepstone recover`")
         .see("backup.md#a-copy-is-ahead"),
+    Check::new("metadata-trusted", Critical, WithRoot(Overview::doubts))
+        .needs(&[Rows])
+        .counts("such doubt")
+        .says("no evidence of lost writes waits for confirmation", "run `keepstone recover`")
+        .see("recover.md#the-store-has-lost-writes"),
     Check::new("raft-log-present", Problem, EachOpenDrive(Overview::lost_log))
         .counts("such drive")
         .says(
@@ -142,6 +157,11 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[Nodes, Partitions])
         .counts("such drive")
         .says("every metadata copy was compared with the store since its drive was mounted", "ask again"),
+    Check::new("notes-compared", Problem, WithRoot(Overview::uncompared_notes))
+        .needs(&[Nodes, Partitions])
+        .counts("such node")
+        .says("every node has checked that the metadata is as new as its drives and its state folder remember", "ask again")
+        .see("snapshots.md#what-the-store-notices"),
     Check::new("volumes-whole", Problem, WithRoot(Overview::lacking_volumes))
         .needs(&[Volumes, Drives])
         .says("every volume has all its slots", "bring drives back, or wait for the rebuild"),
@@ -230,6 +250,17 @@ pub(super) static CHECKS: &[Check] = &[
             "set the clocks if they are wrong; otherwise run `keepstone clock accept`",
         )
         .see("clocks.md"),
+    Check::new("cluster-time-current", Warning, WithRoot(Overview::hurried_time))
+        .says("cluster time is not catching up by over an hour", "set the clocks if they are wrong; otherwise wait")
+        .see("clocks.md"),
+    Check::new("orphans-small", Warning, Whole(Overview::large_orphans))
+        .needs(&[Nodes])
+        .counts("such node")
+        .says(
+            "no node keeps over 10 GiB that no object references",
+            "check that no object is missing, then run `keepstone metadata-group confirm`",
+        )
+        .see("../reference/recovery.md#deletion"),
     Check::new("single-copy-agrees", Warning, Whole(Overview::differing_single_copy))
         .needs(&[Nodes])
         .says("all nodes have the same `single_copy_writes`", "set it alike in all node files, and restart the nodes"),
@@ -275,6 +306,10 @@ pub(super) static CHECKS: &[Check] = &[
     Check::new("release-reports", Notice, Whole(Overview::older_nodes))
         .needs(&[Nodes])
         .says("no node runs the first release, of which only heartbeats are checked", "upgrade the node"),
+    Check::new("drive-keeps-pace", Warning, EachOpenDrive(Overview::slow))
+        .counts("slow drive")
+        .says("no open drive is known to sync ten times slower than the others", "check the disk, and what else uses it")
+        .see("drives.md#slow-drives"),
     Check::new("drive-size-known", Warning, EachOpenDrive(Overview::sizeless))
         .counts("such drive")
         .says("every open drive tells its size and free space", "watch the free space of its disk by other means"),

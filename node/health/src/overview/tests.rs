@@ -53,11 +53,13 @@ fn well(nodes: u64) -> Overview {
         clock: Some(clock),
         recovered: Vec::new(),
         reach: Default::default(),
+        doubts: Vec::new(),
         missed_restores: Vec::new(),
         diverged: Vec::new(),
         followers: Default::default(),
         standing: ClusterStanding { level: 2, ..ClusterStanding::default() },
         obstacle: None,
+        upgrade: None,
         leaving: BTreeMap::new(),
         rebuilding: 0,
         short: 0,
@@ -115,6 +117,23 @@ fn an_upgrade_under_way_is_no_trouble_and_unconfirmed_permissions_are() {
     assert!(overview.is_well() && overview.to_string().ends_with("node 3 runs an older release\n"), "{overview}");
     root(&mut overview).standing.unconfirmed = true;
     assert!(!overview.is_well() && overview.to_string().contains("keepstone policy confirm"), "{overview}");
+}
+
+#[test]
+fn a_held_level_is_well_and_the_way_back_is_promised_only_if_it_is_known_and_safe() {
+    let mut overview = well(6);
+    for (can_go_back, verdict) in [(Some(false), "is no longer possible"), (None, "may not be possible"), (Some(true), "is possible")] {
+        let upgrade = root(&mut overview).upgrade.insert(UpgradeStatus::default());
+        upgrade.holders.push(NodeId(3));
+        upgrade.can_go_back = can_go_back;
+        let text = overview.to_string();
+        assert!(
+            overview.is_well() && [verdict, "holds it on node 3", "stopping deletions"].iter().all(|part| text.contains(part)),
+            "{text}"
+        );
+    }
+    root(&mut overview).diverged.push(placement::DivergedReplica::of_copy(GroupId(1), NodeId(1), DriveId(1)));
+    assert_eq!(root(&mut overview).can_go_back(), Some(false));
 }
 
 #[test]
@@ -479,6 +498,25 @@ fn a_drive_that_stalls_fails_or_may_hide_damage_is_named() {
     named(|drive| drive.stalled_s = 6, DriveCondition::Failing, "has not answered for 6 seconds");
     named(|drive| drive.write_error = Some("read-only".into()), DriveCondition::Failing, "failed a test write (read-only)");
     named(|drive| drive.scrub = Some(scrub_after_damage()), DriveCondition::Damaged, "had damage, so all of it is being scrubbed (25 %)");
+}
+
+/// The first drive of node 2 needs at least `least_us` for a sync, and its second usually `peer_us`.
+fn time_syncs(seen: &mut Overview, least_us: u64, peer_us: u64) {
+    let drives = &mut report(seen, 2).drives;
+    drives[1].sync_us = Some(peer_us);
+    let least = [(drives[0].drive, least_us), (drives[1].drive, 0)];
+    seen.facts.entry(NodeId(2)).or_default().least_sync_us = Some(least.into());
+}
+
+#[test]
+fn a_drive_is_slow_only_beside_faster_ones_of_its_machine() {
+    for (least_us, peer_us, is_slow) in [(400_000, 5_000, true), (400_000, 300_000, false), (30_000, 100, false)] {
+        let mut overview = well(6);
+        report(&mut overview, 1).drives.iter_mut().for_each(|drive| drive.sync_us = Some(100));
+        time_syncs(&mut overview, least_us, peer_us);
+        assert_eq!(overview.to_string().contains(" is slow"), is_slow, "{overview}");
+        assert!(overview.is_well());
+    }
 }
 
 /// Gives a drive of node 2 a file system of its own on `disk`.

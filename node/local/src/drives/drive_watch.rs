@@ -4,12 +4,12 @@
 //! Always holds: each drive has its own task, and file systems are called on the drive's threads only. So a drive that hangs holds up
 //! neither heartbeats nor reports nor another drive.
 
-use crate::drives::{ClosedReason, DriveFolder, DriveTable, OpenFolder, times};
+use crate::drives::{ClosedReason, DriveTable, times};
 use crate::notes::loss_note::{self, LossNotes};
 use crate::notes::text_notes;
 use futures::future::join3;
 use protocol::DriveId;
-use runtime::disk::{self, Disk, Open, timed};
+use runtime::disk::{self, Disk, Open};
 use runtime::jobs::{Job, JobPace};
 use runtime::rpc::Rpc;
 use runtime::task::Task;
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The tick of a [`timed::CallTimer`].
+/// The tick of a [`disk::timed::CallTimer`].
 const TICK: Duration = Duration::from_secs(1);
 /// How often path and free space are checked. The root leader relies on the next heartbeat to say that a drive has filled up.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -30,14 +30,7 @@ const HANDOVER_TICKS: u64 = 5;
 const PROBE_AFTER_S: u64 = 20;
 const PROBE: &str = "probe";
 /// A drive with less free space gets no probe and no note: there a sync may fail for want of space, which would close it.
-const SYNC_FREE_BYTES_MIN: u64 = 1 << 20;
-
-/// Gives a timer to each of these drives, and to each that `open` opens later.
-pub fn with_timers(drives: Vec<DriveFolder>, open: &mut OpenFolder) -> Vec<DriveFolder> {
-    let untimed = open.clone();
-    *open = Arc::new(move |place| untimed(place).map(timed::wrap));
-    drives.into_iter().map(|drive| drive.map(timed::wrap)).collect()
-}
+pub(crate) const SYNC_FREE_BYTES_MIN: u64 = 1 << 20;
 
 /// Watches the drives that are or come to be in `table`. It never returns.
 pub async fn run(

@@ -3,14 +3,59 @@
 use super::Roles;
 use crate::start::founding;
 use node_local::discovery;
+use node_local::drives::{HANGS, times};
+use node_local::map_follower::MapFollower;
 use node_local::notes::map_note::MapNote;
+use protocol::DriveId;
+use runtime::disk::Disk;
+use runtime::rpc::flow::STALL_MAX;
 use runtime::time::{sleep, timeout};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long [`Roles::shut_down`] waits for running requests.
 pub(super) const REQUESTS_WAIT: Duration = Duration::from_secs(5);
 /// How long a removed node tries to note its removal. Its folders may have been wiped already.
 const REMOVAL_NOTE_WAIT: Duration = Duration::from_secs(10);
+
+/// The drives of a node that stops. Nothing else may watch them any more.
+pub(super) struct StoppingDrives {
+    drives: Vec<(DriveId, Arc<dyn Disk>)>,
+    state: Option<Arc<dyn Disk>>,
+}
+
+impl StoppingDrives {
+    pub fn of(follower: &MapFollower) -> StoppingDrives {
+        StoppingDrives { drives: follower.drive_table.open(), state: follower.local.state.clone() }
+    }
+
+    /// Waits for `work`. Meanwhile it gives up each drive that stands still, which for that drive is a crash.
+    pub async fn abandon_stalled_during(&self, host: &consensus::Host, work: impl Future) {
+        let abandoning = futures::future::join_all(self.drives.iter().cloned().map(|(id, disk)| async move {
+            let Some(timer) = disk.timer() else { return };
+            timer.count_until_stalled(STALL_MAX).await;
+            tracing::warn!(drive = disk.label(), "stopping without a drive that hangs; it stays locked until its calls return");
+            // First, because a replica's state writes to its file when it is dropped.
+            disk.close(HANGS);
+            host.release_drive(id);
+        }));
+        runtime::select! {
+            _ = work => {}
+            _ = futures::future::join(abandoning, std::future::pending::<()>()) => {}
+        }
+    }
+}
+
+impl Drop for StoppingDrives {
+    /// A thread that hangs in the kernel outlives its process, and keeps all its descriptors open. So the locks of the other folders
+    /// must be released here, also if the stop is cut short.
+    fn drop(&mut self) {
+        // The first second may have been counted at once.
+        if self.drives.iter().any(|(_, disk)| times(disk).pending_s > 1) {
+            self.drives.iter().map(|(_, disk)| disk).chain(&self.state).for_each(|disk| disk.close("its process has ended"));
+        }
+    }
+}
 
 impl Roles {
     /// Turns unready, and serves on for `delay`, so that load balancers notice. Then closes the S3 port, and gives running requests `wait`

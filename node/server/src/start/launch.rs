@@ -7,7 +7,9 @@ use super::founding;
 use super::joining::Admissions;
 use super::leadership::leads_root;
 use super::membership::Membership;
+use super::rejoining::Rejoiner;
 use super::serving::{Local, Readiness, S3Endpoint, WRITER_TRY, serve_s3};
+use super::skipping::SkippedDrive;
 use super::stores::Stores;
 use crate::monitoring::{self, ListenerState};
 use crate::splitting::Splitter;
@@ -27,8 +29,9 @@ use node_local::notes::mirror_note::MirrorNote;
 use node_local::report::Reporter;
 use node_local::settings::{Bootstrap, LocalSettings, Settings};
 use node_local::table_follower::TableFollower;
-use placement::Heartbeat;
+use node_local::witness::{FoundNotes, Witness};
 use placement::partitions::SplitDesk;
+use placement::{DeletionDeferral, Heartbeat};
 use protocol::{GroupId, NodeId};
 use runtime::jobs::Job;
 use runtime::sync::watch;
@@ -49,6 +52,7 @@ pub(super) struct Launch<'a> {
     /// It also holds the clients, the table of drives and the bootstrap record.
     pub follower: Arc<MapFollower>,
     splitter: Splitter,
+    missing_voters: watch::Sender<MissingVoters>,
     pub tasks: Vec<Task<()>>,
 }
 
@@ -69,10 +73,11 @@ impl<'a> Launch<'a> {
         let drive_table = DriveTable::new(take(&mut member.places), &member.mounted, &member.refused, without_replicas);
         let mut tasks = vec![
             job("follow-level").spawn_vital(level_note::keep(placement.clone(), drive_table.clone())),
+            job("follow-level").spawn_vital(level_note::allow_versions(placement.clone(), stores.level_gate.clone())),
             job("follow-level").spawn_vital(level_note::allow_large_slots(placement.clone(), Arc::downgrade(storage))),
         ];
         // The first heartbeat must know the free space.
-        drive_table.health(&BTreeSet::new());
+        stores.spaces.iter().for_each(|(drive, space)| drive_table.note_space(*drive, *space));
         let watching = drive_watch::run(
             job("watch-drives"),
             member.rpc.clone(),
@@ -83,7 +88,7 @@ impl<'a> Launch<'a> {
         );
         tasks.push(task::spawn(watching));
         let (found, missing) = watch::channel(MissingVoters::new());
-        tasks.push(job("start").spawn_vital(old_copies::compare(settings.node, host.clone(), placement.clone(), found)));
+        tasks.push(job("start").spawn_vital(old_copies::compare(settings.node, host.clone(), placement.clone(), found.clone())));
         tasks.push(placement.heartbeat(pulse(settings.node, drive_table.clone(), host.clone(), missing)));
         let table_follower = Arc::new(TableFollower::new(placement.clone(), host, drive_table.clone(), noted));
         tasks.push(placement.watch());
@@ -108,7 +113,14 @@ impl<'a> Launch<'a> {
         let splitter =
             Splitter::new(host.clone(), follower.placement.clone(), desk, table_follower, follower.splits.clone(), stores.meters.clone());
         tasks.push(task::spawn(splitter.clone().run(job("split-partitions"))));
-        Launch { settings, stores, follower, splitter, tasks }
+        Launch { settings, stores, follower, splitter, missing_voters: found, tasks }
+    }
+
+    /// Compares the notes `reached` with the groups, and keeps them current.
+    pub fn bear_witness(&mut self, found: FoundNotes) -> Arc<Witness> {
+        let witness = Witness::new(self.follower.clone(), found);
+        self.tasks.push(self.job("note-progress").spawn_vital(witness.clone().run()));
+        witness
     }
 
     /// Applies lifecycle rules and counts usage in the partitions that the node leads. Returns what the rules expire.
@@ -203,10 +215,26 @@ impl<'a> Launch<'a> {
 
     /// Watches over the two drives of a mirror.
     pub fn watch_mirror(&mut self, auto_failover: bool, single_copy: bool) -> mirror::FailoverAlarm {
-        let (due, alarm) = watch::channel(None);
-        let orders = mirror::MirrorOrders { auto_failover, single_copy, due };
+        let (due, _) = watch::channel(None);
+        let orders = mirror::MirrorOrders { auto_failover, single_copy, due, newer_drive: watch::channel(None).0 };
+        let alarm = mirror::FailoverAlarm::of(&orders);
         self.tasks.push(task::spawn(mirror::watch(self.job(mirror::JOB), self.follower.clone(), orders)));
-        mirror::FailoverAlarm::new(alarm, single_copy)
+        alarm
+    }
+
+    /// Takes in each of the `skipped` drives when it answers.
+    pub fn rejoin_drives(&mut self, skipped: Vec<SkippedDrive>, repairer: &Arc<repair::SlotRepairer>) {
+        for drive in skipped {
+            self.follower.drive_table.note_skipped(drive.place);
+            let rejoiner = Rejoiner {
+                follower: self.follower.clone(),
+                host: self.stores.host.clone(),
+                storage: self.stores.storage.clone(),
+                repairer: repairer.clone(),
+                missing_voters: self.missing_voters.clone(),
+            };
+            self.tasks.push(self.job("start").spawn_vital(rejoiner.run(drive)));
+        }
     }
 
     /// Carries out the requests in drive folders.
@@ -239,16 +267,22 @@ impl<'a> Launch<'a> {
     }
 
     /// Keeps the metadata copies on the node's drives, and has all of them renewed while the node leads the root group.
-    pub fn copy_metadata(&mut self, reporter: &Reporter, keys: &SecretKeys) {
+    pub fn copy_metadata(&mut self, reporter: &Reporter, keys: &SecretKeys, witness: &Arc<Witness>, deferral: DeletionDeferral) {
         let (follower, host) = (&self.follower, &self.stores.host);
         let client = BackupClient { rpc: follower.rpc.clone(), placement: self.placement(), groups: host.client(), keys: keys.clone() };
-        let keeper = CopyKeeper::start(client, follower.founding.map.cluster, follower.drive_table.clone());
+        let keeper = CopyKeeper::start(client, follower.founding.map.cluster, follower.drive_table.clone(), deferral);
         let asked = Arc::downgrade(&keeper);
-        reporter.note_copies(Box::new(move |facts| asked.upgrade().iter().for_each(|keeper| keeper.add_facts(facts))));
+        let witness = Arc::downgrade(witness);
+        reporter.note_copies(Box::new(move |facts| {
+            asked.upgrade().iter().for_each(|keeper| keeper.add_facts(facts));
+            witness.upgrade().iter().for_each(|witness| witness.add_facts(facts));
+        }));
         let watcher = keeper.clone();
+        // An operator who has shortened this delay wants the space back sooner than any copy would allow.
+        let holds_garbage = self.settings.collect_after >= node_local::settings::COLLECT_AFTER;
         let (leader, leads) = (keeper.clone(), leads_root(host));
         self.tasks.push(task::spawn(self.job("copy-metadata").keep(move || keeper.clone().run())));
-        self.tasks.push(task::spawn(self.job("copy-metadata").keep(move || leader.clone().lead_rounds(leads.clone()))));
+        self.tasks.push(task::spawn(self.job("copy-metadata").keep(move || leader.clone().lead_rounds(leads.clone(), holds_garbage))));
         self.tasks.push(task::spawn(self.job("copy-metadata").keep(move || watcher.clone().watch_copies())));
     }
 

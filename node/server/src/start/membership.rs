@@ -4,13 +4,14 @@ use super::Error;
 use super::founding::{self, FoundingState};
 use super::identity_check::IdentityCheck;
 use super::recollection::{self, Recollection, introduce, open_rpc, recollect};
-use node_local::drives::{DriveFolder, MountedDrive, RefusedDrive, drive_watch};
+use node_local::drives::{DriveFolder, HANGS, MountedDrive, RefusedDrive};
 use node_local::notes::fence_note::Fences;
 use node_local::notes::level_note;
 use node_local::notes::loss_note::LossNotes;
 use node_local::notes::map_note::MapNote;
 use node_local::settings::{Bootstrap, ListenPolicy, LocalSettings, Settings};
 use node_local::{file_edits, look_alikes};
+use placement::level::{HOLD_VARIABLE, LEVEL, LevelGate};
 use protocol::ClusterMap;
 use runtime::disk::Disk;
 use runtime::rpc::Rpc;
@@ -45,9 +46,8 @@ pub(super) struct Membership {
 
 impl Membership {
     /// Fails if the node must not run. In a new cluster, this waits until all nodes have taken part in the bootstrap.
-    pub async fn establish(settings: &mut Settings, local: &mut LocalSettings, drives: Vec<DriveFolder>) -> Result<Membership, Error> {
+    pub async fn establish(settings: &Settings, local: &mut LocalSettings, drives: Vec<DriveFolder>) -> Result<Membership, Error> {
         local.addresses = take(&mut local.addresses).or_from(&settings.configured.map);
-        let drives = drive_watch::with_timers(drives, &mut settings.open_folder);
         let places = drives.iter().map(|disk| disk.as_ref().ok().map(Arc::downgrade)).collect();
         let Recollection { mut mounted, mut refused, pending, standing, note, fences, loss_notes } =
             recollect(settings, local, drives).await?;
@@ -58,12 +58,15 @@ impl Membership {
         let (mut listener, identity) = (None, IdentityCheck::new(&rpc));
         let is_new_cluster = matches!(standing, FoundingState::New(_));
         let listens_early = !matches!(standing, FoundingState::Founded(_));
+        if listens_early && refused.iter().any(|drive| drive.reason == HANGS) {
+            return Err(Error::Founding("the first start of a cluster needs all its drives".to_owned()));
+        }
         if listens_early {
             // The others ask this node as well. Once there are replicas, it listens only when they can be served.
             listener = listen(&rpc, settings.listens).await?;
         }
         let founded = founding::settle(&rpc, standing, &mut mounted, &refused).await.map_err(Error::Founding)?;
-        recollection::judge(&founded, note.as_ref(), settings.node, &mut mounted, &mut refused);
+        recollection::judge(&founded, note.as_ref(), settings.node, &mut mounted, &mut refused).await;
         refused.retain(|drive| !pending.contains(&drive.label));
         if mounted.is_empty() && note.is_none() {
             return Err(Error::NoDrives(refused));
@@ -93,6 +96,19 @@ impl Membership {
             pending,
             not_in_force,
         })
+    }
+
+    /// The gate of a node that has this `hold`.
+    pub fn level_gate(&self, hold: Option<u32>) -> LevelGate {
+        if hold.is_some_and(|hold| hold < self.level) {
+            tracing::warn!(level = self.level, "the cluster is already above {HOLD_VARIABLE}, and cannot go back: remove the variable");
+        }
+        let gate = LevelGate::new(self.level, hold);
+        // The only node of a new cluster speaks for all, which spares its groups a second raise.
+        if self.is_new_cluster && self.map.nodes.len() == 1 {
+            gate.permit(LEVEL);
+        }
+        gate
     }
 
     /// Opens the RPC port, unless the bootstrap has needed it earlier. Call it once the replicas can be served.

@@ -14,9 +14,10 @@ use node_local::notes::founding_note;
 use node_local::notes::loss_note::LossNotes;
 use node_local::notes::map_note::{MAP, MapNote};
 use node_local::notes::mirror_note::{MirrorNote, MirrorRecord};
+use node_local::notes::reached_note::ReachedNote;
 use node_local::settings::{Bootstrap, LocalSettings, Settings};
 use placement::{LiveMap, MapDrive, Membership};
-use protocol::{DriveId, GroupId, NodeId};
+use protocol::{ClusterId, DriveId, GroupId, NodeId};
 use runtime::rpc::{self, Rpc};
 use runtime::time;
 use std::collections::BTreeMap;
@@ -53,7 +54,7 @@ pub(super) async fn recollect(settings: &Settings, local: &LocalSettings, drives
     for disk in drives.iter().flatten() {
         pending.extend(addition::requested(disk).await.map(|_| disk.label().to_owned()));
     }
-    let Mounts { mounted, mut refused, loss_notes } = mount(settings, drives).await.map_err(Error::DuplicateDrive)?;
+    let Mounts { mounted, mut refused, loss_notes } = mount(cluster, node, drives).await.map_err(Error::DuplicateDrive)?;
     refused.retain(|drive| !pending.contains(&drive.label));
     let standing = if mounted.is_empty() { None } else { Some(standing(settings, &mounted, given).await?) };
     let is_new = matches!(standing, Some(FoundingState::New(_) | FoundingState::Noting(_)));
@@ -148,6 +149,7 @@ pub(super) async fn read_mirror(
     map: Option<&MapNote>,
     mounted: &[MountedDrive],
     known: &Fences,
+    reached: &ReachedNote,
 ) -> (MirrorNote, Fences) {
     let mut mirror = MirrorNote::read(local.state.clone(), map, mounted).await;
     // A drive that missed a failover or restore lacks its fence, and may hold an only voter, which would serve. The fence of an
@@ -160,7 +162,10 @@ pub(super) async fn read_mirror(
         mirror.overrule(fences.clone());
     } else if mirror.record().pause.is_none() {
         for (group, number) in fences.clone() {
-            if known.get(&group) < Some(&number) && needs_no_fence(mirror.record(), mounted, group, number).await {
+            // The note `reached` explains a number even if its drive is absent. The group then waits for that drive, which is not stored.
+            if known.get(&group) < Some(&number)
+                && (reached.is_unfenced(group, number) || needs_no_fence(mirror.record(), mounted, group, number).await)
+            {
                 fences.remove(&group);
             }
         }
@@ -207,7 +212,7 @@ async fn has_recovered_replica(drive: &MountedDrive, group: GroupId, number: u64
 }
 
 /// Drops the drives that were emptied and removed, and reports each drive of `node` that no folder holds.
-pub(super) fn judge(
+pub(super) async fn judge(
     founded: &Bootstrap,
     note: Option<&MapNote>,
     node: NodeId,
@@ -217,7 +222,10 @@ pub(super) fn judge(
     let is_emptied = |drive: &MapDrive| drive.node == node && drive.state == Membership::Removed && !drive.lost;
     let founded_with = founded.map.node(node).map(|node| node.drives.len());
     let has_changed = |map: &&LiveMap| founded_with != Some(map.drives_of(node).count()) || map.drives.values().any(is_emptied);
-    let Some(map) = note.map(|note| &note.map).filter(has_changed) else { return drives::judge_by(founded, node, mounted, refused) };
+    let Some(map) = note.map(|note| &note.map).filter(has_changed) else {
+        let replaced = drives::read_replaced(mounted).await;
+        return drives::judge_founding_drives(founded, node, &replaced, mounted, refused);
+    };
     // A drive that the note lacks may be newer than the note.
     let stays = |id: DriveId| map.drives.get(&id).map_or(id.is_replacement(), |drive| !is_emptied(drive));
     mounted.retain(|drive| stays(drive.identity.drive));
@@ -256,6 +264,18 @@ pub(super) fn introduce(rpc: &Rpc, local: &LocalSettings, founding: &Bootstrap, 
     addresses.apply(rpc, note);
 }
 
+/// Mounts `drives`, and finishes interrupted additions.
+pub(super) async fn mount(cluster: ClusterId, node: NodeId, drives: Vec<DriveFolder>) -> Result<Mounts, drives::DuplicateDrive> {
+    let mounts = drives::mount_each(cluster, node, drives).await?;
+    for drive in mounts.mounted.iter().filter(|drive| drive.identity.drive.is_replacement() && !drive.has_had_replicas) {
+        let disk = drive.disk.clone();
+        if let Err(error) = runtime::disk::run(&drive.disk, move || addition::finish(&disk)).await {
+            drive.disk.close(&error.to_string());
+        }
+    }
+    Ok(mounts)
+}
+
 /// The node's bootstrap state, from what its drives hold.
 async fn standing(settings: &Settings, mounted: &[MountedDrive], given: usize) -> Result<FoundingState, Error> {
     let has_run = mounted.iter().any(|drive| drive.has_had_replicas || drive.identity.drive.is_replacement());
@@ -281,21 +301,6 @@ async fn standing(settings: &Settings, mounted: &[MountedDrive], given: usize) -
     }
     look_alikes::check(&configured.map).and_then(|()| configured.check()).map_err(Error::Founding)?;
     Ok(FoundingState::New(configured.clone()))
-}
-
-async fn mount(settings: &Settings, drives: Vec<DriveFolder>) -> Result<Mounts, drives::DuplicateDrive> {
-    let Some(first) = drives.iter().flatten().next().cloned() else {
-        return Ok(Mounts { refused: drives.into_iter().filter_map(Result::err).collect(), ..Mounts::default() });
-    };
-    let (cluster, node) = (settings.configured.map.cluster, settings.node);
-    let mounts = runtime::disk::run(&first, move || drives::mount_with_notes(cluster, node, drives)).await?;
-    for drive in mounts.mounted.iter().filter(|drive| drive.identity.drive.is_replacement() && !drive.has_had_replicas) {
-        let disk = drive.disk.clone();
-        if let Err(error) = runtime::disk::run(&drive.disk, move || addition::finish(&disk)).await {
-            drive.disk.close(&error.to_string());
-        }
-    }
-    Ok(mounts)
 }
 
 #[cfg(test)]

@@ -2,13 +2,17 @@
 
 use super::membership::Membership;
 use crate::splitting::LoadMeters;
+use gateway::secret_keys::SecretKeys;
 use node_local::drives::{self, MountedDrive, RefusedDrive};
 use node_local::notes::mirror_note::MirrorRecord;
+use node_local::notes::reached_note::ReachedNote;
 use node_local::notes::table_note;
 use node_local::raft_groups;
 use node_local::settings::Settings;
 use node_local::table_follower::child_groups;
+use placement::level::LevelGate;
 use protocol::{DriveId, GroupId, ROOT};
+use runtime::disk::Space;
 use std::sync::Arc;
 
 /// What a node stores: replicas and slots.
@@ -19,14 +23,26 @@ pub(super) struct Stores {
     pub changes: placement::Changes,
     /// Fed by its replicas of partitions.
     pub meters: LoadMeters,
+    /// Limits the command versions of `host`.
+    pub level_gate: LevelGate,
     /// Drives whose log is damaged. Their shards are served.
     pub without_replicas: Vec<RefusedDrive>,
+    /// The space of each drive that tells it.
+    pub spaces: Vec<(DriveId, Space)>,
     /// The partition table as the drives have noted it.
     pub noted: placement::PartitionTable,
 }
 
 impl Stores {
-    pub async fn open(settings: &Settings, member: &mut Membership, mirror: &MirrorRecord) -> Stores {
+    pub async fn open(
+        settings: &Settings,
+        member: &mut Membership,
+        hold_level: Option<u32>,
+        mirror: &MirrorRecord,
+        reached: &ReachedNote,
+    ) -> Stores {
+        let sources = if reached.is_empty() { None } else { Some(newer_sources(settings, member).await) };
+        let level_gate = member.level_gate(hold_level);
         let Membership { rpc, founded, fences, mounted, refused, .. } = member;
         let groups = raft_groups::groups(founded);
         let host_drives = mounted.iter().map(host_drive).collect();
@@ -36,8 +52,12 @@ impl Stores {
         let noted = table_note::read_all(mounted).await;
         let mut memory = consensus::HostMemory::default();
         memory.children = child_groups(&noted);
+        let gate = level_gate.clone();
+        memory.version_limit = Some(Box::new(move |group| gate.version_limit(group)));
         memory.fences = std::mem::take(fences);
-        memory.progress = mirror.progress.clone();
+        // Below level 10 no doubt can report a loss, so a mirror that was set back always waits.
+        memory.progress = if reached.is_empty() { mirror.progress.clone() } else { reached.progress() };
+        memory.sources = sources;
         let (host, failed) =
             consensus::Host::open_with_memory(settings.consensus.clone(), rpc.clone(), host_drives, groups, memory, machine).await;
         let host = Arc::new(host);
@@ -61,8 +81,33 @@ impl Stores {
             storage.full_scrubs().suspect(drive.drive);
             tracing::error!(drive = %drive.label, reason = %drive.reason, "the drive's metadata replicas cannot run; its shards are still served");
         }
-        Stores { host, storage, changes, meters, without_replicas, noted }
+        let mut spaces = Vec::new();
+        for drive in mounted.iter() {
+            let disk = drive.disk.clone();
+            // Not behind the slots, which are being read by now.
+            let space = runtime::disk::run_metadata(&drive.disk, move || disk.space()).await;
+            spaces.extend(space.ok().map(|space| (drive.identity.drive, space)));
+        }
+        Stores { host, storage, spaces, changes, meters, level_gate, without_replicas, noted }
     }
+}
+
+/// What could bring writes back if the logs on the mounted drives turn out to be old.
+async fn newer_sources(settings: &Settings, member: &Membership) -> consensus::NewerSources {
+    let mut sources = consensus::NewerSources::default();
+    let Some(map) = member.note.as_ref().map(|note| &note.map) else { return sources };
+    for drive in map.drives.values().filter(|drive| drive.state != placement::Membership::Removed && !drive.lost) {
+        if drive.node == settings.node {
+            // A drive for shards may have a metadata copy.
+            sources.has_absent_drive |= member.mounted.iter().all(|mounted| mounted.identity.drive != drive.id);
+        } else if drive.holds != placement::Holds::Shards && !sources.peers.contains(&drive.node) {
+            sources.peers.push(drive.node);
+        }
+    }
+    let disks = member.mounted.iter().map(|drive| drive.disk.clone()).collect();
+    let keys = SecretKeys::new(&settings.secrets.store, map.head.cluster);
+    sources.copies = node_backup::read_copied_progress(disks, &keys, map.head.cluster, map.head.mark).await;
+    sources
 }
 
 /// The machines of a node, of which the root group's feeds `changes`, and the others `meters`.
@@ -74,7 +119,7 @@ fn fed(
     move |group| if group == ROOT { changes.fed_by(machine(group)) } else { meters.attach(group, machine(group)) }
 }
 
-fn host_drive(drive: &MountedDrive) -> consensus::HostDrive {
+pub(super) fn host_drive(drive: &MountedDrive) -> consensus::HostDrive {
     let bootstrap = if drive.first_start { consensus::Bootstrap::First } else { consensus::Bootstrap::Again };
     consensus::HostDrive { drive: drive.identity.drive, disk: drive.disk.clone(), bootstrap }
 }

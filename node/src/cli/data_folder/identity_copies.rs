@@ -10,10 +10,14 @@ use node::drives::{DriveFolder, SecretKeeper};
 use protocol::ClusterId;
 use runtime::disk::Disk;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 
+#[derive(Clone)]
 pub struct IdentityCopies {
     /// Each drive that gets the identity, and the name of that file.
     targets: Vec<(PathBuf, &'static str)>,
+    /// Held while a target is written, by its position. A write of the start may still hang when the node tries.
+    turns: Arc<[Mutex<()>]>,
     /// It cannot change while the process runs.
     in_use: Identity,
     /// A store with the default drives has no list.
@@ -35,15 +39,18 @@ impl IdentityCopies {
         }
         let list = data.join(LIST);
         let list = files::exists(&list).then(|| files::read_bytes(&list)).transpose()?;
-        Ok(IdentityCopies { targets, in_use, list })
+        Ok(IdentityCopies { turns: targets.iter().map(|_| Mutex::default()).collect(), targets, in_use, list })
     }
 
-    /// Writes the copies before any client is served. The node repeats an attempt that fails, and reports it.
+    /// Writes the copies before any client is served. The node repeats an attempt that fails or hangs, and reports it.
     pub fn keep_at_start(&self, cluster: ClusterId, folders: &[DriveFolder]) {
-        for disk in folders.iter().flatten() {
-            if matches!(drive::inspect(disk), Ok(drive::Inspection::Formatted(found)) if found.cluster == cluster) {
-                let _ = self.keep(&**disk);
-            }
+        for disk in folders.iter().flatten().cloned() {
+            let copies = self.clone();
+            runtime::disk::unless_blocked(files::LOOK_WAIT, move || {
+                if matches!(drive::inspect(&disk), Ok(drive::Inspection::Formatted(found)) if found.cluster == cluster) {
+                    let _ = copies.keep(&*disk);
+                }
+            });
         }
     }
 
@@ -54,7 +61,9 @@ impl IdentityCopies {
 
     /// Writes what is missing beside this drive of the store, durably, and compares the identity there. Blocks.
     fn keep(&self, disk: &dyn Disk) -> Result<(), String> {
-        let Some((drive, name)) = self.targets.iter().find(|(drive, _)| drive.to_string_lossy() == disk.label()) else { return Ok(()) };
+        let Some(at) = self.targets.iter().position(|(drive, _)| drive.to_string_lossy() == disk.label()) else { return Ok(()) };
+        let (drive, name) = &self.targets[at];
+        let _turn = self.turns[at].lock().expect("nothing panics under this lock");
         let path = drive.with_file_name(name);
         // The list goes first: a start that restores the identity needs it.
         if let Some(list) = &self.list {

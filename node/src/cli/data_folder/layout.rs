@@ -75,7 +75,7 @@ impl Layout {
                 Layout::Spread(_) => {}
             }
             // A folder may be mounted elsewhere now, but a drive must not be left behind by a slip.
-            if let Some((old, _)) = stored.iter().zip(&wanted).find(|(old, new)| files::exists(old) && !files::exists(new)) {
+            if let Some((old, _)) = stored.iter().zip(&wanted).find(|(old, new)| old != new && files::exists(old) && !files::exists(new)) {
                 return Err(
                     format!("{founded}, and one of its drives is {}. Name the same folders, in the same order", old.display()).into()
                 );
@@ -111,7 +111,15 @@ impl Layout {
         if files::exists(&data.join(IDENTITY_COPY)) {
             return Err(format!("{} belongs to a store on several folders, and is not the first. {advice}", data.display()));
         }
-        match self.further().iter().find(|folder| files::exists(&folder.join(IDENTITY))) {
+        let is_first = |folder: &&PathBuf| {
+            let path = folder.join(IDENTITY);
+            // A store that exists must start beside a folder that hangs. A new one waits for the answer.
+            match files::exists(&data.join(IDENTITY)) {
+                true => runtime::disk::unless_blocked(files::LOOK_WAIT, move || files::exists(&path)) == Some(true),
+                false => files::exists(&path),
+            }
+        };
+        match self.further().iter().find(is_first) {
             Some(folder) => Err(format!("{} is the first folder of a store. {advice}", folder.display())),
             None => Ok(()),
         }

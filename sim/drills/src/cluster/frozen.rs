@@ -1,5 +1,6 @@
 //! The drill of a frozen node. Each of three machines freezes in turn, so the root leader does too. Every volume needs all three, and the
 //! first freezes before any volume is built. PUTs on the other two must succeed at their first attempt, whenever they begin.
+//! Afterwards [one drive hangs](super::hung_drive).
 
 use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine};
 use crate::Verdict;
@@ -30,7 +31,11 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let knobs = Knobs { partitions: 2, ..Knobs::usual(&shape) };
     on_own_machine("frozen-drill", Outsider::StoreDrill, async move {
         let mut store = Store { cluster: Cluster::start_at(Site::Drill, seed, &shape, &knobs), random };
-        let verdict = store.freeze_each().await;
+        let verdict = async {
+            store.freeze_each().await?;
+            store.hang_a_drive().await
+        }
+        .await;
         store.end(scheme, verdict)
     })
     .await

@@ -8,6 +8,7 @@ pub mod disaster;
 pub mod flaky;
 pub mod frozen;
 pub mod handover;
+mod hung_drive;
 pub mod load;
 pub mod mirror;
 pub mod moves;

@@ -23,13 +23,24 @@ const FAULTS: &[(&str, Change)] = &[
     ("root-answers", |seen| seen.root = Err(why())),
     ("objects-readable", |seen| report(seen, 2).lost.push(LostObjects { objects: 1, ..Default::default() })),
     ("objects-readable", |seen| seen.losses.as_mut().unwrap().owing.push(GroupId(1))),
+    ("objects-whole", |seen| {
+        seen.losses.as_mut().unwrap().short.push(repair::PartitionLosses { partition: GroupId(1), objects: 1, some: Vec::new() })
+    }),
     ("recovery-confirmed", |seen| root(seen).recovered.push(GroupId(1))),
+    ("metadata-trusted", |seen| root(seen).doubts.push(placement::Doubt::missing_shards(GroupId(1)))),
+    ("orphans-small", |seen| seen.facts.entry(NODE).or_default().kept_orphan_bytes = Some(11 << 30)),
     ("orphans-few", |seen| report(seen, 2).held_orphans = 1),
     ("restore-reached-all", |seen| root(seen).missed_restores.push(MissedRestore { node: NODE, fences: Default::default() })),
     ("replicas-agree", |seen| root(seen).diverged.push(placement::DivergedReplica::new(GroupId(1), VOTER))),
     ("replicas-agree", |seen| seen.facts.entry(NODE).or_default().diverged_replicas = Some(vec![(GroupId(1), VOTER)])),
     ("copy-not-ahead", |seen| root(seen).diverged.push(placement::DivergedReplica::of_copy(GroupId(1), NODE, VOTER.drive))),
     ("copy-compared", |seen| seen.facts.entry(NODE).or_default().uncleared_copies = Some(vec![VOTER.drive])),
+    ("notes-compared", |seen| seen.facts.entry(NODE).or_default().are_notes_compared = Some(false)),
+    ("notes-compared", |seen| seen.facts.entry(NODE).or_default().groups_gone_back = Some(vec![GroupId(1)])),
+    ("metadata-current", |seen| {
+        seen.silent.push(GroupId(1));
+        seen.facts.entry(NODE).or_default().waiting_groups = Some(vec![(GroupId(1), why())]);
+    }),
     ("raft-log-present", |seen| (drive(seen).without_replicas, root(seen).short) = (true, 1)),
     ("permissions-confirmed", |seen| root(seen).standing.unconfirmed = true),
     ("fingerprint-matches", |seen| report(seen, 2).wrong_store_secret = Some(why())),
@@ -89,6 +100,7 @@ const FAULTS: &[(&str, Change)] = &[
     ("class-writable", leave_no_target),
     ("voters-enough", |seen| root(seen).short = 1),
     ("cluster-time-trusted", |seen| root(seen).clock = Some(Default::default())),
+    ("cluster-time-current", |seen| root(seen).clock.iter_mut().for_each(|clock| (clock.reached_ms, clock.clocks_ms) = (1, Some(1 << 30)))),
     ("clocks-agree", |seen| root(seen).health.cluster_time_held = true),
     ("single-copy-agrees", |seen| (1..=2).for_each(|id| seen.facts.entry(NodeId(id)).or_default().allows_single_copy = Some(id == 1))),
     ("stand-ins-agree", |seen| (report(seen, 1).stand_ins, report(seen, 2).stand_ins) = (Some(StandIns::Any), Some(StandIns::FullParity))),
@@ -104,6 +116,7 @@ const FAULTS: &[(&str, Change)] = &[
     ("job-succeeds", |seen| job(seen, "scrub").failing_s = Some(600)),
     ("voters-settled", |seen| root(seen).voters_move = true),
     ("release-reports", |seen| drop(seen.nodes.insert(NODE, ReportAnswer::Older))),
+    ("drive-keeps-pace", |seen| time_syncs(seen, 400_000, 5_000)),
     ("drive-size-known", |seen| drive(seen).total_bytes = 0),
     ("disks-known", |seen| drive(seen).device = Some(1)),
     ("disks-known", |seen| backing(seen, 0, "pool tank").is_complete = false),
@@ -135,7 +148,7 @@ const GAPS: &[(&str, Change)] = &[
     ("rows-decoded", |seen| {
         seen.undecodable.insert(why());
         seen.links.iter_mut().flatten().for_each(|link| link.differing_keys = None);
-        seen.root.iter_mut().for_each(|root| (root.session_names, root.diverged) = Default::default());
+        seen.root.iter_mut().for_each(|root| (root.session_names, root.diverged, root.doubts) = Default::default());
         seen.root.iter_mut().for_each(|root| (root.missed_restores, root.keys_of_lost_secrets, root.backups) = Default::default());
     }),
     ("partition-answers", |seen| {
