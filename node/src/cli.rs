@@ -73,6 +73,7 @@ mod files;
 mod first_login;
 pub mod help;
 mod journal;
+mod level_hold;
 mod label;
 mod leniency;
 mod list;

@@ -1,28 +1,26 @@
 //! Simulates earlier releases. Their state machines are those of this one, but know only the command versions of an older level.
+//! A level that can be held needs none: its nodes run this release with a hold.
 
 use consensus::{Rows, RowsMut, StateMachine};
-use protocol::{GroupId, ROOT};
+use placement::level::command_version;
+use protocol::GroupId;
 use runtime::rpc::Method;
 use std::sync::Arc;
 
 /// Asks a node for the highest level that it knows. A node that does not answer it holds the cluster's level where it is.
 pub const KNOWN_LEVEL: Method = Method(0x0304);
 
-/// For the levels from 1 on: the command versions of the root group and of partitions.
-const VERSIONS: [(u32, u32); 8] = [(3, 2), (4, 3), (5, 3), (6, 3), (7, 4), (8, 5), (9, 5), (10, 6)];
-
 type MachineOf = fn(GroupId) -> Arc<dyn StateMachine>;
 
 /// The machines of the release whose level is `level`, from 1 to 8.
 pub fn machines(level: u32) -> MachineOf {
     let all: [MachineOf; 8] =
-        [machine::<0>, machine::<1>, machine::<2>, machine::<3>, machine::<4>, machine::<5>, machine::<6>, machine::<7>];
+        [machine::<1>, machine::<2>, machine::<3>, machine::<4>, machine::<5>, machine::<6>, machine::<7>, machine::<8>];
     all[level as usize - 1]
 }
 
-fn machine<const NTH: usize>(group: GroupId) -> Arc<dyn StateMachine> {
-    let (of_root, of_partitions) = VERSIONS[NTH];
-    Arc::new(OlderMachine { present: node::inspect::machine(group), version: if group == ROOT { of_root } else { of_partitions } })
+fn machine<const LEVEL: u32>(group: GroupId) -> Arc<dyn StateMachine> {
+    Arc::new(OlderMachine { present: node::inspect::machine(group), version: command_version(group, LEVEL) })
 }
 
 struct OlderMachine {

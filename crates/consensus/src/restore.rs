@@ -186,7 +186,12 @@ impl StagedReplica {
 
     /// Changes the rows. One such change must advance the counters, as [`StateMachine::after_recovery`] does.
     pub async fn amend<T: Send + 'static>(&self, change: impl FnOnce(&mut RowsMut<'_>) -> T + Send + 'static) -> Result<T, String> {
-        self.run(move |staged| staged.state.amend(staged.members.machine, change)).await
+        self.run(move |staged| staged.state.amend(staged.version(), change)).await
+    }
+
+    /// The command version that the group will have. The entries of a copied replica may have raised it.
+    fn version(&self) -> u32 {
+        self.members.machine.max(self.state.meta().members.machine)
     }
 
     /// Makes the state durable under the new configuration, and closes it. Returns where its log begins.
@@ -194,7 +199,8 @@ impl StagedReplica {
         let finish = |staged: &StagedReplica| {
             let old = staged.state.meta();
             let start = Start { index: old.applied + 1, term: (old.term + 1).max(staged.recovery_number() * TERMS_PER_S) };
-            let meta = Meta { applied: start.index, term: start.term, members: staged.members.clone(), marks: Vec::new(), ..old };
+            let members = Members { machine: staged.version(), ..staged.members.clone() };
+            let meta = Meta { applied: start.index, term: start.term, members, marks: Vec::new(), ..old };
             staged.state.checkpoint_as(meta).map(|()| start)
         };
         disk::run(&self.disk.clone(), move || catching(|| finish(&self))).await.map_err(|error| error.to_string())

@@ -30,6 +30,9 @@ const INBOX_MAX: usize = 4096;
 /// Makes the state machine of a group.
 type MachineOf = dyn Fn(GroupId) -> Arc<dyn StateMachine> + Send + Sync;
 
+/// See [`HostMemory::version_limit`](crate::HostMemory::version_limit).
+pub(crate) type VersionLimit = Box<dyn Fn(GroupId) -> u32 + Send + Sync>;
+
 /// Why an input was not taken.
 pub(crate) enum InputRefusal {
     NoReplica,
@@ -51,6 +54,7 @@ pub(crate) struct Switchboard {
     /// Memory for entries.
     pub budget: Arc<Budget>,
     pub machine: Box<MachineOf>,
+    pub version_limit: Option<VersionLimit>,
     /// Where replicas are, as this node knows it.
     pub directory: Arc<Directory>,
     drivers: RwLock<BTreeMap<DriveId, (Sender<Input>, Inbox)>>,
@@ -96,6 +100,7 @@ impl Switchboard {
             offers: Offers::default(),
             exports: Views::default(),
             machine,
+            version_limit: None,
             drivers: RwLock::default(),
             routes: Mutex::default(),
             homes: Mutex::default(),
@@ -105,6 +110,11 @@ impl Switchboard {
             failed: Mutex::default(),
             states: States::default(),
         }
+    }
+
+    /// The highest command version to which this node may raise `group` now.
+    pub(crate) fn version_max(&self, group: GroupId) -> u32 {
+        self.version_limit.as_ref().map_or(u32::MAX, |limit| limit(group))
     }
 
     /// The first voters of a founding group, or of a known child.

@@ -9,6 +9,18 @@ use runtime::time::Instant;
 use std::sync::Arc;
 
 impl Service {
+    /// [`Service::start_configured`] on a node that holds no level.
+    pub fn start_with_rules(
+        rpc: Rpc,
+        host: Arc<Host>,
+        bootstrap: Bootstrap,
+        changes: Changes,
+        rebuild_after: RebuildDelays,
+        stand_ins: StandInRules,
+    ) -> Service {
+        Service::start_configured(rpc, host, bootstrap, changes, crate::service::ServiceOptions::new(rebuild_after, stand_ins))
+    }
+
     /// [`start_with_rules`](Self::start_with_rules) with the default stand-in schemes.
     pub fn start(rpc: Rpc, host: Arc<Host>, bootstrap: Bootstrap, changes: Changes, rebuild_after: impl Into<RebuildDelays>) -> Service {
         Service::start_with(rpc, host, bootstrap, changes, rebuild_after.into(), StandIns::default())

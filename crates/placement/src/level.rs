@@ -3,11 +3,18 @@
 //! Before code stores or sends what an older release would misread, it passes a [feature gate](crate::feature). The gateway maps the error
 //! of [`require_level_of`](crate::Client::require_level_of) with `error::of_level`, and an `Operator` with `?`.
 //!
-//! Always holds: the level rises only when every node that was heard within [`AWAY`] runs a release that knows it, and every group applies
-//! its commands. From then on nodes refuse older releases, whose gateways would grant what the level denies.
+//! Always holds: the level rises only when every node that was heard within [`AWAY`] knows it and [holds](LevelGate) no lower one,
+//! and every group applies its commands.
+//! From then on nodes refuse older releases, whose gateways would grant what the level denies.
 
-use crate::commands::{VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8, VERSION_9, VERSION_10, VERSION_11, VERSION_12};
-use crate::messages::leader::{KNOWN_LEVEL, LeaderReply, Refusal};
+mod gate;
+mod upgrade;
+
+pub use gate::{HOLD_LEVELS, HOLD_VARIABLE, LevelGate};
+pub use upgrade::UpgradeStatus;
+
+use crate::commands::{VERSION_3, VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8, VERSION_9, VERSION_10, VERSION_11, VERSION_12};
+use crate::messages::leader::{HELD_LEVEL, KNOWN_LEVEL, LeaderReply, PERMIT_LEVEL, Refusal};
 use crate::{Bootstrap, PartitionTable};
 use bytes::Bytes;
 use futures::future::join_all;
@@ -25,7 +32,8 @@ pub const AWAY: Duration = Duration::from_secs(3600);
 /// The longest wait for the nodes, and again for the groups.
 const ASK: Duration = Duration::from_secs(1);
 
-/// Why the level does not rise. The more lasting reason is the lesser.
+/// Why the level does not rise. The more lasting reason is the lesser. Closed: a node that holds the level counts as older,
+/// and [`UpgradeStatus`] tells the two apart.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, thiserror::Error)]
 pub enum Obstacle {
     #[error("node {0} runs an older release")]
@@ -56,15 +64,37 @@ pub(crate) async fn obstacle(
     away: &[NodeId],
     deadline: Instant,
 ) -> Option<Obstacle> {
-    let until = deadline.min(now() + ASK);
-    let of_nodes = join_all(cluster.map.nodes.iter().map(|node| of_node(rpc, node.id, level, until))).await;
-    let counts = |obstacle: &Obstacle| !matches!(obstacle, Obstacle::Silent(node) if away.contains(node));
-    if let Some(obstacle) = of_nodes.into_iter().flatten().filter(counts).min() {
+    if let Some(obstacle) = of_nodes(rpc, cluster, level, away, deadline).await {
         return Some(obstacle);
     }
     let until = deadline.min(now() + ASK);
     let all = table.partitions(&cluster.partitions).into_iter().chain([ROOT]);
     join_all(all.map(|group| of_group(groups, group, level, until))).await.into_iter().flatten().min()
+}
+
+/// The same for the nodes alone.
+pub(crate) async fn of_nodes(rpc: &Rpc, cluster: &Bootstrap, level: u32, away: &[NodeId], deadline: Instant) -> Option<Obstacle> {
+    let until = deadline.min(now() + ASK);
+    let found = join_all(cluster.map.nodes.iter().map(|node| of_node(rpc, node.id, level, until))).await;
+    let counts = |obstacle: &Obstacle| !matches!(obstacle, Obstacle::Silent(node) if away.contains(node));
+    found.into_iter().flatten().filter(counts).min()
+}
+
+/// Send all nodes a [permit](LevelGate::permit). The caller repeats it, so failures do not matter.
+pub(crate) async fn send_permits(rpc: &Rpc, cluster: &Bootstrap, level: u32) {
+    let until = now() + ASK;
+    let meta = Bytes::from(wire::encode(&level));
+    join_all(cluster.map.nodes.iter().map(|node| rpc.call(node.id, Class::Control, PERMIT_LEVEL, 0, meta.clone(), Vec::new(), until)))
+        .await;
+}
+
+/// The level below [`LEVEL`] that `node` holds, if it answers so.
+pub(crate) async fn fetch_hold(rpc: &Rpc, node: NodeId, until: Instant) -> Option<u32> {
+    let received = rpc.call(node, Class::Control, HELD_LEVEL, 0, Bytes::new(), Vec::new(), until).await.ok()?;
+    match wire::decode::<Result<LeaderReply, Refusal>>(&received.meta) {
+        Ok(Ok(LeaderReply::KnownLevel(held))) if held < LEVEL => Some(held),
+        _ => None,
+    }
 }
 
 /// Whether `node` answers, and shows that its release knows no levels.
@@ -84,9 +114,11 @@ async fn of_node(rpc: &Rpc, node: NodeId, level: u32, until: Instant) -> Option<
     }
 }
 
-async fn of_group(groups: &consensus::Client, group: GroupId, level: u32, until: Instant) -> Option<Obstacle> {
+/// The command version that `level` needs of `group`. A release of that level knows no later one.
+pub fn command_version(group: GroupId, level: u32) -> u32 {
     let (of_root, of_partitions) = match level {
-        ..=LEVEL_2 => (VERSION_4, 3),
+        ..LEVEL_2 => (VERSION_3, 2),
+        LEVEL_2 => (VERSION_4, 3),
         LEVEL_3 => (VERSION_5, 3),
         LEVEL_4 => (VERSION_6, 3),
         LEVEL_5 => (VERSION_7, 4),
@@ -96,7 +128,11 @@ async fn of_group(groups: &consensus::Client, group: GroupId, level: u32, until:
         LEVEL_9 => (VERSION_11, 7),
         _ => (VERSION_12, 8),
     };
-    let needed = if group == ROOT { of_root } else { of_partitions };
+    if group == ROOT { of_root } else { of_partitions }
+}
+
+async fn of_group(groups: &consensus::Client, group: GroupId, level: u32, until: Instant) -> Option<Obstacle> {
+    let needed = command_version(group, level);
     let is_raised = groups.known(group).is_ok_and(|members| members.machine >= needed)
         || groups.members(group, until).await.is_ok_and(|view| view.members.machine >= needed);
     (!is_raised).then_some(Obstacle::Group(group))

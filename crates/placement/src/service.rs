@@ -37,6 +37,7 @@ pub use healing::{COMING_TO_DRIVE_MAX, COMING_TO_NODE_MAX};
 
 use crate::clock::FLOOR_MS;
 use crate::commands::{Command, Query, Reply, decoded};
+use crate::level::LevelGate;
 use crate::messages::leader::{LeaderClient, Refusal, SERVICE, WATCH, error_of};
 use crate::partitions::SplitDesk;
 use crate::policy::replicas::locations;
@@ -89,6 +90,24 @@ pub struct Service {
     _work: Vec<Task<()>>,
 }
 
+/// A node's choices for its [`Service`].
+#[non_exhaustive]
+pub struct ServiceOptions {
+    /// Slots on drives that are away for this long are rebuilt on others.
+    pub rebuild_after: RebuildDelays,
+    /// The stand-in schemes that this node allows while it leads.
+    pub stand_ins: StandInRules,
+    /// The gate from which the node's host takes its [version limit](consensus::HostMemory::version_limit).
+    pub level_gate: LevelGate,
+}
+
+impl ServiceOptions {
+    /// With a gate that holds no level.
+    pub fn new(rebuild_after: RebuildDelays, stand_ins: StandInRules) -> ServiceOptions {
+        ServiceOptions { rebuild_after, stand_ins, level_gate: LevelGate::default() }
+    }
+}
+
 /// What the tasks of the service share. It exists on every node, and acts only while the node leads the root group.
 pub(crate) struct RootLeader {
     rpc: Rpc,
@@ -114,6 +133,7 @@ pub(crate) struct RootLeader {
     /// How long a drive may be away before its slots are rebuilt elsewhere.
     pub rebuild_after: RebuildDelays,
     stand_ins: StandInRules,
+    level_gate: LevelGate,
 }
 
 #[derive(Default)]
@@ -134,6 +154,8 @@ pub(crate) struct State {
     complained: bool,
     /// At the last mark no majority of the clocks agreed.
     time_held: bool,
+    /// Outlives terms.
+    clock_watch: crate::soft_state::clock_watch::ClockWatch,
     /// Drives that were declared lost, as they were last read.
     pub lost: BTreeSet<DriveId>,
     pub healing: RebuildState,
@@ -195,17 +217,8 @@ impl State {
 impl Service {
     /// Register RPC service 3 and start the leader's tasks. Proposes `bootstrap` if the root group is empty, and logs an error if the
     /// stored cluster differs. The root replicas on this node must feed `changes`.
-    ///
-    /// Slots on drives that are away for `rebuild_after` are rebuilt on others.
-    /// `stand_ins` says which stand-in schemes this node allows while it leads.
-    pub fn start_with_rules(
-        rpc: Rpc,
-        host: Arc<Host>,
-        bootstrap: Bootstrap,
-        changes: Changes,
-        rebuild_after: RebuildDelays,
-        stand_ins: StandInRules,
-    ) -> Service {
+    pub fn start_configured(rpc: Rpc, host: Arc<Host>, bootstrap: Bootstrap, changes: Changes, options: ServiceOptions) -> Service {
+        let ServiceOptions { rebuild_after, stand_ins, level_gate } = options;
         let root_leader = Arc::new(RootLeader {
             rpc: rpc.clone(),
             groups: host.client(),
@@ -222,6 +235,7 @@ impl Service {
             wake: Notify::new(),
             rebuild_after,
             stand_ins,
+            level_gate,
         });
         // Weak: the registry outlives this service, and must not keep it and its host alive.
         let weak: Weak<RootLeader> = Arc::downgrade(&root_leader);
@@ -281,6 +295,9 @@ async fn work(root_leader: Arc<RootLeader>) {
         }
         let elapsed = now().saturating_duration_since(last);
         last = now();
+        if let Some(agreed_ms) = root_leader.agreed_clock_ms().filter(|agreed_ms| *agreed_ms >= FLOOR_MS) {
+            root_leader.state().clock_watch.observe(agreed_ms, last);
+        }
         let former = root_leader.state().term;
         let Some(term) = root_leader.lead() else { continue };
         if former == Some(term) {
@@ -372,9 +389,25 @@ impl RootLeader {
         if agreed_ms.is_some_and(|agreed_ms| agreed_ms < FLOOR_MS) {
             return;
         }
+        if let Some(agreed_ms) = agreed_ms
+            && let Err(error) = self.note_clock_jump(agreed_ms).await
+        {
+            return tracing::debug!(%error, "cluster time waits until the jump of the clocks is stored");
+        }
         if let Err(error) = self.propose(Command::MarkTime { clocks }, now() + WORK).await {
             tracing::debug!(%error, "cluster time was not brought forward");
         }
+    }
+
+    /// If the clocks have come to `shown_ms` by a jump, store that before any mark follows them.
+    async fn note_clock_jump(&self, shown_ms: u64) -> Result<(), Error> {
+        let Some(from_ms) = self.state().clock_watch.observe(shown_ms, now()) else { return Ok(()) };
+        let (_, standing) = self.read(Query::Standing, now() + WORK).await?;
+        if matches!(standing, Reply::Standing(standing) if standing.level >= crate::feature::CLOCK_JUMPS) {
+            self.propose_root(RootCommand::NoteClockJump { from_ms }, now() + WORK).await?;
+            self.state().clock_watch.restart(shown_ms, now());
+        }
+        Ok(())
     }
 
     /// Give a new cluster its time as soon as most clocks agree: a default retention cannot begin before. Returns whether it had one.

@@ -45,7 +45,12 @@ pub(super) fn upgrade(chores: &Chores, level_min: u32, seconds: u64, random: &mu
     let needs = [(true, level_min), (chores.quota_objects.is_some(), 5), (chores.restore.is_some() || chores.replicate, 6)];
     let levels = needs.into_iter().filter_map(|(is_used, level)| is_used.then_some(level)).max()?..=*OLDER_LEVELS.end();
     let at = Duration::from_secs(random.random_range(OPENING..seconds / 2));
-    (!levels.is_empty() && random.random_ratio(1, 5)).then(|| Upgrade { at, from_level: random.random_range(levels) })
+    // Every second upgrade begins at the last released level, whose guards protect the stores that hold it.
+    let (lowest, last) = levels.into_inner();
+    (lowest <= last && random.random_ratio(1, 5)).then(|| {
+        let drawn = random.random_range(lowest..=last);
+        Upgrade { at, from_level: if at.as_secs().is_multiple_of(2) { last } else { drawn } }
+    })
 }
 
 pub(super) fn splits(has_idle_drives: bool, random: &mut ChaCha12Rng) -> SplitSchedule {

@@ -102,7 +102,7 @@ fn chores_that_cannot_be_done_or_judged_are_refused() {
         ("single_copy_writes = true".to_owned(), "need `failover_every`"),
         ("witness = true".to_owned(), "the last node joins"),
         ("failover_every = \"9s\"".to_owned(), "two drives"),
-        ("upgrade = { at = \"9s\", from_level = 9 }".to_owned(), "between 1 and 8"),
+        ("upgrade = { at = \"9s\", from_level = 10 }".to_owned(), "between 1 and 9"),
         ("splits = { above_kib = 16, every = \"9s\" }".to_owned(), "needs the invariant I14"),
     ] {
         assert!(refusal(&chores).is_some_and(|text| text.contains(why)), "{chores}");

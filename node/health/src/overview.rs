@@ -22,6 +22,7 @@ mod judging;
 mod loss_checks;
 mod metrics;
 mod node_checks;
+mod note_checks;
 mod reach;
 mod reference;
 mod replication;
@@ -30,6 +31,7 @@ mod splits;
 mod stopping;
 mod table;
 mod text;
+mod upgrade;
 mod volume_checks;
 mod voter_checks;
 
@@ -49,7 +51,7 @@ use node_local::report::{self, Report, ReportAnswer, StoppedReplica};
 use node_local::units::size;
 use placement::directory::ClusterStanding;
 use placement::durability::{Domain, ToleratedLosses};
-use placement::level::Obstacle;
+use placement::level::{Obstacle, UpgradeStatus};
 use placement::scheme_choice::Exclusion;
 use placement::stand_in::StandIns;
 use placement::{Error, Health};
@@ -113,11 +115,15 @@ struct Root {
     /// Groups whose recovery is not confirmed. Empty below level 4, where none can be: an upgrade must not wait for that.
     recovered: Vec<GroupId>,
     missed_restores: Vec<MissedRestore>,
+    /// Those that are not confirmed.
+    doubts: Vec<placement::Doubt>,
     /// Confirmed ones too.
     diverged: Vec<placement::DivergedReplica>,
     followers: voter_checks::FollowerSurvey,
-    /// What keeps the level from rising.
+    /// What keeps the level from rising, apart from holds: those excuse no failure.
     obstacle: Option<Obstacle>,
+    /// `None` at the highest level.
+    upgrade: Option<UpgradeStatus>,
     /// What is left to rebuild of each lost or closed drive: volumes (`None`: not counted yet) and replicas.
     leaving: BTreeMap<DriveId, (Option<u64>, usize)>,
     /// Slots that are being rebuilt.

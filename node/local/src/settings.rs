@@ -116,6 +116,8 @@ pub struct NodeOptions {
     pub single_copy_writes: bool,
     /// Keeps the store secret beside the drives. By default no drive gets it.
     pub secret_keeper: Option<SecretKeeper>,
+    /// Keeps the cluster from rising above this level, one of [`placement::level::HOLD_LEVELS`]. By default the level rises by itself.
+    pub hold_level: Option<u32>,
 }
 
 impl Default for NodeOptions {
@@ -126,7 +128,7 @@ impl Default for NodeOptions {
 
 impl From<gateway::Options> for NodeOptions {
     fn from(gateway: gateway::Options) -> NodeOptions {
-        NodeOptions { gateway, auto_failover: true, single_copy_writes: false, secret_keeper: None }
+        NodeOptions { gateway, auto_failover: true, single_copy_writes: false, secret_keeper: None, hold_level: None }
     }
 }
 

@@ -26,6 +26,8 @@ pub async fn run(
     if let Some(fault) = config.credentials_fault {
         return Err(fault.into());
     }
+    let mut options = config.mirror.options(config.leniency.options());
+    options.hold_level = super::level_hold::read()?;
     let (Contacts { configured: cluster, addresses, .. }, faults) = config.contacts()?;
     let node = NodeId(config.file.node);
     let configured = cluster.region.clone();
@@ -48,7 +50,7 @@ pub async fn run(
     // A new cluster waits here for all of its nodes.
     let mut running = runtime::select! {
         stopped = &mut stop => return Ok(stopped?),
-        started = node::Node::start_configured(settings, slots, local, config.mirror.options(config.leniency.options())) => started?,
+        started = node::Node::start_configured(settings, slots, local, options) => started?,
     };
     if let Some(url) = running.serve_admin(admin).await.map_err(|error| format!("{error}; see `[admin]` in the node's file"))?.url() {
         outln!("node {node} has its console at {url}; `keepstone console` prints a link that logs in");

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-const NAMES: [&str; 5] = ["a1", "b1", "c1", "a2", "g1"];
+const NAMES: [&str; 7] = ["a1", "b1", "c1", "a2", "g1", "b2", "c2"];
 /// Shifts the wall clock of a process into which it is preloaded.
 const SHIM: &str = "#define _GNU_SOURCE
 #include <dlfcn.h>
@@ -26,14 +26,20 @@ int clock_gettime(clockid_t id, struct timespec *now) {
 /// All servers are killed when it is dropped.
 pub struct Machines {
     root: tempfile::TempDir,
-    first_port: u16,
+    /// The first port of each block. A block serves five machines.
+    port_blocks: [u16; 2],
     servers: BTreeMap<String, Process>,
     clock_shim: Option<PathBuf>,
 }
 
 impl Machines {
     pub fn new() -> Machines {
-        let machines = Machines { root: roomy_folder(), first_port: ports::reserve(), servers: BTreeMap::new(), clock_shim: None };
+        let machines = Machines {
+            root: roomy_folder(),
+            port_blocks: [ports::reserve(), ports::reserve()],
+            servers: BTreeMap::new(),
+            clock_shim: None,
+        };
         NAMES.iter().for_each(|name| (1..=4).for_each(|disk| fs::create_dir_all(machines.path(name, &format!("disks/{disk}"))).unwrap()));
         machines
     }
@@ -44,7 +50,8 @@ impl Machines {
 
     /// The RPC port. S3 has the next one.
     pub fn port(&self, machine: &str) -> u16 {
-        self.first_port + 2 * NAMES.iter().zip(0..).find(|(name, _)| **name == machine).unwrap().1
+        let nth = NAMES.iter().zip(0_u16..).find(|(name, _)| **name == machine).unwrap().1;
+        self.port_blocks[usize::from(nth / 5)] + 2 * (nth % 5)
     }
 
     /// Shifts the wall clock of all that starts from now on. With 0 it is true again.

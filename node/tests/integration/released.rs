@@ -120,6 +120,7 @@ fn what_one_killed_process_stored_is_read_back_and_added_to() {
                 if missing.is_empty() { Ok(()) } else { Err(format!("{}: the status lacks {missing:?}", release.display())) }
             });
         }
+        status::assert_no_doubt(|| status_of(&data, &["--json"]).stdout);
         up.stop();
         // What today's binary made of it is whole, too.
         let up = Up::start(&data);
@@ -129,6 +130,7 @@ fn what_one_killed_process_stored_is_read_back_and_added_to() {
             client.delete("empty", "new").await.unwrap();
             nothing_wrong(&release, &want.check(&client).await);
         });
+        status::assert_no_doubt(|| status_of(&data, &["--json"]).stdout);
     }
 }
 
@@ -144,6 +146,7 @@ fn permissions_and_locks_still_hold_and_encrypted_objects_are_read_back() {
         accept_clocks(&data);
         want.assert_reports(&data);
         block_on(async { nothing_wrong(&release, &want.check(&up.client()).await) });
+        status::assert_no_doubt(|| status_of(&data, &["--json"]).stdout);
     }
 }
 
@@ -156,6 +159,10 @@ fn a_damaged_store_remembers_what_it_has_lost_and_serves_the_rest() {
         let up = Up::start(&data);
         want.assert_reports(&data);
         block_on(async { nothing_wrong(&release, &want.check(&up.client()).await) });
+        // The level of a mirror waits for the end of its pause.
+        if !release.ends_with("level-9-mirror") {
+            status::assert_no_doubt(|| status_of(&data, &["--json"]).stdout);
+        }
     }
 }
 
@@ -227,6 +234,7 @@ fn what_three_zones_stored_is_read_back() {
             nothing_wrong(&release, &want.check(&clients[0]).await);
             nothing_wrong(&release, &want.complete_uploads(&clients[4]).await);
         });
+        status::assert_no_doubt(|| zones.try_keepstone(1, &["status", "--json"]).stdout);
         if let Some(text) = optional(&release, "access-zones.json") {
             serde_json::from_str::<ExpectedRights>(&text).unwrap().assert_kept(&zones.clients()[2]);
         }

@@ -46,6 +46,12 @@ impl Judge {
         state.logs.sees_all().then(|| state.logs.root().root_log.proposals.clone())
     }
 
+    /// A group that a release of `level` could no longer run.
+    pub fn group_above(&self, level: u32) -> Option<protocol::GroupId> {
+        let state = self.advanced();
+        state.logs.groups().find(|group| state.logs.members(*group).machine > placement::level::command_version(*group, level))
+    }
+
     /// The cluster's level by the root group's log.
     pub fn level(&self) -> u32 {
         match self.with_root(|rows| crate::root::ask(rows, &Query::Standing)) {

@@ -15,7 +15,7 @@ use ::node::operator::Operator;
 use ::node::restore::RestoreRequest;
 use jepsen_like::scenario::{Chores, Fault, LostGroups, Restore, Upgrade};
 use placement::Membership;
-use placement::level::LEVEL;
+use placement::level::{HOLD_LEVELS, LEVEL};
 use protocol::{GroupId, ROOT};
 use rand::Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -86,7 +86,10 @@ impl Procedures {
         let world = self.world.clone();
         let _spared = SparedFaults::from(&world, TAKE_A_DRIVE);
         self.await_level(from_level).await?;
-        world.cluster.machines.iter().for_each(|machine| machine.set_unknown_methods(&[KNOWN_LEVEL]));
+        let is_held = HOLD_LEVELS.contains(&from_level);
+        if !is_held {
+            world.cluster.machines.iter().for_each(|machine| machine.set_unknown_methods(&[KNOWN_LEVEL]));
+        }
         sleep_until(world.start + at).await;
         let mut nodes: Vec<usize> = (0..world.shape.nodes()).collect();
         nodes.shuffle(&mut self.random);
@@ -96,6 +99,12 @@ impl Procedures {
             let level = world.judge.level();
             if level != from_level && world.cluster.id(node).is_some() && !world.cluster.has_changes {
                 return Err(format!("the cluster is at level {level}, and node {} knows only level {from_level}", node + 1));
+            }
+            if is_held
+                && !world.cluster.has_changes
+                && let Some(group) = world.judge.group_above(from_level)
+            {
+                return Err(format!("group {group} has raised its command version, and node {} holds level {from_level}", node + 1));
             }
             world.stop(node).await;
             world.cluster.install_this_release(node);
@@ -362,8 +371,8 @@ async fn restore(operator: Operator, opening: impl Future<Output = Result<Backup
 
 async fn confirm(operator: Operator) -> Result<(), Failure> {
     operator.placement().confirm_permissions(soon()).await?;
-    let review = operator.inventory(soon()).await?.review().await?;
-    Ok(operator.confirm_recoveries(&review, soon()).await?)
+    let review = operator.inventory(soon()).await?.review_losses().await?;
+    Ok(operator.confirm_losses(&review, soon()).await?)
 }
 
 fn soon() -> Instant {

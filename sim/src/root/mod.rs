@@ -35,6 +35,8 @@ pub struct RootModel {
     revision: u64,
     writer: u64,
     pub time_ms: u64,
+    /// The time that ends locks.
+    reached_ms: u64,
     is_at_second_level: bool,
     pub founded: Option<Bootstrap>,
     ids: Ids,
@@ -120,6 +122,13 @@ impl RootModel {
         Some(Violation::new("root-as-modelled", wrong))
     }
 
+    /// A leader was elected at this command version. Of the other ids the model demands only that they rise.
+    pub fn elected(&mut self, election: consensus::Election, version: u32) {
+        if version >= 12 {
+            self.writer = election.jump(self.writer, 1);
+        }
+    }
+
     /// The root group was recovered.
     pub fn recovered(&mut self) {
         for number in [&mut self.revision, &mut self.writer, &mut self.ids.attempt, &mut self.ids.bucket] {
@@ -190,7 +199,8 @@ impl RootModel {
     fn follow_root(&mut self, command: &RootCommand, version: u32, answer: &[u8]) -> Result<(), String> {
         let (revision, said): RootAnswer = wire::decode(answer).map_err(|error| format!("the answer to {command:?}: {error}"))?;
         let before = std::mem::replace(&mut self.revision, revision);
-        if version < 11 && !matches!(said, Err(Error::Malformed(_))) {
+        let since = if *command == RootCommand::EnterTenthLevel { 12 } else { 11 };
+        if version < since && !matches!(said, Err(Error::Malformed(_))) {
             return Err(format!("{command:?} is answered {said:?} at version {version}"));
         }
         if revision.checked_sub(before).is_none_or(|step| step > u64::from(said.is_ok())) {
@@ -201,7 +211,10 @@ impl RootModel {
             if said.is_ok() != is_due {
                 return Err(format!("{command:?} is answered {said:?} at cluster time {}", self.time_ms));
             }
-            self.time_ms = if is_due { *clocks_ms } else { self.time_ms };
+            if is_due {
+                self.time_ms = if version < 12 { *clocks_ms } else { (*clocks_ms).min(self.reached_ms + STEP_MS_MAX) };
+                self.reached_ms = self.time_ms;
+            }
         }
         self.is_at_second_level |= matches!(command, RootCommand::EnterNinthLevel | RootCommand::EnterTenthLevel) && said.is_ok();
         Ok(())
@@ -277,6 +290,8 @@ impl RootModel {
         let reached = heard.iter().copied().filter(|time| is_most(heard.iter().filter(|other| *other >= time).count())).max();
         if let Some(reached) = reached.filter(|reached| agree && (version < 11 || *reached >= FLOOR_MS)) {
             self.time_ms = if self.time_ms == 0 { reached } else { reached.clamp(self.time_ms, self.time_ms + STEP_MS_MAX) };
+            let aim = if self.time_ms > reached + 120_000 { reached } else { self.time_ms };
+            self.reached_ms = if version < 12 || self.reached_ms == 0 { aim } else { aim.min(self.reached_ms + STEP_MS_MAX) };
         }
         Ok(Reply::Time { now_ms: self.time_ms })
     }

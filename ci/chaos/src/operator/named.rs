@@ -14,8 +14,7 @@ const NAMED: [(&str, Steps); 7] = [
     ("upgrade", || upgrade(&MEMBERS, TRIED_MAX)),
 ];
 
-/// A group has five voters on five nodes. While at most this many nodes are new, no group raises its command version.
-/// Nor does the level of the cluster rise, after which a released binary of a lower level is refused.
+/// Most nodes that try the new binary and go back. The others keep the level, and the command versions of all groups, from rising.
 pub const TRIED_MAX: usize = 4;
 
 /// All names.

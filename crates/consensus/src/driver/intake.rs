@@ -302,7 +302,7 @@ impl Driver {
             replica.raw.mut_store().tail = replica.stays(tail, kept, now);
             replica.tick_reads();
             replica.finish_exchange();
-            if let Some(leader) = replica.agree_on_version() {
+            if let Some(leader) = replica.agree_on_version(self.shared.version_max(replica.key.group)) {
                 let (group, from, version) = (replica.key.group, replica.key.replica, replica.machine.version());
                 tell.push((leader.node, Note::Knows { group, to: leader.replica, from, version }));
             }

@@ -128,7 +128,11 @@ impl Host {
         if members.machine > machine.version() {
             return Err(format!("group {group} needs a newer release: upgrade all nodes"));
         }
-        let (own, settings, members) = (disk.clone(), self.shared.settings.clone(), Members { machine: machine.version(), ..members });
+        // Beyond the limit, nodes of an older release could not join the restored group.
+        let allowed = machine.version().min(self.shared.version_max(group));
+        let members = Members { machine: members.machine.max(allowed), ..members };
+        let own = disk.clone();
+        let settings = self.shared.settings.clone();
         let staged = disk::run(disk, move || StagedReplica::create(own, members, machine, &settings)).await;
         let staged = staged.map_err(|error| error.to_string())?;
         let Some(from) = from else { return Ok(staged) };

@@ -229,10 +229,10 @@ fn a_majority_at_a_later_mark_ends_a_dispute_and_the_trouble() {
 }
 
 #[test]
-fn a_newer_version_is_reported_to_each_new_leader_at_once_and_raised_at_once() {
+fn a_newer_version_is_reported_to_each_new_leader_at_once_and_raised_once_the_limit_allows() {
     let mut replica = voter(&[]);
     replica.members.machine = 0;
-    let reports = |replica: &mut Replica| [(); 2].map(|()| replica.agree_on_version().map(|leader| leader.replica.0));
+    let reports = |replica: &mut Replica| [(); 2].map(|()| replica.agree_on_version(0).map(|leader| leader.replica.0));
     assert_eq!(reports(&mut replica), [None, None], "it has no leader");
     for (term, leader) in [(1, 2), (2, 3)] {
         replica.raw.raft.become_follower(term, leader);
@@ -241,9 +241,9 @@ fn a_newer_version_is_reported_to_each_new_leader_at_once_and_raised_at_once() {
     replica.raw.raft.become_candidate();
     replica.raw.raft.become_leader();
     replica.raw.raft.pending_conf_index = 0;
-    for (from, is_raised) in [(2, false), (3, true)] {
+    for (from, limit, is_raised) in [(2, 1, false), (3, 0, false), (3, 1, true)] {
         replica.note_known(ReplicaId(from), 1);
-        replica.agree_on_version();
+        replica.agree_on_version(limit);
         assert_eq!(replica.raw.raft.has_pending_conf(), is_raised);
     }
 }

@@ -1,6 +1,7 @@
 //! Raising the version at which a group applies its commands, after the programs of its members were upgraded.
 //!
 //! Always holds: a leader proposes a version only if every member has recently reported it, except members that have long been away.
+//! It never exceeds the [limit](crate::HostMemory::version_limit) of its host.
 
 use super::Replica;
 use crate::members::Change;
@@ -43,7 +44,8 @@ impl Replica {
     /// to each new leader at once, and then periodically: then the leader to report to is returned.
     ///
     /// Neither waits, because a member that dies before it has reported holds the whole group back until it counts as away.
-    pub(crate) fn agree_on_version(&mut self) -> Option<ReplicaPlace> {
+    /// `limit` binds only the leader: with the reports at hand, it can raise the version as soon as the limit rises.
+    pub(crate) fn agree_on_version(&mut self, limit: u32) -> Option<ReplicaPlace> {
         self.versions.ticks += 1;
         let own = self.machine.version();
         if own <= self.members.machine {
@@ -71,7 +73,7 @@ impl Replica {
             self.versions.active.get(&place.replica).is_some_and(|at| at + self.versions.away_ticks <= self.versions.ticks)
         };
         let asked = others.iter().filter(|place| !is_away(place));
-        let known = asked.into_iter().try_fold(own, |least, place| Some(least.min(lately(place.replica)?)));
+        let known = asked.into_iter().try_fold(own.min(limit), |least, place| Some(least.min(lately(place.replica)?)));
         if let Some(version) = known.filter(|version| *version > self.members.machine)
             && !self.raw.raft.has_pending_conf()
         {

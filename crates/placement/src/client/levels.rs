@@ -3,7 +3,7 @@
 use super::{Client, pause};
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::directory::ClusterStanding;
-use crate::level::{LEVEL, Obstacle, obstacle, refuse_older};
+use crate::level::{HOLD_VARIABLE, LEVEL, Obstacle, UpgradeStatus, fetch_hold, obstacle, refuse_older};
 use crate::{Error, feature};
 use runtime::time::{Instant, now, sleep_until};
 use std::sync::atomic::Ordering;
@@ -26,13 +26,18 @@ impl Client {
         }
     }
 
-    /// Wait until the cluster has reached `level`. [`Error::Refused`] at once if a node runs an older release; [`Error::Unavailable`] if
-    /// something else still stands in the way at `deadline`.
+    /// Wait until the cluster has reached `level`. [`Error::Refused`] at once if a node runs an older release or holds a lower level;
+    /// [`Error::Unavailable`] if something else still stands in the way at `deadline`.
     #[runtime::boxed]
     pub async fn require_level_of(&self, level: u32, deadline: Instant) -> Result<(), Error> {
         while self.level() < level && self.standing(deadline).await?.level < level {
             let why = match self.obstacle_to(level, deadline).await? {
-                Some(older @ Obstacle::Older(_)) => return Err(Error::Refused(older.to_string())),
+                Some(older @ Obstacle::Older(node)) => {
+                    return Err(Error::Refused(match fetch_hold(self.inner.leader.rpc(), node, deadline).await {
+                        Some(held) => format!("node {node} holds level {held}, and this needs {level}: restart it without {HOLD_VARIABLE}"),
+                        None => older.to_string(),
+                    }));
+                }
                 Some(other) => other.to_string(),
                 None => "the cluster level is being raised: try again shortly".to_owned(),
             };
@@ -46,6 +51,17 @@ impl Client {
     #[runtime::boxed]
     pub async fn level_obstacle(&self, deadline: Instant) -> Result<Option<Obstacle>, Error> {
         self.obstacle_to(LEVEL, deadline).await
+    }
+
+    /// How the upgrade of a cluster at `level` stands. Asks every node and group. Fails if the root group does not answer.
+    #[runtime::boxed]
+    pub async fn upgrade_status(&self, level: u32, deadline: Instant) -> Result<UpgradeStatus, Error> {
+        let map = self.live_map(deadline).await?.for_shards();
+        let nodes = Vec::from_iter(map.nodes.iter().map(|node| node.id));
+        let founding = self.founding(deadline).await?;
+        let table = self.partition_table(deadline).await?;
+        let groups = Vec::from_iter(table.partitions(&founding.partitions).into_iter().chain([protocol::ROOT]));
+        Ok(UpgradeStatus::fetch(self.inner.leader.rpc(), &self.inner.groups, &nodes, &groups, level, deadline).await)
     }
 
     async fn obstacle_to(&self, level: u32, deadline: Instant) -> Result<Option<Obstacle>, Error> {

@@ -19,6 +19,8 @@ use serde::{Deserialize, Serialize};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+/// The `reading_ms` of a node that defers deletions. A leader of level 9 takes it for a day, and so keeps that day's garbage.
+pub(crate) const DEFERRING: u64 = u64::MAX;
 /// Number of this service among those of a node.
 pub(crate) const SERVICE: u8 = 3;
 /// A [`Heartbeat`](crate::Heartbeat): taken by every node with a root replica, so that the next leader knows.
@@ -27,7 +29,7 @@ pub(crate) const HEARTBEAT: Method = Method(0x0301);
 pub(crate) const ASK: Method = Method(0x0302);
 /// A [`WatchRequest`]: answered by the leader alone, and only when there is news or [`HOLD`] is over.
 pub(crate) const WATCH: Method = Method(0x0303);
-/// Asks any node for the highest level that it knows. Older releases answer that they have no such method.
+/// Asks any node for the highest level that it agrees to. Older releases answer that they have no such method.
 pub(crate) const KNOWN_LEVEL: Method = Method(0x0304);
 /// Asks a root voter which nodes it has heard lately.
 pub(crate) const HEARD: Method = Method(0x0310);
@@ -39,6 +41,10 @@ pub(crate) const HAND_OVER: Method = Method(0x0312);
 pub(crate) const DIAL: Method = Method(0x0313);
 /// Whether the root leader has orders for it: asks any node for its reports on the partitions that it leads.
 pub(crate) const PARTITION_REPORTS: Method = Method(0x0314);
+/// A level: tells any node that all agree to it, so that the groups which it leads may raise their command versions.
+pub(crate) const PERMIT_LEVEL: Method = Method(0x0320);
+/// Asks any node whether its answer to [`KNOWN_LEVEL`] comes from a hold: it repeats that answer, or else says `Done`.
+pub(crate) const HELD_LEVEL: Method = Method(0x0321);
 /// The service of a node's repairer. Its one method answers with an [`Inventory`](crate::messages::movement::Inventory).
 pub(crate) const INVENTORY_SERVICE: u8 = 8;
 pub(crate) const INVENTORY: Method = Method(0x0801);

@@ -2,9 +2,10 @@
 
 use super::{RootLeader, WORK};
 use crate::commands::{Command, Query, Reply, unexpected};
-use crate::level::{AWAY, LEVEL, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, obstacle};
+use crate::level::{AWAY, LEVEL, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, obstacle, of_nodes, send_permits};
 use crate::root_messages::RootCommand;
-use crate::{Error, feature};
+use crate::{Bootstrap, Error, PartitionTable, feature};
+use protocol::NodeId;
 use runtime::rpc::Rpc;
 use runtime::time::{now, sleep};
 use std::sync::Arc;
@@ -13,6 +14,9 @@ use std::time::Duration;
 /// The pause between two tries grows from the first to the second: a new cluster is ready in moments, an upgrade may take days.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// How long the leader waits for the groups after the first permit, and how often it asks them.
+const GROUPS_WAIT: Duration = Duration::from_secs(1);
+const GROUPS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs as long as the service: a group recovery can take the level back.
 pub(super) async fn raise_level(root_leader: Arc<RootLeader>, rpc: Rpc) {
@@ -65,6 +69,24 @@ impl RootLeader {
         self.propose(command, now() + WORK).await.map(drop)
     }
 
+    /// Let the groups take the command versions of the highest level above `present` that all nodes agree to.
+    async fn permit_versions(&self, cluster: &Bootstrap, table: &PartitionTable, present: u32, away: &[NodeId]) {
+        let mut agreed = present;
+        while agreed < LEVEL && of_nodes(&self.rpc, cluster, agreed + 1, away, now() + WORK).await.is_none() {
+            agreed += 1;
+        }
+        if agreed == present {
+            return;
+        }
+        let is_first = self.level_gate.allowed_level() < agreed;
+        send_permits(&self.rpc, cluster, agreed).await;
+        // The groups follow within a tick. Without this wait, a new cluster would first enter the level below.
+        let until = now() + GROUPS_WAIT;
+        while is_first && now() < until && obstacle(&self.rpc, &self.groups, cluster, table, agreed, away, now() + WORK).await.is_some() {
+            sleep(GROUPS_POLL_INTERVAL).await;
+        }
+    }
+
     async fn try_to_raise(&self, rpc: &Rpc) -> Result<(), Error> {
         let present = match self.read(Query::Standing, now() + WORK).await? {
             (_, Reply::Standing(standing)) if standing.level >= LEVEL => return Ok(()),
@@ -77,6 +99,7 @@ impl RootLeader {
         let nodes = founded.bootstrap.map.nodes.iter().map(|node| node.id);
         let away: Vec<_> = nodes.filter(|node| self.state().liveness.silence(*node) >= AWAY).collect();
         let table = self.read_table(now() + WORK).await?.table;
+        self.permit_versions(&founded.bootstrap, &table, present, &away).await;
         // Straight to the highest level that is possible, so that a new cluster is not seen at one in between.
         let (mut level, mut found) = (present, None);
         while level < LEVEL && found.is_none() {

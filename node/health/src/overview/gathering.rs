@@ -143,7 +143,8 @@ impl ClusterView {
         let is_of_member = |drive: &DriveId| live.drives.get(drive).is_none_or(|drive| !live.nodes[&drive.node].removed);
         let leaving = self.leaving(lost.iter().copied().filter(is_of_member).chain(away).collect(), &groups, deadline).await?;
         let rebuilding = self.placement.rebuilds(deadline).await?.len();
-        let obstacle = if standing.level < LEVEL { self.placement.level_obstacle(deadline).await? } else { None };
+        let upgrade = if standing.level < LEVEL { Some(self.placement.upgrade_status(standing.level, deadline).await?) } else { None };
+        let obstacle = upgrade.as_ref().and_then(|upgrade| upgrade.obstacle);
         let can_confirm = standing.level >= feature::RECOVERY_CONFIRMATION;
         let directory = self.placement.directory_now(deadline).await?;
         let clock = match self.placement.clock_status(deadline).await {
@@ -154,10 +155,12 @@ impl ClusterView {
             clock,
             diverged: placement::DivergedReplica::all(&directory),
             followers: self.survey_followers(&groups, &present, nodes, facts, deadline).await,
+            doubts: placement::Doubt::unconfirmed(&directory),
             missed_restores: MissedRestore::unconfirmed(&directory),
             recovered: if can_confirm { self.placement.unconfirmed_recoveries(deadline).await? } else { Vec::new() },
             standing,
             obstacle,
+            upgrade,
             health,
             reach,
             leaving,

@@ -58,10 +58,7 @@ impl fmt::Display for Overview {
         }
         self.versions(f)?;
         if let Ok(root) = &self.root {
-            let lack =
-                if root.standing.level < 2 { "permissions, encryption and locks cannot be set" } else { "the upgrade is not complete" };
-            let waits = root.obstacle.map(|obstacle| format!(", so {lack}: {obstacle}"));
-            writeln!(f, "level {}{}", root.standing.level, waits.unwrap_or_default())?;
+            root.write_level(f)?;
         }
         for judged in self.judged(|severity| !severity.is_required()) {
             let prefix = if judged.check.severity == Severity::Warning { "warning: " } else { "" };

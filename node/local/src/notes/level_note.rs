@@ -5,7 +5,7 @@
 
 use crate::drives::{DriveTable, MountedDrive, times};
 use placement::feature;
-use placement::level::{LEVEL, LEVEL_2};
+use placement::level::{LEVEL, LEVEL_2, LevelGate};
 use runtime::disk::{self, Disk};
 use runtime::note::{Note, Reading};
 use runtime::time::sleep;
@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// From level 2 on.
-const NAMES: [&str; 8] = ["level-2", "level-3", "level-4", "level-5", "level-6", "level-7", "level-8", "level-9"];
+const NAMES: [&str; 9] = ["level-2", "level-3", "level-4", "level-5", "level-6", "level-7", "level-8", "level-9", "level-10"];
 const _: () = assert!(LEVEL - LEVEL_2 < NAMES.len() as u32, "each level needs a note");
 /// How often the node's cached format level is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -47,6 +47,15 @@ pub async fn keep(placement: placement::Client, table: Arc<DriveTable>) {
         }
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Tells `gate` each level that is reached. It runs apart from [`keep`], which may wait for a drive.
+pub async fn allow_versions(placement: placement::Client, gate: LevelGate) {
+    while placement.level() < LEVEL {
+        gate.learn_level(placement.level());
+        sleep(POLL_INTERVAL).await;
+    }
+    gate.learn_level(LEVEL);
 }
 
 /// Allows large slots at level 7. Until then an older node may have to rebuild any slot.

@@ -141,7 +141,10 @@ impl ClusterSurvey {
             }
         };
         let saved = usable.iter().find(|copy| copy.group == group && copy.place.is_none()).map_or(lost, |file| &file.members);
-        let machine = best.map_or(0, |best| best.members.machine).max(lost.machine).max(saved.machine);
+        // The source may predate the cluster's level, and the chosen node may have lost its notes of it. Amendments need that of backups.
+        let level = self.nodes.values().map(|node| node.level).fold(feature::BACKUPS, u32::max);
+        let needed = placement::level::command_version(group, level);
+        let machine = best.map_or(0, |best| best.members.machine).max(lost.machine).max(saved.machine).max(needed);
         let newest = Members { last: lost.last.max(saved.last), machine, ..lost.clone() };
         let members = newest.recovered(node, drive, at_s, random).ok_or("ids or versions are exhausted")?;
         Ok(GroupPlan { members, source, of: best.map_or(group, |best| best.group) })
@@ -285,9 +288,11 @@ impl ClusterSurvey {
                 ));
             }
             if let Some(unheld) = request.backup.map(|backup| backup.manifest()).filter(|manifest| manifest.hold_until_ms < now_ms) {
-                let why =
-                    if unheld.is_copy() { "this backup is a metadata copy, which has no hold" } else { "the backup's hold has ended" };
-                lines.push(format!("WARNING: {why}, so objects that were replaced since may have no data"));
+                let why = match unheld.is_copy() {
+                    true => "if the store ran for two hours after this copy, was short of space, or has `reclaim_after_seconds` below 60,",
+                    false => "the backup's hold has ended, so",
+                };
+                lines.push(format!("WARNING: {why} objects that were replaced since may have no data"));
             }
         }
         lines

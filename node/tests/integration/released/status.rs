@@ -1,4 +1,4 @@
-//! The keys that `status --json` of a release printed, compared with today's.
+//! The keys that `status --json` of a release printed, compared with today's, and what today's must say after an upgrade.
 
 use serde_json::{Value, json};
 
@@ -16,6 +16,18 @@ pub fn missing(released: &Value, today: &Value) -> Vec<String> {
         Value::Array(_) => missing(&released[0], &today[0]),
         _ => Vec::new(),
     }
+}
+
+/// Waits until the store has the highest level and has compared its notes. An upgrade loses nothing, so no doubt may stand then.
+/// `ask` gives the output of `status --json`.
+pub fn assert_no_doubt(ask: impl Fn() -> String) {
+    crate::machines::eventually(|| {
+        let status: Value = serde_json::from_str(&ask()).map_err(|error| error.to_string())?;
+        let passes = |code: &str| status["checks"].as_array().unwrap().iter().any(|row| row["code"] == code && row["result"] == "passed");
+        // A doubt stays until it is confirmed, so the wait hides none.
+        let is_trusted = ["notes-compared", "metadata-trusted"].into_iter().all(passes);
+        if status["level"] == placement::level::LEVEL && is_trusted { Ok(()) } else { Err(status.to_string()) }
+    });
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Upgrades from a release of level 2 or later, and growth afterwards.
+//! Upgrades from a release of level 2 or later, going back, and growth afterwards.
 
 mod slow {
     use crate::accounts::Commands;
@@ -21,6 +21,13 @@ mod slow {
     /// Names the binary to upgrade from.
     const BINARY_VARIABLE: &str = "KEEPSTONE_RELEASED";
     const FOUNDERS: [&str; 3] = ["a1", "b1", "c1"];
+    /// More nodes than a group has voters.
+    const SIX: [&str; 6] = ["a1", "b1", "c1", "a2", "b2", "c2"];
+    /// Today's binary, holding the level of the last release.
+    const HELD: &str = "env KEEPSTONE_HOLD_LEVEL=9 keepstone";
+    const MAY_GO_BACK: &str = "going back to a release of level 9 is possible while the level is held";
+    /// Several tries of the root leader to raise the level.
+    const SEVERAL_TRIES: Duration = Duration::from_secs(6);
     const CONFIG: &str = "--config /etc/keepstone/node.toml";
     const BUCKET: &str = "ledger";
     const SURVIVES_A_ZONE: &str = "survive the loss of any one zone";
@@ -110,15 +117,16 @@ mod slow {
     }
 
     /// Three zones, from the files that were written by hand before `init` existed.
-    fn found(binary: &str, drives: u16, scheme: &str) -> Machines {
+    fn found(binary: &str, names: &[&str], drives: u16, scheme: &str) -> Machines {
         let mut machines = Machines::new();
         let secret = machines.run("a1", "keepstone secret");
         let mut cluster = format!("id = '{}'\nsecret_file = 'secret'\nscheme = '{scheme}'\npartitions = 2\n", "5e".repeat(16));
-        for (name, id) in FOUNDERS.iter().zip(1..) {
-            cluster += &format!("[[node]]\nid = {id}\nzone = '{name}'\naddress = '127.0.0.1:{}'\ndrives = {drives}\n", machines.port(name));
+        for (name, id) in names.iter().zip(1_usize..) {
+            let zone = FOUNDERS[(id - 1) % 3];
+            cluster += &format!("[[node]]\nid = {id}\nzone = '{zone}'\naddress = '127.0.0.1:{}'\ndrives = {drives}\n", machines.port(name));
         }
         let keys = format!("access_key = '{ACCESS_KEY}'\nsecret_key = '{SECRET_KEY}'\n");
-        for (name, id) in FOUNDERS.iter().zip(1..) {
+        for (name, id) in names.iter().zip(1..) {
             let folders: Vec<_> = (1..=drives).map(|disk| machines.path(name, &format!("disks/{disk}"))).collect();
             let port = machines.port(name) + 1;
             let ports = format!("[s3]\nlisten = '127.0.0.1:{port}'\ncredentials_file = 'credentials.toml'\n[metrics]\nlisten = 'off'");
@@ -132,7 +140,7 @@ mod slow {
             machines.run(name, &format!("{binary} bootstrap {CONFIG}"));
             machines.start(name, &format!("{binary} node {CONFIG}"));
         }
-        FOUNDERS.iter().for_each(|name| machines.logs(name, "serves S3"));
+        names.iter().for_each(|name| machines.logs(name, "serves S3"));
         machines
     }
 
@@ -141,18 +149,42 @@ mod slow {
         machines.serve(name, &format!("keepstone node join {flags} /disks/1 /disks/2"));
     }
 
-    /// Founds a cluster with the earlier binary, and upgrades it as `docs/operating/upgrade.md` says. The load goes on while the ledger
-    /// lives. `None` if no earlier binary is named.
-    fn upgrade_under_load(drives: u16, scheme: &str) -> Option<(Machines, Arc<Mutex<Ledger>>)> {
-        let Ok(old) = std::env::var(BINARY_VARIABLE) else {
-            _ = writeln!(std::io::stderr(), "SKIPPED TEST rolling upgrade of {scheme}: {BINARY_VARIABLE} names no earlier binary");
-            return None;
-        };
-        let (mut machines, ledger) = (found(&old, drives, scheme), Arc::<Mutex<Ledger>>::default());
-        let (clients, loaded) = (FOUNDERS.map(|name| machines.client(name)), Arc::downgrade(&ledger));
+    /// `None` if none is named: the upgrade of `what` is then skipped.
+    fn earlier_binary(what: &str) -> Option<String> {
+        let binary = std::env::var(BINARY_VARIABLE).ok();
+        if binary.is_none() {
+            _ = writeln!(std::io::stderr(), "SKIPPED TEST rolling upgrade of {what}: {BINARY_VARIABLE} names no earlier binary");
+        }
+        binary
+    }
+
+    /// The same, if its level can be held.
+    fn binary_to_go_back_to(what: &str) -> Option<String> {
+        let binary = earlier_binary(what)?;
+        let version = std::process::Command::new(&binary).arg("--version").output().unwrap().stdout;
+        let can_be_held = String::from_utf8_lossy(&version).contains("level 9)");
+        if !can_be_held {
+            _ = writeln!(std::io::stderr(), "SKIPPED TEST rolling upgrade of {what}: {BINARY_VARIABLE} names no binary of level 9");
+        }
+        can_be_held.then_some(binary)
+    }
+
+    fn start_load(machines: &Machines) -> Arc<Mutex<Ledger>> {
+        let ledger = Arc::<Mutex<Ledger>>::default();
+        let loaded = Arc::downgrade(&ledger);
+        let clients = FOUNDERS.map(|name| machines.client(name));
         block_on(clients[0].create_bucket(BUCKET)).unwrap();
         clients.iter().for_each(|client| eventually(|| block_on(put(client, client, 0)).map_err(|error| error.to_string())));
         std::thread::spawn(move || block_on(load(clients, loaded)));
+        ledger
+    }
+
+    /// Founds a cluster with the earlier binary, and upgrades it as `docs/operating/upgrade.md` says. The load goes on while the ledger
+    /// lives. `None` if no earlier binary is named.
+    fn upgrade_under_load(drives: u16, scheme: &str) -> Option<(Machines, Arc<Mutex<Ledger>>)> {
+        let old = earlier_binary(scheme)?;
+        let mut machines = found(&old, &FOUNDERS, drives, scheme);
+        let ledger = start_load(&machines);
         let level = format!("\nlevel {}\n", placement::level::LEVEL);
         let version = machines.run("a1", &format!("{old} --version"));
         // `None` below level 8, which brought splits.
@@ -209,6 +241,94 @@ mod slow {
         await_pairs(&ledger, 4);
     }
 
+    #[test]
+    fn six_nodes_go_back_from_a_rolling_upgrade_that_one_of_them_holds() {
+        let Some(old) = binary_to_go_back_to("six nodes") else { return };
+        let mut machines = found(&old, &SIX, 1, "replicas(3)");
+        let ledger = start_load(&machines);
+        let restart = |machines: &mut Machines, id: usize, binary: &str| {
+            let name = SIX[id - 1];
+            machines.until(name, &format!("keepstone node ok-to-stop {id}"), "ok to stop");
+            machines.stop(name, "TERM");
+            machines.serve(name, &format!("{binary} node {CONFIG}"));
+            await_pairs(&ledger, 9);
+        };
+        restart(&mut machines, 6, HELD);
+        (1..=5).for_each(|id| restart(&mut machines, id, "keepstone"));
+        machines.run("a1", "keepstone partition split 1 --wait 3m");
+
+        // No running node has the variable now.
+        machines.until("a1", "keepstone node ok-to-stop 6", "ok to stop");
+        machines.stop("c2", "KILL");
+        std::thread::sleep(SEVERAL_TRIES);
+        machines.serve("c2", &format!("{HELD} node"));
+        for line in ["KEEPSTONE_HOLD_LEVEL holds it on node 6", MAY_GO_BACK, "stopping deletions"] {
+            machines.until("a1", "keepstone status", line);
+        }
+
+        (1..=6).for_each(|id| restart(&mut machines, id, &old));
+        machines.until("a1", &format!("{old} status {CONFIG}"), "all is well");
+        assert_kept(&machines.client("c2"), &ledger);
+
+        (1..=6).for_each(|id| restart(&mut machines, id, "keepstone"));
+        machines.until("a1", "keepstone status", &format!("\nlevel {}\n", placement::level::LEVEL));
+        assert_kept(&machines.client("a1"), &ledger);
+    }
+
+    #[test]
+    fn one_node_goes_back_from_a_held_rolling_upgrade_even_after_a_restore() {
+        let Some(old) = binary_to_go_back_to("one node") else { return };
+        let highest = format!("\nlevel {}\n", placement::level::LEVEL);
+        let earlier = (old.as_str(), "\nlevel 9\n");
+        let held = (HELD, MAY_GO_BACK);
+        // The second store is founded under the hold, and loses its metadata.
+        for (lives, is_restored) in [(vec![earlier, held, earlier, ("keepstone", highest.as_str())], false), (vec![held, earlier], true)] {
+            let mut machines = Machines::new();
+            let port = machines.port("a1") + 1;
+            let ledger = Mutex::<Ledger>::default();
+            for ((binary, status), life) in lives.into_iter().zip(0_u64..) {
+                // `Machines` adds the ports only to a line that begins with today's binary.
+                let ports = if binary == "keepstone" { String::new() } else { format!("--listen {port} --metrics off") };
+                let up = format!("{binary} up --data /data --access-key {ACCESS_KEY} --secret-key {SECRET_KEY} {ports}");
+                machines.serve("a1", &up);
+                std::thread::sleep(SEVERAL_TRIES);
+                machines.until("a1", &format!("{binary} status --data /data"), status);
+                let client = Client::new(([127, 0, 0, 1], port).into(), Credentials::new(ACCESS_KEY, SECRET_KEY), "us-east-1");
+                if life == 0 {
+                    block_on(client.create_bucket(BUCKET)).unwrap();
+                }
+                for number in 4 * life..4 * (life + 1) {
+                    eventually(|| block_on(put(&client, &client, number)).map_err(|error| error.to_string()));
+                    ledger.lock().unwrap().acknowledged.push(number);
+                }
+                assert_kept(&client, &ledger);
+                if binary == HELD {
+                    machines.until("a1", "keepstone backup copy --data /data", "");
+                    machines.run("a1", "keepstone backup create /backups --data /data");
+                    machines.run("a1", "keepstone encryption-key export --data /data > store-secret");
+                    machines.run("a1", "chmod 600 store-secret");
+                    machines.run("a1", &format!("{old} backup verify /backups --store-secret-file store-secret"));
+                    if is_restored {
+                        lose_metadata_and_restore(&mut machines, &up);
+                    }
+                }
+                machines.stop("a1", "KILL");
+            }
+        }
+    }
+
+    /// `up` starts the held store of `a1`, which has a backup.
+    fn lose_metadata_and_restore(machines: &mut Machines, up: &str) {
+        machines.stop("a1", "KILL");
+        machines.run("a1", "rm -r /data/drive-*/raft");
+        machines.start("a1", up);
+        machines.until("a1", "keepstone group restore --backup /backups --data /data", "has no quorum");
+        machines.run("a1", "keepstone group restore --backup /backups --data /data --apply");
+        machines.until("a1", "keepstone policy confirm --data /data --apply", "");
+        machines.until("a1", "keepstone group confirm --data /data --apply", "");
+        machines.until("a1", "keepstone status --data /data", MAY_GO_BACK);
+    }
+
     /// Starts today's binary on what `release` stored, and splits these `partitions`. `check` must pass before, after, and after a kill.
     fn split_stored(release: &Path, partitions: &[u64], prepare: impl Fn(&Client), check: impl Fn(&Client)) {
         let folder = crate::machines::roomy_folder();
@@ -224,6 +344,7 @@ mod slow {
         up.kill();
         let up = Up::start(&data);
         check(&up.client());
+        crate::released::status::assert_no_doubt(|| status_of(&data, &["--json"]).stdout);
     }
 
     #[test]
