@@ -1,7 +1,7 @@
 //! Simulates the next release, for mixed-version clusters. Its state machines know one more command version, at which each change leaves a
 //! trace of where it was applied.
 
-use consensus::{Rows, RowsMut, StateMachine};
+use consensus::{Election, Rows, RowsMut, StateMachine};
 use protocol::GroupId;
 use std::sync::Arc;
 
@@ -19,6 +19,10 @@ struct Next(Arc<dyn StateMachine>);
 impl StateMachine for Next {
     fn version(&self) -> u32 {
         self.0.version() + 1
+    }
+
+    fn note_election(&self, rows: &mut RowsMut<'_>, election: Election) {
+        self.0.note_election(rows, election);
     }
 
     fn keeps_history(&self, version: u32) -> bool {

@@ -2,6 +2,7 @@
 //!
 //! - That machine's diverged replicas are set aside, and no others. They outlast crashes and their replacement.
 //! - The status is not well, and orphans stay, until an operator confirms. Then the files go.
+//! - From level 10 on, the branches share no id.
 //! - All voters agree again, and what was written since reads back without a node that `ok-to-stop` lets go.
 //!
 //! The judge follows one log for each group. So a run of the swarm does this after its verdict, on the cluster that its faults have left.
@@ -9,8 +10,9 @@
 use crate::cluster::Cluster;
 use crate::first_buckets::create_buckets;
 use consensus::{ReplicaPlace, ReplicaStatus};
-use jepsen_like::s3::Content;
+use jepsen_like::s3::{Content, Request};
 use placement::DivergedReplica;
+use placement::feature;
 use protocol::{GroupId, ReplicaId};
 use rand::Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -48,31 +50,31 @@ struct SnapshotTrial<'a> {
     forked: Vec<(GroupId, ReplicaId)>,
 }
 
-/// Call it on the operator's machine. Returns the numbers of diverged replicas and, if some are due, of orphans.
+/// Call it on the operator's machine. Returns the numbers of diverged replicas and of orphans.
 /// `None`, and nothing is restored, unless the cluster is well and can do without some node.
 /// The newest snapshot boots after `absence`.
-pub async fn restore_together(
-    cluster: &Cluster,
-    absence: Duration,
-    mut random: ChaCha12Rng,
-) -> Result<Option<(usize, Option<u64>)>, String> {
+pub async fn restore_together(cluster: &Cluster, absence: Duration, mut random: ChaCha12Rng) -> Result<Option<(usize, u64)>, String> {
     let (status, mut others) = (cluster.following_operator().overview(soon()).await, Vec::from_iter(cluster.members()));
     others.shuffle(&mut random);
     let all_run = others.iter().all(|index| cluster.node(*index).is_some());
     let is_spare = |index: &usize| !running(cluster, *index).is_empty() && status.ok_to_stop(cluster.id(*index).as_slice()).is_ok();
     let Some(at) = others.iter().position(is_spare).filter(|_| others.len() >= 3 && all_run && status.is_well()) else { return Ok(None) };
     let mut trial = SnapshotTrial { cluster, random, late: others.remove(at), others, forked: Vec::new() };
-    let elections = trial.fork().await?;
+    let ids_jump = cluster.members().filter_map(|index| cluster.node(index)).any(|node| node.placement().level() >= feature::ID_JUMPS);
+    trial.fork().await?;
     sleep(absence).await;
     let diverged = trial.boot_late().await?;
     trial.do_without_another().await?;
-    // After a restart both branches create volumes under the same ids. The lost blobs then lie in stray slots, which no review counts.
-    trial.confirm(&diverged).await.map(|orphans| Some((diverged.len(), (elections == 0).then_some(orphans))))
+    let repeated = side::repeated();
+    demand(!ids_jump || repeated.is_empty(), format!("both branches have given out {repeated:?}"))?;
+    let orphans = trial.confirm(&diverged).await?;
+    crate::judge::served_records_are_whole(cluster).await?;
+    Ok(Some((diverged.len(), orphans)))
 }
 
 impl SnapshotTrial<'_> {
-    /// Leaves the other machines running on a branch of their own. Returns how often all have restarted on the lost one.
-    async fn fork(&mut self) -> Result<i32, String> {
+    /// Leaves the other machines running on a branch of their own.
+    async fn fork(&mut self) -> Verdict {
         create_buckets(self.cluster.client(self.others[0]), vec![BUCKET.to_owned()], now() + PATIENCE).await?;
         self.write(0).await?;
         sleep(PAUSE).await;
@@ -112,7 +114,7 @@ impl SnapshotTrial<'_> {
         if self.random.random() {
             self.write(3).await?;
         }
-        self.write(4).await.map(|()| elections)
+        self.write(4).await
     }
 
     /// Gives the branches of one partition different members.
@@ -189,11 +191,11 @@ impl SnapshotTrial<'_> {
         let (trial, operator) = (&*self, &self.cluster.following_operator());
         let orphans = until(|| async move {
             let inventory = told(operator.inventory(soon()).await)?;
-            let review = told(inventory.review().await)?;
-            told(operator.confirm_recoveries(&review, soon()).await)?;
+            let review = told(inventory.review_losses().await)?;
+            told(operator.confirm_losses(&review, soon()).await)?;
             let copies = Vec::from_iter(told(operator.diverged_replicas(soon()).await)?.into_iter().filter(DivergedReplica::is_copy));
             told(operator.confirm_diverged_replicas(&copies, soon()).await)?;
-            told(operator.confirm_diverged_replicas(diverged, soon()).await).map(|()| review.orphans)
+            told(operator.confirm_diverged_replicas(diverged, soon()).await).map(|()| review.counts.orphans)
         })
         .await?;
         tracing::info!(orphans, replicas = diverged.len(), "the operator has confirmed");
@@ -234,7 +236,15 @@ impl SnapshotTrial<'_> {
     async fn write(&self, round: u64) -> Verdict {
         let client = &self.cluster.client(self.others[0]);
         for key in 0..KEYS {
-            until(|| async move { told(client.put(BUCKET, &key.to_string(), content(round, key)).await) }).await?;
+            let put = || async move {
+                let request = Request::object("PUT", BUCKET, &key.to_string()).source(content(round, key));
+                let (headers, _) = told(client.call_whole(&request).await)?;
+                let revision = headers.get("x-keepstone-revision").and_then(|value| value.to_str().ok());
+                told(revision.unwrap_or_default().parse::<u64>())
+            };
+            let revision = until(put).await?;
+            // A version id is made of it.
+            runtime::probe::never_twice("revision of a key", &[key, revision]);
         }
         Ok(())
     }

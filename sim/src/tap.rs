@@ -3,7 +3,7 @@
 //! The tap is opened when all replicas of a group are gone. So the next command of that group is the first that the restored one applies.
 
 use consensus::rows::MemoryRows;
-use consensus::{Rows, RowsMut, StateMachine};
+use consensus::{Election, Rows, RowsMut, StateMachine};
 use protocol::GroupId;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -21,7 +21,7 @@ pub fn open(group: GroupId) {
     taps().insert(group, None);
 }
 
-/// The rows before the first command since [`open`], if one was applied. That closes the tap.
+/// The rows before the first election or command since [`open`], if one was applied. That closes the tap.
 pub fn take(group: GroupId) -> Option<MemoryRows> {
     let mut taps = taps();
     taps.get(&group)?.as_ref()?;
@@ -37,16 +37,8 @@ struct TappedMachine {
     machine: Arc<dyn StateMachine>,
 }
 
-impl StateMachine for TappedMachine {
-    fn version(&self) -> u32 {
-        self.machine.version()
-    }
-
-    fn keeps_history(&self, version: u32) -> bool {
-        self.machine.keeps_history(version)
-    }
-
-    fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
+impl TappedMachine {
+    fn tap(&self, rows: &RowsMut<'_>) {
         let is_open = matches!(taps().get(&self.group), Some(None));
         if is_open {
             let mut copy = MemoryRows::default();
@@ -56,6 +48,25 @@ impl StateMachine for TappedMachine {
             });
             taps().insert(self.group, Some(copy));
         }
+    }
+}
+
+impl StateMachine for TappedMachine {
+    fn version(&self) -> u32 {
+        self.machine.version()
+    }
+
+    fn note_election(&self, rows: &mut RowsMut<'_>, election: Election) {
+        self.tap(rows);
+        self.machine.note_election(rows, election);
+    }
+
+    fn keeps_history(&self, version: u32) -> bool {
+        self.machine.keeps_history(version)
+    }
+
+    fn apply(&self, rows: &mut RowsMut<'_>, command: &[u8]) -> Vec<u8> {
+        self.tap(rows);
         self.machine.apply(rows, command)
     }
 

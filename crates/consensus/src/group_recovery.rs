@@ -27,19 +27,14 @@ use protocol::{DriveId, GroupId, ReplicaId};
 use runtime::disk::{self, Disk};
 use std::sync::Arc;
 
+pub use crate::election::time_ms;
+
 /// The step of the term: elections that replicas of the old group might still win among themselves before they hear that it is over.
 const TERM_STEP: u64 = 1 << 20;
 /// Bytes of entries that are applied in one transaction, about.
 const APPLY_BYTES: usize = 1 << 20;
 /// Memory for pages of a database meanwhile, in bytes.
 const CACHE_BYTES: usize = 16 << 20;
-
-/// The time of a recovery in milliseconds since 2025; below 2^42. Counters that advance by it leave room for all that an earlier recovery
-/// of the same rows has handed out since. It is added to them, so a wrong clock never takes one back.
-pub fn time_ms(recovery_number: u64) -> u64 {
-    const START_OF_2025_S: u64 = 1_735_689_600;
-    recovery_number.min(u32::MAX.into()).saturating_sub(START_OF_2025_S) * 1000
-}
 
 /// Where a counter continues after a group recovery, which has already added `skipped` to `value`. One that a restore has set to
 /// the time keeps following the time. If it ran ahead, a later restore of older rows would take it back.

@@ -1,14 +1,16 @@
 //! The history of a log: which leaders wrote it. Pure.
 //!
 //! Raft identifies an entry by its term and index. But if most voters return as old copies, they elect a leader that lacks committed
-//! entries, perhaps in a term that was used before. The group then has two *branches*. So each leader signs its first entry with a
-//! random id, and two logs with the same signature are equal up to it.
+//! entries, perhaps in a term that was used before. The group then has two *branches*. So each leader signs its first entry with an
+//! id of its clock and a random number, and two logs with the same signature are equal up to it.
 //!
 //! Always holds: [`Comparison::Diverged`] rests only on entries that the answering replica knows to be committed, which no later leader
 //! of its branch replaces. So lag, lost tails and deposed leaders never cause it.
 
+use crate::election::Election;
 use raft::eraftpb::{Entry, EntryType};
 use serde::{Deserialize, Serialize};
+use std::ops::Range;
 
 /// Signatures that a history keeps. Part of the replicated state, so it never changes.
 const SIGNATURES_MAX: usize = 4096;
@@ -20,7 +22,7 @@ const SIGNED: [u8; 2] = [1, 2];
 pub(crate) const UNSIGNED: u64 = 0;
 
 /// A leader's signed entry. The fields are a disk and wire format.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) struct Signature {
     term: u64,
     index: u64,
@@ -55,14 +57,19 @@ pub(crate) enum Comparison {
 
 impl Signature {
     /// The data of a signed entry. The id is positive as an `i64` too, in which Raft's messages carry it.
-    pub(crate) fn encode(random: u64) -> Vec<u8> {
-        [&SIGNED[..], &(random >> 1).max(1).to_le_bytes()[..]].concat()
+    pub(crate) fn encode(election: Election) -> Vec<u8> {
+        [&SIGNED[..], &election.id.max(1).to_le_bytes()[..]].concat()
     }
 
     pub(crate) fn of(entry: &Entry) -> Option<Signature> {
-        let id = u64::from_le_bytes(entry.data.strip_prefix(&SIGNED[..])?.try_into().ok()?);
+        let id = election_in(&entry.data)?.id;
         (entry.get_entry_type() == EntryType::EntryNormal).then_some(Signature { term: entry.term, index: entry.index, id })
     }
+}
+
+/// What the data of a signed entry says. `None` for other data.
+pub(crate) fn election_in(data: &[u8]) -> Option<Election> {
+    Some(Election { id: u64::from_le_bytes(data.strip_prefix(&SIGNED[..])?.try_into().ok()?) })
 }
 
 impl History {
@@ -110,15 +117,32 @@ impl History {
         }
     }
 
-    /// Whether this history proves that its log has another entry at `index` than the log that ended there with the history `earlier`.
+    /// The last signature up to `index`.
+    pub(crate) fn signature_at(&self, index: u64) -> Option<Signature> {
+        self.up_to(index).last().copied()
+    }
+
+    /// Whether this history proves that its log has another entry at `index` than the log whose `last` signature up to there is given.
     /// Both must be of committed entries.
-    pub(crate) fn has_forked_from(&self, earlier: &History, index: u64) -> bool {
-        let Some(last) = earlier.signatures.last() else { return false };
-        match self.signatures.iter().position(|signature| signature == last) {
+    pub(crate) fn has_forked_from(&self, last: Option<Signature>, index: u64) -> bool {
+        let Some(last) = last else { return false };
+        match self.signatures.iter().position(|signature| *signature == last) {
             Some(at) => self.signatures.get(at + 1).is_some_and(|next| next.index <= index),
             // A full history may have forgotten the signature.
             None => self.signatures.len() < SIGNATURES_MAX || self.signatures[0].index <= last.index,
         }
+    }
+
+    /// Whether a leader of one of these `terms` has signed at or before `index`, and is neither `last` nor one of its predecessors.
+    pub(crate) fn has_rival_in(&self, terms: &Range<u64>, last: Option<Signature>, index: u64) -> bool {
+        let latest = self.up_to(index).iter().rfind(|signature| terms.contains(&signature.term));
+        latest.zip(last).is_some_and(|(ours, last)| *ours != last && (ours.term >= last.term || ours.index >= last.index))
+    }
+
+    /// The index of the first signature after those of these `terms`. `None` if the history has none of them, or no later one.
+    pub(crate) fn first_index_after(&self, terms: &Range<u64>) -> Option<u64> {
+        let last = self.signatures.iter().rposition(|signature| terms.contains(&signature.term))?;
+        Some(self.signatures.get(last + 1)?.index)
     }
 
     fn up_to(&self, index: u64) -> &[Signature] {
@@ -188,13 +212,28 @@ mod tests {
             ("1a 2b 2 2", "1a 2c 2", true, "another leader in the same term"),
         ] {
             let (earlier, _, index) = log(earlier);
-            assert_eq!(log(own).0.has_forked_from(&earlier, index), expected, "{case}");
+            assert_eq!(log(own).0.has_forked_from(earlier.signature_at(index), index), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_recovery_hides_no_earlier_fork_and_shows_where_its_source_ended() {
+        let (earlier, _, index) = log("1a 2b 2 2");
+        for (own, expected, case) in [
+            ("1a 2b 2 2 8 9z", (false, Some(6)), "a complete source"),
+            ("1a 8 9z 9 9", (false, Some(3)), "an older source"),
+            ("1a 2b 3c 3 8 9z", (true, Some(6)), "a source that was set back"),
+            ("8 9z", (false, None), "no source"),
+        ] {
+            let history = log(own).0;
+            let has_rival = history.has_rival_in(&(0..8), earlier.signature_at(index), index);
+            assert_eq!((has_rival, history.first_index_after(&(0..8))), expected, "{case}");
         }
     }
 
     #[test]
     fn the_bytes_stay_as_documented() {
-        let entry = Entry { term: 3, index: 4, data: Signature::encode(600).into(), ..Entry::default() };
+        let entry = Entry { term: 3, index: 4, data: Signature::encode(Election { id: 300 }).into(), ..Entry::default() };
         assert_eq!(entry.data[..], [1, 2, 0x2c, 1, 0, 0, 0, 0, 0, 0]);
         assert_eq!(Signature::of(&entry), Some(Signature { term: 3, index: 4, id: 300 }));
         let (history, position, _) = log("3a 3 | 4b");

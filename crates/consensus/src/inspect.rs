@@ -41,6 +41,11 @@ pub fn stored_replicas(disk: &dyn Disk) -> Result<Vec<(GroupId, ReplicaId)>, run
     Ok(manifest::list(disk)?.into_iter().map(|key| (key.group, key.replica)).collect())
 }
 
+/// Take a leader's signed entry apart. It counts as an election only if it is the first of its term.
+pub fn decode_election(data: &[u8]) -> Option<crate::Election> {
+    crate::history::election_in(data)
+}
+
 /// Take an entry apart that is a change of members.
 pub fn decode_change(data: &[u8]) -> Option<Change> {
     Change::decode(data)

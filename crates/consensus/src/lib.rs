@@ -15,6 +15,7 @@ mod children;
 mod compat;
 mod digest;
 mod driver;
+mod election;
 mod error;
 mod failover;
 mod floors;
@@ -25,6 +26,7 @@ mod log;
 mod lost_log;
 mod manifest;
 mod methods;
+mod milestone;
 mod opening;
 mod place;
 mod refetch;
@@ -45,9 +47,12 @@ pub use budget::{Budget, EntryMemory};
 pub use children::{ChildGroup, ChildPhase};
 pub use client::{Client, LearnerCondition, LearnerReport};
 pub use digest::RowsDigest;
+pub use election::Election;
 pub use error::Error;
+pub use host::set_back::{AwaitedSource, NewerSources};
 pub use host::{Host, HostMemory};
 pub use members::{Change, Members};
+pub use milestone::{Milestone, MilestoneCheck};
 pub use place::{Bootstrap, GroupSpec, HostDrive, ReplicaPlace};
 pub use rows::{Rows, RowsMut};
 pub use screen::CommandScreen;
@@ -103,6 +108,11 @@ pub trait StateMachine: Send + Sync + 'static {
     fn keeps_history(&self, _version: u32) -> bool {
         false
     }
+
+    /// A leader was elected in a group that [keeps a history](Self::keeps_history). Every replica calls this before the first command of
+    /// that term. The rows may be an old copy, so let each counter of ids [jump](Election::jump), from a new version on. It must depend on
+    /// the rows and `election` alone.
+    fn note_election(&self, _rows: &mut RowsMut<'_>, _election: Election) {}
 
     /// A replica of this node was set aside as diverged. What the machine has kept in memory of its commands does not hold for the group.
     fn note_divergence(&self) {}

@@ -18,7 +18,7 @@ pub(crate) use error::{Error, catching};
 
 use crate::StateMachine;
 use crate::backend::Backend;
-use crate::history::{History, Signature};
+use crate::history::{History, Signature, election_in};
 use crate::log::{Key, Start, kind_of};
 use crate::members::{Change, ChangeRefusal, Members};
 use crate::rows::{ROWS, Rows, RowsMut, SESSIONS, StateHash, decode_value, encode_value};
@@ -202,6 +202,10 @@ impl State {
                     history.push(signature);
                     session::put_history(&mut sessions, rows.hash(), &history);
                     *self.history() = history;
+                    // The signature with which a history begins within a term is no election.
+                    if let Some(election) = election_in(&entry.data).filter(|_| entry.term != meta.term) {
+                        machine.note_election(&mut rows, election);
+                    }
                 } else if !entry.data.is_empty() {
                     // A new leader's first entry is empty.
                     let (answer, reply) = apply_one(&mut rows, &mut sessions, machine, &entry.data);

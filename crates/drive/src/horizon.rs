@@ -50,9 +50,21 @@ pub(crate) fn refusal(at: SlotAddress, horizon: VolumeId) -> String {
     format!("{}: volumes up to {horizon} were built long ago", slot_file::file_name(at))
 }
 
+/// The removal horizon that the `detail` of a refused slot creation names. `None` if it was refused for another reason.
+pub fn horizon_in(detail: &str) -> Option<VolumeId> {
+    let (_, number) = detail.strip_suffix(" were built long ago")?.rsplit_once(' ')?;
+    number.parse().ok().map(VolumeId)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_refusal_names_its_horizon() {
+        let at = SlotAddress { volume: VolumeId(3), generation: protocol::Generation(0), slot: protocol::SlotIndex(1) };
+        assert_eq!([horizon_in(&refusal(at, VolumeId(12))), horizon_in("volume 12")], [Some(VolumeId(12)), None]);
+    }
 
     #[test]
     fn a_note_comes_back_and_a_damaged_one_is_none() {

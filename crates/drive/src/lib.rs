@@ -23,6 +23,7 @@ mod waste;
 
 pub use crate::drive::{Drive, DriveUsage, SLOTS_OF_DRIVE_MAX};
 pub use filling::{Filling, Shards};
+pub use horizon::horizon_in;
 pub use read_error::ReadErrorPolicy;
 pub use record::{block_checksum, block_count, verify_blocks};
 pub use recovery::{Damage, DamagedRange};
@@ -32,6 +33,9 @@ pub use slot_file::{
 };
 pub use superblock::{Identity, Inspection, NOTES, REQUEST, format, inspect, mount};
 pub use waste::SlotSpace;
+
+/// Part of the detail of [`Refusal::Corrupt`] for a slot whose file is missing. Other nodes rely on this text.
+pub const FILE_IS_GONE: &str = "its file is gone";
 
 /// The former name of [`metrics`].
 #[doc(hidden)]

@@ -28,6 +28,7 @@ use FamilyRule::*;
 /// Every family. Those of one rule are pruned in this order: a version takes its tier with it, and no bucket is seeded without its row.
 pub(crate) const RULES: &[(u8, FamilyRule)] = &[
     (LOSSES, ByPosition),
+    (SHORT, ByPosition),
     (OBJECTS, ByPosition),
     (UPLOADS, ByPosition),
     (ALIASES, ByPosition),
@@ -69,6 +70,7 @@ pub(crate) const RULES: &[(u8, FamilyRule)] = &[
     (COUNTERS, Kept),
     (AGES, Kept),
     (ACCEPTANCE, Kept),
+    (JUMPS, Kept),
     (FLOORS, Kept),
     (RECOVERY, Kept),
     (RESTORE_MARK, Kept),

@@ -65,6 +65,8 @@ pub const WEIGHTS: u8 = b'W';
 pub const UPLOAD_WEIGHTS: u8 = b'X';
 /// One row: the last group recovery, and the last writer that the partition knew then.
 pub const RECOVERY: u8 = b'R';
+/// Up to three rows: where elections and the last recovery have moved the revision.
+pub(crate) const JUMPS: u8 = b'K';
 /// The partition's range and the state of its split; and a second row with counts of the divided bucket.
 pub const RANGE: u8 = b'B';
 /// Names and owners of buckets.
@@ -99,8 +101,10 @@ pub const LINK_NOTES: u8 = b'Q';
 pub const LINK_REMOVALS: u8 = b'V';
 /// Versions and uploads that cannot be read, keyed as in their own family, whose byte follows.
 pub const LOSSES: u8 = b'O';
-/// One row: the search for them.
+/// The search for them; and a second row while no known event explains them.
 pub const LOSS_SEARCH: u8 = b'S';
+/// Readable versions and parts that lack shards, keyed as in [`LOSSES`] and then by part number.
+pub const SHORT: u8 = b'H';
 /// Pieces of inline bodies that fill a page of the database, by the revision of their version and their number.
 pub const FULL_PIECES: u8 = b'}';
 /// Shorter last pieces, keyed in the same way. No family may sort after it: redb packs leaves only at the end of a table.

@@ -3,15 +3,15 @@
 //! Always holds:
 //! - The same commands produce the same rows on every replica.
 //! - **Refusals change nothing.** The state hash is the same before and after a refused command.
-//! - **Revisions give the order.** The revision is a counter in the rows, never a clock or a log index. Every command that changes objects,
-//!   uploads or parts raises it. Every reply carries the last revision that it saw.
+//! - **Revisions give the order.** The revision is a counter in the rows, and no clock takes it back. Every command that changes objects,
+//!   uploads or parts raises it, and so does an election. Every reply carries the last revision that it saw.
 //! - **Bounded work.** A command's work is proportional to its size, to one upload's 10,000 part rows without their blobs, or to the 256
 //!   rows of an expiry step. A query's work is bounded by its page and by a limit on the rows read.
 //!
 //! A command that meets an unreadable row stops the replica. If it answered "refused" while other replicas applied the command, a gateway
 //! would delete blobs that a record references.
 
-use consensus::{Rows, RowsMut, StateMachine};
+use consensus::{Election, Rows, RowsMut, StateMachine};
 use protocol::{GroupId, wire};
 use serde::Serialize;
 
@@ -33,7 +33,7 @@ use crate::split::{SplitCommand, SplitQuery, counts, median, prune, steps};
 use crate::usage::UsageRow;
 use crate::usage::weight::WeightRow;
 use crate::{
-    Completion, Deletion, Error, Part, Replica, Terms, Upload, VersionSource, ages, amend, blob, bucket, garbage, guard, lifecycle,
+    Completion, Deletion, Error, Part, Replica, Terms, Upload, VersionSource, ages, amend, blob, bucket, garbage, guard, jumps, lifecycle,
     listing, naming, object, overdue, partition_requests, protection, ranks, rebind, recovery, restore, rewrap, stored, tags, tiers,
     upload, usage, versions,
 };
@@ -45,6 +45,10 @@ pub struct Partition;
 impl StateMachine for Partition {
     fn version(&self) -> u32 {
         VERSION_8
+    }
+
+    fn note_election(&self, rows: &mut RowsMut<'_>, election: Election) {
+        jumps::note_election(rows, election).expect("the counters and the range decode, as every command reads them");
     }
 
     fn keeps_history(&self, version: u32) -> bool {
@@ -389,7 +393,8 @@ fn apply_partition_command(rows: &mut RowsMut<'_>, encoded: &[u8]) -> Vec<u8> {
 
 fn apply_split(rows: &mut RowsMut<'_>, command: SplitCommand) -> Vec<u8> {
     fn run<T: Serialize>(rows: &mut RowsMut<'_>, step: impl FnOnce(&mut RowsMut<'_>) -> Result<T, Error>) -> Vec<u8> {
-        let result = step(rows);
+        // The step may have ended a freeze.
+        let result = step(rows).and_then(|reply| jumps::make_deferred(rows).map(|()| reply));
         applied(rows, result)
     }
     match command {

@@ -6,12 +6,15 @@
 //!   Below the command's version, this release gives the same reply.
 //! - Each request is about whatever its partition owns, and each command is safe to repeat.
 
-use protocol::BucketId;
+use protocol::{BucketId, Revision};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::command_versions::VERSION_7;
+use crate::StoredPosition;
+use crate::command_versions::{VERSION_7, VERSION_8};
 use crate::losses::{LossCommand, LossPage};
+use crate::queued::QueuedPage;
+use crate::short::{ShortCommand, ShortPage};
 
 const FORMAT_VERSION: u8 = 4;
 
@@ -23,6 +26,8 @@ pub enum PartitionCommand {
     Loss(LossCommand),
     /// A step of following an acceptance of the clocks, from the bucket behind `after` on. [`PartitionReply::LastBucket`]
     ForgetTimes { acceptance: u64, kept_ms_max: u64, after: Option<BucketId> },
+    /// [`PartitionReply::Done`]
+    Short(ShortCommand),
 }
 
 /// What can be asked.
@@ -33,6 +38,16 @@ pub enum PartitionQuery {
     Losses { from: Vec<u8>, max: u32 },
     /// [`PartitionReply::Acceptance`]
     Acceptance,
+    /// Short rows, from the cursor `from` on. [`PartitionReply::Short`]
+    Short { from: Vec<u8> },
+    /// [`PartitionReply::Unexplained`]
+    Unexplained { cause: u64 },
+    /// [`PartitionReply::Queued`]
+    Queued { from: StoredPosition },
+    /// [`PartitionReply::RecoveredAt`]
+    RecoveredAt,
+    /// [`PartitionReply::HasSkipped`]
+    HasSkipped(Revision),
 }
 
 /// The result in the [`Reply`](crate::commands::Reply) to either.
@@ -47,12 +62,23 @@ pub enum PartitionReply {
     LastBucket(Option<BucketId>),
     /// The number of the last acceptance of the clocks that the partition has followed, or 0.
     Acceptance(u64),
+    Short(ShortPage),
+    /// Whether nothing would explain a loss that is found now.
+    Unexplained(bool),
+    Queued(QueuedPage),
+    /// The revision at which the last recovery continued, if there was one from command version 8 on.
+    RecoveredAt(Option<Revision>),
+    /// Whether the jump of the last election has passed over that revision.
+    HasSkipped(bool),
 }
 
 impl PartitionCommand {
     /// The first command version that knows it.
     pub(crate) fn version(&self) -> u32 {
-        VERSION_7
+        match self {
+            PartitionCommand::Short(_) | PartitionCommand::Loss(LossCommand::Explain { .. }) => VERSION_8,
+            PartitionCommand::Loss(_) | PartitionCommand::ForgetTimes { .. } => VERSION_7,
+        }
     }
 }
 

@@ -6,11 +6,12 @@ use consensus::{Rows, RowsMut};
 
 use crate::owned::OwnedRows;
 use crate::partition_messages::{PartitionCommand, PartitionQuery, PartitionReply};
-use crate::{Error, ages, lifecycle, losses};
+use crate::{Error, ages, jumps, lifecycle, losses, queued, recovery, short};
 
 pub(crate) fn apply(rows: &mut RowsMut<'_>, command: PartitionCommand) -> Result<PartitionReply, Error> {
     match command {
         PartitionCommand::Loss(command) => losses::apply(rows, command, losses::ROWS_MAX).map(PartitionReply::Changed),
+        PartitionCommand::Short(command) => short::apply(rows, command, losses::ROWS_MAX).map(|()| PartitionReply::Done),
         PartitionCommand::ForgetTimes { acceptance, kept_ms_max, after } => {
             lifecycle::forget_times(rows, acceptance, kept_ms_max, after).map(PartitionReply::LastBucket)
         }
@@ -20,6 +21,11 @@ pub(crate) fn apply(rows: &mut RowsMut<'_>, command: PartitionCommand) -> Result
 pub(crate) fn answer(rows: &OwnedRows<'_, Rows<'_>>, query: PartitionQuery) -> Result<PartitionReply, Error> {
     match query {
         PartitionQuery::Losses { from, max } => losses::page(rows, &from, max, losses::ROWS_MAX).map(PartitionReply::Losses),
+        PartitionQuery::Short { from } => short::page(rows, &from).map(PartitionReply::Short),
+        PartitionQuery::Unexplained { cause } => losses::are_unexplained(rows, cause).map(PartitionReply::Unexplained),
+        PartitionQuery::Queued { from } => queued::page(rows, from, queued::PAGE_WORK).map(PartitionReply::Queued),
+        PartitionQuery::RecoveredAt => recovery::recovered_at(rows).map(PartitionReply::RecoveredAt),
+        PartitionQuery::HasSkipped(revision) => jumps::has_skipped(rows, revision).map(PartitionReply::HasSkipped),
         PartitionQuery::Acceptance => Ok(PartitionReply::Acceptance(ages::acceptance(rows)?.0)),
     }
 }

@@ -58,7 +58,7 @@ impl Sessions {
         let counter = state.last;
         state.unfinished.insert(counter);
         let id = CommandId { writer: self.writer, counter };
-        runtime::probe::never_twice("command", &[group.0, id.writer.0, counter - self.base]);
+        runtime::probe::never_twice("command", &[group.0, id.writer.0, counter]);
         let session = consensus::client::Session { id, lowest_unfinished: lowest.unwrap_or(counter) };
         drop(state);
         assert!(session.lowest_unfinished <= counter, "numbers only rise, so a command never declares itself finished");

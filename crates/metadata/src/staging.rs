@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use consensus::restore::restarted_counter;
-use consensus::{Rows, RowsMut, StateMachine};
+use consensus::{Election, Rows, RowsMut, StateMachine};
 use protocol::{BucketId, GroupId, ROOT, wire};
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +13,7 @@ use crate::ownership::{Ownership, SplitPhase, SplitState};
 use crate::range::Range;
 use crate::recovery::REVISIONS_PER_MS;
 use crate::restoring::{self, RestoreMark};
-use crate::rows::{Read, decode, write};
+use crate::rows::{Read, decode};
 use crate::split::SplitCommand;
 use crate::{Error, Partition, admission, keys, split};
 
@@ -113,6 +113,10 @@ impl StateMachine for MaybeSplitPartition {
         Partition.version()
     }
 
+    fn note_election(&self, rows: &mut RowsMut<'_>, election: Election) {
+        Partition.note_election(rows, election);
+    }
+
     fn keeps_history(&self, version: u32) -> bool {
         Partition.keeps_history(version)
     }
@@ -142,10 +146,8 @@ pub fn restart_revisions(rows: &mut RowsMut<'_>, recovery_number: u64) -> Result
     let restarted = restarted_counter(rows.counters()?.revision.0, recovery_number, REVISIONS_PER_MS);
     Partition.after_recovery(rows);
     crate::recovery::note(rows, recovery_number)?;
-    let mut counters = rows.counters()?;
-    counters.revision.0 = restarted.unwrap_or(counters.revision.0);
-    write(rows, &keys::counters(), &counters);
-    Ok(())
+    let revision = restarted.map_or(rows.counters()?.revision, protocol::Revision);
+    crate::recovery::continue_at(rows, revision)
 }
 
 #[cfg(test)]

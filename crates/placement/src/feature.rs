@@ -129,3 +129,13 @@ pub const UPLOAD_CONDITIONS: u32 = LEVEL_9;
 
 /// Rows that record evidence of lost writes, and stop deletions until an operator confirms them.
 pub const DOUBTS: u32 = LEVEL_10;
+/// Ids that jump at every election, and past the removal horizon of a drive.
+pub const ID_JUMPS: u32 = LEVEL_10;
+/// The time that ends locks rises only in steps, and a jump of running clocks stops it.
+pub const CLOCK_JUMPS: u32 = LEVEL_10;
+/// Partitions store which readable objects lack shards, and whether their losses have a known cause.
+pub const SHORT_ROWS: u32 = LEVEL_10;
+/// A slot moves with the remains of its lost blobs. An older release would move it back.
+pub const MOVING_REMAINS: u32 = LEVEL_10;
+/// Notes on every drive and in every state folder of how far the metadata groups have come.
+pub const REACHED_NOTES: u32 = LEVEL_10;

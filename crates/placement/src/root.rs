@@ -9,6 +9,7 @@ pub mod drives;
 pub mod groups;
 pub mod identities;
 mod invitations;
+mod jumps;
 pub mod map;
 mod map_changes;
 mod map_edits;
@@ -18,6 +19,7 @@ pub mod partitions;
 pub mod pause;
 mod recoveries;
 pub mod restoring;
+mod rights;
 mod tables;
 pub mod time;
 pub mod volumes;
@@ -31,7 +33,7 @@ use crate::root_messages::{RootCommand, RootQuery, RootReply};
 use crate::{Bootstrap, BucketAccess, Error};
 use buckets::{access_row, settings};
 use bytes::Bytes;
-use consensus::{Rows, RowsMut, StateMachine};
+use consensus::{Election, Rows, RowsMut, StateMachine};
 use protocol::wire;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -88,6 +90,10 @@ impl StateMachine for Root {
         VERSION_12
     }
 
+    fn note_election(&self, rows: &mut RowsMut<'_>, election: Election) {
+        jumps::note_election(rows, election);
+    }
+
     fn keeps_history(&self, version: u32) -> bool {
         version >= VERSION_11
     }
@@ -99,7 +105,14 @@ impl StateMachine for Root {
             return conclude(rows, counters, verdict);
         }
         let verdict = match wire::decode::<Command>(command) {
-            Ok(command) if command.since() <= rows.version() => apply_command(rows, &mut counters, command),
+            Ok(command) if command.since() <= rows.version() => {
+                let changes_rights = rights::are_changed_by(&command);
+                let verdict = apply_command(rows, &mut counters, command);
+                if changes_rights && matches!(verdict, Ok(Verdict::Changed(_))) {
+                    rights::note_change(rows, counters.revision + 1);
+                }
+                verdict
+            }
             // The text is fixed, because replies are replicated state and builds may word decoding errors differently. Until all replicas
             // know a command, all refuse it.
             _ => Err(Error::Malformed("the root group cannot read this command".to_owned())),
@@ -188,6 +201,7 @@ fn conclude<R: Serialize>(rows: &mut RowsMut<'_>, mut counters: Counters, verdic
 fn answer_root_query(rows: &Rows<'_>, query: RootQuery) -> Result<RootReply, Error> {
     match query {
         RootQuery::BucketsOf { account, after } => Ok(RootReply::Buckets(buckets::index::query_owned(rows, account, &after))),
+        RootQuery::RightsRevision => Ok(RootReply::RightsRevision(rights::query(rows))),
         RootQuery::Clock { clocks_ms } => Ok(RootReply::Clock(clock::query(rows, clocks_ms))),
     }
 }
@@ -196,7 +210,9 @@ fn apply_root_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: 
     match command {
         RootCommand::EnterNinthLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_9).done()),
         RootCommand::EnterTenthLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_10).done()),
+        RootCommand::NoteClockJump { from_ms } => Ok(time::note_jump(rows, from_ms)),
         RootCommand::AcceptClock { cluster_ms, clocks_ms } => clock::accept(rows, counters, cluster_ms, clocks_ms),
+        RootCommand::SkipVolumes { horizon } => Ok(jumps::skip_volumes(counters, horizon)),
         RootCommand::ClaimInvitation { hash, claimed } => invitations::claim(rows, &hash, &claimed).map(Verdict::done),
     }
 }

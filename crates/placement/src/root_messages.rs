@@ -40,6 +40,8 @@ pub enum RootQuery {
     Clock { clocks_ms: Option<u64> },
     /// Up to 1000 buckets of `account` whose names follow `after`. [`RootReply::Buckets`]
     BucketsOf { account: access::AccountId, after: String },
+    /// The revision of the last change of rights. [`RootReply::RightsRevision`]
+    RightsRevision,
 }
 
 /// The result of a [`RootCommand`] or a [`RootQuery`].
@@ -49,6 +51,7 @@ pub enum RootReply {
     Done,
     Clock(ClockStatus),
     Buckets(Vec<crate::Bucket>),
+    RightsRevision(u64),
 }
 
 /// The root group's revision, and the result. A refusal has the same bytes as in an [`Answer`](crate::commands::Answer).

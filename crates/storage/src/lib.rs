@@ -57,6 +57,21 @@ pub enum Error {
     NotReady { detail: String },
 }
 
+impl Error {
+    /// If a drive has refused to create a slot because it takes the volume for an old one: the highest id that it refuses.
+    pub fn removal_horizon(&self) -> Option<protocol::VolumeId> {
+        let Error::Invalid { detail } = self else { return None };
+        drive::horizon_in(detail)
+    }
+}
+
+impl Error {
+    /// For a request about a whole slot: whether its drive answers and has no file of it, as opposed to a damaged one.
+    pub fn is_missing_file(&self) -> bool {
+        *self == Error::NotFound || matches!(self, Error::Corrupt { detail } if detail.contains(drive::FILE_IS_GONE))
+    }
+}
+
 impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Error {
         match refusal {

@@ -14,7 +14,7 @@ use super::versions::{given_up_by, made_by};
 use super::works::StandingWork;
 use crate::violation::Violation;
 use bytes::Bytes;
-use consensus::inspect::{LoggedEntry, Session, decode_change, decode_command};
+use consensus::inspect::{LoggedEntry, Session, decode_change, decode_command, decode_election};
 use consensus::rows::MemoryRows;
 use consensus::{Change, GroupSpec, Members, StateMachine};
 use metadata::commands::Command;
@@ -92,6 +92,8 @@ pub struct Witness {
     /// The children of its freezes since they were last taken.
     born: Vec<(GroupSpec, Witness)>,
     applied: u64,
+    /// The term of the last entry that was applied.
+    term: u64,
     writers: BTreeMap<u64, Writer>,
     written: BTreeMap<String, Vec<WitnessedWrite>>,
     accepted: VecDeque<AcceptedCommand>,
@@ -136,6 +138,7 @@ impl Witness {
             is_inherited: false,
             born: Vec::new(),
             applied: 0,
+            term: 0,
             writers: BTreeMap::new(),
             written: BTreeMap::new(),
             accepted: VecDeque::new(),
@@ -252,12 +255,19 @@ impl Witness {
         if let Some(entries) = &mut self.entries {
             entries.push(KeptEntry { group: self.group, index, entry: entry.clone(), known_ms });
         }
+        let begins_term = std::mem::replace(&mut self.term, entry.term) != entry.term;
         if entry.change {
             // The state machine ignores membership, but tracks the command version.
             if let Some(Change::Raise(version)) = decode_change(&entry.data) {
                 self.rows.set_version(version);
             }
             return;
+        }
+        if let Some(election) = decode_election(&entry.data).filter(|_| begins_term) {
+            self.machine.note_election(&mut self.rows.rows_mut(), election);
+            if self.group == protocol::ROOT {
+                self.root_log.model.elected(election, self.rows.rows_mut().version());
+            }
         }
         let Some((session, command)) = decode_command(&entry.data) else { return };
         if session.is_some_and(|session| !self.admit(session)) {

@@ -6,6 +6,7 @@
 //! Always holds: a replica neither follows nor votes for a peer with a history that lacks its last committed entry.
 
 use super::Replica;
+use crate::election::Election;
 use crate::history::{Comparison, History, LogPosition, Signature, UNSIGNED};
 use crate::members::MEMBERS_MAX;
 use crate::wire::Note;
@@ -81,7 +82,7 @@ impl Replica {
         if !self.leads() || self.screening.signed_term == term || !self.keeps_history() {
             return;
         }
-        let data = Bytes::from(Signature::encode(runtime::entropy::u64()));
+        let data = Bytes::from(Signature::encode(Election::new(runtime::time::wall_ms(), runtime::entropy::u64())));
         let is_first = |entry: &&mut Entry| entry.term == term && entry.data.is_empty();
         let raft = &mut self.raw.raft;
         if let Some(first) = raft.raft_log.unstable.entries.iter_mut().find(is_first) {

@@ -382,6 +382,10 @@ impl Volumes {
                     // A missing slot has lost its shards, so it is never recreated here.
                     false => storage.reopen(place, at, volume.epoch, deadline).await,
                 };
+                if let Some(horizon) = result.as_ref().err().and_then(storage::Error::removal_horizon) {
+                    // A root group that was set back may be far below it. If this fails, the next volume's refusal repeats it.
+                    let _ = self.cluster.placement.skip_volumes(horizon, deadline).await;
+                }
                 if result != Err(storage::Error::Busy) {
                     return result;
                 }

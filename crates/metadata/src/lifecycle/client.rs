@@ -5,18 +5,20 @@
 
 use bytes::Bytes;
 use protocol::encryption::MasterKey;
-use protocol::{BlobId, BucketId, ClassName, GroupId, ROOT, Revision, VersionId, WriterId, wire};
+use protocol::{BlobId, BucketId, ClassName, GroupId, ROOT, Revision, Version, VersionId, WriterId, wire};
 use runtime::time::Instant;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use crate::command_versions::VERSION_8;
 use crate::commands::{Command, Query, Reply, encode_named};
 use crate::coverage::Tally;
 use crate::error::UNKNOWN_COMMAND;
 use crate::extra::Naming;
 use crate::partition_messages::{self, PartitionCommand, PartitionQuery, PartitionReply};
 use crate::range::Range;
+use crate::recovery::{self, REVISIONS_PER_MS};
 use crate::replies::{answer_of, reply_of};
 use crate::router::{Delivery, Router, Served};
 use crate::routes::{Routes, Target};
@@ -191,6 +193,37 @@ impl Walks {
         Ok(own().or(inherited))
     }
 
+    /// Whether `version`, which `partition` has just shown, was written before its [last recovery](Self::last_recovery).
+    #[runtime::boxed]
+    pub async fn predates_recovery(&self, partition: GroupId, version: &Version, deadline: Instant) -> Result<bool, Error> {
+        let Some(number) = self.last_recovery(partition, deadline).await? else { return Ok(false) };
+        if self.revisions_jump(partition)
+            && let PartitionReply::RecoveredAt(Some(at)) = self.partition_query(partition, PartitionQuery::RecoveredAt, deadline).await?
+        {
+            return Ok(version.revision() <= at);
+        }
+        Ok(recovery::predates_recovery(version, number))
+    }
+
+    fn revisions_jump(&self, partition: GroupId) -> bool {
+        self.groups().known(partition).is_ok_and(|members| members.machine >= VERSION_8)
+    }
+
+    /// Whether `partition`, which is at `revision`, has lost the writes up to the one that it has shown `before`.
+    #[runtime::boxed]
+    async fn has_lost(&self, partition: GroupId, before: Revision, revision: Revision, deadline: Instant) -> Result<bool, Error> {
+        // A node without a replica may not know the command version. A jump by any real clock passes `SKIPPED`.
+        let may_have_jumped = revision.0 > crate::rows::SKIPPED || self.revisions_jump(partition);
+        // An election takes a partition that went back past what it has lost. No jump is smaller than this.
+        if revision.0.saturating_sub(before.0) < REVISIONS_PER_MS || !may_have_jumped {
+            return Ok(revision < before);
+        }
+        match self.partition_query(partition, PartitionQuery::HasSkipped(before), deadline).await {
+            Err(Error::Malformed(_)) => Ok(false),
+            reply => Ok(reply? == PartitionReply::HasSkipped(true)),
+        }
+    }
+
     /// The last writer that had blobs in `partition` at its recovery `number`. `None` if an older release has recovered it.
     #[runtime::boxed]
     pub async fn last_writer_before(&self, partition: GroupId, number: u64, deadline: Instant) -> Result<Option<WriterId>, Error> {
@@ -351,8 +384,9 @@ impl Walks {
         let reply = self.call(partition, Delivery::Query, &Bytes::from(wire::encode(query)), deadline).await?;
         let Reply { result, revision } = reply_of::<T>(&reply, wire::decode)?;
         let answer = result?;
+        let has_lost = self.has_lost(partition, before.unwrap_or(revision), revision, deadline).await?;
         let mut seen = self.seen();
-        if Some(revision) < before && seen.gone_back.insert(partition) {
+        if has_lost && seen.gone_back.insert(partition) {
             tracing::error!(%partition, ?revision, ?before, "partition lost committed writes; orphan cleanup is disabled");
         }
         let newest = seen.revisions.entry(partition).or_insert(revision);

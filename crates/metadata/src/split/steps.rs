@@ -14,7 +14,7 @@ use crate::error::{malformed, stale};
 use crate::ownership::{Child, FreezeStamp, Ownership, PruneStage, Pruning, SplitOutcome, SplitPhase, SplitState};
 use crate::range::Range;
 use crate::rows::Read;
-use crate::{Error, events, hold, keys, recovery, replication};
+use crate::{Error, events, hold, jumps, keys, recovery, replication};
 
 pub(crate) fn state(rows: &impl Read) -> Result<(SplitState, u64), Error> {
     Ok((SplitState::of(rows)?, recovery::mark(rows)?.map_or(0, |(number, _)| number)))
@@ -52,6 +52,7 @@ pub fn convert(rows: &mut RowsMut<'_>, child: GroupId, hash: u64) -> Result<u32,
     let mut state =
         SplitState { complete: parent.complete, phase: SplitPhase::Inactive { copy, is_barred: false }, ..SplitState::default() };
     counts::note_foreign(rows, Side::Lower)?;
+    jumps::forget_deferred(rows, copy.command_version);
     forget_totals(rows)?;
     own(rows, &mut state, ownership)?;
     state.store(rows);

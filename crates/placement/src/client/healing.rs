@@ -2,7 +2,7 @@
 
 use super::Client;
 use crate::commands::{Query, Reply, unexpected};
-use crate::messages::leader::{DriveRoom, FillFailure, LastCopy, LeaderReply, LeaderRequest};
+use crate::messages::leader::{DEFERRING, DriveRoom, FillFailure, LastCopy, LeaderReply, LeaderRequest};
 use crate::messages::tally::{TallyRequest, VolumeTally};
 use crate::root::volumes::{FIRST, PAGE_MAX};
 use crate::rows::{NewDrive, Work};
@@ -26,7 +26,7 @@ impl Client {
         reading: Duration,
         deadline: Instant,
     ) -> Result<Vec<Work>, Error> {
-        let reading_ms = u64::try_from(reading.as_millis()).unwrap_or(u64::MAX);
+        let reading_ms = if self.defers_deletions() { DEFERRING } else { u64::try_from(reading.as_millis()).unwrap_or(DEFERRING - 1) };
         match self.inner.leader.ask(&LeaderRequest::Works { node, damaged: damaged.to_vec(), reading_ms }, deadline).await? {
             LeaderReply::Works(works) => Ok(works),
             other => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
@@ -69,7 +69,9 @@ impl Client {
         }
     }
 
-    /// An upper bound on the age of the oldest object read in progress at any gateway; `None` while unknown.
+    /// An upper bound on the age of the oldest object read in progress at any gateway, or of the [copy](crate::CopyHold);
+    /// `None` while unknown, or while a node
+    /// [defers deletions](Self::defer_deletions).
     #[runtime::boxed]
     pub async fn reading(&self, deadline: Instant) -> Result<Option<Duration>, Error> {
         match self.inner.leader.ask(&LeaderRequest::Reading, deadline).await? {
@@ -102,6 +104,16 @@ impl Client {
             addresses.any(|at| !has(at))
         });
         Ok(VolumeId(lacking.map(|volume| volume.id.0).min().map_or(unsealed.created, |first| first - 1)))
+    }
+
+    /// Give no new volume an id up to `horizon`, the removal horizon of a drive. Safe to repeat. Does nothing below level 10, where ids
+    /// are consecutive, and soon pass it.
+    #[runtime::boxed]
+    pub async fn skip_volumes(&self, horizon: VolumeId, deadline: Instant) -> Result<(), Error> {
+        if self.level() < crate::feature::ID_JUMPS {
+            return Ok(());
+        }
+        self.root_command(crate::root_messages::RootCommand::SkipVolumes { horizon }, deadline).await.map(drop)
     }
 
     /// Volumes with ids after `after`, in their order; none: there are no more.

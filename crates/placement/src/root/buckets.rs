@@ -27,7 +27,7 @@ pub const PARTITIONS_PER_WIDE_BUCKET: usize = 16;
 /// From level 9 on, the new buckets of a cluster with so many nodes are wide.
 pub const WIDE_FROM_NODES: usize = 12;
 /// Set in the id of a wide bucket. So its partitions follow from the id alone, which is all that a shard or a restore may know.
-/// Recoveries advance ids to about 2^42, and JSON numbers are exact up to 2^53.
+/// Elections and recoveries advance ids to about 2^42, and JSON numbers are exact up to 2^53.
 const WIDE: u64 = 1 << 52;
 /// Most buckets in one page of a listing.
 pub const LIST_BUCKETS_MAX: usize = 1000;

@@ -15,7 +15,7 @@ use crate::root::identities;
 use crate::root::{buckets, counters, map_rows, volumes};
 use crate::root_messages::RootCommand;
 use crate::rows::{Group, Identity};
-use consensus::{Members, Rows, RowsMut, StateMachine};
+use consensus::{Election, Members, Rows, RowsMut, StateMachine};
 use protocol::{DriveId, ROOT, Volume, VolumeId, wire};
 use runtime::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use serde::{Deserialize, Serialize};
@@ -284,6 +284,10 @@ impl StateMachine for WatchedMachine {
         self.machine.version()
     }
 
+    fn note_election(&self, rows: &mut RowsMut<'_>, election: Election) {
+        self.machine.note_election(rows, election);
+    }
+
     fn keeps_history(&self, version: u32) -> bool {
         self.machine.keeps_history(version)
     }
@@ -329,7 +333,10 @@ fn changed(rows: &RowsMut<'_>, command: &[u8]) -> Option<Change> {
     let volume = |id: VolumeId| volumes::find_mut(rows, id).map(Change::Volume);
     if let Some(command) = RootCommand::decode(command) {
         return match command {
-            RootCommand::AcceptClock { .. } | RootCommand::ClaimInvitation { .. } => None,
+            RootCommand::AcceptClock { .. }
+            | RootCommand::NoteClockJump { .. }
+            | RootCommand::ClaimInvitation { .. }
+            | RootCommand::SkipVolumes { .. } => None,
             RootCommand::EnterNinthLevel | RootCommand::EnterTenthLevel => Some(Change::Standing),
         };
     }

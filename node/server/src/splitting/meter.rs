@@ -5,7 +5,7 @@
 //! Always holds: no reply depends on a meter. A history has only windows in which the partition's range has stayed the same.
 
 use super::load::{LoadHistory, LoadWindow, MeasuredLoad};
-use consensus::{Rows, RowsMut, StateMachine};
+use consensus::{Election, Rows, RowsMut, StateMachine};
 use metadata::split::{position_of_command, position_of_query};
 use placement::PartitionTable;
 use placement::partitions::LoadLimits;
@@ -105,6 +105,10 @@ impl StateMachine for MeteredMachine {
 
     fn is_routine(&self, command: &[u8]) -> bool {
         self.machine.is_routine(command)
+    }
+
+    fn note_election(&self, rows: &mut RowsMut<'_>, election: Election) {
+        self.machine.note_election(rows, election);
     }
 
     fn keeps_history(&self, version: u32) -> bool {

@@ -4,7 +4,7 @@
 use super::{BUCKET, PATIENCE, Store, on_own_machine};
 use crate::{Verdict, demand, done, same};
 use consensus::ReplicaPlace;
-use placement::{Directory, DivergedReplica, Edit};
+use placement::{Directory, DivergedReplica, Doubt, Edit};
 use protocol::{GroupId, ReplicaId, Scheme};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -43,8 +43,8 @@ async fn go_through(store: &Store, absence: Duration) -> Verdict {
     while now() < deadline {
         if let Some((replicas, orphans)) = sim::snapshots::restore_together(&store.cluster, absence, store.random.clone()).await? {
             // The review does not count the shards in slots that have moved away.
-            let is_kept = replicas > 0 && (orphans != Some(0) || !absence.is_zero());
-            demand(is_kept, || format!("{replicas} replicas and {orphans:?} orphans were left to confirm"))?;
+            let is_kept = replicas > 0 && (orphans > 0 || !absence.is_zero());
+            demand(is_kept, || format!("{replicas} replicas and {orphans} orphans were left to confirm"))?;
             return audits_wait(store).await;
         }
         sleep(Duration::from_secs(2)).await;
@@ -76,5 +76,25 @@ async fn audits_wait(store: &Store) -> Verdict {
         sleep(AUDITS / 4).await;
         store.seal_all().await?;
     }
-    Ok(())
+    a_confirmation_covers_no_later_doubt(store).await
+}
+
+async fn a_confirmation_covers_no_later_doubt(store: &Store) -> Verdict {
+    let operator = store.cluster.following_operator();
+    let soon = || now() + PATIENCE;
+    let inventory = done("the inventory", operator.inventory(soon()).await)?;
+    let earlier = done("the review", inventory.review_losses().await)?;
+    let doubt = Doubt::went_back(protocol::ROOT, protocol::NodeId(u64::MAX), 0, 1).with_lost_rights();
+    done("raising a doubt", operator.placement().raise_doubt(doubt, soon()).await)?;
+    demand(operator.confirm_losses(&earlier, soon()).await.is_err(), || "an outdated review is confirmed".to_owned())?;
+    let review = done("the review", inventory.review_losses().await)?;
+    done("the confirmation", operator.confirm_losses(&review, soon()).await)?;
+    // The permissions have their own confirmation, and a witness that repeats itself undoes neither.
+    for are_suspended in [true, false] {
+        done("raising it again", operator.placement().raise_doubt(doubt, soon()).await)?;
+        let directory = done("the directory", operator.placement().directory_now(soon()).await)?;
+        same("confirmed, and suspended", (doubt.is_confirmed_in(&directory), directory.trusted().is_err()), (true, are_suspended))?;
+        done("confirming the permissions", operator.placement().confirm_permissions(soon()).await)?;
+    }
+    done("retiring the doubt", operator.placement().retire_doubt(doubt, soon()).await)
 }

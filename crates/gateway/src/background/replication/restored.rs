@@ -15,7 +15,7 @@ use crate::buckets::reference;
 use crate::encryption::keys::ObjectName;
 use crate::replication::DigestReader;
 use http::HeaderMap;
-use metadata::replication::{Assignment, LinkStatus, VersionState, predates_recovery};
+use metadata::replication::{Assignment, LinkStatus, VersionState};
 use metadata::{ListedVersion, Lock, VersionQuery};
 use protocol::{Record, Version, VersionId};
 use runtime::time::now;
@@ -51,8 +51,7 @@ pub(super) async fn check(
     lock: Lock,
 ) -> Result<(), SendFault> {
     let walks = &sender.resources.walks;
-    let recovery = if destination.is_plain() { walks.last_recovery(sender.partition, now() + REPLY_TIMEOUT).await? } else { None };
-    if !recovery.is_some_and(|number| predates_recovery(&assignment.version, number)) {
+    if !destination.is_plain() || !walks.predates_recovery(sender.partition, &assignment.version, now() + REPLY_TIMEOUT).await? {
         return Ok(());
     }
     let links = walks.links(sender.partition, Some(sender.bucket.id), now() + REPLY_TIMEOUT).await?;

@@ -339,7 +339,7 @@ impl BlobWrite<'_> {
         // A new id for each attempt: a loser's shards are deleted only if no record references their blob id.
         let nth = path.counter.fetch_add(1, Ordering::Relaxed) + 1;
         let blob = BlobId { writer: path.cluster.writer, counter: path.cluster.metadata.counter_base() + nth };
-        runtime::probe::never_twice("blob", &[blob.writer.0, nth]);
+        runtime::probe::never_twice("blob", &[blob.writer.0, blob.counter]);
         let header = ShardHeader {
             home: self.home,
             scheme: volume.scheme,

@@ -31,14 +31,13 @@ impl CopyTrial {
         let request = RestoreRequest { backup: Some(&copy), apply: true, ..RestoreRequest::default() };
         let operator = self.store.cluster.following_operator();
         repeated("the restore", || operator.restore(request.clone(), |line| tracing::info!(line, "restore"))).await?;
-        // Where both branches have used a volume's id, repair must first fetch shards from the stray slots.
-        let deadline = soon();
-        while let Err(why) = self.read_all().await {
-            demand(now() < deadline, || why)?;
-            sleep(PAUSE).await;
-        }
+        self.read_all().await?;
         let operator = self.store.cluster.following_operator();
+        // The copy of another drive may be a little newer than the restored one. It then stays ahead until it is given up.
+        sleep(6 * PAUSE).await;
+        let rows = done("listing the copies", operator.diverged_replicas(soon()).await)?;
         repeated("the confirmation of the restore", || confirm(&operator)).await?;
+        done("giving up the other copies", operator.confirm_diverged_replicas(&rows, soon()).await)?;
         self.ends_well().await?;
 
         let before = self.objects.clone();
@@ -58,7 +57,7 @@ impl CopyTrial {
         let snapshot = |drive: SimDrive| (drive.copy("a snapshot"), drive);
         let drives = Vec::from_iter(self.drives().into_iter().map(snapshot));
         let states = Vec::from_iter((0..machines.len()).filter_map(|index| self.store.cluster.state_folder(index)).map(snapshot));
-        // After a restart, both branches use the same terms and volume ids.
+        // After a restart, both branches use the same terms.
         if self.store.random.random() {
             machines.iter().for_each(Machine::restart);
             sleep(2 * PAUSE).await;
@@ -66,14 +65,20 @@ impl CopyTrial {
         for _ in 0..LATER {
             self.add_object().await?;
         }
+        // The notes `reached` get ahead of the snapshot.
+        sleep(6 * PAUSE).await;
         let witness = self.drive_of(&self.renew().await?);
         machines.iter().for_each(Machine::kill);
         sleep(PAUSE).await;
         let kept = files_on(&witness);
+        if let [machine] = &machines[..] {
+            self.wait_for_the_copy(machine, &drives).await?;
+        }
         let is_witness = |drive: &SimDrive| drive.label() == witness.label();
         states.iter().for_each(|(old, state)| state.bring_back(old));
         for (old, drive) in &drives {
             set_back(drive, old, "raft").await?;
+            forget_progress(drive).await?;
             if is_late && !is_witness(drive) && !files_on(drive).is_empty() {
                 set_back(drive, old, COPY_FOLDER).await?;
             }
@@ -86,8 +91,8 @@ impl CopyTrial {
             sleep(4 * PAUSE).await;
             let _ = timeout(4 * PAUSE, self.store.cluster.following_operator().copy_metadata(|_| ())).await;
         }
-        // Shorter than the audit's delay: a copy protects no orphan blob before it is compared.
-        sleep((8 * PAUSE).saturating_sub(since(restarted))).await;
+        // Longer than the audit's delay, so that the later blobs are due for deletion when the copy's machine returns.
+        sleep((16 * PAUSE).saturating_sub(since(restarted))).await;
         late.into_iter().for_each(Machine::restart);
         repeated("the alarm", || self.raises_alarm()).await?;
         self.keep_through_all(&witness, kept).await?;
@@ -96,6 +101,22 @@ impl CopyTrial {
             same("the date of the copy that a restore takes", chosen_ms, chosen_since_ms(std::slice::from_ref(&witness)).await?)?;
         }
         Ok(witness)
+    }
+
+    /// With its notes, a machine that has all voters does not even serve the old metadata. It is left stopped.
+    async fn wait_for_the_copy(&self, machine: &Machine, drives: &[(SimDrive, SimDrive)]) -> Verdict {
+        for (old, drive) in drives {
+            set_back(drive, old, "raft").await?;
+        }
+        machine.restart();
+        repeated("the wait for the copy", || async {
+            let status = self.store.cluster.following_operator().overview(now() + PAUSE).await.to_string();
+            demand(status.contains("a metadata copy has later writes"), || status.clone())
+        })
+        .await?;
+        machine.kill();
+        sleep(PAUSE).await;
+        Ok(())
     }
 
     /// The copy and its objects outlast new writes, a power cut, a renewal, audits and full drives.
@@ -163,6 +184,13 @@ async fn chosen_since_ms(drives: &[SimDrive]) -> Result<u64, String> {
 
 fn names_the_copy(report: &ExportReport) -> bool {
     report.doubts.iter().any(|doubt| doubt.contains("--copy"))
+}
+
+/// Removes the note `reached`, so that only the copies show the loss.
+async fn forget_progress(drive: &SimDrive) -> Verdict {
+    let disk = drive.mount();
+    let own = disk.clone();
+    done("removing a note", disk::run(&disk, move || runtime::note::Note::mark("reached").remove_blocking(&own)).await)
 }
 
 /// Gives `folder` the files that it has on `old`.
