@@ -410,7 +410,7 @@ impl Drive {
     /// Mark a slot whose file should be here but is missing. It counts as damaged until it is rebuilt.
     pub fn miss_slot(&self, at: SlotAddress) {
         let mut slots = self.slots.write().expect("nothing panics under this lock");
-        slots.entry(at).or_insert_with(|| SlotState::Damaged("its file is gone".to_owned()));
+        slots.entry(at).or_insert_with(|| SlotState::Damaged(crate::FILE_IS_GONE.to_owned()));
     }
 
     /// At most `max` slots that are known to have lost data and need a rebuild. The next call continues after the last one returned, so

@@ -9,12 +9,13 @@
 use crate::Refusal;
 use crate::drive::{Drive, FILLING_SUFFIX};
 use crate::partial::{self, FileClaim};
+use crate::record::{self, Shard};
 use crate::slot::Slot;
 use crate::slot_file::{EarlierShards, SlotFile, Sweep};
 use crate::slot_header::RECORDS_START;
 use bytes::Bytes;
-use protocol::layout::{ShardHeader, SlotAddress};
-use protocol::limits::left_by_rebuilding;
+use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
+use protocol::limits::{SHARD_BLOCK_BYTES, left_by_rebuilding};
 use protocol::{BlobId, Epoch, Scheme};
 use runtime::disk;
 use runtime::time::timeout;
@@ -217,6 +218,30 @@ impl Filling {
         }
         let lost = lost.clone();
         self.run(move |file| file.note_beyond_repair(&lost)).await
+    }
+
+    /// As [`keep_remains`](Self::keep_remains), for one blob of a slot that comes from another drive. `blocks` has each block of its shard
+    /// that could be read there. The others stay refused. [`Refusal::Invalid`] if they do not fit `header`.
+    pub async fn add_moved_remains(&mut self, blob: BlobId, header: ShardHeader, blocks: Vec<Option<Bytes>>) -> Result<(), Refusal> {
+        let address = ShardAddress { at: self.claim.at, blob };
+        let mut bytes = vec![0; record::shard_bytes(&header)];
+        let mut block_checksums = Vec::new();
+        for (target, index) in bytes.chunks_mut(SHARD_BLOCK_BYTES).zip(0_u32..) {
+            block_checksums.push(match blocks.get(index as usize) {
+                Some(Some(block)) if block.len() == target.len() => {
+                    target.copy_from_slice(block);
+                    record::block_checksum(&address, index, target)
+                }
+                // Zeros under a checksum that cannot match them.
+                Some(None) => !record::block_checksum(&address, index, target),
+                _ => return Err(Refusal::Invalid { detail: format!("block {index} of {blob:?} does not fit its header") }),
+            });
+        }
+        self.run(move |file| {
+            file.add_remains(Shard { address, epoch: file.fence_state().0, header, block_checksums }, bytes.into())?;
+            file.note_beyond_repair(&BTreeSet::from([blob]))
+        })
+        .await
     }
 
     /// For a fill that has only copied the slot's present file, and cannot rebuild `lost`. True if a new file would gain nothing.

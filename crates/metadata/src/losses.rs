@@ -5,12 +5,15 @@
 //! - **A loss changes nothing else.** It makes no revision, and no command deletes or serves anything because of it.
 //! - **Only a whole search settles a debt.** That search began after the cause, the recovery or the request, and could check every
 //!   page. It ends early only when the rows overflow, and another one is owed once half of them are gone.
+//! - **An explanation lasts as long as its losses.** A lost drive, a recovery, rot or a raised doubt *explains* all losses of the partition,
+//!   until none is left and no search is owed. So does an upgrade, for the losses that came before it.
 
 use consensus::RowsMut;
 use protocol::{BlobRef, BucketId, DriveId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
+use crate::command_versions::VERSION_8;
 use crate::error::malformed;
 use crate::loss_row::{self, LossRow, SearchRow};
 use crate::owned::OwnedRows;
@@ -25,6 +28,8 @@ const PAGE_MAX: u32 = 256;
 const DRIVES_MAX: usize = 32;
 /// More than the key of any row.
 const CURSOR_BYTES_MAX: usize = 4096;
+/// The row that exists while nothing explains the losses.
+const UNEXPLAINED: [u8; 2] = [keys::LOSS_SEARCH, 1];
 
 /// The comments say when the reply is `true`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -41,6 +46,8 @@ pub enum LossCommand {
     /// The losses from the cursor up to `next`, or to the end, are recorded; with `is_partial`, as far as they could be checked. True
     /// unless `step` is outdated.
     AdvanceSearch { step: u64, next: Option<StoredPosition>, is_partial: bool },
+    /// The recorded losses are explained; with `requests_search`, also those that a new search finds. Always true. Needs level 10.
+    Explain { requests_search: bool },
 }
 
 /// A version or an upload that cannot be read.
@@ -94,7 +101,19 @@ pub fn cursor_at(at: &StoredPosition) -> Vec<u8> {
 
 pub(crate) fn apply(rows: &mut RowsMut<'_>, command: LossCommand, rows_max: u64) -> Result<bool, Error> {
     let search = SearchRow::of(rows)?;
+    if rows.version() >= VERSION_8 {
+        let has_new_cause = match &command {
+            LossCommand::BeginSearch { step, cause } => *step == search.step && !has_searched_for(rows, &search, *cause)?,
+            command => matches!(command, LossCommand::Explain { .. }),
+        };
+        if has_new_cause {
+            rows.remove(&UNEXPLAINED);
+        } else if is_at_rest(&OwnedRows::of(rows)?, &search) {
+            write(rows, &UNEXPLAINED, &());
+        }
+    }
     let changed = match command {
+        LossCommand::Explain { requests_search } => SearchRow { is_requested: search.is_requested || requests_search, ..search },
         LossCommand::Record { at, blob, drives } => return record(rows, &at, blob, drives, rows_max),
         LossCommand::Clear { at, proof } => return clear(rows, &at, proof),
         LossCommand::RequestSearch => SearchRow { is_requested: true, ..search },
@@ -114,6 +133,23 @@ pub(crate) fn apply(rows: &mut RowsMut<'_>, command: LossCommand, rows_max: u64)
     Ok(true)
 }
 
+/// Whether nothing would explain a loss that is found now. `cause` is as in [`LossPage::owes_search`].
+pub(crate) fn are_unexplained(rows: &impl Read, cause: u64) -> Result<bool, Error> {
+    let search = SearchRow::of(rows)?;
+    Ok(has_searched_for(rows, &search, cause)? && (rows.bytes(&UNEXPLAINED).is_some() || is_at_rest(rows, &search)))
+}
+
+/// Whether no drive was lost and no group recovered since the last search began.
+fn has_searched_for(rows: &impl Read, search: &SearchRow, cause: u64) -> Result<bool, Error> {
+    Ok(search.cause == cause && search.recovery_number == last_recovery(rows)?)
+}
+
+/// Whether no loss is known or sought.
+fn is_at_rest(rows: &impl Read, search: &SearchRow) -> bool {
+    let all = keys::family(keys::LOSSES);
+    !search.is_requested && !search.has_overflowed && search.cursor.is_none() && rows.first_in(&all.start, &all.end).is_none()
+}
+
 fn record(rows: &mut RowsMut<'_>, at: &StoredPosition, blob: BlobRef, drives: BTreeSet<DriveId>, rows_max: u64) -> Result<bool, Error> {
     let (owned, key) = (OwnedRows::of(rows)?, loss_row::key(&at.row));
     if !stored::list(&owned, at, 1)?.entries.first().is_some_and(|entry| entry.at == *at && entry.blobs.contains(&blob)) {
@@ -121,7 +157,7 @@ fn record(rows: &mut RowsMut<'_>, at: &StoredPosition, blob: BlobRef, drives: BT
     }
     let (mut search, known) = (SearchRow::of(&owned)?, owned.row::<LossRow>(&key)?);
     let is_new = known.is_none();
-    if is_new && (search.has_overflowed || count(&owned) >= rows_max) {
+    if is_new && (search.has_overflowed || count(&owned, keys::LOSSES) >= rows_max) {
         SearchRow { has_overflowed: true, cursor: None, ..search }.store(rows);
         return Ok(false);
     }
@@ -152,7 +188,7 @@ pub(crate) fn page(rows: &impl Read, from: &[u8], max: u32, rows_max: u64) -> Re
         next.is_none()
     });
     let SearchRow { step, cause, recovery_number, cursor, is_requested, has_overflowed, .. } = SearchRow::of(rows)?;
-    let (objects, is_recovered) = (count(rows), recovery_number != last_recovery(rows)?);
+    let (objects, is_recovered) = (count(rows, keys::LOSSES), recovery_number != last_recovery(rows)?);
     let needs_new_search = is_requested || is_recovered || (has_overflowed && objects <= rows_max / 2);
     let (entries, cursor) = (entries.into_iter().collect::<Result<_, _>>()?, cursor.filter(|_| !is_recovered));
     Ok(LossPage { objects, has_overflowed, entries, next, step, cause, cursor, needs_new_search })
@@ -167,8 +203,9 @@ fn entry(row_key: &[u8], value: &[u8]) -> Result<RecordedLoss, Error> {
 }
 
 /// No total is stored, because a split would have to divide it.
-fn count(rows: &impl Read) -> u64 {
-    let (all, mut count) = (keys::family(keys::LOSSES), 0);
+pub(crate) fn count(rows: &impl Read, family: u8) -> u64 {
+    let all = keys::family(family);
+    let mut count = 0;
     rows.visit(&all.start, &all.end, &mut |_, _| {
         count += 1;
         true

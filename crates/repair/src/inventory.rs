@@ -1,8 +1,8 @@
 //! The clients with which a node or an operator's command compares all drives with all metadata after a loss.
 
-use metadata::{Partitions, Walks};
+use metadata::{Partitions, StoredPosition, Walks};
 use protocol::layout::SlotAddress;
-use protocol::{GroupId, SlotIndex, SlotPlace, Volume, VolumeId};
+use protocol::{BlobRef, GroupId, Home, SlotIndex, SlotPlace, Volume, VolumeId};
 use runtime::time::now;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,6 +24,22 @@ impl Inventory {
     /// All partitions of the cluster.
     pub fn partitions(&self) -> Partitions {
         Partitions::new(&self.walks, &self.partitions)
+    }
+
+    /// Gives `take` the blobs of all garbage queues, a page at a time, until it returns false. Needs level 10.
+    pub(crate) async fn walk_garbage(&self, mut take: impl FnMut(Vec<(Home, BlobRef)>) -> bool) -> Result<(), metadata::Error> {
+        let mut cover = self.partitions().cover_in_turn();
+        while let Some(visit) = cover.next_visit()? {
+            let mut next = Some(StoredPosition::default());
+            while let Some(from) = next {
+                let page = visit.walks.queued(visit.partition, from, now() + REPLY_TIMEOUT).await?;
+                if !take(page.blobs) {
+                    return Ok(());
+                }
+                next = page.next;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) async fn fetch_volumes(&self) -> Result<BTreeMap<VolumeId, Volume>, placement::Error> {

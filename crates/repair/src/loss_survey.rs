@@ -6,6 +6,7 @@
 
 use crate::losses::{LostObject, PartitionLosses, names_max};
 use metadata::losses::{LossCommand, LossPage, RecordedLoss};
+use metadata::short::ShortPage;
 use metadata::{Partitions, Visit, Walks};
 use placement::feature;
 use protocol::{BucketId, DriveId, GroupId, ROOT};
@@ -27,6 +28,8 @@ pub struct LossSurvey {
     pub overflowed: Vec<GroupId>,
     /// Partitions that owe a search: more may be lost in them.
     pub owing: Vec<GroupId>,
+    /// The versions and parts that can be read but lack shards, until the mover has copied them. Empty below level 10.
+    pub short: Vec<PartitionLosses>,
     /// Groups that did not answer, and why.
     pub unanswered: Vec<(GroupId, String)>,
 }
@@ -40,13 +43,26 @@ impl LossSurvey {
             Ok(cause) => cause,
             Err(error) => return LossSurvey { unanswered: vec![(ROOT, error.to_string())], ..survey },
         };
-        let ask = |visit: Visit| async move { visit.walks.losses(visit.partition, Vec::new(), names_max(), deadline).await };
+        let has_short_rows = uses_short_rows(placement);
+        let ask = |visit: Visit| async move {
+            let page = visit.walks.losses(visit.partition, Vec::new(), names_max(), deadline).await?;
+            // In this order, a search that has ended has written its short rows.
+            let short = if has_short_rows { visit.walks.short(visit.partition, Vec::new(), deadline).await? } else { ShortPage::default() };
+            Ok::<_, metadata::Error>((page, short))
+        };
         let outcomes = Partitions::new(walks, lineages).cover(ask).await;
         // A silent partition has used up the time.
         let deadline = deadline.max(now() + NAMES_WAIT);
         for outcome in outcomes {
             match outcome.result {
-                Ok(page) => {
+                Ok((page, short)) => {
+                    let mut some = Vec::new();
+                    for (entry, _) in short.entries {
+                        let bucket = names.fetch(placement, entry.bucket, deadline).await;
+                        some.push(LostObject { bucket, key: entry.key, drives: BTreeSet::new() });
+                    }
+                    let objects = short.rows.saturating_sub(short.outdated.len() as u64);
+                    survey.short.extend((objects > 0).then_some(PartitionLosses { partition: outcome.partition, objects, some }));
                     survey.overflowed.extend(page.has_overflowed.then_some(outcome.partition));
                     survey.owing.extend(page.owes_search(cause).then_some(outcome.partition));
                     survey.lost.extend(names.describe(placement, outcome.partition, &page, deadline).await);
@@ -63,6 +79,11 @@ pub(crate) fn uses_rows(placement: &placement::Client) -> bool {
     placement.level() >= feature::LOSS_ROWS
 }
 
+/// Whether the partitions also record short blobs, and what explains their losses.
+pub(crate) fn uses_short_rows(placement: &placement::Client) -> bool {
+    placement.level() >= feature::SHORT_ROWS
+}
+
 /// A number that changes whenever a drive is declared lost or the root group is recovered. A counter would go back with a restore.
 pub(crate) async fn fetch_cause(placement: &placement::Client, walks: &Walks, deadline: Instant) -> Result<u64, placement::Error> {
     let lost = placement.lost_drives(deadline).await?;
@@ -75,20 +96,22 @@ fn cause(root_recovery_number: u64, lost: &[DriveId]) -> u64 {
     numbers.fold(0, |hash: u64, number| (hash ^ number).wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(29))
 }
 
-/// Have all `partitions` owe a search. Those in `asked` have got this request before, and the others are added.
+/// Have all `partitions` owe a search, by `command`. Those in `asked` have got this request before, and the others are added.
 #[runtime::boxed]
 pub(crate) async fn request_searches(
     partitions: &Partitions,
+    command: LossCommand,
     asked: &mut BTreeSet<GroupId>,
     deadline: Instant,
 ) -> Result<(), metadata::Error> {
     let request = |visit: Visit| {
+        let command = command.clone();
         let was_asked = asked.contains(&visit.partition);
         async move {
             match was_asked {
                 // Only a reply names the partition that follows.
                 true => visit.walks.losses(visit.partition, Vec::new(), 0, deadline).await.map(drop),
-                false => visit.walks.change_losses(visit.partition, LossCommand::RequestSearch, deadline).await.map(drop),
+                false => visit.walks.change_losses(visit.partition, command, deadline).await.map(drop),
             }
         }
     };

@@ -7,8 +7,9 @@
 //! beside a copy of what the partitions say that this node leads.
 
 use metadata::StoredPosition;
+use placement::{DeletionDeferral, feature};
 use protocol::{DriveId, GroupId};
-use runtime::time::{Instant, since};
+use runtime::time::{Instant, now, since};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
@@ -17,6 +18,10 @@ use std::time::Duration;
 const KEPT_MAX: u32 = 64;
 /// How long checks stay frequent after a volume beyond repair was last seen.
 const HURRY: Duration = Duration::from_secs(300);
+/// A search may depend on a drive that stays away. The suspicion that asked for it lapses after this time.
+const SUSPICION_MAX: Duration = Duration::from_secs(3600);
+/// How long deletions wait after a check that could not tell whether shards have vanished.
+const VERDICT_WAIT: Duration = Duration::from_secs(60);
 
 pub(crate) fn names_max() -> u32 {
     runtime::shrinkable("named-losses", KEPT_MAX, 1)
@@ -58,6 +63,11 @@ struct State {
     /// A read found too few shards, and its object could not be checked yet.
     has_undecided_reads: bool,
     held_orphans: u64,
+    /// Since when [`Losses::suspect`] has been waiting for its searches.
+    suspicion: Option<(Instant, DeletionDeferral)>,
+    /// The last call of [`Losses::await_verdict`].
+    awaited_verdict: Option<(Instant, DeletionDeferral)>,
+    kept_orphan_bytes: u64,
 }
 
 #[derive(Default)]
@@ -101,6 +111,15 @@ impl Losses {
         self.state().held_orphans
     }
 
+    /// The shard bytes of the orphan blobs that this node's audit has found, if they are few but too large to delete unasked; else 0.
+    pub fn kept_orphan_bytes(&self) -> u64 {
+        self.state().kept_orphan_bytes
+    }
+
+    pub(crate) fn keep_orphan_bytes(&self, bytes: u64) {
+        self.state().kept_orphan_bytes = bytes;
+    }
+
     pub(crate) fn hold_orphans(&self, orphans: u64) {
         if std::mem::replace(&mut self.state().held_orphans, orphans) == 0 && orphans > 0 {
             tracing::warn!(orphans, "the audit found too many orphan blobs, and deletes none: see `keepstone metadata-group confirm`");
@@ -109,7 +128,7 @@ impl Losses {
 
     /// A volume is beyond repair, or a loss has outlasted a restart. Such a loss does not pass by itself, so checks need not be far apart.
     pub(crate) fn hurry(&self) {
-        self.state().hurried = Some(runtime::time::now());
+        self.state().hurried = Some(now());
     }
 
     pub(crate) fn is_hurried(&self) -> bool {
@@ -119,6 +138,41 @@ impl Losses {
     /// A referenced blob is lost: request a walk over all partitions now, whichever nodes lead them.
     pub(crate) fn seek(&self) {
         self.state().sought += 1;
+    }
+
+    /// As [`Losses::seek`], for a loss that may be a sign of restored drives. Garbage may then be all that is left of some keys, so
+    /// deletions wait until the searches have ended and raised their doubts.
+    pub(crate) fn suspect(&self, placement: &placement::Client) {
+        let mut state = self.state();
+        state.sought += 1;
+        if placement.level() >= feature::SHORT_ROWS {
+            state.suspicion.get_or_insert_with(|| (now(), placement.defer_deletions()));
+        }
+    }
+
+    /// While a suspicion stands: the number of the last request that all partitions have taken. Pass it to [`Losses::end_suspicion`].
+    pub(crate) fn suspicion(&self) -> Option<u64> {
+        let state = self.state();
+        state.suspicion.as_ref().map(|_| state.looked)
+    }
+
+    /// The searches for all requests up to `served` have ended.
+    pub(crate) fn end_suspicion(&self, served: u64) {
+        let mut state = self.state();
+        if served == state.sought {
+            state.suspicion = None;
+        }
+    }
+
+    /// A lost blob is absent from damaged slots. Only their rebuild shows whether rot took it, so deletions wait for a while.
+    pub(crate) fn await_verdict(&self, placement: &placement::Client) {
+        self.state().awaited_verdict.get_or_insert_with(|| (now(), placement.defer_deletions())).0 = now();
+    }
+
+    pub(crate) fn expire_deferrals(&self) {
+        let mut state = self.state();
+        state.suspicion.take_if(|(began, _)| since(*began) >= SUSPICION_MAX);
+        state.awaited_verdict.take_if(|(renewed, _)| since(*renewed) >= VERDICT_WAIT);
     }
 
     /// An operator's listing has found lost objects: request a walk over all partitions, without the pauses between its checks.

@@ -1,5 +1,7 @@
 //! Finds the objects that lack some shards. If lost metadata undoes a deletion that has reached some slots, their tombstones stay, and no
 //! rebuild brings those shards back.
+//!
+//! Only stores below level 10 need this. From then on the partitions record such [short](metadata::short) blobs, and the mover repairs them.
 
 use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
 use metadata::{StoredEntry, StoredPosition};

@@ -3,6 +3,7 @@
 //! Always holds: it only reads. A drive that fails joins `silent`, and is not asked again.
 
 use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
+use crate::loss_survey::uses_short_rows;
 use bytes::Bytes;
 use erasure::{Code, Stripes};
 use futures::future::join_all;
@@ -48,6 +49,31 @@ impl Inventory {
             }
         }
         Ok(list)
+    }
+
+    /// Adds to `list` the former contents of the keys at `homes`: their blobs that wait in a garbage queue, and can still be decoded.
+    /// Returns those blobs; none below level 10. Fails if a partition does not answer.
+    #[runtime::boxed]
+    pub async fn add_former_contents(&self, list: &mut OrphanList, homes: &BTreeSet<Home>) -> Result<BTreeSet<BlobId>, metadata::Error> {
+        // By id, because both parts of a split may list an entry.
+        let mut queued = BTreeMap::new();
+        if !homes.is_empty() && uses_short_rows(&self.placement) {
+            self.walk_garbage(|page| {
+                queued.extend(page.into_iter().filter(|(home, _)| homes.contains(home)).map(|(home, blob)| (blob.blob, (home, blob))));
+                true
+            })
+            .await?;
+        }
+        let mut added = BTreeSet::new();
+        for (home, blob) in queued.into_values() {
+            if let Some(volume) = list.volumes.get(&blob.volume)
+                && self.fetch_blob(volume, &blob, &mut list.silent).await.is_some()
+            {
+                list.by_home.entry(home).or_default().push(blob);
+                added.insert(blob.blob);
+            }
+        }
+        Ok(added)
     }
 
     /// The bytes of a blob of `list`, in pieces. `None` unless they decode to its checksum.

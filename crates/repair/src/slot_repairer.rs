@@ -11,12 +11,15 @@ mod following;
 mod holders;
 mod last_copies;
 mod left_behind;
+mod needless;
 mod passes;
 mod progress;
 mod proving;
+mod remains;
 mod removed_slots;
 mod schedule;
 mod shard;
+mod suspects;
 mod vacuum;
 
 use crate::losses::Losses;
@@ -112,13 +115,15 @@ impl SlotRepairer {
 
     /// Carry out work, and compare slots on `schedule`, until the task is dropped.
     pub fn run(self: &Arc<SlotRepairer>, schedule: ComparisonSchedule) -> Task<()> {
+        // Before the first request for work, which tells the other nodes whether they may delete.
+        let deferral = self.placement.defer_deletions();
         let repairer = self.clone();
         spawn(async move {
             // Separate from polling, because a failing drive may be slow to answer.
             let _looking = spawn(repairer.clone().look_for_damage());
             let rechecker = repairer.clone();
             let _rechecking = spawn(repairer.placement.job("find-damage").keep(move || rechecker.clone().recheck_beyond_repair()));
-            let _comparing = repairer.placement.job("compare-slots").spawn_vital(repairer.clone().compare_slots(schedule));
+            let _comparing = repairer.placement.job("compare-slots").spawn_vital(repairer.clone().compare_slots(schedule, deferral));
             let _telling = spawn(repairer.clone().tell_room());
             let _waste = spawn(repairer.clone().tell_waste());
             let _removed = spawn(repairer.clone().delete_removed_slots());

@@ -26,7 +26,7 @@ pub enum LostObjectsCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Save data that no object references as files, such as the writes that a restore has lost
+    /// Save data that no object references as files, such as the writes that a restore has lost, and the former contents of lost objects
     ///
     /// Each file is one blob: up to 8 MiB of an object, stored with only a hash of its key. It may belong to a failed PUT. Encrypted objects
     /// stay encrypted, and objects of up to 8 KiB have no blobs. Run this before `keepstone metadata-group confirm --apply`
@@ -164,12 +164,14 @@ async fn unverified_drives(operator: &Operator) -> BTreeSet<String> {
 /// What recoveries and restores that are not confirmed may have lost. After a restore it prints the outdated keys.
 async fn list_forgotten(operator: &Operator, inventory: &repair::Inventory, buckets: &BucketNames, json: bool) -> Vec<String> {
     let (missed, diverged) = (operator.missed_restores(now() + ANSWER_WAIT), operator.diverged_replicas(now() + ANSWER_WAIT));
-    let (confirmed, missed, diverged) =
-        match futures::try_join!(operator.placement().confirmed_recoveries(now() + ANSWER_WAIT), missed, diverged) {
+    let doubts = operator.doubts(now() + ANSWER_WAIT);
+    let (confirmed, missed, diverged, doubts) =
+        match futures::try_join!(operator.placement().confirmed_recoveries(now() + ANSWER_WAIT), missed, diverged, doubts) {
             Ok(all) => all,
             Err(error) => return vec![format!("whether a group was recovered: {error}")],
         };
-    let missed: Vec<String> = missed.iter().map(ToString::to_string).chain(diverged.iter().map(ToString::to_string)).collect();
+    let mut missed: Vec<String> = missed.iter().map(ToString::to_string).chain(diverged.iter().map(ToString::to_string)).collect();
+    missed.extend(doubts.iter().filter(|doubt| doubt.witness().is_some()).map(ToString::to_string));
     let groups = confirmed.unconfirmed(inventory.partitions().recoveries());
     let marks = operator.restore_marks(&groups).await.unwrap_or_default();
     let of_group = |group| match marks.get(group).and_then(|mark| mark.backup_ms).map(remote::format_time) {

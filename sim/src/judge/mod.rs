@@ -10,6 +10,7 @@ mod choices;
 mod claims;
 mod clients;
 mod details;
+mod doubts;
 mod drives;
 mod ending;
 mod expiry;
@@ -53,6 +54,7 @@ mod root_log;
 mod rows;
 mod rules;
 mod safety;
+mod served;
 pub mod slots;
 mod slowness;
 mod splits;
@@ -81,6 +83,7 @@ pub use promise::OwedRequests;
 pub use rollback::Rollback;
 pub use root_log::{PROPOSER, ProposalName};
 pub use safety::StatusAudit;
+pub use served::served_records_are_whole;
 pub use slowness::{LoadOutcome, judge_latency};
 pub use witness::AcceptedCommand;
 
@@ -166,6 +169,8 @@ struct State {
     aimed_at: BTreeMap<BlobId, usize>,
     /// When an old copy last took an entry from its only majority, in the time of the clients' history.
     forgot_us: Option<u64>,
+    /// A doubt was raised that a fault explains.
+    has_doubts: bool,
     /// The nodes that got an old copy of a drive.
     with_old_copies: BTreeSet<protocol::NodeId>,
     /// When more drives than there is parity were made to fail their next read, in the same time.
@@ -214,6 +219,7 @@ impl Judge {
             is_hastened: false,
             aimed_at: BTreeMap::new(),
             forgot_us: None,
+            has_doubts: false,
             with_old_copies: BTreeSet::new(),
             failed_reads_us: Vec::new(),
         });
@@ -679,6 +685,9 @@ impl Judge {
             let text = format!("the metadata copy on drive {drive} counts as ahead, and no fault has set a group back");
             self.state.lock().expect("nothing panics under this lock").found.push(Violation::new("set-aside-for-a-reason", text));
         }
+        if let ("doubt-raised", [group, witness]) = (kind, numbers) {
+            self.judge_doubt(*group, *witness);
+        }
         if let ("failover-root-numbers-skipped", [number]) = (kind, numbers) {
             self.state.lock().expect("nothing panics under this lock").logs.changes_of_sides.insert(*number);
         }
@@ -687,10 +696,12 @@ impl Judge {
             self.state.lock().expect("nothing panics under this lock").found.extend(found);
         }
         if let ("repair-removes-a-stray", [volume]) = (kind, numbers) {
+            let may_be_lost = self.beyond_budget();
             let mut state = self.advanced();
             let State { logs, slots, found, .. } = &mut *state;
             found.extend(strays::needed(
                 protocol::VolumeId(*volume),
+                may_be_lost,
                 &self.drives(),
                 &Harm::now(&self.drives(), &self.cluster),
                 logs,

@@ -24,7 +24,7 @@ const LOOK: Duration = Duration::from_millis(200);
 /// A run without faults must complete so many splits.
 const SPLITS_MIN: usize = 3;
 /// The families whose rows begin with a position.
-const OF_KEYS: [u8; 7] = [keys::OBJECTS, keys::UPLOADS, keys::ALIASES, keys::NULLS, keys::RESTORES, keys::TIERS, keys::LOSSES];
+const OF_KEYS: [u8; 8] = [keys::OBJECTS, keys::UPLOADS, keys::ALIASES, keys::NULLS, keys::RESTORES, keys::TIERS, keys::LOSSES, keys::SHORT];
 
 /// The partition table by the root group's log.
 pub(super) fn table(logs: &Logs) -> PartitionTable {

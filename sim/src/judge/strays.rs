@@ -47,12 +47,18 @@ pub fn find(drives: &Drives, harm: &Harm, logs: &Logs) -> Vec<String> {
 }
 
 /// A stray slot of `volume` is about to be removed: what is not whole without it in this moment.
-pub fn needed(volume: VolumeId, drives: &Drives, harm: &Harm, logs: &Logs, slots: &mut Slots) -> Option<Violation> {
+pub fn needed(volume: VolumeId, may_be_lost: bool, drives: &Drives, harm: &Harm, logs: &Logs, slots: &mut Slots) -> Option<Violation> {
     let volume = inspect::volume(logs.root().rows(), volume)?;
     for (_, key, written, version) in logs.living() {
         for blob in version.blobs.iter().filter(|blob| blob.volume == volume.id) {
+            // A lost blob never becomes whole, and a drain goes on beside it.
+            let home = Home::of(written.bucket, key);
+            let shards = (0..volume.slots.len()).filter(|slot| acknowledged::shard(&volume, *slot, blob, home, drives, slots).is_ok());
+            if may_be_lost && shards.count() < volume.scheme.data() {
+                continue;
+            }
             for (slot, place) in volume.slots.iter().enumerate().filter(|(_, place)| harm.out(place.drive).is_none()) {
-                let Err(reason) = acknowledged::shard(&volume, slot, blob, Home::of(written.bucket, key), drives, slots) else { continue };
+                let Err(reason) = acknowledged::shard(&volume, slot, blob, home, drives, slots) else { continue };
                 // Rot may have come since all was compared.
                 let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(u8::try_from(slot).ok()?) };
                 if !harm.marked().any(|(drive, file)| *drive == place.drive && *file == file_name(at)) {

@@ -3,11 +3,13 @@
 //! A round is one walk that counts, one that moves the urgent blobs, and one that moves the rest. Nothing is stored about it: a new
 //! leader counts again, and two movers at once only waste copies.
 //!
+//! It also replaces [short](metadata::short) blobs. Their tombstones are final, so only a copy under a new id can have all its shards.
+//!
 //! Always holds:
 //! - It holds one page for each partition, and [`COPYING_BYTES`] of blobs with their shards.
 //! - No move begins without a recent permit of the root leader.
 //! - It reports that nothing is pending only after a whole walk found nothing.
-//! - While no volume is retired and all classes are like STANDARD, it asks no partition and no drive.
+//! - While no volume is retired and all classes are like STANDARD, it reads no records and asks no drive.
 
 use crate::Cluster;
 use crate::blobs::copier::{Copier, MoveOutcome};
@@ -15,6 +17,7 @@ use futures::StreamExt;
 use metadata::{StoredEntry, StoredPosition, Walks};
 use placement::feature;
 use placement::relocation::{MoverPermit, MoverReport, Relocation, Urgency};
+use placement::trust::{Basis, Purpose};
 use protocol::{ClassName, GroupId};
 use runtime::sync::Semaphore;
 use runtime::task::Task;
@@ -106,11 +109,20 @@ impl Mover {
 
     /// Serve the partitions that `led` names, for ever.
     pub async fn run(self: Arc<Self>, led: impl Fn() -> Vec<GroupId>) {
+        let mut copying_short: Option<Task<()>> = None;
+        let mut asked_for_short = now();
         let mut tasks: BTreeMap<GroupId, Task<()>> = BTreeMap::new();
         let (mut looked, mut walked, job) = (now(), None, self.placement.job("move-blobs"));
         loop {
             sleep(TICK).await;
             let mut served = if self.placement.level() >= feature::REENCODING { led() } else { Vec::new() };
+            if self.placement.level() >= feature::SHORT_ROWS
+                && since(asked_for_short) >= IDLE_TICK
+                && copying_short.as_ref().is_none_or(Task::is_finished)
+            {
+                asked_for_short = now();
+                copying_short = Some(job.spawn_part(self.clone().replace_short(served.clone())));
+            }
             // The map shows when the root leader has retired the volumes of a changed class.
             let before = std::mem::replace(&mut walked, self.placement.known_map().map(|map| map.head.walked));
             if !served.is_empty() && (!tasks.is_empty() || walked != before || since(looked) >= IDLE_TICK) {
@@ -128,13 +140,51 @@ impl Mover {
         }
     }
 
+    async fn replace_short(self: Arc<Self>, partitions: Vec<GroupId>) {
+        for partition in partitions {
+            let mut next = Some(Vec::new());
+            while let Some(from) = next.take()
+                && let Ok(page) = self.walks.short(partition, from, now() + REPLY_TIMEOUT).await
+            {
+                for (entry, class) in page.entries {
+                    if let Err(error) = self.copy_short(partition, entry, class).await {
+                        tracing::debug!(%partition, error, "an object that lacks shards is copied later");
+                        // The next one is likely to fail too.
+                        sleep(TICK).await;
+                    }
+                }
+                next = page.next;
+            }
+        }
+    }
+
+    async fn copy_short(&self, partition: GroupId, entry: StoredEntry, class: ClassName) -> Result<(), String> {
+        for blobs in entry.blobs.chunks(BATCH_BLOBS) {
+            let batch = StoredEntry { blobs: blobs.to_vec(), ..entry.clone() };
+            let _copying = self.copying.acquire_many(copying_bytes(&batch)).await.expect("the semaphore is never closed");
+            let relocation = self.placement.relocation_for_moves(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+            let permit = self.placement.report_movers(Vec::new(), now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+            if let Some(obstacle) = permit.obstacle(class, Urgency::Urgent) {
+                return Err(obstacle.to_owned());
+            }
+            if let Some(problem) = self.copier.relocate(partition, &batch, class, &relocation, &permit.avoid).await.problem {
+                return Err(problem);
+            }
+        }
+        Ok(())
+    }
+
     async fn consult_root(&self) -> Result<(), placement::Error> {
         let asked = now();
         let relocation = self.placement.relocation_for_moves(asked + REPLY_TIMEOUT).await?;
         self.state().relocation = relocation.clone();
         if relocation.may_have_work() {
             let reports = self.state().partitions.iter().map(|(partition, progress)| progress.report(*partition)).collect();
-            let permit = self.placement.report_movers(reports, asked + REPLY_TIMEOUT).await?;
+            let mut permit = self.placement.report_movers(reports, asked + REPLY_TIMEOUT).await?;
+            // The permit covers recoveries: the root leader hears of those of all groups.
+            if let Err(why) = self.placement.trust(Purpose::Reencoding, Basis::default(), asked + REPLY_TIMEOUT).await {
+                permit.defer(why.to_string());
+            }
             self.state().permit = Some((asked, permit));
         }
         Ok(())
@@ -234,8 +284,7 @@ impl Mover {
         while kind.0 == Urgency::Normal && self.has_urgent_walk() {
             sleep(TICK).await;
         }
-        let bytes = batch.blobs.iter().map(|blob| blob.bytes).fold(COPYING_BYTES / COPYING_BLOBS, u32::max).min(COPYING_BYTES);
-        let _copying = self.copying.acquire_many(bytes).await.expect("the semaphore is never closed");
+        let _copying = self.copying.acquire_many(copying_bytes(&batch)).await.expect("the semaphore is never closed");
         let relocation = self.relocation();
         let is_due = batch.blobs.iter().all(|blob| relocation.due(blob.volume, kind.1).is_some());
         let Some(permit) = self.permit_or_hold(partition, kind).filter(|_| is_due) else { return };
@@ -277,4 +326,9 @@ impl Mover {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("nothing panics under this lock")
     }
+}
+
+/// The share of [`COPYING_BYTES`] that copying `batch` takes.
+fn copying_bytes(batch: &StoredEntry) -> u32 {
+    batch.blobs.iter().map(|blob| blob.bytes).fold(COPYING_BYTES / COPYING_BLOBS, u32::max).min(COPYING_BYTES)
 }

@@ -46,7 +46,7 @@ impl Reads {
         self.begun().since.values().next().map_or(Duration::ZERO, |since| now().saturating_duration_since(*since))
     }
 
-    /// Too many shards of `blob` are missing or damaged, not merely out of reach.
+    /// Too many shards of `blob` are missing or damaged, not merely out of reach, or they decode to other bytes.
     pub(crate) fn note_failed(&self, bucket: &BucketRef, key: &str, blob: BlobRef) {
         let mut failed = self.failed.lock().expect("nothing panics under this lock");
         if failed.len() < FAILED_MAX && !failed.iter().any(|(.., known)| *known == blob) {

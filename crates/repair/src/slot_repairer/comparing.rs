@@ -6,15 +6,20 @@
 //! - A blob counts as missing only if enough other slots have it, a record references it, and the slot still lacks it after the record was
 //!   read.
 //! - A stray slot is removed only if the volume is not at risk and all slots of the layout answer and are intact. They must all hold every
-//!   referenced blob that any of them or the stray slot holds.
+//!   referenced blob that any of them or the stray slot holds. Only a drain that meets [lost objects](super::remains) asks for less.
 //!
 //! Both rules also hold for open volumes, because a blob is referenced only after all slots have it.
+//!
+//! From level 10 on, deletions are deferred until a drive's first pass has ended. It may show that garbage is all that is left of some keys.
 
 use super::SlotRepairer;
 use super::holders::Holders;
 use super::schedule::{ComparisonSchedule, DriveSchedule, LOOK, SlotFinding, why_kept};
+use super::suspects::SuspectBlobs;
+use crate::loss_survey::uses_short_rows;
 use futures::future::join_all;
-use placement::Error;
+use placement::trust::{Distrust, Purpose};
+use placement::{DeletionDeferral, Error};
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, DriveId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::probe;
@@ -40,7 +45,9 @@ const LOOK_MAX: Duration = Duration::from_secs(600);
 
 impl SlotRepairer {
     /// Compare the slots of this node's drives with the others of their volumes, each drive by itself, as long as it is polled.
-    pub(crate) async fn compare_slots(self: Arc<SlotRepairer>, schedule: ComparisonSchedule) {
+    /// `at_start` is held until the drives that are open now have deferrals of their own.
+    pub(crate) async fn compare_slots(self: Arc<SlotRepairer>, schedule: ComparisonSchedule, at_start: DeletionDeferral) {
+        let mut at_start = Some(at_start).filter(|_| uses_short_rows(&self.placement));
         let mut under_way: BTreeMap<DriveId, (Weak<Drive>, Task<()>)> = BTreeMap::new();
         loop {
             let open = self.server.open_drives();
@@ -55,6 +62,7 @@ impl SlotRepairer {
                 }
             }
             sleep(DRIVES_LOOK).await;
+            drop(at_start.take());
         }
     }
 
@@ -63,7 +71,14 @@ impl SlotRepairer {
         let mut looked = DriveSchedule::default();
         let (mut absent, mut never_made) = (BTreeSet::new(), BTreeMap::new());
         let (mut walked, mut pass, mut pauses) = (None::<VolumeId>, None, TURN_PAUSES);
+        let mut suspects = SuspectBlobs::default();
+        let mut deferral = None;
+        let mut is_just_mounted = true;
         while drive.disk().closed().is_none() {
+            // The level may become known only after the first turn.
+            if is_just_mounted && deferral.is_none() && uses_short_rows(&self.placement) {
+                deferral = Some(self.placement.defer_deletions());
+            }
             let (number, is_pending) = self.passes.present(here.drive, &drive);
             if pass.replace(number) != Some(number) {
                 walked = Some(VolumeId(0));
@@ -88,7 +103,7 @@ impl SlotRepairer {
                 let seen = match looked.is_to_be_compared(at) {
                     false if self.is_placed(at, here).await => Ok(SlotFinding::Placed),
                     // A drive may hang for ever.
-                    _ => timeout(LOOK_MAX, self.look_at(&drive, here, at, slot, stays, &mut is_placed))
+                    _ => timeout(LOOK_MAX, self.look_at(&drive, here, at, slot, stays, &mut is_placed, &mut suspects))
                         .await
                         .unwrap_or_else(|_| Err("the check timed out".into())),
                 };
@@ -110,10 +125,18 @@ impl SlotRepairer {
                 obstacle = obstacle.or(seen.err().filter(|_| !looked.is_passed(at)));
                 self.rest(since(begun)).await;
             }
+            // The pass lasts until the records have their rows, so that nothing relies on the drive meanwhile.
+            let is_searching = self.check_suspects(&mut suspects).await;
+            let undecided_search = u64::from(is_searching != Ok(false));
+            let obstacle = obstacle.or(is_searching.err());
             if is_pending {
                 // In this order, a slot that opens meanwhile is counted.
                 let unread = drive.usage().unread;
-                let left = unread + undecided + looked.left(&drive) + u64::from(walked.is_some());
+                let left = unread + undecided + looked.left(&drive) + u64::from(walked.is_some()) + undecided_search;
+                if left == 0 {
+                    is_just_mounted = false;
+                    deferral = None;
+                }
                 let obstacle =
                     obstacle.or_else(|| (unread + undecided > 0).then(|| "some slots are not open, or are being moved".to_owned()));
                 self.passes.note_turn(here.drive, number, left, got_on, obstacle);
@@ -226,6 +249,7 @@ impl SlotRepairer {
         slot: Option<Arc<Slot>>,
         stays: bool,
         is_placed: &mut bool,
+        suspects: &mut SuspectBlobs,
     ) -> Result<SlotFinding, String> {
         // A cached layout is enough for comparing: the leader ignores damage reports about a slot that has moved.
         let known = self.placement.volume(at.volume, now() + REPLY_TIMEOUT).await.ok().filter(|volume| is_at(volume, at, here));
@@ -249,7 +273,7 @@ impl SlotRepairer {
         }
         slot.iter().for_each(|slot| slot.note_stray(!is_at(&volume, at, here)));
         match slot {
-            Some(slot) if is_at(&volume, at, here) => self.compare(&volume, here.drive, drive, &slot).await,
+            Some(slot) if is_at(&volume, at, here) => self.compare(&volume, here.drive, drive, &slot, suspects).await,
             None if is_at(&volume, at, here) => Ok(SlotFinding::Damaged),
             slot => {
                 let seen = match stays {
@@ -274,9 +298,18 @@ impl SlotRepairer {
     }
 
     /// Compare a slot with the others of its volume.
-    async fn compare(&self, volume: &Volume, id: DriveId, drive: &Arc<Drive>, slot: &Slot) -> Result<SlotFinding, String> {
+    async fn compare(
+        &self,
+        volume: &Volume,
+        id: DriveId,
+        drive: &Arc<Drive>,
+        slot: &Slot,
+        suspects: &mut SuspectBlobs,
+    ) -> Result<SlotFinding, String> {
         let at = slot.address();
         let others: Vec<SlotIndex> = indices(volume).filter(|index| *index != at.slot).collect();
+        // Before the others are asked: a new volume takes shards only once all its files exist.
+        let had_shards = slot.digest().shards > 0;
         let digests = self.digests(volume, &others).await;
         let own = Digest::from(slot.digest());
         if own.intact && digests.iter().all(|digest| *digest == Ok(own)) {
@@ -284,19 +317,30 @@ impl SlotRepairer {
             drive.remove_set_aside(at).await.map_err(|error| error.to_string())?;
             return Ok(SlotFinding::Whole);
         }
+        let seeks_suspects = uses_short_rows(&self.placement);
+        let missing_files = digests.iter().filter(|digest| digest.as_ref().is_err_and(storage::Error::is_missing_file)).count();
+        if seeks_suspects && had_shards && missing_files > volume.scheme.parity() {
+            // Drives without a file have nothing to compare, so they would never notice.
+            suspects.add(self.named_now(slot.ids(None).await.map_err(|error| error.to_string())?).await?);
+        }
         if digests.iter().flatten().all(|digest| *digest == own) {
             // Nothing would come of their lists.
             return partly_compared(volume, at.slot, &digests);
         }
         let sources: Vec<SlotIndex> = others.iter().zip(&digests).filter(|(_, digest)| digest.is_ok()).map(|(index, _)| *index).collect();
         let (mut after, mut is_in_doubt) = (None, false);
+        let mut is_damaged = false;
         let silent = digests.iter().filter(|digest| !is_answer(digest)).count();
         loop {
             let (held, next) = self.held(volume, &sources, None, after).await?;
-            // A blob on fewer than k slots cannot be rebuilt. If it is referenced, `proving` reports it.
+            // A blob on fewer than k slots cannot be rebuilt.
             let is_restorable = |blob: &BlobId, more: usize| held[blob].slots() + more >= volume.scheme.data();
             let restorable = held.keys().copied().filter(|blob| is_restorable(blob, silent)).collect();
             let lacking = slot.lacks(restorable).await.map_err(|error| error.to_string())?;
+            if seeks_suspects {
+                let rest = held.keys().copied().filter(|blob| lacking.binary_search(blob).is_err()).collect();
+                suspects.add(self.referenced_without_shard(slot, rest).await?);
+            }
             let named = self.named_now(lacking).await?;
             let mut lost = slot.lacks(named).await.map_err(|error| error.to_string())?;
             is_in_doubt |= lost.extract_if(.., |blob| !is_restorable(blob, 0)).count() > 0;
@@ -306,12 +350,16 @@ impl SlotRepairer {
                 tracing::error!(drive = label, slot = %at, blobs, "a slot lacks referenced blobs: rebuilding it from the other slots");
                 slot.note_lacking(&lost);
                 self.note_lacking(id, drive, at);
-                return Ok(SlotFinding::Damaged);
+                is_damaged = true;
             }
-            if next.is_none() {
+            // The rebuild covers the other pages, but not their suspects.
+            if next.is_none() || (is_damaged && !seeks_suspects) {
                 break;
             }
             after = next;
+        }
+        if is_damaged {
+            return Ok(SlotFinding::Damaged);
         }
         if is_in_doubt {
             return Err(format!("a slot of volume {} lacks shards, and too few of their holders answer", volume.id));
@@ -333,67 +381,23 @@ impl SlotRepairer {
         if horizon < at.volume {
             return Err(format!("volume {} is being built, and may still need a slot on this drive", horizon.0 + 1));
         }
-        self.check_needless(volume, slot.as_deref()).await?;
+        self.check_needless(volume, here.drive, slot.as_deref()).await?;
+        let trust =
+            match crate::references::trust(&self.placement, Purpose::Unreferenced, &self.partitions(), self.losses.held_orphans()).await {
+                Err(Distrust::Deferred) => return Ok(SlotFinding::Stray),
+                trust => trust.map_err(|why| why.to_string())?,
+            };
         // Ask the root group last: work that began meanwhile may use this file as a source.
         let (then, work) = self.placement.volume_and_work(volume.id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         if then.epoch != volume.epoch || work.is_some() {
             return Err("its volume is being changed".to_owned());
         }
-        if self.placement.are_writes_paused() {
-            // The mirror may yet go on from its absent drive, whose layout may still have the slot here.
-            return Ok(SlotFinding::Stray);
-        }
         probe::tell("repair-removes-a-stray", &[at.volume.0]);
         probe::waypoint("repair-before-removing-a-stray").await;
-        drive.remove_slot(at, slot, horizon).await.map_err(|error| error.to_string())?;
+        trust.permit(drive.remove_slot(at, slot, horizon)).await.map_err(|error| error.to_string())?;
         probe!("repair: a stray slot was removed");
         tracing::info!(drive = drive.disk().label(), slot = %at, "removed a stray slot");
         Ok(SlotFinding::Gone)
-    }
-
-    /// Check that all slots of the layout are complete, and lack nothing that the stray slot has.
-    async fn check_needless(&self, volume: &Volume, stray: Option<&Slot>) -> Result<(), String> {
-        if volume.at_risk {
-            // The slot may move back here, and this file would then save most of the transfer.
-            return Err("its volume is not yet spread over enough failure domains".to_owned());
-        }
-        let layout: Vec<SlotIndex> = indices(volume).collect();
-        let digests = self.digests(volume, &layout).await;
-        // A volume that was given up before it was built lacks some slots for good, and has nothing in the others.
-        let has_nothing = |digest: &Result<Digest, storage::Error>| match digest {
-            Ok(digest) => digest.intact && digest.shards == 0,
-            Err(error) => *error == storage::Error::NotFound,
-        };
-        if stray.is_some_and(|stray| has_nothing(&Ok(stray.digest().into()))) && digests.iter().all(has_nothing) {
-            return Ok(());
-        }
-        let digests = digests.into_iter().collect::<Result<Vec<Digest>, _>>().map_err(|error| error.to_string())?;
-        if !digests.iter().all(|digest| digest.intact) {
-            return Err("a slot of its volume is damaged".to_owned());
-        }
-        let mut after = None;
-        loop {
-            let (held, next) = self.held(volume, &layout, stray, after).await?;
-            let partial = held.into_iter().filter(|(_, holders)| holders.slots() < layout.len()).map(|(blob, _)| blob).collect();
-            let mut named = self.named_now(partial).await?;
-            if !named.is_empty() && volume.state == VolumeState::Open {
-                // They may have been in flight when the lists were made. Under steady writes some always are.
-                let (again, _) = self.held(volume, &layout, None, after).await?;
-                named.retain(|blob| again.get(blob).is_none_or(|holders| holders.slots() < layout.len()));
-            }
-            if let Some(first) = named.first() {
-                return Err(format!("{} blobs lack shards in its volume, for example {first:?}", named.len()));
-            }
-            if next.is_none() {
-                break;
-            }
-            after = next;
-        }
-        if self.losses.held_orphans() > 0 {
-            return Err("too many blobs are unreferenced: see `keepstone metadata-group confirm`".into());
-        }
-        // Checked last, because the answers above reveal a group recovery.
-        crate::references::check_trusted(&self.placement, &self.partitions()).await
     }
 
     pub(crate) async fn digests(&self, volume: &Volume, slots: &[SlotIndex]) -> Vec<Result<Digest, storage::Error>> {

@@ -2,16 +2,18 @@
 //!
 //! Always holds (I7): a rebuilt shard is written only if it matches its writer's checksum. The slot counts only after all of it was read
 //! back. It holds every referenced blob, with two exceptions (see `check_gaps`): the sources are lost for good, or they have too few
-//! shards while stray slots hold last copies. A rebuild in place keeps what its file had of such a blob. Garbage that
+//! shards while stray slots hold last copies. A rebuild in place keeps what its file had of such a blob, and a move
+//! [takes that along](super::remains). Garbage that
 //! the layout has deleted [does not return](super::left_behind).
 
 use super::SlotRepairer;
 use super::fill_error::{FillError, refused, stuck};
 use super::left_behind::Urgency;
 use super::shard::{RebuildOutcome, agreed, shard_bytes};
-use crate::loss_survey::{request_searches, uses_rows};
+use crate::loss_survey::{request_searches, uses_rows, uses_short_rows};
 use crate::sources::{ListedBlob, Sources, reported_copies};
 use futures::stream::{StreamExt, iter};
+use metadata::losses::LossCommand;
 use placement::{FillFailure, Plan, Work};
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, SlotIndex, SlotPlace, Volume, VolumeState};
@@ -128,12 +130,23 @@ impl SlotRepairer {
             return Err(stuck(format!("{} blobs of it cannot be read now", later.len())));
         }
         let is_in_place = volume.slots[usize::from(slot.0)].drive == to.drive;
+        let mut unlisted = BTreeSet::new();
         if is_in_place && !sources.has_whole_list(slot) {
-            missing.gaps.extend(filling.unlisted().await.map_err(refused)?.difference(&missing.dead));
+            unlisted = filling.unlisted().await.map_err(refused)?;
+            missing.gaps.extend(unlisted.difference(&missing.dead));
         }
         // A move for last copies must also gain something, which `may_lack` covers.
         let loses_nothing = is_in_place || (!saves && !missing.is_gap_listed && sources.has_whole_list(slot));
-        let left_out = self.check_gaps(&volume, slot, &missing.gaps, &sources, may_lack, loses_nothing).await?;
+        let is_away = sources.silent_drives().contains(&volume.slots[usize::from(slot.0)].drive);
+        let takes_remains = !loses_nothing && !saves && !is_away && self.moves_remains();
+        let left_out = self.check_gaps(&volume, slot, &missing.gaps, &sources, may_lack, loses_nothing || takes_remains).await?;
+        if takes_remains {
+            self.move_remains(&volume, at, to, &left_out, &mut filling).await?;
+        }
+        if is_in_place && !left_out.is_empty() {
+            // The loss is made known first: afterwards the slot asks for no rebuild that would do so.
+            self.request_search(!unlisted.is_empty() || self.has_lost_records(to, at)).await?;
+        }
         let is_improved = missing.has_mended || saves;
         if is_in_place && !left_out.is_empty() && !self.leave_lost(&mut filling, to, at, &left_out, is_improved).await? {
             return Ok(());
@@ -147,7 +160,7 @@ impl SlotRepairer {
             // The switch would drop a returned drive that has the missing blobs. The file here stays a stray slot.
             return Err(stuck("a drive is back that has what this slot lacks"));
         }
-        if lacks_lists || !(is_in_place || left_out.is_empty()) { self.request_search().await } else { Ok(()) }
+        if lacks_lists || !(is_in_place || left_out.is_empty()) { self.request_search(lacks_lists || !loses_nothing).await } else { Ok(()) }
     }
 
     /// Leave the blobs that a rebuild in place cannot mend as they are. False if the slot's current file stays, because it is no worse.
@@ -159,8 +172,7 @@ impl SlotRepairer {
         lost: &BTreeSet<BlobId>,
         is_improved: bool,
     ) -> Result<bool, FillError> {
-        // The loss and the damage are made known first: afterwards the slot asks for no rebuild that would do so.
-        self.request_search().await?;
+        // The damage is made known first, because afterwards the slot asks for no rebuild.
         for (id, drive) in self.server.open_drives() {
             if id == to.drive && drive.slot(at).is_ok_and(|slot| !slot.digest().intact) {
                 self.server.full_scrubs().note_damaged(id, &drive, &[at]);
@@ -260,10 +272,22 @@ impl SlotRepairer {
         Ok(())
     }
 
+    /// Whether damage has taken records from this node's file of the slot. A file that is merely old or missing has lost none.
+    fn has_lost_records(&self, here: SlotPlace, at: SlotAddress) -> bool {
+        self.server.open_drives().into_iter().filter(|(id, _)| *id == here.drive).any(|(_, drive)| match drive.slot(at) {
+            Ok(slot) => slot.damage().count > 0,
+            Err(refusal) => !storage::Error::from(refusal).is_missing_file(),
+        })
+    }
+
     /// From level 9 on, the search for lost objects is durably owed before the slot counts.
-    async fn request_search(&self) -> Result<(), FillError> {
+    ///
+    /// `is_explained`: rot or a failed drive took the shards. The new slot is intact without them, so it would pass for an old snapshot.
+    async fn request_search(&self, is_explained: bool) -> Result<(), FillError> {
+        let explains = is_explained && uses_short_rows(&self.placement);
+        let command = if explains { LossCommand::Explain { requests_search: true } } else { LossCommand::RequestSearch };
         if uses_rows(&self.placement) {
-            return request_searches(&self.partitions(), &mut BTreeSet::new(), now() + ANSWER_WAIT).await.map_err(stuck);
+            return request_searches(&self.partitions(), command, &mut BTreeSet::new(), now() + ANSWER_WAIT).await.map_err(stuck);
         }
         self.losses.seek();
         Ok(())

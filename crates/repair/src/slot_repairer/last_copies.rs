@@ -58,7 +58,9 @@ impl SlotRepairer {
                 // An entry may have left its queue before that was read.
                 named = self.named_now(named).await?;
             }
-            if !named.is_empty() {
+            // A slot that has moved with its remains is not intact, and would gain nothing by moving back.
+            let has_remains = self.moves_remains() && matches!(digests.get(usize::from(at.slot.0)), Some(Ok(digest)) if !digest.intact);
+            if !named.is_empty() && (!has_remains || self.serves_more(volume, stray, &named).await != Ok(false)) {
                 return Ok(true);
             }
             if next.is_none() {

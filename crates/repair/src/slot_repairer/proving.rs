@@ -11,24 +11,25 @@
 //! So a blob that is moving, just deleted, or on silent drives of its layout never counts as lost. One that only stray slots on missing
 //! drives can complete does, because nothing knows of those slots. Telling a slot that it lacks a blob needs the same proof.
 
+mod decoding;
 mod failed_reads;
 pub(super) mod listing;
 mod recording;
+mod short;
+mod vanished;
 
 use super::SlotRepairer;
 use crate::inventory::slots;
-use crate::loss_survey::{BucketNames, uses_rows};
+use crate::loss_survey::{BucketNames, uses_rows, uses_short_rows};
 use crate::losses::{Losses, LostObject};
 use crate::sources::reported_copies;
-use erasure::Code;
 use futures::StreamExt;
 use futures::future::{join_all, join3};
 use futures::stream::iter;
 use metadata::losses::LossCommand;
 use metadata::{Partitions, StoredEntry, StoredPosition, Walks};
 use placement::feature;
-use protocol::layout::{ShardAddress, SlotAddress};
-use protocol::limits::SHARD_BLOCK_BYTES;
+use protocol::layout::SlotAddress;
 use protocol::{BlobId, BlobRef, DriveId, GroupId, SlotPlace, Volume, VolumeId};
 use runtime::jobs::Job;
 use runtime::probe;
@@ -110,6 +111,10 @@ struct BlobFindings {
     whole: BTreeSet<BlobId>,
     /// Slots that lack readable blobs.
     lacking: BTreeMap<SlotAddress, (SlotPlace, Vec<BlobId>)>,
+    /// From level 10 on: readable blobs that a damaged slot lacks. Its rebuild may or may not bring them back.
+    unsettled: BTreeSet<BlobId>,
+    /// Lost blobs that are absent from more slots than there is parity. True if that holds without the damaged slots.
+    vanished: BTreeMap<BlobId, bool>,
     /// Slots did not answer, or layouts changed.
     is_partial: bool,
 }
@@ -120,11 +125,13 @@ impl BlobFindings {
         self.away.extend(other.away);
         self.whole.extend(other.whole);
         self.lacking.extend(other.lacking);
+        self.unsettled.extend(other.unsettled);
+        self.vanished.extend(other.vanished);
         self.is_partial |= other.is_partial;
     }
 
     fn concerns(&self, stored: &StoredEntry) -> bool {
-        let lacks = |blob: &BlobId| self.lacking.values().any(|(_, blobs)| blobs.contains(blob));
+        let lacks = |blob: &BlobId| self.unsettled.contains(blob) || self.lacking.values().any(|(_, blobs)| blobs.contains(blob));
         stored.blobs.iter().any(|named| self.lost.contains_key(&named.blob) || lacks(&named.blob))
     }
 }
@@ -234,33 +241,32 @@ impl Prover {
 
     /// Check the suspects again, and report confirmed losses. True if all could be checked.
     async fn judge(&self, walks: &Walks, partition: GroupId, suspects: Vec<StoredEntry>, care: CheckDepth) -> Result<bool, String> {
-        let mut seen = self.look(&suspects, care).await?;
-        let (mut named, mut buckets) = (BTreeSet::new(), BucketNames::default());
+        let seen = self.look(&suspects, care).await?;
+        let mut living = Vec::new();
+        let mut buckets = BucketNames::default();
+        let mut has_raised_doubt = false;
         for stored in suspects {
             // What was deleted before the slots answered is not missed.
             if !seen.concerns(&stored) {
                 continue;
             }
             let stored = Self::still_referenced(walks, partition, stored).await?;
-            named.extend(stored.blobs.iter().map(|named| named.blob));
+            // Before the loss is recorded: an operator who sees it may count on the former contents.
+            has_raised_doubt = has_raised_doubt || self.raise_doubt(partition, &stored, &seen).await.map_err(|error| error.to_string())?;
             if let Some(first) = stored.blobs.iter().find(|named| seen.lost.contains_key(&named.blob)) {
                 let drives = stored.blobs.iter().filter_map(|named| seen.lost.get(&named.blob)).flatten().copied().collect();
                 probe::tell("repair-tells-a-loss", &[first.blob.writer.0, first.blob.counter]);
                 let bucket = buckets.fetch(&self.placement, stored.bucket, now() + REPLY_TIMEOUT).await;
                 self.tell(partition, &stored.at, *first, LostObject { bucket, key: stored.key.clone(), drives }).await?;
             }
+            living.push(stored);
         }
-        for (at, (place, mut blobs)) in std::mem::take(&mut seen.lacking) {
-            blobs.retain(|blob| named.contains(blob));
-            if blobs.is_empty() {
-                continue;
-            }
-            probe!("repair: a walk from records missed a shard");
-            tracing::error!(slot = %at, blobs = blobs.len(), "a metadata scan found a slot that lacks referenced blobs: rebuilding it from the other slots");
-            // Comparing finds it, too, if this is not heard.
-            let _ = self.storage.held(place, at, blobs, true, now() + REPLY_TIMEOUT).await;
+        if has_raised_doubt {
+            // Otherwise the same losses would raise the doubt again after its confirmation.
+            let explain = LossCommand::Explain { requests_search: false };
+            self.walks.change_losses(partition, explain, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         }
-        Ok(!seen.is_partial)
+        Ok(self.settle_lacking(partition, &living, &seen).await? && !seen.is_partial)
     }
 
     /// Fails if the partition should record the loss and does not. This node then remembers it.
@@ -404,6 +410,7 @@ impl Prover {
         let answers =
             join_all(slots.iter().map(|(at, place)| self.storage.held(*place, *at, asked.clone(), false, now() + REPLY_TIMEOUT))).await;
         let (mut silent, mut away, mut answered) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        let missing_files = answers.iter().filter(|answer| answer.as_ref().is_err_and(storage::Error::is_missing_file)).count();
         for ((at, place), answer) in slots.into_iter().zip(answers) {
             match answer {
                 Ok(held) => answered.push((at, place, held.intact, held.absent.into_iter().collect::<BTreeSet<BlobId>>())),
@@ -423,19 +430,30 @@ impl Prover {
                 sound = 0;
             }
             seen.whole.extend((sound == volume.slots.len()).then_some(named.blob));
-            if sound >= needed {
-                for (at, place, ..) in answered.iter().filter(|(_, _, intact, absent)| *intact && absent.contains(&named.blob)) {
-                    seen.lacking.entry(*at).or_insert((*place, Vec::new())).1.push(named.blob);
+            let without: Vec<_> = answered.iter().filter(|slot| !has(slot)).collect();
+            if sound >= needed || (silent.is_empty() && holders.len() >= needed && self.can_be_read(volume, named, &holders).await?) {
+                for (at, place, intact, _) in without {
+                    if *intact {
+                        seen.lacking.entry(*at).or_insert((*place, Vec::new())).1.push(named.blob);
+                    } else if uses_short_rows(&self.placement) {
+                        seen.unsettled.insert(named.blob);
+                    }
                 }
             } else if !silent.is_empty() {
                 if care != CheckDepth::Reading || !self.can_be_read(volume, named, &holders).await? {
                     seen.away.insert(named.blob, silent.clone());
                     seen.is_partial = true;
                 }
-            } else if holders.len() < needed || !self.can_be_read(volume, named, &holders).await? {
+            } else {
                 // Stray slots may hold it, and will then move back.
                 match reported_copies(self.placement.last_copies(volume.id, now() + REPLY_TIMEOUT).await) {
-                    Ok(copies) if copies.is_empty() => _ = seen.lost.insert(named.blob, away.clone()),
+                    Ok(copies) if copies.is_empty() => {
+                        seen.lost.insert(named.blob, away.clone());
+                        if missing_files + without.len() > volume.scheme.parity() {
+                            let intact = without.iter().filter(|(_, _, intact, _)| *intact).count();
+                            seen.vanished.insert(named.blob, missing_files + intact > volume.scheme.parity());
+                        }
+                    }
                     Ok(copies) => {
                         seen.away.insert(named.blob, copies.iter().map(|(_, place)| place.drive).collect());
                         seen.is_partial = true;
@@ -445,30 +463,6 @@ impl Prover {
             }
         }
         Ok(())
-    }
-
-    /// Whether these slots give enough of each stripe of a blob: of a damaged shard some blocks may be whole.
-    async fn can_be_read(&self, volume: &Volume, named: &BlobRef, holders: &[(SlotAddress, SlotPlace)]) -> Result<bool, String> {
-        let code = Code { data: volume.scheme.data(), parity: volume.scheme.parity() };
-        let blocks = erasure::shard_bytes(code, named.bytes as usize).div_ceil(SHARD_BLOCK_BYTES);
-        let mut whole = vec![0; blocks.max(1)];
-        for (at, place) in holders {
-            let read = async |first: usize, count: usize| {
-                let shard = ShardAddress { at: *at, blob: named.blob };
-                let (first, count) = (u32::try_from(first), u32::try_from(count));
-                let (Ok(first), Ok(count)) = (first, count) else { return Ok(false) };
-                match self.storage.read_to_repair(*place, shard, first, count, now() + REPLY_TIMEOUT).await {
-                    Ok(_) => Ok(true),
-                    Err(storage::Error::Corrupt { .. } | storage::Error::NotFound) => Ok(false),
-                    Err(error) => Err(error.to_string()),
-                }
-            };
-            let is_whole = read(0, blocks).await?;
-            for (block, count) in whole.iter_mut().enumerate() {
-                *count += usize::from(is_whole || (blocks > 1 && read(block, 1).await?));
-            }
-        }
-        Ok(whole.iter().all(|count| *count >= code.data))
     }
 
     /// Whether the volume is gone for good: it was removed, or a confirmed recovery of the root group has found no file of it. Only a

@@ -1,4 +1,4 @@
-//! The check of objects that cannot be read.
+//! The checks of objects that cannot be read, or lack shards.
 
 use super::Overview;
 use super::judging::{Finding, NAMED_MAX};
@@ -29,11 +29,14 @@ impl Overview {
         let is_final = self.root.as_ref().is_ok_and(|root| {
             root.recovered.is_empty()
                 && root.missed_restores.is_empty()
+                && root.doubts.is_empty()
                 && self.diverged_replicas(root).is_empty()
                 && self.copies_ahead(root).is_empty()
         });
         let last = match is_final {
-            true => "If that does not help, upload the objects again or delete them",
+            true => {
+                "If that does not help, save any former contents with `keepstone lost-objects salvage DIR`, then upload the objects again or delete them"
+            }
             false => {
                 "Do not delete them while the metadata is offline or waits for `keepstone metadata-group confirm`, which may find their data"
             }
@@ -54,6 +57,20 @@ impl Overview {
             count(number, "object")
         );
         [Finding::failed(Subject::Cluster, text)].into_iter().chain(self.doubt_of_losses()).collect()
+    }
+
+    pub(super) fn short_objects(&self) -> Vec<Finding> {
+        let all = || self.losses.iter().flat_map(|survey| &survey.short);
+        let number: u64 = all().map(|short| short.objects).sum();
+        let names = all().flat_map(|short| &short.some).take(NAMED_MAX);
+        let named: String = names.map(|short| format!(", {}/{}", short.bucket, short.key)).collect();
+        let text = format!(
+            "shards are missing from {}{}. Reads work, but survive fewer failures. The store makes whole copies once no recovery waits \
+             for confirmation, and enough drives are online with 10% free: stop no node until then",
+            count(number, "object"),
+            named.replacen(',', ", such as", 1)
+        );
+        Vec::from_iter((number > 0).then(|| Finding::failed(Subject::Cluster, text)))
     }
 
     /// Why more objects may be lost than are known to be.

@@ -89,7 +89,12 @@ impl Recovery<'_> {
         let (missed, diverged) =
             (operator.missed_restores(now() + ANSWER_WAIT).await?, operator.diverged_replicas(now() + ANSWER_WAIT).await?);
         let earlier = operator.placement().confirmed_recoveries(now() + ANSWER_WAIT).await?;
-        let review = operator.inventory(now() + ANSWER_WAIT).await?.review().await.map_err(|error| error.to_string())?;
+        let reviewed = operator.inventory(now() + ANSWER_WAIT).await?.review_losses().await.map_err(|error| error.to_string())?;
+        let review = &reviewed.counts;
+        if reviewed.adopted > 0 {
+            let volumes = count(reviewed.adopted, "forgotten volume");
+            plan.causes.push(format!("this review has entered {volumes} into the metadata again, which deletes nothing"));
+        }
         if !review.silent_drives.is_empty() {
             let drives = numbered("drive", &review.silent_drives);
             return Err(format!("{drives} must first be brought back, replaced or given up").into());
@@ -97,10 +102,11 @@ impl Recovery<'_> {
         plan.causes.push("metadata may have been lost, so the store keeps all data that it would otherwise delete".to_owned());
         let replicas = Vec::from_iter(diverged.iter().filter(|one| !one.is_copy()).copied());
         plan.causes.extend(missed.iter().map(ToString::to_string).chain(replicas.iter().map(ToString::to_string)));
+        plan.causes.extend(reviewed.doubts.iter().map(ToString::to_string));
         use_copies_ahead(found, plan);
         let save = "See what is lost, and save the data that has no name any more. Set lost object ACLs, locks and lifecycle rules again.";
         plan.advise(StepKind::Review, save, &["lost-objects list", "lost-objects salvage DIR"]);
-        if !diverged.is_empty() {
+        if !diverged.is_empty() && operator.placement().level() < placement::feature::SHORT_ROWS {
             let text = "See which objects lack shards because their deletion was undone. Upload them again, or delete them.";
             plan.advise(StepKind::Review, text, &["metadata-group confirm"]);
         }
@@ -113,10 +119,17 @@ impl Recovery<'_> {
         let has_deleted_buckets = marks.values().any(|mark| !mark.deleted.is_empty());
         let others = [
             (review.deleted > 0, format!("the data of {}", count(review.deleted, "deleted object"))),
+            (
+                reviewed.doubts.iter().any(|doubt| doubt.witness().is_some()),
+                "newer versions at remotes and in backups, once replication and backups go on".to_owned(),
+            ),
             (has_deleted_buckets, "the restored objects of buckets that clients had deleted".to_owned()),
             (!replicas.is_empty(), format!("the files of {}", count(replicas.len() as u64, "diverged replica"))),
             (replicas.len() < diverged.len(), "the metadata copies that are ahead, and all objects that only they name".to_owned()),
-            (!review.unconfirmed.is_empty(), "stray slots that no object needs, and the files beside any damaged Raft log".to_owned()),
+            (
+                !review.unconfirmed.is_empty() || !reviewed.doubts.is_empty(),
+                "stray slots that no object needs, and the files beside any damaged Raft log".to_owned(),
+            ),
             (
                 !review.lifecycles.is_empty(),
                 format!("all that lifecycle rules expire in {}", count(review.lifecycles.len() as u64, "bucket")),
@@ -129,10 +142,18 @@ impl Recovery<'_> {
         let orphans = Loss::Orphans { blobs: review.orphans, bytes: review.orphans_by_bucket.values().map(|(_, bytes)| bytes).sum() };
         let losses = [orphans].into_iter().chain(others.into_iter().filter_map(|(applies, text)| applies.then_some(Loss::Other { text })));
         // The counts change with every upload and deletion. So the terms are the events that left the orphans, and their magnitude.
-        let terms = (&review.unconfirmed, &missed, &diverged, &review.lifecycles, &earlier, (review.orphans / 100).checked_ilog2());
+        let terms = (
+            &review.unconfirmed,
+            &reviewed.doubts,
+            &missed,
+            &diverged,
+            &review.lifecycles,
+            &earlier,
+            (review.orphans / 100).checked_ilog2(),
+        );
         let (text, command) = ("Then let the store delete the rest. This is permanent.", "metadata-group confirm --apply");
         plan.offer(StepKind::ConfirmLosses, text, [command.to_owned()], losses.collect(), (found.cluster, &terms));
-        plan.action = Some(Action::ConfirmLosses { review, missed, diverged, follows_restore: !marks.is_empty() });
+        plan.action = Some(Action::ConfirmLosses { review: Box::new(reviewed), missed, diverged, follows_restore: !marks.is_empty() });
         Ok(())
     }
 }

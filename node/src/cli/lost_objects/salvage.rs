@@ -1,4 +1,5 @@
-//! `keepstone lost-objects salvage`: writes the blobs that no object references to files. It changes nothing in the store.
+//! `keepstone lost-objects salvage`: writes the blobs that no object references to files, and the former contents of lost objects.
+//! It changes nothing in the store.
 //!
 //! Always holds: no key or bucket name becomes a path as it is, and a file exists only with all its bytes.
 
@@ -8,6 +9,7 @@ use crate::cli::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, Failure, files};
 use node::plural::count;
 use protocol::{BlobRef, Home};
+use repair::LossFinding;
 use runtime::time::now;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -37,6 +39,9 @@ struct SalvagedFile<'a> {
     bucket: &'a str,
     key: Option<&'a String>,
     bytes: u32,
+    /// It was replaced by an object that is lost.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    former: bool,
 }
 
 pub async fn run(Flags { store, folder, keys }: Flags) -> Result<(), Failure> {
@@ -45,7 +50,15 @@ pub async fn run(Flags { store, folder, keys }: Flags) -> Result<(), Failure> {
     let failed = |error: &dyn std::fmt::Display| format!("nothing was salvaged; see `keepstone status`: {error}");
     let inventory = operator.inventory(now() + ANSWER_WAIT).await.map_err(|error| failed(&error))?;
     files::create_folder(&folder)?;
-    let orphans = inventory.list_orphans().await.map_err(|error| failed(&error))?;
+    let mut orphans = inventory.list_orphans().await.map_err(|error| failed(&error))?;
+    let mut lost_keys = BTreeSet::new();
+    let mut unchecked = None;
+    let found = |finding| match finding {
+        LossFinding::Object(object) => _ = lost_keys.insert(Home::of(object.bucket, &object.key)),
+        LossFinding::Unchecked(what) => unchecked = Some(what),
+    };
+    inventory.list_losses(found).await;
+    let former = inventory.add_former_contents(&mut orphans, &lost_keys).await.map_err(|error| failed(&error))?;
     let (buckets, mut keys) = (BucketNames::fetch(&operator).await?, operator.keys_of(&orphans).await?);
     for bucket in orphans.by_home.keys().map(|home| home.bucket).collect::<BTreeSet<_>>() {
         let guessed = guesses.lines().map(|key| (Home::of(bucket, key), key));
@@ -64,7 +77,10 @@ pub async fn run(Flags { store, folder, keys }: Flags) -> Result<(), Failure> {
                 };
                 files::write_durably(&folder.join(&file), &pieces.concat(), 0o600)?;
             }
-            index += &format!("{}\n", json(&SalvagedFile { file: &file, bucket: &bucket, key, bytes: blob.bytes }));
+            index += &format!(
+                "{}\n",
+                json(&SalvagedFile { file: &file, bucket: &bucket, key, bytes: blob.bytes, former: former.contains(&blob.blob) })
+            );
             saved += 1;
         }
     }
@@ -79,6 +95,9 @@ pub async fn run(Flags { store, folder, keys }: Flags) -> Result<(), Failure> {
         keys.len(),
         listed.display()
     );
+    if !former.is_empty() {
+        outln!("that includes {} with former contents of lost objects", count(former.len() as u64, "blob"));
+    }
     let lost = operator.placement().lost_drives(now() + ANSWER_WAIT).await?;
     match orphans.silent.iter().find(|drive| !lost.contains(drive)) {
         Some(drive) => Err(format!("drive {drive} does not answer, and may hold more: bring it back, and repeat the command").into()),
@@ -86,7 +105,7 @@ pub async fn run(Flags { store, folder, keys }: Flags) -> Result<(), Failure> {
             let advice = "a PUT was interrupted, or a drive failed meanwhile. Repeat the command before you confirm";
             Err(format!("{} could not be salvaged: {advice}", count(missed, "blob")).into())
         }
-        None => Ok(()),
+        None => unchecked.map_or(Ok(()), |what| Err(format!("not all objects were checked ({what}): repeat the command").into())),
     }
 }
 

@@ -1,4 +1,4 @@
-//! `keepstone metadata-group confirm`: says what a confirmation of group recoveries would delete, and gives it.
+//! `keepstone metadata-group confirm`: says what a confirmation of losses would delete, and gives it.
 
 use crate::cli::lost_objects::BucketNames;
 use crate::cli::preview::{PreviewFlags, apply_help};
@@ -25,21 +25,29 @@ pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
     // Before the review, so that it counts the orphan blobs of these nodes.
     let missed = operator.missed_restores(now() + ANSWER_WAIT).await?;
     let diverged = operator.diverged_replicas(now() + ANSWER_WAIT).await?;
-    let review = operator.inventory(now() + ANSWER_WAIT).await?.review().await;
-    let review =
+    let review = operator.inventory(now() + ANSWER_WAIT).await?.review_losses().await;
+    let losses =
         review.map_err(|error| format!("nothing was confirmed, as the store could not be checked; see `keepstone status`: {error}"))?;
+    let review = &losses.counts;
+    if losses.adopted > 0 {
+        outln!("this review has entered {} into the metadata again, which deletes nothing", count(losses.adopted, "forgotten volume"));
+    }
+    losses.doubts.iter().for_each(|doubt| outln!("{doubt}"));
     let buckets = BucketNames::fetch(&operator).await?;
-    print_missing_shards(&operator.inventory(now() + ANSWER_WAIT).await?, &buckets).await?;
+    if operator.placement().level() < feature::SHORT_ROWS {
+        print_missing_shards(&operator.inventory(now() + ANSWER_WAIT).await?, &buckets).await?;
+    }
     missed.iter().for_each(|missed| outln!("{missed}"));
     diverged.iter().for_each(|diverged| outln!("{diverged}"));
     if diverged.iter().any(|diverged| diverged.group == protocol::ROOT) {
         outln!("the root group may have lost changes of buckets, keys and policies: repeat any withdrawal of a right");
     }
-    if review.unconfirmed.is_empty() && review.orphans == 0 && review.silent_drives.is_empty() && missed.is_empty() && diverged.is_empty() {
+    let has_evidence = !(missed.is_empty() && diverged.is_empty() && losses.doubts.is_empty());
+    if review.unconfirmed.is_empty() && review.orphans == 0 && review.silent_drives.is_empty() && !has_evidence {
         outln!("nothing waits for a confirmation");
         return Ok(());
     }
-    print_review(&review, &buckets);
+    print_review(review, has_evidence, &buckets);
     let replicas = diverged.iter().filter(|one| !one.is_copy()).count();
     if replicas < diverged.len() {
         outln!("- the metadata copies that are ahead, with the names and small objects that only they hold");
@@ -49,8 +57,8 @@ pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
         outln!("- the files of {}, with the names and small objects that only they hold", count(replicas as u64, "diverged replica"));
         outln!("  (to keep them, first stop their nodes and copy the folders raft/ of their drives)");
     }
-    if !diverged.is_empty() {
-        outln!("- the data of objects that were deleted in their groups");
+    if losses.doubts.iter().any(|doubt| doubt.witness().is_some()) {
+        outln!("- newer versions at remotes and in backups, once replication and backups go on");
     }
     let marks = operator.restore_marks(&review.unconfirmed).await?;
     let deleted: std::collections::BTreeSet<_> = marks.values().flat_map(|mark| &mark.deleted).collect();
@@ -67,7 +75,7 @@ pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
         outln!("  if the recovery has forgotten a `keepstone class set`, repeat that first, with --no-wait");
     }
     if apply {
-        operator.confirm_recoveries(&review, now() + ANSWER_WAIT).await?;
+        operator.confirm_losses(&losses, now() + ANSWER_WAIT).await?;
         operator.confirm_missed_restores(&missed, now() + ANSWER_WAIT).await?;
         operator.confirm_diverged_replicas(&diverged, now() + ANSWER_WAIT).await?;
         outln!("confirmed: deleted objects give their space back within minutes, orphan blobs after the next scrub round");
@@ -103,7 +111,7 @@ async fn print_missing_shards(inventory: &Inventory, buckets: &BucketNames) -> R
     Ok(())
 }
 
-fn print_review(review: &RecoveryReview, buckets: &BucketNames) {
+fn print_review(review: &RecoveryReview, has_evidence: bool, buckets: &BucketNames) {
     review.unconfirmed.keys().for_each(|group| outln!("group {group} was recovered, and may have lost acknowledged commands"));
     outln!("a confirmation permanently deletes:");
     outln!("- {}: the data of failed uploads, and of writes whose metadata is lost", count(review.orphans, "orphan blob"));
@@ -115,7 +123,7 @@ fn print_review(review: &RecoveryReview, buckets: &BucketNames) {
     if unmeasured > 0 {
         outln!("    not measured: {}", count(unmeasured, "blob"));
     }
-    if !review.unconfirmed.is_empty() {
+    if has_evidence || !review.unconfirmed.is_empty() {
         outln!("- the data of {}: at least {}", count(review.deleted, "deleted object"), count(review.deleted_bytes, "byte"));
         outln!("- stray slots that no object needs");
         outln!("- the metadata files of any drive whose Raft log is still damaged");

@@ -285,6 +285,7 @@ impl MirrorTrial<'_> {
 
     async fn until_mirrored(&mut self) -> Verdict {
         self.until_status("the status is not well", Overview::is_well).await?;
+        sim::judge::served_records_are_whole(&self.store.cluster).await?;
         let groups = done("listing groups", self.store.cluster.operator().placement().groups(now() + PATIENCE).await)?;
         demand(groups.iter().all(|group| group.voters.len() == 2), || format!("the status is well with {groups:?}"))?;
         until(|| {

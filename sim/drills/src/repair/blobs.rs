@@ -70,7 +70,8 @@ impl Bench {
     }
 
     pub fn blob_ref(&self, blob: BlobId) -> BlobRef {
-        BlobRef { volume: self.volume, blob, bytes: self.blobs.get(&blob).map_or(1, |encoded| encoded.header.blob_bytes), checksum: 0 }
+        let checksum = self.blobs.get(&blob).map_or(0, |encoded| encoded.header.blob_checksum);
+        BlobRef { volume: self.volume, blob, bytes: self.blobs.get(&blob).map_or(1, |encoded| encoded.header.blob_bytes), checksum }
     }
 
     pub fn reference(&mut self, blob: BlobId) -> RecordKey {

@@ -132,7 +132,7 @@ impl Cursor {
         let pieces = match &segment.stored {
             StoredBytes::Inline(inline) => vec![inline.slice(stored)],
             StoredBytes::Blob(blob) => self.path.fetch(self.home, blob, stored, launch_by).await.inspect_err(|error| {
-                if matches!(error, Error::TooFew { lost: true, .. }) {
+                if matches!(error, Error::TooFew { lost: true, .. } | Error::Damaged) {
                     self.path.under_way.note_failed(&self.source.bucket, &self.source.key, *blob);
                 }
             })?,

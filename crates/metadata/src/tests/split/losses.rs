@@ -1,9 +1,11 @@
 //! The rows of lost objects and of their search, also across splits and restores.
 
 use super::*;
-use crate::command_versions::VERSION_7;
-use crate::losses::LossCommand::{AdvanceSearch, BeginSearch, Clear, RequestSearch};
+use crate::command_versions::{VERSION_7, VERSION_8};
+use crate::losses::LossCommand::{AdvanceSearch, BeginSearch, Clear, Explain, RequestSearch};
 use crate::losses::{self, LossCommand, LossPage};
+use crate::queued;
+use crate::short::{self, ShortCommand};
 use crate::staging::PartitionAmendment;
 use crate::tests::golden::hex;
 use crate::{PartitionCommand, PartitionQuery, PartitionReply, StoredPage, StoredPosition, keys, partition_messages};
@@ -186,4 +188,68 @@ fn the_bytes_of_losses_stay_as_documented() {
     same(&partition_messages::encode(&PartitionQuery::Losses { from: vec![9], max: 2 }), "04 00 0109 02");
     let entry = "14 6f0000000000000007610000fffffffffffffffe 00 07 0161 0103 01";
     same(&wire::encode(&PartitionReply::Losses(machine.losses())), &format!("01 02 01 00 01 {entry} 00 01 05 010000 01"));
+}
+
+#[test]
+fn an_explanation_lasts_until_no_loss_is_known_or_sought() {
+    let is_open = |machine: &Machine, cause| losses::are_unexplained(&machine.rows.rows(), cause).unwrap();
+    for reason in ["none", "upgrade", "lost drive", "rot"] {
+        let mut machine = holding(&["a"]);
+        let cause = u64::from(reason == "lost drive");
+        if reason == "upgrade" {
+            machine.lose_all();
+        }
+        machine.rows.set_version(VERSION_8);
+        machine.change_losses(if reason == "rot" { Explain { requests_search: true } } else { RequestSearch });
+        assert_eq!(is_open(&machine, cause), reason == "none", "{reason}");
+        machine.begin_search(cause);
+        machine.lose_all();
+        machine.end_search(false);
+        assert_eq!(is_open(&machine, cause), reason == "none", "{reason}");
+        assert_eq!(machine.rows.rows().get(b"S\x01").as_deref(), (reason == "none").then_some(&[1][..]));
+        machine.delete("a").unwrap();
+        assert!(is_open(&machine, cause), "{reason}");
+    }
+}
+
+#[test]
+fn a_short_row_lists_only_referenced_blobs_and_a_search_stands_in_for_those_without_room() {
+    let mut machine = holding(&["a", "b"]);
+    for proof in machine.proofs() {
+        let LossCommand::Record { at, blob, .. } = proof else { panic!("no proof") };
+        short::apply(&mut machine.rows.rows_mut(), ShortCommand::Record { at, blobs: [blob.blob].into() }, 1).unwrap();
+    }
+    let page = |machine: &Machine| short::page(&machine.rows.rows(), &[]).unwrap();
+    assert!(page(&machine).rows == 1 && page(&machine).entries[0].0.key == "a" && machine.losses().owes_search(0));
+    let key = b"H\0\0\0\0\0\0\0\x07a\0\0\xff\xff\xff\xff\xff\xff\xff\xfeo\0\0";
+    assert_eq!(machine.rows.rows().get(key).unwrap(), wire::encode(&vec![blob(1, 10).blob]));
+    machine.delete("a").unwrap();
+    let clear = ShortCommand::Clear { at: page(&machine).outdated.remove(0), blobs: [].into() };
+    short::apply(&mut machine.rows.rows_mut(), clear, 1).unwrap();
+    assert_eq!(page(&machine).rows, 0);
+}
+
+#[test]
+fn the_whole_garbage_queue_is_listed_page_by_page() {
+    let mut machine = holding(&["a", "kept"]);
+    machine.create_upload("u", 1).unwrap();
+    (1..=2).for_each(|number| machine.put_part("u", 1, part(number, 1, &[blob(10 + u64::from(number), 9)])).unwrap());
+    machine.apply::<()>(&Command::AbortUpload { bucket: BUCKET, key: "u".into(), upload: UploadId(1) }).unwrap();
+    machine.delete("a").unwrap();
+    let page = |from| queued::page(&machine.rows.rows(), from, 1).unwrap();
+    let pages = std::iter::successors(Some(page(StoredPosition::default())), |last| last.next.clone().map(page));
+    assert_eq!(Vec::from_iter(pages.flat_map(|page| page.blobs).map(|(_, queued)| queued.blob.counter)), [11, 12, 1]);
+}
+
+#[test]
+fn the_bytes_of_explanations_and_short_commands_stay_as_documented() {
+    let at = || StoredPosition { row: vec![9], part: 2 };
+    for (command, bytes) in [
+        (PartitionCommand::Loss(Explain { requests_search: true }), "04000501"),
+        (PartitionCommand::Short(ShortCommand::Record { at: at(), blobs: [].into() }), "04020001090200"),
+        (PartitionCommand::Short(ShortCommand::Clear { at: at(), blobs: [].into() }), "04020101090200"),
+    ] {
+        assert_eq!(hex(&partition_messages::encode(&command)), bytes);
+        assert_eq!(command.version(), VERSION_8);
+    }
 }

@@ -1,4 +1,4 @@
-//! Checks the blobs of which this node's gateway found too few shards. One unknown loss suggests more, so it starts a search.
+//! Checks the blobs of which this node's gateway found too few shards, or the wrong bytes. One unknown loss suggests more, so it starts a search.
 //!
 //! Always holds: a failed read is only a hint. It starts a search only if the proof of a walk finds the blob lost, and the loss is not known
 //! yet. That loss is then recorded, so a client that repeats its read starts no second one.
@@ -63,8 +63,8 @@ impl Prover {
         if self.is_known(partition, &stored.at).await? {
             return Ok(());
         }
-        // The depth is that of a search, which will therefore find the same.
-        let depth = CheckDepth::ReadingIncomplete;
+        // Every slot may list the blob, and yet hold other bytes than the record names.
+        let depth = CheckDepth::Reading;
         let mut is_unchecked = false;
         let seen = self.check_page(std::slice::from_ref(&stored), depth, &mut |_| is_unchecked = true).await?;
         if is_unchecked || !seen.away.is_empty() {
@@ -74,9 +74,11 @@ impl Prover {
         if seen.lost.is_empty() || self.find_entry(read).await?.is_none() {
             return Ok(());
         }
+        // A search reads few shards, so it may end without this object.
+        self.losses.note_undecided_reads(true);
         if !searched.contains(read) {
             tracing::warn!(key = stored.key, %partition, "a read found too few shards of an object; searching all records for losses");
-            self.losses.seek();
+            self.losses.suspect(&self.placement);
             searched.push(read.clone());
         }
         // A search may take hours to reach this object, so it is recorded here. Nodes that have just started must first have time to

@@ -47,7 +47,12 @@ pub enum LossFinding {
 impl Inventory {
     /// Gives each finding to `found` as soon as it is certain. Shards are read only in slots with known damage, and of blobs that some
     /// slot lacks or whose loss is recorded. Other rot is found only if a read or a scrub has met it.
-    pub async fn list_losses(&self, mut found: impl FnMut(LossFinding)) {
+    pub async fn list_losses(&self, found: impl FnMut(LossFinding)) {
+        self.check_records(found, |_| {}).await;
+    }
+
+    /// As [`list_losses`](Self::list_losses). After each page, `checked` gets the number of versions and parts with blobs that it had.
+    pub async fn check_records(&self, mut found: impl FnMut(LossFinding), mut checked: impl FnMut(u64)) {
         // A command's client may not know the level yet.
         if let Err(error) = self.placement.standing(now() + REPLY_TIMEOUT).await {
             return found(LossFinding::Unchecked(format!("the root group: {error}")));
@@ -71,7 +76,7 @@ impl Inventory {
         let (mut cover, mut has_failed) = (prover.all.cover_in_turn(), false);
         while let Ok(Some(visit)) = cover.next_visit() {
             let mut last = None;
-            let outcome = prover.list(&visit, &mut last, &mut found).await;
+            let outcome = prover.list(&visit, &mut last, &mut found, &mut checked).await;
             last.into_iter().for_each(|(_, object)| found(LossFinding::Object(object)));
             if let Err(error) = outcome {
                 has_failed = true;
@@ -117,6 +122,7 @@ impl Prover {
         visit: &Visit,
         last: &mut Option<(Vec<u8>, UnreadableObject)>,
         found: &mut impl FnMut(LossFinding),
+        checked: &mut impl FnMut(u64),
     ) -> Result<(), Failure> {
         let (partition, mut next) = (visit.partition, Some(StoredPosition::default()));
         let recorded = self.recorded_rows(visit).await?;
@@ -133,6 +139,7 @@ impl Prover {
                 // The partition may have forgotten that they moved.
                 seen.away.append(&mut seen.lost);
             }
+            checked(page.entries.len() as u64);
             for stored in page.entries {
                 let is_missed = |named: &BlobRef| seen.misses(named);
                 if !stored.blobs.iter().any(is_missed) {

@@ -7,9 +7,9 @@
 
 use super::{APART_HURRIED, APART_MAX, BLOBS, CheckDepth, Prover, REPLY_TIMEOUT, REST};
 use crate::inventory::Inventory;
-use crate::loss_survey::{BucketNames, fetch_cause, request_searches, uses_rows};
+use crate::loss_survey::{BucketNames, fetch_cause, request_searches, uses_rows, uses_short_rows};
 use crate::losses::names_max;
-use futures::future::{join, join3};
+use futures::future::join4;
 use metadata::losses::{LossCommand, LossPage, RecordedLoss};
 use metadata::{StoredEntry, StoredPosition};
 use protocol::GroupId;
@@ -64,7 +64,8 @@ impl Prover {
             sleep(TICK).await;
         }
         let cause = watch::channel(None).0;
-        join3(self.follow_cause(&cause, led), self.hand_over_requests(&cause), self.follow_leaderships(job, &cause, led)).await;
+        let leading = self.follow_leaderships(job, &cause, led);
+        join4(self.follow_cause(&cause, led), self.hand_over_requests(&cause), leading, self.follow_suspicions(led)).await;
     }
 
     async fn follow_cause(&self, cause: &watch::Sender<Option<u64>>, led: &(dyn Fn() -> Vec<GroupId> + Sync)) {
@@ -87,7 +88,7 @@ impl Prover {
         loop {
             if let Some(sought) = self.losses.sought() {
                 let (mut asked, mut backoff) = (BTreeSet::new(), BACKOFF);
-                while let Err(error) = request_searches(&self.all, &mut asked, now() + REPLY_TIMEOUT).await {
+                while let Err(error) = request_searches(&self.all, LossCommand::RequestSearch, &mut asked, now() + REPLY_TIMEOUT).await {
                     tracing::debug!(%error, "not all partitions have taken the request to search for lost objects");
                     sleep(backoff.next_pause()).await;
                 }
@@ -100,13 +101,14 @@ impl Prover {
 
     async fn follow_leaderships(&self, job: &Job, cause: &watch::Sender<Option<u64>>, led: &(dyn Fn() -> Vec<GroupId> + Sync)) {
         let (mut keepers, pages) = (BTreeMap::<GroupId, Task<()>>::new(), Arc::new(Semaphore::new(PAGES_AT_ONCE)));
+        let mut ever_led = BTreeSet::new();
         loop {
             let leads = led();
             keepers.retain(|partition, task| leads.contains(partition) && !task.is_finished());
             self.losses.retain_recorded(&leads);
             for partition in leads {
                 let keeper = || LossKeeper { prover: self.clone(), partition, pages: pages.clone() };
-                keepers.entry(partition).or_insert_with(|| job.spawn_part(keeper().run(cause.subscribe())));
+                keepers.entry(partition).or_insert_with(|| job.spawn_part(keeper().run(cause.subscribe(), ever_led.insert(partition))));
             }
             sleep(TICK).await;
         }
@@ -114,8 +116,13 @@ impl Prover {
 }
 
 impl LossKeeper {
-    async fn run(self, cause: watch::Receiver<Option<u64>>) {
-        join(self.search(cause), self.check_again()).await;
+    async fn run(self, cause: watch::Receiver<Option<u64>>, is_first_time: bool) {
+        let first_look = async {
+            if is_first_time && uses_short_rows(&self.prover.placement) {
+                self.prover.take_first_look(self.partition).await;
+            }
+        };
+        join4(self.search(cause), self.check_again(), self.prover.keep_short_rows(self.partition), first_look).await;
     }
 
     /// Keep this node's report current, and search whenever that is owed.
@@ -168,7 +175,7 @@ impl LossKeeper {
         Ok(())
     }
 
-    /// The entries of one page that look lost, the next page, and whether some entry could not be checked.
+    /// The entries of one page that look lost or lack shards, the next page, and whether some entry could not be checked.
     async fn find_suspects(&self, at: StoredPosition) -> Result<(Vec<StoredEntry>, Option<StoredPosition>, bool), Failure> {
         let (_turn, begun, prover) = (self.pages.acquire().await.expect("never closed"), now(), &self.prover);
         let page = prover.walks.classed(self.partition, at, runtime::shrinkable("record-page", BLOBS, 16), now() + REPLY_TIMEOUT).await?;
@@ -180,7 +187,7 @@ impl LossKeeper {
         if !entries.is_empty() {
             let seen = prover.check_page(&entries, CheckDepth::ReadingIncomplete, &mut |_| is_partial = true).await?;
             is_partial |= !seen.away.is_empty();
-            entries.retain(|stored| stored.blobs.iter().any(|named| seen.lost.contains_key(&named.blob)));
+            entries.retain(|stored| seen.concerns(stored));
         }
         if page.next.is_some() {
             sleep((since(begun) * REST).min(REST_MAX)).await;
@@ -227,7 +234,11 @@ impl LossKeeper {
         let is_readable = prover.is_unreadable(&stored).await == Ok(false);
         sleep((since(begun) * REST).min(REST_MAX)).await;
         if !is_readable {
-            return Ok(false);
+            return prover.judge_again(*partition, stored).await.map(|()| false);
+        }
+        // It may still lack shards, and its row is all that shows that.
+        if uses_short_rows(&prover.placement) && !prover.judge(&prover.walks, *partition, vec![stored], CheckDepth::Exact).await? {
+            prover.losses.seek();
         }
         probe!("repair: a lost object is readable again");
         Ok(prover.walks.change_losses(*partition, LossCommand::Clear { at, proof }, now() + REPLY_TIMEOUT).await?)

@@ -71,7 +71,7 @@ pub struct Background {
 pub const IDLE: Background = Background {
     in_ten_seconds: &[
         (Commands, 1),
-        (Queries, 85),
+        (Queries, 88),
         (LeaderCalls, 420),
         (RaftCasts, 1540),
         (OtherCalls, 30),

@@ -1,9 +1,10 @@
-//! The trial of a drain that cannot finish, because its drive has the remains of a lost object.
+//! The trial of a drain whose drive has the remains of a lost object.
 
 use crate::cluster::shards::{Shard, Stored};
-use crate::cluster::{BUCKET, PARITY, PATIENCE, Store, served, until};
-use crate::{Verdict, demand, done};
+use crate::cluster::{PARITY, PATIENCE, Store, until};
+use crate::{Verdict, done, same};
 use node::operator::Hardware;
+use protocol::layout::{ShardAddress, SlotAddress};
 use runtime::time::{now, sleep};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,8 +13,8 @@ use std::time::Duration;
 const SETTLED: Duration = Duration::from_secs(20);
 
 impl Store {
-    /// Rot beside the remains is repaired on the draining drive. The drain goes on once the lost object is deleted.
-    pub(super) async fn drain_waits(&mut self) -> Verdict {
+    /// The drive becomes empty. Its successor serves the intact block of the remains, and refuses the rotten one.
+    pub(super) async fn drain_moves_remains(&mut self) -> Verdict {
         self.await_level().await?;
         let [lost, kept] = self.store_neighbours().await?;
         self.spoil(lost.blobs[0], &[0; PARITY as usize + 1]);
@@ -23,19 +24,18 @@ impl Store {
         let volume = done("a lookup", operator.placement().refresh_volume(volume, now() + PATIENCE).await)?;
         let hardware = Hardware::Drive(volume.slots[usize::from(slot.0)].drive);
         done("the drain", operator.drain(&hardware, false, false, now() + PATIENCE).await)?;
-        sleep(SETTLED).await;
-
-        let shard = self.shard_of(&kept, |shard| shard.drive.label() == drive.label())?;
-        done("rot", drive.rot(&shard.file, shard.bytes.start, 1, &mut self.random))?;
-        // The failed attempts of the drain have left a pause.
-        sleep(SETTLED * 3).await;
-        self.await_whole(&[&kept]).await?;
-        demand(self.blobs_on(&drive).contains(&lost.blobs[0]), || "the remains of the lost object are gone".to_owned())?;
-
-        let client = self.client();
-        served("a deletion", || client.delete(BUCKET, &lost.key)).await?;
         sleep(SETTLED * 3).await;
         until(|| Ok((!self.blobs_on(&drive).is_empty()).then(|| "the draining drive still has shards".to_owned()))).await?;
+        self.await_whole(&[&kept]).await?;
+
+        let all = done("the inventory", operator.inventory(now() + PATIENCE).await)?;
+        let place = done("a lookup", all.placement.refresh_volume(volume.id, now() + PATIENCE).await)?.slots[usize::from(slot.0)];
+        let shard = ShardAddress { at: SlotAddress { volume: volume.id, generation: volume.generation, slot }, blob: lost.blobs[0] };
+        for block in [0, 1] {
+            let read = all.storage.read(place, shard, block, 1, now() + PATIENCE).await;
+            same(&format!("whether block {block} of the remains is served"), read.is_ok(), block == 1)?;
+        }
+        same("the doubts after rot", done("the doubts", operator.doubts(now() + PATIENCE).await)?, Vec::new())?;
         self.reads_as(&kept.key, kept.content).await
     }
 

@@ -4,6 +4,7 @@ use super::loss_rows::ANSWER_WAIT;
 use crate::cluster::shards::Stored;
 use crate::cluster::{BUCKET, PARITY, PATIENCE, Store, answered, served};
 use crate::{Verdict, demand, done, same};
+use protocol::layout::SlotAddress;
 use rand::Rng;
 use runtime::side::Machine;
 use runtime::time::{now, since, sleep};
@@ -34,6 +35,7 @@ impl Store {
             done("the split", operator.split_partition(self.cluster.bootstrap.partitions[0], |_| {}, now() + PATIENCE).await)?;
         }
         self.offline_drives_start_no_search(&objects[0]).await?;
+        self.short_object_is_copied(&objects[0]).await?;
         self.deleted_object_starts_no_search(&objects[1]).await?;
 
         self.lose(&objects[2]).await?;
@@ -61,7 +63,25 @@ impl Store {
         for key in lost {
             served("a deletion", || client.delete(BUCKET, key)).await?;
         }
+        let operator = self.cluster.operator();
+        let review = done("the review", done("the inventory", operator.inventory(now() + PATIENCE).await)?.review_losses().await)?;
+        demand(!review.doubts.is_empty(), || "shards have vanished from intact slots, and there is no doubt".to_owned())?;
+        done("the confirmation", operator.confirm_losses(&review, now() + PATIENCE).await)?;
         self.await_status(true, PATIENCE).await
+    }
+
+    /// One slot has a tombstone for a live blob, as after an undone deletion. After a start, the status is well only once it is whole.
+    async fn short_object_is_copied(&mut self, object: &Stored) -> Verdict {
+        let shard = self.shards().into_iter().find(|shard| shard.blob == object.blobs[0]).ok_or("no shard is stored")?;
+        let all = done("the inventory", self.cluster.operator().inventory(now() + PATIENCE).await)?;
+        let volume = done("the layout", all.placement.refresh_volume(shard.volume, now() + PATIENCE).await)?;
+        let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: shard.slot };
+        done("a tombstone", all.storage.delete(volume.slots[usize::from(at.slot.0)], at, object.blobs.clone(), now() + PATIENCE).await)?;
+        self.cluster.machines.iter().for_each(Machine::kill);
+        self.cluster.machines.iter().for_each(Machine::restart);
+        self.await_status(true, PATIENCE * 2).await?;
+        sim::judge::served_records_are_whole(&self.cluster).await?;
+        self.reads_as(&object.key, object.content).await
     }
 
     /// Below level 9 no partition records losses. The node of the gateway searches, and remembers them.

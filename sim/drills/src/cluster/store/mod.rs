@@ -5,7 +5,8 @@
 //!   power cuts. Rot in different stripes loses nothing, and is repaired.
 //! - A lost drive takes objects along. The partitions record exactly those, through power cuts and a split.
 //! - Shards vanish from intact slots. One failed read has all lost objects named, and no other read starts a search.
-//! - A drain waits for a lost object. Rot of another object on that drive is repaired all the same.
+//!   That raises a doubt. An object with some tombstones is copied whole, and raises none.
+//! - A drain takes the remains of a lost object along.
 //! - A drive refuses a rebuilt slot or a spool file, or a node has the wrong store secret.
 //! - Clients take all seats or all memory of a gateway. Of many transfers at mixed paces, only the slow ones may be ended.
 //! - A client closes its sending side, and reads late. Another reads a multipart object slowly while it is re-encoded.
@@ -47,7 +48,7 @@ enum Trial {
     ReadsFindLosses,
     ReadsFindLossesBelowLevel9,
     TargetRefuses,
-    DrainWaits,
+    DrainMovesRemains,
     SeatsRunOut,
     ReadersStall,
     TransfersCrowd,
@@ -84,7 +85,7 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let (trial, _) = *WEIGHTS.choose_weighted(&mut random, |(_, weight)| *weight).expect("there are some");
     let of_losses = [Trial::LossesOutlastFaults, Trial::ObjectsAreLost, Trial::ObjectsAreLostBelowLevel9];
     let trial = if trial == Trial::ObjectsAreLost { of_losses[(seed % 3) as usize] } else { trial };
-    let trial = if trial == Trial::TargetRefuses && seed % 3 == 2 { Trial::DrainWaits } else { trial };
+    let trial = if trial == Trial::TargetRefuses && seed % 3 == 2 { Trial::DrainMovesRemains } else { trial };
     tracing::info!(?trial, "the trial begins");
     on_own_machine("store-drill", Outsider::StoreDrill, async move {
         let mut store = Store::start(trial, seed, random);
@@ -103,7 +104,7 @@ impl Store {
             | Trial::ReaderHalfCloses
             | Trial::ListingsAreCut
             | Trial::ListingsAreSlow => (1, 6),
-            Trial::DrainWaits => (1, 7),
+            Trial::DrainMovesRemains => (1, 7),
             Trial::TargetRefuses | Trial::NodeIsOlder | Trial::LossesOutlastFaults => (3, 4),
             Trial::ObjectsAreLost
             | Trial::ObjectsAreLostBelowLevel9
@@ -136,7 +137,7 @@ impl Store {
         match trial {
             Trial::ListingsAreCut => side::shrink_limits(["listing-work", "listing-time"].map(str::to_owned).into()),
             Trial::ListingsAreSlow => side::shrink_limits(["listing-work".to_owned()].into()),
-            Trial::RootIsAway | Trial::DrainWaits | Trial::ReadsFindLosses => side::shrink_limits(BTreeSet::new()),
+            Trial::RootIsAway | Trial::DrainMovesRemains | Trial::ReadsFindLosses => side::shrink_limits(BTreeSet::new()),
             Trial::SpoolsFail => side::shrink_limits(["spool-file".to_owned()].into()),
             Trial::LossesOutlastFaults => side::shrink_limits(loss_rows::SMALL_LIMITS.map(str::to_owned).into()),
             _ => {}
@@ -159,7 +160,7 @@ impl Store {
             Trial::ReadsFindLosses => self.reads_find_losses().await,
             Trial::ReadsFindLossesBelowLevel9 => self.reads_find_losses_without_rows().await,
             Trial::TargetRefuses => self.target_refuses().await,
-            Trial::DrainWaits => self.drain_waits().await,
+            Trial::DrainMovesRemains => self.drain_moves_remains().await,
             Trial::SeatsRunOut => self.seats_run_out().await,
             Trial::ReadersStall => self.readers_stall().await,
             Trial::TransfersCrowd => self.transfers_crowd().await,
