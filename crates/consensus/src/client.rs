@@ -17,6 +17,7 @@
 mod calls;
 mod directory;
 mod exchange;
+mod milestones;
 mod splitting;
 
 pub(crate) use directory::Directory;

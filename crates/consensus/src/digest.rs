@@ -2,6 +2,7 @@
 //! so it cannot show a row that was lost later.
 
 use crate::log::Key;
+use crate::milestone::{Milestone, MilestoneCheck};
 use crate::state::{Error, State, catching};
 use protocol::{DriveId, GroupId, ReplicaId};
 use runtime::disk::{self, Disk};
@@ -49,6 +50,22 @@ impl States {
     pub async fn measure(&self, key: Key, measure: fn(&State) -> Result<u64, Error>) -> Option<u64> {
         let RegisteredState { disk, state, .. } = self.0.lock().expect("no holder panics").get(&key).cloned()?;
         disk::run(&disk, move || state.upgrade().and_then(|state| catching(|| measure(&state)).ok())).await
+    }
+
+    /// Compares `noted` with what replica `key` has applied. `None` if its state is closed.
+    pub async fn check_milestones(&self, key: Key, mut noted: Vec<Milestone>) -> Option<MilestoneCheck> {
+        let RegisteredState { disk, state, .. } = self.0.lock().expect("no holder panics").get(&key).cloned()?;
+        let check = move || {
+            let state = state.upgrade()?;
+            // In this order: an apply changes the history first, so it has all signatures up to this index.
+            let meta = state.meta();
+            let history = state.history();
+            let current = Milestone::new(meta.members.recovery_number(), meta.term, meta.applied, &history);
+            noted.retain(|earlier| current.has_lost(&history, earlier));
+            Some(MilestoneCheck { current, lost: noted })
+        };
+        // The last holder closes the state, and that may wait for the drive.
+        disk::run_metadata(&disk, check).await
     }
 
     /// Read all rows of every replica that runs here: work for idle times.

@@ -6,6 +6,8 @@ pub(crate) mod views;
 
 use crate::history::History;
 use crate::members::Members;
+use crate::milestone::Milestone;
+use crate::restore::TERMS_PER_S;
 use crate::session::HISTORY;
 use crate::wire::{PageRequest, ReadRequest};
 use bytes::{Buf, Bytes};
@@ -161,16 +163,33 @@ impl ExportBranch {
     }
 
     /// Whether the group has provably lost entries of `earlier`, an export that was opened before this one. Lag and crashes never cause
-    /// that, because an export begins with a linearizable read. A later recovery supersedes `earlier`.
+    /// that, because an export begins with a linearizable read. What a later recovery itself has left out does not count.
     pub fn has_lost(&self, earlier: &ExportBranch) -> bool {
-        let number = self.head.members.recovery_number();
-        let earlier_number = earlier.head.members.recovery_number();
-        if number != earlier_number {
-            return number < earlier_number;
-        }
-        self.head.applied < earlier.head.applied
-            || self.head.term < earlier.head.term
-            || self.history.has_forked_from(&earlier.history, earlier.head.applied)
+        let saved = earlier.milestone();
+        self.milestone().has_lost(&self.history, &saved) || self.history.has_rival_in(&self.terms_of(earlier), saved.signature, saved.index)
+    }
+
+    /// Whether a later recovery has gone on from the group of `earlier`, but without some of its entries. A recovered group keeps the
+    /// history and the indexes of its source, so its first signature shows where that ended.
+    pub fn was_recovered_without(&self, earlier: &ExportBranch) -> bool {
+        let saved = earlier.milestone();
+        let Some(first) = self.history.first_index_after(&self.terms_of(earlier)) else { return false };
+        // The recovery itself takes one index, between the last entry of its source and that signature.
+        first <= saved.index + 1 || self.history.has_forked_from(saved.signature, saved.index)
+    }
+
+    /// The last entry of the export.
+    pub fn milestone(&self) -> Milestone {
+        Milestone::new(self.head.members.recovery_number(), self.head.term, self.head.applied, &self.history)
+    }
+
+    /// The terms that the group of `earlier` had until it was restored or failed over. Empty if it was not. Both make the term jump
+    /// to the recovery number times a factor, which an offline recovery does not.
+    fn terms_of(&self, earlier: &ExportBranch) -> std::ops::Range<u64> {
+        let start = earlier.head.members.recovery_number().saturating_mul(TERMS_PER_S);
+        let jump = self.head.members.recovery_number().saturating_mul(TERMS_PER_S);
+        // There may have been further recoveries in between.
+        start..if self.head.term >= jump { jump.min(earlier.head.term + TERMS_PER_S) } else { start }
     }
 }
 

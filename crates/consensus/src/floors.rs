@@ -75,16 +75,21 @@ impl Floors {
         self.0.lock().expect("no holder panics").clear();
     }
 
-    /// The peer may be starting too, so it is asked until it answers.
     async fn raise_to_peer(&self, rpc: &Rpc, peer: NodeId, pause: Duration, until: Instant) {
-        while time::now() < until {
-            if let Ok(received) = rpc.call(peer, Class::Control, LOG_ENDS, 0, Bytes::new(), Vec::new(), until).await {
-                // An older release does not know the method, and sends no body.
-                return self.raise(decode::<Vec<(GroupId, LogEnd)>>(&received.body).unwrap_or_default());
-            }
-            time::sleep(pause).await;
-        }
+        self.raise(fetch_log_ends(rpc, peer, pause, until).await.unwrap_or_default());
     }
+}
+
+/// Where the logs of the voters on `peer` end. The peer may be starting too, so it is asked until it answers.
+pub(crate) async fn fetch_log_ends(rpc: &Rpc, peer: NodeId, pause: Duration, until: Instant) -> Option<Vec<(GroupId, LogEnd)>> {
+    while time::now() < until {
+        if let Ok(received) = rpc.call(peer, Class::Control, LOG_ENDS, 0, Bytes::new(), Vec::new(), until).await {
+            // An older release does not know the method, and sends no body.
+            return Some(decode(&received.body).unwrap_or_default());
+        }
+        time::sleep(pause).await;
+    }
+    None
 }
 
 #[cfg(test)]

@@ -110,6 +110,26 @@ async fn serve(shared: Arc<Switchboard>, request: Request) -> Reply {
             let ends: Vec<_> = shared.statuses().values().filter_map(|(status, _)| LogEnd::of(status)).collect();
             answer(Answer::Reply, encode(&ends).into())
         }
+        wire::MILESTONES => {
+            let Ok((ReadRequest { group, replica }, noted)) = decode::<(_, Vec<crate::Milestone>)>(&request.meta) else {
+                return malformed();
+            };
+            let key = Key { group, replica };
+            let checking = async {
+                catch_up(&shared, key).await?;
+                let first = shared.states.check_milestones(key, noted.clone()).await?;
+                if first.lost.is_empty() {
+                    return Some(first);
+                }
+                // The replica may have exchanged its state just after the read. A true loss shows again.
+                catch_up(&shared, key).await?;
+                shared.states.check_milestones(key, noted).await
+            };
+            match time::timeout_at(request.deadline, checking).await {
+                Ok(Some(check)) => answer(Answer::Reply, encode(&check).into()),
+                _ => answer(Answer::Unknown, Bytes::new()),
+            }
+        }
         wire::CREATE => {
             let Ok(CreateRequest { group, replica, drive }) = decode(&request.meta) else { return malformed() };
             let key = Key { group, replica };
@@ -179,11 +199,16 @@ async fn serve(shared: Arc<Switchboard>, request: Request) -> Reply {
     }
 }
 
-/// The token of a view that has all acknowledged commands. The empty query only makes the replica catch up.
-async fn reserve_view(shared: &Switchboard, key: Key) -> Option<u64> {
+/// Waits, by an empty query, until the replica has applied all acknowledged commands.
+async fn catch_up(shared: &Switchboard, key: Key) -> Option<()> {
     let (waiter, read) = oneshot::channel();
     shared.offer(key, Input::Read { key, query: Query { query: Bytes::new(), since: time::now(), waiter } }).ok()?;
-    read.await.ok().filter(|(answer, _)| *answer == Answer::Reply)?;
+    read.await.ok().filter(|(answer, _)| *answer == Answer::Reply).map(drop)
+}
+
+/// The token of a view that has all acknowledged commands.
+async fn reserve_view(shared: &Switchboard, key: Key) -> Option<u64> {
+    catch_up(shared, key).await?;
     let (waiter, token) = oneshot::channel();
     shared.offer(key, Input::Export { key, waiter }).ok()?;
     token.await.ok()?

@@ -41,6 +41,8 @@ pub(crate) const CONVERT: Method = Method(0x020c);
 pub(crate) const CAMPAIGN: Method = Method(0x020d);
 /// Where the logs of this node's voters end. The request is empty.
 pub(crate) const LOG_ENDS: Method = Method(0x020e);
+/// A [`ReadRequest`] and milestones. The body of the reply is a [`MilestoneCheck`](crate::MilestoneCheck).
+pub(crate) const MILESTONES: Method = Method(0x0218);
 
 /// What a replica has of entries that another one of its group lost.
 pub(crate) const FETCH: Method = Method(0x0220);

@@ -9,7 +9,7 @@
 //! - A copy that is [ahead](comparison) of a group is neither replaced nor deleted before a restore or an operator's confirmation.
 
 mod choice;
-mod comparison;
+pub(crate) mod comparison;
 pub(crate) mod keeper;
 pub(crate) mod messages;
 mod round;

@@ -16,6 +16,7 @@ mod upkeep;
 mod writer;
 
 pub use copies::CopySetting;
+pub use copies::comparison::read_copied_progress;
 pub use copies::keeper::CopyKeeper;
 pub use copies::{COPY_AHEAD, COPY_FOLDER};
 pub use name::BackupId;

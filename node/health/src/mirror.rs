@@ -171,7 +171,7 @@ impl MirrorWatch {
         Some(if self.is_in_doubt && advice != STOPPED { IN_DOUBT } else { advice })
     }
 
-    /// Ends a pause that has served its purpose, or else notes the groups' progress. No group is stopped.
+    /// Ends a pause that has served its purpose, or else notes the groups' progress below level 10. No group is stopped.
     async fn keep_note(
         &mut self,
         follower: &MapFollower,
@@ -199,6 +199,13 @@ impl MirrorWatch {
         if voters != 2 || !keeps_note(follower) {
             return Ok(());
         }
+        let is_left = |key| replicas.iter().any(|replica| (replica.group, replica.replica) == key && replica.members.is_none());
+        // A third drive may have made the mirror whole while the second is still away.
+        let sees_all = is_whole && note.map.drives_of(follower.rpc.node()).all(|drive| replicas.iter().any(|one| one.drive == drive.id));
+        mirror.change(note, |record| record.former.retain(|key, _| !sees_all || is_left(*key))).await?;
+        if follower.placement.level() >= feature::REACHED_NOTES {
+            return Ok(());
+        }
         let mut progress = BTreeMap::new();
         for (replica, members) in replicas.iter().filter_map(|replica| Some((replica, replica.members.as_ref()?))) {
             // The note never falls: a crash takes the commit index back, and a start without a quorum has not compared the logs with it.
@@ -211,14 +218,7 @@ impl MirrorWatch {
             return Ok(());
         }
         self.progress_noted = Some(now());
-        let is_left = |key| replicas.iter().any(|replica| (replica.group, replica.replica) == key && replica.members.is_none());
-        // A third drive may have made the mirror whole while the second is still away.
-        let sees_all = is_whole && note.map.drives_of(follower.rpc.node()).all(|drive| replicas.iter().any(|one| one.drive == drive.id));
-        let update = |record: &mut MirrorRecord| {
-            record.progress = progress;
-            record.former.retain(|key, _| !sees_all || is_left(*key));
-        };
-        mirror.change(note, update).await
+        mirror.change(note, |record| record.progress = progress).await
     }
 
     async fn read_failovers(&mut self, follower: &MapFollower, fences: Fences, working: BTreeSet<DriveId>) {

@@ -17,3 +17,4 @@ pub mod settings;
 pub mod split_figures;
 pub mod table_follower;
 pub mod units;
+pub mod witness;

@@ -18,6 +18,7 @@ use node_local::notes::failover_notes::{
 use node_local::notes::fence_note::LAST_RESTORE;
 use node_local::notes::map_note::MapNote;
 use node_local::notes::mirror_note::{MirrorRecord, WritePause};
+use node_local::witness::Testimony;
 use protocol::{GroupId, ROOT, ReplicaId, wire};
 use runtime::disk::Disk;
 use runtime::rpc::{Reply, Request};
@@ -191,7 +192,8 @@ impl RestoreAgent {
                 let record = self.follower.mirror.lock().await.record().clone();
                 let claims = self.follower.note().map(|note| record.claims(note.map.head.version)).unwrap_or_default();
                 let is_paused_in_doubt = record.pause.is_some() && !can_vouch(&self.follower).await;
-                wire::encode(&MirrorMemory { claims, progress: record.progress, is_paused_in_doubt })
+                let progress = Testimony::progress(&self.follower).unwrap_or(record.progress);
+                wire::encode(&MirrorMemory { claims, progress, is_paused_in_doubt })
             }
             MirrorStep::FailOverForReads { members, from, failover } => wire::encode(&self.fail_over(members, from, failover, true).await?),
             MirrorStep::Resume => wire::encode(&self.resume().await?),

@@ -224,21 +224,16 @@ mod slow {
         block_on(client.create_bucket(BUCKET)).unwrap();
         put("first");
         machines.until("a1", "keepstone status", "all is well");
-        machines.until("a1", "ls /state/recoveries /state/mirror", "");
+        machines.until("a1", "ls /state/recoveries /state/reached", "");
         machines.stop("a1", "KILL");
         assert!(machines.run("a1", "keepstone export /disks/2 --to /one").contains(" 1 file written"));
 
         machines.run("a1", "cp -a /disks /snapshots");
         machines.serve("a1", "keepstone node");
-        // The first change of the note may have been under way before the write.
-        for _ in 0..2 {
-            put("second");
-            let note = || fs::read(machines.path("a1", "state/mirror")).unwrap();
-            let before = note();
-            put("third");
-            eventually(|| if note() == before { Err("the progress is not noted".to_owned()) } else { Ok(()) });
-        }
-        machines.stop("a1", "KILL");
+        put("second");
+        put("third");
+        // A stop writes the note.
+        machines.stop("a1", "TERM");
         ["mv /disks /current", "mv /snapshots /disks"].iter().for_each(|line| _ = machines.run("a1", line));
         machines.refuses("a1", "keepstone export /disks --to /old", "the state folder knows of later ones");
 

@@ -261,7 +261,7 @@ mod slow {
         mirror.restart(|mirror| {
             fs::remove_file(mirror.machines.path("a1", "disks/2/fences")).unwrap();
             let state = mirror.machines.path("a1", "etc/keepstone/node.state");
-            ["recoveries", "mirror"].into_iter().for_each(|note| fs::remove_file(state.join(note)).unwrap());
+            ["recoveries", "mirror", "reached"].into_iter().for_each(|note| fs::remove_file(state.join(note)).unwrap());
         });
         mirror.machines.refuses("a1", FAILOVER, "has no record in its state folder");
 

@@ -6,9 +6,6 @@
 //! A node that still holds most voters is left to its [floors](crate::floors). But an only voter asks for no vote, so it is stopped in that
 //! case too, and another drive of its node is enough for the proof.
 //!
-//! Every quorum has each committed entry. So a quorum on this node has also gone back if all its logs end before an index that the node
-//! has noted as committed.
-//!
 //! Always holds: a replica is stopped only on such a proof. A peer that is unknown or silent proves nothing.
 
 use crate::Client;
@@ -51,23 +48,8 @@ pub(super) async fn find(client: &Client, node: NodeId, peers: &[NodeId], logs: 
     logs.iter().filter(|log| moved.contains(&log.key.group) || is_outgrown(log)).map(|log| log.key).collect()
 }
 
-/// The groups that could elect a leader among `logs`, although none of those reaches the group's `progress`: a recovery number and a
-/// committed index. Each comes with the recovery number of its logs.
-pub(super) fn find_set_back(logs: &[FoundLog], progress: &BTreeMap<GroupId, (u64, u64)>) -> BTreeMap<GroupId, u64> {
-    let mut groups = local_quorums(logs);
-    groups.retain(|group, _| progress.contains_key(group));
-    for log in logs {
-        // The end counts, not the commit index: that is not synced, so a crash takes it back.
-        let end = (log.last.recovery_number(), log.end.index);
-        if progress.get(&log.key.group).is_some_and(|committed| end >= *committed) {
-            groups.remove(&log.key.group);
-        }
-    }
-    groups.into_iter().map(|(group, members)| (group, members.recovery_number())).collect()
-}
-
 /// The latest configuration of each group that has a quorum among `logs`.
-fn local_quorums(logs: &[FoundLog]) -> BTreeMap<GroupId, &Members> {
+pub(super) fn local_quorums(logs: &[FoundLog]) -> BTreeMap<GroupId, &Members> {
     let keys: BTreeSet<Key> = logs.iter().map(|log| log.key).collect();
     let mut latest: BTreeMap<GroupId, &Members> = BTreeMap::new();
     for log in logs {
@@ -88,32 +70,4 @@ fn has_other_voters_since(known: &Members, own: &Members) -> bool {
 fn is_quorum(members: &Members, counts: impl Fn(&ReplicaPlace) -> bool) -> bool {
     let is_majority = |voters: &[ReplicaPlace]| 2 * voters.iter().filter(|voter| counts(voter)).count() > voters.len();
     is_majority(&members.voters) && (!members.is_joint() || is_majority(&members.outgoing))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::GroupSpec;
-    use crate::floors::LogEnd;
-    use protocol::{DriveId, ROOT, ReplicaId};
-
-    #[test]
-    fn a_group_is_set_back_only_if_all_logs_of_a_quorum_end_before_the_noted_index() {
-        let voters = (1..=2).map(|id| ReplicaPlace { replica: ReplicaId(id), node: NodeId(1), drive: DriveId(id) }).collect();
-        let members = Members::founding(&GroupSpec { group: ROOT, voters });
-        let log = |(index, replica): (u64, ReplicaId)| FoundLog {
-            key: Key { group: ROOT, replica },
-            end: LogEnd { term: 1, index, replica },
-            committed: members.clone(),
-            last: members.clone(),
-        };
-        let is_set_back = |ends: &[u64], noted: (u64, u64)| {
-            let logs: Vec<FoundLog> = ends.iter().copied().zip((1..).map(ReplicaId)).map(log).collect();
-            find_set_back(&logs, &[(ROOT, noted)].into()).contains_key(&ROOT)
-        };
-        assert!(is_set_back(&[7, 8], (0, 9)));
-        assert!(is_set_back(&[9, 9], (5, 1)), "the group was recovered since");
-        assert!(!is_set_back(&[7, 9], (0, 9)));
-        assert!(!is_set_back(&[7], (0, 9)), "the other voter may have the entries");
-    }
 }

@@ -4,12 +4,22 @@ use super::Client;
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::messages::leader::{LeaderReply, LeaderRequest};
 use crate::policy::move_choice::excess;
+use crate::root_messages::{RootQuery, RootReply};
 use crate::rows::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
 use crate::{Error, feature};
 use protocol::{GroupId, Volume};
 use runtime::time::Instant;
 
 impl Client {
+    /// The root group's revision that last changed a key, a policy or another right; 0 if none has since level 10. Linearizable.
+    #[runtime::boxed]
+    pub async fn rights_revision(&self, deadline: Instant) -> Result<u64, Error> {
+        match self.root_query(RootQuery::RightsRevision, deadline).await? {
+            (_, RootReply::RightsRevision(revision)) => Ok(revision),
+            _ => Err(Error::Malformed("the root group has answered another question".into())),
+        }
+    }
+
     /// What operators have confirmed, linearizable. Nothing, if a replica of an older release answers.
     #[runtime::boxed]
     pub async fn confirmed_recoveries(&self, deadline: Instant) -> Result<ConfirmedRecoveries, Error> {

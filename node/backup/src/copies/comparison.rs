@@ -2,16 +2,22 @@
 //!
 //! Always holds: a copy is read before its groups are asked, and they answer after a linearizable read. So lag, and a commit index that a
 //! crash took back, never make it ahead. The leaders' signatures decide, so it stays ahead after its group has overtaken it.
+//!
+//! A recovery supersedes a copy only with what it has announced: the entries that a restore leaves out, which the operator confirms. A
+//! checked failover announces no loss, and no restore gives up a copy that is marked as ahead.
 
 use super::COPY_AHEAD;
 use crate::name::FileName;
 use crate::{Backup, BackupClient, BackupId, Error, GroupFile, REPLY_TIMEOUT, Store, envelope};
 use consensus::export::{Export, ExportBranch, ExportPage};
 use gateway::encryption::keys::StoreKey;
+use gateway::secret_keys::SecretKeys;
+use node_local::drives::{DriveTable, times};
+use node_local::notes::failover_notes::{FAILOVERS, Failovers};
 use protocol::{ClusterId, GroupId, ROOT};
 use runtime::disk::Disk;
 use runtime::note::Reading;
-use runtime::time::{now, sleep};
+use runtime::time::{now, sleep, timeout};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +34,56 @@ pub(super) struct CopiedBranches {
     /// The copies that were read without a failure.
     pub ids: BTreeSet<u64>,
     by_group: BTreeMap<GroupId, Vec<ExportBranch>>,
+    /// Their drive has the mark.
+    pub is_marked: bool,
+    /// The failovers to the drives of their node.
+    pub failovers: Failovers,
+}
+
+impl CopiedBranches {
+    fn is_ahead(&self, group: GroupId, saved: &ExportBranch, live: &ExportBranch) -> bool {
+        let number = live.milestone().recovery_number;
+        // A restore in between has announced its own loss.
+        let claims_all = self.failovers.get(&group).is_some_and(|failover| {
+            failover.is_checked && failover.number == number && failover.source_number == saved.milestone().recovery_number
+        });
+        live.has_lost(saved) || ((self.is_marked || claims_all) && live.was_recovered_without(saved))
+    }
+}
+
+/// The highest recovery number and log index of each group in the metadata copies on `disks`. It reads only their manifests, and skips
+/// those that are damaged, or of another founding `mark`.
+#[runtime::boxed]
+pub async fn read_copied_progress(
+    disks: Vec<Arc<dyn Disk>>,
+    keys: &SecretKeys,
+    cluster: ClusterId,
+    mark: Option<u128>,
+) -> BTreeMap<GroupId, (u64, u64)> {
+    let mut progress = BTreeMap::new();
+    for disk in disks {
+        let store = Store::of_drive(disk);
+        for (id, _) in store.numbers(cluster).await.unwrap_or_default() {
+            let copy = Backup::read(&store, keys.clone(), FileName { id: BackupId(id), cluster, segment: None }).await;
+            let Some(copy) = copy.ok().filter(|copy| copy.manifest.map.head.mark == mark) else { continue };
+            for file in &copy.manifest.groups {
+                let known = progress.entry(file.group).or_default();
+                *known = (file.head.members.recovery_number(), file.head.applied).max(*known);
+            }
+        }
+    }
+    progress
+}
+
+/// The failovers that the open drives have noted. A drive that hangs is left out.
+pub(super) async fn read_failovers(drive_table: &DriveTable) -> Failovers {
+    let mut copies = Vec::new();
+    for disk in drive_table.disks() {
+        if !times(&disk).is_hung() {
+            copies.extend(timeout(REPLY_TIMEOUT, FAILOVERS.read(&disk)).await.ok());
+        }
+    }
+    FAILOVERS.merge(copies).intact().unwrap_or_default()
 }
 
 impl BackupClient {
@@ -91,7 +147,7 @@ impl BackupClient {
                 _ => self.fetch_branch(group).await,
             };
             match fetched {
-                Ok(live) => behind.extend(saved.iter().any(|saved| live.has_lost(saved)).then_some(group)),
+                Ok(live) => behind.extend(saved.iter().any(|saved| copied.is_ahead(group, saved, &live)).then_some(group)),
                 Err(error) => failure = Some(error),
             }
         }

@@ -7,10 +7,11 @@ use super::comparison::is_marked;
 use super::messages::{CopyRequest, LISTED_MARK, Manifests, Order, PIECE_BYTES, SERVICE, Work};
 use super::{COPY_FOLDER, DriveCopy, aged, is_low, summarise};
 use crate::name::FileName;
-use crate::{Backup, BackupClient, BackupId, Error, Store};
+use crate::{Backup, BackupClient, BackupId, Error, REPLY_TIMEOUT, Store};
 use futures::FutureExt;
 use node_local::drives::{DriveTable, times};
 use node_local::facts::NodeFacts;
+use placement::DeletionDeferral;
 use protocol::{ClusterId, DriveId, wire};
 use runtime::disk::{self, Disk, Open};
 use runtime::rpc::{Reply, Request};
@@ -45,6 +46,8 @@ pub(super) struct KeeperState {
     pub(super) suspects: BTreeSet<DriveId>,
     /// Why the last round that this node led has failed.
     failure: Option<String>,
+    /// Held while a drive may have a copy that is not compared: only that copy may reference some blobs.
+    deferral: Option<DeletionDeferral>,
 }
 
 struct Folder {
@@ -53,12 +56,21 @@ struct Folder {
     copy: Option<DriveCopy>,
     /// It was found empty, or not ahead of any group, since its drive was opened.
     is_cleared: bool,
+    /// The same, or the root group has its rows.
+    is_compared: bool,
+}
+
+impl KeeperState {
+    fn is_compared(&self, drive: DriveId) -> bool {
+        self.folders.get(&drive).is_some_and(|folder| folder.is_compared)
+    }
 }
 
 impl CopyKeeper {
-    /// Registers the service.
-    pub fn start(client: BackupClient, cluster: ClusterId, drive_table: Arc<DriveTable>) -> Arc<CopyKeeper> {
-        let keeper = Arc::new(CopyKeeper { client, cluster, drive_table, state: watch::channel(KeeperState::default()).0 });
+    /// Registers the service. It holds `deferral` until the copies on the open drives are compared.
+    pub fn start(client: BackupClient, cluster: ClusterId, drive_table: Arc<DriveTable>, deferral: DeletionDeferral) -> Arc<CopyKeeper> {
+        let state = KeeperState { deferral: Some(deferral), ..KeeperState::default() };
+        let keeper = Arc::new(CopyKeeper { client, cluster, drive_table, state: watch::channel(state).0 });
         // Weak: the registry must not keep itself alive.
         let weak = Arc::downgrade(&keeper);
         let serve = move |request: Request| {
@@ -97,6 +109,25 @@ impl CopyKeeper {
 
     pub(super) fn note_cleared(&self, drive: DriveId, is_cleared: bool) {
         self.state.send_modify(|state| _ = state.folders.entry(drive).and_modify(|folder| folder.is_cleared = is_cleared));
+    }
+
+    pub(super) fn note_compared(&self, drive: DriveId, is_cleared: bool) {
+        self.note_cleared(drive, is_cleared);
+        self.state.send_modify(|state| _ = state.folders.entry(drive).and_modify(|folder| folder.is_compared = true));
+    }
+
+    /// Defers deletions exactly while a drive that works may have a copy that is not compared.
+    pub(super) fn defer_until_compared(&self) {
+        let mut working = self.drive_table.last_health(&BTreeSet::new());
+        working.retain(|health| health.closed.is_none());
+        self.state.send_if_modified(|state| {
+            if working.iter().all(|health| state.is_compared(health.drive)) {
+                state.deferral = None;
+            } else if state.deferral.is_none() {
+                state.deferral = Some(self.client.placement.defer_deletions());
+            }
+            false
+        });
     }
 
     pub(super) fn note_failure(&self, failure: Option<String>) {
@@ -143,8 +174,16 @@ impl CopyKeeper {
     }
 
     async fn carry_out(&self, drive: DriveId, work: Work) -> Result<(), String> {
+        if !self.state.borrow().folders.contains_key(&drive) {
+            self.list(drive).await;
+        }
         let note = |id, current_ms| self.state.send_modify(|state| _ = state.verified.insert(drive, (id, current_ms)));
         let working = |disk| async move {
+            // Only the first comparison would notice that a failover has left a part of the copy behind.
+            let mut states = self.state.subscribe();
+            if timeout(REPLY_TIMEOUT, states.wait_for(|state| state.is_compared(drive))).await.is_err() {
+                return Err(Error::Refused("its metadata copy is not yet compared with the store: try again".to_owned()));
+            }
             match work {
                 Work::Renew { clock_ms } => self.client.renew_copy(drive, disk, clock_ms, &note).await,
                 Work::Delete => {
@@ -166,7 +205,8 @@ impl CopyKeeper {
         let (is_empty, copy) = found.inspect_err(|error| tracing::debug!(error, "no usable metadata copy")).unwrap_or((false, None));
         self.state.send_modify(|state| {
             let is_cleared = is_empty || state.folders.get(&drive).is_some_and(|folder| folder.is_cleared);
-            state.folders.insert(drive, Folder { listed: now(), is_empty, copy, is_cleared });
+            let is_compared = is_empty || state.folders.get(&drive).is_some_and(|folder| folder.is_compared);
+            state.folders.insert(drive, Folder { listed: now(), is_empty, copy, is_cleared, is_compared });
         });
     }
 

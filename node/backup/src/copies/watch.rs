@@ -6,7 +6,7 @@
 //! Always holds: it is deleted only if a linearizable read shows all its rows as confirmed. The rows go last.
 
 use super::COPY_AHEAD;
-use super::comparison::{CopiedBranches, complete_copies, is_marked};
+use super::comparison::{CopiedBranches, complete_copies, is_marked, read_failovers};
 use super::keeper::CopyKeeper;
 use crate::{Error, REPLY_TIMEOUT, Store};
 use placement::{Directory, DivergedReplica, Edit};
@@ -56,6 +56,7 @@ impl CopyKeeper {
         loop {
             // Also wakes when a folder is first listed.
             let _ = timeout(RETRY_EVERY, states.changed()).await;
+            self.defer_until_compared();
             let used = self.copies();
             let known = self.client.placement.last_directory();
             let has_rows = |drive| known.as_ref().is_some_and(|directory| !rows_of(directory, drive).is_empty());
@@ -77,7 +78,7 @@ impl CopyKeeper {
                     _ => one.due = now() + one.backoff().clamp(RETRY_EVERY, RETRY_MAX),
                 }
                 match outcome {
-                    Ok(is_cleared) => self.note_cleared(drive, is_cleared),
+                    Ok(is_cleared) => self.note_compared(drive, is_cleared),
                     Err(error) => tracing::debug!(%drive, error, "the metadata copy cannot be compared yet"),
                 }
             }
@@ -96,8 +97,13 @@ impl CopyKeeper {
         if ids != watched.copied.ids || ids.is_empty() {
             watched.copied = self.client.read_branches(&store, self.cluster, &ids).await?;
         }
-        let mut behind = self.client.fetch_groups_behind(&watched.copied).await?;
         let was_marked = is_marked(&disk).await;
+        watched.copied.is_marked = was_marked;
+        watched.copied.failovers = read_failovers(&self.drive_table).await;
+        let mut behind = self.client.fetch_groups_behind(&watched.copied).await?;
+        if watched.copied.failovers != read_failovers(&self.drive_table).await {
+            return Err(Error::Refused("a group has failed over meanwhile".to_owned()));
+        }
         // Only a full read refutes a mark. The row lets an operator give up a copy that stays unreadable.
         if was_marked && behind.is_empty() && listed.as_ref() != Some(&watched.copied.ids) {
             behind.push(ROOT);

@@ -43,6 +43,7 @@ impl StateMemory {
     }
 
     /// Whether `group` has committed more than up to this recovery number and index. The last ten seconds may be unknown.
+    /// It knows no progress from level 10 on, where the note `reached` has it.
     pub fn is_ahead_of(&self, group: GroupId, number: u64, index: u64) -> bool {
         self.progress.get(&group).is_some_and(|reached| (number, index) < *reached)
     }

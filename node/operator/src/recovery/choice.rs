@@ -21,6 +21,7 @@ pub(super) fn plan(found: &Findings) -> RecoveryPlan {
     if found.is_well {
         return plan;
     }
+    plan.causes.extend(found.problems.iter().filter(|(code, _)| *code == "metadata-current").map(|(_, line)| line.clone()));
     bring_back(found, &mut plan);
     match &found.groups {
         Some(GroupTrouble::NoNode) => {
@@ -127,7 +128,13 @@ fn fail_over(found: &Findings, doubt: Option<&str>, plan: &mut RecoveryPlan) {
 fn restore(found: &Findings, outline: &RestoreOutline, remarks: &[String], plan: &mut RecoveryPlan) {
     let (source, mut by_source) = (&found.source, BTreeMap::<RestoredFrom, Vec<GroupId>>::new());
     outline.sources.iter().for_each(|(group, from)| by_source.entry(*from).or_default().push(*group));
-    if found.problems.iter().any(|(_, line)| line.contains(SET_BACK)) {
+    if found.fails("metadata-current") {
+        plan.advise(StepKind::BringBack, "If a newer state of the drives exists, restart the node on it: that loses nothing.", &[]);
+        if by_source.keys().any(|from| matches!(from, RestoredFrom::Backup(_))) {
+            let text = "Only if you went back on purpose: accept the loss of ALL later writes, and go on from the old replicas.";
+            plan.advise(StepKind::OtherSource, text, &["metadata-group restore"]);
+        }
+    } else if found.problems.iter().any(|(_, line)| line.contains(SET_BACK)) {
         plan.causes.push("the drives are older than the state folder remembers: their replicas lack ALL writes since".to_owned());
         plan.advise(StepKind::BringBack, "If a newer state of the drives exists, restart the node on it: that loses nothing.", &[]);
     }

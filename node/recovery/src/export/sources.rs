@@ -12,6 +12,7 @@ use metadata::Range;
 use metadata::contents::Holdings;
 use metadata::staging::SurvivingRange;
 use node_backup::{Backup, COPY_AHEAD, Store};
+use node_local::notes::reached_note::ReachedNote;
 use node_local::notes::state_memory::StateMemory;
 use node_local::raft_groups::machine;
 use placement::commands::{Answer, Query, Reply};
@@ -20,10 +21,14 @@ use runtime::disk::{self, Disk, Lane, Open};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+const SET_BACK: &str = "a drive or the state folder knows of later ones, so the metadata may be from an old snapshot";
+
 /// A source is named by its index.
 pub(super) struct Sources {
     drives: StoppedDrives,
     memory: StateMemory,
+    /// The notes of the drives and the state folder, merged.
+    reached: ReachedNote,
     all: Vec<(RowCopy, Origin)>,
     /// The one that the operator has asked for.
     named: Option<usize>,
@@ -81,8 +86,16 @@ impl Sources {
             Some(((node, state), mark)) => StateMemory::read(*node, state, mark).await,
             None => StateMemory::default(),
         };
+        let mut reached = ReachedNote::default();
+        if let Some(mark) = drives.mark {
+            let mut folders = drives.disks.clone();
+            folders.extend(request.state.as_ref().map(|(_, state)| state.clone()));
+            for folder in folders {
+                reached.merge(ReachedNote::read(&folder, mark).await);
+            }
+        }
         let mut sources =
-            Sources { drives, memory, all, named: None, backed_up: None, log: None, scratch: request.scratch.clone(), progress };
+            Sources { drives, memory, reached, all, named: None, backed_up: None, log: None, scratch: request.scratch.clone(), progress };
         backups.iter().try_for_each(|backup| sources.add_files(backup))?;
         if let Some((group, replica)) = request.replica {
             let is_named = |copy: &RowCopy| copy.group == group && copy.place.is_some_and(|place| place.replica == replica);
@@ -123,6 +136,10 @@ impl Sources {
                         self.drives.founding = founding.partitions;
                     }
                     self.drives.table.merge(&table);
+                    // The drives of a node without replicas note only the root group.
+                    if self.named.is_none() && self.staleness(ROOT, source).as_deref() == Some(SET_BACK) {
+                        self.progress.doubt(format!("the root group was read from {}, and lacks changes: {SET_BACK}", self.label(source)));
+                    }
                     return names;
                 }
                 Err(why) => self.progress.remark(format!("{} cannot be read: {why}", self.label(source))),
@@ -225,16 +242,15 @@ impl Sources {
             (chosen.survey.out.is_some(), chosen.survey.out.unwrap_or_default()),
             (self.memory.is_replaced(group, number, fence), "a metadata restore or a failover has replaced that replica"),
             (peers.iter().any(|found| (found.survey.last.1, found.survey.last.0) > whole_to), "its last changes are unreadable"),
-            (
-                self.memory.is_ahead_of(group, number, whole_to.1),
-                "the state folder knows of later ones, so the drive may be an old snapshot",
-            ),
             (rival.is_some(), rival.as_deref().unwrap_or_default()),
             (survey.is_blind(), "most of its replicas are damaged, or on other drives"),
             (
                 is_unwatched && lacks_a_drive,
                 "the other drive of the mirror may have gone on alone, and no state folder rules that out. If it did not, nothing is missing",
             ),
+            // Last, because the reasons above also leave a replica short of a note.
+            (self.reached.is_ahead_of(group, number, whole_to.1), SET_BACK),
+            (self.reached.is_empty() && group != ROOT && self.memory.is_ahead_of(group, number, whole_to.1), SET_BACK),
         ];
         reasons.into_iter().find_map(|(holds, why)| holds.then(|| why.to_owned()))
     }

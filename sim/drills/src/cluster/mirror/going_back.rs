@@ -1,21 +1,20 @@
 //! The drills of a mirror whose metadata goes back, while its state folder stays current.
 //!
 //! - An object whose unanswered deletion is undone by a change of sides still has both copies.
-//! - Snapshots of both drives serve nothing, at any start. The newer drives serve again, and `keepstone recover` accepts the loss.
+//! - Snapshots of both drives serve under a doubt, which outlasts a restart. One of them alone serves nothing.
 //! - A drive that a restore has given up serves nothing alone, although it has an only voter of each group.
 
 use super::{DriveFailure, MirrorTrial, PATIENCE, PAUSE, delete, lock};
 use crate::cluster::disaster::operator::SimMachine;
 use crate::{Verdict, demand, done, same};
 use futures::future::join_all;
+use node::check::CheckResult;
 use node::overview::Overview;
 use node::recovery::{Recovery, RecoveryPlan, StepKind};
 use node::settings::COLLECT_AFTER;
 use rand::Rng;
 use runtime::side::SimDrive;
 use runtime::time::{now, sleep};
-
-const SET_BACK: &str = "the drives are older than the state folder remembers";
 
 impl MirrorTrial<'_> {
     /// Deletions reach the log of only one drive. The store serves reads from that drive, and then goes on from the other.
@@ -51,28 +50,29 @@ impl MirrorTrial<'_> {
         let older_keys = lock(self.keys).clone();
         self.crash().await;
         self.put_small().await?;
-        // The state folder notes the progress every ten seconds.
-        sleep(PAUSE * 8).await;
+        // The state folder notes the progress every 15 seconds.
+        sleep(PAUSE * 10).await;
         let newer = self.snapshot_drives();
 
+        // The absent drive could have the later writes.
+        self.absent = Some(self.store.random.random_range(0..2));
         self.start_on(&older).await;
-        self.stays_stopped("group restore").await?;
-        // That start has neither overwritten the note nor let the logs grow past it.
-        self.crash().await;
-        self.until_status("the status does not give the cause", |status| status.to_string().contains(SET_BACK)).await?;
-
+        self.stays_stopped("older than the state folder remembers").await?;
+        self.absent = None;
         self.start_on(&newer).await;
         self.until_mirrored().await?;
         self.read_all().await?;
 
-        self.start_on(&older).await;
-        self.until_status("the status names no command", |status| status.to_string().contains("writes by `keepstone recover`")).await?;
+        self.store.cluster.machines[0].kill();
+        sleep(PAUSE * 3).await;
         *lock(self.keys) = older_keys;
-        let plan = self.restore().await?;
-        demand(plan.to_string().contains(SET_BACK), || format!("the plan does not give the cause:\n{plan}"))?;
-        if self.store.random.random() {
-            self.crash().await;
-        }
+        self.start_on(&older).await;
+        let fails = |status: &Overview, code: &str| status.checks().iter().any(|row| row.code == code && row.result == CheckResult::Failed);
+        let is_in_doubt = |status: &Overview| fails(status, "metadata-trusted") && !fails(status, "permissions-confirmed");
+        self.until_status("the loss is not reported, or gates permissions", is_in_doubt).await?;
+        self.read_all().await?;
+        self.crash().await;
+        self.until_status("a restart ends the doubt", is_in_doubt).await?;
         self.finish().await
     }
 
@@ -108,10 +108,9 @@ impl MirrorTrial<'_> {
         self.crash().await;
     }
 
-    async fn restore(&self) -> Result<RecoveryPlan, String> {
+    async fn restore(&self) -> Verdict {
         let plan = self.accept_plan(false).await?;
-        same("the step of the plan", plan.own_step().map(|step| step.kind), Some(StepKind::Restore))?;
-        Ok(plan)
+        same("the step of the plan", plan.own_step().map(|step| step.kind), Some(StepKind::Restore))
     }
 
     /// Confirms the restore, and checks that the store is whole again.
