@@ -68,11 +68,16 @@ pub(crate) async fn obstacle(
         return Some(obstacle);
     }
     let until = deadline.min(now() + ASK);
-    let all = table.partitions(&cluster.partitions).into_iter().chain([ROOT]);
+    let all = all_groups(cluster, table).into_iter();
     join_all(all.map(|group| of_group(groups, group, level, until))).await.into_iter().flatten().min()
 }
 
-/// The same for the nodes alone.
+/// The groups whose command versions count. A child that `table` lacks begins at the version of its parent, and has the same limit.
+pub(crate) fn all_groups(cluster: &Bootstrap, table: &PartitionTable) -> Vec<GroupId> {
+    table.partitions(&cluster.partitions).into_iter().chain([ROOT]).collect()
+}
+
+/// What stands in the way of `level` among the nodes alone.
 pub(crate) async fn of_nodes(rpc: &Rpc, cluster: &Bootstrap, level: u32, away: &[NodeId], deadline: Instant) -> Option<Obstacle> {
     let until = deadline.min(now() + ASK);
     let found = join_all(cluster.map.nodes.iter().map(|node| of_node(rpc, node.id, level, until))).await;

@@ -3,7 +3,7 @@
 use super::{Client, pause};
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::directory::ClusterStanding;
-use crate::level::{HOLD_VARIABLE, LEVEL, Obstacle, UpgradeStatus, fetch_hold, obstacle, refuse_older};
+use crate::level::{HOLD_VARIABLE, LEVEL, Obstacle, UpgradeStatus, all_groups, fetch_hold, obstacle, refuse_older};
 use crate::{Error, feature};
 use runtime::time::{Instant, now, sleep_until};
 use std::sync::atomic::Ordering;
@@ -60,7 +60,7 @@ impl Client {
         let nodes = Vec::from_iter(map.nodes.iter().map(|node| node.id));
         let founding = self.founding(deadline).await?;
         let table = self.partition_table(deadline).await?;
-        let groups = Vec::from_iter(table.partitions(&founding.partitions).into_iter().chain([protocol::ROOT]));
+        let groups = all_groups(&founding, &table);
         Ok(UpgradeStatus::fetch(self.inner.leader.rpc(), &self.inner.groups, &nodes, &groups, level, deadline).await)
     }
 
