@@ -10,6 +10,7 @@ mod clients;
 mod commit;
 mod console;
 mod coverage;
+mod deletions;
 mod edges;
 mod exports;
 mod frozen_lists;

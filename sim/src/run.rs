@@ -194,6 +194,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     if let Some(confirmation) = confirmation {
         report.violations.extend(clients_machine.spawn(confirmation.confirm(judge.clone())).await);
     }
+    let confirming = task::spawn(judge.clone().confirms_rollbacks(clients_machine.clone()));
     callers.healed();
     let checkpointing = plan.knobs.runs(Phase::Tidiness).then(|| task::spawn(judge.clone().checkpoints_come(plan.clone())));
     working.await;
@@ -284,6 +285,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         report.violations.extend(judge.gives_up_the_lost(&clients_machine, plan.seed).await);
         report.violations.extend(take_panics());
     }
+    drop(confirming);
     if report.violations.is_empty()
         && early_end.is_none()
         && plan.knobs.runs(Phase::Repair)

@@ -17,7 +17,7 @@ use catalogue::Bug;
 use edits::Edited;
 
 /// Each bug has anchors that a change of the product must keep.
-const BUGS_MAX: usize = 154;
+const BUGS_MAX: usize = 165;
 /// The files that implement `runtime::planted`.
 const SWITCH: [&str; 2] = ["crates/runtime/src/lib.rs", "crates/runtime/src/simulated/"];
 

@@ -12,6 +12,7 @@ pub(crate) mod cache;
 mod caches;
 mod clock;
 mod dated;
+pub(crate) mod doubts;
 mod drive_index;
 mod groups;
 mod healing;
@@ -30,6 +31,7 @@ mod roster;
 mod session;
 pub mod takeover;
 mod tenants;
+mod trust;
 mod watching;
 
 use crate::commands::{Answer, Command, Query, Reply, applied, applied_somehow, decoded, unexpected};
@@ -92,6 +94,7 @@ struct Inner {
     loads: identities::Loads,
     loading: runtime::sync::Mutex<mirror::Loading>,
     level: AtomicU32,
+    deferrals: Mutex<Vec<std::sync::Weak<Instant>>>,
     maps: runtime::sync::watch::Sender<Option<Arc<crate::LiveMap>>>,
     tables: runtime::sync::watch::Sender<Option<Arc<crate::PartitionTable>>>,
     reports: Sender<LeaderRequest>,
@@ -108,7 +111,8 @@ impl Client {
         let (caches, loads) = (Mutex::new(Caches::new()), identities::Loads::default());
         let (loading, level) = (runtime::sync::Mutex::default(), AtomicU32::new(1));
         let (maps, tables) = (runtime::sync::watch::channel(None).0, runtime::sync::watch::channel(None).0);
-        let inner = Inner { groups, leader, sessions, caches, loads, loading, level, maps, tables, reports, _reporter };
+        let deferrals = Mutex::default();
+        let inner = Inner { groups, leader, sessions, caches, loads, loading, level, deferrals, maps, tables, reports, _reporter };
         Client { inner: Arc::new(inner), bound: None }
     }
 

@@ -25,13 +25,14 @@
 //!
 //! The delay `after` protects slow writers; safety does not depend on it. Candidates are kept only in memory.
 
-use crate::bulk_limit::{BulkLimit, VolumeTally};
+use crate::bulk_limit::{BulkLimit, Excess, VolumeTally};
 use crate::losses::Losses;
-use crate::references::{by_home, check_founding, check_trusted};
+use crate::references::{by_home, check_founding, check_trusted, trust};
 use crate::sources::{ListedBlob, Sources};
 use futures::future::join_all;
 use metadata::{Partitions, Walks};
-use placement::feature;
+use placement::trust::Purpose;
+use placement::{CountedOrphans, feature};
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, GroupId, NodeId, SlotIndex, Volume, VolumeId, VolumeState, WriterId};
 use runtime::jobs::Job;
@@ -113,7 +114,7 @@ impl Auditor {
             let pause = self.round / u32::try_from(volumes.len()).unwrap_or(u32::MAX);
             for id in volumes {
                 self.wait_and_delete(pause.min(PAUSE_MAX), &mut candidates, &limit, losses).await;
-                if losses.held_orphans() > 0 {
+                if losses.held_orphans() > 0 || losses.kept_orphan_bytes() > 0 {
                     // The bulk limit blocks deletion. Search anew: if the lost references are back, only a new tally shows it.
                     candidates.remove(&id);
                 }
@@ -163,9 +164,13 @@ impl Auditor {
         loop {
             // Very many orphans suggest lost metadata rather than failed uploads. Only then is the root group asked for an operator's
             // permission, and no answer counts as no permission.
-            let is_bulk = limit.exceeded(0).is_some();
-            let held = if is_bulk { limit.exceeded(self.permitted_orphans().await.unwrap_or(0)) } else { None };
-            losses.hold_orphans(held.unwrap_or(0));
+            let mut held = limit.exceeded(&CountedOrphans::default(), 0);
+            if held.is_some() {
+                let counted = self.counted_orphans().await;
+                held = limit.exceeded(&counted, self.permitted_orphans().await.unwrap_or(0));
+            }
+            losses.hold_orphans(if let Some(Excess::Blobs(blobs)) = held { blobs } else { 0 });
+            losses.keep_orphan_bytes(if let Some(Excess::Bytes(bytes)) = held { bytes } else { 0 });
             let due: Vec<VolumeId> =
                 candidates.iter().filter(|(_, found)| held.is_none() && since(found.since) >= self.after).map(|(id, _)| *id).collect();
             for id in due {
@@ -185,7 +190,12 @@ impl Auditor {
         }
     }
 
-    /// How many orphans an operator has allowed the audit to delete beyond the bulk limit. 0 once that permission has expired.
+    /// The cached row will do: the doubt that voids it also stops the deletion.
+    async fn counted_orphans(&self) -> Arc<CountedOrphans> {
+        self.placement.directory(now() + REPLY_TIMEOUT).await.map(|directory| CountedOrphans::of(&directory)).unwrap_or_default()
+    }
+
+    /// How many orphans a confirmation has given up without naming them, as below level 10. 0 once that permission has expired.
     async fn permitted_orphans(&self) -> Result<u64, placement::Error> {
         let confirmed = self.placement.confirmed_recoveries(now() + REPLY_TIMEOUT).await?;
         // While the root group doubts the clocks, cluster time stands still and the permission would never expire, so it does not count. An
@@ -237,8 +247,9 @@ impl Auditor {
             // revision with that of an earlier answer.
             if not_at_home.len() >= page_max || (is_last_page && tally.blobs > 0) {
                 let referenced = self.referenced(not_at_home.keys().copied().collect()).await?;
+                let counted = self.counted_orphans().await;
                 for (blob, (bytes, home)) in std::mem::take(&mut not_at_home).into_iter().filter(|(blob, _)| !referenced.contains(blob)) {
-                    tally.add_orphan(home);
+                    tally.add_orphan(blob, bytes, home, &counted);
                     unreferenced.push((blob, bytes));
                 }
             }
@@ -291,11 +302,11 @@ impl Auditor {
         if let Some(error) = self.fence(&volume).await.into_iter().find_map(Result::err) {
             return Err(error.to_string());
         }
+        let trust = trust(&self.placement, Purpose::Unreferenced, &self.partitions(), 0).await.map_err(|why| why.to_string())?;
         let (blobs, bytes): (Vec<BlobId>, Vec<u64>) = orphans.into_iter().unzip();
         tracing::info!(volume = %id, blobs = blobs.len(), bytes = bytes.iter().sum::<u64>(), "deleting orphan blobs");
-        self.storage
-            .patient()
-            .delete_everywhere(&volume, &blobs, REPLY_TIMEOUT)
+        trust
+            .permit(self.storage.patient().delete_everywhere(&volume, &blobs, REPLY_TIMEOUT))
             .await
             .map_err(|(slot, error)| format!("slot {slot}: {error}"))?;
         runtime::probe!("repair: blobs that no record named were deleted");

@@ -17,7 +17,8 @@
 use futures::StreamExt;
 use futures::stream::iter;
 use metadata::{Garbage, GarbageId, Walks};
-use protocol::{BlobId, GroupId, Revision, VolumeId, WriterId};
+use placement::trust::{Basis, Distrust, Purpose, Trust};
+use protocol::{BlobId, GroupId, Revision, VolumeId};
 use runtime::jobs::JobPace;
 use runtime::probe;
 use runtime::task::{Task, spawn};
@@ -73,7 +74,7 @@ impl LedPartition {
 
 impl Collector {
     /// Collect in the partitions that `led_partitions` returns, until the task is dropped. Those that `recovered_groups` returns are
-    /// skipped. Of a partition whose recovery is not confirmed, only blobs that were written since are collected.
+    /// skipped. After a loss that is not confirmed, only blobs that were written since are collected.
     pub fn run(
         self,
         led_partitions: impl Fn() -> Vec<GroupId> + Send + Sync + 'static,
@@ -134,23 +135,20 @@ impl Collector {
                 Err(error) if error.awaits_split() => return Ok(()),
                 listed => listed.map_err(|error| error.to_string())?,
             };
-            // A paused mirror may yet go on from its absent drive, which may lack these deletions, and a tombstone is final. This is asked
-            // after the listing, because a failover may have come in between.
-            if self.placement.are_writes_paused() {
-                return Ok(());
-            }
             let last = entries.last().map(|last| last.id);
             // The queue is in revision order, so the pass ends at an empty page or at the first entry that is not due. The cursor also
             // moves past entries that stay queued: they must not block those behind them.
             led.cursor = last.filter(|last| last.revision <= due);
             entries.retain(|entry| entry.id.revision <= due);
-            // Check for a recovery after reading the page: this client may have learned of it only through that read.
-            if !entries.is_empty()
-                && let Some(last_protected) = self.last_protected_writer(partition).await?
-            {
-                entries.retain(|entry| entry.blobs.iter().all(|reference| reference.blob.writer > last_protected));
+            if !entries.is_empty() {
+                // After reading the page: this client may have learned of a recovery only through that read.
+                let Some(trust) = self.trust(partition).await? else {
+                    led.cursor = None;
+                    return Ok(());
+                };
+                entries.retain(|entry| entry.blobs.iter().all(|reference| trust.covers(reference.blob.writer)));
+                has_more_steps |= self.collect_page(&trust, partition, &entries, led).await;
             }
-            has_more_steps |= self.collect_page(partition, &entries, led).await;
             // At the end of a pass, begin another only if some entry has advanced and has steps left.
             if led.cursor.is_none() && !std::mem::take(&mut has_more_steps) {
                 break;
@@ -159,22 +157,22 @@ impl Collector {
         Ok(())
     }
 
-    /// The highest writer id whose blobs must stay although they are queued. `None` if there is no such restriction.
-    ///
-    /// A partition that was recovered, or has a diverged replica, may have lost committed commands. One of them may have locked an object
-    /// that has been deleted since. So blobs from before the loss stay until an operator confirms it.
-    async fn last_protected_writer(&self, partition: GroupId) -> Result<Option<WriterId>, String> {
-        if self.placement.diverged_groups(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?.contains(&partition) {
-            // Nothing records which writers started after the histories diverged, so all are protected.
-            return Ok(Some(WriterId(u64::MAX)));
+    /// `None` if all garbage must stay. After a loss it may be the last readable content of its key, or a lost command may have locked it.
+    async fn trust(&self, partition: GroupId) -> Result<Option<Trust>, String> {
+        let mut basis = Basis::new(self.walks.recoveries(&[partition]));
+        let mut trust = self.placement.trust(Purpose::Garbage(partition), basis.clone(), now() + REPLY_TIMEOUT).await;
+        if matches!(trust, Err(Distrust::Recovered))
+            && let Some(&number) = basis.recoveries.get(&partition)
+        {
+            // Only the partition knows which writers came after its recovery.
+            let last_writer = self.walks.last_writer_before(partition, number, now() + REPLY_TIMEOUT).await;
+            basis.last_writer = last_writer.map_err(|error| error.to_string())?;
+            trust = self.placement.trust(Purpose::Garbage(partition), basis, now() + REPLY_TIMEOUT).await;
         }
-        let Some(number) = self.walks.recoveries(&[partition]).remove(&partition) else { return Ok(None) };
-        if self.placement.are_confirmed([(partition, number)].into(), now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())? {
-            return Ok(None);
+        match trust {
+            Err(Distrust::Unknown(error)) => Err(error.to_string()),
+            trust => Ok(trust.ok()),
         }
-        let last = self.walks.last_writer_before(partition, number, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
-        // A recovery by an older release has not recorded its last writer, so all are protected.
-        Ok(Some(last.unwrap_or(WriterId(u64::MAX))))
     }
 
     /// Whether a confirmed recovery of the root group has lost the volume. If a search still adopts it, the audit deletes its orphans.
@@ -186,7 +184,7 @@ impl Collector {
     }
 
     /// Delete the blobs of `entries`, and dequeue the steps whose blobs are all gone. Returns whether one of those has a further step.
-    async fn collect_page(&self, partition: GroupId, entries: &[Garbage], led: &mut LedPartition) -> bool {
+    async fn collect_page(&self, trust: &Trust, partition: GroupId, entries: &[Garbage], led: &mut LedPartition) -> bool {
         // Group by volume, so that one batch of tombstones and one check of the layout serve many entries.
         let mut volumes: BTreeMap<VolumeId, Vec<BlobId>> = BTreeMap::new();
         for blob in entries.iter().flat_map(|entry| &entry.blobs) {
@@ -195,7 +193,7 @@ impl Collector {
         // Skip volumes that failed lately. Otherwise one silent drive could cost a timeout on every page.
         volumes.retain(|volume, _| led.pauses.get(volume).is_none_or(|(until, _)| now() >= *until));
         let outcomes: Vec<(VolumeId, Result<(), String>)> = iter(volumes)
-            .map(async |(volume, blobs)| (volume, self.delete_shards(volume, &blobs).await))
+            .map(async |(volume, blobs)| (volume, self.delete_shards(trust, volume, &blobs).await))
             .buffer_unordered(VOLUMES_AT_ONCE)
             .collect()
             .await;
@@ -234,11 +232,10 @@ impl Collector {
     }
 
     /// Delete the shards of these blobs on all slots of their volume, for good. The error says why that is not certain.
-    async fn delete_shards(&self, id: VolumeId, blobs: &[BlobId]) -> Result<(), String> {
+    async fn delete_shards(&self, trust: &Trust, id: VolumeId, blobs: &[BlobId]) -> Result<(), String> {
         let (volume, _) = self.placement.volume_and_work(id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
-        self.storage
-            .patient()
-            .delete_everywhere(&volume, blobs, REPLY_TIMEOUT)
+        trust
+            .permit(self.storage.patient().delete_everywhere(&volume, blobs, REPLY_TIMEOUT))
             .await
             .map_err(|(slot, error)| format!("slot {slot}: {error}"))?;
         // A rebuild or move may have copied the shards, before their tombstones, to a drive that `volume` does not list. While it runs it

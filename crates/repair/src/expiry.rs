@@ -8,6 +8,7 @@
 use metadata::tiers::{TierClock, TierRules};
 use metadata::{Cursor, Cutoff, Error, ExpiredItem, Walks};
 use placement::feature;
+use placement::trust::{Basis, Purpose, Trust};
 use protocol::{BucketId, GroupId, Revision};
 use runtime::jobs::{JobPace, RoundFailure};
 use runtime::probe;
@@ -197,11 +198,10 @@ impl Walker {
                 // Nothing is due from the first row to the last, so no command is needed.
                 return Ok(());
             }
-            if !self.is_trusted(partition).await {
-                return Ok(());
-            }
+            let Some(trust) = self.trust(partition).await else { return Ok(()) };
             let (begun, walk) = (now(), cursor.walk);
-            let expired = walks.expire(partition, bucket, cursor, ahead.at, now_ms.min(wall_ms()), now() + REPLY_TIMEOUT).await?;
+            let expired =
+                trust.permit(walks.expire(partition, bucket, cursor, ahead.at, now_ms.min(wall_ms()), now() + REPLY_TIMEOUT)).await?;
             rest(begun).await;
             *removed += expired.gone.len();
             self.report(partition, bucket, expired.gone).await;
@@ -231,9 +231,11 @@ impl Walker {
             let upload_ms_max = self.placement.upload_expiry(now() + REPLY_TIMEOUT).await.map_err(unavailable)?.after_ms;
             let (cutoff, begun) = (Cutoff { now_ms: now_ms.min(wall_ms()), upload_ms_max }, now());
             let page = self.walks.overdue(partition, from, cutoff, now() + REPLY_TIMEOUT).await?;
-            if !page.rows.is_empty() && self.is_trusted(partition).await {
+            if !page.rows.is_empty()
+                && let Some(trust) = self.trust(partition).await
+            {
                 runtime::probe::waypoint("expiry-rows-found").await;
-                let aborted = self.walks.end_overdue(partition, page.rows, cutoff, now() + REPLY_TIMEOUT).await?;
+                let aborted = trust.permit(self.walks.end_overdue(partition, page.rows, cutoff, now() + REPLY_TIMEOUT)).await?;
                 for of_bucket in aborted.chunk_by(|one, other| one.0 == other.0) {
                     let (bucket, count) = (of_bucket[0].0, of_bucket.len());
                     tracing::info!(%partition, %bucket, count, "aborted unfinished uploads: see `keepstone uploads`");
@@ -258,9 +260,11 @@ impl Walker {
             let map = self.placement.live_map(now() + REPLY_TIMEOUT).await.map_err(unavailable)?;
             let (rules, begun) = (TierRules::new(TierClock::new(now_ms, self.day_ms), map.cold_tiers(), map.weaker_classes()), now());
             let page = self.walks.tiers_due(partition, from, rules.clone(), now() + REPLY_TIMEOUT).await?;
-            if !page.rows.is_empty() && self.is_trusted(partition).await {
+            if !page.rows.is_empty()
+                && let Some(trust) = self.trust(partition).await
+            {
                 runtime::probe::waypoint("expiry-rows-found").await;
-                self.walks.retier(partition, page.rows, rules, now() + REPLY_TIMEOUT).await?;
+                trust.permit(self.walks.retier(partition, page.rows, rules, now() + REPLY_TIMEOUT)).await?;
             }
             rest(begun).await;
             next = page.next;
@@ -268,10 +272,10 @@ impl Walker {
         Ok(())
     }
 
-    /// A recovery or a divergence may have brought back a withdrawn rule, or lost a lock or the completion of an upload.
-    async fn is_trusted(&self, partition: GroupId) -> bool {
-        self.placement.are_confirmed(self.walks.recoveries(&[partition]), now() + REPLY_TIMEOUT).await == Ok(true)
-            && self.placement.diverged_groups(now() + REPLY_TIMEOUT).await.is_ok_and(|groups| groups.is_empty())
+    /// A loss may have brought back a withdrawn rule, or undone a lock or the completion of an upload.
+    async fn trust(&self, partition: GroupId) -> Option<Trust> {
+        let basis = Basis::new(self.walks.recoveries(&[partition]));
+        self.placement.trust(Purpose::Expiry(partition), basis, now() + REPLY_TIMEOUT).await.ok()
     }
 
     async fn report(&self, partition: GroupId, bucket: BucketId, items: Vec<ExpiredItem>) {

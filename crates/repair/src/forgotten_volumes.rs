@@ -28,10 +28,12 @@ pub(crate) struct Unsettled {
     pub silent: Vec<DriveId>,
     /// Forgotten volumes with shards, of which too few slots were found.
     pub unadopted: Vec<VolumeId>,
+    /// How many others it has entered again.
+    pub adopted: u64,
 }
 
 impl Inventory {
-    /// Searches for forgotten volumes now and then while this node leads a root group that was recovered, until the task is dropped.
+    /// Searches for forgotten volumes now and then while this node leads a root group that was recovered or went back.
     pub fn adopt_volumes(self, leads_root: impl Fn() -> bool + Send + Sync + 'static) -> Task<()> {
         spawn(async move {
             let job = self.placement.job("adopt-volumes");
@@ -47,7 +49,8 @@ impl Inventory {
                 pauses.reset();
                 sleep(pauses.next_pause()).await;
             }
-            if leads_root() && self.walks.recoveries(&[]).contains_key(&ROOT) {
+            let doubts = self.placement.last_directory().map(|directory| placement::Doubt::unconfirmed(&directory)).unwrap_or_default();
+            if leads_root() && (self.walks.recoveries(&[]).contains_key(&ROOT) || doubts.iter().any(|doubt| doubt.group == ROOT)) {
                 job.note(self.find_forgotten_volumes().await.map(drop));
             } else {
                 pauses.reset();
@@ -88,6 +91,7 @@ impl Inventory {
             };
             if let Some(found) = found {
                 self.placement.adopt_volume(found, now() + REPLY_TIMEOUT).await?;
+                unsettled.adopted += 1;
                 tracing::warn!(volume = %id, %epoch, "adopted a volume or an epoch that the root group had forgotten");
             } else if has_shards {
                 unsettled.unadopted.push(id);

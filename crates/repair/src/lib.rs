@@ -32,7 +32,7 @@ pub use loss_survey::LossSurvey;
 pub use losses::{Losses, LostObject, PartitionLosses};
 pub use orphans::OrphanList;
 pub use reattachment::Reattachment;
-pub use review::RecoveryReview;
+pub use review::{LossReview, RecoveryReview};
 pub use seal::{Error, SealedVolume, seal};
 pub use slot_repairer::{ComparisonProgress, ComparisonSchedule, SlotRepairer};
 pub use slot_repairer::{LossFinding, UnreadableObject};

@@ -2,6 +2,7 @@
 
 use metadata::{Partitions, Walks};
 use placement::root::buckets::choose_partitions;
+use placement::trust::{Basis, Distrust, Purpose, Trust};
 use protocol::{BlobId, BucketId, GroupId, Home};
 use runtime::time::{Instant, now};
 use std::collections::BTreeMap;
@@ -32,25 +33,23 @@ pub(crate) async fn check_founding(placement: &placement::Client, lineages: &[Gr
     Ok(())
 }
 
-/// Fails if the root group or one of `partitions` may have lost commands, and no operator has accepted that. Call it after the answers
-/// that it is to vouch for: only they reveal a group recovery.
-pub(crate) async fn check_trusted(placement: &placement::Client, partitions: &Partitions) -> Result<(), String> {
-    why_untrusted(placement, partitions).await.map_err(|error| error.to_string())?.map_or(Ok(()), |why| Err(why.to_owned()))
+/// [`placement::Client::trust`] for a decision that rests on the answers of all `partitions`, on a node whose audit keeps `held_orphans`.
+/// Call it after those answers: only they reveal a group recovery.
+pub(crate) async fn trust(
+    placement: &placement::Client,
+    purpose: Purpose,
+    partitions: &Partitions,
+    held_orphans: u64,
+) -> Result<Trust, Distrust> {
+    let mut basis = Basis::new(partitions.recoveries());
+    basis.has_gone_back = partitions.has_gone_back();
+    basis.has_many_orphans = held_orphans > 0;
+    placement.trust(purpose, basis, now() + REPLY_TIMEOUT).await
 }
 
-/// As [`check_trusted`], but fails only if the root group does not answer.
-pub(crate) async fn why_untrusted(
-    placement: &placement::Client,
-    partitions: &Partitions,
-) -> Result<Option<&'static str>, placement::Error> {
-    if partitions.has_gone_back() {
-        return Ok(Some("a partition has gone back to an earlier state, and may have lost references"));
-    }
-    if !placement.diverged_groups(now() + REPLY_TIMEOUT).await?.is_empty() {
-        return Ok(Some("a diverged replica may hold references that its group has lost: see `keepstone metadata-group confirm`"));
-    }
-    let are_confirmed = placement.are_confirmed(partitions.recoveries(), now() + REPLY_TIMEOUT).await?;
-    Ok((!are_confirmed).then_some("a recovered group may have lost references: see `keepstone metadata-group confirm`"))
+/// Fails unless a blob that `partitions` do not reference can be taken for garbage. That permits no deletion yet.
+pub(crate) async fn check_trusted(placement: &placement::Client, partitions: &Partitions) -> Result<(), String> {
+    trust(placement, Purpose::References, partitions, 0).await.map(drop).map_err(|why| why.to_string())
 }
 
 /// Whether `partition` was recovered, as far as its answers have shown, and no operator has confirmed that.

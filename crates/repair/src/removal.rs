@@ -8,8 +8,10 @@
 
 use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
 use crate::losses::Losses;
+use crate::references::trust;
 use crate::write_off::Failure;
 use futures::future::join_all;
+use placement::trust::{Distrust, Purpose};
 use protocol::{BlobId, Epoch, Volume, VolumeId, WriterId};
 use runtime::jobs::JobPace;
 use runtime::probe;
@@ -48,7 +50,11 @@ impl Inventory {
         self.retain_unreferenced(&mut empty, losses).await?;
         for (id, epoch) in empty {
             probe::waypoint("repair-volume-unreferenced").await;
-            match self.placement.remove_volume(id, epoch, now() + REPLY_TIMEOUT).await {
+            let trust = match trust(&self.placement, Purpose::Unreferenced, &self.partitions(), losses.held_orphans()).await {
+                Err(Distrust::Deferred) => return Ok(()),
+                trust => trust?,
+            };
+            match trust.permit(self.placement.remove_volume(id, epoch, now() + REPLY_TIMEOUT)).await {
                 Ok(()) => {
                     probe!("repair: an empty volume was removed");
                     tracing::info!(volume = %id, "removed an empty volume");

@@ -1,8 +1,11 @@
-//! Counts what would be deleted if an operator confirmed the group recoveries. It deletes and fences nothing.
+//! Counts what would be deleted if an operator confirmed the losses. It deletes and fences nothing.
+//!
+//! It makes one change: volumes that the root group has forgotten are entered again, as their blobs could not be counted otherwise.
 
 use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
 use futures::future::join_all;
 use placement::recoveries::RecoveryNumbers;
+use placement::{CountedOrphans, DivergedReplica, Doubt, MissedRestoreRow};
 use protocol::layout::{ShardAddress, SlotAddress};
 use protocol::{BlobId, BucketId, DriveId, GroupId, SlotPlace, Volume, VolumeId};
 use runtime::time::now;
@@ -15,12 +18,12 @@ const ENTRIES: u32 = 256;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// What a confirmation gives up. Bytes are those of objects, without parity.
+/// What a confirmation gives up. Bytes are those of objects, without parity. Closed: [`LossReview`] takes additions.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct RecoveryReview {
     /// The recoveries that wait for it.
     pub unconfirmed: RecoveryNumbers,
-    /// Deleted or replaced versions and uploads whose space recovered partitions still hold.
+    /// Deleted or replaced versions and uploads whose space is held for it.
     pub deleted: u64,
     /// A lower bound: of a very large upload only the first parts count.
     pub deleted_bytes: u64,
@@ -36,13 +39,39 @@ pub struct RecoveryReview {
     pub unadopted: Vec<VolumeId>,
 }
 
+/// All that one confirmation covers.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct LossReview {
+    /// What it gives up.
+    pub counts: RecoveryReview,
+    /// The doubts that stood before anything was counted.
+    pub doubts: Vec<Doubt>,
+    /// Which orphans were counted.
+    pub orphans: CountedOrphans,
+    /// The open volumes that have some of them. Audits search only sealed ones.
+    pub open_volumes: Vec<Volume>,
+    /// How many forgotten volumes the review itself has entered again.
+    pub adopted: u64,
+}
+
 impl Inventory {
-    /// Searches for forgotten volumes, and compares the lists of all slots with all partitions. Fails if a group does not answer.
+    /// The counts of [`review_losses`](Self::review_losses).
     #[runtime::boxed]
     pub async fn review(&self) -> Result<RecoveryReview, Failure> {
+        Ok(self.review_losses().await?.counts)
+    }
+
+    /// Searches for forgotten volumes, and compares the lists of all slots with all partitions. Fails if a group does not answer.
+    #[runtime::boxed]
+    pub async fn review_losses(&self) -> Result<LossReview, Failure> {
+        let directory = self.placement.directory_now(now() + REPLY_TIMEOUT).await?;
+        let mut losses = LossReview { doubts: Doubt::unconfirmed(&directory), ..LossReview::default() };
+        let mut visited = BTreeSet::new();
         let (mut cover, mut lifecycles) = (self.partitions().cover_in_turn(), Vec::new());
         while let Some(visit) = cover.next_visit()? {
             let (partition, mut after) = (visit.partition, None);
+            visited.insert(partition);
             while let (page, _) = visit.walks.lifecycles(partition, after, now() + REPLY_TIMEOUT).await?
                 && let Some((last, _)) = page.last()
             {
@@ -53,9 +82,12 @@ impl Inventory {
         // After an answer of each group, and before the counts: a later recovery is not covered by them.
         let confirmed = self.placement.confirmed_recoveries(now() + REPLY_TIMEOUT).await?;
         let unconfirmed = confirmed.unconfirmed(self.partitions().recoveries());
-        let has_diverged = !self.placement.diverged_groups(now() + REPLY_TIMEOUT).await?.is_empty();
-        lifecycles
-            .retain(|(partition, _)| has_diverged || unconfirmed.contains_key(partition) || unconfirmed.contains_key(&protocol::ROOT));
+        // Such evidence may hold back more partitions than it names, so all are counted.
+        let has_evidence = !losses.doubts.is_empty()
+            || !DivergedReplica::unconfirmed(&directory).is_empty()
+            || directory.all::<MissedRestoreRow>().iter().any(|(_, row)| !row.is_confirmed);
+        visited.retain(|partition| has_evidence || unconfirmed.contains_key(partition));
+        lifecycles.retain(|(partition, _)| visited.contains(partition) || unconfirmed.contains_key(&protocol::ROOT));
         let unsettled = self.find_forgotten_volumes().await?;
         let mut review = RecoveryReview {
             unconfirmed,
@@ -64,18 +96,20 @@ impl Inventory {
             unadopted: unsettled.unadopted,
             ..RecoveryReview::default()
         };
-        for group in review.unconfirmed.clone().into_keys() {
-            if group != protocol::ROOT {
-                self.count_garbage(group, &mut review).await?;
-            }
+        for partition in visited {
+            self.count_garbage(partition, &mut review).await?;
         }
         let (lost, mut silent) =
             (self.placement.lost_drives(now() + REPLY_TIMEOUT).await?, BTreeSet::from_iter(review.silent_drives.clone()));
         for volume in self.fetch_volumes().await?.values() {
-            self.count_orphans(volume, &mut silent, &mut review).await?;
+            let before = review.orphans;
+            self.count_orphans(volume, &mut silent, &mut review, &mut losses.orphans).await?;
+            if review.orphans > before && volume.state == protocol::VolumeState::Open {
+                losses.open_volumes.push(volume.clone());
+            }
         }
         review.silent_drives = silent.into_iter().filter(|drive| !lost.contains(drive)).collect();
-        Ok(review)
+        Ok(LossReview { counts: review, adopted: unsettled.adopted, ..losses })
     }
 
     async fn count_garbage(&self, partition: GroupId, review: &mut RecoveryReview) -> Result<(), Failure> {
@@ -90,11 +124,18 @@ impl Inventory {
         }
     }
 
-    async fn count_orphans(&self, volume: &Volume, silent: &mut BTreeSet<DriveId>, review: &mut RecoveryReview) -> Result<(), Failure> {
+    async fn count_orphans(
+        &self,
+        volume: &Volume,
+        silent: &mut BTreeSet<DriveId>,
+        review: &mut RecoveryReview,
+        counted: &mut CountedOrphans,
+    ) -> Result<(), Failure> {
         let mut after = None;
         while let Some(holders) = self.fetch_orphans(volume, &mut after, silent).await? {
             for (blob, (at, place)) in holders {
                 review.orphans += 1;
+                counted.add(blob);
                 if review.orphans <= MEASURED_MAX
                     && let Ok(read) = self.storage.read(place, ShardAddress { at, blob }, 0, 1, now() + REPLY_TIMEOUT).await
                 {

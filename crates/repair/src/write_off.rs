@@ -5,8 +5,9 @@
 
 use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
 use crate::losses::Losses;
-use crate::references::check_trusted;
+use crate::references::trust;
 use metadata::{Partitions, StoredPosition};
+use placement::trust::Purpose;
 use protocol::{Volume, VolumeId, VolumeState};
 use runtime::jobs::JobPace;
 use runtime::task::{Task, spawn};
@@ -74,10 +75,8 @@ impl Inventory {
                 }
             }
         }
-        if losses.held_orphans() > 0 {
-            return Err("too many blobs are unreferenced: see `keepstone metadata-group confirm`".into());
-        }
-        Ok(check_trusted(&self.placement, &partitions).await?)
+        trust(&self.placement, Purpose::References, &partitions, losses.held_orphans()).await?;
+        Ok(())
     }
 
     async fn beyond_repair(&self) -> Result<BTreeMap<VolumeId, Volume>, placement::Error> {

@@ -120,6 +120,11 @@ impl Store {
         Ok(())
     }
 
+    /// Deletes a backup that the caller has just written itself, and so needs no [trust](placement::trust).
+    pub(crate) async fn discard(&self, cluster: ClusterId, number: u64) -> Result<(), Error> {
+        self.delete(cluster, &[number].into()).await
+    }
+
     /// Fails unless a file can be written, read, listed and deleted.
     #[doc(hidden)]
     pub async fn check(&self, cluster: ClusterId) -> Result<(), Error> {

@@ -5,7 +5,7 @@
 //!   [copy](super::copies) has neither a hold nor an entry in the catalog.
 //! - A file speaks for the range in its rows. A child that is born later has inherited the hold, and its rows are in that file.
 //! - The root group comes last, so it knows every volume and bucket that the partitions' rows name, or has deleted it.
-//! - Nothing is taken or deleted while a group recovery is unconfirmed: a backup of what was lost must not replace one that has it.
+//! - Nothing is taken or deleted while a loss of metadata is unconfirmed: a backup of what was lost must not replace one that has it.
 
 use super::name::{BackupId, FileName};
 use super::writer::RowWriter;
@@ -71,13 +71,13 @@ impl BackupClient {
         let mut ranges = BackupRanges::default();
         if let Err(error) = self.write_groups(store, &mut manifest, &mut ranges, progress).await {
             self.abandon(&manifest, &error).await;
-            let _ = store.delete(cluster, &[number].into()).await;
+            let _ = store.discard(cluster, number).await;
             return Err(error);
         }
         runtime::probe::waypoint("backup-before-manifest").await;
         if let Err(error) = self.write_manifest(store, &manifest, &ranges).await {
             // A manifest that may exist keeps its hold.
-            if store.delete(cluster, &[number].into()).await.is_ok() {
+            if store.discard(cluster, number).await.is_ok() {
                 self.abandon(&manifest, &error).await;
             }
             return Err(error);
@@ -172,7 +172,7 @@ impl BackupClient {
         Backup { store, keys, manifest: Arc::new(manifest.clone()), ranges: Arc::new(ranges.clone()), damaged: Arc::default() }
             .verify()
             .await?;
-        let holds = self.fetch_confirmed_holds().await?;
+        let (holds, _) = self.fetch_confirmed_holds().await?;
         let is_same_life = |file: &GroupFile| {
             self.groups.known(file.group).is_ok_and(|members| members.recovery_number() == file.head.members.recovery_number())
         };
@@ -249,10 +249,11 @@ impl BackupClient {
                 stored.remove(&number);
             }
         }
+        let (_, trust) = self.fetch_confirmed_holds().await?;
         let retired =
             self.placement.edit_backups(now() + REPLY_TIMEOUT, |catalog, _| Ok(catalog.retire(&stored, keep, is_scheduled))).await?;
         runtime::probe::waypoint("backup-retired").await;
-        store.delete(cluster, &retired).await?;
+        trust.permit(store.delete(cluster, &retired)).await?;
         Ok(retired.into_iter().map(BackupId).collect())
     }
 

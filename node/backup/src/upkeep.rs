@@ -1,7 +1,7 @@
 //! Keeps the holds in partitions and the catalog in line with each other.
 //!
 //! Always holds: a hold is released only after the catalog has ended it, or when both cluster time and this node's clock have reached its
-//! end. While a recovery is unconfirmed, only an operator ends one.
+//! end. While a loss is unconfirmed, only an operator ends one.
 
 use super::{BackupClient, BackupId, Error, REPLY_TIMEOUT};
 use metadata::hold::{HoldChange, Holds};
@@ -9,6 +9,7 @@ use metadata::{ActiveChild, Partitions, Visit, Walks};
 use node_local::table_follower::position;
 use placement::backups::{BackupCatalog, BackupState};
 use placement::feature;
+use placement::trust::{Basis, Distrust, Purpose, Trust};
 use protocol::GroupId;
 use runtime::time::{Instant, now, since, sleep, wall_ms};
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,7 +67,7 @@ impl BackupClient {
         let before = BackupCatalog::of(&*self.placement.directory_now(now() + REPLY_TIMEOUT).await?);
         let (answers, now_ms) =
             (self.fetch_holds().await?, self.placement.stored_clock_status(now() + REPLY_TIMEOUT).await?.reached_ms.min(wall_ms()));
-        self.check_confirmed(answers.keys().copied().collect()).await?;
+        let trust = self.trust(answers.keys().copied().collect()).await?;
         heard.retain(|number, (state, _)| before.entries.get(number).is_some_and(|entry| entry.state == *state));
         let mut ended = BTreeMap::new();
         for (number, entry) in &before.entries {
@@ -88,32 +89,29 @@ impl BackupClient {
             let Ok(holds) = holds else { continue };
             for (&backup, hold) in holds {
                 if hold.until_ms <= now_ms || !catalog.wants_hold(backup) {
-                    self.change_hold(*partition, HoldChange::Release { backup }).await?;
+                    trust.permit(self.change_hold(*partition, HoldChange::Release { backup })).await?;
                 }
             }
         }
         Ok(!heard.is_empty() || !answers.values().all(|holds| holds.as_ref().is_ok_and(Holds::is_empty)))
     }
 
-    /// The holds of all partitions. Fails if one is silent, or a recovery is unconfirmed.
-    pub(crate) async fn fetch_confirmed_holds(&self) -> Result<Vec<Holds>, Error> {
+    /// The holds of all partitions, and the permission to end older backups. Fails if one is silent, or a loss is unconfirmed.
+    pub(crate) async fn fetch_confirmed_holds(&self) -> Result<(Vec<Holds>, Trust), Error> {
         let answers = self.fetch_holds().await?;
         let asked = answers.keys().copied().collect();
         let holds = answers.into_values().collect::<Result<_, _>>()?;
-        self.check_confirmed(asked).await.map(|()| holds)
+        Ok((holds, self.trust(asked).await?))
     }
 
     /// Call it after the answers that it is to vouch for, with the partitions that were `asked`: only they reveal a recovery.
-    async fn check_confirmed(&self, asked: Vec<GroupId>) -> Result<(), Error> {
-        if !self.placement.diverged_groups(now() + REPLY_TIMEOUT).await?.is_empty() {
-            // The last backup may have the lost writes, and a new one would take its place.
-            let why = "a metadata replica has diverged, or a copy is ahead: see `keepstone recover`, and confirm the loss first";
-            return Err(Error::Refused(why.into()));
-        }
-        match self.placement.are_confirmed(Walks::new(self.groups.clone()).recoveries(&asked), now() + REPLY_TIMEOUT).await? {
-            true => Ok(()),
-            false => Err(Error::Refused("a metadata group was recovered or restored: run `keepstone metadata-group confirm` first".into())),
-        }
+    async fn trust(&self, asked: Vec<GroupId>) -> Result<Trust, Error> {
+        let basis = Basis::new(Walks::new(self.groups.clone()).recoveries(&asked));
+        // After a loss the last backup may have the lost writes, and a new one would take its place.
+        self.placement.trust(Purpose::Backups, basis, now() + REPLY_TIMEOUT).await.map_err(|why| match why {
+            Distrust::Unknown(error) => error.into(),
+            why => Error::Refused(why.to_string()),
+        })
     }
 
     /// With the table, so that a partition which has forgotten a split cannot speak for its child.

@@ -7,10 +7,9 @@
 use node_local::map_follower::MapFollower;
 use node_local::notes::fence_note::{self, Fences};
 use node_local::plural::count;
-use placement::{Directory, Edit, Row};
+use placement::{Directory, Edit, MissedRestoreRow};
 use protocol::{NodeId, ROOT};
 use runtime::time::{Instant, now, sleep};
-use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// How often the fences are checked.
@@ -23,19 +22,6 @@ const WAIT: Duration = Duration::from_secs(10);
 pub struct MissedRestore {
     pub(crate) node: NodeId,
     pub(crate) fences: Fences,
-}
-
-/// A disk format. The row's name is the node's id.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct MissedRestoreRow {
-    /// Of the groups that it has former replicas of.
-    fences: Fences,
-    is_confirmed: bool,
-}
-
-impl Row for MissedRestoreRow {
-    const TABLE: &'static str = "missed-restore";
-    const ROWS_MAX: usize = 10_000;
 }
 
 impl MissedRestore {
@@ -51,7 +37,7 @@ impl MissedRestore {
     pub fn confirm(&self, directory: &Directory, edit: &mut Edit) {
         let name = self.node.0.to_string();
         if directory.get::<MissedRestoreRow>(&name).is_some_and(|row| row.fences == self.fences) {
-            edit.put(&name, &MissedRestoreRow { fences: self.fences.clone(), is_confirmed: true });
+            edit.put(&name, &MissedRestoreRow::new(self.fences.clone(), true));
         }
     }
 
@@ -69,7 +55,7 @@ impl MissedRestore {
             let mut fences = known.clone();
             consensus::restore::merge_fences(&mut fences, self.fences.clone());
             if fences != known {
-                edit.put(&name, &MissedRestoreRow { fences, is_confirmed: false });
+                edit.put(&name, &MissedRestoreRow::new(fences, false));
             }
             Ok(())
         };
@@ -118,7 +104,7 @@ mod tests {
 
     #[test]
     fn the_bytes_of_the_row_stay_as_documented() {
-        let row = MissedRestoreRow { fences: [(protocol::GroupId(3), 300)].into(), is_confirmed: true };
+        let row = MissedRestoreRow::new([(protocol::GroupId(3), 300)].into(), true);
         assert_eq!(protocol::wire::encode(&row), [1, 1, 3, 0xac, 2, 1]);
     }
 }

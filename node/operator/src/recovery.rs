@@ -135,7 +135,7 @@ impl<'a> Recovery<'a> {
                     // Once all its groups answer, nothing shows whether a restore has come to its end.
                     operator.restore_as(&RestoreOutline::default(), None, report).await?;
                 }
-                operator.confirm_recoveries(review, now() + ANSWER_WAIT).await?;
+                operator.confirm_losses(review, now() + ANSWER_WAIT).await?;
                 operator.confirm_missed_restores(missed, now() + ANSWER_WAIT).await?;
                 operator.confirm_diverged_replicas(diverged, now() + ANSWER_WAIT).await?;
             }

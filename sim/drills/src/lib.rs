@@ -90,7 +90,22 @@ pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
     let goes_back = matches!(drill, Drill::Snapshots | Drill::MetadataCopy);
     let is_quiet = goes_back || !side::probes().contains_key(COPY_AHEAD_PROBE);
     let false_alarm = check("set-aside-for-a-reason", demand(is_quiet, || "a metadata copy counts as ahead".to_owned()));
-    found.into_iter().chain(needless).chain(false_alarm).chain(judge::take_hazards()).chain(judge::take_panics()).collect()
+    // These run whole nodes, and neither set anything back nor delete shards by hand.
+    let loses_nothing = matches!(
+        drill,
+        Drill::Costs
+            | Drill::Steps
+            | Drill::Flaky
+            | Drill::Clock
+            | Drill::Frozen
+            | Drill::Load
+            | Drill::Shapes
+            | Drill::Handover
+            | Drill::S3
+    );
+    let is_trusted = !loses_nothing || !side::probes().contains_key("doubt-raised");
+    let doubted = check("doubted-for-a-reason", demand(is_trusted, || "a doubt was raised".to_owned()));
+    found.into_iter().chain(doubted).chain(needless).chain(false_alarm).chain(judge::take_hazards()).chain(judge::take_panics()).collect()
 }
 
 /// Reached when a node finds a metadata copy ahead of its store.

@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::violation::Violation;
 use jepsen_like::s3::{self, Client};
 use node::LossFinding;
-use protocol::{BucketId, NodeId};
+use protocol::BucketId;
 use runtime::side::{Clock, Machine};
 use runtime::time::{Instant, now, sleep, wall_ms};
 use std::collections::BTreeSet;
@@ -83,12 +83,6 @@ impl Judge {
             if OF_CLOCKS.iter().any(|code| problems.contains_key(*code)) {
                 self.align_clocks();
             }
-            // To the store, an old copy of a drive looks like a node that was away during the restore.
-            if problems.contains_key("restore-reached-all") {
-                let nodes = self.advanced().with_old_copies.clone();
-                let outcome = machine.spawn(confirm_missed_restores(self.cluster.clone(), nodes)).await;
-                tracing::info!(?outcome, "the operator confirms a missed restore");
-            }
             if now() >= deadline {
                 let text = if problems.is_empty() { "no drive has a metadata copy".to_owned() } else { format!("status: {problems:?}") };
                 return Some(Violation::new("well-in-the-end", text));
@@ -143,14 +137,6 @@ async fn with_status(mut found: Vec<Violation>, mut audit: StatusAudit<'_>) -> V
         first.text += &format!("; status: {:?}", audit.ask().await);
     }
     found
-}
-
-/// Only those of `nodes`.
-async fn confirm_missed_restores(cluster: Arc<Cluster>, nodes: BTreeSet<NodeId>) -> Result<(), placement::Error> {
-    let operator = cluster.following_operator();
-    let mut missed = operator.missed_restores(soon()).await?;
-    missed.retain(|missed| nodes.iter().any(|node| missed.to_string().starts_with(&format!("node {node} "))));
-    operator.confirm_missed_restores(&missed, soon()).await
 }
 
 /// Any unfinished upload may have lost parts.

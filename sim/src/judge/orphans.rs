@@ -9,7 +9,6 @@ use metadata::keys;
 use node::inspect;
 use protocol::{BlobId, VolumeId};
 use runtime::time::{Instant, now, sleep};
-use std::error::Error;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +17,6 @@ use std::time::Duration;
 const LOOK: Duration = Duration::from_secs(2);
 /// The longest wait until a volume is sealed.
 const SEAL: Duration = Duration::from_secs(5);
-/// The longest wait for a step of a confirmation.
-const ANSWER: Duration = Duration::from_secs(20);
 /// Most that are told of.
 const TOLD: usize = 5;
 
@@ -90,19 +87,6 @@ pub async fn judge(
         }
         sleep(LOOK).await;
     }
-}
-
-/// Whether some node has found too many to delete them unasked.
-pub fn are_held(cluster: &Cluster) -> bool {
-    (0..cluster.machines.len()).filter_map(|index| cluster.node(index)).any(|node| node.report().held_orphans > 0)
-}
-
-/// `metadata-group confirm --apply`. Returns the number of orphan blobs that it counted.
-pub async fn confirm(cluster: Arc<Cluster>) -> Result<u64, Box<dyn Error + Send + Sync>> {
-    let operator = cluster.following_operator();
-    let review = operator.inventory(now() + ANSWER).await?.review().await?;
-    operator.confirm_recoveries(&review, now() + ANSWER).await?;
-    Ok(review.orphans)
 }
 
 /// What fails is done again at the next look.

@@ -9,6 +9,7 @@
 
 use crate::Cluster;
 use metadata::{Error, Partitions};
+use placement::trust::{Basis, Purpose};
 use protocol::{BlobId, VolumeId};
 use runtime::sync::{Receiver, Sender, channel};
 use runtime::task::Task;
@@ -130,15 +131,7 @@ fn is_definite_failure(error: &Error) -> bool {
 
 /// Which of these blobs a record references.
 async fn named(cluster: &Cluster, walks: &metadata::Walks, blobs: Vec<BlobId>) -> Result<BTreeSet<BlobId>, String> {
-    let partitions = Partitions::new(walks, &cluster.partitions);
-    let named = partitions.references(&blobs, REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
-    for partition in partitions.known() {
-        let confirmed = cluster.placement.are_confirmed(walks.recoveries(&[partition]), now() + REPLY_TIMEOUT);
-        if !walks.is_as_founded(partition) && (walks.has_gone_back(&[partition]) || confirmed.await != Ok(true)) {
-            return Err(format!("partition {partition} may have forgotten what it named"));
-        }
-    }
-    Ok(named)
+    Partitions::new(walks, &cluster.partitions).references(&blobs, REPLY_TIMEOUT).await.map_err(|error| error.to_string())
 }
 
 /// Delete what comes, volume after volume.
@@ -173,9 +166,16 @@ async fn delete_orphans(mut cluster: Cluster, mut waiting: Receiver<(VolumeId, B
                 continue;
             }
         }
+        let answered = Partitions::new(&walks, &cluster.partitions);
+        let mut basis = Basis::new(answered.recoveries());
+        basis.has_gone_back = answered.has_gone_back();
+        // A partition may have forgotten what it referenced. The blobs are then left to the audit.
+        let Ok(trust) = cluster.placement.trust(Purpose::FailedWrites(cluster.writer), basis, now() + REPLY_TIMEOUT).await else {
+            continue;
+        };
         for (id, blobs) in volumes {
             let Ok(volume) = cluster.placement.volume(id, now() + REPLY_TIMEOUT).await else { continue };
-            match cluster.storage.delete_everywhere(&volume, &blobs, REPLY_TIMEOUT).await {
+            match trust.permit(cluster.storage.delete_everywhere(&volume, &blobs, REPLY_TIMEOUT)).await {
                 Ok(()) => runtime::probe!("gateway: blobs that no record will name were deleted"),
                 Err((slot, error)) => tracing::debug!(volume = %id, %slot, %error, "blobs that no record will name are left to the audit"),
             }

@@ -10,6 +10,7 @@ use access::Action;
 use http::HeaderMap;
 use metadata::{BucketRef, Client, Extra, Lock, LockChange, Terms};
 use placement::AccessPart;
+use placement::trust::{Basis, Distrust, Purpose};
 use runtime::time::{now, wall_ms};
 use s3s::dto::*;
 use s3s::{S3Error, S3Request, S3Response, S3Result};
@@ -37,6 +38,23 @@ impl Operations {
         };
         self.buckets.finish_spreading(view).await?;
         Ok(S3Response::new(GetObjectLockConfigurationOutput { object_lock_configuration: Some(lock::configuration(setting)) }))
+    }
+
+    /// Refuses a deletion by version id in a bucket with Object Lock, while a partition that went back may have lost the version's lock.
+    pub(super) async fn check_locks_trusted(&self, bucket: &str, deadline: runtime::time::Instant) -> S3Result<()> {
+        if lock::of_bucket(&self.bucket_access(bucket, deadline).await?.access)?.is_none() {
+            return Ok(());
+        }
+        let trust = self.cluster.placement.trust(Purpose::LockedVersion, Basis::default(), deadline).await;
+        let Err(why) = trust else { return Ok(()) };
+        Err(match why {
+            Distrust::Unknown(error) => crate::error::of_placement(error),
+            _ => s3s::s3_error!(
+                AccessDenied,
+                "The store has lost recent changes, which may include a lock of this version; nothing was deleted. The operator should run \
+                 `keepstone recover`."
+            ),
+        })
     }
 
     pub(super) async fn get_object_retention(

@@ -272,7 +272,11 @@ pub async fn served() -> (Client, Task<()>) {
 
 /// The same, and its website port, which is still closed.
 pub async fn served_with_websites() -> (Client, Arc<gateway::WebsitePort>, Task<()>) {
-    let cluster = Cluster::start().await;
+    serve(Cluster::start().await).await
+}
+
+/// The same for a cluster that the caller has started.
+pub async fn serve(cluster: Cluster) -> (Client, Arc<gateway::WebsitePort>, Task<()>) {
     let identities = gateway::identity::Identities::new(Identity::new("key", "secret"), cluster.placement.clone(), secret_keys());
     let gate = Gate { identities, region: "us-east-1".into(), hosts: Hosts::new(&["s3.test".to_owned()]), presigned_v2: true };
     let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();

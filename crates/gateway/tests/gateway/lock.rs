@@ -1,8 +1,9 @@
 //! Object lock through all layers.
 
-use crate::cluster::served;
+use crate::cluster::{Cluster, serve};
 use crate::unset::expect;
 use jepsen_like::s3::{Checksum, Client, Request};
+use placement::{Directory, Doubt, Edit};
 use runtime::process::block_on;
 
 const MODE: &str = "x-amz-object-lock-mode";
@@ -53,10 +54,13 @@ async fn expect_all(client: &Client, cases: Vec<(Request, u16, &str)>) {
 #[test]
 fn locks_are_set_shown_and_obeyed() {
     block_on(async {
-        let (client, _server) = served().await;
+        let cluster = Cluster::start().await;
+        let placement = cluster.placement.clone();
+        let (client, _, _server) = serve(cluster).await;
         configurations(&client).await;
         malformed_locks_store_nothing(&client).await;
         retentions_and_holds(&client).await;
+        no_version_goes_while_its_lock_may_be_lost(&client, &placement).await;
         defaults_copies_and_uploads(&client).await;
     });
 }
@@ -111,6 +115,22 @@ async fn malformed_locks_store_nothing(client: &Client) {
         (hold("k", "ON"), 404, ">NoSuchKey<"),
     ];
     expect_all(client, cases).await;
+}
+
+async fn no_version_goes_while_its_lock_may_be_lost(client: &Client, placement: &placement::Client) {
+    let id = header(client, put("doubted"), "x-amz-version-id").await;
+    let partition = protocol::GroupId(1);
+    let went_back = Doubt::went_back(partition, protocol::NodeId(1), 0, 1);
+    for (doubt, status, part) in [(went_back, 403, "keepstone recover"), (Doubt::missing_shards(partition), 204, "")] {
+        let store = |_: &Directory, edit: &mut Edit| {
+            edit.put("the only one", &doubt);
+            Ok(())
+        };
+        let deadline = runtime::time::now() + std::time::Duration::from_secs(60);
+        placement.edit(deadline, store).await.unwrap();
+        placement.directory_now(deadline).await.unwrap();
+        expect(client, object("DELETE", "doubted").query("versionId", &id), status, part).await;
+    }
 }
 
 async fn retentions_and_holds(client: &Client) {

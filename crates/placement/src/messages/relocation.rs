@@ -165,6 +165,11 @@ pub struct MoverPermit {
 }
 
 impl MoverPermit {
+    /// Lets only urgent blobs move, for the reason `why`.
+    pub fn defer(&mut self, why: String) {
+        self.deferred = Some(why);
+    }
+
     /// Why such a blob must not move now.
     pub fn obstacle(&self, class: ClassName, urgency: Urgency) -> Option<&str> {
         self.closed.get(&class).or(self.deferred.as_ref().filter(|_| urgency == Urgency::Normal)).map(String::as_str)

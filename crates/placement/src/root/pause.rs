@@ -15,13 +15,14 @@ use protocol::wire;
 pub use crate::error::WRITES_PAUSED;
 
 /// The tables of the directory that backups, the console's login and reports of losses need.
-const OPEN_TABLES: [&str; 5] = ["backup/", "first-login/", "sign-out/", "diverged-replica/", "missed-restore/"];
+const OPEN_TABLES: [&str; 7] =
+    ["backup/", "first-login/", "sign-out/", "diverged-replica/", "missed-restore/", "doubt/", "counted-orphans/"];
 
 /// Whether reads, backups or the way back to two drives need `command`. One that is not listed here waits for the end of the pause.
 pub fn passes_pause(command: &[u8]) -> bool {
     use Command::*;
     let Ok(command) = wire::decode(command) else {
-        return matches!(RootCommand::decode(command), Some(RootCommand::ClaimInvitation { .. }));
+        return matches!(RootCommand::decode(command), Some(RootCommand::NoteClockJump { .. } | RootCommand::ClaimInvitation { .. }));
     };
     match command {
         OpenWriter | MarkTime { .. } | SealVolume { .. } => true,

@@ -104,6 +104,7 @@ struct VolumeBackoff {
 struct RepairerReport {
     asked: Instant,
     reading: Duration,
+    defers_deletions: bool,
 }
 
 /// Move slots, while leading.
@@ -219,7 +220,13 @@ impl RootLeader {
     /// The work for `node`. Fails until the rows were read in this term, because an empty answer makes the node cancel its work.
     pub fn works_of(&self, node: NodeId, damaged: &[(DriveId, VolumeId, SlotIndex)], reading_ms: u64) -> Result<Vec<Work>, Error> {
         let healing = &mut self.state().healing;
-        healing.repairers.insert(node, RepairerReport { asked: now(), reading: Duration::from_millis(reading_ms).min(READS_MAX) });
+        let defers_deletions = reading_ms == crate::messages::leader::DEFERRING;
+        let reading = match defers_deletions {
+            // If the node falls silent now, it must hold garbage no longer than any other silent node.
+            true => healing.repairers.get(&node).map_or(Duration::ZERO, |last| last.reading),
+            false => Duration::from_millis(reading_ms).min(READS_MAX),
+        };
+        healing.repairers.insert(node, RepairerReport { asked: now(), reading, defers_deletions });
         match damaged {
             [] => healing.damaged.remove(&node),
             _ => healing.damaged.insert(node, damaged.iter().take(DAMAGED_MAX).copied().collect()),
@@ -232,17 +239,19 @@ impl RootLeader {
     /// at least an hour.
     ///
     /// `None` until all nodes have had time to report, and while a live node does not report. Such a node runs an older build, which would
-    /// also take deleted shards for damage.
+    /// also take deleted shards for damage. Also `None` while a live node [defers deletions](crate::Client::defer_deletions).
     pub fn reading_ms(&self) -> Result<Option<u64>, Error> {
         self.cluster().map(|cluster| {
             let (state, map) = (self.state(), &cluster.bootstrap.map);
             let healing = &state.healing;
             let led = healing.since.map_or(Duration::ZERO, |since| now().saturating_duration_since(since));
-            let mut longest = Duration::ZERO;
+            let copy_age = self.groups.annex::<crate::CopyHold>().age();
+            let mut longest = if state.liveness.is_space_short() { Duration::ZERO } else { copy_age };
             for node in &map.nodes {
                 let repairer = healing.repairers.get(&node.id).map(|repairer| (repairer, now().saturating_duration_since(repairer.asked)));
                 let is_heard = state.liveness.silence(node.id) < SUSPECT_AFTER;
                 longest = longest.max(match repairer {
+                    Some((repairer, ago)) if ago < SUSPECT_AFTER && repairer.defers_deletions => return None,
                     Some((repairer, ago)) if ago < SUSPECT_AFTER => repairer.reading + ago,
                     _ if is_heard => return None,
                     // Its reads could last any time, but space must be reclaimed eventually.

@@ -8,6 +8,7 @@ use super::comparing::indices;
 use futures::FutureExt;
 use futures::future::join_all;
 use placement::movement::{DriveInventory, Inventory};
+use placement::trust::Purpose;
 use placement::{Error, LiveMap, MapEdit};
 use protocol::layout::SlotAddress;
 use protocol::{DriveId, GroupId, ReplicaId, Volume, VolumeId, VolumeState};
@@ -76,8 +77,8 @@ impl SlotRepairer {
     async fn list_files(&self, list_replicas: ListReplicas) -> Inventory {
         let each = self.server.open_drives().into_iter().map(|(id, drive)| self.inventory_of(id, drive, list_replicas));
         let drives = join_all(each).await.into_iter().flatten().collect();
-        let is_trusted = crate::references::check_trusted(&self.placement, &self.partitions()).await.is_ok();
-        Inventory { drives, keeps_strays: !is_trusted || self.losses.held_orphans() > 0 }
+        let trust = crate::references::trust(&self.placement, Purpose::References, &self.partitions(), self.losses.held_orphans()).await;
+        Inventory { drives, keeps_strays: trust.is_err() }
     }
 
     async fn inventory_of(&self, id: DriveId, drive: Arc<Drive>, list_replicas: ListReplicas) -> Option<DriveInventory> {

@@ -5,7 +5,8 @@
 
 use super::fill_error::{FillError, stuck};
 use super::{ANSWER_WAIT, SlotRepairer};
-use crate::references::why_untrusted;
+use crate::references::trust;
+use placement::trust::{Distrust, Purpose};
 use protocol::{BlobId, VolumeId};
 use runtime::time::now;
 use std::collections::BTreeSet;
@@ -52,8 +53,10 @@ impl SlotRepairer {
             is_in_doubt = !is_exact && !needed.is_empty();
         }
         // After a group recovery, an unreferenced blob may be all that is left of an acknowledged write.
-        if why_untrusted(&self.placement, &self.partitions()).await.map_err(stuck)?.is_some() {
-            return Ok(blobs);
+        match trust(&self.placement, Purpose::References, &self.partitions(), 0).await {
+            Ok(_) => {}
+            Err(Distrust::Unknown(error)) => return Err(stuck(error)),
+            Err(_) => return Ok(blobs),
         }
         if is_in_doubt && urgency == Urgency::Move {
             return Err(stuck(format!("the partitions cannot tell yet whether {} blobs in its former file were deleted", needed.len())));

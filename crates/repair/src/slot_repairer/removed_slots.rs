@@ -4,10 +4,11 @@
 
 use super::SlotRepairer;
 use crate::inventory::REPLY_TIMEOUT;
-use crate::references::check_trusted;
+use crate::references::trust;
 use crate::write_off::Failure;
 use futures::future::join_all;
 use placement::relocation::RemovedVolumes;
+use placement::trust::{Distrust, Purpose};
 use protocol::DriveId;
 use runtime::jobs::JobPace;
 use runtime::probe;
@@ -38,8 +39,7 @@ impl SlotRepairer {
     async fn delete_on(&self, id: DriveId, drive: Arc<Drive>, removed: &RemovedVolumes) -> Result<(), Failure> {
         let mut slots = drive.read_slots();
         slots.retain(|(at, _)| removed.contains(at.volume));
-        // The absent drive of a paused mirror may lack the removal.
-        if slots.is_empty() || self.placement.are_writes_paused() {
+        if slots.is_empty() {
             return Ok(());
         }
         let has = |at| !matches!(drive.slot(at), Err(storage::Refusal::NotFound));
@@ -50,9 +50,12 @@ impl SlotRepairer {
                 continue;
             }
             probe::waypoint("repair-before-removing-a-stray").await;
-            check_trusted(&self.placement, &self.partitions()).await?;
+            let trust = match trust(&self.placement, Purpose::Unreferenced, &self.partitions(), self.losses.held_orphans()).await {
+                Err(Distrust::Deferred | Distrust::ManyOrphans) => return Ok(()),
+                trust => trust?,
+            };
             probe::tell("repair-removes-a-stray", &[at.volume.0]);
-            drive.remove_slot(at, slot, horizon).await.map_err(|error| error.to_string())?;
+            trust.permit(drive.remove_slot(at, slot, horizon)).await.map_err(|error| error.to_string())?;
             self.note_needed(id, at, None);
             tracing::info!(drive = drive.disk().label(), slot = %at, "deleted a slot of a removed volume");
         }
@@ -67,7 +70,7 @@ impl SlotRepairer {
             let page = slot.ids(after).await.map_err(|error| error.to_string())?;
             let Some(last) = page.last() else { return Ok(false) };
             after = Some(*last);
-            if self.losses.held_orphans() > 0 || !self.named_now(page).await?.is_empty() {
+            if !self.named_now(page).await?.is_empty() {
                 return Ok(true);
             }
         }

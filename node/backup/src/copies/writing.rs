@@ -49,7 +49,7 @@ impl BackupClient {
         let manifest =
             Manifest { id, cluster, level, started_ms: clock_ms, completed_ms: 0, hold_until_ms: 0, bootstrap, map, groups: Vec::new() };
         if let Err(error) = self.write_copy(&store, manifest).await {
-            let _ = store.delete(cluster, &[id.0].into()).await;
+            let _ = store.discard(cluster, id.0).await;
             return Err(error);
         }
         verified(id, Some(clock_ms));
@@ -57,18 +57,18 @@ impl BackupClient {
         if let Err(error) = self.check_not_ahead(&disk, cluster, Some(id)).await {
             // With its higher id, a copy of the set-back state would hide the one that is ahead.
             if matches!(&error, Error::Refused(why) if why == KEPT) && self.is_redundant(&store, cluster, id).await {
-                store.delete(cluster, &[id.0].into()).await?;
+                store.discard(cluster, id.0).await?;
             }
             return Err(error);
         }
         self.delete_copies(&store, cluster, Some(id)).await
     }
 
-    /// Deletes all copies but `kept`, and what is left of unfinished ones. Fails if a group is silent, or a recovery is unconfirmed.
+    /// Deletes all copies but `kept`, and what is left of unfinished ones. Fails if a group is silent, or a loss is unconfirmed.
     pub(super) async fn delete_copies(&self, store: &Store, cluster: ClusterId, kept: Option<BackupId>) -> Result<(), Error> {
-        self.fetch_confirmed_holds().await?;
+        let (_, trust) = self.fetch_confirmed_holds().await?;
         let others: BTreeSet<u64> = store.numbers(cluster).await?.into_keys().filter(|number| Some(BackupId(*number)) != kept).collect();
-        store.delete(cluster, &others).await
+        trust.permit(store.delete(cluster, &others)).await
     }
 
     async fn first_intact(&self, store: &Store, cluster: ClusterId, ids: &[BackupId], verified: Verified<'_>) -> Option<Backup> {

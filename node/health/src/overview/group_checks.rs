@@ -93,6 +93,27 @@ impl Overview {
         Some(Finding::failed(node, format!("node {node} found {blobs} that no object references, {effect}: {CONFIRM}")))
     }
 
+    pub(super) fn large_orphans(&self) -> Vec<Finding> {
+        let kept = self.facts.iter().filter_map(|(node, facts)| Some((*node, facts.kept_orphan_bytes.filter(|bytes| *bytes > 0)?)));
+        let cause = "that no object references, from failed uploads or lost metadata";
+        kept.map(|(node, bytes)| Finding::failed(node, format!("node {node} keeps {} GiB {cause}: {CONFIRM}", bytes >> 30))).collect()
+    }
+
+    pub(super) fn doubts(&self, root: &Root) -> Vec<Finding> {
+        // Several nodes may have seen the same group go back.
+        let mut told = BTreeSet::new();
+        let distinct = root.doubts.iter().filter(|doubt| told.insert((doubt.group, doubt.witness().is_some())));
+        Finding::of_cluster(distinct.map(|doubt| {
+            let effect = match doubt.witness() {
+                Some(_) => {
+                    "Acknowledged writes may be lost, so older data keeps its space, and lifecycle rules, backups and replication wait"
+                }
+                None => "Their former contents may still be there, so its deleted data keeps its space, and its lifecycle rules wait",
+            };
+            format!("{doubt}. {effect}: run `keepstone recover`")
+        }))
+    }
+
     pub(super) fn missed_restores(&self, root: &Root) -> Vec<Finding> {
         let advice = "see `keepstone lost-objects list` and `keepstone lost-objects salvage`";
         let finding = |missed: &MissedRestore| Finding::failed(missed.node, format!("{missed}: {advice}, then {CONFIRM}"));
@@ -101,8 +122,8 @@ impl Overview {
 
     pub(super) fn unconfirmed_permissions(&self, root: &Root) -> Vec<Finding> {
         Finding::of_cluster(root.standing.unconfirmed.then_some(
-            "the root group was recovered or has taken over a backup's settings, so only the keys in the nodes' credentials files work: \
-             run `keepstone policy confirm`",
+            "the root group was recovered, has lost a change of rights or has taken over a backup's settings, so only the keys in the \
+             nodes' credentials files work: run `keepstone policy confirm`",
         ))
     }
 

@@ -2,7 +2,7 @@
 
 use crate::drives::{DriveTable, MountedDrive, RefusedDrive};
 use crate::table_follower::TableFollower;
-use placement::DivergedReplica;
+use placement::trust::{Basis, Purpose};
 use repair::Inventory;
 use runtime::task::{Task, spawn};
 use runtime::time::{now, sleep};
@@ -39,11 +39,8 @@ pub fn renew(
                 continue;
             }
             for (drive, disk) in std::mem::take(&mut left) {
-                let is_confirmed = async {
-                    let diverged = placement.directory_now(now() + PAUSE).await.map(|directory| DivergedReplica::unconfirmed(&directory));
-                    diverged.is_ok_and(|rows| rows.iter().all(|row| row.place.drive != drive))
-                        && placement.are_confirmed(partitions.recoveries(), now() + PAUSE).await == Ok(true)
-                };
+                let is_confirmed =
+                    async { placement.trust(Purpose::StateFiles(drive), Basis::new(partitions.recoveries()), now() + PAUSE).await.is_ok() };
                 match host.renew_log(drive, disk.clone(), is_confirmed).await {
                     Ok(()) => {
                         table.note_new_log(drive);

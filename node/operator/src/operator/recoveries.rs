@@ -1,9 +1,9 @@
-//! The operator's commands after a loss: listing unreadable objects, and confirming group recoveries.
+//! The operator's commands after a loss: listing unreadable objects, and confirming what is lost.
 
 use super::{Error, Operator};
-use placement::{Directory, DivergedReplica, Edit};
-use repair::{Inventory, RecoveryReview};
-use runtime::time::Instant;
+use placement::{Directory, DivergedReplica, Doubt, Edit, feature};
+use repair::{Inventory, LossReview, RecoveryReview};
+use runtime::time::{Instant, now};
 
 /// Rows in one edit.
 const CONFIRMED_AT_ONCE: usize = 64;
@@ -43,6 +43,45 @@ impl Operator {
                 Ok(())
             };
             self.placement.edit(deadline, confirm).await?;
+        }
+        Ok(())
+    }
+
+    /// The evidence of lost writes that no operator has confirmed.
+    #[runtime::boxed]
+    pub async fn doubts(&self, deadline: Instant) -> Result<Vec<Doubt>, placement::Error> {
+        Ok(Doubt::unconfirmed(&*self.placement.directory_now(deadline).await?))
+    }
+
+    /// As [`confirm_recoveries`](Self::confirm_recoveries), and also confirms the doubts of `review`. From level 10 on, audits may delete
+    /// only the orphans that it has counted. Each step has as long as is left until `deadline` at the call. It fails if a doubt was raised
+    /// after the review, and that doubt then keeps the data.
+    #[runtime::boxed]
+    pub async fn confirm_losses(&self, review: &LossReview, deadline: Instant) -> Result<(), Error> {
+        let wait = deadline.saturating_duration_since(now());
+        let check_current = |directory: &Directory| match Doubt::unconfirmed(directory).iter().find(|one| !review.doubts.contains(one)) {
+            Some(new) => Err(placement::Error::Refused(format!("more is lost than was counted, so repeat the command: {new}"))),
+            None => Ok(()),
+        };
+        let directory = self.placement.directory_now(deadline).await?;
+        check_current(&directory)?;
+        let can_name_orphans = directory.level() >= feature::DOUBTS;
+        let unnamed = if can_name_orphans { 0 } else { review.counts.orphans };
+        self.confirm_recoveries(&RecoveryReview { orphans: unnamed, ..review.counts.clone() }, now() + wait).await?;
+        if can_name_orphans {
+            // Only now: moved data was among the orphans until it was reattached.
+            let store = |directory: &Directory, edit: &mut Edit| check_current(directory).map(|()| review.orphans.store(directory, edit));
+            self.placement.edit(now() + wait, store).await?;
+        }
+        for volume in &review.open_volumes {
+            self.placement.seal_volume(volume.id, volume.epoch, now() + wait).await?;
+        }
+        for some in review.doubts.chunks(CONFIRMED_AT_ONCE) {
+            let confirm = |directory: &Directory, edit: &mut Edit| {
+                some.iter().for_each(|doubt| doubt.confirm(directory, edit));
+                check_current(directory)
+            };
+            self.placement.edit(now() + wait, confirm).await?;
         }
         Ok(())
     }

@@ -16,8 +16,15 @@ use std::time::Duration;
 /// The checks that fail while a metadata group has no quorum.
 const OF_GROUPS: [&str; 3] = ["mirror-runs", "root-answers", "partition-answers"];
 /// The checks that only a confirmation lets pass.
-pub(super) const OF_CONFIRMATIONS: [&str; 6] =
-    ["permissions-confirmed", "recovery-confirmed", "orphans-few", "restore-reached-all", "replicas-agree", "copy-not-ahead"];
+pub(super) const OF_CONFIRMATIONS: [&str; 7] = [
+    "permissions-confirmed",
+    "recovery-confirmed",
+    "orphans-few",
+    "restore-reached-all",
+    "replicas-agree",
+    "copy-not-ahead",
+    "metadata-trusted",
+];
 /// The longest wait for all volumes of the drives that are away.
 const COUNT_WAIT: Duration = Duration::from_secs(120);
 

@@ -9,7 +9,7 @@ use node_local::units::size;
 use node_recovery::restore::diagnosis::RestoreOutline;
 use placement::DivergedReplica;
 use protocol::{ClusterId, DriveId, GroupId, ROOT};
-use repair::RecoveryReview;
+use repair::LossReview;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use std::fmt;
@@ -122,7 +122,7 @@ pub(super) enum Action {
     Replace { pairs: Vec<(String, DriveId)>, node_runs: bool },
     GiveUp(Vec<DriveId>),
     ConfirmPermissions,
-    ConfirmLosses { review: RecoveryReview, missed: Vec<MissedRestore>, diverged: Vec<DivergedReplica>, follows_restore: bool },
+    ConfirmLosses { review: Box<LossReview>, missed: Vec<MissedRestore>, diverged: Vec<DivergedReplica>, follows_restore: bool },
 }
 
 impl RecoveryPlan {

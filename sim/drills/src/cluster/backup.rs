@@ -197,8 +197,8 @@ impl BackupTrial {
 /// Gives both confirmations of a restore.
 pub async fn confirm(operator: &Operator) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     operator.placement().confirm_permissions(soon()).await?;
-    let review = operator.inventory(soon()).await?.review().await?;
-    Ok(operator.confirm_recoveries(&review, soon()).await?)
+    let review = operator.inventory(soon()).await?.review_losses().await?;
+    Ok(operator.confirm_losses(&review, soon()).await?)
 }
 
 /// Removes the files of the replicas of one group, or all of `raft/`, while the nodes are down.

@@ -34,7 +34,7 @@ impl Bench {
     }
 
     /// Queues an entry of one or two steps, with blobs in these volumes. They may be deleted `from` then on.
-    fn queue(&mut self, partition: GroupId, volumes: &[VolumeId], from: Option<Instant>) {
+    pub fn queue(&mut self, partition: GroupId, volumes: &[VolumeId], from: Option<Instant>) {
         let steps = self.random.random_range(1..=2);
         self.queue_steps(steps, partition, volumes, from);
     }
@@ -51,7 +51,7 @@ impl Bench {
         }
     }
 
-    fn collector(&self) -> Collector {
+    pub fn collector(&self) -> Collector {
         Collector { placement: self.placement.clone(), storage: self.storage.clone(), walks: self.walks.clone(), after: secs(GRACE) }
     }
 

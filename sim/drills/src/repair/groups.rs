@@ -6,6 +6,7 @@ use crate::methods::{COMMAND, QUERY};
 use metadata::commands as partition;
 use metadata::{Cursor, ExpiryStep, Garbage, Lookahead, StoredPage};
 use placement::commands::{self as root, Reply as RootReply, UnsealedVolumes};
+use placement::directory::ClusterStanding;
 use placement::relocation::{Retirement, UsePage, UseSummary, VolumeUse};
 use placement::{Bootstrap, Bucket, BucketState, DriveRoom, Error, FillFailure, LastCopy, Plan, Work};
 use protocol::{
@@ -147,6 +148,8 @@ async fn query_root(script: &Script, query: root::Query) -> Result<RootReply, Er
     let state = script.state();
     let (all, one) = (state.volumes.values().cloned(), |id| state.volumes.get(&id).cloned().ok_or(Error::NoSuchVolume));
     let last_id = state.volumes.keys().chain(&state.removed).max().map_or(0, |last| last.0);
+    let rows = || state.directory.iter().flatten();
+    let standing = ClusterStanding { level: 2, edited: rows().count() as u64, unconfirmed: false };
     Ok(match query {
         Query::Volume { volume } => RootReply::Volume(one(volume)?),
         Query::VolumeAndWork { volume } => RootReply::VolumeAndWork(one(volume)?, state.work_on(volume)),
@@ -168,6 +171,13 @@ async fn query_root(script: &Script, query: root::Query) -> Result<RootReply, Er
         Query::Recoveries => RootReply::Recoveries(state.confirmed.clone()),
         Query::Time => RootReply::Time { now_ms: state.time_ms },
         Query::Identities => RootReply::Identities(Vec::new()),
+        Query::Standing if state.directory.is_some() => RootReply::Standing(standing),
+        Query::DirectoryIndex { .. } if state.directory.is_some() => {
+            RootReply::DirectoryIndex(standing, Some(rows().map(|(key, row)| (key.clone(), row.revision)).collect()))
+        }
+        Query::DirectoryRows { keys } => {
+            RootReply::DirectoryRows(keys.iter().map(|key| state.directory.as_ref()?.get(key).cloned()).collect())
+        }
         // Like an older root group, it leaves the map and the directory to be derived.
         Query::Map | Query::DirectoryIndex { .. } | Query::Standing => return Err(Error::Malformed("no such query".to_owned())),
         Query::VolumeUses { after, .. } => {
@@ -210,6 +220,7 @@ async fn command_root(script: &Script, command: root::Command) -> Result<RootRep
             state.volumes.remove(&volume);
             state.retired.remove(&volume);
             state.removed.push(volume);
+            state.removed.sort_unstable();
             return Ok(RootReply::Done);
         }
         root::Command::OpenWriter => return Ok(RootReply::Writer(WriterId(runtime::entropy::u64()))),

@@ -8,6 +8,7 @@
 //! - Collection and audit: no tombstone comes early or for a referenced blob. No entry leaves the queue before all slots have its
 //!   tombstones.
 //! - Retired volumes: each condition for removing one, and for deleting its files.
+//! - Trust: no job deletes while there is evidence of a loss, or a deferral.
 //! - Lifecycles: no mark makes a row older, while cluster time runs, stands or catches up.
 //! - Crowds of works, damaged slots, garbage and orphans: memory and reports stay bounded, and each gets its turn.
 
@@ -26,6 +27,7 @@ mod removals;
 mod script;
 mod slots;
 mod strays;
+mod trust;
 
 use crate::Verdict;
 use crate::cluster::on_own_machine;
@@ -39,6 +41,7 @@ use rand_chacha::ChaCha12Rng;
 use runtime::side::{Machine, SimDrive};
 use sim::cluster::Outsider;
 use std::net::IpAddr;
+use trust::Cause;
 
 /// With the first five, a blob can have some shards and too few, and a rebuild can do without a further slot.
 const SCHEMES: [Scheme; 7] = [
@@ -91,10 +94,11 @@ enum Case {
     OtherScheme,
     UndoneDeletion,
     MoveBack(Queue),
+    Trust(Cause),
 }
 
 /// Each case, and how often a run goes through it.
-const CASES: [(Case, usize); 42] = [
+const CASES: [(Case, usize); 49] = [
     (Case::Fill, 8),
     (Case::Quorum, 6),
     (Case::Lists, 8),
@@ -137,6 +141,13 @@ const CASES: [(Case, usize); 42] = [
     (Case::MoveBack(Queue::Recovered), 1),
     (Case::OtherScheme, 1),
     (Case::UndoneDeletion, 1),
+    (Case::Trust(Cause::PartitionWentBack), 1),
+    (Case::Trust(Cause::RootWentBack), 1),
+    (Case::Trust(Cause::MissingShards), 1),
+    (Case::Trust(Cause::Divergence), 1),
+    (Case::Trust(Cause::MissedRestore), 1),
+    (Case::Trust(Cause::OwnDeferral), 1),
+    (Case::Trust(Cause::OthersDeferral), 1),
 ];
 
 /// These come once more, each alone: only then does a warning in the log tell something about them.
@@ -207,6 +218,7 @@ async fn go_through(case: Case, mut bench: Bench) -> Verdict {
         Case::Crowd => bench.meets_a_crowd().await,
         Case::UnconfirmedFill => bench.keeps_what_a_recovery_forgot().await,
         Case::UnconfirmedExpiry => bench.expires_once_confirmed().await,
+        Case::Trust(cause) => bench.deletes_only_with_trust(cause).await,
         Case::Removal => bench.removes_a_volume().await,
         Case::BulkAudit => bench.audits_in_bulk_once_confirmed().await,
     };

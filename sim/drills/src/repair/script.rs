@@ -72,6 +72,8 @@ pub struct State {
     pub retired: BTreeSet<VolumeId>,
     pub removed: Vec<VolumeId>,
     pub confirmed: placement::recoveries::ConfirmedRecoveries,
+    /// Its rows by key. `None`: the root group is too old to have any.
+    pub directory: Option<BTreeMap<String, placement::directory::StoredRow>>,
     pub partitions: Vec<GroupId>,
     pub lost: Vec<DriveId>,
     pub gone: BTreeSet<DriveId>,

@@ -259,8 +259,8 @@ impl History {
         }
         let confirm = |operator: Operator| async move {
             operator.placement().confirm_permissions(soon()).await?;
-            let review = operator.inventory(soon()).await?.review().await?;
-            Ok::<(), Failure>(operator.confirm_recoveries(&review, soon()).await?)
+            let review = operator.inventory(soon()).await?.review_losses().await?;
+            Ok::<(), Failure>(operator.confirm_losses(&review, soon()).await?)
         };
         source.operate("`group confirm`", confirm).await?;
         match lost {

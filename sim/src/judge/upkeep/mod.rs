@@ -90,7 +90,7 @@ impl Judge {
         let reading = reader::read_slowly(&self.cluster, machine, gateway, object);
         let (mut found, (), ()) = join3(reading, self.commit_late(late), self.make_uneven(uneven, &mut random)).await;
         found.extend(queues::judge(&self.cluster, self.partitions(), machine, deadline).await);
-        found.extend(self.all_is_tidy(machine, &struck, deadline).await);
+        found.extend(self.all_is_tidy(&struck, deadline).await);
         found.extend(self.is_whole_by(deadline).await);
         found
     }
@@ -107,7 +107,7 @@ impl Judge {
     pub(super) async fn all_space_returns(&self, machine: &Machine) -> Vec<Violation> {
         let deadline = now() + DONE_WITHIN;
         let found = queues::judge(&self.cluster, self.partitions(), machine, deadline).await;
-        if found.is_empty() { self.all_is_tidy(machine, &[], deadline).await } else { found }
+        if found.is_empty() { self.all_is_tidy(&[], deadline).await } else { found }
     }
 
     /// Sealed volumes without work that hold blobs of other buckets than this phase's.
@@ -121,9 +121,7 @@ impl Judge {
         used.into_iter().filter(is_sealed).filter(|id| inspect::work_attempt(root, *id).is_none()).collect()
     }
 
-    async fn all_is_tidy(&self, machine: &Machine, struck: &[StruckSlot], deadline: Instant) -> Vec<Violation> {
-        // The confirmation of a restore lasts two scrub rounds. Lost writes in volumes that stayed open for longer need one more.
-        let mut may_confirm = self.state.lock().expect("nothing panics under this lock").rollback.is_some();
+    async fn all_is_tidy(&self, struck: &[StruckSlot], deadline: Instant) -> Vec<Violation> {
         loop {
             let left = self.untidy(struck);
             if left.is_empty() || now() >= deadline {
@@ -131,11 +129,6 @@ impl Judge {
             }
             // Only sealed volumes are audited.
             self.seal_all().await;
-            if may_confirm && orphans::are_held(&self.cluster) {
-                let outcome = machine.spawn(orphans::confirm(self.cluster.clone())).await;
-                tracing::info!(?outcome, "the operator confirms the orphans of a restore");
-                may_confirm = outcome.is_err();
-            }
             sleep(LOOK).await;
         }
     }

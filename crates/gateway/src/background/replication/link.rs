@@ -3,7 +3,7 @@
 //! Always holds:
 //! - A key has one transfer at a time, and that ends only after its report is committed.
 //! - It holds about one page of each queue, however long the queues are.
-//! - Nothing is sent while the link is paused, or while a recovery of the partition or of the root group is unconfirmed.
+//! - Nothing is sent while the link is paused, or while the partition or the root group is not [trusted](placement::trust).
 
 use super::destination::Destination;
 use super::fault::SendFault;
@@ -16,6 +16,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use metadata::replication::{LinkStatus, LinkUpdate, Queue, QueuedTask};
 use placement::Bucket;
+use placement::trust::{Basis, Purpose, Trust};
 use protocol::GroupId;
 use runtime::sync::watch;
 use runtime::task::{Task, spawn};
@@ -122,13 +123,14 @@ impl LinkWorker {
         if is_news {
             self.take_news().await?;
         }
-        if self.status.paused.is_some() || !self.is_confirmed().await {
+        let trust = if self.status.paused.is_some() { None } else { self.trust().await };
+        let Some(trust) = trust else {
             self.running.clear();
             self.waiting.clear();
             self.keys.clear();
             self.readers = [Queue::Pending, Queue::Failed].map(QueueReader::new);
             return Ok(false);
-        }
+        };
         if self.problem.as_ref().is_some_and(|(_, until)| now() < *until) {
             return Ok(false);
         }
@@ -139,7 +141,7 @@ impl LinkWorker {
             let count = (KEYS_MAX - self.running.len()).min(if self.problem.is_some() { 1 } else { self.waiting.len() });
             for task in self.waiting.drain(..count) {
                 let is_resumed = task.sequence <= self.status.retry_through;
-                self.running.push(spawn(run_transfer(self.sender.clone(), destination.clone(), task, is_resumed)));
+                self.running.push(spawn(trust.permit(run_transfer(self.sender.clone(), destination.clone(), task, is_resumed))));
             }
             if let Some((_, until)) = &mut self.problem {
                 *until = now() + PAUSE_MIN;
@@ -196,15 +198,17 @@ impl LinkWorker {
         Ok(())
     }
 
-    async fn is_confirmed(&mut self) -> bool {
+    async fn trust(&mut self) -> Option<Trust> {
         let Resources { walks, cluster, .. } = &*self.sender.resources;
         let recoveries = walks.recoveries(&[self.sender.partition]);
-        if recoveries != self.confirmed && cluster.placement.are_confirmed(recoveries.clone(), now() + REPLY_TIMEOUT).await != Ok(true) {
-            self.problem = Some(("a recovery is not confirmed: see `keepstone metadata-group confirm`".into(), now()));
-            return false;
+        // Confirmed recoveries are left out, or each step would cost a query.
+        let basis = if recoveries == self.confirmed { Basis::default() } else { Basis::new(recoveries.clone()) };
+        let trust = cluster.placement.trust(Purpose::Replication(self.sender.partition), basis, now() + REPLY_TIMEOUT).await;
+        match &trust {
+            Ok(_) => self.confirmed = recoveries,
+            Err(why) => self.problem = Some((why.to_string(), now())),
         }
-        self.confirmed = recoveries;
-        true
+        trust.ok()
     }
 
     /// Returns whether a queue gave any task. One whose key is taken follows that key's transfer, or comes with the next pass.

@@ -77,6 +77,12 @@ async fn reads_are_counted(stage: &mut Stage, node: NodeId) -> Verdict {
         demand(reading.is_some_and(|reading| told.contains(&reading)), || format!("a read of {reported:?} is told as {reading:?}"))?;
     }
     stage.reports().without_keeper.insert(node);
+    wait(1.0).await;
+    let client = stage.new_client(node);
+    for deferral in [Some(client.defer_deletions()), None] {
+        done(client.works(node, &[], age, soon()).await)?;
+        same("whether a deferral reaches other nodes", done(stage.client.reading(soon()).await)?.is_none(), deferral.is_some())?;
+    }
     wait(10.0).await;
     let reading = done(stage.client.reading(soon()).await)?;
     demand(reading >= Some(age + Duration::from_secs(9)), || format!("a read of {age:?} is told as {reading:?}, 10 s later"))?;

@@ -1,0 +1,81 @@
+//! The case of the gate: each kind of evidence against each job that deletes.
+
+use super::bench::{Bench, HOME, NEVER, NODE, PARTITIONS, secs};
+use super::script::{Call, Lifecycle};
+use crate::Verdict;
+use placement::directory::StoredRow;
+use placement::{DivergedReplica, Doubt, MissedRestoreRow, Row};
+use protocol::{BucketId, ROOT, wire};
+use runtime::time::now;
+use std::collections::BTreeSet;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Cause {
+    PartitionWentBack,
+    RootWentBack,
+    MissingShards,
+    Divergence,
+    MissedRestore,
+    OwnDeferral,
+    OthersDeferral,
+}
+
+/// Seconds in which each job has a turn. While cluster time stands, a round of the lifecycles takes 50 s.
+const TURN: u64 = 65;
+
+impl Bench {
+    /// Garbage, an orphan, a due row, an empty volume and the file of a removed one stay while `cause` stands, and then go.
+    pub async fn deletes_only_with_trust(&mut self, cause: Cause) -> Verdict {
+        let partition = PARTITIONS[0];
+        let deferral = (cause == Cause::OwnDeferral).then(|| self.placement.defer_deletions());
+        match cause {
+            Cause::PartitionWentBack => self.store_row(&Doubt::went_back(partition, NODE, 0, 1)),
+            Cause::RootWentBack => self.store_row(&Doubt::went_back(ROOT, NODE, 0, 1)),
+            Cause::MissingShards => self.store_row(&Doubt::missing_shards(partition)),
+            Cause::Divergence => self.store_row(&DivergedReplica::of_copy(partition, NODE, HOME)),
+            Cause::MissedRestore => self.store_row(&MissedRestoreRow::new([(partition, 1)].into(), false)),
+            Cause::OthersDeferral => self.refuse(Call::Reading),
+            Cause::OwnDeferral => {}
+        }
+        let layout = self.layout();
+        let used = self.volume;
+        self.stock_with(1, &layout).await;
+        let orphan = self.put(&layout).await;
+        self.queue(partition, &[used], Some(now()));
+        self.state().deletable.insert(orphan, now());
+        self.state().time_ms = 1;
+        self.state().lifecycles.insert((partition, BucketId(1)), Lifecycle { due: [0].into(), ..Lifecycle::default() });
+        let empty = self.next_volume(1);
+        self.stock_with(0, &layout).await;
+        self.state().retired.insert(empty);
+        let removed = self.next_volume(1);
+        self.file((HOME, self.slot)).await;
+        self.state().volumes.remove(&removed);
+        self.state().removed.push(removed);
+
+        self.tasks.push(self.collector().run(move || vec![partition], BTreeSet::new));
+        self.tasks.push(repair::carry_out_lifecycles(self.placement.clone(), self.walks.clone(), secs(1), move || vec![partition]));
+        self.tasks.push(self.keeper.inventory().remove_volumes(self.keeper.losses().clone(), || true));
+        self.audit(10, 4);
+        self.keep(NEVER, NEVER).await;
+        let gone = |bench: &Bench| {
+            let is_file_gone = !bench.has_stray();
+            let state = bench.state();
+            let has_expired = state.lifecycles.values().all(|lifecycle| lifecycle.due.is_empty());
+            [state.queue.is_empty(), state.is_buried(used, orphan), has_expired, state.removed.contains(&empty), is_file_gone]
+        };
+        let mut verdict = self.throughout(TURN, "nothing is deleted", |bench| gone(bench) == [false; 5]).await;
+        if verdict.is_ok() {
+            drop(deferral);
+            self.state().directory.iter_mut().for_each(|rows| rows.clear());
+            self.lift_obstacles();
+            verdict = self.within(2 * TURN, "all is deleted", |bench| gone(bench) == [true; 5]).await;
+        }
+        verdict.map_err(|text| format!("{text}; gone are garbage, orphan, row, volume, file: {:?}", gone(self)))
+    }
+
+    fn store_row<R: Row>(&self, row: &R) {
+        let value = wire::decode(&wire::encode(&wire::encode(row))).expect("an encoded row is a list of bytes");
+        self.state().directory = Some([(format!("{}/row", R::TABLE), StoredRow { revision: 1, value })].into());
+    }
+}
