@@ -50,7 +50,7 @@ impl Judge {
             && inspect::volumes(logs.root().rows()).iter().all(is_readable);
         // A stand-in scheme is never a single copy, and older releases may have none.
         let class = map.map_or(self.cluster.bootstrap.scheme, |map| map.head.class.scheme);
-        let needed = match stand_ins.filter(|_| level >= LEVEL) {
+        let needed = match stand_ins.filter(|_| level >= LEVEL_9) {
             Some(StandIns::Any) => 2,
             // Up to three copies stand in for a code. More parity needs two data shards.
             Some(StandIns::FullParity) if matches!(class, Scheme::ReedSolomon { .. }) => {
