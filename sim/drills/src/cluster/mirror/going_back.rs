@@ -6,7 +6,7 @@
 
 use super::{DriveFailure, MirrorTrial, PATIENCE, PAUSE, delete, lock};
 use crate::cluster::disaster::operator::SimMachine;
-use crate::{Verdict, demand, done, same};
+use crate::{Verdict, done, same};
 use futures::future::join_all;
 use node::check::CheckResult;
 use node::overview::Overview;
