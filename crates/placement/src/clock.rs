@@ -1,6 +1,5 @@
 //! How cluster time stands to the clocks, and what an operator has accepted. `docs/internals/time-and-expiry.md` has the rules.
 
-use crate::root::time::STEP_MS_MAX;
 use protocol::lifecycle::DAY_MS;
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +9,8 @@ pub const FLOOR_MS: u64 = 1_735_689_600_000;
 pub(crate) const BEHIND_MS_MAX: u64 = 30 * DAY_MS;
 /// Cluster time that is further ahead of the clocks came from other clocks than these.
 pub(crate) const AHEAD_MS_MAX: u64 = 2 * 60_000;
+/// See [`crate::root::time::STEP_MS_MAX`].
+pub(crate) const STEP_MS_MAX: u64 = 5 * 60_000;
 /// Clocks that jump further ahead while the voters run are not followed.
 pub(crate) const JUMP_MS_MAX: u64 = DAY_MS;
 

@@ -41,7 +41,9 @@ impl Operations {
                         .clock_status(deadline.min(time::now() + REPLY_TIMEOUT))
                         .await
                         .map_err(|_| Error::TimeInDoubt)?;
-                    let clocks_ms = status.clocks_ms.filter(|_| status.doubt.is_none()).ok_or(Error::TimeInDoubt)?;
+                    // Clocks that have jumped ahead can only make it longer, by under 30 days.
+                    let is_usable = matches!(status.doubt, None | Some(placement::clock::ClockDoubt::Jumped));
+                    let clocks_ms = status.clocks_ms.filter(|_| is_usable).ok_or(Error::TimeInDoubt)?;
                     (time, was_in_doubt) = (Some(beside_own_clock(clocks_ms, clocks_ms)), true);
                     continue;
                 }

@@ -31,7 +31,7 @@ const JUMP: &[u8] = b"clock-jump";
 
 /// Largest advance of one mark: thirty times [`crate::service::MARK_EVERY`]. It limits the harm when most clocks are wrong together. After
 /// a month of downtime, cluster time catches up in a day.
-pub const STEP_MS_MAX: u64 = 5 * 60 * 1000;
+pub const STEP_MS_MAX: u64 = crate::clock::STEP_MS_MAX;
 
 /// Largest difference between clocks that agree: a minute, plus the greatest age of a reading.
 pub const AGREE_MS: u64 = 60_000 + SUSPECT_AFTER.as_millis() as u64;
@@ -123,9 +123,8 @@ fn follow_clocks(rows: &mut RowsMut<'_>, status: &ClockStatus, shown: u64, has_d
         Some(ClockDoubt::Ahead) => Some(step(status.reached_ms)),
         Some(_) => status.accepted_ms,
         // The clocks are back at cluster time. They may be the wrong ones that made it, so locks taken since must not end at once.
-        None if lags => Some(step(status.reached_ms)).filter(|_| {
-            status.reached_ms.saturating_add(STEP_MS_MAX) < step(status.cluster_ms).max(status.cluster_ms)
-        }),
+        None if lags => Some(step(status.reached_ms))
+            .filter(|_| status.reached_ms.saturating_add(STEP_MS_MAX) < step(status.cluster_ms).max(status.cluster_ms)),
         // In steps like cluster time, so that an acceptance covers no later jump. It falls with the clocks, and then covers less.
         None => status.accepted_ms.map(step).filter(|accepted_ms| *accepted_ms > step(status.cluster_ms)),
     };

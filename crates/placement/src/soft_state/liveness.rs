@@ -251,6 +251,12 @@ impl Liveness {
         self.nodes.get(&node).is_some_and(|seen| matches!(seen.trouble(drive), Some(Exclusion::Full(_))))
     }
 
+    /// Whether an open drive has less than a tenth free, by its last heartbeat.
+    pub(crate) fn is_space_short(&self) -> bool {
+        let mut drives = self.nodes.values().filter(|seen| seen.silence < SUSPECT_AFTER).flat_map(|seen| seen.drives.values());
+        drives.any(|drive| drive.closed.is_none() && drive.free_bytes < drive.total_bytes / 10)
+    }
+
     /// Nodes to which nothing new goes, and why.
     pub fn suspected(&self) -> BTreeMap<NodeId, String> {
         let why = |seen: &NodeHealth| {

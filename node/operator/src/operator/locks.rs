@@ -2,8 +2,8 @@
 
 use super::{Error, Operator};
 use futures::{StreamExt, TryStreamExt, stream};
-use metadata::{BucketRef, LockMode, VersionId, VersionQuery};
-use protocol::WriterId;
+use metadata::{BucketRef, LockMode, VersionQuery};
+use protocol::{VersionId, WriterId};
 use runtime::time::now;
 use std::ops::RangeInclusive;
 use std::time::Duration;
