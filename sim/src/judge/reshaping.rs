@@ -1,6 +1,7 @@
 //! Checks what changes of the map promise: a wiped drive held nothing, and slots and voters spread and even out.
 
 use super::drives::{DriveLocation, Drives, Harm};
+use super::mover::class_of;
 use super::tidiness::replica_of;
 use super::{Judge, removals, slots};
 use crate::violation::Violation;
@@ -23,6 +24,8 @@ pub(super) struct Placed {
     pub drives: Vec<DriveId>,
     /// How many of them it can lose.
     spare: usize,
+    /// The loss that its class promises to survive. A group has the promise of STANDARD.
+    promise: Option<Domain>,
     /// What it adds to the load of each: shard bytes, or one voter.
     load: u64,
     /// A retired volume that holds only garbage. Nothing is lost with it.
@@ -56,7 +59,7 @@ impl Judge {
 
     /// Whether the scenario's changes have left a volume or a group that needs one of the zones.
     pub fn needs_a_zone_after_changes(&self) -> bool {
-        !self.scenario.changes.is_empty() && self.lost_with(Domain::Zone).is_some()
+        !self.scenario.changes.is_empty() && self.lost_with(|_| Some(Domain::Zone)).is_some()
     }
 
     fn broken_promise(&self) -> Option<String> {
@@ -64,13 +67,16 @@ impl Judge {
         let voters = map.due_rise().map_or(map.head.voters, |rise| rise.voters);
         let short = self.placed_groups().into_iter().find(|group| group.drives.len() != usize::from(voters));
         let short = short.map(|group| format!("{} has {} of {} voters", group.name, group.drives.len(), voters));
-        short.or_else(|| self.lost_with(map.head.class.survives?))
+        short.or_else(|| self.lost_with(|placed| placed.promise))
     }
 
-    fn lost_with(&self, domain: Domain) -> Option<String> {
-        let level = [Domain::Zone, Domain::Rack, Domain::Node].iter().position(|known| *known == domain);
+    /// A volume or a group that would not survive the loss that `loss_of` names for it.
+    fn lost_with(&self, loss_of: impl Fn(&Placed) -> Option<Domain>) -> Option<String> {
         let (mut all, drives) = (self.placed_volumes().into_iter().chain(self.placed_groups()), self.drives());
-        all.find_map(|Placed { name, drives: members, spare, is_vacated, .. }| {
+        all.find_map(|placed| {
+            let domain = loss_of(&placed)?;
+            let level = [Domain::Zone, Domain::Rack, Domain::Node].iter().position(|known| *known == domain);
+            let Placed { name, drives: members, spare, is_vacated, .. } = placed;
             let most = members.iter().map(|drive| level.map_or(1, |level| drives.neighbours(*drive, &members)[level])).max()?;
             (most > spare && !is_vacated)
                 .then(|| format!("{name} has {most} of its {} drives in one {domain}, and can lose {spare}", members.len()))
@@ -90,6 +96,9 @@ impl Judge {
         volumes.retain(|volume| volume.state != VolumeState::Building || volume.epoch.0 > 1);
         let retired = inspect::retired_volumes(self.advanced().logs.root().rows());
         let referenced = removals::referenced(&self.advanced().logs);
+        let state = self.advanced();
+        let root = state.logs.root().rows();
+        let map = inspect::live_map(root);
         let placed = volumes.iter().map(|volume| {
             // The largest slot counts, as in the product's census: one of them may have lost shards or tombstones to rot.
             let at = |slot| SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(slot) };
@@ -98,18 +107,20 @@ impl Judge {
             let load = sizes.max().unwrap_or(0);
             let drives = volume.slots.iter().map(|slot| slot.drive).collect();
             let is_vacated = retired.contains(&volume.id) && !referenced.contains(&volume.id);
-            Placed { name: format!("volume {}", volume.id), drives, spare: volume.scheme.parity(), load, is_vacated }
+            let promise = map.as_ref().and_then(|map| map.class(class_of(root, volume.id)).survives);
+            Placed { name: format!("volume {}", volume.id), drives, spare: volume.scheme.parity(), promise, load, is_vacated }
         });
         placed.collect()
     }
 
     fn placed_groups(&self) -> Vec<Placed> {
         let state = self.advanced();
+        let promise = inspect::live_map(state.logs.root().rows()).and_then(|map| map.head.class.survives);
         let placed = state.logs.groups().map(|group| {
             let drives: Vec<DriveId> = state.logs.voters(group).collect();
             // Each of two voters holds all that was committed.
             let spare = if drives.len() == 2 { 1 } else { (drives.len() - 1) / 2 };
-            Placed { name: format!("group {group}"), spare, drives, load: 1, is_vacated: false }
+            Placed { name: format!("group {group}"), spare, promise, drives, load: 1, is_vacated: false }
         });
         placed.collect()
     }

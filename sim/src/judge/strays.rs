@@ -8,7 +8,7 @@ use crate::violation::Violation;
 use drive::file_name;
 use node::inspect;
 use protocol::layout::SlotAddress;
-use protocol::{Home, SlotIndex, VolumeId};
+use protocol::{DriveId, Home, SlotIndex, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now, sleep};
 use std::time::Duration;
 
@@ -31,9 +31,30 @@ pub async fn judge(found: impl Fn() -> Vec<String>, deadline: Instant) -> Vec<Vi
 
 /// Slots that lie where their volumes do not have them, or whose volumes were removed.
 pub fn find(drives: &Drives, harm: &Harm, logs: &Logs) -> Vec<String> {
+    find_except(drives, harm, logs, |_, _| false)
+}
+
+/// As [`find`], without the slots that must stay for now. A slot of a volume at risk may move back. And a removal makes its drive refuse
+/// new slots of all older volumes, so it waits for those that are being built and have no file there yet.
+pub fn find_removable(drives: &Drives, harm: &Harm, logs: &Logs) -> Vec<String> {
+    let volumes = inspect::volumes(logs.root().rows());
+    let lacks_file = |volume: &Volume, drive: DriveId| {
+        let files = slots::files(drives.durable(drive).as_ref()).unwrap_or_default();
+        let address = |slot| SlotAddress { volume: volume.id, generation: volume.generation, slot: SlotIndex(slot) };
+        volume.slots.iter().zip(0..).any(|(place, slot)| place.drive == drive && !files.contains(&address(slot)))
+    };
+    find_except(drives, harm, logs, |drive, stray| {
+        volumes.iter().any(|volume| {
+            let is_building = volume.state == VolumeState::Building;
+            (volume.id == stray && (volume.at_risk || is_building)) || (volume.id < stray && is_building && lacks_file(volume, drive))
+        })
+    })
+}
+
+fn find_except(drives: &Drives, harm: &Harm, logs: &Logs, may_stay: impl Fn(DriveId, VolumeId) -> bool) -> Vec<String> {
     let (mut found, removed) = (Vec::new(), super::removals::removed(logs.root().rows()));
     for (id, _) in drives.iter().filter(|(id, _)| harm.out(*id).is_none()) {
-        for at in slots::files(drives.durable(id).as_ref()).unwrap_or_default() {
+        for at in slots::files(drives.durable(id).as_ref()).unwrap_or_default().into_iter().filter(|at| !may_stay(id, at.volume)) {
             let volume = inspect::volume(logs.root().rows(), at.volume);
             let place = volume.and_then(|volume| volume.slots.get(usize::from(at.slot.0)).copied());
             if let Some(place) = place.filter(|place| place.drive != id) {

@@ -167,10 +167,7 @@ impl Judge {
         let uneven =
             volumes.iter().filter(|volume| volume.state != VolumeState::Building && moves::is_uneven(volume, &drives) == Some(true));
         found.extend(uneven.map(|volume| Violation::new("spread-returns", format!("volume {} does not survive a zone", volume.id))));
-        // Stray slots may stay while their volume is at risk, or an older one is being built.
-        if volumes.iter().all(|volume| volume.state != VolumeState::Building && !volume.at_risk) {
-            found.extend(strays::find(&drives, &harm, logs).into_iter().map(|text| Violation::new("strays-go", text)));
-        }
+        found.extend(strays::find_removable(&drives, &harm, logs).into_iter().map(|text| Violation::new("strays-go", text)));
         if found.is_empty() {
             found.extend(orphans::find(&drives, logs).iter().take(TOLD).map(|orphan| Violation::new("no-orphans", orphan.to_string())));
         }
