@@ -4,6 +4,7 @@
 //!
 //! - Every key is at least as new as the drives still held it, and reads back if they held enough of its shards.
 //! - Whatever is lost, a plan has named, and the operator has accepted.
+//! - While the store says that it is well, no key is unreadable, except by rot that no read has met.
 //! - An access key that was removed works again only if the operator has accepted that.
 //! - In the end the store is well, and takes writes. Collector and audit then delete nothing that was brought back.
 

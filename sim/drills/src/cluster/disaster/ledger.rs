@@ -15,10 +15,13 @@ use protocol::{BlobId, GroupId, Home};
 use rand::Rng;
 use rand::seq::IteratorRandom;
 use runtime::side::SimDrive;
-use runtime::time::{sleep, wall_ms};
+use runtime::time::{now, sleep, wall_ms};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 const KEYS: u64 = 16;
+/// From a read that meets a lost object to a status that is not well.
+const ALARM_WITHIN: Duration = Duration::from_secs(10);
 
 /// The metadata copy is made after the first writes, and a machine may miss the third.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -157,8 +160,9 @@ impl Ledger {
         Ok(())
     }
 
-    /// Judges each key. Those that are rightly unreadable are then deleted, as `status` advises.
-    pub async fn judge(&mut self, store: &mut Store) -> Verdict {
+    /// Judges each key. Those that are rightly unreadable are then deleted, as `status` advises. `is_well` is what the store has
+    /// just said.
+    pub async fn judge(&mut self, store: &mut Store, is_well: bool) -> Verdict {
         let (client, mut unreadable, mut outdated) = (store.client(), Vec::new(), 0);
         for (key, history) in &self.keys {
             let wrong = |what: &str| format!("key {key} {what}: {history:?}. Accepted: {:?}", self.accepted);
@@ -185,6 +189,11 @@ impl Ledger {
                 demand(is_announced || found.seems_held, || wrong("has lost its shards unannounced"))?;
                 // Rot may have hit a part of a shard that no read needs.
                 let read = client.get(BUCKET, key).await.ok();
+                if read.is_none() {
+                    // Only rot can be unknown to the store, and only until a read meets it.
+                    demand(!is_well || found.seems_held, || wrong("lacks its shards, and the store says that it is well"))?;
+                    demand(stops_being_well(store).await, || wrong("has failed a read, and the store stays well"))?;
+                }
                 demand(read.is_none_or(|(_, bytes)| found.seems_held && bytes == content.bytes()), || {
                     wrong("is served without its shards")
                 })?;
@@ -198,6 +207,17 @@ impl Ledger {
         }
         Ok(())
     }
+}
+
+async fn stops_being_well(store: &Store) -> bool {
+    let deadline = now() + ALARM_WITHIN;
+    while now() < deadline {
+        if !store.cluster.following_operator().overview(now() + PAUSE).await.is_well() {
+            return true;
+        }
+        sleep(ALARM_WITHIN / 10).await;
+    }
+    false
 }
 
 /// Whether the drive has a metadata copy whose manifest and files for this key have not rotted.

@@ -7,6 +7,7 @@ use crate::cluster::Store;
 use crate::cluster::backup::{repeated, soon};
 use crate::{Verdict, demand, done};
 use node::check::CheckResult;
+use node::overview::Overview;
 use node::recovery::{FolderState, LocalMachine, Loss, Recovery, RecoveryPlan, StepActor, StepKind, StoppedStore};
 use node::replacement::is_pending;
 use protocol::{DriveId, NodeId};
@@ -47,7 +48,7 @@ impl<'a> PlanFollower<'a> {
             self.ledger.judge_access_key(self.store).await?;
             if plan.well {
                 tracing::info!(taken = ?self.taken, cut = ?self.cut, "the store is well");
-                return self.ledger.judge(self.store).await;
+                return self.ledger.judge(self.store, true).await;
             }
             if let Some(kind) = self.follow(index, &plan).await? {
                 self.taken.push(kind);
@@ -58,8 +59,8 @@ impl<'a> PlanFollower<'a> {
             if is_over || plan.steps.iter().all(|step| step.kind == StepKind::Watch) {
                 let status = self.store.cluster.following_operator().overview(now() + PAUSE).await;
                 demand(!is_over, || format!("after {:?}, the plans lead no further:\n{plan}\n{status}", self.taken))?;
-                if status.checks().iter().any(|row| (row.code, row.result) == ("objects-readable", CheckResult::Failed)) {
-                    self.ledger.judge(self.store).await?;
+                if names_lost_objects(&status) {
+                    self.ledger.judge(self.store, false).await?;
                 }
             }
         }
@@ -249,6 +250,11 @@ impl<'a> PlanFollower<'a> {
     fn drives(&self) -> impl Iterator<Item = &SimDrive> {
         self.store.cluster.machines.iter().flat_map(Machine::drives)
     }
+}
+
+/// Whether the status reports objects that cannot be read.
+pub fn names_lost_objects(status: &Overview) -> bool {
+    status.checks().iter().any(|row| (row.code, row.result) == ("objects-readable", CheckResult::Failed))
 }
 
 /// Whether the disk holds a drive that can be read.
