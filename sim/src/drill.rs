@@ -98,17 +98,19 @@ pub enum Drill {
     Disaster,
     /// Splits by load, and loads that must cause none
     Load,
+    /// Drives and state folders go back to snapshots, or to copies that were made file by file
+    Rollback,
 }
 
 impl Drill {
-    /// Its relative number of turns in a sweep, at least 1. A drill gets more if it is cheap, or tries few of its cases for each seed.
+    /// Its relative share of the events that a sweep gives to drills, at least 1.
     pub fn weight(self) -> u32 {
         use Drill::*;
         match self {
             S3 | Rights => 1,
             Replication | ReplicationPlain | ReplicationVerdicts | Clock => 2,
             Steps | Flaky | Frozen | Load | Moves | Backup | MetadataCopy | Mirror | Failover | TwoSites | Snapshots | Caches => 3,
-            Disaster | Group | Costs | Repair | Shapes | Handover => 4,
+            Disaster | Rollback | Group | Costs | Repair | Shapes | Handover => 4,
             Store | Rows | Garbage | Drive | Host | Leader | Gateway => 6,
             Fences | Limits | Volumes | Spread | Claims | Superblock | Slot | Root => 8,
         }

@@ -67,6 +67,7 @@ pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
         Drill::TwoSites => check("either-machine-may-fail", cluster::mirror::two_sites::run(seed, random).await),
         Drill::Disaster => check("recovers-what-drives-hold", cluster::disaster::run(seed, random).await),
         Drill::Snapshots => check("diverged-set-aside", cluster::snapshots::run(seed, random).await),
+        Drill::Rollback => check("no-silent-rollback", cluster::rollback::run(seed, random).await),
         Drill::Caches => check("cached-was-true-lately", placement::caches::run(seed, random).await),
         Drill::Rows => check("partition-as-modelled", rows::run(Focus::Everything, random).await),
         Drill::Drive => check("drive-as-promised", drive::run(seed, random).await),
@@ -83,11 +84,11 @@ pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
         Drill::ReplicationVerdicts => replication::verdicts::run(seed, random).await,
         Drill::Rights => tables::run(Tables::Rights, seed, random).await,
     };
-    // These two give a cause, and judge which replicas stop.
-    let has_cause = matches!(drill, Drill::Snapshots | Drill::Group);
+    // These give a cause, and judge which replicas stop.
+    let has_cause = matches!(drill, Drill::Snapshots | Drill::Rollback | Drill::Group);
     let is_fair = has_cause || !side::probes().contains_key("consensus-diverged-replica-stopped");
     let needless = check("set-aside-for-a-reason", demand(is_fair, || "a replica was set aside as diverged".to_owned()));
-    let goes_back = matches!(drill, Drill::Snapshots | Drill::MetadataCopy);
+    let goes_back = matches!(drill, Drill::Snapshots | Drill::Rollback | Drill::MetadataCopy);
     let is_quiet = goes_back || !side::probes().contains_key(COPY_AHEAD_PROBE);
     let false_alarm = check("set-aside-for-a-reason", demand(is_quiet, || "a metadata copy counts as ahead".to_owned()));
     found.into_iter().chain(needless).chain(false_alarm).chain(judge::take_hazards()).chain(judge::take_panics()).collect()

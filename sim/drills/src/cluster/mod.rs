@@ -11,6 +11,7 @@ pub mod handover;
 pub mod load;
 pub mod mirror;
 pub mod moves;
+pub mod rollback;
 pub mod shapes;
 mod shards;
 pub mod snapshots;

@@ -1,0 +1,80 @@
+//! Images of disks: how a backup program makes one, and what `export` saves from them.
+
+use crate::cluster::Store;
+use crate::done;
+use jepsen_like::s3::Content;
+use node::export::{ExportProgress, ExportRequest, MemoryDestination, export};
+use rand::Rng;
+use rand::seq::SliceRandom;
+use rand_chacha::ChaCha12Rng;
+use runtime::disk::{self, Disk, Open};
+use runtime::side::{Machine, SimDrive};
+use runtime::time::sleep;
+use sim::cluster::Site;
+use sim::plan::DRIVE_BYTES;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const BLOCK_BYTES: usize = 4096;
+
+/// Each write has a size of its own, which therefore names its content.
+pub fn content_of(size: u64) -> Content {
+    Content::repeating(size, size)
+}
+
+/// Copies as `tar` or `rsync` do: it lists the files once, and skips those that are gone at their turn.
+pub async fn copy_files(source: &SimDrive, pause_max: Duration, random: &mut ChaCha12Rng) -> Result<SimDrive, String> {
+    let image = SimDrive::new("a copy", DRIVE_BYTES);
+    let target = image.mount();
+    let mut files = source.files();
+    files.shuffle(random);
+    for file in files {
+        sleep(pause_max.mul_f64(random.random())).await;
+        tracing::info!(disk = source.label(), file.name, "a file is copied");
+        done("copying a file", copy_file(&*source.inspect(), &*target, &file.name))?;
+    }
+    Ok(image)
+}
+
+fn copy_file(source: &dyn Disk, target: &dyn Disk, name: &str) -> disk::Result<()> {
+    let Ok(original) = source.open(name, Open::Existing) else { return Ok(()) };
+    let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
+    if !folder.is_empty() {
+        target.create_folder(folder)?;
+    }
+    let copy = target.open(name, Open::OrNew)?;
+    let length = original.len()?;
+    copy.set_len(length)?;
+    for offset in (0..length).step_by(BLOCK_BYTES) {
+        let block = original.read_new(offset, BLOCK_BYTES.min((length - offset) as usize))?;
+        // Holes stay holes.
+        if block[..] != [0; BLOCK_BYTES][..block.len()] {
+            copy.write_at(offset, &block)?;
+        }
+    }
+    copy.sync()?;
+    target.sync_dir(folder)
+}
+
+/// Snapshots of all drives, machine by machine.
+pub fn of_drives(store: &Store) -> Vec<SimDrive> {
+    store.cluster.machines.iter().flat_map(Machine::drives).map(|drive| drive.copy(&format!("image of {}", drive.label()))).collect()
+}
+
+pub fn remove_slots(image: &SimDrive) -> disk::Result<()> {
+    let disk = image.mount();
+    disk.list("slots")?.iter().try_for_each(|entry| disk.remove(&format!("slots/{}", entry.name)))
+}
+
+/// The sizes of the versions that an export saves with the right bytes.
+pub async fn exported(images: &[SimDrive], choose_source: impl FnOnce(&mut ExportRequest)) -> BTreeSet<u64> {
+    let mut request = ExportRequest::new(images.iter().map(SimDrive::mount).collect(), SimDrive::new("scratch", 1 << 30).mount());
+    request.store_secret = Some(Site::Drill.secrets().store);
+    request.all_versions = true;
+    choose_source(&mut request);
+    let mut files = MemoryDestination::default();
+    let outcome = export(request, &mut files, &ExportProgress::default()).await;
+    tracing::info!(?outcome, "the images are exported");
+    let saved = files.versions.iter().filter(|(version, body)| body.as_ref().is_ok_and(|body| content_of(version.bytes).bytes() == *body));
+    saved.map(|(version, _)| version.bytes).collect()
+}
