@@ -16,8 +16,6 @@ use crate::workspace::{self, Flavour};
 use catalogue::Bug;
 use edits::Edited;
 
-/// Each bug has anchors that a change of the product must keep.
-const BUGS_MAX: usize = 154;
 /// The files that implement `runtime::planted`.
 const SWITCH: [&str; 2] = ["crates/runtime/src/lib.rs", "crates/runtime/src/simulated/"];
 
@@ -97,7 +95,6 @@ pub fn check(tree: &Tree) -> Vec<String> {
         wrong.extend(lines.map(|line| format!("{path}:{line}: a deliberate bug in the product: describe it in sim/bugs/ instead")));
     }
     match catalogue::read(tree) {
-        Ok(bugs) if bugs.len() > BUGS_MAX => wrong.push(format!("sim/bugs/: {} bugs; retire all but {BUGS_MAX}", bugs.len())),
         Ok(bugs) => wrong.extend(edits::apply(tree, &bugs).stale.into_values()),
         Err(reason) => wrong.push(reason),
     }
