@@ -37,7 +37,7 @@ enum Command {
     Shrink(shrink::Arguments),
     /// Show the first event in which two runs differ; --bug and --canary apply to the second run only
     Diff(diff::Arguments),
-    /// Print the life of one key or blob in a run: written, committed, moved, held, collected, struck and rebuilt
+    /// Print the life of one key, blob or Raft group in a run
     Explain(explain::Arguments),
     /// Repeat a run with a power cut, a torn write or a delay at its rarest waypoints
     Strike(strike::Arguments),
@@ -194,7 +194,7 @@ fn swarm(arguments: Swarm) -> Result<ExitCode, String> {
         print!("{}", jepsen_like::swarm::scenario(seed));
         return Ok(ExitCode::SUCCESS);
     }
-    let options = Options { defects: arguments.extent.defects, events: None, log: None, json: false, timeline: None };
+    let options = Options { defects: arguments.extent.defects, ..Options::default() };
     once::run(Source::Seed { scenario: jepsen_like::swarm::NAME.to_owned(), seed }, &options)
 }
 

@@ -19,6 +19,7 @@ pub mod drill;
 mod durability;
 mod explain;
 mod exposure;
+mod fail_fast;
 pub mod first_buckets;
 mod guarded;
 mod heap;

@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -10,6 +11,7 @@ use runtime::side;
 
 use crate::defects::Defects;
 use crate::drill::{self, Drill, DrillCode};
+use crate::fail_fast;
 use crate::heap;
 use crate::judge;
 use crate::outcome::Outcome;
@@ -26,7 +28,7 @@ use crate::which;
 const TIME_MAX: Duration = Duration::from_secs(3 * 3600);
 
 /// What is to be seen of a run.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Default)]
 pub struct Options {
     /// Write every event to FILE, or to stdout if it is `-`: number, simulated nanoseconds, machine, kind, length,
     /// checksum, hash so far, and what can be read of it
@@ -43,6 +45,10 @@ pub struct Options {
     /// Write what nodes, groups, faults and clients did over time to FILE, as JSON
     #[arg(long, value_name = "FILE")]
     pub timeline: Option<PathBuf>,
+    /// End a scenario or a plan at its first violation, or at the first of CHECK; a drill runs to its end
+    #[arg(long, value_name = "CHECK", num_args = 0..=1, require_equals = true, conflicts_with = "timeline")]
+    #[arg(default_missing_value = fail_fast::ANY_CHECK)]
+    pub fail_fast: Option<String>,
 }
 
 impl Options {
@@ -97,6 +103,7 @@ fn conclude(source: Source, name: String, seed: u64, report: Report, started: In
         tally: report.tally,
         events: side::event_count(),
         simulated_seconds: report.took.as_secs_f64(),
+        began_ns: run::BEGAN_NS.load(Ordering::Relaxed),
         wall_seconds,
         processor_seconds: processor_seconds(),
         exposure: report.exposure,
@@ -123,9 +130,11 @@ pub fn run_plan(plan: Plan, options: &Options) -> Result<Report, String> {
     side::shrink_limits(plan.knobs.small_limits.clone());
     let watch = if options.timeline.is_some() { Watch::on() } else { Watch::off() };
     let (watched, settings) = (watch.clone(), side::Settings { time_max: TIME_MAX + scenario.until(), ..side::Settings::new(plan.seed) });
-    let report = side::run(settings, move || {
+    let check = options.fail_fast.clone();
+    let report = side::run(settings, move || async move {
         heap::begin();
-        run::run(plan, watched)
+        let ended = fail_fast::until_violation(check, run::run(plan, watched)).await;
+        ended.unwrap_or_else(|violations| Report { violations, took: Duration::from_nanos(side::elapsed_ns()), ..Report::default() })
     });
     if let (Some(path), Some(timeline)) = (&options.timeline, watch.take(&report.violations)) {
         let json = serde_json::to_string(&timeline).map_err(|error| error.to_string())?;
@@ -188,7 +197,7 @@ fn print(outcome: &Outcome, idle: &[String], run: &Run) {
     for idle in idle {
         println!("a fault found nothing to strike, {idle}");
     }
-    for violation in &outcome.violations {
+    for violation in outcome.violation_lines() {
         println!("VIOLATION: {violation}");
     }
     if outcome.failed() {

@@ -9,6 +9,11 @@ use crate::strike::passages::Passages;
 use crate::subject::Subject;
 use crate::violation::Violation;
 
+/// The judge's looks and the timers of one simulated second take about as long as so many events.
+const EVENTS_PER_SECOND: u64 = 500;
+/// Stands for the work that makes no event, which is all that some drills do.
+const EVENTS_PER_RUN: u64 = 50_000;
+
 /// What a run found, and what it took.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Outcome {
@@ -23,6 +28,9 @@ pub struct Outcome {
     pub tally: BTreeMap<String, usize>,
     pub events: u64,
     pub simulated_seconds: f64,
+    /// Simulated nanoseconds at which the workloads began; 0 without any.
+    #[serde(default)]
+    pub began_ns: u64,
     pub wall_seconds: f64,
     /// 0 where the system does not tell.
     #[serde(default)]
@@ -52,6 +60,20 @@ impl Outcome {
     /// Whether anything was wrong.
     pub fn failed(&self) -> bool {
         !self.violations.is_empty() || self.hash.is_none()
+    }
+
+    /// What the run took, in events. Unlike processor time, it is the same on every machine.
+    pub fn cost(&self) -> u64 {
+        EVENTS_PER_RUN + self.events + EVENTS_PER_SECOND * self.simulated_seconds as u64
+    }
+
+    /// A line for each violation. Its time counts from the start of the workloads, as those of a plan do.
+    pub fn violation_lines(&self) -> impl Iterator<Item = String> {
+        self.violations.iter().map(|violation| match violation.found_ns {
+            Some(ns) => format!("{violation} (found at {:.3} s)", (ns as f64 - self.began_ns as f64) / 1e9),
+            None if self.hash.is_some() => format!("{violation} (found in the final checks)"),
+            None => violation.to_string(),
+        })
     }
 
     /// Names of the checks that failed.

@@ -53,10 +53,6 @@ impl Source {
 }
 
 impl Run {
-    pub fn new(source: Source) -> Run {
-        Run { source, defects: Defects::default() }
-    }
-
     /// The command line that runs it, as words.
     pub fn arguments(&self) -> Vec<String> {
         let bugs = self.defects.bugs.iter().flat_map(|bug| ["--bug".to_owned(), bug.clone()]);
@@ -69,7 +65,7 @@ impl Run {
         format!("cargo sim {}", self.arguments().join(" "))
     }
 
-    /// The command that explains its failure, if that is about a key or a blob.
+    /// The command that explains its failure, if that is about a key, a blob or a group.
     pub fn explanation(&self, outcome: &Outcome) -> Option<String> {
         let subject = outcome.subject.as_ref().filter(|_| !matches!(self.source, Source::Drill { .. }))?;
         Some(format!("cargo sim explain {} {}", self.arguments()[1..].join(" "), subject.option()))
@@ -97,6 +93,11 @@ pub trait Driver {
 
     /// A run ended.
     fn ended(&mut self, tag: Self::Tag, outcome: Outcome);
+
+    /// The check whose first violation ends a run, if any does.
+    fn fail_fast(&self) -> Option<&str> {
+        None
+    }
 }
 
 /// Let `driver` run what it wants, `jobs` at once, each for at most `limit` of wall time.
@@ -107,8 +108,9 @@ pub fn drive<D: Driver>(driver: &mut D, jobs: usize, limit: Duration) {
         while under_way < jobs.max(1) {
             let Some((tag, run)) = driver.next() else { break };
             let sender = sender.clone();
+            let check = driver.fail_fast().map(str::to_owned);
             std::thread::spawn(move || {
-                let outcome = run_one(&run, limit);
+                let outcome = run_until(&run, check.as_deref(), limit);
                 // The receiver lives as long as anything is under way.
                 let _ = sender.send((tag, outcome));
             });
@@ -135,7 +137,13 @@ pub fn start(arguments: &[String]) -> std::io::Result<Child> {
 
 /// Run `run` in a process of its own, to its end or for `limit`.
 pub fn run_one(run: &Run, limit: Duration) -> Outcome {
+    run_until(run, None, limit)
+}
+
+/// The same, but the first violation of `check` [ends it](crate::fail_fast).
+pub fn run_until(run: &Run, check: Option<&str>, limit: Duration) -> Outcome {
     let mut arguments = run.arguments();
+    arguments.extend(check.map(|check| format!("--fail-fast={check}")));
     arguments.push("--json".to_owned());
     let started = Instant::now();
     let mut outcome = match start(&arguments) {

@@ -9,6 +9,7 @@ use crate::cluster::{Cluster, Outsider};
 use crate::companions::{Companions, Stage};
 use crate::confirmation::Confirmation;
 use crate::exposure::Exposure;
+use crate::fail_fast;
 use crate::first_buckets::create_buckets;
 use crate::guarded::Guard;
 use crate::judge::{Judge, judge_latency, take_panics};
@@ -31,7 +32,7 @@ use runtime::task;
 use runtime::time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Simulated time in which a new cluster must serve.
@@ -51,6 +52,9 @@ const LOADS_AFTER: Duration = Duration::from_secs(30);
 const ANOTHER_TRY_WITHIN: Duration = Duration::from_secs(60);
 /// How often the judge looks at the drives when nothing is acknowledged.
 const WATCH_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Simulated nanoseconds at which the workloads of this process began. The times of a plan count from there.
+pub(crate) static BEGAN_NS: AtomicU64 = AtomicU64::new(0);
 
 /// What a run found.
 #[derive(Debug, Default)]
@@ -138,7 +142,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let recorder = Arc::new(Recorder::new());
     let _watching = watch.start(cluster.clone(), plan.shape);
     let told = judge.clone();
-    crate::judge::Life::with(|life| life.story.began_ns = side::elapsed_ns());
+    BEGAN_NS.store(side::elapsed_ns(), Ordering::Relaxed);
     recorder.on_end(move |operation| {
         told.acknowledged(operation);
         told.follow_life(Some(operation));
@@ -181,6 +185,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         report.violations.extend(take_panics().into_iter().chain([failed]));
         return Report { deeds, took: time::now().duration_since(began), ..report };
     }
+    fail_fast::offer(&report.violations);
     if let Some(margin) = margin {
         clocks::synchronize(&cluster, &judge, &plan).await;
         report.violations.extend(clients_machine.spawn(async move { margin?.run().await }).await.err());
@@ -197,6 +202,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     callers.healed();
     let checkpointing = plan.knobs.runs(Phase::Tidiness).then(|| task::spawn(judge.clone().checkpoints_come(plan.clone())));
     working.await;
+    judge.offer_found(!deeds.exchanged.is_empty() || !deeds.taken_out.is_empty());
     if let Some(ranking) = ranking {
         report.violations.extend(ranking.await);
     }
@@ -212,6 +218,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         report.tally.extend(findings.tally);
     }
 
+    fail_fast::offer(&report.violations);
     allow_another_try(&judge, &plan).await;
     let unsettled = judge.splits_settle(&plan).await;
     let has_settled = unsettled.is_empty();
@@ -233,6 +240,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     report.violations.extend(judge.knows_the_living(&living, &recorder.history(), &read_back));
     let guard = guarding.await;
     report.violations.extend(callers.end().await);
+    fail_fast::offer(&report.violations);
     if is_slow {
         // The later phases move much data, and their deadlines are those of fast hardware.
         cluster.set_hardware(SlowHardware::default());
@@ -248,6 +256,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let findings = clients_machine.spawn(guard.end()).await;
     report.violations.extend(findings.violations);
     report.tally.extend(findings.tally);
+    fail_fast::offer(&report.violations);
     if plan.knobs.runs(Phase::Space) && !has_losses {
         judge.space_returns(&clients_machine, &plan).await;
         if has_ending {
@@ -305,6 +314,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
 async fn keep_watch(judge: Arc<Judge>) {
     loop {
         judge.watch();
+        judge.offer_found(true);
         judge.follow_life(None);
         time::sleep(WATCH_INTERVAL).await;
     }

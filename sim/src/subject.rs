@@ -17,6 +17,7 @@ pub enum Subject {
     /// In all buckets.
     Key(String),
     Blob(BlobId),
+    Group(u64),
 }
 
 /// A violation may name `key`.
@@ -31,7 +32,7 @@ pub fn parse_blob(text: &str) -> Result<BlobId, String> {
 }
 
 impl Subject {
-    /// The blob, or else the key, of the first violation that names one.
+    /// The blob, or else the key, or else the group, of the first violation that names one.
     pub fn of(violations: &[Violation]) -> Option<Subject> {
         let keys = KEYS.lock().expect("nothing panics under this lock");
         violations.iter().find_map(|violation| Subject::named_in(&violation.text, &keys))
@@ -40,13 +41,16 @@ impl Subject {
     fn named_in(text: &str, keys: &BTreeSet<String>) -> Option<Subject> {
         let blob = |rest: &str| parse_blob(rest.split(|c: char| !c.is_ascii_digit() && c != '/').next()?).ok();
         let key = || keys.iter().filter(|key| names_key(text, key)).max_by_key(|key| key.len()).cloned();
-        text.split("blob ").skip(1).find_map(blob).map(Subject::Blob).or_else(|| key().map(Subject::Key))
+        let number = |rest: &str| rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok();
+        let group = || text.split("group ").skip(1).find_map(number).map(Subject::Group);
+        text.split("blob ").skip(1).find_map(blob).map(Subject::Blob).or_else(|| key().map(Subject::Key)).or_else(group)
     }
 
     /// The option of `cargo sim explain`, quoted for a shell.
     pub fn option(&self) -> String {
         match self {
             Subject::Blob(blob) => format!("--blob {blob}"),
+            Subject::Group(group) => format!("--group {group}"),
             Subject::Key(key) if key.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c)) => format!("--key {key}"),
             Subject::Key(key) => format!("--key '{}'", key.replace('\'', r"'\''")),
         }
@@ -76,7 +80,8 @@ mod tests {
             ("work-0-0/key-12: not readable", Some("--key key-12")),
             ("GET bucket/a failed", Some("--key a")),
             ("it's is lost", Some(r"--key 'it'\''s'")),
-            ("a replica of group 7 lacks key-123", None),
+            ("a replica of group 7 lacks key-123", Some("--group 7")),
+            ("a group lacks key-123", None),
         ] {
             assert_eq!(Subject::named_in(text, &keys).map(|subject| subject.option()).as_deref(), option, "{text}");
         }

@@ -176,6 +176,19 @@ fn a_failed_check_prints_the_command_that_explains_it_and_that_makes_the_same_ru
 }
 
 #[test]
+fn a_run_that_fails_fast_ends_sooner_with_the_same_violation_at_the_same_time() {
+    let whole = finds(&["replay", "--plan", CANARY_PLAN, "--canary", "lying-drive"]);
+    let short = finds(&["replay", "--plan", CANARY_PLAN, "--canary", "lying-drive", "--fail-fast"]);
+    let first = short.lines().find(|line| line.starts_with("VIOLATION")).unwrap();
+    assert!(first.contains("(found at ") && whole.contains(first) && whole.lines().last() != short.lines().last(), "{short}");
+}
+
+#[test]
+fn a_group_is_explained_by_its_leaders() {
+    assert!(succeeds(&["explain", "--plan", CANARY_PLAN, "--group", "1"]).contains("leader     replica "));
+}
+
+#[test]
 fn a_branch_has_the_events_of_its_trunk_up_to_its_waypoint() {
     let fault =
         r#""faults": [{"number":1,"when":{"at":{"us":3000000}},"lasts_us":0,"fault":"reset-connections","aim":"clients","draw":1}]"#;

@@ -15,7 +15,7 @@ use crate::{chaos, clients, platforms, server};
 /// These read all pages of the manual, or name their commit.
 pub const OF_EACH_COMMIT: [&str; 2] = ["test/edges", "package"];
 /// Seeds of one slice of the swarm: a good third of its processor hour, so that the last slice exceeds the hour by little.
-const SWARM_SEEDS: &str = "60";
+const SWARM_SEEDS: &str = "180";
 const SWARM_SUMMARY: &str = "swarm.json";
 /// It sends the largest object that one PUT takes. The other clients stop just above what a server may keep in memory.
 const LARGEST_CLIENT: &str = "boto3";

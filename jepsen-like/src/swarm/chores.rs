@@ -6,7 +6,7 @@ use std::time::Duration;
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 
-use super::nemeses::OPENING;
+use super::nemeses::{OPENING, has_opening};
 use super::one;
 use crate::scenario::{Chores, LostGroups, OLDER_LEVELS, Restore, SPLIT_KIB, SplitSchedule, Upgrade};
 
@@ -34,7 +34,8 @@ pub(super) fn without_restore(is_mirror: bool, seconds: u64, random: &mut ChaCha
         auto_failover: fails_over && random.random_ratio(2, 3),
         single_copy_writes: fails_over && random.random_ratio(1, 3),
         replicate: random.random_ratio(1, 8),
-        fill_at: random.random_ratio(1, 8).then(|| Duration::from_secs(random.random_range(OPENING..seconds - 30))),
+        fill_at: (has_opening(seconds) && random.random_ratio(1, 8))
+            .then(|| Duration::from_secs(random.random_range(OPENING..seconds - 30))),
         rivals: random.random_ratio(1, 4),
         ..quota(random)
     }
@@ -42,16 +43,19 @@ pub(super) fn without_restore(is_mirror: bool, seconds: u64, random: &mut ChaCha
 
 /// From a release that has `level_min`, and all that `chores` need before the first fault.
 pub(super) fn upgrade(chores: &Chores, level_min: u32, seconds: u64, random: &mut ChaCha12Rng) -> Option<Upgrade> {
+    if !has_opening(seconds) {
+        return None;
+    }
     let needs = [(true, level_min), (chores.quota_objects.is_some(), 5), (chores.restore.is_some() || chores.replicate, 6)];
     let levels = needs.into_iter().filter_map(|(is_used, level)| is_used.then_some(level)).max()?..=*OLDER_LEVELS.end();
     let at = Duration::from_secs(random.random_range(OPENING..seconds / 2));
     (!levels.is_empty() && random.random_ratio(1, 5)).then(|| Upgrade { at, from_level: random.random_range(levels) })
 }
 
-pub(super) fn splits(has_idle_drives: bool, random: &mut ChaCha12Rng) -> SplitSchedule {
+pub(super) fn splits(has_idle_drives: bool, is_small: bool, random: &mut ChaCha12Rng) -> SplitSchedule {
     SplitSchedule {
         above_kib: one(random, &SPLIT_KIB),
-        every: Duration::from_secs(one(random, &[15, 30, 60])),
+        every: Duration::from_secs(if is_small { 15 } else { one(random, &[15, 30, 60]) }),
         by_load: random.random_ratio(2, 3) && has_idle_drives,
     }
 }

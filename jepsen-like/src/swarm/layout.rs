@@ -28,8 +28,8 @@ pub(super) struct Lineup {
 }
 
 impl Layout {
-    pub fn draw(random: &mut ChaCha12Rng) -> Layout {
-        let drives_max = one(random, &DRIVES_MAX);
+    pub fn draw(is_small: bool, random: &mut ChaCha12Rng) -> Layout {
+        let drives_max = one(random, if is_small { &DRIVES_MAX[..2] } else { &DRIVES_MAX });
         let mut cluster = loop {
             let (zones, nodes_per_zone) = (one(random, &[1, 1, 2, 3, 3, 3, 3, 3]), one(random, &[1, 1, 1, 2, 2, 3, 4]));
             let drives_per_node = one(random, &[1, 1, 2, 2, 2, 3, 3, 4, 6]);

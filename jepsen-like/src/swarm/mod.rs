@@ -30,6 +30,10 @@ pub const NAME: &str = "swarm";
 
 /// For how many seconds clients work and faults strike.
 const SECONDS: [u64; 3] = [150, 200, 250];
+/// The same in a small mix. Only the longer one has time for an opening fault, and for procedures such as a restore.
+const SECONDS_IF_SMALL: [u64; 2] = [50, 110];
+/// The seeds from this one to its double draw small mixes. A range of their own lets a seed alone name its run.
+const FIRST_SMALL_SEED: u64 = 10_000_000_000_000;
 /// Real processes take as long in fact.
 const SECONDS_ON_PROCESSES: [u64; 2] = [60, 90];
 /// Simulated partitions split under the seeds that end in one of these digits.
@@ -39,11 +43,17 @@ const SPLITTING_DIGITS: [u64; 3] = [1, 4, 7];
 struct Mix {
     world: RunsOn,
     seconds: u64,
+    is_small: bool,
     /// Its faults destroy objects.
     is_beyond: bool,
     layout: Layout,
     changes: Changes,
     settings: Settings,
+}
+
+/// Maps `seed` to one that draws a *small* mix in the simulator: a short one, with at most six drives, one light workload and no calm.
+pub fn small_seed(seed: u64) -> u64 {
+    FIRST_SMALL_SEED + seed % FIRST_SMALL_SEED
 }
 
 /// The text of the scenario that `seed` draws. Run it under the same seed.
@@ -72,8 +82,9 @@ pub fn restores_snapshots(scenario: &crate::scenario::Scenario, seed: u64) -> bo
 fn draw(world: RunsOn, has_splits: bool, seed: u64) -> String {
     let stream = |purpose: &str| stream_for(seed, &format!("swarm {purpose}"), 0, 0);
     let (seconds, runs_on): (&[u64], _) = if world == RunsOn::Sim { (&SECONDS, "sim") } else { (&SECONDS_ON_PROCESSES, "processes") };
-    let seconds = one(&mut stream("seconds"), seconds);
     let is_simulated = world == RunsOn::Sim;
+    let is_small = is_simulated && seed == small_seed(seed);
+    let seconds = one(&mut stream("seconds"), if is_small { &SECONDS_IF_SMALL } else { seconds });
     let is_beyond = is_simulated && stream("beyond").random_ratio(1, 10);
     let has_witness = is_simulated && !is_beyond && stream("witness").random_ratio(1, 25);
     let layout = if has_witness {
@@ -81,17 +92,17 @@ fn draw(world: RunsOn, has_splits: bool, seed: u64) -> String {
     } else if is_simulated && stream("mirror").random_ratio(1, 25) {
         Layout::growing_mirror(&mut stream("layout"))
     } else {
-        Layout::draw(&mut stream("layout"))
+        Layout::draw(is_small, &mut stream("layout"))
     };
     let changes = Changes::draw(&layout, seconds, if is_beyond || has_witness { 0 } else { u64::MAX }, &mut stream("changes"));
     let mut settings = match world {
         RunsOn::Sim if is_beyond => Settings::beyond_budget(&mut stream("settings")),
-        RunsOn::Sim => Settings::draw(&layout, &changes, seconds, &mut stream("settings")),
+        RunsOn::Sim => Settings::draw(&layout, &changes, seconds, is_small, &mut stream("settings")),
         RunsOn::Processes => Settings::plain(&mut stream("settings")),
     };
-    settings.chores.splits = has_splits.then(|| chores::splits(settings.leaves_drives_idle(&layout), &mut stream("splits")));
+    settings.chores.splits = has_splits.then(|| chores::splits(settings.leaves_drives_idle(&layout), is_small, &mut stream("splits")));
     settings.chores.attended = is_simulated;
-    let mix = Mix { world, seconds, is_beyond, layout, changes, settings };
+    let mix = Mix { world, seconds, is_small, is_beyond, layout, changes, settings };
     let kinds = nemeses::kinds(&mix, &mut stream("kinds"));
     let claim = if is_beyond { "every lost object is named" } else { "nothing acknowledged is lost" };
     let head = format!(
@@ -133,8 +144,8 @@ fn expectations(mix: &Mix, kinds: &[Fault], random: &mut ChaCha12Rng) -> String 
     }
     // These two wait until all is well, before any delay is shortened.
     if !mix.is_beyond && !kinds.iter().any(|fault| nemeses::may_last(*fault)) {
-        // The coldest tier promises less than STANDARD.
-        if !mix.changes.tables.is_empty() && mix.settings.protection != Some("tiers") {
+        // The simulator holds each volume to the promise of its own class.
+        if !mix.changes.tables.is_empty() {
             table += "spread = \"as promised within 600s of the last fault\"\n";
         }
         if random.random_ratio(1, 4) && mix.settings.is_plain() && mix.changes.fewest.drives() >= 3 {

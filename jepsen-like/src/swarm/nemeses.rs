@@ -23,6 +23,11 @@ const TAKE_A_DRIVE: [Fault; 5] = [Fault::DriveGone, Fault::SyncError, Fault::Dri
 /// The budget takes what these destroy to be intact on all other drives. So they share their drives with all other damage.
 const LOG_ROT: [Fault; 2] = [Fault::LogRot, Fault::LastBatchRot];
 
+/// Whether a mix of so many seconds has time for an [`opening`] and a procedure after it. None on real processes has.
+pub(super) fn has_opening(seconds: u64) -> bool {
+    seconds > OPENING + BURST_EVERY + PROCEDURE
+}
+
 /// Whether the cluster may not be well again after `fault` without an operator.
 pub(super) fn may_last(fault: Fault) -> bool {
     destroys(fault) || matches!(fault, Fault::ClockJump | Fault::DriveMountedTwice)
@@ -66,6 +71,7 @@ fn suits(fault: Fault, mix: &Mix) -> bool {
         _ if mix.world == RunsOn::Processes && !fault.strikes_processes() => false,
         // These mixes spend the budget in ways of their own.
         _ if (mix.is_beyond || settings.chores.drive_deaths > 0) && destroys(fault) => false,
+        Fault::GroupsRecovered if mix.is_small && !has_opening(mix.seconds) => false,
         // Until it is confirmed, the product refuses issued keys, and neither moves, expires nor replicates data. It is confirmed at level 4.
         Fault::GroupsRecovered => {
             let waits = !changes.tables.is_empty() || settings.identities || settings.chores.replicate;
@@ -91,7 +97,7 @@ fn suits(fault: Fault, mix: &Mix) -> bool {
 pub(super) fn tables(mix: &Mix, kinds: &[Fault], random: &mut ChaCha12Rng) -> Vec<String> {
     let aims = Aims::new(mix, kinds, random);
     let (once, repeated): (Vec<Fault>, Vec<Fault>) = kinds.iter().partition(|fault| ONCE.contains(fault));
-    let first = if mix.world == RunsOn::Sim { OPENING } else { 1 };
+    let first = if has_opening(mix.seconds) { OPENING } else { 1 };
     let (mut tables, mut from, end) = (Vec::new(), first, mix.seconds - 5);
     if once.contains(&Fault::GroupsRecovered) {
         // The rig's operator needs all surviving drives to work, so it comes first. The others strike the nodes that return.
@@ -140,7 +146,7 @@ pub(super) fn opening(mix: &Mix, random: &mut ChaCha12Rng) -> Option<String> {
         }
         _ => (one(random, &[Fault::DriveStuck, Fault::DriveSlow]), one(random, &[Target::Some(1, Unit::Drive), Target::PartitionLeader])),
     };
-    (mix.world == RunsOn::Sim).then(|| table("at = \"2s\"", fault, target, &format!("25s..{}s", OPENING - 2)))
+    has_opening(mix.seconds).then(|| table("at = \"2s\"", fault, target, &format!("25s..{}s", OPENING - 2)))
 }
 
 /// What destroys objects: rot in more shards than there is parity, or as many dead drives where the metadata survives that.

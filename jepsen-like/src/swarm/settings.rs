@@ -6,6 +6,7 @@ use rand_chacha::ChaCha12Rng;
 
 use super::changes::Changes;
 use super::layout::Layout;
+use super::nemeses::has_opening;
 use super::{Mix, chores, one};
 use crate::scenario::{Chores, LostGroups, Protection, RunsOn};
 
@@ -46,10 +47,10 @@ impl Settings {
         Settings { skipped_phases: vec!["guarded", "callers", "calm"], ..Settings::plain(random) }
     }
 
-    pub fn draw(layout: &Layout, changes: &Changes, seconds: u64, random: &mut ChaCha12Rng) -> Settings {
+    pub fn draw(layout: &Layout, changes: &Changes, seconds: u64, is_small: bool, random: &mut ChaCha12Rng) -> Settings {
         let mut settings = Settings::plain(random);
         settings.founding_cut = random.random_ratio(1, 10) && layout.late.is_none();
-        if random.random_ratio(1, 7) {
+        if has_opening(seconds) && random.random_ratio(1, 7) {
             settings.chores = chores::with_restore(seconds, random);
             settings.protection = random.random_ratio(1, 3).then_some("lock");
             settings.day = random.random_ratio(1, 3).then(|| one(random, &[10, 20]));
@@ -61,10 +62,12 @@ impl Settings {
         }
         settings.chores.upgrade = chores::upgrade(&settings.chores, settings.level_min(changes), seconds, random);
         let bears_deaths = changes.fewest.drives() >= 3 && settings.chores.restore.is_none() && settings.chores.upgrade.is_none();
-        settings.chores.drive_deaths = if bears_deaths && random.random_ratio(1, 6) { random.random_range(2..=4) } else { 0 };
+        settings.chores.drive_deaths =
+            if bears_deaths && has_opening(seconds) && random.random_ratio(1, 6) { random.random_range(2..=4) } else { 0 };
         settings.chores.witness = layout.has_witness;
         // Most processor time is to go into faults, so most runs have a short ending.
-        let (has_calm, has_callers) = (random.random_ratio(1, 10), random.random_ratio(1, 5) && settings.chores.upgrade.is_none());
+        let has_calm = random.random_ratio(1, 10) && !is_small;
+        let has_callers = random.random_ratio(1, 5) && settings.chores.upgrade.is_none();
         let phases = [("guarded", has_calm), ("callers", has_callers), ("calm", has_calm)];
         settings.skipped_phases = phases.into_iter().filter(|(_, runs)| !runs).map(|(name, _)| name).collect();
         settings
@@ -140,7 +143,7 @@ pub(super) fn workloads(mix: &Mix, random: &mut ChaCha12Rng) -> Vec<String> {
              until = \"{until}s\"\n"
         )
     };
-    let count = one(random, &[1, 2, 2, 3]);
+    let count = if mix.is_small { 1 } else { one(random, &[1, 2, 2, 3]) };
     // Which buckets a restore of partitions leaves depends on what each group knew, and the history cannot tell.
     let makes_buckets = mix.settings.chores.restore.is_none_or(|restore| restore.lost == LostGroups::Root);
     // The read-back cannot tell which version of a key is lost.

@@ -24,6 +24,15 @@ fn every_seed_draws_the_same_sound_scenario_with_minutes_of_faults() {
 }
 
 #[test]
+fn small_mixes_are_sound_also_behind_a_byte_order_mark() {
+    for seed in (0..300).map(small_seed) {
+        let scenario = Scenario::parse(NAME, &format!("\u{feff}{}", scenario(seed))).unwrap();
+        assert!(!faults(&scenario, &Shape::of(&scenario), seed).unwrap().is_empty(), "seed {seed}");
+        assert!(scenario.until() < Duration::from_secs(150) && scenario.roster.last_drives <= 6, "seed {seed}");
+    }
+}
+
+#[test]
 fn all_faults_and_features_are_drawn_and_each_seed_leaves_most_out() {
     let (mut kinds, mut had, mut calms, mut beyond) = (BTreeSet::new(), BTreeSet::new(), 0, 0);
     for scenario in (0..600).map(parsed) {

@@ -1,10 +1,8 @@
-//! Hunts all planted bugs together, in the sweep's order. Each run is first made without a bug, then with the unfound bugs whose code it
-//! reached. A bug is tried alone the first time its code is reached. Later finds are rare, so the remaining bugs share one run. If that
-//! fails, they are bisected until one fails alone. A failure that neither half has is reported: it needs several bugs, or it is the
-//! product's own, under a timing that the bugs have caused.
+//! Hunts all planted bugs together, in the sweep's order. Most runs find nothing, so each *place* of the order first runs with all unfound
+//! bugs switched on. Only if that fails does it run without any, and then the bugs are bisected until one fails alone. A failure that
+//! neither half has is reported: it needs several bugs, or it is the product's own, under a timing that the bugs have caused.
 //!
-//! Invariants: no bug is tried far ahead of the others, so whenever the hunt is stopped, all had about the same chance. A bug is
-//! found by a run that has no other.
+//! Always holds: a bug is found by a run that reached the code of no other bug that was on, at a place that passes without it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -15,288 +13,240 @@ use crate::defects::Defects;
 use crate::outcome::Outcome;
 use crate::processes::{self, Driver, Run, Source};
 use crate::progress::Progress;
-use crate::sweep::{self, Order};
+use crate::sweep::{self, Order, ReachedProbes};
 
-/// So many places are open at once: as long as one of them has work for a processor, none is idle.
-const OPEN_MAX: usize = 16;
-
-/// What a run is for.
-pub enum Aim {
-    /// Without any bug: the place, and its scenario or drill.
-    Plain(u64, String),
-    /// The place, and the numbers of the bugs.
-    With(u64, Vec<usize>),
-}
-
-/// A planted bug and what is known of it.
-struct Bug {
-    name: String,
-    found: Option<FirstDetection>,
-    /// Rounds that had their chance to find it. Verdicts call a round a seed.
-    ended: BTreeSet<u64>,
-    /// Of these, those that came to its place in the code.
-    reached: BTreeSet<u64>,
-    /// Some place came to its code.
-    met: bool,
-    under_way: usize,
-}
-
-/// The lowest place that found a bug.
-struct FirstDetection {
-    place: u64,
-    source: Source,
-    scenario: String,
-    check: String,
-}
-
-/// A place whose run without any bug has ended.
-struct OpenPlace {
-    source: Source,
-    scenario: String,
-    /// Checks that fail in it without any bug.
-    fails: BTreeSet<String>,
-    /// Bugs that are yet to be tried in it, by number: those of each run.
-    waiting: Vec<Vec<usize>>,
-    /// The bugs of each run that failed further checks, and those checks.
-    failed: Vec<(Vec<usize>, BTreeSet<String>)>,
-    under_way: usize,
-}
+/// So many places are open at once. Each has one run at a time.
+const OPEN_MAX: usize = 64;
 
 /// All hunts.
 pub struct Hunt {
-    bugs: Vec<Bug>,
+    bugs: BTreeMap<String, Bug>,
     order: Order,
     /// All that take turns.
     scenarios: Vec<String>,
     /// Folder of the varied plans.
     varied: PathBuf,
     open: BTreeMap<u64, OpenPlace>,
-    /// Places that are done with.
-    done: u64,
     learned: LessonFile,
     wall: Option<Duration>,
-    /// The time was over.
-    stopped: bool,
     /// A line for each failure that no single bug causes.
-    pub unexplained: Vec<String>,
+    pub unexplained: BTreeSet<String>,
     pub progress: Progress,
+}
+
+/// What is known of a planted bug.
+#[derive(Default)]
+struct Bug {
+    /// The lowest place that found it, and a text with its run and the check.
+    found: Option<(u64, String)>,
+    /// The rounds that missed it, each with whether it reached the bug's code. Verdicts call a round a seed.
+    missed: BTreeMap<u64, bool>,
+}
+
+struct OpenPlace {
+    source: Source,
+    scenario: String,
+    lesson: Lesson,
+    /// The bugs of each run that is yet to be made, the next one last.
+    waiting: Vec<Vec<String>>,
+    /// The first run that failed, until the run without bugs has ended.
+    unjudged: Option<(Vec<String>, Outcome)>,
+    passes_without_bugs: bool,
+    /// The smallest sets of several bugs that failed, each with the line that reports it.
+    failed: Vec<(Vec<String>, String)>,
+    is_running: bool,
+    /// The order knows what it reached.
+    is_told: bool,
 }
 
 impl Hunt {
     pub fn new(bugs: &[&str], order: Order, scenarios: Vec<String>, varied: PathBuf, learned: LessonFile, wall: Option<Duration>) -> Hunt {
-        let bug = |name: &&str| Bug {
-            name: (*name).to_owned(),
-            found: None,
-            ended: BTreeSet::new(),
-            reached: BTreeSet::new(),
-            met: false,
-            under_way: 0,
+        let bugs = bugs.iter().map(|name| ((*name).to_owned(), Bug::default())).collect();
+        let progress = Progress::new("bugs");
+        Hunt { bugs, order, scenarios, varied, open: BTreeMap::new(), learned, wall, unexplained: BTreeSet::new(), progress }
+    }
+
+    /// Opens the next place, with what earlier hunts learned of it. `None` if there is none for now.
+    fn open_next(&mut self) -> Option<u64> {
+        if self.open.len() >= OPEN_MAX || self.bugs.values().all(|bug| bug.found.is_some()) {
+            return None;
+        }
+        let (place, turn) = self.order.next()?;
+        let source = sweep::source(&turn, &self.scenarios, &self.varied);
+        let open = OpenPlace {
+            lesson: self.learned.take(&source).unwrap_or_default(),
+            source,
+            scenario: turn.title(),
+            waiting: vec![self.bugs.keys().cloned().collect()],
+            unjudged: None,
+            passes_without_bugs: false,
+            failed: Vec::new(),
+            is_running: false,
+            is_told: false,
         };
-        let bugs = bugs.iter().map(bug).collect();
-        let (open, progress) = (BTreeMap::new(), Progress::new("bugs"));
-        Hunt { bugs, order, scenarios, varied, open, done: 0, learned, wall, stopped: false, unexplained: Vec::new(), progress }
-    }
-
-    /// Bugs that are not under way, so that none is tried in vain after it was found: at the lowest place, those whose code is
-    /// reached least. `again`: also such as are under way at another place.
-    fn next_with(&mut self, again: bool) -> Option<(Aim, Run)> {
-        let bugs = &self.bugs;
-        let (place, next) = self.open.iter().find_map(|(place, open)| {
-            let free = |group: &[usize]| again || group.iter().all(|bug| bugs[*bug].under_way == 0);
-            let reached = |group: &[usize]| group.iter().map(|bug| bugs[*bug].reached.len()).min();
-            let free = open.waiting.iter().enumerate().filter(|(_, group)| free(group));
-            Some((*place, free.min_by_key(|(_, group)| reached(group))?.0))
-        })?;
-        let open = self.open.get_mut(&place).expect("found above");
-        let group = open.waiting.remove(next);
-        open.under_way += 1;
-        let source = open.source.clone();
-        group.iter().for_each(|bug| self.bugs[*bug].under_way += 1);
-        let run = self.with(source, &group);
-        Some((Aim::With(place, group), run))
-    }
-
-    /// The next place without any bug. Those of which an earlier hunt has learned are opened on the way.
-    fn next_plain(&mut self) -> Option<(Aim, Run)> {
-        while self.open.len() < OPEN_MAX && self.bugs.iter().any(|bug| bug.found.is_none()) {
-            let (place, turn) = self.order.next()?;
-            let scenario = turn.title();
-            let run = Run::new(sweep::source(&turn, &self.scenarios, &self.varied));
-            match self.learned.take(&run) {
-                Some(lesson) => self.open(place, scenario, run, lesson),
-                None => return Some((Aim::Plain(place, scenario), run)),
-            }
-        }
-        None
-    }
-
-    /// The run of a place without any bug has ended: see which bugs are to be tried in it.
-    fn open(&mut self, place: u64, scenario: String, run: Run, lesson: Lesson) {
-        self.order.ended(place, run.source.clone(), &scenario, lesson.reached);
-        if !lesson.checks.is_empty() {
-            self.unexplained.push(unexplained("FAILED WITHOUT A BUG", &lesson.checks, &run));
-        }
-        let open = OpenPlace { source: run.source, scenario, fails: lesson.checks, waiting: Vec::new(), failed: Vec::new(), under_way: 0 };
         self.open.insert(place, open);
-        let mut together = Vec::new();
-        for number in 0..self.bugs.len() {
-            let bug = &mut self.bugs[number];
-            if !bug.is_wanted_at(place) {
-                continue;
-            }
-            // An unfinished run does not show which checks fail without a bug.
-            if !lesson.ended || !lesson.places.contains(&bug.name) {
-                bug.ended.insert(self.order.round_of(place));
-            } else if !std::mem::replace(&mut bug.met, true) {
-                self.attempt(place, vec![number]);
-            } else {
-                together.push(number);
-            }
-        }
-        self.attempt(place, together);
-        self.close();
+        self.learn(place);
+        Some(place)
     }
 
-    /// Let these bugs be tried at a place in one run, unless an earlier hunt did.
-    fn attempt(&mut self, place: u64, mut group: Vec<usize>) {
-        // One may have been found meanwhile.
-        group.retain(|bug| self.bugs[*bug].is_wanted_at(place));
-        if group.is_empty() {
-            return;
-        }
-        let run = self.with(self.open[&place].source.clone(), &group);
-        match self.learned.take(&run) {
-            Some(lesson) => self.tried(place, &group, &lesson),
-            None => self.open.get_mut(&place).expect("a place with bugs to try is open").waiting.push(group),
-        }
-    }
-
-    /// Bugs were tried at a place in one run.
-    fn tried(&mut self, place: u64, group: &[usize], lesson: &Lesson) {
-        let open = self.open.get_mut(&place).expect("a place with bugs to try is open");
-        let check = lesson.checks.difference(&open.fails).next();
-        if check.is_some() && lesson.is_conclusive() {
-            open.failed.push((group.to_vec(), &lesson.checks - &open.fails));
-        }
-        match (group, check) {
-            ([number], Some(check)) if lesson.is_conclusive() => {
-                let find = FirstDetection { place, source: open.source.clone(), scenario: open.scenario.clone(), check: check.clone() };
-                self.find(*number, find);
+    /// Takes in what `place` has shown so far. Then drops the runs that have become needless, and the places that have none left.
+    fn learn(&mut self, place: u64) {
+        let open = self.open.get_mut(&place).expect("the caller has it open");
+        for (name, bug) in &mut self.bugs {
+            if let Some(is_reached) = open.lesson.missed.get(name) {
+                *bug.missed.entry(self.order.round_of(place)).or_default() |= is_reached;
             }
-            ([_, _, ..], Some(_)) => {
-                let (some, others) = group.split_at(group.len() / 2);
-                self.attempt(place, some.to_vec());
-                return self.attempt(place, others.to_vec());
-            }
-            _ => {}
+            let found = open.lesson.found.get(name).map(|check| (place, format!("{}: {check}", open.title())));
+            bug.found = bug.found.take().into_iter().chain(found).min();
         }
-        for number in group {
-            self.bugs[*number].ended.insert(self.order.round_of(place));
-            self.bugs[*number].reached.insert(self.order.round_of(place));
+        self.unexplained.extend(open.lesson.unexplained.iter().cloned());
+        if let Some(reached) = open.lesson.reached.as_ref().filter(|_| !open.is_told) {
+            self.order.ended(place, open.source.clone(), &open.scenario, reached.clone());
+            open.is_told = true;
         }
-    }
-
-    /// A bug was found: it need not be tried at any higher place.
-    fn find(&mut self, number: usize, find: FirstDetection) {
-        if !self.bugs[number].is_wanted_at(find.place) {
-            return;
-        }
-        for (_, open) in self.open.range_mut(find.place..) {
-            open.waiting.iter_mut().for_each(|group| group.retain(|other| *other != number));
-            open.waiting.retain(|group| !group.is_empty());
-        }
-        self.bugs[number].found = Some(find);
-    }
-
-    fn with(&self, source: Source, group: &[usize]) -> Run {
-        let bugs = group.iter().map(|bug| self.bugs[*bug].name.clone()).collect();
-        Run { source, defects: Defects { bugs, canary: None } }
-    }
-
-    /// Forget the places that are done with.
-    fn close(&mut self) {
-        let closed: Vec<_> = self.open.extract_if(.., |_, open| open.waiting.is_empty() && open.under_way == 0).collect();
-        self.done += closed.len() as u64;
-        for (place, OpenPlace { source, failed, .. }) in closed {
-            for (group, checks) in &failed {
-                let fewer = failed.iter().filter(|(other, _)| other.len() < group.len() && group.contains(&other[0]));
-                let vanished = fewer.fold(checks.clone(), |left, (_, theirs)| &left - theirs);
-                // A bug that was found meanwhile was left out of the halves.
-                if !vanished.is_empty() && group.iter().all(|bug| self.bugs[*bug].is_wanted_at(place)) {
-                    self.unexplained.push(unexplained("VANISHED IN BISECTION", &vanished, &self.with(source.clone(), group)));
-                }
-            }
-        }
+        self.open.retain(|_, open| {
+            open.prune(&self.bugs);
+            open.is_running || open.unjudged.is_some() || !open.waiting.is_empty()
+        });
     }
 
     /// How many bugs were found, and of how many.
     pub fn found(&self) -> (usize, usize) {
-        (self.bugs.iter().filter(|bug| bug.found.is_some()).count(), self.bugs.len())
+        (self.bugs.values().filter(|bug| bug.found.is_some()).count(), self.bugs.len())
     }
 
     /// A line for each bug: those that were found first come first, those that were missed last.
     pub fn verdicts(&self) -> Vec<String> {
-        let mut bugs: Vec<&Bug> = self.bugs.iter().collect();
-        bugs.sort_by_key(|bug| bug.found.as_ref().map_or(u64::MAX, |find| find.place));
-        bugs.into_iter().map(|bug| bug.verdict(&self.order)).collect()
+        let mut bugs = Vec::from_iter(&self.bugs);
+        bugs.sort_by_key(|(_, bug)| bug.found.as_ref().map_or(u64::MAX, |(place, _)| *place));
+        let verdict = |(name, bug): (&String, &Bug)| match &bug.found {
+            Some((place, how)) => format!("{name} found after {} seeds ({how})", self.order.round_of(*place) + 1),
+            None => {
+                let reached = bug.missed.values().filter(|is_reached| **is_reached).count();
+                format!("{name} missed ({} seeds; its code was reached in {reached} of them)", bug.missed.len())
+            }
+        };
+        bugs.into_iter().map(verdict).collect()
     }
 }
 
-fn unexplained(title: &str, checks: &BTreeSet<String>, run: &Run) -> String {
-    format!("{title}: {}\n    again: {}", Vec::from_iter(checks.iter().map(String::as_str)).join("; "), run.command())
-}
-
-impl Bug {
-    /// Whether no lower place has found it.
-    fn is_wanted_at(&self, place: u64) -> bool {
-        self.found.as_ref().is_none_or(|find| place < find.place)
+impl OpenPlace {
+    /// The run with `bugs` has ended.
+    fn tried(&mut self, bugs: Vec<String>, outcome: Outcome) {
+        if !outcome.failed() {
+            self.lesson.reached.get_or_insert_with(|| ReachedProbes::by(&outcome));
+            return self.miss(bugs.iter(), &outcome);
+        }
+        if !self.passes_without_bugs {
+            self.unjudged = Some((bugs, outcome));
+            return;
+        }
+        // A bug whose code was not reached has changed nothing yet. A run that crashed does not say which those are.
+        let (suspects, others): (Vec<_>, Vec<_>) = bugs.into_iter().partition(|bug| outcome.hash.is_none() || outcome.places.contains(bug));
+        let check = outcome.checks().pop_first().filter(|check| !processes::INCONCLUSIVE.contains(&check.as_str()));
+        match &suspects[..] {
+            [] => _ = self.lesson.unexplained.insert(self.report("NOT DETERMINISTIC", &others, &outcome)),
+            [bug] => {
+                self.lesson.found.extend(check.map(|check| (bug.clone(), check)));
+                self.waiting.push(others);
+            }
+            [first, ..] => {
+                let line = self.report("VANISHED IN BISECTION", &suspects, &outcome);
+                self.failed.retain(|(more, _)| !more.contains(first));
+                self.failed.extend(check.map(|_| (suspects.clone(), line)));
+                let (some, rest) = suspects.split_at(suspects.len() / 2);
+                self.waiting.extend([[rest, &others[..]].concat(), some.to_vec()]);
+            }
+        }
     }
 
-    fn verdict(&self, order: &Order) -> String {
-        let name = &self.name;
-        let Some(FirstDetection { place, source, scenario, check }) = &self.found else {
-            return format!("{name} missed ({} seeds; its code was reached in {} of them)", self.ended.len(), self.reached.len());
-        };
-        let run = match source {
-            Source::Seed { seed, .. } => format!("seed {seed}, scenario {scenario}"),
-            Source::Drill { drill, seed } => format!("seed {seed}, {}", processes::drill_title(*drill)),
-            Source::Plan(path) => format!("plan {}, scenario {scenario}", path.display()),
-        };
-        format!("{name} found after {} seeds ({run}: {check})", order.round_of(*place) + 1)
+    /// The run without bugs has ended, after one with `bugs` had ended in `failure`.
+    fn judge(&mut self, bugs: Vec<String>, failure: Outcome, plain: &Outcome) {
+        self.lesson.reached.get_or_insert_with(|| ReachedProbes::by(plain));
+        if plain.failed() {
+            self.lesson.unexplained.insert(self.report("FAILED WITHOUT A BUG", &[], plain));
+            return self.miss(bugs.iter(), plain);
+        }
+        self.passes_without_bugs = true;
+        // With only such a bug the run would be the same, event by event.
+        self.miss(bugs.iter().filter(|bug| !plain.places.contains(*bug)), plain);
+        self.tried(bugs, failure);
+    }
+
+    fn miss<'a>(&mut self, bugs: impl Iterator<Item = &'a String>, outcome: &Outcome) {
+        self.lesson.missed.extend(bugs.map(|bug| (bug.clone(), outcome.places.contains(bug))));
+    }
+
+    /// Forgets the bugs that are found, or missed here. A failure that is left when nothing waits has vanished.
+    fn prune(&mut self, bugs: &BTreeMap<String, Bug>) {
+        let is_found = |bug: &String| bugs[bug].found.is_some() || self.lesson.found.contains_key(bug);
+        self.waiting.iter_mut().for_each(|group| group.retain(|bug| !is_found(bug) && !self.lesson.missed.contains_key(bug)));
+        self.waiting.retain(|group| !group.is_empty());
+        self.failed.retain(|(group, _)| !group.iter().any(is_found));
+        if self.waiting.is_empty() && !self.is_running {
+            self.lesson.unexplained.extend(self.failed.drain(..).map(|(_, line)| line));
+        }
+    }
+
+    fn run(&self, bugs: &[String]) -> Run {
+        Run { source: self.source.clone(), defects: Defects { bugs: bugs.to_vec(), canary: None } }
+    }
+
+    fn report(&self, title: &str, bugs: &[String], outcome: &Outcome) -> String {
+        format!("{title}: {}\n    again: {}", Vec::from_iter(outcome.checks()).join("; "), self.run(bugs).command())
+    }
+
+    fn title(&self) -> String {
+        match &self.source {
+            Source::Seed { seed, scenario } => format!("seed {seed}, scenario {scenario}"),
+            Source::Drill { seed, .. } => format!("seed {seed}, {}", self.scenario),
+            Source::Plan(path) => format!("plan {}, scenario {}", path.display(), self.scenario),
+        }
     }
 }
 
 impl Driver for Hunt {
-    type Tag = (Aim, Run);
+    /// The place, and the bugs that are on.
+    type Tag = (u64, Vec<String>);
 
     fn next(&mut self) -> Option<(Self::Tag, Run)> {
-        if self.stopped {
-            return None;
+        let is_over = self.wall.is_some_and(|wall| self.progress.elapsed() >= wall);
+        loop {
+            if !is_over && let Some((place, open)) = self.open.iter_mut().find(|(_, open)| !open.is_running) {
+                // Nothing waits beside an unjudged failure, so the run without bugs follows it.
+                let bugs = open.waiting.pop().unwrap_or_default();
+                let run = open.run(&bugs);
+                open.is_running = true;
+                return Some(((*place, bugs), run));
+            }
+            // Also when the time is over, so that all that earlier hunts learned is told.
+            if is_over && self.learned.runs() == 0 {
+                return None;
+            }
+            self.open_next()?;
         }
-        let (aim, run) = self.next_with(false).or_else(|| self.next_plain()).or_else(|| self.next_with(true))?;
-        // Asked this late, so that all that is known is told, however short the time is.
-        self.stopped = self.wall.is_some_and(|wall| self.progress.elapsed() >= wall);
-        (!self.stopped).then(|| ((aim, run.clone()), run))
     }
 
-    fn ended(&mut self, (aim, run): Self::Tag, outcome: Outcome) {
-        let lesson = Lesson::of(&run, &outcome);
-        if let Err(error) = self.learned.keep(&run, &lesson) {
+    fn ended(&mut self, (place, bugs): Self::Tag, outcome: Outcome) {
+        let open = self.open.get_mut(&place).expect("open while it runs");
+        open.is_running = false;
+        match open.unjudged.take() {
+            Some((bugs, failure)) => open.judge(bugs, failure, &outcome),
+            None => open.tried(bugs, outcome),
+        }
+        open.prune(&self.bugs);
+        if let Err(error) = self.learned.keep(&open.source, &open.lesson) {
             self.progress.say(&format!("what was learned cannot be kept: {error}"));
         }
-        match aim {
-            Aim::Plain(place, scenario) => self.open(place, scenario, run, lesson),
-            Aim::With(place, group) => {
-                self.open.get_mut(&place).expect("open while anything is under way in it").under_way -= 1;
-                group.iter().for_each(|bug| self.bugs[*bug].under_way -= 1);
-                self.tried(place, &group, &lesson);
-                self.close();
-            }
-        }
+        self.learn(place);
         let (found, bugs) = self.found();
-        let part = self.done as f64 / self.order.places().max(1) as f64;
+        let part = place as f64 / self.order.places().max(1) as f64;
         let part = self.wall.map_or(part, |wall| part.max(self.progress.elapsed().as_secs_f64() / wall.as_secs_f64()));
-        self.progress.show(part, &format!("{found} of {bugs} found, {} seeds", self.order.round_of(self.done)));
+        self.progress.show(part, &format!("{found} of {bugs} found, {} seeds", self.order.round_of(place)));
+    }
+
+    fn fail_fast(&self) -> Option<&str> {
+        Some(crate::fail_fast::ANY_CHECK)
     }
 }
 
@@ -319,7 +269,7 @@ mod tests {
         Outcome { hash: Some(String::new()), violations, places, ..Outcome::default() }
     }
 
-    /// Run the hunt alone, `jobs` at once; the runs that had a bug, in order.
+    /// Run the hunt alone, `jobs` at once; its runs, in order.
     fn drive(hunt: &mut Hunt, jobs: usize, judge: impl Fn(&Run) -> Outcome) -> Vec<Run> {
         let (mut with, mut under_way) = (Vec::new(), std::collections::VecDeque::new());
         loop {
@@ -331,7 +281,7 @@ mod tests {
             let Some((tag, run)) = under_way.pop_front() else { return with };
             let outcome = judge(&run);
             hunt.ended(tag, outcome);
-            with.extend((!run.defects.bugs.is_empty()).then_some(run));
+            with.push(run);
         }
     }
 
@@ -356,8 +306,7 @@ mod tests {
                 "never missed (10 seeds; its code was reached in 10 of them)",
             ];
             assert_eq!((hunt.verdicts(), hunt.found()), (expected.map(str::to_owned).to_vec(), (2, 3)), "{jobs} at once");
-            // Each of them alone at each place would be 30.
-            assert!(with.len() <= 20, "{} runs, {jobs} at once", with.len());
+            assert!(!with.last().unwrap().command().contains("first"), "{jobs} at once");
         }
     }
 
@@ -375,61 +324,49 @@ mod tests {
     }
 
     #[test]
-    fn no_bug_is_far_ahead_of_the_others() {
-        let bugs = ["a", "b", "c", "d"];
-        let mut hunt = hunt(&bugs, 20);
-        let with = drive(&mut hunt, 2, |_| outcome(&[], &bugs));
-        for upto in 0..with.len() {
-            let tried = |bug: &&str| with[..upto].iter().filter(|run| run.defects.bugs.iter().any(|name| name == *bug)).count();
-            let (least, most) = (bugs.iter().map(&tried).min(), bugs.iter().map(&tried).max());
-            assert!(most.unwrap() - least.unwrap() <= 2, "after {upto} runs");
-        }
-    }
-
-    #[test]
-    fn bugs_that_were_tried_alone_are_tried_together_until_one_alone_fails() {
+    fn all_bugs_share_a_run_until_one_fails() {
         let bugs = ["a", "b", "c", "d", "e", "f", "g", "h"];
         let mut hunt = hunt(&bugs, 10);
         let rare = |run: &Run| run.defects.bugs.iter().any(|bug| bug == "f") && seed(run) == ("a", 8);
         let with = drive(&mut hunt, 1, |run| outcome(if rare(run) { &["lost"] } else { &[] }, &bugs));
         assert_eq!(hunt.verdicts()[0], "f found after 8 seeds (seed 8, scenario a: lost)");
-        // Each alone at the first place, all at each other, and three times two halves.
-        assert_eq!((with.len(), hunt.unexplained.len()), (8 + 9 + 6, 0));
+        // All at each place, one run without any, and three times two halves.
+        assert_eq!((with.len(), hunt.unexplained.len()), (10 + 1 + 6, 0));
         assert!(hunt.verdicts()[1..].iter().all(|verdict| verdict.contains("missed (10 seeds; its code was reached in 10 of them)")));
     }
 
     #[test]
     fn a_failure_that_neither_half_has_is_reported_with_the_fewest_bugs_that_had_it() {
         let bugs = ["a", "b", "c", "d"];
-        let mut hunt = hunt(&bugs, 2);
+        let mut hunt = hunt(&bugs, 1);
         let has_both = |run: &Run| run.command().contains("--bug a --bug b");
         drive(&mut hunt, 1, |run| outcome(if has_both(run) { &["lost"] } else { &[] }, &bugs));
-        assert_eq!(hunt.unexplained, ["VANISHED IN BISECTION: lost\n    again: cargo sim run a --seed 2 --bug a --bug b"]);
+        assert_eq!(Vec::from_iter(&hunt.unexplained), ["VANISHED IN BISECTION: lost\n    again: cargo sim run b --seed 1 --bug a --bug b"]);
         assert_eq!(hunt.found(), (0, 4));
     }
 
     #[test]
     fn a_check_that_fails_without_the_bug_too_finds_nothing() {
         let mut hunt = hunt(&["bug"], 4);
-        assert_eq!(drive(&mut hunt, 1, |_| outcome(&["slow"], &["bug"])).len(), 4);
+        assert_eq!(drive(&mut hunt, 1, |_| outcome(&["slow"], &["bug"])).len(), 8);
         assert_eq!(hunt.verdicts(), ["bug missed (4 seeds; its code was reached in 4 of them)"]);
-        assert!(hunt.unexplained[0].starts_with("FAILED WITHOUT A BUG: slow"));
+        assert!(hunt.unexplained.first().unwrap().starts_with("FAILED WITHOUT A BUG: slow"));
     }
 
     #[test]
     fn a_run_that_was_not_made_or_took_too_long_finds_nothing() {
         for check in processes::INCONCLUSIVE {
             let mut hunt = hunt(&["bug"], 4);
-            drive(&mut hunt, 1, |run| if run.defects.bugs.is_empty() { outcome(&[], &["bug"]) } else { outcome(&[check], &[]) });
+            drive(&mut hunt, 1, |run| if run.defects.bugs.is_empty() { outcome(&[], &["bug"]) } else { outcome(&[check], &["bug"]) });
             assert_eq!(hunt.found(), (0, 1), "{check}");
         }
     }
 
     #[test]
-    fn a_bug_is_tried_only_where_its_code_is_reached() {
-        let mut hunt = hunt(&["bug", "other"], 4);
-        let with = drive(&mut hunt, 1, |run| outcome(&[], if seed(run) == ("a", 2) { &["bug"] } else { &[] }));
-        assert_eq!((with.len(), seed(&with[0])), (1, ("a", 2)));
-        assert_eq!(hunt.verdicts()[1], "other missed (4 seeds; its code was reached in 0 of them)");
+    fn the_only_bug_that_a_failed_run_reached_needs_no_bisection() {
+        let mut hunt = hunt(&["bug", "other"], 1);
+        let runs = drive(&mut hunt, 1, |run| outcome(if run.defects.bugs.is_empty() { &[] } else { &["lost"] }, &["bug"]));
+        assert_eq!((runs.len(), hunt.found()), (2, (1, 2)));
+        assert_eq!(hunt.verdicts()[1], "other missed (1 seeds; its code was reached in 0 of them)");
     }
 }

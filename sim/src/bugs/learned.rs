@@ -9,8 +9,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::outcome::Outcome;
-use crate::processes::{self, Run};
+use crate::processes::Source;
 use crate::scenarios;
 use crate::sweep::ReachedProbes;
 
@@ -54,34 +53,17 @@ fn hex(digest: Sha256) -> String {
     digest.finalize().iter().take(16).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// How a run ended, as far as hunts ask.
+/// What the runs of one seed or plan have shown so far. A later line replaces an earlier one.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Lesson {
-    /// Checks that failed.
-    pub checks: BTreeSet<String>,
-    /// Whether it came to its end.
-    pub ended: bool,
-    /// Of a run without any bug: bugs to whose places it came.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub places: BTreeSet<String>,
-    /// Of a run without any bug: what it means for the order.
-    #[serde(default, skip_serializing_if = "ReachedProbes::is_nothing")]
-    pub reached: ReachedProbes,
-}
-
-impl Lesson {
-    pub fn of(run: &Run, outcome: &Outcome) -> Lesson {
-        let lesson = Lesson { checks: outcome.checks(), ended: outcome.hash.is_some(), ..Lesson::default() };
-        match run.defects.bugs[..] {
-            [] => Lesson { places: outcome.places.clone(), reached: ReachedProbes::by(outcome), ..lesson },
-            _ => lesson,
-        }
-    }
-
-    /// Whether it says something of the code that ran, and not of the processors that it had.
-    pub fn is_conclusive(&self) -> bool {
-        processes::INCONCLUSIVE.iter().all(|check| !self.checks.contains(*check))
-    }
+    /// The bugs that it finds, each with a check that fails.
+    pub found: BTreeMap<String, String>,
+    /// The bugs that it does not find, each with whether it reaches their code.
+    pub missed: BTreeMap<String, bool>,
+    /// A line for each failure that no single bug causes.
+    pub unexplained: BTreeSet<String>,
+    /// What it means for the order, once a run has passed or had no bug.
+    pub reached: Option<ReachedProbes>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -91,7 +73,7 @@ struct Line {
     lesson: Lesson,
 }
 
-/// Lessons by run, and the file that they are added to.
+/// Lessons by seed or plan, and the file that they are added to.
 pub struct LessonFile {
     lessons: BTreeMap<String, Lesson>,
     file: Option<File>,
@@ -136,17 +118,16 @@ impl LessonFile {
         self.lessons.len()
     }
 
-    /// How `run` ended, if it is known. Asked once: it is not held any longer.
-    pub fn take(&mut self, run: &Run) -> Option<Lesson> {
-        self.lessons.remove(&run.arguments().join(" "))
+    /// What is known of `source`. Asked once: it is not held any longer.
+    pub fn take(&mut self, source: &Source) -> Option<Lesson> {
+        self.lessons.remove(&source.arguments().join(" "))
     }
 
-    /// Keep how `run` ended for later hunts.
-    pub fn keep(&mut self, run: &Run, lesson: &Lesson) -> std::io::Result<()> {
-        // Several bugs are tried in halves next, whatever the reason.
-        let Some(file) = self.file.as_mut().filter(|_| lesson.is_conclusive() || run.defects.bugs.len() > 1) else { return Ok(()) };
+    /// Keep what is known of `source` for later hunts.
+    pub fn keep(&mut self, source: &Source, lesson: &Lesson) -> std::io::Result<()> {
+        let Some(file) = &mut self.file else { return Ok(()) };
         // In one piece: another hunt may write too.
-        file.write_all(&line(&Line { run: run.arguments().join(" "), lesson: lesson.clone() }))
+        file.write_all(&line(&Line { run: source.arguments().join(" "), lesson: lesson.clone() }))
     }
 }
 
@@ -159,20 +140,18 @@ fn line(value: &impl Serialize) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::defects::Defects;
-    use crate::processes::Source;
     use std::path::PathBuf;
 
     fn origin(program: &str) -> Origin {
         Origin { program: program.to_owned(), scenarios: "same".to_owned() }
     }
 
-    fn run(seed: u64) -> Run {
-        Run { source: Source::Seed { scenario: "smoke".to_owned(), seed }, defects: Defects { bugs: vec!["bug".to_owned()], canary: None } }
+    fn run(seed: u64) -> Source {
+        Source::Seed { scenario: "smoke".to_owned(), seed }
     }
 
     fn lesson(check: &str) -> Lesson {
-        Lesson { checks: [check.to_owned()].into(), ended: true, ..Lesson::default() }
+        Lesson { found: [("bug".to_owned(), check.to_owned())].into(), ..Lesson::default() }
     }
 
     fn scratch(name: &str) -> PathBuf {
@@ -211,15 +190,6 @@ mod tests {
             assert_eq!((learned.runs(), told), (0, lost), "{program}");
             learned.keep(&run(1), &lesson("lost")).unwrap();
         }
-        std::fs::remove_file(path).unwrap();
-    }
-
-    #[test]
-    fn a_run_that_was_killed_for_time_is_not_kept() {
-        let path = scratch("killed");
-        let (mut learned, _) = LessonFile::open(&path, &origin("a"), false).unwrap();
-        learned.keep(&run(1), &lesson(processes::INCONCLUSIVE[0])).unwrap();
-        assert_eq!(LessonFile::open(&path, &origin("a"), false).unwrap().0.runs(), 0);
         std::fs::remove_file(path).unwrap();
     }
 }

@@ -1,7 +1,6 @@
 //! Tests the simulator: each planted bug must be found by a sweep of the swarm, in its normal order, within a limit of runs.
 //!
-//! A run finds a bug if a check fails in it that does not fail in the same run without the bug. A run that does not come to
-//! the bug's place is the same run without it, event by event: it is not run again, and counts as one that found nothing.
+//! A run finds a bug if it fails with that bug alone, and passes without it.
 
 mod hunt;
 mod learned;
@@ -21,7 +20,7 @@ const FOLDER: &str = "target/simulation/hunt";
 
 #[derive(Args)]
 pub struct Arguments {
-    /// Runs of scenarios within which each bug must be found, in the order of a sweep; drills run between them
+    /// Runs of scenarios within which each bug must be found, in the order of a sweep; drills come first, and run between them
     #[arg(long, default_value_t = 1000, value_name = "MAX")]
     seeds: u64,
     /// Just this bug; may be repeated
@@ -71,7 +70,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
         println!("the program or a scenario has changed since the last hunt: this one starts over");
     }
     if learned.runs() > 0 {
-        println!("{} runs of earlier hunts are known", learned.runs());
+        println!("{} seeds and plans of earlier hunts are known", learned.runs());
     } else {
         // Remove obsolete plans, if any.
         let _ = std::fs::remove_dir_all(folder.join("varied"));

@@ -364,6 +364,15 @@ impl Judge {
         state.found.extend(blamed.map(|missing| missing.what));
     }
 
+    /// Lets a run that fails fast end with what was found so far. A missing shard counts only once no exchange of drives can excuse it.
+    pub(crate) fn offer_found(&self, may_be_exchanged: bool) {
+        let state = self.state.lock().expect("nothing panics under this lock");
+        crate::fail_fast::offer(&state.found);
+        for missing in state.missing.iter().filter(|missing| !may_be_exchanged || missing.drive.is_none()) {
+            crate::fail_fast::offer(std::slice::from_ref(&missing.what));
+        }
+    }
+
     /// All faults are healed, the last one at `healed`: whether every gateway serves again in time.
     pub async fn serves_again(&self, clients: &[Client], healed: Instant) {
         if self.beyond_budget() && !self.scenario.chores.attended {

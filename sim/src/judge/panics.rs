@@ -12,6 +12,7 @@ pub fn watch_panics() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         let one = (side::elapsed_ns(), panic.to_string().replace('\n', " "));
+        crate::fail_fast::offer(&[Violation::panic(&one.1)]);
         PANICS.lock().unwrap_or_else(PoisonError::into_inner).push(one);
         print(panic);
     }));

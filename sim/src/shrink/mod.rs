@@ -1,5 +1,5 @@
 //! A failing plan made small: parts are taken out, the largest first, as long as the same check still fails. Bounded by
-//! time; what was reached is always saved.
+//! time; what was reached is always saved. Each run ends at its first violation of that check, and the plan is cut there.
 //!
 //! A seed of the swarm, of a file or of a scenario with changes is first shrunk as a scenario file: a plan cannot lose its changes.
 //!
@@ -21,13 +21,13 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::defects::Defects;
+use crate::fail_fast::ANY_CHECK;
 use crate::outcome::Outcome;
 use crate::plan::Plan;
 use crate::processes::{self, Driver, Run, Source};
 use crate::progress::Progress;
 use crate::reproduce;
 use crate::scenarios;
-use crate::violation::Violation;
 use crate::which::{self, RunSelector};
 use parts::{Kind, without};
 use search::Search;
@@ -73,7 +73,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let (jobs, limit) = (arguments.jobs.unwrap_or_else(processes::jobs_here), Duration::from_secs(arguments.limit));
 
     let mut shrinking = Shrinking::new(plan, workplace.clone(), arguments.defects.clone(), Duration::from_secs(arguments.wall), jobs);
-    let first = processes::run_one(&shrinking.write(&shrinking.smallest, 0)?, limit);
+    let first = processes::run_until(&shrinking.write(&shrinking.smallest, 0)?, arguments.check.as_deref().or(Some(ANY_CHECK)), limit);
     let outcome = first.checks().into_iter().find(|check| arguments.check.as_ref().is_none_or(|wanted| check == wanted));
     let Some(check) = outcome else {
         remove(&workplace);
@@ -84,12 +84,14 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     };
     println!("{name} fails `{check}` with {}; shrinking for at most {} s", size(&shrinking.smallest), arguments.wall);
     shrinking.check = check;
-    shrinking.violations = first.violations;
+    shrinking.outcome = first;
     let has_changes = shrinking.smallest.scenario().is_ok_and(|scenario| !scenario.changes.is_empty());
     let to = arguments.to.clone().unwrap_or_else(|| folder.join(format!("{name}.json")));
     if matches!(&source, Source::Seed { scenario, .. } if has_changes || scenarios::is_swarm(scenario) || scenarios::is_path(scenario)) {
         shrinking.shrink_file(&to.with_extension("toml"), limit)?;
     }
+    // Not sooner: each smaller file draws a plan of full length again.
+    shrinking.cut(limit)?;
     processes::drive(&mut shrinking, jobs, limit);
     // What the end of the time left undecided.
     shrinking.settle();
@@ -100,7 +102,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     plan.save(&to).map_err(|error| format!("{}: {error}", to.display()))?;
     println!("{} after {} runs, {:.0} s: {}", size(plan), shrinking.runs, shrinking.progress.elapsed().as_secs_f64(), to.display());
     crate::once::print_faults(plan);
-    for violation in &shrinking.violations {
+    for violation in shrinking.outcome.violation_lines() {
         println!("VIOLATION: {violation}");
     }
     let replay = Run { source: Source::Plan(to), defects: arguments.defects.clone() };
@@ -135,27 +137,26 @@ struct Trial {
     state: State,
 }
 
-#[derive(PartialEq, Eq)]
 enum State {
     Waiting,
     UnderWay,
     /// The check does not fail any more.
     Passed,
-    /// It still does, with these violations.
-    Failed(Vec<Violation>),
+    /// It still does.
+    Failed(Box<Outcome>),
 }
 
 /// A trial in which the check still failed.
 struct Success {
     pieces: Vec<Range<usize>>,
     seed: u64,
-    violations: Vec<Violation>,
+    outcome: Outcome,
 }
 
 struct Shrinking {
     /// The smallest plan so far that fails the check.
     smallest: Plan,
-    violations: Vec<Violation>,
+    outcome: Outcome,
     check: String,
     workplace: PathBuf,
     defects: Defects,
@@ -179,7 +180,7 @@ impl Shrinking {
         Shrinking {
             search: Search::new(&whole),
             smallest: whole,
-            violations: Vec::new(),
+            outcome: Outcome::default(),
             check: String::new(),
             workplace,
             defects,
@@ -205,6 +206,32 @@ impl Shrinking {
         Ok(Run { source: Source::Plan(path), defects: self.defects.clone() })
     }
 
+    /// Takes out all that begins after the first violation, if the check still fails then.
+    fn cut(&mut self, limit: Duration) -> Result<(), String> {
+        let times = self.outcome.violations.iter().filter(|one| one.check == self.check).filter_map(|one| one.found_ns);
+        let Some(found_ns) = times.min() else { return Ok(()) };
+        let end = Duration::from_nanos(found_ns.saturating_sub(self.outcome.began_ns));
+        let mut plan = self.smallest.clone();
+        plan.faults.retain(|fault| fault.from() <= end);
+        plan.steps.retain(|step| Duration::from_micros(step.at_us) <= end);
+        // Even a fault that never struck had a task and a timer. Without them all timing differs, so several seeds are tried.
+        for more in 0..SEEDS[1] {
+            if size(&plan) == size(&self.smallest) || self.is_over() {
+                break;
+            }
+            let plan = Plan { seed: plan.seed.wrapping_add(more), ..plan.clone() };
+            let outcome = processes::run_until(&self.write(&plan, 0)?, Some(&self.check), limit);
+            self.runs += 1;
+            if outcome.checks().contains(&self.check) {
+                println!("cut at {:.3} s: {}", end.as_secs_f64(), size(&plan));
+                self.search = Search::new(&plan);
+                self.smallest = plan;
+                self.outcome = outcome;
+            }
+        }
+        Ok(())
+    }
+
     /// Shrink the scenario's text for two thirds of the time, and save it as `to`. The plan that it draws is the smallest then.
     fn shrink_file(&mut self, to: &Path, limit: Duration) -> Result<(), String> {
         let Plan { scenario: name, text, seed, .. } = self.smallest.clone();
@@ -213,11 +240,12 @@ impl Shrinking {
                 return None;
             }
             let plan = crate::plan::draw(&name, text, seed).ok()?;
-            let outcome = processes::run_one(&self.write(&plan, 0).ok()?, limit);
+            let outcome = processes::run_until(&self.write(&plan, 0).ok()?, Some(&self.check), limit);
             let fails = outcome.checks().contains(&self.check);
             self.runs += 1;
             if fails {
-                (self.smallest, self.violations) = (plan, outcome.violations);
+                self.smallest = plan;
+                self.outcome = outcome;
             }
             Some(fails)
         });
@@ -262,10 +290,10 @@ impl Shrinking {
         self.handed = 0;
         let mut may_go: Vec<Success> = Vec::new();
         for Trial { pieces, seed, state } in self.batch.drain(..) {
-            if let State::Failed(violations) = state
+            if let State::Failed(outcome) = state
                 && may_go.iter().all(|success| success.pieces != pieces)
             {
-                may_go.push(Success { pieces, seed, violations });
+                may_go.push(Success { pieces, seed, outcome: *outcome });
             }
         }
         match (self.fallback.take(), may_go.len()) {
@@ -281,9 +309,9 @@ impl Shrinking {
         }
     }
 
-    fn take_out(&mut self, Success { pieces, seed, violations }: Success) {
+    fn take_out(&mut self, Success { pieces, seed, outcome }: Success) {
         self.smallest = Plan { seed, ..without(&self.smallest, self.kind(), &pieces) };
-        self.violations = violations;
+        self.outcome = outcome;
         self.search.went(&self.smallest);
     }
 }
@@ -291,6 +319,10 @@ impl Shrinking {
 impl Driver for Shrinking {
     /// Place in the batch.
     type Tag = usize;
+
+    fn fail_fast(&self) -> Option<&str> {
+        Some(&self.check)
+    }
 
     fn next(&mut self) -> Option<(usize, Run)> {
         if self.is_over() {
@@ -313,7 +345,7 @@ impl Driver for Shrinking {
     fn ended(&mut self, place: usize, outcome: Outcome) {
         self.runs += 1;
         let fails = outcome.checks().contains(&self.check);
-        self.batch[place].state = if fails { State::Failed(outcome.violations) } else { State::Passed };
+        self.batch[place].state = if fails { State::Failed(Box::new(outcome)) } else { State::Passed };
         let open = |place: usize| match self.batch[place].state {
             State::Waiting => !self.is_spared(place),
             State::UnderWay => true,
@@ -330,6 +362,7 @@ impl Driver for Shrinking {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::violation::Violation;
     use jepsen_like::workload::Step;
 
     /// A plan with so many faults and operations, each told from the others by its number.

@@ -1,23 +1,42 @@
-//! [`DrillTurns`]: which drill a sweep runs next. Each runs once first, then all run in proportion to their weights. Pure.
+//! [`DrillTurns`]: which drill a sweep runs next. All run under a few seeds first. Then they share the events by their weights. Pure.
 
 use clap::ValueEnum;
 
 use crate::drill::Drill;
 
-/// Each drill, and how many turns it has had.
-pub struct DrillTurns(Vec<(Drill, u32)>);
+/// Every drill runs under so many seeds before costs count.
+pub const FIRST_SEEDS: u64 = 3;
+/// The cost in events of a drill that has not been counted yet. It enters the mean as one run.
+const ASSUMED_COST: u64 = 300_000;
+
+pub struct DrillTurns(Vec<Account>);
+
+struct Account {
+    drill: Drill,
+    turns: u64,
+    counted_runs: u64,
+    counted_cost: u64,
+}
 
 impl DrillTurns {
     pub fn new() -> DrillTurns {
-        DrillTurns(Drill::value_variants().iter().map(|drill| (*drill, 0)).collect())
+        let account = |drill: &Drill| Account { drill: *drill, turns: 0, counted_runs: 1, counted_cost: ASSUMED_COST };
+        DrillTurns(Drill::value_variants().iter().map(account).collect())
     }
 
     /// The drill that is furthest behind its share, and the number of this turn among its own, from 0.
     pub fn next(&mut self) -> (Drill, u64) {
-        let served = |(drill, turns): &(Drill, u32)| f64::from(*turns) / f64::from(drill.weight());
-        let (drill, turns) = self.0.iter_mut().min_by(|one, other| served(one).total_cmp(&served(other))).expect("there are drills");
-        *turns += 1;
-        (*drill, u64::from(*turns - 1))
+        let served = |one: &Account| one.turns * (one.counted_cost / one.counted_runs) / u64::from(one.drill.weight());
+        let account = self.0.iter_mut().min_by_key(|one| (one.turns.min(FIRST_SEEDS), served(one))).expect("there are drills");
+        account.turns += 1;
+        (account.drill, account.turns - 1)
+    }
+
+    /// A run of `drill` has cost so many events.
+    pub fn count(&mut self, drill: Drill, cost: u64) {
+        let account = self.0.iter_mut().find(|one| one.drill == drill).expect("each drill has an account");
+        account.counted_runs += 1;
+        account.counted_cost += cost;
     }
 }
 
@@ -26,12 +45,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_drill_runs_once_and_then_as_often_as_it_weighs() {
-        let (all, mut turns) = (Drill::value_variants(), DrillTurns::new());
-        let run: Vec<Drill> = (0..all.iter().map(|drill| 3 * drill.weight()).sum::<u32>()).map(|_| turns.next().0).collect();
-        assert_eq!(&run[..all.len()], all);
-        for drill in all {
-            assert_eq!(run.iter().filter(|other| *other == drill).count(), 3 * drill.weight() as usize, "{drill:?}");
-        }
+    fn a_costly_drill_has_its_first_seeds_and_then_waits() {
+        let mut turns = DrillTurns::new();
+        turns.count(Drill::Slot, 1000 * ASSUMED_COST);
+        let first_turns = FIRST_SEEDS as usize * Drill::value_variants().len();
+        assert!((0..first_turns).all(|_| turns.next().1 < FIRST_SEEDS));
+        assert!((0..1000).all(|_| turns.next().0 != Drill::Slot));
     }
 }

@@ -35,7 +35,7 @@ pub fn save_and_describe(purpose: Purpose, run: &Run, outcome: &Outcome) -> Vec<
     };
     let checks: Vec<String> = outcome.checks().into_iter().collect();
     let mut lines = vec![format!("FAILED {name}: {}", checks.join("; "))];
-    lines.extend(outcome.violations.iter().take(VIOLATIONS_SHOWN).map(|violation| format!("    {violation}")));
+    lines.extend(outcome.violation_lines().take(VIOLATIONS_SHOWN).map(|violation| format!("    {violation}")));
     if outcome.violations.len() > VIOLATIONS_SHOWN {
         lines.push(format!("    and {} more", outcome.violations.len() - VIOLATIONS_SHOWN));
     }

@@ -5,15 +5,17 @@
 //! The seeds of the swarm are [chosen](super::choice), and some of its turns go to [branches](super::branching) of its earlier runs.
 //!
 //! A *round* is one such run of a cluster and, if the order has drills, the drills that follow it. They do not affect the other turns.
+//! Drills find bugs at the least cost, so each of the first rounds has all of them.
 //!
 //! No two plans share a seed: knobs and drawn requests follow from the seed alone, so they would share those too. The first seed also
 //! shuffles the scenarios, so that short sweeps of different commits run different ones.
 //!
 //! Invariant: a place follows from the arguments and from how the runs of places long before it ended, never from how many run
-//! at once or which of them ended first. So hunts for planted bugs meet the same runs as a sweep.
+//! at once or which of them ended first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use clap::ValueEnum;
 use jepsen_like::swarm;
 use rand::Rng;
 use rand::seq::SliceRandom;
@@ -21,7 +23,7 @@ use runtime::side::stream_for;
 
 use super::branching::Branching;
 use super::choice::SeedChoice;
-use super::drill_turns::DrillTurns;
+use super::drill_turns::{DrillTurns, FIRST_SEEDS};
 use super::rarity::{Rarity, ReachedProbes};
 use crate::drill::Drill;
 use crate::processes::{self, Source};
@@ -29,12 +31,14 @@ use crate::scenarios;
 use crate::strike::{BLOWS, Branch};
 
 /// A turn knows of all rounds but the last so many before it. More than that never run at once.
-const LAG: u64 = 32;
+const LAG_MAX: u64 = 32;
+/// The lag begins so short, and grows by one in every second round. So a short sweep is guided too, and a long one keeps processors busy.
+const LAG_MIN: u64 = 8;
 /// Of the turns towards rare states, one in so many is another seed; the others are varied plans.
 const ANOTHER_SEED_EVERY: u32 = 3;
 /// In each so many turns of the swarm, one passage of a waypoint gets all blows.
 const BRANCH_EVERY: u64 = 16;
-/// With their weights, so many drills take about an eighth as long as one run of a cluster: a tenth of the work.
+/// Drills in each of the later rounds. Most turns go to cheap ones.
 const DRILLS_PER_ROUND: u64 = 4;
 
 /// What is run at a place.
@@ -70,22 +74,21 @@ pub struct Order {
     /// First seeds of the ranges that take turns.
     firsts: Vec<u64>,
     rounds: u64,
-    /// 1 without drills.
-    places_per_round: u64,
+    has_drills: bool,
     drills: DrillTurns,
     /// Later turns depend on what earlier runs reached.
     is_guided: bool,
     /// `None`: the swarm has consecutive seeds, or no turns.
     choice: Option<SeedChoice>,
-    /// Rounds of branches that are under way. Nothing is made of a branch.
+    /// Places of branches that are under way. Nothing is made of a branch.
     branches: BTreeSet<u64>,
     /// The next place.
     next: u64,
     /// Strict turns that were handed out.
     turns: u64,
-    /// What ended and no turn knows of yet, by round.
+    /// What ended and no turn knows of yet, by place.
     ended: BTreeMap<u64, (Source, String, ReachedProbes)>,
-    /// Rounds that turns know of.
+    /// Places that turns know of.
     weighed: u64,
     rarity: Rarity,
 }
@@ -110,7 +113,7 @@ impl Order {
             scenarios,
             firsts,
             rounds,
-            places_per_round: 1,
+            has_drills: false,
             drills: DrillTurns::new(),
             is_guided,
             choice,
@@ -125,7 +128,7 @@ impl Order {
 
     /// The same order with drills in each round.
     pub fn with_drills(self) -> Order {
-        Order { places_per_round: 1 + DRILLS_PER_ROUND, ..self }
+        Order { has_drills: true, ..self }
     }
 
     /// The same order without all that depends on how runs end.
@@ -149,16 +152,21 @@ impl Order {
 
     /// How many runs it has, drills included.
     pub fn places(&self) -> u64 {
-        self.rounds.saturating_mul(self.places_per_round)
+        self.first_place_of(self.rounds)
     }
 
     /// The round that `place` belongs to, from 0.
     pub fn round_of(&self, place: u64) -> u64 {
-        place / self.places_per_round
+        match place.checked_sub(self.first_place_of(FIRST_SEEDS)) {
+            Some(later) if self.has_drills => FIRST_SEEDS + later / (1 + DRILLS_PER_ROUND),
+            _ => place / self.first_place_of(1),
+        }
     }
 
-    fn is_drill(&self, place: u64) -> bool {
-        !place.is_multiple_of(self.places_per_round)
+    fn first_place_of(&self, round: u64) -> u64 {
+        let first_drills = round.min(FIRST_SEEDS) * Drill::value_variants().len() as u64;
+        let drills = round.saturating_sub(FIRST_SEEDS).saturating_mul(DRILLS_PER_ROUND).saturating_add(first_drills);
+        if self.has_drills { round.saturating_add(drills) } else { round }
     }
 
     /// The number of a scenario among all of them.
@@ -173,10 +181,11 @@ impl Order {
             return None;
         }
         let after_first = round.checked_sub(self.scenarios.len() as u64);
-        let turn = if self.is_drill(place) {
+        let known_rounds = round.saturating_sub(LAG_MAX).max(round.saturating_sub(LAG_MIN) / 2);
+        let turn = if place != self.first_place_of(round) {
             let (drill, index) = self.drills.next();
             Some(Turn::Drill { drill, seed: seed(&self.firsts, index) })
-        } else if self.is_guided && !self.weigh_until(round.saturating_sub(LAG)) {
+        } else if self.is_guided && !self.weigh_until(self.first_place_of(known_rounds)) {
             return None;
         } else if self.is_guided && self.scenarios.len() > 1 && after_first.is_some_and(|number| number % 2 == 1) {
             self.towards_rare_states(round)
@@ -184,35 +193,39 @@ impl Order {
             None
         };
         self.next += 1;
-        Some((place, turn.unwrap_or_else(|| self.strict_turn(round))))
+        Some((place, turn.unwrap_or_else(|| self.strict_turn(place))))
     }
 
     /// How the run of a place ended. Every place must be told, or later ones are never handed out.
     pub fn ended(&mut self, place: u64, source: Source, scenario: &str, reached: ReachedProbes) {
-        if self.is_guided && !self.is_drill(place) {
-            let reached = if self.branches.remove(&self.round_of(place)) { ReachedProbes::default() } else { reached };
-            self.ended.insert(self.round_of(place), (source, scenario.to_owned(), reached));
+        if self.is_guided {
+            let reached = if self.branches.remove(&place) { ReachedProbes::default() } else { reached };
+            self.ended.insert(place, (source, scenario.to_owned(), reached));
         }
     }
 
-    /// Take what ended in the rounds before `until` into account, in their order; false if one is still under way.
+    /// Take what ended at the places before `until` into account, in their order; false if one is still under way.
     fn weigh_until(&mut self, until: u64) -> bool {
         while self.weighed < until {
             let Some((source, scenario, mut reached)) = self.ended.remove(&self.weighed) else { return false };
+            self.weighed += 1;
+            if let Source::Drill { drill, .. } = source {
+                reached.cost.into_iter().for_each(|cost| self.drills.count(drill, cost));
+                continue;
+            }
             if let (Some(choice), Source::Seed { seed, .. }, swarm::NAME) = (&mut self.choice, &source, scenario.as_str()) {
-                choice.reached(*seed, reached.names());
+                choice.reached(*seed, reached.cost, reached.names());
             }
             // A scenario file may promise more than a further fault leaves.
             if let Some(line) = self.scenarios.iter_mut().find(|line| line.scenario == scenario && scenarios::is_swarm(&scenario)) {
-                line.branching.offer(&source, std::mem::take(&mut reached.passages));
+                line.branching.offer(&source, reached.cost.unwrap_or(1), std::mem::take(&mut reached.passages));
             }
             self.rarity.weigh(source, scenario, reached);
-            self.weighed += 1;
         }
         true
     }
 
-    fn strict_turn(&mut self, round: u64) -> Turn {
+    fn strict_turn(&mut self, place: u64) -> Turn {
         let lines = self.scenarios.len() as u64;
         let (line, own_turns) = ((self.turns % lines) as usize, self.turns / lines);
         self.turns += 1;
@@ -220,7 +233,7 @@ impl Order {
         if own_turns % BRANCH_EVERY >= BRANCH_EVERY - BLOWS.len() as u64
             && let Some((trunk, branch)) = branching.next()
         {
-            self.branches.insert(round);
+            self.branches.insert(place);
             return Turn::Branch { trunk, scenario: scenario.clone(), branch };
         }
         self.seed_of(line)
@@ -347,7 +360,10 @@ mod tests {
         let turns = all(order(5, 100).with_drills(), 7);
         let (drills, others): (Vec<Turn>, Vec<Turn>) = turns.into_iter().partition(|turn| matches!(turn, Turn::Drill { .. }));
         assert_eq!(others, all(order(5, 100), 1));
-        assert_eq!(drills.iter().map(|turn| source(turn).arguments()).collect::<BTreeSet<_>>().len() as u64, 100 * DRILLS_PER_ROUND);
+        assert_eq!(
+            drills.iter().map(|turn| source(turn).arguments()).collect::<BTreeSet<_>>().len() as u64,
+            3 * Drill::value_variants().len() as u64 + 97 * DRILLS_PER_ROUND
+        );
     }
 
     #[test]
@@ -361,7 +377,7 @@ mod tests {
         let order = || Order::new(vec!["swarm-splits".to_owned()], vec![1], 160, false);
         let turns = all(order(), 1);
         assert_eq!(all(order(), 40), turns);
-        assert_eq!(turns.iter().filter(|turn| matches!(turn, Turn::Branch { trunk: Source::Seed { .. }, .. })).count(), 32);
+        assert_eq!(turns.iter().filter(|turn| matches!(turn, Turn::Branch { trunk: Source::Seed { .. }, .. })).count(), 40);
         assert!(all(order().unguided(), 1).iter().all(|turn| matches!(turn, Turn::Seed { .. })));
     }
 

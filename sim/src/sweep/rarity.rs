@@ -17,6 +17,8 @@ const WORTHY_MAX: usize = 256;
 pub struct ReachedProbes {
     levels: BTreeMap<String, u32>,
     pub passages: Passages,
+    /// What it took to come there: [`Outcome::cost`].
+    pub cost: Option<u64>,
 }
 
 impl ReachedProbes {
@@ -25,11 +27,7 @@ impl ReachedProbes {
             return ReachedProbes::default();
         }
         let probes = outcome.probes.iter().map(|(probe, count)| (probe.as_str(), *count));
-        ReachedProbes { passages: outcome.passages.clone(), ..ReachedProbes::of(probes) }
-    }
-
-    pub fn is_nothing(&self) -> bool {
-        self.levels.is_empty()
+        ReachedProbes { passages: outcome.passages.clone(), cost: Some(outcome.cost()), ..ReachedProbes::of(probes) }
     }
 
     pub fn names(&self) -> impl Iterator<Item = &str> {
@@ -38,7 +36,7 @@ impl ReachedProbes {
 
     pub fn of<'a>(probes: impl IntoIterator<Item = (&'a str, u64)>) -> ReachedProbes {
         let levels = probes.into_iter().map(|(probe, count)| (probe.to_owned(), u64::BITS - count.leading_zeros())).collect();
-        ReachedProbes { levels, passages: Passages::new() }
+        ReachedProbes { levels, passages: Passages::new(), cost: None }
     }
 }
 

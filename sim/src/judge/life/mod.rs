@@ -1,6 +1,8 @@
 //! [`Life`]: follows one key or blob for `cargo sim explain`. Each look compares the logs and the raw drives with the last one, so the story
 //! relies on nothing that the product says of itself. An event has the time of the first look after it.
+//! Only a Raft group is followed by the reports of its [replicas].
 
+mod replicas;
 mod rows;
 mod shards;
 mod story;
@@ -21,12 +23,14 @@ pub struct Life {
     subject: Subject,
     shards: shards::FollowedShards,
     rows: rows::FollowedRows,
+    replicas: replicas::FollowedReplicas,
 }
 
 impl Life {
     /// The run of this process follows `subject`.
     pub fn follow(subject: Subject) {
-        let life = Life { story: Story::default(), subject, shards: Default::default(), rows: Default::default() };
+        let life =
+            Life { story: Story::default(), subject, shards: Default::default(), rows: Default::default(), replicas: Default::default() };
         *FOLLOWED.lock().expect("nothing panics under this lock") = Some(life);
     }
 
@@ -42,6 +46,7 @@ fn is_about(subject: &Subject, blob: BlobId, home: Home) -> bool {
     match subject {
         Subject::Key(key) => home == Home::of(home.bucket, key),
         Subject::Blob(followed) => blob == *followed,
+        Subject::Group(_) => false,
     }
 }
 
@@ -49,7 +54,10 @@ impl Judge {
     /// Looks at what is explained, if anything is. `ended` is a request that a client has just finished.
     pub fn follow_life(&self, ended: Option<&Operation>) {
         ended.iter().for_each(|operation| note_key(&operation.key));
-        Life::with(|Life { story, subject, shards, rows }| {
+        Life::with(|Life { story, subject, shards, rows, replicas }| {
+            if let Subject::Group(group) = subject {
+                return replicas.look(*group, &self.status(), story);
+            }
             // The logs are not advanced: that would change what the checks see.
             let (drives, status) = (self.drives(), self.status());
             let logs = &self.state.lock().expect("nothing panics under this lock").logs;

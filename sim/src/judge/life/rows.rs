@@ -40,6 +40,7 @@ impl FollowedRows {
     pub fn concerns(&self, subject: &Subject, Operation { bucket, key, .. }: &Operation) -> bool {
         match subject {
             Subject::Key(followed) => key == followed,
+            Subject::Group(_) => false,
             Subject::Blob(blob) => {
                 self.writes.values().any(|one| one.has_row && one.blobs.contains(blob) && one.path == format!("{bucket}/{key}"))
             }
@@ -55,6 +56,7 @@ impl FollowedRows {
             let blobs = || write.version.iter().flat_map(|version| &version.blobs).map(|blob| blob.blob);
             let is_followed = match subject {
                 Subject::Key(followed) => key == followed,
+                Subject::Group(_) => false,
                 Subject::Blob(followed) => before.contains_key(&id) || blobs().any(|blob| blob == *followed),
             };
             if !is_followed || !witness.owns(write.bucket, key) || self.writes.contains_key(&id) {

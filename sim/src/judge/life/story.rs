@@ -1,4 +1,4 @@
-//! [`Story`]: the events in the life of a key or blob, as lines. Pure.
+//! [`Story`]: the events in the life of a key, blob or group, as lines. Pure.
 
 /// Something that happened, perhaps in several places at once.
 struct Event {
@@ -10,8 +10,6 @@ struct Event {
 
 #[derive(Default)]
 pub struct Story {
-    /// When the workloads began. Times count from there, as in plans and reports.
-    pub began_ns: u64,
     events: Vec<Event>,
 }
 
@@ -25,9 +23,10 @@ impl Story {
         }
     }
 
-    pub fn lines(&self) -> Vec<String> {
+    /// Times count from `began_ns`, the start of the workloads, as in plans and reports.
+    pub fn lines(&self, began_ns: u64) -> Vec<String> {
         let line = |Event { at_ns, verb, what, places }: &Event| {
-            let (seconds, colon) = ((*at_ns as f64 - self.began_ns as f64) / 1e9, if places.is_empty() { "" } else { ": " });
+            let (seconds, colon) = ((*at_ns as f64 - began_ns as f64) / 1e9, if places.is_empty() { "" } else { ": " });
             format!("{seconds:>9.3} s  {verb:<9}  {what}{colon}{}", places.join(", "))
         };
         self.events.iter().map(line).collect()
