@@ -12,6 +12,7 @@ mod hung_drive;
 pub mod load;
 pub mod mirror;
 pub mod moves;
+pub mod rollback;
 pub mod shapes;
 mod shards;
 pub mod snapshots;
