@@ -71,6 +71,8 @@ struct Evidence {
     uncompared: BTreeSet<GroupId>,
     /// The folders whose notes were read.
     read: BTreeSet<Folder>,
+    /// The root group may have lost a change of rights, and has not suspended the permissions yet.
+    may_lack_rights: bool,
 }
 
 /// What a round leaves to the next.
@@ -158,6 +160,13 @@ impl Witness {
 }
 
 impl Testimony {
+    /// Waits, for at most 10 s, until the node's notes show no lost change of rights, or the permissions are suspended. A gateway that
+    /// opened sooner would accept keys that a snapshot has brought back.
+    pub async fn until_rights_compared(groups: &consensus::Client) {
+        let mut evidence = groups.annex::<Testimony>().0.subscribe();
+        let _ = timeout(REPLY_TIMEOUT, evidence.wait_for(|evidence| !evidence.may_lack_rights)).await;
+    }
+
     /// See [`ReachedNote::progress`]. `None` if the node has no note, as below level 10.
     pub fn progress(follower: &MapFollower) -> Option<BTreeMap<GroupId, (u64, u64)>> {
         let testimony = follower.groups.annex::<Testimony>();
@@ -170,6 +179,7 @@ impl Evidence {
     fn add(&mut self, note: ReachedNote) {
         self.uncompared.extend(note.milestones.keys());
         self.uncompared.extend(note.losses.iter().map(|loss| loss.group));
+        self.may_lack_rights |= note.knows_rights();
         self.note.merge(note);
     }
 }
@@ -179,6 +189,10 @@ impl WitnessRounds {
         self.read_new_folders(follower).await;
         if !self.keeps_notes(follower) {
             return Ok(());
+        }
+        if !self.evidence.note.losses.is_subset(&self.raised) {
+            // A deferral lapses, but a proven loss must not. A root group that went back below level 10 can store no doubt.
+            self.deferral = Some(follower.placement.defer_deletions());
         }
         let recoveries = follower.host.upgrade().map(|host| host.fences()).unwrap_or_default();
         let table = follower.table();
@@ -198,7 +212,14 @@ impl WitnessRounds {
             self.write(follower).await;
         }
         raising?;
+        self.note_rights_compared(follower);
         self.retire_doubts(follower).await
+    }
+
+    fn note_rights_compared(&mut self, follower: &MapFollower) {
+        if std::mem::take(&mut self.evidence.may_lack_rights) {
+            self.publish(follower);
+        }
     }
 
     fn keeps_notes(&self, follower: &MapFollower) -> bool {
@@ -237,6 +258,10 @@ impl WitnessRounds {
         let rights = follower.placement.rights_revision(now() + REPLY_TIMEOUT).await?;
         let (_, root) = ask(follower, ROOT, &self.evidence.note).await;
         let root = root.ok_or_else(|| placement::Error::Unavailable("no voter of the root group compares milestones".into()))?;
+        if root.lost.is_empty() {
+            // S3 need not wait for a silent partition.
+            self.note_rights_compared(follower);
+        }
 
         let Evidence { note, uncompared, .. } = &mut self.evidence;
         let mut due = uncompared.clone();
@@ -341,6 +366,8 @@ impl WitnessRounds {
         } else if self.deferral.is_none() {
             self.deferral = Some(follower.placement.defer_deletions());
         }
+        let unraised = self.evidence.note.losses.difference(&self.raised).map(|loss| loss.group);
+        follower.placement.set_uncompared_groups(self.evidence.uncompared.iter().copied().chain(unraised).collect());
         follower.groups.annex::<Testimony>().0.send_replace(self.evidence.clone());
     }
 }

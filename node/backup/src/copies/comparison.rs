@@ -41,6 +41,13 @@ pub(super) struct CopiedBranches {
 }
 
 impl CopiedBranches {
+    /// Whether the last failover of `group` was checked, and began at the recovery number of its copies.
+    pub fn has_failed_over(&self, group: GroupId) -> bool {
+        self.failovers.get(&group).zip(self.by_group.get(&group)).is_some_and(|(failover, saved)| {
+            failover.is_checked && saved.iter().all(|saved| saved.milestone().recovery_number == failover.source_number)
+        })
+    }
+
     fn is_ahead(&self, group: GroupId, saved: &ExportBranch, live: &ExportBranch) -> bool {
         let number = live.milestone().recovery_number;
         // A restore in between has announced its own loss.

@@ -136,6 +136,11 @@ impl CopyKeeper {
             return Ok(false);
         }
         if rows.iter().any(|row| !row.is_confirmed) {
+            // A mirror has changed to its newer drive, and rows that were under way have reached the new root group.
+            let is_refuted = was_marked && behind.is_empty() && rows.iter().all(|row| watched.copied.has_failed_over(row.group));
+            if is_refuted {
+                self.edit_rows(&rows, |edit, row| edit.remove::<DivergedReplica>(&row.name())).await?;
+            }
             watched.rests_until = now() + watched.backoff().min(COMPARE_EVERY);
             return Ok(false);
         }

@@ -32,8 +32,8 @@ impl Overview {
             let is_uncompared = facts.are_notes_compared == Some(false) && self.silent.is_empty();
             if is_unrecorded && root.standing.level < feature::DOUBTS {
                 let text = format!(
-                    "the metadata was set back to level {}, and lacks changes that node {node} has seen. Deletions wait for only an \
-                     hour: let the cluster's level rise, and run `keepstone recover`",
+                    "the metadata was set back to level {}, and lacks changes that node {node} has seen. Deletions wait while that \
+                     node runs: let the cluster's level rise, and run `keepstone recover`",
                     root.standing.level
                 );
                 findings.push(Finding::failed(*node, text));

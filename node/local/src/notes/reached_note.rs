@@ -82,6 +82,11 @@ impl ReachedNote {
         self.unfenced.get(&group) == Some(&number)
     }
 
+    /// Whether it could show that a change of rights was lost.
+    pub(crate) fn knows_rights(&self) -> bool {
+        !self.rights.is_empty() || self.losses.iter().any(|loss| loss.has_lost_rights)
+    }
+
     /// All milestones to ask `group` about.
     pub(crate) fn question(&self, group: GroupId) -> Vec<Milestone> {
         let mut asked = self.milestones.get(&group).cloned().unwrap_or_default();

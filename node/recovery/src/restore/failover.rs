@@ -181,8 +181,8 @@ impl RestoreRun<'_> {
 }
 
 impl FailoverSurvey<'_> {
-    /// Leaves the claimants on `drive` as their groups' only sources, and returns those groups. All change sides, also those that seem
-    /// to have committed no more: a commit index is written lazily.
+    /// Leaves the claimants on `drive` as their groups' only sources, and returns the groups that must still change sides. All do, also
+    /// those that seem to have committed no more: a commit index is written lazily.
     fn choose_side(&mut self, drive: DriveId) -> Result<Vec<GroupId>, String> {
         let is_claimant = |one: &Survivor| {
             let claim = self.memories.iter().find_map(|memory| memory.claims.get(&one.members.group));
@@ -197,7 +197,9 @@ impl FailoverSurvey<'_> {
         for mirror in self.mirrors.values_mut() {
             mirror.complete.retain(|one| is_claimant(one) || !groups.contains(&one.members.group));
         }
-        Ok(groups)
+        // An interrupted attempt has moved the others. A second failover would follow an unconfirmed one, and so need an operator.
+        let claims = self.memories.iter().flat_map(|memory| &memory.claims);
+        Ok(claims.filter(|(group, claim)| **claim < self.fence(**group)).map(|(group, _)| *group).collect())
     }
 
     /// Pure. `lost` is the newest known configuration of a group without a quorum. `random` keeps the new replica's id apart from others.
@@ -369,6 +371,22 @@ mod tests {
             node.unreadable.push((ROOT, String::new()));
         };
         refuses(plan(1, true, with_a_damaged_copy), "left behind");
+    }
+
+    #[test]
+    fn a_group_changes_to_the_newer_drive_only_once() {
+        let place = ReplicaPlace { replica: ReplicaId(1), node: NODE, drive: DriveId(1) };
+        let former = Members::founding(&GroupSpec { group: ROOT, voters: vec![place] });
+        let moved = former.clone().recovered(NODE, place.drive, FENCE, 7).unwrap();
+        let fence = moved.recovery_number();
+        let cluster = ClusterSurvey::new(crate::tests::note(), [(NODE, NodeSurvey::default())].into());
+        for (members, changing) in [(former, vec![ROOT]), (moved, Vec::new())] {
+            let memories = vec![MirrorMemory { claims: [(ROOT, members.recovery_number())].into(), ..MirrorMemory::default() }];
+            let complete = vec![Survivor { place: members.voters[0], members, whole_to: (1, 9) }];
+            let mirror = MirrorSurvey { complete, failovers: BTreeMap::new(), recoveries: seen(fence, &[]) };
+            let mut survey = FailoverSurvey { cluster: &cluster, mirrors: [(NODE, mirror)].into(), memories, is_unchecked: false };
+            assert_eq!(survey.choose_side(place.drive), Ok(changing));
+        }
     }
 
     #[test]
