@@ -51,7 +51,7 @@ use crate::soft_state::open_volumes::OpenVolumes;
 use crate::soft_state::rebuild_delays::RebuildDelays;
 use crate::{Bootstrap, Error, Membership};
 use bytes::Bytes;
-use consensus::Host;
+use consensus::{Host, ReplicaPlace};
 use following::StoredCluster;
 use healing::{RebuildState, heal};
 use last_copies::LastCopies;
@@ -170,6 +170,17 @@ pub(crate) struct State {
 }
 
 impl State {
+    /// Show the clock watch what the `voters` agree on. A follower counts no silence, so it keeps the readings of nodes that are off.
+    /// Those are left out: their return would look like a jump.
+    fn watch_clocks(&mut self, voters: &[ReplicaPlace], at: Instant) {
+        let is_recent = |heard: &&Instant| at.saturating_duration_since(**heard) < protocol::limits::SUSPECT_AFTER;
+        let reading = |node: NodeId| self.heard.get(&node).filter(is_recent).and(self.liveness.clock_ms(node));
+        let clocks = Vec::from_iter(voters.iter().map(|voter| (voter.replica, reading(voter.node))));
+        if let Some(shown_ms) = agreed_ms(&clocks).filter(|shown_ms| *shown_ms >= FLOOR_MS) {
+            self.clock_watch.observe(shown_ms, at);
+        }
+    }
+
     /// Drives that get no new slots, and why.
     pub fn unusable(&self, map: &ClusterMap) -> BTreeMap<DriveId, Exclusion> {
         let mut unusable = self.liveness.unusable(map);
@@ -295,8 +306,8 @@ async fn work(root_leader: Arc<RootLeader>) {
         }
         let elapsed = now().saturating_duration_since(last);
         last = now();
-        if let Some(agreed_ms) = root_leader.agreed_clock_ms().filter(|agreed_ms| *agreed_ms >= FLOOR_MS) {
-            root_leader.state().clock_watch.observe(agreed_ms, last);
+        if let Ok(members) = root_leader.groups.known(ROOT) {
+            root_leader.state().watch_clocks(&members.voters, last);
         }
         let former = root_leader.state().term;
         let Some(term) = root_leader.lead() else { continue };
@@ -547,5 +558,34 @@ impl RootLeader {
 
     pub fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("nothing panics under this lock")
+    }
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod clock_tests {
+    use super::*;
+    use crate::Heartbeat;
+    use crate::clock::JUMP_MS_MAX;
+
+    #[test]
+    fn voters_that_return_one_by_one_after_days_are_no_jump() {
+        let map = crate::root::testing::map(5, 1, 1);
+        let place = |node: NodeId| ReplicaPlace { replica: ReplicaId(node.0), node, drive: DriveId(node.0) };
+        let voters = Vec::from_iter(map.nodes.iter().map(|node| place(node.id)));
+        let mut state = State::default();
+        let start = now();
+        let outage_ms = 3 * JUMP_MS_MAX;
+        for (running, elapsed_ms) in [(5, 0), (2, outage_ms)] {
+            let at = start + Duration::from_millis(elapsed_ms);
+            for node in voters[..running].iter().map(|voter| voter.node) {
+                let clock_ms = FLOOR_MS + elapsed_ms + node.0;
+                let heartbeat = Heartbeat { node, incarnation: 1, drives: vec![], clock_ms, to_be_replaced: vec![], refounded: vec![] };
+                state.liveness.heard(&map, heartbeat);
+                state.heard.insert(node, at);
+            }
+            state.watch_clocks(&voters, at);
+        }
+        assert_eq!(state.clock_watch.observe(FLOOR_MS + outage_ms, start + Duration::from_millis(outage_ms)), None);
     }
 }

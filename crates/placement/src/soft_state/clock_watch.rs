@@ -17,7 +17,7 @@ impl ClockWatch {
     /// Take in a reading. If the clocks have jumped ahead by over [`JUMP_MS_MAX`], returns what they would show otherwise.
     pub fn observe(&mut self, shown_ms: u64, now: Instant) -> Option<u64> {
         let expected_ms = self.baseline.map(|(ms, at)| ms.saturating_add(now.saturating_duration_since(at).as_millis() as u64));
-        // A follower keeps the last readings of nodes that are off. Their return is no jump.
+        // A leader that was paused still has its last readings. The next ones are no jump.
         let is_fresh = std::mem::replace(&mut self.last_ms, shown_ms) != shown_ms;
         if is_fresh && expected_ms.is_none_or(|expected_ms| shown_ms < expected_ms) {
             self.baseline = Some((shown_ms, now));
