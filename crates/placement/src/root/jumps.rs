@@ -9,6 +9,9 @@ use crate::root_messages::RootReply;
 use consensus::{Election, RowsMut};
 use protocol::{VolumeId, wire};
 
+/// No branch comes this far. A higher horizon is damage, and must not use up the ids or overflow on every replica.
+const HORIZON_MAX: u64 = 1 << 52;
+
 pub(super) fn note_election(rows: &mut RowsMut<'_>, election: Election) {
     if rows.version() < VERSION_12 {
         return;
@@ -23,7 +26,7 @@ pub(super) fn note_election(rows: &mut RowsMut<'_>, election: Election) {
 
 /// A lost branch may have jumped further than this one, and have left a drive that creates no slot up to `horizon`.
 pub(super) fn skip_volumes(counters: &mut Counters, horizon: VolumeId) -> Verdict<RootReply> {
-    if horizon.0 <= counters.volume {
+    if horizon.0 <= counters.volume || horizon.0 > HORIZON_MAX {
         return Verdict::Unchanged(RootReply::Done);
     }
     // That branch may have created more volumes since it set the horizon.
@@ -54,7 +57,7 @@ mod tests {
     fn volume_ids_pass_a_horizon_once() {
         let mut model = Model::default();
         model.0.set_version(VERSION_12);
-        for horizon in [900, 900, 7].map(VolumeId) {
+        for horizon in [900, 900, 7, u64::MAX].map(VolumeId) {
             assert_eq!(model.apply_root(RootCommand::SkipVolumes { horizon }), (1, Ok(RootReply::Done)));
         }
         assert!(counters(&model.0.rows_mut()).volume > 900);
