@@ -10,7 +10,7 @@ use node_local::drives::old_copies::{self, MissingVoters};
 use node_local::drives::{self, MountedDrive, Mounts, RefusedDrive, lost_logs, replacement};
 use node_local::map_follower::MapFollower;
 use node_local::notes::mirror_note::MirrorNote;
-use node_local::notes::{fence_note, table_note};
+use node_local::notes::{fence_note, level_note, table_note};
 use runtime::disk::{self, Disk};
 use runtime::sync::watch;
 use std::sync::Arc;
@@ -98,6 +98,8 @@ impl Rejoiner {
     }
 
     async fn obey_notes(&self, drives: &[MountedDrive]) -> Result<(), String> {
+        // It may have the node's only note of the level, which a restore needs while the root group is lost.
+        self.follower.placement.learn_level(level_note::read(drives).await);
         let fences = fence_note::read_copies(drives).await.merge(None)?;
         self.follower.raise_fences(fences).await;
         self.follower.adopt_table(&table_note::read_all(drives).await).await;

@@ -25,6 +25,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 pub(super) struct StartingDrives {
     folders: Vec<DriveFolder>,
     skipped: Vec<SkippedDrive>,
+    /// The stall that ends an attempt.
+    stall_max: Duration,
 }
 
 /// A drive in which a call of an earlier attempt hangs.
@@ -56,7 +58,7 @@ impl Drop for Access {
 
 impl StartingDrives {
     pub fn new(folders: Vec<DriveFolder>) -> StartingDrives {
-        StartingDrives { folders, skipped: Vec::new() }
+        StartingDrives { folders, skipped: Vec::new(), stall_max: HUNG_AFTER }
     }
 
     /// Repeats `attempt` until no drive hangs in it. If the node cannot run without the skipped drives, this waits for them.
@@ -78,7 +80,7 @@ impl StartingDrives {
                             return outcome;
                         }
                     },
-                    () = until_one_hangs(&folders) => None,
+                    () = until_one_hangs(&folders, self.stall_max) => None,
                 }
             };
             self.skip_hung(folders).await;
@@ -88,6 +90,8 @@ impl StartingDrives {
                 let answers = Vec::from_iter(self.skipped.iter().cloned().map(SkippedDrive::reopen).map(Box::pin));
                 let (_, answered, _) = futures::future::select_all(answers).await;
                 self.skipped.remove(answered);
+                // The node needs this drive. If it is merely slow, the same call would end every attempt.
+                self.stall_max = self.stall_max.saturating_mul(2);
             }
         }
     }
@@ -120,10 +124,10 @@ impl StartingDrives {
     }
 }
 
-async fn until_one_hangs(folders: &[DriveFolder]) {
+async fn until_one_hangs(folders: &[DriveFolder], stall_max: Duration) {
     let mut stalls = FuturesUnordered::new();
     for disk in folders.iter().flatten() {
-        stalls.push(timer(disk).count_until_stalled(HUNG_AFTER));
+        stalls.push(timer(disk).count_until_stalled(stall_max));
     }
     if stalls.next().await.is_none() {
         std::future::pending::<()>().await;
