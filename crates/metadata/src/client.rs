@@ -447,6 +447,13 @@ pub(crate) fn batches_of<T>(bucket: &BucketRef, versions: &[(String, T)], batch_
     Ok(by_lineage.into_iter().map(|(lineage, keys)| KeyBatches::new(lineage, keys, batch_max)).collect())
 }
 
+impl BucketRef {
+    /// The founding partition of the lineage that holds `key`. `None` for a bucket without partitions.
+    pub fn lineage_of(&self, key: &str) -> Option<GroupId> {
+        partition_of(self, key).ok()
+    }
+}
+
 /// The founding partition of the lineage that holds `key`.
 pub(crate) fn partition_of(bucket: &BucketRef, key: &str) -> Result<GroupId, Error> {
     check_partitions(bucket)?;

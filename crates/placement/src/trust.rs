@@ -20,6 +20,8 @@ pub enum Purpose {
     Expiry(GroupId),
     /// Delete what no partition references: orphan blobs, stray slots and empty volumes.
     Unreferenced,
+    /// Delete a stray slot whose blobs, referenced or not, are all in every slot of the layout.
+    SpareSlot,
     /// Take a blob without a reference for garbage, in a step that deletes nothing yet.
     References,
     /// Delete the blobs of writes that this writer has seen fail.
@@ -32,8 +34,8 @@ pub enum Purpose {
     Replication(GroupId),
     /// Delete the replicas' state files beside the damaged Raft log of this drive.
     StateFiles(DriveId),
-    /// Delete a version of a bucket with Object Lock.
-    LockedVersion,
+    /// Delete a version of a bucket with Object Lock, in the lineage of this founding partition.
+    LockedVersion(GroupId),
 }
 
 /// What only the job's own client knows of the answers on which it has decided. Take it after those answers.
@@ -100,26 +102,31 @@ impl Basis {
 }
 
 impl Purpose {
-    /// Whether it waits for a [deferral](crate::Client::defer_deletions) or a pause. Every restart defers, so backups, replication and
-    /// clients do not.
+    /// Whether it waits for a [deferral](crate::Client::defer_deletions) or a pause. That can take minutes after a restart, so backups,
+    /// replication and clients wait only for [the notes](crate::Client::set_uncompared_groups).
     pub(crate) fn is_deferrable(self) -> bool {
-        matches!(self, Purpose::Garbage(_) | Purpose::Expiry(_) | Purpose::Unreferenced)
+        matches!(self, Purpose::Garbage(_) | Purpose::Expiry(_) | Purpose::Unreferenced | Purpose::SpareSlot)
     }
 
     /// The one partition that it relies on. `None` if it relies on all.
     pub(crate) fn partition(self) -> Option<GroupId> {
         match self {
             Purpose::Garbage(partition) | Purpose::Expiry(partition) | Purpose::Replication(partition) => Some(partition),
+            Purpose::LockedVersion(lineage) => Some(lineage),
             _ => None,
         }
     }
 }
 
-/// `basis` has only the unconfirmed recoveries. `ancestors` are those of the purpose's partition, which has inherited their losses.
-pub(crate) fn judge(purpose: Purpose, basis: &Basis, directory: &Directory, ancestors: &[GroupId]) -> Result<Trust, Distrust> {
+/// `basis` has only the unconfirmed recoveries. The losses of `relatives` count as those of the purpose's partition.
+pub(crate) fn judge(purpose: Purpose, basis: &Basis, directory: &Directory, relatives: &[GroupId]) -> Result<Trust, Distrust> {
     use Purpose::*;
-    let is_own = |group: GroupId| group != ROOT && purpose.partition().is_none_or(|own| own == group || ancestors.contains(&group));
+    let is_own = |group: GroupId| group != ROOT && purpose.partition().is_none_or(|own| own == group || relatives.contains(&group));
     let frees_space = purpose.is_deferrable() || purpose == References;
+    let doubts = Doubt::unconfirmed(directory);
+    let diverged = DivergedReplica::unconfirmed(directory);
+    // It may then have forgotten splits, and writers with higher ids than it gives out now.
+    let is_root_behind = doubts.iter().any(|doubt| doubt.group == ROOT) || diverged.iter().any(|row| row.group == ROOT);
     let mut last_protected = None;
     // Writers that began after a loss have no part in it. Their garbage still goes, or a doubt would fill the store.
     let mut protect = |last_writer: Option<WriterId>, why: Distrust| match (purpose, last_writer) {
@@ -136,30 +143,30 @@ pub(crate) fn judge(purpose: Purpose, basis: &Basis, directory: &Directory, ance
     if basis.has_many_orphans {
         return Err(Distrust::ManyOrphans);
     }
-    let doubts = Doubt::unconfirmed(directory);
-    for row in DivergedReplica::unconfirmed(directory) {
+    for row in diverged {
         let applies = match purpose {
             Garbage(_) | FailedWrites(_) => is_own(row.group),
             Replication(_) => is_own(row.group) || row.group == ROOT,
             StateFiles(drive) => row.place.drive == drive,
             // A replica may differ by damage alone, which must refuse no client.
-            LockedVersion => false,
-            Expiry(_) | Unreferenced | References | Reencoding | Backups => true,
+            LockedVersion(_) => false,
+            Expiry(_) | Unreferenced | SpareSlot | References | Reencoding | Backups => true,
         };
         if applies {
             // The row names no writer. The doubt that its node has raised about the same group does.
             let same = doubts.iter().filter(|doubt| doubt.group == row.group && doubt.witness() == Some(row.place.node));
-            protect(same.map(|doubt| doubt.last_writer).max(), Distrust::Diverged)?;
+            protect(same.map(|doubt| doubt.last_writer).max().filter(|_| !is_root_behind), Distrust::Diverged)?;
         }
     }
     for doubt in doubts {
         let applies = match doubt.witness() {
+            Some(_) if matches!(purpose, LockedVersion(_)) => is_own(doubt.group) || (is_root_behind && doubt.group != ROOT),
             // Only the root group's log advances by itself. If it went back, any partition may have done so without a witness.
-            Some(_) => is_own(doubt.group) || (doubt.group == ROOT && purpose != LockedVersion),
-            None => is_own(doubt.group) && frees_space,
+            Some(_) => is_own(doubt.group) || doubt.group == ROOT,
+            None => is_own(doubt.group) && frees_space && purpose != SpareSlot,
         };
         if applies {
-            protect(Some(doubt.last_writer), Distrust::Doubted(doubt))?;
+            protect((!is_root_behind).then_some(doubt.last_writer), Distrust::Doubted(doubt))?;
         }
     }
     let is_missed = |row: &MissedRestoreRow| !row.is_confirmed && row.fences.keys().any(|group| *group == ROOT || is_own(*group));
@@ -204,7 +211,7 @@ mod tests {
             ('B', Backups),
             ('R', Replication(OWN)),
             ('S', StateFiles(DriveId(1))),
-            ('L', LockedVersion),
+            ('L', LockedVersion(OWN)),
         ];
         let initial = |(initial, purpose)| match judge(purpose, basis, directory, &[PARENT]) {
             Ok(trust) if trust.covers(WriterId(7)) => None,
@@ -222,8 +229,8 @@ mod tests {
         for (directory, expected) in [
             (went_back(OWN), "gEUFBRSL"),
             (went_back(PARENT), "gEUFBRSL"),
-            (went_back(OTHER), "UFBSL"),
-            (went_back(ROOT), "gEUFBRS"),
+            (went_back(OTHER), "UFBS"),
+            (went_back(ROOT), "GEUFBRS"),
             (raised(Doubt::missing_shards(OWN)), "gEU"),
             (raised(Doubt::missing_shards(OTHER)), "U"),
             (diverged(OWN), "GEUFBR"),
@@ -232,6 +239,9 @@ mod tests {
             (missed(true), ""),
         ] {
             assert_eq!(stopped(&Basis::default(), &directory), expected);
+        }
+        for (directory, may_go) in [(raised(Doubt::missing_shards(OWN)), true), (went_back(OWN), false)] {
+            assert_eq!(judge(SpareSlot, &Basis::default(), &directory, &[]).is_ok(), may_go);
         }
         for (group, last_writer, expected) in [(OWN, None, "GEUFBRSL"), (OWN, Some(WriterId(7)), "gEUFBRSL"), (ROOT, None, "EUBRSL")] {
             assert_eq!(stopped(&Basis { last_writer, ..Basis::new([(group, 5)].into()) }, &missed(true)), expected);

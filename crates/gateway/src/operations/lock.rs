@@ -41,14 +41,20 @@ impl Operations {
     }
 
     /// Refuses a deletion by version id in a bucket with Object Lock, while a partition that went back may have lost the version's lock.
-    pub(super) async fn check_locks_trusted(&self, bucket: &str, deadline: runtime::time::Instant) -> S3Result<()> {
-        if lock::of_bucket(&self.bucket_access(bucket, deadline).await?.access)?.is_none() {
+    pub(super) async fn check_locks_trusted(&self, bucket: &str, key: &str, deadline: runtime::time::Instant) -> S3Result<()> {
+        let view = self.bucket_access(bucket, deadline).await?;
+        if lock::of_bucket(&view.access)?.is_none() {
             return Ok(());
         }
-        let trust = self.cluster.placement.trust(Purpose::LockedVersion, Basis::default(), deadline).await;
+        let bucket = crate::buckets::reference(&view.bucket);
+        let Some(lineage) = bucket.lineage_of(key) else { return Ok(()) };
+        let trust = self.cluster.placement.trust(Purpose::LockedVersion(lineage), Basis::default(), deadline).await;
         let Err(why) = trust else { return Ok(()) };
         Err(match why {
             Distrust::Unknown(error) => crate::error::of_placement(error),
+            Distrust::Deferred => {
+                s3s::s3_error!(ServiceUnavailable, "This node is still checking its drives; nothing was deleted. Try again.")
+            }
             _ => s3s::s3_error!(
                 AccessDenied,
                 "The store has lost recent changes, which may include a lock of this version; nothing was deleted. The operator should run \

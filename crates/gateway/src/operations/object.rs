@@ -371,7 +371,7 @@ impl Operations {
             // A delete marker is ordered by its time, like the version in `put`.
             self.check_own_time(bucket, modified_ms).await?;
         } else {
-            self.check_locks_trusted(bucket, deadline).await?;
+            self.check_locks_trusted(bucket, key, deadline).await?;
         }
         // Markers count against quotas, or deleting absent keys could grow the metadata without limit. Under `If-Match` a client's marker
         // can only hide an existing object, which a quota always allows.

@@ -3,7 +3,9 @@
 use crate::cluster::{Cluster, serve};
 use crate::unset::expect;
 use jepsen_like::s3::{Checksum, Client, Request};
+use placement::trust::{Basis, Distrust, Purpose};
 use placement::{Directory, Doubt, Edit};
+use protocol::GroupId;
 use runtime::process::block_on;
 
 const MODE: &str = "x-amz-object-lock-mode";
@@ -119,11 +121,16 @@ async fn malformed_locks_store_nothing(client: &Client) {
 
 async fn no_version_goes_while_its_lock_may_be_lost(client: &Client, placement: &placement::Client) {
     let id = header(client, put("doubted"), "x-amz-version-id").await;
-    let partition = protocol::GroupId(1);
-    let went_back = Doubt::went_back(partition, protocol::NodeId(1), 0, 1);
-    for (doubt, status, part) in [(went_back, 403, "keepstone recover"), (Doubt::missing_shards(partition), 204, "")] {
+    let went_back: fn(GroupId) -> Doubt = |partition| Doubt::went_back(partition, protocol::NodeId(1), 0, 1);
+    placement.set_uncompared_groups([protocol::ROOT].into());
+    let soon = runtime::time::now() + std::time::Duration::from_millis(200);
+    assert_eq!(placement.trust(Purpose::LockedVersion(GroupId(1)), Basis::default(), soon).await.err(), Some(Distrust::Deferred));
+    placement.set_uncompared_groups([].into());
+    for (doubt, status, part) in [(went_back, 403, "keepstone recover"), (Doubt::missing_shards as fn(GroupId) -> Doubt, 204, "")] {
         let store = |_: &Directory, edit: &mut Edit| {
-            edit.put("the only one", &doubt);
+            for partition in (1..=3).map(GroupId) {
+                edit.put(&partition.to_string(), &doubt(partition));
+            }
             Ok(())
         };
         let deadline = runtime::time::now() + std::time::Duration::from_secs(60);

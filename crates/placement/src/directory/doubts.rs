@@ -22,7 +22,7 @@ pub struct Doubt {
     evidence: Evidence,
     /// In a stored row: the permissions have been suspended for it.
     pub(crate) has_lost_rights: bool,
-    /// A writer id that was drawn when the row was stored. Higher ones began after the loss.
+    /// A writer id that was drawn when the row was stored. Higher ones began after the loss, unless the root group went back.
     pub(crate) last_writer: WriterId,
     is_confirmed: bool,
 }

@@ -18,7 +18,7 @@ use super::schedule::{ComparisonSchedule, DriveSchedule, LOOK, SlotFinding, why_
 use super::suspects::SuspectBlobs;
 use crate::loss_survey::uses_short_rows;
 use futures::future::join_all;
-use placement::trust::{Distrust, Purpose};
+use placement::trust::Distrust;
 use placement::{DeletionDeferral, Error};
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, DriveId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
@@ -127,7 +127,7 @@ impl SlotRepairer {
             }
             // The pass lasts until the records have their rows, so that nothing relies on the drive meanwhile.
             let is_searching = self.check_suspects(&mut suspects).await;
-            let undecided_search = u64::from(is_searching != Ok(false));
+            let undecided_search = u64::from(is_searching != Ok(false) || self.losses.is_taking_first_look());
             let obstacle = obstacle.or(is_searching.err());
             if is_pending {
                 // In this order, a slot that opens meanwhile is counted.
@@ -381,18 +381,17 @@ impl SlotRepairer {
         if horizon < at.volume {
             return Err(format!("volume {} is being built, and may still need a slot on this drive", horizon.0 + 1));
         }
-        self.check_needless(volume, here.drive, slot.as_deref()).await?;
-        let trust =
-            match crate::references::trust(&self.placement, Purpose::Unreferenced, &self.partitions(), self.losses.held_orphans()).await {
-                Err(Distrust::Deferred) => return Ok(SlotFinding::Stray),
-                trust => trust.map_err(|why| why.to_string())?,
-            };
+        let purpose = self.check_needless(volume, here.drive, slot.as_deref()).await?;
+        let trust = match crate::references::trust(&self.placement, purpose, &self.partitions(), self.losses.held_orphans()).await {
+            Err(Distrust::Deferred) => return Ok(SlotFinding::Stray),
+            trust => trust.map_err(|why| why.to_string())?,
+        };
         // Ask the root group last: work that began meanwhile may use this file as a source.
         let (then, work) = self.placement.volume_and_work(volume.id, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         if then.epoch != volume.epoch || work.is_some() {
             return Err("its volume is being changed".to_owned());
         }
-        probe::tell("repair-removes-a-stray", &[at.volume.0]);
+        probe::tell("repair-removes-a-stray", &[at.volume.0, u64::from(at.slot.0), here.drive.0]);
         probe::waypoint("repair-before-removing-a-stray").await;
         trust.permit(drive.remove_slot(at, slot, horizon)).await.map_err(|error| error.to_string())?;
         probe!("repair: a stray slot was removed");

@@ -2,12 +2,13 @@
 
 use super::SlotRepairer;
 use super::comparing::indices;
+use placement::trust::Purpose;
 use protocol::{DriveId, SlotIndex, Volume, VolumeState};
 use storage::{Digest, Slot};
 
 impl SlotRepairer {
-    /// Check that all slots of the layout are complete, and lack nothing that the stray slot has.
-    pub(super) async fn check_needless(&self, volume: &Volume, drive: DriveId, stray: Option<&Slot>) -> Result<(), String> {
+    /// Check that all slots of the layout are complete, and lack nothing that the stray slot has. Returns what its removal amounts to.
+    pub(super) async fn check_needless(&self, volume: &Volume, drive: DriveId, stray: Option<&Slot>) -> Result<Purpose, String> {
         if volume.at_risk {
             // The slot may move back here, and this file would then save most of the transfer.
             return Err("its volume is not yet spread over enough failure domains".to_owned());
@@ -20,15 +21,20 @@ impl SlotRepairer {
             Err(error) => *error == storage::Error::NotFound,
         };
         if stray.is_some_and(|stray| has_nothing(&Ok(stray.digest().into()))) && digests.iter().all(has_nothing) {
-            return Ok(());
+            return Ok(Purpose::SpareSlot);
         }
         let digests = digests.into_iter().collect::<Result<Vec<Digest>, _>>().map_err(|error| error.to_string())?;
         if !digests.iter().all(|digest| digest.intact) {
-            return self.check_moved_with_remains(volume, drive, stray, "a slot of its volume is damaged".to_owned()).await;
+            return self
+                .check_moved_with_remains(volume, drive, stray, "a slot of its volume is damaged".to_owned())
+                .await
+                .map(|()| Purpose::Unreferenced);
         }
+        let mut is_spare = stray.is_some_and(|stray| Digest::from(stray.digest()).intact);
         let mut after = None;
         loop {
             let (held, next) = self.held(volume, &layout, stray, after).await?;
+            is_spare &= held.values().all(|holders| !holders.has_stray() || holders.slots() == layout.len());
             let partial = held.into_iter().filter(|(_, holders)| holders.slots() < layout.len()).map(|(blob, _)| blob).collect();
             let mut named = self.named_now(partial).await?;
             if !named.is_empty() && volume.state == VolumeState::Open {
@@ -38,13 +44,13 @@ impl SlotRepairer {
             }
             if let Some(first) = named.first() {
                 let flaw = format!("{} blobs lack shards in its volume, for example {first:?}", named.len());
-                return self.check_moved_with_remains(volume, drive, stray, flaw).await;
+                return self.check_moved_with_remains(volume, drive, stray, flaw).await.map(|()| Purpose::Unreferenced);
             }
             if next.is_none() {
                 break;
             }
             after = next;
         }
-        Ok(())
+        Ok(if is_spare { Purpose::SpareSlot } else { Purpose::Unreferenced })
     }
 }
