@@ -6,7 +6,8 @@
 //! - **Only a whole search settles a debt.** That search began after the cause, the recovery or the request, and could check every
 //!   page. It ends early only when the rows overflow, and another one is owed once half of them are gone.
 //! - **An explanation lasts as long as its losses.** A lost drive, a recovery, rot or a raised doubt *explains* all losses of the partition,
-//!   until none is left and no search is owed. So does an upgrade, for the losses that came before it.
+//!   until none is left and no search is owed. So does an upgrade, for the losses that came before it. Once its search has ended,
+//!   it covers only the losses that have rows.
 
 use consensus::RowsMut;
 use protocol::{BlobRef, BucketId, DriveId};
@@ -30,6 +31,8 @@ const DRIVES_MAX: usize = 32;
 const CURSOR_BYTES_MAX: usize = 4096;
 /// The row that exists while nothing explains the losses.
 const UNEXPLAINED: [u8; 2] = [keys::LOSS_SEARCH, 1];
+/// The row that exists during a search whose new findings nothing explains, whatever explains the recorded losses.
+const UNEXPLAINED_SEARCH: [u8; 2] = [keys::LOSS_SEARCH, 2];
 
 /// The comments say when the reply is `true`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -108,8 +111,11 @@ pub(crate) fn apply(rows: &mut RowsMut<'_>, command: LossCommand, rows_max: u64)
         };
         if has_new_cause {
             rows.remove(&UNEXPLAINED);
+            rows.remove(&UNEXPLAINED_SEARCH);
         } else if is_at_rest(&OwnedRows::of(rows)?, &search) {
             write(rows, &UNEXPLAINED, &());
+        } else if command == LossCommand::RequestSearch && is_settled(&search) {
+            write(rows, &UNEXPLAINED_SEARCH, &());
         }
     }
     let changed = match command {
@@ -129,14 +135,19 @@ pub(crate) fn apply(rows: &mut RowsMut<'_>, command: LossCommand, rows_max: u64)
         }
         LossCommand::BeginSearch { .. } | LossCommand::AdvanceSearch { .. } => return Ok(false),
     };
+    if rows.version() >= VERSION_8 && is_settled(&changed) {
+        rows.remove(&UNEXPLAINED_SEARCH);
+    }
     changed.store(rows);
     Ok(true)
 }
 
-/// Whether nothing would explain a loss that is found now. `cause` is as in [`LossPage::owes_search`].
-pub(crate) fn are_unexplained(rows: &impl Read, cause: u64) -> Result<bool, Error> {
+/// Whether nothing would explain a loss of the entry `at`. `cause` is as in [`LossPage::owes_search`].
+pub(crate) fn are_unexplained(rows: &impl Read, at: &StoredPosition, cause: u64) -> Result<bool, Error> {
     let search = SearchRow::of(rows)?;
-    Ok(has_searched_for(rows, &search, cause)? && (rows.bytes(&UNEXPLAINED).is_some() || is_at_rest(rows, &search)))
+    let are_explained_recorded = is_settled(&search) || rows.bytes(&UNEXPLAINED_SEARCH).is_some();
+    let is_new = are_explained_recorded && rows.bytes(&cursor_at(at)).is_none();
+    Ok(has_searched_for(rows, &search, cause)? && (is_new || rows.bytes(&UNEXPLAINED).is_some()))
 }
 
 /// Whether no drive was lost and no group recovered since the last search began.
@@ -144,10 +155,15 @@ fn has_searched_for(rows: &impl Read, search: &SearchRow, cause: u64) -> Result<
     Ok(search.cause == cause && search.recovery_number == last_recovery(rows)?)
 }
 
+/// Whether the last search has recorded all that it found, and no other is requested.
+fn is_settled(search: &SearchRow) -> bool {
+    !search.is_requested && !search.has_overflowed && search.cursor.is_none()
+}
+
 /// Whether no loss is known or sought.
 fn is_at_rest(rows: &impl Read, search: &SearchRow) -> bool {
     let all = keys::family(keys::LOSSES);
-    !search.is_requested && !search.has_overflowed && search.cursor.is_none() && rows.first_in(&all.start, &all.end).is_none()
+    is_settled(search) && rows.first_in(&all.start, &all.end).is_none()
 }
 
 fn record(rows: &mut RowsMut<'_>, at: &StoredPosition, blob: BlobRef, drives: BTreeSet<DriveId>, rows_max: u64) -> Result<bool, Error> {

@@ -41,7 +41,7 @@ pub enum PartitionQuery {
     /// Short rows, from the cursor `from` on. [`PartitionReply::Short`]
     Short { from: Vec<u8> },
     /// [`PartitionReply::Unexplained`]
-    Unexplained { cause: u64 },
+    Unexplained { at: StoredPosition, cause: u64 },
     /// [`PartitionReply::Queued`]
     Queued { from: StoredPosition },
     /// [`PartitionReply::RecoveredAt`]

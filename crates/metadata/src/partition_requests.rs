@@ -22,7 +22,7 @@ pub(crate) fn answer(rows: &OwnedRows<'_, Rows<'_>>, query: PartitionQuery) -> R
     match query {
         PartitionQuery::Losses { from, max } => losses::page(rows, &from, max, losses::ROWS_MAX).map(PartitionReply::Losses),
         PartitionQuery::Short { from } => short::page(rows, &from).map(PartitionReply::Short),
-        PartitionQuery::Unexplained { cause } => losses::are_unexplained(rows, cause).map(PartitionReply::Unexplained),
+        PartitionQuery::Unexplained { at, cause } => losses::are_unexplained(rows, &at, cause).map(PartitionReply::Unexplained),
         PartitionQuery::Queued { from } => queued::page(rows, from, queued::PAGE_WORK).map(PartitionReply::Queued),
         PartitionQuery::RecoveredAt => recovery::recovered_at(rows).map(PartitionReply::RecoveredAt),
         PartitionQuery::HasSkipped(revision) => jumps::has_skipped(rows, revision).map(PartitionReply::HasSkipped),

@@ -11,7 +11,7 @@ use placement::{DeletionDeferral, feature};
 use protocol::{DriveId, GroupId};
 use runtime::time::{Instant, now, since};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 /// Objects, or parts of such, that are known by name in each partition.
@@ -68,6 +68,8 @@ struct State {
     /// The last call of [`Losses::await_verdict`].
     awaited_verdict: Option<(Instant, DeletionDeferral)>,
     kept_orphan_bytes: u64,
+    /// Alive while the records are checked after the start.
+    first_look: Weak<()>,
 }
 
 #[derive(Default)]
@@ -167,6 +169,17 @@ impl Losses {
     /// A lost blob is absent from damaged slots. Only their rebuild shows whether rot took it, so deletions wait for a while.
     pub(crate) fn await_verdict(&self, placement: &placement::Client) {
         self.state().awaited_verdict.get_or_insert_with(|| (now(), placement.defer_deletions())).0 = now();
+    }
+
+    /// The look lasts until the result is dropped.
+    pub(crate) fn begin_first_look(&self) -> Arc<()> {
+        let looking = Arc::new(());
+        self.state().first_look = Arc::downgrade(&looking);
+        looking
+    }
+
+    pub(crate) fn is_taking_first_look(&self) -> bool {
+        self.state().first_look.strong_count() > 0
     }
 
     pub(crate) fn expire_deferrals(&self) {

@@ -704,13 +704,16 @@ impl Judge {
             let found = drives::filled_up(DriveId(*drive), &self.drives());
             self.state.lock().expect("nothing panics under this lock").found.extend(found);
         }
-        if let ("repair-removes-a-stray", [volume]) = (kind, numbers) {
-            let may_be_lost = self.beyond_budget();
+        if let ("repair-removes-a-stray", [volume, place @ ..]) = (kind, numbers) {
+            let stray = match place {
+                [slot, drive] if self.beyond_budget() => usize::try_from(*slot).ok().map(|slot| (slot, DriveId(*drive))),
+                _ => None,
+            };
             let mut state = self.advanced();
             let State { logs, slots, found, .. } = &mut *state;
             found.extend(strays::needed(
                 protocol::VolumeId(*volume),
-                may_be_lost,
+                stray,
                 &self.drives(),
                 &Harm::now(&self.drives(), &self.cluster),
                 logs,

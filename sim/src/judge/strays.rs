@@ -68,15 +68,28 @@ fn find_except(drives: &Drives, harm: &Harm, logs: &Logs, may_stay: impl Fn(Driv
 }
 
 /// A stray slot of `volume` is about to be removed: what is not whole without it in this moment.
-pub fn needed(volume: VolumeId, may_be_lost: bool, drives: &Drives, harm: &Harm, logs: &Logs, slots: &mut Slots) -> Option<Violation> {
+/// `stray` is its index and drive, if the faults may have lost blobs.
+pub fn needed(
+    volume: VolumeId,
+    stray: Option<(usize, DriveId)>,
+    drives: &Drives,
+    harm: &Harm,
+    logs: &Logs,
+    slots: &mut Slots,
+) -> Option<Violation> {
     let volume = inspect::volume(logs.root().rows(), volume)?;
     for (_, key, written, version) in logs.living() {
         for blob in version.blobs.iter().filter(|blob| blob.volume == volume.id) {
-            // A lost blob never becomes whole, and a drain goes on beside it.
+            // A lost blob never becomes whole, and a drain goes on beside it. But it must not lose another shard.
             let home = Home::of(written.bucket, key);
-            let shards = (0..volume.slots.len()).filter(|slot| acknowledged::shard(&volume, *slot, blob, home, drives, slots).is_ok());
-            if may_be_lost && shards.count() < volume.scheme.data() {
-                continue;
+            if let Some((index, drive)) = stray.filter(|(index, _)| *index < volume.slots.len()) {
+                let mut former = volume.clone();
+                former.slots[index].drive = drive;
+                let mut has = |layout: &Volume, slot: usize| acknowledged::shard(layout, slot, blob, home, drives, slots).is_ok();
+                let is_lost = (0..volume.slots.len()).filter(|slot| has(&volume, *slot)).count() < volume.scheme.data();
+                if is_lost && (has(&volume, index) || !has(&former, index)) {
+                    continue;
+                }
             }
             for (slot, place) in volume.slots.iter().enumerate().filter(|(_, place)| harm.out(place.drive).is_none()) {
                 let Err(reason) = acknowledged::shard(&volume, slot, blob, home, drives, slots) else { continue };

@@ -24,10 +24,16 @@ impl Walks {
         }
     }
 
-    /// Whether nothing would explain a loss that is found now. `cause` is as in [`LossPage::owes_search`]. Linearizable. Needs level 10.
+    /// Whether nothing would explain a loss of the entry `at`. `cause` is as in [`LossPage::owes_search`]. Linearizable. Needs level 10.
     #[runtime::boxed]
-    pub async fn are_losses_unexplained(&self, partition: GroupId, cause: u64, deadline: Instant) -> Result<bool, Error> {
-        match self.partition_query(partition, PartitionQuery::Unexplained { cause }, deadline).await? {
+    pub async fn are_losses_unexplained(
+        &self,
+        partition: GroupId,
+        at: StoredPosition,
+        cause: u64,
+        deadline: Instant,
+    ) -> Result<bool, Error> {
+        match self.partition_query(partition, PartitionQuery::Unexplained { at, cause }, deadline).await? {
             PartitionReply::Unexplained(answer) => Ok(answer),
             _ => Err(other_reply(partition)),
         }

@@ -13,6 +13,7 @@
 
 mod decoding;
 mod failed_reads;
+mod first_look;
 pub(super) mod listing;
 mod recording;
 mod short;

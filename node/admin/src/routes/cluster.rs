@@ -167,7 +167,13 @@ pub(super) fn sortable(id: u64) -> String {
 }
 
 pub async fn start_scrubs(call: &Call) -> Outcome<StartedScrubs> {
-    Ok(StartedScrubs { drives: call.operator().start_scrubs(call.number("drive").map(DriveId), now() + ANSWER_WAIT).await? })
+    let drive = call.number("drive").map(DriveId);
+    let drives = call.operator().start_scrubs(drive, now() + ANSWER_WAIT).await?;
+    // Sound drives may still lack what the records name.
+    if drive.is_none() && !call.operator().request_loss_search(now() + ANSWER_WAIT).await {
+        return Err(Fault::unavailable("no node began to check the records, so the scrub covers only the drives: repeat the request"));
+    }
+    Ok(StartedScrubs { drives })
 }
 
 pub async fn drain(call: &Call) -> Outcome<DrainAnswer> {

@@ -7,7 +7,7 @@ use crate::facts::NodeFacts;
 use bytes::Bytes;
 use futures::StreamExt;
 use protocol::{DriveId, NodeId};
-use runtime::rpc::{Class, Method, Reason, Rpc};
+use runtime::rpc::{Class, Method, OPERATOR_ID_MIN, Reason, Rpc};
 use runtime::time::{self, Instant};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -95,7 +95,9 @@ pub async fn start_scrubs(rpc: &Rpc, nodes: &[NodeId], drive: Option<DriveId>) -
 
 /// Asks one node after the other to search for lost objects, until one does. A release without that method just reports.
 pub async fn start_loss_search(rpc: &Rpc, until: Instant) -> bool {
-    for node in rpc.known_peers() {
+    // The admin API asks from within a node, which may have no peers.
+    let own = Some(rpc.node()).filter(|node| node.0 < OPERATOR_ID_MIN);
+    for node in own.into_iter().chain(rpc.known_peers()) {
         let answer = call(rpc, &[node], SEEK_LOSSES, Bytes::new(), until).await.answers.remove(&node);
         if matches!(answer, Some(ReportAnswer::Said(report, _)) if report.seeks_lost) {
             return true;

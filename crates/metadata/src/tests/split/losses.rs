@@ -192,7 +192,8 @@ fn the_bytes_of_losses_stay_as_documented() {
 
 #[test]
 fn an_explanation_lasts_until_no_loss_is_known_or_sought() {
-    let is_open = |machine: &Machine, cause| losses::are_unexplained(&machine.rows.rows(), cause).unwrap();
+    let LossCommand::Record { at, .. } = holding(&["a"]).proofs().remove(0) else { panic!("no proof") };
+    let is_open = |machine: &Machine, cause| losses::are_unexplained(&machine.rows.rows(), &at, cause).unwrap();
     for reason in ["none", "upgrade", "lost drive", "rot"] {
         let mut machine = holding(&["a"]);
         let cause = u64::from(reason == "lost drive");
@@ -207,6 +208,15 @@ fn an_explanation_lasts_until_no_loss_is_known_or_sought() {
         machine.end_search(false);
         assert_eq!(is_open(&machine, cause), reason == "none", "{reason}");
         assert_eq!(machine.rows.rows().get(b"S\x01").as_deref(), (reason == "none").then_some(&[1][..]));
+        // The old loss explains no new one, and stays explained itself.
+        machine.put("b", record("e", Body::Blobs(vec![blob(50, 10)]))).unwrap();
+        let LossCommand::Record { at: new, .. } = machine.proofs().remove(1) else { panic!("no proof") };
+        machine.change_losses(RequestSearch);
+        machine.begin_search(cause);
+        assert!(losses::are_unexplained(&machine.rows.rows(), &new, cause).unwrap(), "{reason}");
+        assert_eq!(is_open(&machine, cause), reason == "none", "{reason}");
+        assert_eq!(machine.rows.rows().get(b"S\x02").as_deref(), Some(&[1][..]));
+        machine.end_search(false);
         machine.delete("a").unwrap();
         assert!(is_open(&machine, cause), "{reason}");
     }

@@ -108,7 +108,7 @@ impl Prover {
     }
 
     /// Whether the object at `at` is known to be lost, or so many are that no search could add its name.
-    async fn is_known(&self, partition: GroupId, at: &StoredPosition) -> Result<bool, Failure> {
+    pub(super) async fn is_known(&self, partition: GroupId, at: &StoredPosition) -> Result<bool, Failure> {
         if self.losses.covers(partition, at) {
             return Ok(true);
         }

@@ -9,7 +9,7 @@ use super::{APART_HURRIED, APART_MAX, BLOBS, CheckDepth, Prover, REPLY_TIMEOUT, 
 use crate::inventory::Inventory;
 use crate::loss_survey::{BucketNames, fetch_cause, request_searches, uses_rows, uses_short_rows};
 use crate::losses::names_max;
-use futures::future::join4;
+use futures::future::{join3, join4};
 use metadata::losses::{LossCommand, LossPage, RecordedLoss};
 use metadata::{StoredEntry, StoredPosition};
 use protocol::GroupId;
@@ -101,14 +101,13 @@ impl Prover {
 
     async fn follow_leaderships(&self, job: &Job, cause: &watch::Sender<Option<u64>>, led: &(dyn Fn() -> Vec<GroupId> + Sync)) {
         let (mut keepers, pages) = (BTreeMap::<GroupId, Task<()>>::new(), Arc::new(Semaphore::new(PAGES_AT_ONCE)));
-        let mut ever_led = BTreeSet::new();
         loop {
             let leads = led();
             keepers.retain(|partition, task| leads.contains(partition) && !task.is_finished());
             self.losses.retain_recorded(&leads);
             for partition in leads {
                 let keeper = || LossKeeper { prover: self.clone(), partition, pages: pages.clone() };
-                keepers.entry(partition).or_insert_with(|| job.spawn_part(keeper().run(cause.subscribe(), ever_led.insert(partition))));
+                keepers.entry(partition).or_insert_with(|| job.spawn_part(keeper().run(cause.subscribe())));
             }
             sleep(TICK).await;
         }
@@ -116,13 +115,8 @@ impl Prover {
 }
 
 impl LossKeeper {
-    async fn run(self, cause: watch::Receiver<Option<u64>>, is_first_time: bool) {
-        let first_look = async {
-            if is_first_time && uses_short_rows(&self.prover.placement) {
-                self.prover.take_first_look(self.partition).await;
-            }
-        };
-        join4(self.search(cause), self.check_again(), self.prover.keep_short_rows(self.partition), first_look).await;
+    async fn run(self, cause: watch::Receiver<Option<u64>>) {
+        join3(self.search(cause), self.check_again(), self.prover.keep_short_rows(self.partition)).await;
     }
 
     /// Keep this node's report current, and search whenever that is owed.

@@ -23,6 +23,9 @@ impl Store {
         let operator = self.cluster.operator();
         let volume = done("a lookup", operator.placement().refresh_volume(volume, now() + PATIENCE).await)?;
         let hardware = Hardware::Drive(volume.slots[usize::from(slot.0)].drive);
+        // Rot beside the remains must be repaired, and not move with them.
+        let neighbour = self.shard_of(&kept, |shard| shard.drive.label() == drive.label())?;
+        done("rot", drive.rot(&neighbour.file, neighbour.bytes.start, 1, &mut self.random))?;
         done("the drain", operator.drain(&hardware, false, false, now() + PATIENCE).await)?;
         sleep(SETTLED * 3).await;
         until(|| Ok((!self.blobs_on(&drive).is_empty()).then(|| "the draining drive still has shards".to_owned()))).await?;
