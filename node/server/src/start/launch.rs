@@ -169,7 +169,7 @@ impl<'a> Launch<'a> {
         self.tasks.push(self.job("restore").spawn_vital(node_recovery::agent::serve(host, &self.follower)));
         self.tasks.push(task::spawn(diverged::watch(self.job("watch-diverged-replicas"), self.follower.clone())));
         self.tasks.push(task::spawn(repairer.inventory().name_buckets(self.led())));
-        self.tasks.push(repairer.take_first_look());
+        self.tasks.push(repairer.take_first_look(self.led()));
         self.tasks.push(repairer.prove_records(settings.scrub_within, self.led()));
         let served = ready.clone();
         let failed_reads = move || served.borrow().iter().flatten().flat_map(|served: &S3Endpoint| served.reads.take_failed()).collect();

@@ -3,10 +3,12 @@
 //! Each node looks at all partitions, whoever leads them: the last one to start may be the first that all slots answer.
 //!
 //! Always holds: the node's drives count as compared only after the look. Until then the status is not well, and deletions wait.
+//! In a store that is too large for that, each node goes on with the partitions that it leads, and deletions wait for that too.
 
 use super::{BLOBS, CheckDepth, Prover, REPLY_TIMEOUT, REST, SlotRepairer};
 use metadata::{StoredEntry, StoredPosition, Visit};
 use placement::feature;
+use protocol::GroupId;
 use runtime::sync::Semaphore;
 use runtime::task::{Task, spawn};
 use runtime::time::{Backoff, now, since, sleep, timeout};
@@ -14,21 +16,29 @@ use std::time::Duration;
 
 /// The longest look, from the root group's first answer. Of a large store, that is only a sample.
 const LOOK_MAX: Duration = Duration::from_secs(30);
+/// The longest continuation of a look. No deferral of deletions lasts longer.
+const CONTINUATION_MAX: Duration = Duration::from_secs(3600);
 /// Pauses after failures. The first are short, because groups and slots are just opening.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 impl SlotRepairer {
-    /// Check records for at most 30 s, and start a search if one shows an unknown loss. Call it once, before [`SlotRepairer::run`].
-    pub fn take_first_look(&self) -> Task<()> {
+    /// Check the records, and start a search if one shows an unknown loss. Call it once, before [`SlotRepairer::run`].
+    pub fn take_first_look(&self, led_partitions: impl Fn() -> Vec<GroupId> + Send + Sync + 'static) -> Task<()> {
         let prover = Prover { losses: self.losses.clone(), ..self.inventory().prover() };
         let looking = self.losses.begin_first_look();
         spawn(async move {
-            if prover.await_level().await >= feature::SHORT_ROWS {
-                let _ = timeout(LOOK_MAX, prover.sample_all()).await;
+            if prover.await_level().await < feature::SHORT_ROWS {
+                return;
             }
+            let mut has_reached_end = false;
+            let _ = timeout(LOOK_MAX, prover.sample_all(&mut has_reached_end)).await;
+            let deferral = (!has_reached_end).then(|| prover.placement.defer_deletions());
             drop(looking);
+            if deferral.is_some() {
+                let _ = timeout(CONTINUATION_MAX, prover.check_once(&led_partitions())).await;
+            }
         })
     }
 }
@@ -44,13 +54,26 @@ impl Prover {
         }
     }
 
-    async fn sample_all(&self) {
+    async fn check_once(&self, partitions: &[GroupId]) {
+        let turns = &Semaphore::new(1);
+        let check = |visit: Visit| async move {
+            if partitions.contains(&visit.partition) {
+                return self.sample(&visit, turns).await.map(drop);
+            }
+            // Its answer leads to its children.
+            visit.walks.lifecycles(visit.partition, None, now() + REPLY_TIMEOUT).await.map(drop)
+        };
+        self.all.cover(check).await;
+    }
+
+    async fn sample_all(&self, has_reached_end: &mut bool) {
         // The partitions take turns page by page, so the load does not grow with their number.
         let turns = &Semaphore::new(1);
         let mut backoff = BACKOFF;
         loop {
             let sample = |visit: Visit| async move { self.sample(&visit, turns).await };
             let outcomes = self.all.cover(sample).await;
+            *has_reached_end = true;
             if outcomes.iter().all(|outcome| matches!(outcome.result, Ok(true))) {
                 break;
             }
