@@ -128,8 +128,11 @@ pub(super) fn tables(mix: &Mix, kinds: &[Fault], random: &mut ChaCha12Rng) -> Ve
     }
     let at_waypoints = [Fault::Kill, Fault::PowerCut, Fault::PowerCutMidWrite, Fault::Pause, Fault::Partition, Fault::DriveFull];
     let moments = if mix.world == RunsOn::Sim { waypoints::moments(mix, kinds, &starts, end, random) } else { Vec::new() };
+    // A full drive would end the copy's hold on deleted blobs.
+    let needs_room = mix.settings.chores.restore.is_some_and(|restore| restore.from_copy) && !kinds.contains(&Fault::DriveFull);
     for when in moments {
-        tables.push(table(&when, one(random, &at_waypoints), Target::NodeThere, "200ms..4s"));
+        let fault = Some(one(random, &at_waypoints)).filter(|fault| *fault != Fault::DriveFull || !needs_room).unwrap_or(Fault::Kill);
+        tables.push(table(&when, fault, Target::NodeThere, "200ms..4s"));
     }
     tables
 }
