@@ -1,14 +1,15 @@
 //! Writes off volumes that are beyond repair, once no object needs them. Their slots are then rebuilt empty, which ends the trouble.
 //!
-//! Always holds: a volume is written off only if more of its drives than it has parity are declared lost and do not answer, and no record
-//! or upload references it. Until then its layout stays, so a drive that returns after all is read at once.
+//! Always holds: a volume is written off only if more of its slots than it has parity are gone, and no record or upload references it. A
+//! slot is gone if its drive is declared lost and does not answer, or answers that it has no such file. Until then the layout stays, so a
+//! drive that returns after all is read at once.
 
 use crate::inventory::{Inventory, REPLY_TIMEOUT, slots};
 use crate::losses::Losses;
 use crate::references::trust;
 use metadata::{Partitions, StoredPosition};
 use placement::trust::Purpose;
-use protocol::{Volume, VolumeId, VolumeState};
+use protocol::{DriveId, Volume, VolumeId, VolumeState};
 use runtime::jobs::JobPace;
 use runtime::task::{Task, spawn};
 use runtime::time::{now, since, sleep};
@@ -79,11 +80,30 @@ impl Inventory {
         Ok(())
     }
 
+    async fn count_gone(&self, volume: &Volume, lost: &BTreeSet<DriveId>) -> usize {
+        let mut gone = 0;
+        for (at, place) in Vec::from_iter(slots(volume)) {
+            let answer = self.storage.digest(place, at, now() + REPLY_TIMEOUT).await;
+            gone += usize::from(answer.is_err_and(|error| error.is_missing_file() || lost.contains(&place.drive)));
+        }
+        gone
+    }
+
     async fn beyond_repair(&self) -> Result<BTreeMap<VolumeId, Volume>, placement::Error> {
         let (mut lost, mut found) = (BTreeSet::new(), BTreeMap::new());
         for drive in self.placement.lost_drives(now() + REPLY_TIMEOUT).await? {
             if self.placement.left_on(drive, now() + REPLY_TIMEOUT).await? != Some(0) {
                 lost.insert(drive);
+            }
+        }
+        // Drives that were set back lack the files of later volumes, whose rebuilds then wait.
+        for (id, why) in self.placement.waits(now() + REPLY_TIMEOUT).await.unwrap_or_default() {
+            if (storage::Error::Corrupt { detail: why }).is_missing_file() {
+                // It may have been removed since.
+                let Ok(volume) = self.placement.refresh_volume(id, now() + REPLY_TIMEOUT).await else { continue };
+                if volume.state == VolumeState::Sealed && self.count_gone(&volume, &lost).await > volume.scheme.parity() {
+                    found.insert(id, Volume::clone(&volume));
+                }
             }
         }
         if lost.is_empty() {
