@@ -90,6 +90,7 @@ fn the_page_of_status_lines_names_each_line_and_no_other() {
         "health/src/overview/replication",
         "health/src/overview/spares",
         "health/src/overview/splits",
+        "health/src/overview/upgrade",
         "health/src/survival",
         "health/src/tolerance",
         "replication/src/faults",
