@@ -155,6 +155,21 @@ pub fn verified(file: &dyn DiskFile, view: &ShardView) -> Result<Bytes, String> 
     Ok(bytes.into())
 }
 
+/// Whether each block is intact or marked as unreadable, and one is marked: it is zeros under the complement of their checksum.
+pub fn is_moved_remains(file: &dyn DiskFile, shard: &ShardView) -> bool {
+    let mut bytes = vec![0; (shard.bytes.end - shard.bytes.start) as usize];
+    if file.read_at(shard.bytes.start, &mut bytes).is_err() {
+        return false;
+    }
+    let mut unmarked = shard.block_checksums.clone();
+    for ((block, checksum), index) in bytes.chunks(SHARD_BLOCK_BYTES).zip(&mut unmarked).zip(0u32..) {
+        if block.iter().all(|byte| *byte == 0) && block_checksum(&shard.address, index, block) == !*checksum {
+            *checksum = !*checksum;
+        }
+    }
+    unmarked != shard.block_checksums && check_blocks(&shard.address, &unmarked, &bytes).is_ok()
+}
+
 fn check_blocks(address: &ShardAddress, expected: &[u32], bytes: &[u8]) -> Result<(), String> {
     if bytes.chunks(SHARD_BLOCK_BYTES).len() != expected.len() {
         return Err(format!("{} bytes under {} checksums of blocks", bytes.len(), expected.len()));

@@ -1,7 +1,7 @@
 //! Scans all slot files at the end: every record must be intact, and the shards of each blob must agree.
 
 use super::drives::Drives;
-use super::slots::{files, scan, verified};
+use super::slots::{files, is_moved_remains, scan, verified};
 use crate::violation::Violation;
 use drive::file_name;
 use drive::inspect::SlotView;
@@ -49,7 +49,9 @@ pub fn judge(drives: &Drives, struck: &BTreeSet<(DriveId, String)>) -> Vec<Viola
                     if struck.contains(&(id, file_name(at))) {
                         continue;
                     }
-                    let mut problems = judge_slot(disk.as_ref(), at, &mut met).unwrap_or_else(|reason| vec![reason]);
+                    // Damage that no rebuild can mend moves with its slot.
+                    let inherits_damage = struck.iter().any(|(_, name)| *name == file_name(at));
+                    let mut problems = judge_slot(disk.as_ref(), at, inherits_damage, &mut met).unwrap_or_else(|reason| vec![reason]);
                     // As the drive is now: what a loss of power would undo is done again by the next start.
                     if place.drive.gone().is_none() && !place.drive.has_failed() {
                         problems.extend(judge_dead(place.drive.inspect().as_ref(), at).unwrap_or_else(|reason| vec![reason]));
@@ -91,7 +93,7 @@ fn judge_dead(disk: &dyn Disk, at: SlotAddress) -> Result<Vec<String>, String> {
     Ok(found)
 }
 
-fn judge_slot(disk: &dyn Disk, at: SlotAddress, met: &mut VisitedBlobs) -> Result<Vec<String>, String> {
+fn judge_slot(disk: &dyn Disk, at: SlotAddress, inherits_damage: bool, met: &mut VisitedBlobs) -> Result<Vec<String>, String> {
     let file = disk.open(&file_name(at), Open::Existing).map_err(|error| error.to_string())?;
     let slot = SlotView::open(&*file).map_err(|error| error.to_string())??;
     let mut found = Vec::new();
@@ -108,6 +110,7 @@ fn judge_slot(disk: &dyn Disk, at: SlotAddress, met: &mut VisitedBlobs) -> Resul
     for shard in scan.living() {
         if shard.bytes.end <= scan.horizon
             && let Err(reason) = verified(&*file, shard)
+            && !(inherits_damage && is_moved_remains(&*file, shard))
         {
             found.push(format!("blob {}: {reason}", shard.address.blob));
         }
