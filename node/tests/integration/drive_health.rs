@@ -209,29 +209,6 @@ mod slow {
 #include <unistd.h>
 static void hang(const char *path) {
     while (strstr(path, getenv("FOLDER")) && !access(getenv("TRIGGER"), F_OK)) usleep(50000);
-
-    #[test]
-    fn a_copy_whose_slots_are_older_than_its_metadata_fails_the_scrub_and_keeps_the_former_contents() {
-        let folder = tempfile::tempdir().unwrap();
-        let data = folder.path().join("data");
-        let up = filled(&data);
-        let files = || folders(&data).into_iter().flat_map(|drive| fs::read_dir(drive.join("slots")).unwrap()).map(|file| file.unwrap().path());
-        let older = Vec::from_iter(files().filter_map(|file| Some((fs::read(&file).ok()?, file))));
-        let client = up.client();
-        block_on(async { client.put("bucket", "7", Content::new(99, 200_000)).await.unwrap() });
-        drop(up);
-        files().for_each(|file| fs::remove_file(file).unwrap());
-        older.iter().for_each(|(bytes, file)| fs::write(file, bytes).unwrap());
-
-        let _up = Up::start(&data);
-        until(|| status_of(&data, &[]), |said| said.stdout.contains("missing from intact drives"));
-        let scrub = ask(&data, &["scrub"]);
-        assert!(!scrub.success && scrub.stdout.contains("24 checked, 1 unreadable"), "{scrub:?}");
-        let saved = folder.path().join("saved");
-        assert!(ask(&data, &["lost-objects", "salvage", saved.to_str().unwrap()]).stdout.contains("1 blob with former contents"));
-        let mut blobs = fs::read_dir(saved.join("bucket")).unwrap().map(|file| fs::read(file.unwrap().path()).unwrap());
-        assert!(blobs.any(|blob| blob[..] == Content::new(7, 200_000).bytes()[..]));
-    }
 }
 int open64(const char *path, int flags, int mode) {
     hang(path);
@@ -268,6 +245,30 @@ int fdatasync(int file) {
         until(|| status_of(&data, &[]), |said| said.stdout.contains("drive-1, zone here) hangs"));
         fs::remove_file(&trigger).unwrap();
         until(|| status_of(&data, &[]), |said| said.success);
+    }
+
+    #[test]
+    fn a_copy_whose_slots_are_older_than_its_metadata_fails_the_scrub_and_keeps_the_former_contents() {
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path().join("data");
+        let up = filled(&data);
+        let files =
+            || folders(&data).into_iter().flat_map(|drive| fs::read_dir(drive.join("slots")).unwrap()).map(|file| file.unwrap().path());
+        let older = Vec::from_iter(files().filter_map(|file| Some((fs::read(&file).ok()?, file))));
+        let client = up.client();
+        block_on(async { client.put("bucket", "7", Content::new(99, 200_000)).await.unwrap() });
+        drop(up);
+        files().for_each(|file| fs::remove_file(file).unwrap());
+        older.iter().for_each(|(bytes, file)| fs::write(file, bytes).unwrap());
+
+        let _up = Up::start(&data);
+        until(|| status_of(&data, &[]), |said| said.stdout.contains("missing from intact drives"));
+        let scrub = ask(&data, &["scrub"]);
+        assert!(!scrub.success && scrub.stdout.contains("24 checked, 1 unreadable"), "{scrub:?}");
+        let saved = folder.path().join("saved");
+        assert!(ask(&data, &["lost-objects", "salvage", saved.to_str().unwrap()]).stdout.contains("1 blob with former contents"));
+        let mut blobs = fs::read_dir(saved.join("bucket")).unwrap().map(|file| fs::read(file.unwrap().path()).unwrap());
+        assert!(blobs.any(|blob| blob[..] == Content::new(7, 200_000).bytes()[..]));
     }
 
     /// Blocks writes while its token lives, as `fsfreeze` does. A failing test drops the token, so that the drive's threads end.
