@@ -126,6 +126,8 @@ mod slow {
         let folder = tempfile::tempdir().unwrap();
         let (zones, _) = three_machines(folder.path(), 2, "scheme = 'rs(5,1)'\nbest_effort = true");
         until_status(&zones, "well", true);
+        // Deleted data would wait for the next metadata copy, which a busy machine puts off for many minutes.
+        assert!(zones.try_keepstone(1, &["backup", "copy", "--off"]).success);
         put(&zones, 1, 0..30);
         let listed = |state: &str| {
             let output = zones.try_keepstone(1, &["objects", "lost", "--json"]);

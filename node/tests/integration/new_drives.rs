@@ -48,6 +48,11 @@ fn empty(folder: &Path) {
     fs::create_dir(folder).unwrap();
 }
 
+/// Deleted data would wait for the next metadata copy, which a busy machine puts off for many minutes.
+fn turn_copies_off(data: &Path) {
+    crate::watched::until(|| said(&["backup", "copy", "--off", "--data", data.to_str().unwrap()]), |said| said.success);
+}
+
 /// Until the slot files of `data` take no more than `bytes` of their disks.
 fn wait_for_space(data: &Path, bytes: u64) {
     let deadline = Instant::now() + Duration::from_secs(240);
@@ -66,6 +71,7 @@ fn what_the_first_release_stored_is_made_whole_again_and_gives_its_space_back() 
     let want = ExpectedContent::read(&release.join("want.json"));
     let up = Up::start(&data);
     await_newest_commands(&up.client());
+    turn_copies_off(&data);
     // As many as the parity has, and one more.
     for lost in folders(&data).iter().take(3) {
         empty(lost);
@@ -99,6 +105,7 @@ mod slow {
         write(&up.client(), 0..12);
         await_newest_commands(&up.client());
         let folders = folders(folder.path());
+        turn_copies_off(folder.path());
         // Bytes that are to come back until the end.
         let passing = Content::new(99, 64 << 20);
         block_on(async { up.client().put(BUCKET, "passing", passing).await.unwrap() });
