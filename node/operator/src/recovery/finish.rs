@@ -104,6 +104,11 @@ impl Recovery<'_> {
         plan.causes.extend(missed.iter().map(ToString::to_string).chain(replicas.iter().map(ToString::to_string)));
         plan.causes.extend(reviewed.doubts.iter().map(ToString::to_string));
         use_copies_ahead(found, plan);
+        if reviewed.doubts.iter().any(|doubt| doubt.witness().is_some()) {
+            let text = "If drives were set back by mistake and their newer state still exists, confirm nothing: stop the nodes, and start \
+                        them on that state. The writes since the drives were set back are then lost instead.";
+            plan.advise(StepKind::Review, text, &[]);
+        }
         let save = "See what is lost, and save the data that has no name any more. Set lost object ACLs, locks and lifecycle rules again.";
         plan.advise(StepKind::Review, save, &["lost-objects list", "lost-objects salvage DIR"]);
         if !diverged.is_empty() && operator.placement().level() < placement::feature::SHORT_ROWS {
