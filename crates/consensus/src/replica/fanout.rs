@@ -59,12 +59,15 @@ impl Replica {
     /// Have Raft send what was left out, and start over.
     pub(crate) fn flush_fanout(&mut self) {
         let committed = self.raw.raft.raft_log.committed;
+        // Only then can a follower have been left out. A closing driver flushes at every turn, so asking again after the answer of a
+        // minority would never end.
+        let has_limited_reads = self.fastest_make_quorum();
         let before = std::mem::replace(&mut self.fanout, Fanout { announced: committed, ..Fanout::default() });
         self.raw.skip_bcast_commit(false);
         if self.leads() && before.defers_commits && committed > before.announced {
             self.raw.raft.bcast_append();
         }
-        if !before.fastest.is_empty() && self.raw.raft.pending_read_count() > 0 {
+        if has_limited_reads && self.raw.raft.pending_read_count() > 0 {
             self.raw.ping();
         }
     }
@@ -164,6 +167,18 @@ pub(super) mod tests {
         assert_eq!(leader.reads.take_answerable(u64::MAX).len(), 1);
         commit(&mut leader, &[3]);
         assert_eq!(read(&mut leader).len(), 2);
+    }
+
+    #[test]
+    fn a_read_that_only_a_minority_confirms_is_not_repeated_by_a_flush() {
+        let mut leader = settled_leader();
+        leader.raw.apply_conf_change(&raft::eraftpb::ConfChange { node_id: 4, ..Default::default() }).unwrap();
+        turn(&mut leader);
+        let asked = read(&mut leader);
+        confirm(&mut leader, 2, &asked[0]);
+        leader.flush_fanout();
+        assert_eq!(leader.raw.raft.pending_read_count(), 1);
+        assert!(turn(&mut leader).is_empty());
     }
 
     #[test]
