@@ -105,7 +105,6 @@ mod slow {
         write(&up.client(), 0..12);
         await_newest_commands(&up.client());
         let folders = folders(folder.path());
-        turn_copies_off(folder.path());
         // Bytes that are to come back until the end.
         let passing = Content::new(99, 64 << 20);
         block_on(async { up.client().put(BUCKET, "passing", passing).await.unwrap() });
@@ -130,6 +129,8 @@ mod slow {
             read(&up.client(), 0..12 + drive as u64);
             write(&up.client(), 12 + drive as u64..13 + drive as u64);
         }
+        // A copy on request ends the wait for the scheduled one.
+        crate::watched::until(|| said(&["backup", "copy", "--data", folder.path().to_str().unwrap()]), |said| said.success);
         wait_for_space(folder.path(), taken - (60 << 20));
         // More than there is parity were replaced by now: all of it lies on the new ones, also after a start.
         up.kill();

@@ -39,6 +39,7 @@ impl CopyKeeper {
         // Until this node has led a round. What it learns there only grows older, so it stays safe for a later term.
         hold.set(Some(Duration::MAX));
         let mut next = now() + PAUSE_MIN;
+        let mut looked = now();
         loop {
             sleep(POLL_INTERVAL).await;
             if !leads_root() || self.client.placement.level() < feature::METADATA_COPY {
@@ -54,8 +55,30 @@ impl CopyKeeper {
                 let due_s = outcome.iter().flatten().map(|copy| copy.every_s.saturating_sub(copy.age_s)).min().unwrap_or(0);
                 next = now() + Duration::from_secs(due_s.min(EVERY_S_MAX)).max(PAUSE_MIN).max(round.spent * (TIME_PARTS - 1));
                 self.note_failure(outcome.err().map(|error| error.to_string()));
+                looked = now();
+            } else if since(looked) >= PAUSE_MIN {
+                // After a failure the hold stays as it is, which only keeps garbage longer.
+                let _ = self.follow_commands(&hold).await;
+                looked = now();
             }
         }
+    }
+
+    /// Adjusts `hold` between two rounds, in which a command may have renewed the copies, or turned them off or on.
+    async fn follow_commands(&self, hold: &CopyHold) -> Result<(), Error> {
+        let BackupClient { rpc, placement, .. } = &self.client;
+        if CopySetting::of(&*placement.directory_now(now() + REPLY_TIMEOUT).await?).is_off {
+            hold.set(None);
+            return Ok(());
+        }
+        let nodes = Vec::from_iter(placement.seeded_map(now() + REPLY_TIMEOUT).await?.members().map(|node| node.id));
+        let begun = now();
+        let clock_ms = self.client.fetch_clock_ms().await?;
+        let survey = report::survey(rpc, &nodes, now() + REPLY_TIMEOUT).await;
+        if let Some(oldest_s) = folders(&survey).values().flatten().map(|copy| aged(copy, clock_ms).age_s).max() {
+            hold.set(Some(Duration::from_secs(oldest_s) + since(begun)));
+        }
+        Ok(())
     }
 }
 
