@@ -10,6 +10,7 @@ mod clock_checks;
 mod comparisons;
 mod copy_checks;
 mod counting;
+mod diagnosis;
 mod disk_checks;
 mod drive_checks;
 mod drive_list;
@@ -111,6 +112,8 @@ struct Root {
     /// `None`: the root leader's release is too old to tell its clocks.
     clock: Option<placement::clock::ClockStatus>,
     reach: placement::Reachability,
+    /// The addresses that the nodes agree on, where the map has others.
+    unrecorded_addresses: BTreeMap<NodeId, String>,
     standing: ClusterStanding,
     /// Groups whose recovery is not confirmed. Empty below level 4, where none can be: an upgrade must not wait for that.
     recovered: Vec<GroupId>,

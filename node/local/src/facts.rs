@@ -4,7 +4,7 @@
 //! looked yet, or cannot, says so inside the value.
 
 use consensus::ReplicaPlace;
-use protocol::{DriveId, GroupId, ReplicaId, VolumeId};
+use protocol::{DriveId, GroupId, NodeId, ReplicaId, VolumeId};
 use runtime::disk::{Disk, FileSystem};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -42,6 +42,17 @@ pub struct DriveCopy {
     pub bytes: u64,
 }
 
+/// The copies of the secret, the keys and the lists of drives that `keepstone server` keeps.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct FileCopies {
+    /// The folders in which all files were last found intact, and whose drive works.
+    pub kept: usize,
+    /// The folders of its command line; 0 for any other node.
+    pub folders: usize,
+}
+
 /// What a node reports under the key `facts`. Fields are never removed and never change meaning.
 #[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
@@ -51,6 +62,10 @@ pub struct NodeFacts {
     pub is_secret_compared: Option<bool>,
     /// For each open drive that should have the store secret beside it and has not, by its id: why, or `None` until the node has looked.
     pub missing_secret_copies: Option<BTreeMap<u64, Option<String>>>,
+    /// What its start was to apply and could not, one line for each.
+    pub unapplied: Option<Vec<String>>,
+    /// How many folders have the store's files.
+    pub file_copies: Option<FileCopies>,
     /// Tables of the root group in which it has met a row that it cannot decode.
     pub undecodable_tables: Option<Vec<String>>,
     /// For each group that it leads: the term, and the voters that do not follow.
@@ -83,6 +98,10 @@ pub struct NodeFacts {
     pub groups_gone_back: Option<Vec<GroupId>>,
     /// The groups whose replicas it has not started because they were set back, each with advice.
     pub waiting_groups: Option<Vec<(GroupId, String)>>,
+    /// The highest level that its release knows. Releases without this field know at most level 9.
+    pub known_level: Option<u32>,
+    /// The addresses that it uses whatever the map says: `[rpc] peers`.
+    pub address_overrides: Option<Vec<(NodeId, String)>>,
 }
 
 impl NodeFacts {

@@ -237,10 +237,12 @@ pub struct Reporter {
     repairer: Weak<repair::SlotRepairer>,
     rounds: Arc<storage::Rounds>,
     not_in_force: Mutex<Vec<String>>,
+    unapplied: Mutex<Vec<String>>,
     /// `None` until the secret was compared.
     store_secret: Mutex<Option<Result<(), String>>>,
     stand_ins: OnceLock<StandIns>,
     single_copy: OnceLock<bool>,
+    address_overrides: OnceLock<Vec<(NodeId, String)>>,
     placement: OnceLock<placement::Client>,
     copies: OnceLock<CopySource>,
     since: Instant,
@@ -265,9 +267,11 @@ impl Reporter {
             repairer,
             rounds,
             not_in_force: Mutex::new(not_in_force),
+            unapplied: Mutex::default(),
             store_secret: Mutex::default(),
             stand_ins: OnceLock::new(),
             single_copy: OnceLock::new(),
+            address_overrides: OnceLock::new(),
             placement: OnceLock::new(),
             copies: OnceLock::new(),
             since: time::now(),
@@ -330,21 +334,30 @@ impl Reporter {
             are_notes_compared: Some(false),
             groups_gone_back: Some(Vec::new()),
             waiting_groups: Some(Vec::new()),
+            known_level: Some(placement::level::LEVEL),
+            address_overrides: Some(self.address_overrides.get().cloned().unwrap_or_default()),
             filled_bytes_per_s: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.filled_bytes_per_s())),
             kept_orphan_bytes: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.losses().kept_orphan_bytes())),
             fills: Some(self.repairer.upgrade().map(|repairer| repairer.fills()).unwrap_or_default()),
             allows_single_copy: Some(self.single_copy.get() == Some(&true)),
             are_writes_paused: Some(self.placement.get().is_some_and(placement::Client::are_writes_paused)),
+            unapplied: Some(self.unapplied.lock().expect("nothing panics under this lock").clone()),
             least_sync_us: Some(least_syncs.collect()),
             backings: Some(backings.collect()),
             lagging_voters: Some(self.host.upgrade().map(|host| host.lagging_voters()).unwrap_or_default()),
             diverged_replicas: Some(self.host.upgrade().map(|host| host.diverged_replicas()).unwrap_or_default()),
             undecodable_tables: Some(directory.iter().flat_map(|directory| directory.undecodable_tables()).collect()),
+            file_copies: Some(self.drive_table.file_copies()),
             missing_secret_copies: Some(self.drive_table.missing_secret_copies()),
             is_secret_compared: Some(self.store_secret.lock().expect("nothing panics under this lock").is_some()),
         };
         self.copies.get().iter().for_each(|source| source(&mut facts));
         facts
+    }
+
+    /// Sets [`NodeFacts::unapplied`].
+    pub fn note_unapplied(&self, lines: Vec<String>) {
+        *self.unapplied.lock().expect("nothing panics under this lock") = lines;
     }
 
     /// Sets [`Report::wrong_store_secret`].
@@ -355,6 +368,11 @@ impl Reporter {
     /// Sets [`NodeFacts::allows_single_copy`], once.
     pub fn note_single_copy(&self, is_allowed: bool) {
         self.single_copy.get_or_init(|| is_allowed);
+    }
+
+    /// Sets [`NodeFacts::address_overrides`], once.
+    pub fn note_address_overrides(&self, overrides: BTreeMap<NodeId, String>) {
+        self.address_overrides.get_or_init(|| Vec::from_iter(overrides));
     }
 
     /// Sets [`Report::stand_ins`], once.

@@ -12,15 +12,18 @@ mod choice;
 mod findings;
 mod finish;
 mod plan;
+mod remedies;
 mod stopped;
 
 pub use choice::plan_without_nodes;
+pub use node_health::cause::{Cause, CauseKind};
 pub use plan::{Loss, PlannedStep, RecoveryPlan, StepActor, StepKind};
 pub use stopped::{StoppedStore, plan_after_adoption};
 
 use crate::operator::{Error, Operator};
 use node_backup::Backup;
 use node_recovery::restore::diagnosis::RestoreOutline;
+use placement::MapEdit;
 use plan::Action;
 use protocol::{DriveId, NodeId};
 use runtime::time::{now, sleep};
@@ -61,17 +64,23 @@ pub struct Recovery<'a> {
     machine: &'a dyn LocalMachine,
     backup: Option<&'a Backup>,
     finishes: bool,
+    start_obstacles: Option<&'a (dyn Fn() -> Vec<Cause> + Sync)>,
 }
 
 impl<'a> Recovery<'a> {
     /// `operator` needs the store secret only to open a metadata copy.
     pub fn new(operator: &'a Operator, machine: &'a dyn LocalMachine) -> Recovery<'a> {
-        Recovery { operator, machine, backup: None, finishes: false }
+        Recovery { operator, machine, backup: None, finishes: false, start_obstacles: None }
     }
 
     /// A metadata restore uses this backup in place of a metadata copy.
     pub fn with_backup(self, backup: Option<&'a Backup>) -> Recovery<'a> {
         Recovery { backup, ..self }
+    }
+
+    /// `look` finds what would keep this machine's node from starting. It is called only while that node is silent.
+    pub fn with_start_obstacles(self, look: &'a (dyn Fn() -> Vec<Cause> + Sync)) -> Recovery<'a> {
+        Recovery { start_obstacles: Some(look), ..self }
     }
 
     /// With `finishes`, the steps are the two confirmations that end a recovery.
@@ -127,6 +136,12 @@ impl<'a> Recovery<'a> {
             Action::GiveUp(drives) => {
                 for drive in drives {
                     operator.lose_drive(*drive, now() + ANSWER_WAIT).await?;
+                }
+            }
+            Action::SetAddresses(addresses) => {
+                for (node, address) in addresses {
+                    let edit = MapEdit::SetNode { node: *node, address: Some(address.clone()), zone: None, rack: None };
+                    operator.change_map(&edit, false, now() + ANSWER_WAIT).await?;
                 }
             }
             Action::ConfirmPermissions => operator.confirm_permissions(now() + ANSWER_WAIT).await?,

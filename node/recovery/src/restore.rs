@@ -5,7 +5,7 @@
 //! drives and partitions show. Only then does it start the groups, the root group first.
 //!
 //! Always holds:
-//! - A group that answers, or of which most voters still have their votes, is left alone.
+//! - A group that answers, or of which most voters still have their votes and may repair each other, is left alone.
 //! - A node obeys one command at a time. The next command's survey shows all that the previous one has started there.
 //! - No group starts before all leased nodes have [fenced](node_local::notes::fence_note) its former replicas.
 //! - Partitions get the ranges of the present partition table, also from rows that are older than a split.
@@ -167,6 +167,8 @@ impl<'a> RestoreRun<'a> {
     /// The newest configurations of the groups that answer, and of those that do not. The survey then has the table to restore by.
     async fn find_lost(&mut self, request: &RestoreRequest<'_>) -> Result<(Vec<Members>, Vec<Members>), String> {
         request.backup.iter().for_each(|backup| self.learn_table(&backup.ranges().table));
+        let nodes = Vec::from_iter(self.survey.nodes.keys().copied());
+        self.survey.learn_needs(&node_local::report::ask(&self.view.rpc, &nodes, now() + PROBE_WAIT).await);
         let (mut intact, mut lost) = self.probe(self.survey.newest_members()).await;
         if intact.iter().any(|members| members.group == ROOT) && !self.survey.may_be_older() {
             let table = self.view.placement.partition_table_now(now() + ANSWER_WAIT).await.map_err(|error| error.to_string())?;

@@ -26,6 +26,7 @@ use identity_check::IdentityCheck;
 use joining::Admissions;
 use launch::Launch;
 use membership::Membership;
+use node_health::cause::CauseKind;
 use node_health::mirror::FailoverAlarm;
 use node_health::overview::ClusterView;
 use node_local::drives::{self, DriveFolder, RefusedDrive};
@@ -98,14 +99,23 @@ pub enum Error {
     DuplicateDrive(drives::DuplicateDrive),
     #[error("none of the drives can be used:\n{}", lines(.0))]
     NoDrives(Vec<RefusedDrive>),
-    #[error("cannot listen on {address}: {reason}")]
+    #[error("cannot listen on {address}: {reason}{}", remedy(CauseKind::of_listener(.reason)))]
     Listen { address: SocketAddr, reason: String },
-    #[error("the S3 front end cannot start: {0}")]
+    #[error("the S3 front end cannot start: {0}{advice}", advice = remedy(CauseKind::of_listener(.0)))]
     Gateway(String),
 }
 
 fn lines(refused: &[RefusedDrive]) -> String {
-    refused.iter().map(|refused| format!("  {}: {}", refused.label, refused.reason)).collect::<Vec<_>>().join("\n")
+    let line = |RefusedDrive { label, reason, .. }: &RefusedDrive| {
+        // The other reasons end with their own advice.
+        let kind = Some(CauseKind::of_drive(reason)).filter(|kind| matches!(kind, CauseKind::DriveReadOnly | CauseKind::DriveDenied));
+        format!("  {label}: {reason}{}", remedy(kind))
+    };
+    refused.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+fn remedy(kind: Option<CauseKind>) -> String {
+    kind.map(|kind| format!(". {}", kind.remedy())).unwrap_or_default()
 }
 
 impl Roles {
@@ -176,7 +186,9 @@ impl Roles {
         launch.guard_copies(view, &keys);
         launch.copy_metadata(&reporter, &keys, &witness, copies_deferral);
         launch.confirm_founding(std::mem::take(&mut member.mounted));
-        let admissions = launch.serve(&member, &reporter, (shards.clone(), keys, expiries), options.gateway, sender);
+        let mut gateway_options = options.gateway;
+        gateway_options.stand_ins = stand_ins;
+        let admissions = launch.serve(&member, &reporter, (shards.clone(), keys, expiries), gateway_options, sender);
 
         let Launch { follower, tasks, .. } = launch;
         let Stores { host, storage, without_replicas, .. } = stores;
@@ -280,6 +292,16 @@ impl Roles {
     /// Ends `task` with the roles' own.
     pub fn adopt(&mut self, task: Task<()>) {
         self.tasks.push(task);
+    }
+
+    /// A function that sets what the node reports as declared but not applied. While there is a line, the store is not well.
+    pub fn unapplied_setter(&self) -> Box<dyn Fn(Vec<String>) + Send + Sync> {
+        let reporter = Arc::downgrade(&self.reporter);
+        Box::new(move |lines| {
+            if let Some(reporter) = reporter.upgrade() {
+                reporter.note_unapplied(lines);
+            }
+        })
     }
 
     /// The node's current report.

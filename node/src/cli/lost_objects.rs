@@ -176,12 +176,11 @@ async fn list_forgotten(operator: &Operator, inventory: &repair::Inventory, buck
     let marks = operator.restore_marks(&groups).await.unwrap_or_default();
     let of_group = |group| match marks.get(group).and_then(|mark| mark.backup_ms).map(remote::format_time) {
         Some(time) => format!("what was written to group {group} after {time}: see `keepstone lost-objects salvage`"),
-        None => format!("what group {group} forgot in its recovery: see `keepstone metadata-group confirm`"),
+        None => format!("what group {group} forgot in its recovery: see `keepstone recover --finish`"),
     };
     let mut forgotten: Vec<String> = groups.keys().map(of_group).collect();
-    forgotten.extend(
-        missed.iter().map(|missed| format!("{missed}: see `keepstone lost-objects salvage` and `keepstone metadata-group confirm`")),
-    );
+    forgotten
+        .extend(missed.iter().map(|missed| format!("{missed}: see `keepstone lost-objects salvage` and `keepstone recover --finish`")));
     if !(marks.is_empty() && missed.is_empty())
         && let Err(error) = list_outdated(operator, inventory, buckets, json).await
     {

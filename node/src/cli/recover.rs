@@ -1,13 +1,14 @@
 //! `keepstone recover`: finds the store or its stopped drives, and prints the plan.
 
 use crate::cli::backup::SourceFlags;
+use crate::cli::data_folder::layout;
 use crate::cli::node_folders::NodeFolders;
 use crate::cli::preview::{PreviewFlags, apply_help};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{FIND_WAIT, Failure, adopt, data_folder, drive, files, metadata_group, output};
+use crate::cli::{FIND_WAIT, Failure, adopt, data_folder, drive, files, metadata_group, output, start_obstacles};
 use clap::{Args, FromArgMatches};
 use node::operator::Operator;
-use node::recovery::{FolderState, LocalMachine, Recovery, RecoveryPlan, StoppedStore, plan_after_adoption, plan_without_nodes};
+use node::recovery::{CauseKind, FolderState, LocalMachine, Recovery, RecoveryPlan, StoppedStore, plan_after_adoption, plan_without_nodes};
 use protocol::{ClusterId, DriveId, NodeId};
 use runtime::time::now;
 use std::ffi::OsStr;
@@ -53,7 +54,13 @@ pub struct Flags {
 }
 
 impl Flags {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub async fn run(mut self) -> Result<(), Failure> {
+        // Any folder of `server` has the store's files, so the loss of one calls for no adoption.
+        if self.store.config.is_none() && !layout::has_identity(&self.store.data) {
+            let mut named = self.drives.iter().flat_map(|drive| drive.ancestors().take(2));
+            let folder = named.find(|folder| matches!(data_folder::identity_of(folder), Ok(Some(_))));
+            self.store.data = folder.unwrap_or(&self.store.data).to_owned();
+        }
         if self.backup.is_none() && self.source.has_id() {
             return Err("--id chooses a backup: add --backup SOURCE".into());
         }
@@ -68,18 +75,23 @@ impl Flags {
 
     async fn of_nodes(&self, apply: bool) -> Result<RecoveryPlan, Failure> {
         if self.configured_cluster()?.is_none() {
-            let advice = "Name them with --config or --data. If they are lost, name the drives: `keepstone recover DIR...`";
+            let advice = "Name them with --config or --data: any folder of `server` will do. If they are lost, name the drives: `keepstone recover DIR...`";
             return Err(format!("the store's configuration files were not found. {advice}").into());
         }
         let contacts = match self.store.contacts_to_watch() {
             Ok((_, contacts)) => contacts,
-            Err(error) if matches!(error.downcast_ref(), Some(data_folder::Error::NotRunning { .. })) => return Ok(plan_without_nodes()),
+            Err(error) if matches!(error.downcast_ref(), Some(data_folder::Error::NotRunning { .. })) => {
+                let obstacles = self.folders().map(|folders| start_obstacles::of_folders(&folders)).unwrap_or_default();
+                return Ok(plan_without_nodes().with_diagnosis(obstacles));
+            }
             Err(error) => return Err(error),
         };
-        let machine = match &self.store.config {
-            Some(file) => files::read_node_config_to_watch(file)?.folders(),
-            None => self.store.folders()?,
+        let machine = self.folders()?;
+        let of_addresses = match &self.store.config {
+            Some(file) => start_obstacles::of_addresses(&files::read_node_config_to_watch(file)?).await,
+            None => Vec::new(),
         };
+        let obstacles = || [of_addresses.clone(), start_obstacles::of_folders(&machine)].concat();
         let mut backup = None;
         if let Some(source) = &self.backup {
             errln!("reading the backup through");
@@ -87,7 +99,8 @@ impl Flags {
         }
         errln!("asking all nodes");
         let operator = Operator::find_at(contacts, now() + FIND_WAIT).await;
-        let recovery = Recovery::new(&operator, &machine).with_backup(backup.as_ref()).finishing(self.finish);
+        let recovery =
+            Recovery::new(&operator, &machine).with_start_obstacles(&obstacles).with_backup(backup.as_ref()).finishing(self.finish);
         Ok(if apply { recovery.apply(self.accept.as_deref(), remark).await? } else { recovery.plan(remark).await })
     }
 
@@ -104,15 +117,30 @@ impl Flags {
             plan.causes.extend(configured.err());
             return if self.mode.apply && plan.is_due(self.accept.as_deref()) { self.adopt(plan.digest.is_some()).await } else { Ok(plan) };
         }
-        if !self.of_nodes(false).await?.finds_no_node {
+        let of_nodes = self.of_nodes(false).await?;
+        if of_nodes.diagnosis.iter().any(|cause| cause.kind == CauseKind::OlderCommand) {
+            return Ok(of_nodes);
+        }
+        if !of_nodes.finds_no_node {
             let advice = "Run `keepstone recover` without folders, or first stop all nodes";
             return Err(format!("other nodes of this store answer, so these drives alone decide nothing. {advice}").into());
         }
         errln!("reading the metadata replicas on the drives");
-        let Some(digest) = &self.accept else { return Ok(drives.plan()) };
+        let mut diagnosis = of_nodes.diagnosis;
+        if diagnosis.iter().any(|cause| cause.kind == CauseKind::DriveMissing) {
+            diagnosis.extend(start_obstacles::of_paths(&self.folders()?, drives.drives()));
+        }
+        let accepted = self.accept.as_ref().filter(|_| !diagnosis.iter().any(|cause| cause.kind.forbids_losses()));
+        let Some(digest) = accepted else { return Ok(drives.plan().with_diagnosis(diagnosis)) };
         // That releases their shared locks.
         drop(drives);
         Ok(open(runtime::disk::open_folder)?.apply(digest, remark)?)
+    }
+
+    /// The node's folders, also if its store secret is missing.
+    fn folders(&self) -> Result<NodeFolders, Failure> {
+        let Some(file) = &self.store.config else { return self.store.folders() };
+        Ok(files::read_node_config_to_watch(file)?.folders())
     }
 
     /// Runs `keepstone node adopt`.
@@ -139,11 +167,13 @@ impl Flags {
 
     /// `None` if the flags lead to no file.
     fn configured_cluster(&self) -> Result<Option<ClusterId>, Failure> {
-        let identity = self.store.data.join(data_folder::layout::IDENTITY);
         Ok(match &self.store.config {
             Some(file) if files::exists(file) => Some(self.store.contacts_to_watch()?.1.configured.map.cluster),
-            None if files::exists(&identity) => Some(files::read_secret_toml::<data_folder::Identity>(&identity)?.proved()?.0),
-            _ => None,
+            Some(_) => None,
+            None => match data_folder::identity_of(&data_folder::find(&self.store.data))? {
+                Some(identity) => Some(identity.proved()?.0),
+                None => None,
+            },
         })
     }
 }
@@ -165,6 +195,7 @@ impl LocalMachine for NodeFolders {
         let folder = Path::new(folder);
         match drive::check(folder).and_then(|()| drive::read_note(&folder.join(::drive::REQUEST))) {
             _ if drive::has_superblock(folder) => FolderState::Drive,
+            _ if layout::is_on_empty_disk(folder) => FolderState::Empty,
             Ok(request) => request.map_or(FolderState::Empty, FolderState::Requested),
             Err(why) => FolderState::Unusable(why),
         }

@@ -196,7 +196,7 @@ impl NodeChange {
             NodeChange::Set { node, address, zone, rack, flags } => {
                 let node = NodeId(node);
                 if address.is_some() {
-                    errln!("keepstone: a new address needs node {node} to have been stopped for 5 s, and a quorum without it");
+                    errln!("keepstone: unless `[rpc] peers` has the address, node {node} must be stopped for 5 s, and leave a quorum");
                 }
                 change(&flags, MapEdit::SetNode { node, address, zone, rack }, |map| show_node(map, &map.nodes[&node], &[])).await
             }

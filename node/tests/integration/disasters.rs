@@ -151,8 +151,32 @@ mod slow {
         store.follow("a1", "A drive is dead", "but no object");
         store.is_whole("a1");
 
+        // The replacement is not mounted at a start.
+        store.machines.stop("a1", "TERM");
+        store.machines.run("a1", "mv /disks/2 /disks/elsewhere");
+        store.plans("a1", "keepstone recover /disks/1 /disks/elsewhere --json", r#""kind":"drive-moved""#);
+        store.machines.start("a1", "keepstone node");
+        let status = store.plans("a1", "keepstone status", "is offline: the folder is missing");
+        assert!(!status.contains("--drive 65537`"), "that is the retired drive");
+        store.machines.stop("a1", "TERM");
+        store.machines.run("a1", "mv /disks/elsewhere /disks/2");
+        store.machines.serve("a1", "keepstone node");
+        store.is_whole("a1");
+
         store.lose_all_metadata(&["a1"]);
         store.export(&["a1"]);
+    }
+
+    #[test]
+    fn a_start_and_the_plan_agree_on_an_address_that_the_machine_lacks() {
+        let machines = Machines::new();
+        machines.run("a1", "keepstone init --address a1.example.com:7100 /disks/1");
+        let file = machines.path("a1", "etc/keepstone/node.toml");
+        // An address for documentation. It is only bound, never dialled.
+        fs::write(&file, fs::read_to_string(&file).unwrap().replace("[rpc]\n", "[rpc]\nlisten = '192.0.2.1:7100'\n")).unwrap();
+        for line in ["timeout 60 keepstone node", "keepstone recover"] {
+            machines.refuses("a1", line, "Give the machine that address back");
+        }
     }
 
     #[test]

@@ -75,6 +75,16 @@ mod slow {
         block_on(put_with_retries(&machines.client("c1"), "ledger", "c1", Content::new(2, 50_000))).unwrap();
     }
 
+    #[test]
+    fn an_address_that_only_the_files_have_is_recorded_while_its_node_runs() {
+        let mut machines = three_zones();
+        let listed = format!("[rpc]\npeers.2 = 'localhost:{}'\n", machines.port("g1"));
+        ["a1", "b1", "c1"].into_iter().for_each(|machine| restart_with(&mut machines, machine, "[rpc]\n", &listed));
+        until_status_says(&machines, "a1", &["of node 2", "node set"]);
+        machines.until("a1", "keepstone recover --apply", "all is well");
+        assert!(!machines.attempt("a1", "keepstone status").unwrap_or_else(|text| text).contains("node set"));
+    }
+
     /// Stops the node of `machine`, and copies its files and drives to `a2`, where it listens on other ports.
     fn copy_to_a2(machines: &mut Machines, machine: &str) {
         machines.stop(machine, "TERM");

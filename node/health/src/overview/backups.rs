@@ -14,6 +14,16 @@ impl Overview {
     }
 
     pub(super) fn ending_hold(&self, root: &Root) -> Vec<Finding> {
-        Finding::of_cluster(root.backups.warning())
+        let condition = root.backup_obstacle().map(|obstacle| format!(" later; {obstacle}")).unwrap_or_default();
+        Finding::of_cluster(root.backups.warning().map(|warning| warning + &condition))
+    }
+}
+
+impl Root {
+    /// What to do first, if a backup or a metadata copy would be refused now.
+    pub(super) fn backup_obstacle(&self) -> Option<&'static str> {
+        let has_gone_back = self.doubts.iter().any(|doubt| doubt.witness().is_some());
+        let is_refused = has_gone_back || !self.recovered.is_empty() || self.diverged.iter().any(|row| !row.is_confirmed);
+        is_refused.then_some("backups and copies wait until the loss is confirmed, so run `keepstone recover` first")
     }
 }

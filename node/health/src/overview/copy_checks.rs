@@ -46,7 +46,8 @@ impl Overview {
     pub(super) fn overdue_copy(&self, root: &Root) -> Vec<Finding> {
         let is_due = root.wants_copy() && self.reports().any(|(_, report, _)| report.running_s > LATE_S_MAX);
         let is_met = self.metadata_copies().iter().any(|copy| copy.age_s <= 2 * copy.every_s + LATE_S_MAX);
-        let text = "the data drives have no recent copy of the metadata: run `keepstone backup copy`, or take a backup";
+        let advice = root.backup_obstacle().unwrap_or("run `keepstone backup copy`, or take a backup");
+        let text = format!("the data drives have no recent copy of the metadata: {advice}");
         Finding::of_cluster((is_due && !is_met).then_some(text))
     }
 

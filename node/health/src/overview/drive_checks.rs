@@ -2,7 +2,9 @@
 
 use super::Overview;
 use super::judging::Finding;
+use crate::cause::CauseKind;
 use node_local::drives::ClosedReason;
+use node_local::facts::FileCopies;
 use node_local::plural::count;
 use node_local::report::{DriveReport, ReportAnswer};
 use node_local::units::size;
@@ -60,7 +62,7 @@ impl Overview {
         }
         // Some reasons end with their own advice for an intact disk.
         let intact =
-            if reason == Some(ClosedReason::NeedsRestart) { "" } else { " If the disk is intact, fix the cause and restart its node." };
+            if reason == Some(ClosedReason::NeedsRestart) { String::new() } else { format!(" {}.", CauseKind::of_drive(why).remedy()) };
         format!("{name} is offline: {why}.{intact} If the disk is dead, swap it and run {}", self.replace_command(drive))
     }
 
@@ -100,12 +102,17 @@ impl Overview {
         ))
     }
 
+    /// `None` unless a node of `keepstone server` answers.
+    pub(super) fn file_copies(&self) -> Option<FileCopies> {
+        self.facts.values().filter_map(|facts| facts.file_copies).find(|copies| copies.folders > 0)
+    }
+
     pub(super) fn missing_secret_copy(&self, drive: &DriveReport) -> Option<Finding> {
         let why = self.facts.values().find_map(|facts| facts.missing_secret_copies.as_ref()?.get(&drive.drive))?;
         let name = self.name(DriveId(drive.drive));
-        let effect = "so encrypted objects may be lost with the other disks";
+        let effect = "so keys or encrypted objects may be lost with the other disks";
         Some(match why {
-            Some(why) => Finding::failed(drive, format!("{name} has no copy of the store secret, {effect}: {why}")),
+            Some(why) => Finding::failed(drive, format!("{name} lacks a copy of the store's files, {effect}: {why}")),
             None => Finding::unknown(drive, format!("{name} was not checked for its copy of the store secret yet: ask again")),
         })
     }

@@ -121,10 +121,12 @@ impl ClusterView {
         survey.answers.retain(|node, _| map.node(*node).is_some());
         let joined: Vec<NodeId> = live.members().map(|node| node.id).filter(|node| !survey.answers.contains_key(node)).collect();
         survey.update(report::survey(&self.rpc, &joined, deadline).await);
+        let unrecorded_addresses = reach::unrecorded_addresses(&live, survey);
         let NodeSurvey { answers: nodes, addenda, facts, .. } = survey;
         // The level tells whether a leader that refuses a question can be an older release.
         let standing = self.placement.standing(deadline).await?;
         let mut reach = self.placement.reachability(deadline).await?;
+        reach::discount_older_nodes(&mut reach, nodes, facts, standing.level);
         reach::discount_one_way_nodes(&mut reach, nodes);
         let lost = self.placement.lost_drives(deadline).await?;
         let growth = growth::Growth::new(&live);
@@ -163,6 +165,7 @@ impl ClusterView {
             upgrade,
             health,
             reach,
+            unrecorded_addresses,
             leaving,
             rebuilding,
             short: groups.iter().filter(|group| group.is_short()).count(),

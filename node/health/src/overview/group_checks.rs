@@ -10,11 +10,15 @@ use protocol::{DriveId, GroupId, NodeId, ROOT};
 use std::collections::BTreeSet;
 
 const CONFIRM: &str = "run `keepstone metadata-group confirm`";
+const RECOVER_LOG: &str = "Start all nodes and run `keepstone recover`. Do not wipe the drive";
 const SEE_GROUPS: &str = "see `keepstone metadata-group status`";
 
 impl Overview {
     pub(super) fn silent_root(&self) -> Vec<Finding> {
         let Err(why) = &self.root else { return Vec::new() };
+        if self.older_command().is_some() {
+            return vec![Finding::unknown(ROOT, "this command cannot ask the metadata groups")];
+        }
         let advice = "bring back the nodes and drives listed below";
         vec![Finding::failed(ROOT, format!("the metadata has no majority online, so writes and many reads fail: {advice} ({why})"))]
     }
@@ -48,7 +52,8 @@ impl Overview {
 
     pub(super) fn short_groups(&self, root: &Root) -> Vec<Finding> {
         let groups = count(root.short as u64, "metadata group");
-        Finding::of_cluster((root.short > 0).then(|| format!("too few voters in {groups}: {SEE_GROUPS}")))
+        let advice = self.unfinished_upgrade(root).map_or_else(|| SEE_GROUPS.to_owned(), |cause| cause.to_string());
+        Finding::of_cluster((root.short > 0).then(|| format!("too few voters in {groups}: {advice}")))
     }
 
     pub(super) fn moving_voters(&self, root: &Root) -> Vec<Finding> {
@@ -61,7 +66,9 @@ impl Overview {
         let missed = all.filter(|(_, replica)| self.root.as_ref().map_or(true, |root| root.stopped.contains(&replica.id())));
         let finding = |(node, StoppedReplica { group, replica, reason }): (NodeId, &StoppedReplica)| {
             let what = format!("replica {replica} of metadata group {group} (node {node}) is out of service: {reason}");
-            Finding::failed(GroupId(*group), format!("{what}. Keep all other drives and nodes online until it is back"))
+            let cause = self.older_release(node).or_else(|| self.unusable_replica(node, GroupId(*group), reason));
+            let advice = cause.map_or("Keep all other drives and nodes online until it is back", |cause| cause.kind.remedy());
+            Finding::failed(GroupId(*group), format!("{what}. {advice}"))
         };
         missed.map(finding).collect()
     }
@@ -70,13 +77,11 @@ impl Overview {
         let name = drive.without_replicas.then(|| self.name(DriveId(drive.drive)))?;
         let advice = match &self.root {
             Ok(root) if root.groups.lacking == 0 && root.short == 0 => return None,
-            _ if !self.mirror_troubles().is_empty() => "If its folder raft/ was moved, stop its node and put the folder back",
+            _ if !self.mirror_troubles().is_empty() => RECOVER_LOG,
             Ok(_) if self.silent.is_empty() => {
                 "They are replaced within minutes, once any recovery is confirmed. If not, swap the disk and run `keepstone drive replace FOLDER`"
             }
-            _ => {
-                "If its folder raft/ was moved, stop its node and put the folder back. Otherwise start all nodes and run `keepstone recover`. Do not wipe the drive"
-            }
+            _ => RECOVER_LOG,
         };
         Some(Finding::failed(drive, format!("{name} has lost its Raft log, so its metadata replicas are out of service. {advice}")))
     }

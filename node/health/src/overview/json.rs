@@ -6,9 +6,11 @@ use super::drive_checks::is_full;
 use super::spares::Spares;
 use super::splits::PartitionAnswer;
 use super::{Overview, Root};
+use crate::cause::Cause;
 use crate::check::{CheckRow, Severity};
 use crate::survival::{Survival, traced_shared_disks};
 use node_backup::{BackupSummary, DriveCopy};
+use node_local::facts::FileCopies;
 use node_local::report::{DriveComparison, DriveReport, LostObject, ReportAnswer, StoppedReplica};
 use node_replication::LinkSummary;
 use placement::relocation::Reencoding;
@@ -23,6 +25,7 @@ use storage::ScrubStatus;
 struct StatusAnswer<'a> {
     well: bool,
     checks: Vec<CheckRow>,
+    diagnosis: Vec<Cause>,
     troubles: Vec<String>,
     warnings: Vec<String>,
     metadata_answers: bool,
@@ -55,6 +58,7 @@ struct StatusAnswer<'a> {
     stand_in_bytes: Option<BTreeMap<&'a str, u64>>,
     reencoding: Option<&'a Reencoding>,
     backup: Option<&'a BackupSummary>,
+    file_copies: Option<FileCopies>,
     metadata_copies: Vec<&'a DriveCopy>,
     suggested_scheme: Option<String>,
     clocks_disagree: Option<bool>,
@@ -158,6 +162,7 @@ impl Overview {
         StatusAnswer {
             well: self.is_well(),
             checks: self.checks(),
+            diagnosis: self.diagnosis(),
             troubles: self.troubles(),
             warnings: self.judged(|severity| severity == Severity::Warning).flat_map(|judged| judged.lines()).collect(),
             metadata_answers: root.is_some(),
@@ -190,6 +195,7 @@ impl Overview {
             stand_in_bytes: root.map(|root| self.stand_in_bytes(root)),
             reencoding: root.and_then(|root| root.classes.reencoding.as_ref()),
             backup: root.map(|root| &root.backups),
+            file_copies: self.file_copies(),
             metadata_copies: self.metadata_copies(),
             suggested_scheme: root.and_then(|root| root.classes.suggested).map(|scheme| scheme.to_string()),
             clocks_disagree: root.map(|root| root.health.cluster_time_held),

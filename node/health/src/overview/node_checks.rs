@@ -10,6 +10,11 @@ use protocol::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Overview {
+    pub(super) fn unapplied_declarations(&self) -> Vec<Finding> {
+        let lines = self.facts.iter().flat_map(|(node, facts)| facts.unapplied.iter().flatten().map(move |line| (*node, line)));
+        lines.map(|(node, line)| Finding::failed(node, format!("declared, but not applied: {line}"))).collect()
+    }
+
     /// Whether the node has answered at all, even if only that it is starting.
     pub fn has_answered(&self, node: NodeId) -> bool {
         self.unreported.contains_key(&node) || !matches!(self.nodes.get(&node), Some(ReportAnswer::Silent(_)) | None)
@@ -17,8 +22,13 @@ impl Overview {
 
     /// A zone of which no node answers is one finding.
     pub(super) fn silent_nodes(&self) -> Vec<Finding> {
-        let (mut silent, one_way) = (self.away(), self.one_way_nodes());
-        silent.retain(|node| !one_way.contains_key(node) && !self.unreported.contains_key(node));
+        if let Some(cause) = self.older_command() {
+            return vec![Finding::unknown(Subject::Cluster, cause.to_string())];
+        }
+        let mut silent = self.away();
+        let mut explained = self.one_way_nodes();
+        explained.extend(silent.iter().filter_map(|node| Some((*node, self.older_release(*node)?.to_string()))));
+        silent.retain(|node| !explained.contains_key(node) && !self.unreported.contains_key(node));
         let mut zones: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
         self.map.nodes.iter().for_each(|node| zones.entry(&node.zone).or_default().push(node.id));
         let mut findings = Vec::new();
@@ -35,7 +45,7 @@ impl Overview {
                 findings.extend(nodes.into_iter().filter(|node| silent.contains(node)).map(finding));
             }
         }
-        findings.extend(one_way.into_iter().map(|(node, text)| Finding::failed(node, text)));
+        findings.extend(explained.into_iter().map(|(node, text)| Finding::failed(node, text)));
         findings
     }
 

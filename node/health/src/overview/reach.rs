@@ -2,10 +2,44 @@
 
 use super::judging::Finding;
 use super::{ClusterView, Overview, Root};
-use node_local::report::ReportAnswer;
-use placement::Reachability;
+use crate::cause::{CauseKind, OLDER_PEER};
+use node_local::facts::NodeFacts;
+use node_local::report::{NodeSurvey, ReportAnswer};
+use placement::level::LEVEL_9;
+use placement::{LiveMap, MapNode, Reachability};
 use protocol::{ClusterMap, Node, NodeId};
 use std::collections::BTreeMap;
+
+/// Counts the nodes whose release does not know `level` as silent. They answer a command that has not learnt the level yet, but the
+/// other nodes refuse them, which would look like a firewall.
+pub(super) fn discount_older_nodes(
+    reach: &mut Reachability,
+    answers: &mut BTreeMap<NodeId, ReportAnswer>,
+    facts: &BTreeMap<NodeId, NodeFacts>,
+    level: u32,
+) {
+    for (node, answer) in answers {
+        let is_older = match &*answer {
+            ReportAnswer::Said(..) => facts.get(node).and_then(|facts| facts.known_level).unwrap_or(LEVEL_9) < level,
+            ReportAnswer::Silent(why) => CauseKind::of_silence(why) == CauseKind::OlderRelease,
+            ReportAnswer::Older => level > 1,
+        };
+        if is_older {
+            *answer = ReportAnswer::Silent(OLDER_PEER.to_owned());
+            reach.cut_off.remove(node);
+            reach.broken_links.retain(|(from, to, _)| from != node && to != node);
+        }
+    }
+}
+
+/// See [`Root::unrecorded_addresses`]. A founder has no address in the map until a node joins, and then announces the one that it uses.
+pub(super) fn unrecorded_addresses(map: &LiveMap, survey: &NodeSurvey) -> BTreeMap<NodeId, String> {
+    let unrecorded = |node: &MapNode| {
+        let agreed = survey.agreed_address(node.id).filter(|address| runtime::net::check_address(address).is_ok())?;
+        (node.address.as_deref()? != agreed).then(|| (node.id, agreed.to_owned()))
+    };
+    map.members().filter_map(unrecorded).collect()
+}
 
 /// Counts the nodes whose connections fail one way as silent: they may answer here, but no quorum or volume can rely on them. Of the
 /// unheard nodes, `reach` keeps those that did answer.

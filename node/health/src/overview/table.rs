@@ -70,10 +70,7 @@ pub(super) static CHECKS: &[Check] = &[
         .see("recover.md#the-store-has-lost-writes"),
     Check::new("raft-log-present", Problem, EachOpenDrive(Overview::lost_log))
         .counts("such drive")
-        .says(
-            "no metadata group lacks a replica because a drive lost its Raft log",
-            "put the folder raft/ back, or run `keepstone recover`",
-        )
+        .says("no metadata group lacks a replica because a drive lost its Raft log", "wipe no drive, and run `keepstone recover`")
         .see("recover.md#other-problems"),
     Check::new("permissions-confirmed", Critical, WithRoot(Overview::unconfirmed_permissions))
         .says("no recovered permissions wait for confirmation", "run `keepstone recover --finish`")
@@ -85,7 +82,7 @@ pub(super) static CHECKS: &[Check] = &[
     Check::new("secret-copied", Problem, EachOpenDrive(Overview::missing_secret_copy))
         .counts("such drive")
         .says(
-            "each folder of `keepstone server` with an open drive has the store secret",
+            "each folder of `keepstone server` with an open drive has the store's secret, keys and lists of drives",
             "let the store write to the folder, or move the wrong file to a safe place",
         )
         .see("from-minio.md#folders"),
@@ -291,6 +288,11 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[Rows, Links])
         .counts("replication problem")
         .says("no link has a known difference or an overdue verification", "run `keepstone replication verify`"),
+    Check::new("declaration-applied", Problem, Whole(Overview::unapplied_declarations))
+        .needs(&[Nodes])
+        .counts("such difference")
+        .says("no start has left a part of its `--apply` file undone", "correct the file, and run `keepstone apply`")
+        .see("apply.md#at-a-start"),
     Check::new("job-stable", Problem, Whole(Overview::panicked_jobs))
         .needs(&[Nodes])
         .counts("such job")
@@ -336,6 +338,11 @@ pub(super) static CHECKS: &[Check] = &[
         .counts("such sign-on")
         .says("every sign-on derives session names from `sub`", "repeat its `keepstone sign-on put` with `--session-names sub`")
         .see("sign-in.md#private-folders"),
+    Check::new("address-recorded", Warning, WithRoot(Overview::unrecorded_addresses))
+        .needs(&[Nodes])
+        .counts("such node")
+        .says("the map has each address that most nodes list under `[rpc] peers`", "run `keepstone recover --apply`")
+        .see("move.md"),
     Check::new("names-distinct", Warning, Whole(Overview::look_alikes))
         .says("no two zones or racks have similar names", "if they are one place, correct one with `keepstone node set`")
         .see("configuration.md#names-of-zones-and-racks"),

@@ -1,3 +1,4 @@
+mod causes;
 mod withholding;
 
 use super::*;
@@ -53,6 +54,7 @@ fn well(nodes: u64) -> Overview {
         clock: Some(clock),
         recovered: Vec::new(),
         reach: Default::default(),
+        unrecorded_addresses: BTreeMap::new(),
         doubts: Vec::new(),
         missed_restores: Vec::new(),
         diverged: Vec::new(),

@@ -21,6 +21,7 @@ impl fmt::Display for Overview {
             "{}",
             match (self.is_well(), is_repairing) {
                 (true, _) => "all is well",
+                (false, _) if self.older_command().is_some() => "unknown",
                 (false, _) if self.root.is_err() => "unavailable",
                 (false, false) => "degraded",
                 (false, true) => "degraded, and repair is in progress",
@@ -45,6 +46,9 @@ impl fmt::Display for Overview {
             root.backups.line().iter().try_for_each(|line| writeln!(f, "{line}"))?;
         }
         self.copy_line().iter().try_for_each(|line| writeln!(f, "{line}"))?;
+        if let Some(copies) = self.file_copies().filter(|copies| copies.folders > 1) {
+            writeln!(f, "the store's secret and other files: in {} of {} folders", copies.kept, copies.folders)?;
+        }
         self.capacity(f)?;
         self.bytes(f)?;
         self.scrub(f)?;

@@ -45,6 +45,13 @@ impl NodeSurvey {
         self.unreported.contains_key(&node) || !matches!(self.answers.get(&node), Some(ReportAnswer::Silent(_)) | None)
     }
 
+    /// The address that `node` itself, and most of the nodes that were asked, use for it whatever the map says.
+    pub fn agreed_address(&self, node: NodeId) -> Option<&str> {
+        let own = self.facts.get(&node)?.address_overrides.as_ref()?.iter().find(|(of, _)| *of == node)?;
+        let agreeing = self.facts.values().flat_map(|facts| &facts.address_overrides).filter(|listed| listed.contains(own));
+        (agreeing.count() > self.answers.len() / 2).then_some(own.1.as_str())
+    }
+
     /// Replaces what the nodes of `newer` said before.
     pub fn update(&mut self, newer: NodeSurvey) {
         self.unreported.retain(|node, _| !newer.answers.contains_key(node));

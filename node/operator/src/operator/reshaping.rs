@@ -122,7 +122,13 @@ impl Operator {
             }
             check_names(&before, &after).map_err(refused)?;
             for node in before.members().filter(|node| after.nodes.get(&node.id).is_some_and(|new| new.address != node.address)) {
-                self.check_stopped(node.id, deadline).await?;
+                let Err(running) = self.check_stopped(node.id, deadline).await else { continue };
+                // If the node and most others use the address already, it has moved, and the map only follows.
+                let members = Vec::from_iter(before.members().map(|member| member.id));
+                let survey = report::survey(&self.view.rpc, &members, deadline).await;
+                if survey.agreed_address(node.id).is_none_or(|agreed| Some(agreed) != after.nodes[&node.id].address.as_deref()) {
+                    return Err(running);
+                }
             }
             let moving_bytes = self.check_stored_volumes(&before, &after, deadline).await?;
             if dry_run || after == before {

@@ -4,21 +4,54 @@
 
 use super::FolderState;
 use super::findings::{Findings, OF_CONFIRMATIONS};
-use super::plan::{Action, Loss, RecoveryPlan, StepKind, listed, numbered, quoted};
+use super::plan::{Action, CAUSES_MAX, Loss, RecoveryPlan, StepKind, listed, numbered, quoted};
+use node_health::cause::{Cause, CauseKind};
 use node_health::mirror::SET_BACK;
 use node_recovery::restore::AbsentPolicy;
 use node_recovery::restore::diagnosis::{GroupTrouble, RestoreOutline, RestoredFrom};
-use protocol::{DriveId, GroupId, NodeId};
-use std::collections::{BTreeMap, BTreeSet};
+use protocol::{DriveId, GroupId};
+use std::collections::BTreeMap;
 
-/// Most causes of one kind.
-const CAUSES_MAX: usize = 8;
 /// The checks whose lines are shown even beside the plan's own causes. Most others only follow from those.
 const ALWAYS_SHOWN: [&str; 5] = ["objects-readable", "node-reports", "nodes-connected", "drive-has-space", "cluster-time-trusted"];
 
 pub(super) fn plan(found: &Findings) -> RecoveryPlan {
+    let mut plan = choose(found).with_diagnosis(current_causes(found));
+    if plan.well || plan.finds_no_node {
+        return plan;
+    }
+    let is_explained = !plan.causes.is_empty();
+    let shown =
+        found.problems.iter().filter(|(code, _)| !OF_CONFIRMATIONS.contains(code) && (!is_explained || ALWAYS_SHOWN.contains(code)));
+    plan.causes.extend(shown.take(CAUSES_MAX).map(|(_, line)| line.clone()));
+    if plan.steps.is_empty() && found.fails("objects-readable") {
+        let text = "The store cannot repair objects that lack too many shards. Bring back any old drive that you still have. Otherwise list \
+                    them, save what is left of them, and then upload them again or delete them.";
+        plan.advise(StepKind::Review, text, &["lost-objects list", "lost-objects salvage DIR"]);
+    } else if plan.steps.is_empty() {
+        plan.advise(
+            StepKind::Watch,
+            "This command has no step for that. Follow any advice above, and watch the store's own repairs.",
+            &["status"],
+        );
+    }
+    plan
+}
+
+/// A node keeps the reason for which it closed a drive, also when the operator has swapped the disk since.
+fn current_causes(found: &Findings) -> Vec<Cause> {
+    let mut causes = found.diagnosis.clone();
+    causes.retain(|cause| !(cause.node == Some(found.node) && cause.drive.is_some() && is_requested(found)));
+    for cause in causes.iter_mut().filter(|cause| found.pairs.iter().any(|(_, drive)| cause.drive == Some(*drive))) {
+        cause.kind = CauseKind::DriveMissing;
+    }
+    causes
+}
+
+fn choose(found: &Findings) -> RecoveryPlan {
     let mut plan = RecoveryPlan { well: found.is_well, ..RecoveryPlan::default() };
-    if found.is_well {
+    // Nodes that seem dead may only be dialling the former addresses.
+    if found.has_wrong_release() || plan.offer_addresses(found.cluster, &found.diagnosis) || found.is_well {
         return plan;
     }
     plan.causes.extend(found.problems.iter().filter(|(code, _)| *code == "metadata-current").map(|(_, line)| line.clone()));
@@ -53,13 +86,6 @@ pub(super) fn plan(found: &Findings) -> RecoveryPlan {
             finish(found, &mut plan);
         }
     }
-    let is_explained = !plan.causes.is_empty();
-    let shown =
-        found.problems.iter().filter(|(code, _)| !OF_CONFIRMATIONS.contains(code) && (!is_explained || ALWAYS_SHOWN.contains(code)));
-    plan.causes.extend(shown.take(CAUSES_MAX).map(|(_, line)| line.clone()));
-    if plan.steps.is_empty() {
-        plan.advise(StepKind::Watch, "No recovery is needed. Follow any advice above: the store repairs the rest by itself.", &["status"]);
-    }
     plan
 }
 
@@ -73,31 +99,22 @@ pub fn plan_without_nodes() -> RecoveryPlan {
 }
 
 fn bring_back(found: &Findings, plan: &mut RecoveryPlan) {
-    let silent: BTreeSet<NodeId> = found.away.iter().filter(|away| away.why.is_none()).map(|away| away.drive.node).collect();
-    plan.causes.extend((!silent.is_empty()).then(|| format!("no answer from {}", numbered("node", &Vec::from_iter(&silent)))));
-    let offline = found.away.iter().filter_map(|away| Some(format!("{} is offline: {}", away.drive, away.why.as_ref()?)));
-    plan.causes.extend(offline.take(CAUSES_MAX));
+    let given_up = found.away.iter().filter(|away| away.drive.lost).map(|away| format!("{} was given up", away.drive));
+    plan.causes.extend(given_up.take(CAUSES_MAX));
     let unusable = found.folders.iter().filter_map(|(folder, state)| match state {
         FolderState::Unusable(why) => Some(why.clone()),
-        FolderState::Empty if found.away.is_empty() => Some(format!("{folder} is empty")),
+        FolderState::Empty if found.away.is_empty() && !found.has_cause(CauseKind::DriveMissing) => Some(format!("{folder} is empty")),
         _ => None,
     });
     plan.causes.extend(unusable.take(CAUSES_MAX));
 
-    let returnable = || found.away.iter().filter(|away| !(away.drive.lost || (away.drive.node == found.node && is_requested(found))));
-    let (has_drives, has_nodes) = (returnable().any(|away| away.why.is_some()), returnable().any(|away| away.why.is_none()));
-    let has_logs = found.groups.is_some() && found.fails("raft-log-present");
-    plan.causes.extend(has_logs.then(|| "the folder raft/ of one or more drives is missing or damaged".to_owned()));
-    let ways = [
-        (has_nodes, " Start the nodes that are off, and check the network."),
-        (has_drives, " If an offline disk is intact, mount it, and restart its node."),
-        (has_logs, " If a folder raft/ was moved, stop its node, and put it back."),
-    ];
-    let ways: String = ways.into_iter().filter_map(|(applies, way)| applies.then_some(way)).collect();
-    if !ways.is_empty() {
-        plan.advise(StepKind::BringBack, format!("Bring back what you can: that loses nothing.{ways}"), &[]);
+    if found.groups.is_some() && found.fails("raft-log-present") {
+        plan.causes.push("the folder raft/ of one or more drives is missing or damaged".to_owned());
+        let text = "If you moved raft/ away to go on from the metadata copy, skip this step. Only if it was moved by mistake, stop its \
+                    node, and put it back.";
+        plan.advise(StepKind::BringBack, text, &[]);
     }
-    if returnable().any(|away| away.why.is_none() && away.drive.node != found.node) {
+    if found.away.iter().any(|away| !away.drive.lost && away.why.is_none() && away.drive.node != found.node) {
         plan.advise(StepKind::Adopt, "If a machine has lost its system disk but not its drives, name them there.", &["recover DIR..."]);
     }
 }
@@ -192,7 +209,9 @@ pub(super) fn use_copies_ahead(found: &Findings, plan: &mut RecoveryPlan) {
     let cause = |drive| format!("the metadata was set back: its copy on {drive} has changes that the store has lost");
     plan.causes.extend(found.ahead.iter().take(CAUSES_MAX).map(cause));
     let text = "To save the objects that the copy names, stop the nodes, and export them from all drives.";
-    plan.advise(StepKind::Export, text, &["export DIR... --copy --to OUT"]);
+    plan.advise(StepKind::Export, text, &["export DIR... --versions --copy --to OUT"]);
+    let text = "Then start the nodes, and import them. Later writes stay, but objects that clients have deleted since return.";
+    plan.advise(StepKind::Import, text, &["import OUT --replace-older"]);
     let text = "Or go on from the copy, which LOSES all changes since the store was set back: stop all nodes, move the folder raft/ off \
                 every drive, start the nodes, and ask again. Check that it reads the copy on a drive that is named here.";
     plan.advise(StepKind::OtherSource, text, &["recover"]);
@@ -256,7 +275,8 @@ mod tests {
     use super::*;
     use crate::recovery::findings::AwayDrive;
     use StepKind::*;
-    use protocol::{ClusterId, ROOT};
+    use protocol::{ClusterId, NodeId, ROOT};
+    use std::collections::BTreeSet;
 
     const DRIVE: DriveId = DriveId(65_536);
 
@@ -265,6 +285,7 @@ mod tests {
         let away = vec![AwayDrive { drive: crate::tests::note().map.drives[&DRIVE].clone(), why: Some("it is empty".into()) }];
         let mut found =
             Findings { away, pairs: vec![("d".into(), DRIVE)], expendable: vec![DRIVE], ..Findings::new(ClusterId(5), NodeId(1)) };
+        found.diagnosis.push(Cause::on(NodeId(1), CauseKind::DriveMissing, "it is empty").in_folder("d", Some(DRIVE)));
         change(&mut found);
         plan(&found)
     }
@@ -298,8 +319,8 @@ mod tests {
         found.ahead.push(placement::MapDrive { label: "/disks/1".into(), ..crate::tests::note().map.drives[&DRIVE].clone() });
         found.problems.push(("copy-not-ahead", String::new()));
         let plan = plan(&found);
-        assert_eq!(Vec::from_iter(plan.steps.iter().map(|step| step.kind)), [Export, OtherSource, Finish]);
-        assert_eq!(plan.steps[1].commands, ["keepstone recover"]);
+        assert_eq!(Vec::from_iter(plan.steps.iter().map(|step| step.kind)), [Export, Import, OtherSource, Finish]);
+        assert_eq!(plan.steps[2].commands, ["keepstone recover"]);
         assert!(plan.own_step().is_none(), "{plan}");
     }
 
@@ -308,6 +329,20 @@ mod tests {
         assert!(planned(|found| found.unreadable_volumes = Err("no answer".into())).own_step().is_none());
         let unread = planned(|found| (found.groups, found.source.has_unread_copy) = (lost(RestoredFrom::Nothing, &[]), true));
         assert!(unread.own_step().is_none(), "{unread}");
+    }
+
+    #[test]
+    fn no_loss_is_offered_while_what_is_away_is_known_to_exist() {
+        for kind in [CauseKind::OlderRelease, CauseKind::AddressGone, CauseKind::DriveReadOnly] {
+            let plan = planned(|found| {
+                found.groups = lost(RestoredFrom::Replica, &[]);
+                found.diagnosis.push(Cause::on(NodeId(2), kind, "why"));
+            });
+            assert!(plan.digest.is_none() && plan.action.is_none() && plan.steps.iter().all(|step| step.kind == BringBack), "{plan}");
+            assert_eq!(plan.steps[0].causes[0].kind, kind);
+        }
+        let swapped = planned(|found| found.diagnosis[0].kind = CauseKind::DriveReadOnly);
+        assert_eq!(swapped.own_step().unwrap().kind, Replace);
     }
 
     #[test]

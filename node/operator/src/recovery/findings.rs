@@ -2,9 +2,11 @@
 
 use super::{ANSWER_WAIT, FolderState, Recovery};
 use node_backup::Backup;
+use node_health::cause::{Cause, CauseKind};
 use node_health::check::{CheckResult, Subject};
 use node_health::overview::{DriveCondition, Overview};
 use node_local::drives::replacement::is_pending;
+use node_local::store_folders::layout::is_drive;
 use node_recovery::restore::diagnosis::{self, GroupTrouble};
 use placement::{LiveMap, MapDrive, MapEdit, Membership};
 use protocol::{ClusterId, DriveId, NodeId};
@@ -34,6 +36,7 @@ pub(super) struct Findings {
     pub cluster: ClusterId,
     pub node: NodeId,
     pub is_well: bool,
+    pub diagnosis: Vec<Cause>,
     /// The code and the first line of each required check that has found something.
     pub problems: Vec<(&'static str, String)>,
     /// `None` if all groups answer.
@@ -79,6 +82,7 @@ impl Findings {
             cluster,
             node,
             is_well: false,
+            diagnosis: Vec::new(),
             problems: Vec::new(),
             groups: None,
             source: SourceFindings::default(),
@@ -103,7 +107,21 @@ impl Findings {
         self.away.iter().all(|away| away.drive.node != self.node || away.why.is_some())
     }
 
-    fn read_checks(&mut self, overview: &Overview) {
+    pub fn has_cause(&self, kind: CauseKind) -> bool {
+        self.diagnosis.iter().any(|cause| cause.kind == kind)
+    }
+
+    /// Another release hides what the drives hold, so nothing more can be planned.
+    pub fn has_wrong_release(&self) -> bool {
+        self.has_cause(CauseKind::OlderCommand) || self.has_cause(CauseKind::OlderRelease)
+    }
+
+    /// `obstacles` are those to a start of this machine's node.
+    fn read_checks(&mut self, overview: &Overview, obstacles: &[Cause]) {
+        self.diagnosis = overview.diagnosis();
+        if !overview.has_answered(self.node) {
+            self.diagnosis.extend_from_slice(obstacles);
+        }
         let mut rows = overview.checks();
         rows.retain(|row| row.severity.is_required() && row.result != CheckResult::Passed && row.waits_for.is_none());
         rows.dedup_by_key(|row| row.code);
@@ -117,8 +135,10 @@ impl Recovery<'_> {
     pub(super) async fn find(&self, report: &mut (dyn FnMut(&str) + Send)) -> (Findings, Option<Backup>) {
         let mut found = Findings::new(self.operator.founded().map.cluster, self.machine.node());
         let mut overview = self.operator.brief_overview(&[], now() + ANSWER_WAIT).await;
-        found.read_checks(&overview);
-        if found.is_well {
+        let look = self.start_obstacles.filter(|_| !overview.has_answered(found.node) && !overview.is_well());
+        let obstacles = look.map(|look| look()).unwrap_or_default();
+        found.read_checks(&overview, &obstacles);
+        if found.is_well || found.has_wrong_release() {
             return (found, None);
         }
         let is_silent = overview.drives().iter().all(|drive| drive.state == DriveCondition::Unknown);
@@ -131,7 +151,7 @@ impl Recovery<'_> {
             if found.groups.is_none() {
                 // They were only electing a leader.
                 overview = self.operator.brief_overview(&[], now() + ANSWER_WAIT).await;
-                found.read_checks(&overview);
+                found.read_checks(&overview, &obstacles);
             }
         }
         if found.groups.is_none() {
@@ -193,10 +213,19 @@ impl Recovery<'_> {
                 _ if drive.lost => Some("it was given up".to_owned()),
                 Some(DriveCondition::Hung | DriveCondition::Closed) => Some(closed.get(&drive.id).cloned().unwrap_or_default()),
                 None | Some(DriveCondition::Unknown) if closed.contains_key(&drive.id) => closed.get(&drive.id).cloned(),
+                // Release 0.3.0 reports an absent replacement under the id of the drive that was retired.
+                None if found.groups.is_some() => {
+                    let cause = Cause::on(drive.node, CauseKind::DriveMissing, format!("{drive} is missing from its node"));
+                    found.diagnosis.push(cause.in_folder(&drive.label, Some(drive.id)));
+                    Some("it is missing".to_owned())
+                }
                 _ => continue,
             };
             found.away.push(AwayDrive { drive: drive.clone(), why });
         }
+        // No step brings back a drive that was retired.
+        let is_retired = |id: DriveId| map.drives.get(&id).is_some_and(|drive| drive.lost || drive.state == Membership::Removed);
+        found.diagnosis.retain(|cause| !cause.drive.is_some_and(is_retired));
         let here: Vec<&MapDrive> = found.away.iter().map(|away| &away.drive).filter(|drive| drive.node == found.node).collect();
         // A look at a folder that hangs would never end.
         if !here.is_empty() && here.iter().all(|drive| states.get(&drive.id) != Some(&DriveCondition::Hung)) {
@@ -243,7 +272,9 @@ impl Recovery<'_> {
 fn pair(folders: &[(String, FolderState)], away: &[&MapDrive], drives: usize) -> Vec<(String, DriveId)> {
     let (mut left, mut pairs, mut unnamed) = (BTreeSet::from_iter(away.iter().map(|drive| drive.id)), Vec::new(), Vec::new());
     for (folder, _) in folders.iter().filter(|(_, state)| *state == FolderState::Empty) {
-        match away.iter().find(|drive| Path::new(folder) == Path::new(&drive.label) && left.remove(&drive.id)) {
+        // `up` and `server` label a founding drive with the last part of its path.
+        let lay_here = |label: &str| Path::new(folder) == Path::new(label) || (is_drive(label) && Path::new(folder).ends_with(label));
+        match away.iter().find(|drive| lay_here(&drive.label) && left.remove(&drive.id)) {
             Some(drive) => pairs.push((folder.clone(), drive.id)),
             None => unnamed.push(folder.clone()),
         }
@@ -268,6 +299,8 @@ mod tests {
             pairs.iter().map(|(folder, drive)| format!("{folder}={drive}")).collect::<Vec<_>>().join(" ")
         };
         assert_eq!(paired([("/disks/2", Empty), ("/disks/1", Empty)], &[&one, &two], 2), "/disks/2=2 /disks/1=1");
+        let founding = MapDrive { label: "drive-2".to_owned(), ..two.clone() };
+        assert_eq!(paired([("/a/drive-1", Drive), ("/b/drive-2", Empty)], &[&one, &founding], 2), "/b/drive-2=2");
         assert_eq!(paired([("a", Drive), ("b", Empty)], &[&two], 2), "b=2");
         assert_eq!(paired([("a", Drive), ("b", Empty)], &[&one, &two], 2), "", "either may lie in the first folder");
         assert_eq!(paired([("/disks/1", Drive), ("/disks/9", Empty)], &[&one], 1), "", "the folder of a drive that was removed");

@@ -2,8 +2,9 @@
 
 use super::choice::use_copies_ahead;
 use super::findings::Findings;
-use super::plan::{Action, Loss, RecoveryPlan, StepKind, numbered};
+use super::plan::{Action, CAUSES_MAX, Loss, RecoveryPlan, StepKind, numbered};
 use super::{ANSWER_WAIT, Recovery};
+use crate::operator::SetAsideObjects;
 use futures::StreamExt;
 use node_local::plural::count;
 use protocol::ROOT;
@@ -18,9 +19,11 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 impl Recovery<'_> {
     #[runtime::boxed]
     pub(super) async fn plan_finish(&self, found: &Findings, report: &mut (dyn FnMut(&str) + Send)) -> RecoveryPlan {
-        let mut plan = RecoveryPlan { well: found.is_well, ..RecoveryPlan::default() };
+        let mut plan = RecoveryPlan { well: found.is_well, diagnosis: found.diagnosis.clone(), ..RecoveryPlan::default() };
         let planned = if found.is_well {
             Ok(())
+        } else if found.has_wrong_release() {
+            Err("a node or this command runs an older release".into())
         } else if found.groups.is_some() {
             Err("not all metadata groups answer".into())
         } else if found.fails("permissions-confirmed") {
@@ -30,8 +33,9 @@ impl Recovery<'_> {
             report("comparing all stored data with the metadata");
             self.plan_losses(found, &mut plan).await
         } else {
-            plan.causes.push("nothing waits for a confirmation, but the store is not well yet".to_owned());
-            plan.advise(StepKind::Watch, "See what is left. Once all is well, take a new backup.", &["recover"]);
+            plan.causes.push("nothing waits for a confirmation".to_owned());
+            plan.causes.extend(found.problems.iter().take(CAUSES_MAX).map(|(_, line)| line.clone()));
+            plan.advise(StepKind::Watch, "Ask again: repairs go on by themselves. Once all is well, take a new backup.", &["recover"]);
             Ok(())
         };
         if let Err(why) = planned {
@@ -109,21 +113,19 @@ impl Recovery<'_> {
                         them on that state. The writes since the drives were set back are then lost instead.";
             plan.advise(StepKind::Review, text, &[]);
         }
+        let set_aside = operator.set_aside_objects(&review.unconfirmed).await?;
+        offer_back(&set_aside, plan);
         let save = "See what is lost, and save the data that has no name any more. Set lost object ACLs, locks and lifecycle rules again.";
         plan.advise(StepKind::Review, save, &["lost-objects list", "lost-objects salvage DIR"]);
         if !diverged.is_empty() && operator.placement().level() < placement::feature::SHORT_ROWS {
             let text = "See which objects lack shards because their deletion was undone. Upload them again, or delete them.";
             plan.advise(StepKind::Review, text, &["metadata-group confirm"]);
         }
-        for one in &replicas {
-            let text = format!("To keep what only the diverged replica of group {} names, stop its node, and export it.", one.group);
-            plan.advise(StepKind::Export, text, &[&format!("export DIR... --replica {}:{} --to OUT", one.group, one.place.replica)]);
-        }
 
         let marks = operator.restore_marks(&review.unconfirmed).await?;
         let has_deleted_buckets = marks.values().any(|mark| !mark.deleted.is_empty());
         let others = [
-            (review.deleted > 0, format!("the data of {}", count(review.deleted, "deleted object"))),
+            (review.deleted > 0, format!("the old data of {}", count(review.deleted, "deleted, overwritten or re-encoded object"))),
             (
                 reviewed.doubts.iter().any(|doubt| doubt.witness().is_some()),
                 "newer versions at remotes and in backups, once replication and backups go on".to_owned(),
@@ -141,11 +143,18 @@ impl Recovery<'_> {
             ),
             (
                 review.unconfirmed.contains_key(&ROOT),
-                "any parity beyond the schemes in `keepstone class list`, to which objects are re-encoded".to_owned(),
+                "the extra protection of a `keepstone class set` that the store has forgotten: all objects are re-encoded to the schemes \
+                 in `keepstone class list`, so check those first"
+                    .to_owned(),
             ),
         ];
         let orphans = Loss::Orphans { blobs: review.orphans, bytes: review.orphans_by_bucket.values().map(|(_, bytes)| bytes).sum() };
-        let losses = [orphans].into_iter().chain(others.into_iter().filter_map(|(applies, text)| applies.then_some(Loss::Other { text })));
+        let SetAsideObjects { versions, is_lower_bound, .. } = set_aside;
+        let named = (versions > 0 || is_lower_bound).then_some(Loss::SetAside { versions, is_lower_bound });
+        let losses = named
+            .into_iter()
+            .chain([orphans])
+            .chain(others.into_iter().filter_map(|(applies, text)| applies.then_some(Loss::Other { text })));
         // The counts change with every upload and deletion. So the terms are the events that left the orphans, and their magnitude.
         let terms = (
             &review.unconfirmed,
@@ -155,10 +164,26 @@ impl Recovery<'_> {
             &review.lifecycles,
             &earlier,
             (review.orphans / 100).checked_ilog2(),
+            versions > 0,
         );
         let (text, command) = ("Then let the store delete the rest. This is permanent.", "metadata-group confirm --apply");
         plan.offer(StepKind::ConfirmLosses, text, [command.to_owned()], losses.collect(), (found.cluster, &terms));
         plan.action = Some(Action::ConfirmLosses { review: Box::new(reviewed), missed, diverged, follows_restore: !marks.is_empty() });
         Ok(())
     }
+}
+
+/// The blobs of these objects are orphans to the store, so they must be exported before the confirmation.
+fn offer_back(set_aside: &SetAsideObjects, plan: &mut RecoveryPlan) {
+    plan.causes.extend(set_aside.findings.iter().cloned());
+    if set_aside.replicas.is_empty() {
+        return;
+    }
+    let ids = || set_aside.replicas.iter().map(|(group, place)| (group, place.replica));
+    let exports = Vec::from_iter(ids().map(|(group, id)| format!("export DIR... --versions --replica {group}:{id} --to OUT-{group}-{id}")));
+    let text = "To get those objects back, stop the nodes, and export them. Name that replica's drive, and all others that you can mount.";
+    plan.advise(StepKind::Export, text, &Vec::from_iter(exports.iter().map(String::as_str)));
+    let imports = Vec::from_iter(ids().map(|(group, id)| format!("import OUT-{group}-{id} --replace-older")));
+    let text = "Start the nodes, import the objects, and ask again. Later writes stay, but objects that clients have deleted since return.";
+    plan.advise(StepKind::Import, text, &Vec::from_iter(imports.iter().map(String::as_str)));
 }

@@ -3,12 +3,13 @@
 //! Always holds: a plan has at most one step for the command itself, so a digest stands for one decision. It has a digest exactly if
 //! that step has losses.
 
+use node_health::cause::Cause;
 use node_health::missed_restores::MissedRestore;
 use node_local::plural::count;
 use node_local::units::size;
 use node_recovery::restore::diagnosis::RestoreOutline;
 use placement::DivergedReplica;
-use protocol::{ClusterId, DriveId, GroupId, ROOT};
+use protocol::{ClusterId, DriveId, GroupId, NodeId, ROOT};
 use repair::LossReview;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -16,6 +17,8 @@ use std::fmt;
 
 /// It guards against mistakes, not against attackers.
 const DIGEST_BYTES: usize = 6;
+/// Most causes of one kind.
+pub(super) const CAUSES_MAX: usize = 8;
 /// Most items that a sentence names.
 const NAMED_MAX: usize = 8;
 
@@ -27,6 +30,8 @@ pub struct RecoveryPlan {
     pub well: bool,
     /// For people.
     pub causes: Vec<String>,
+    /// For programs: the causes that have a kind.
+    pub diagnosis: Vec<Cause>,
     /// The one that loses least comes first.
     pub steps: Vec<PlannedStep>,
     /// What `--accept` takes, if a step has losses.
@@ -54,6 +59,9 @@ pub struct PlannedStep {
     /// The command lines that do it, without `--config` and `--data`. Words in capitals are to be filled in.
     pub commands: Vec<String>,
     pub losses: Vec<Loss>,
+    /// What the operator is to start, mount or correct.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub causes: Vec<Cause>,
 }
 
 /// What a step does. `docs/reference/recovery.md` describes each.
@@ -77,6 +85,23 @@ pub enum StepKind {
     ConfirmPermissions,
     ConfirmLosses,
     Watch,
+    SetAddress,
+    Import,
+}
+
+impl StepKind {
+    /// What holds once the command has taken such a step, for people.
+    fn outcome(self) -> Option<&'static str> {
+        Some(match self {
+            StepKind::FailOver => "the store goes on from one drive",
+            StepKind::GiveUp => "the drives are given up",
+            StepKind::Restore => "the metadata is restored",
+            StepKind::SetAddress => "the new addresses are recorded",
+            StepKind::ConfirmPermissions => "the permissions are confirmed, and all clients are served again",
+            StepKind::ConfirmLosses => "the losses are confirmed, so space is freed and backups can be taken again",
+            _ => return None,
+        })
+    }
 }
 
 /// Who takes a step.
@@ -112,6 +137,8 @@ pub enum Loss {
     Orphans { blobs: u64, bytes: u64 },
     /// Anything else, for people.
     Other { text: String },
+    /// Object versions that only metadata replicas which were set aside still name. With `is_lower_bound`, there may be more.
+    SetAside { versions: u64, is_lower_bound: bool },
 }
 
 /// The arguments of a step that the command takes on a running store.
@@ -121,6 +148,7 @@ pub(super) enum Action {
     Restore(RestoreOutline),
     Replace { pairs: Vec<(String, DriveId)>, node_runs: bool },
     GiveUp(Vec<DriveId>),
+    SetAddresses(Vec<(NodeId, String)>),
     ConfirmPermissions,
     ConfirmLosses { review: Box<LossReview>, missed: Vec<MissedRestore>, diverged: Vec<DivergedReplica>, follows_restore: bool },
 }
@@ -139,7 +167,7 @@ impl RecoveryPlan {
     /// Adds a step for the operator.
     pub(super) fn advise(&mut self, kind: StepKind, text: impl Into<String>, commands: &[&str]) {
         let commands = commands.iter().map(|command| format!("keepstone {command}")).collect();
-        self.steps.push(PlannedStep { kind, by: StepActor::Operator, text: text.into(), commands, losses: Vec::new() });
+        self.steps.push(PlannedStep { kind, by: StepActor::Operator, text: text.into(), commands, losses: Vec::new(), causes: Vec::new() });
     }
 
     /// Adds the command's own step. `terms` is all that an acceptance depends on, and must not change while the store stays as it is.
@@ -155,13 +183,14 @@ impl RecoveryPlan {
         self.digest = (!losses.is_empty()).then(|| hex::encode(&Sha256::digest(format!("{kind:?} {terms:?}"))[..DIGEST_BYTES]));
         let by = if losses.is_empty() { StepActor::Apply } else { StepActor::Accept };
         let commands = commands.into_iter().map(|command| format!("keepstone {command}")).collect();
-        self.steps.push(PlannedStep { kind, by, text: text.into(), commands, losses });
+        self.steps.push(PlannedStep { kind, by, text: text.into(), commands, losses, causes: Vec::new() });
     }
 }
 
 impl fmt::Display for RecoveryPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.well {
+        self.done.iter().filter_map(|kind| kind.outcome()).try_for_each(|outcome| writeln!(f, "Done: {outcome}."))?;
+        if self.well && self.steps.is_empty() {
             return writeln!(f, "all is well: there is nothing to recover");
         }
         writeln!(f, "{}", if self.done.is_empty() { "What happened" } else { "What is left" })?;
@@ -202,13 +231,18 @@ impl fmt::Display for Loss {
                 }
             }
             Loss::Withdrawals => write!(f, "any withdrawal of a right that you have not repeated: such keys and policies work again"),
-            Loss::Orphans { blobs: 0, .. } => write!(f, "any data that no object references; none was found"),
+            Loss::Orphans { blobs: 0, .. } => write!(f, "any orphan blobs. None was found, but objects of up to 8 KiB leave none"),
             Loss::Orphans { blobs, bytes } => write!(
                 f,
                 "{} of at least {}: the data of failed uploads, and of writes whose names are lost",
                 count(*blobs, "orphan blob"),
                 size(*bytes)
             ),
+            Loss::SetAside { versions: 0, .. } => write!(f, "any OBJECTS in the set-aside metadata that could not be counted"),
+            Loss::SetAside { versions, is_lower_bound } => {
+                let bound = if *is_lower_bound { "at least " } else { "" };
+                write!(f, "{bound}{} that only the set-aside metadata names", count(*versions, "object version"))
+            }
             Loss::Other { text } => f.write_str(text),
         }
     }

@@ -42,6 +42,11 @@ impl StoppedStore {
         self.cluster
     }
 
+    /// Each drive, with the folder in which it was found.
+    pub fn drives(&self) -> impl Iterator<Item = (DriveId, &str)> {
+        self.drives.iter().map(|(drive, disk)| (*drive, disk.label()))
+    }
+
     /// The plan on a machine that has no configuration of this store. Its step is for the caller, which knows the machine's files. If the
     /// plan has a digest, that adoption is an unchecked one.
     pub async fn plan_adoption(&self) -> RecoveryPlan {
@@ -122,7 +127,8 @@ impl StoppedStore {
                 Err(why) => plan.causes.push(format!("`keepstone metadata-group recover` refuses group {group}: {why}")),
             }
         }
-        let start = "Start all nodes that you can: they run even without metadata. Then ask again, without folders.";
+        let start = "Start all nodes that you can: they run even without metadata. If their addresses have changed, list the new \
+                     ones under `[rpc] peers` on each. Then ask again, without folders.";
         plan.advise(StepKind::BringBack, start, &["recover"]);
         if !recoveries.is_empty() {
             let groups: Vec<GroupId> = recoveries.iter().map(|one| one.refounding.group).collect();

@@ -7,7 +7,9 @@ use crate::recovery_number::{self, OPERATOR_WAIT_S};
 use consensus::restore::Survivor;
 use consensus::{Members, ReplicaPlace};
 use metadata::staging::SurvivingRange;
+use node_health::cause::ReplicaNeed;
 use node_local::notes::map_note::MapNote;
+use node_local::report::ReportAnswer;
 use placement::partitions::ChildState;
 use placement::{MapDrive, Membership, PartitionTable, feature};
 use protocol::{DriveId, GroupId, NodeId, ROOT, ReplicaId};
@@ -26,6 +28,8 @@ pub(super) struct ClusterSurvey {
     pub table: PartitionTable,
     /// Of the survivors in the lineages that have begun a split.
     pub ranges: BTreeMap<(GroupId, DriveId, ReplicaId), SurvivingRange>,
+    /// Of the stopped replicas.
+    needs: BTreeMap<(GroupId, ReplicaId), ReplicaNeed>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -75,7 +79,15 @@ pub(super) fn check_request(note: &MapNote, request: &RestoreRequest<'_>) -> Res
 impl ClusterSurvey {
     /// Without the table.
     pub fn new(note: MapNote, nodes: BTreeMap<NodeId, NodeSurvey>) -> ClusterSurvey {
-        ClusterSurvey { note, nodes, table: PartitionTable::default(), ranges: BTreeMap::new() }
+        ClusterSurvey { note, nodes, table: PartitionTable::default(), ranges: BTreeMap::new(), needs: BTreeMap::new() }
+    }
+
+    /// Notes what stopped replicas wait for. Those of a node without a report count as able to run.
+    pub fn learn_needs(&mut self, answers: &BTreeMap<NodeId, ReportAnswer>) {
+        for answer in answers.values() {
+            let ReportAnswer::Said(report, _) = answer else { continue };
+            self.needs.extend(report.stopped_replicas.iter().filter_map(|one| Some((one.id(), ReplicaNeed::decode(&one.reason)?))));
+        }
     }
 
     /// Fails unless the named groups, and all that have a survivor, are founding ones or in the table.
@@ -244,7 +256,9 @@ impl ClusterSurvey {
         // A clock before the backup is most likely slow, and may be before a restore that only absent drives know.
         recovery_number::after(past_s, now_ms / 1000, wait_s).filter(|_| started_s < now_ms / 1000).ok_or_else(|| {
             let behind_s = past_s.max(started_s) - now_ms / 1000;
-            format!("this machine's clock is {behind_s} s behind the backup, or an earlier restore or failover: set it, or wait")
+            format!("this machine's clock is {behind_s} s behind the time of the backup, or of an earlier restore or failover, so new ids could \
+                 repeat old ones. If this clock is wrong, set it. If it is right, a clock was fast then: wait that long, name an earlier \
+                 backup, or move the objects to a new store with `keepstone export` and `keepstone import`")
         })
     }
 
@@ -343,7 +357,12 @@ impl ClusterSurvey {
             |voter: &&ReplicaPlace| self.nodes.get(&voter.node).is_some_and(|node| node.voting.contains(&(members.group, voter.replica)));
         let has_most = |voters: &[ReplicaPlace]| voters.iter().filter(votes).count() > voters.len() / 2;
         let has_state = self.survivors().any(|one| one.members.group == members.group && members.place(one.place.replica).is_some());
-        has_state && has_most(&members.voters) && (!members.is_joint() || has_most(&members.outgoing))
+        let need = |place: &ReplicaPlace| {
+            let is_readable = self.survivors().any(|one| one.members.group == members.group && one.place.replica == place.replica);
+            self.needs.get(&(members.group, place.replica)).copied().or((!is_readable).then_some(ReplicaNeed::State))
+        };
+        let needs = Vec::from_iter(members.all().filter(votes).map(need));
+        has_state && !ReplicaNeed::is_deadlock(&needs) && has_most(&members.voters) && (!members.is_joint() || has_most(&members.outgoing))
     }
 
     /// The founding partitions, and the active children.
@@ -500,6 +519,17 @@ mod tests {
         refuses(|node| node.drives.clear(), "--allow-absent");
         refuses(|node| node.last_restore = NOW_MS / 1000, "an earlier restore");
         refuses(|node| node.clock_ms = 0, "synchronize");
+    }
+
+    #[test]
+    fn voters_that_all_wait_for_a_state_elect_no_leader() {
+        let voting = vec![(ROOT, ReplicaId(1)), (ROOT, ReplicaId(2))];
+        let node = NodeSurvey { voting, survivors: vec![survivor(0, (1, 1)), survivor(1, (1, 1))], ..NodeSurvey::default() };
+        let mut survey = ClusterSurvey::new(crate::tests::note(), [(NodeId(1), node)].into());
+        for (replica, may_elect) in [(1, true), (2, false)] {
+            survey.needs.insert((ROOT, ReplicaId(replica)), ReplicaNeed::State);
+            assert_eq!(survey.may_elect(&members()), may_elect);
+        }
     }
 
     #[test]

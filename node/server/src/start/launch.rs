@@ -197,6 +197,7 @@ impl<'a> Launch<'a> {
         let reporter = Reporter::new(self.follower.drive_table.clone(), host, storage, repairer, rounds, take(&mut member.not_in_force));
         reporter.note_placement(self.placement());
         reporter.note_stand_ins(settings.stand_ins);
+        reporter.note_address_overrides(self.follower.local.addresses.overrides.clone());
         self.tasks.push(reporter.run(&member.rpc));
         let faults = settings.faults.iter().map(ToString::to_string).collect();
         let edits = report_edits(self.follower.clone(), reporter.clone(), settings.configured.clone(), faults);

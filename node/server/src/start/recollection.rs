@@ -27,6 +27,8 @@ use std::time::Duration;
 const PEERS_WAIT: Duration = Duration::from_secs(1);
 /// The same for peers that may have to store fences first.
 const FENCING_WAIT: Duration = Duration::from_secs(3);
+/// The longest wait for the state folder.
+const STATE_WAIT: Duration = Duration::from_secs(20);
 /// Between two attempts to replace damaged fences.
 const DOUBT_PAUSE: Duration = Duration::from_secs(5);
 
@@ -47,7 +49,9 @@ pub(super) async fn recollect(settings: &Settings, local: &LocalSettings, drives
     let (node, given, cluster) = (settings.node, drives.len(), settings.configured.map.cluster);
     let mut contacts = Contacts { addresses: local.addresses.clone(), ..Contacts::of(&settings.configured, settings.secrets.clone()) };
     if let Some(state) = &local.state {
-        contacts.note = MAP.read(state).await.intact().filter(|note| note.map.head.cluster == cluster);
+        // The drives have the note too.
+        let read = time::timeout(STATE_WAIT, MAP.read(state)).await;
+        contacts.note = read.ok().and_then(|read| read.intact()).filter(|note| note.map.head.cluster == cluster);
     }
     super::renewal::renew(settings, local, &mut contacts, &drives).await;
     let mut pending = Vec::new();
@@ -221,9 +225,17 @@ pub(super) async fn judge(
 ) {
     let is_emptied = |drive: &MapDrive| drive.node == node && drive.state == Membership::Removed && !drive.lost;
     let founded_with = founded.map.node(node).map(|node| node.drives.len());
-    let has_changed = |map: &&LiveMap| founded_with != Some(map.drives_of(node).count()) || map.drives.values().any(is_emptied);
+    let replaced = drives::read_replaced(mounted).await;
+    // The bootstrap record knows the folder of an absent replacement only under the id of the drive that was retired.
+    let is_absent_replacement = |drive: &MapDrive| {
+        drive.id.is_replacement() && !replaced.contains(&drive.id) && mounted.iter().all(|mounted| mounted.identity.drive != drive.id)
+    };
+    let has_changed = |map: &&LiveMap| {
+        founded_with != Some(map.drives_of(node).count())
+            || map.drives.values().any(is_emptied)
+            || map.drives_of(node).any(is_absent_replacement)
+    };
     let Some(map) = note.map(|note| &note.map).filter(has_changed) else {
-        let replaced = drives::read_replaced(mounted).await;
         return drives::judge_founding_drives(founded, node, &replaced, mounted, refused);
     };
     // A drive that the note lacks may be newer than the note.

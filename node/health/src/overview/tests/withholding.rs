@@ -112,6 +112,7 @@ const FAULTS: &[(&str, Change)] = &[
     ("replication-current", |seen| link(seen).lag_s = 7200),
     ("replication-complete", |seen| link(seen).failed_versions = 1),
     ("replication-verified", |seen| link(seen).differing_keys = Some(1)),
+    ("declaration-applied", |seen| seen.facts.entry(NODE).or_default().unapplied = Some(vec![why()])),
     ("job-stable", |seen| job(seen, "scrub").recent_panic = Some(why())),
     ("job-succeeds", |seen| job(seen, "scrub").failing_s = Some(600)),
     ("voters-settled", |seen| root(seen).voters_move = true),
@@ -124,6 +125,7 @@ const FAULTS: &[(&str, Change)] = &[
     ("backup-held", |seen| root(seen).backups.age_s = Some(1)),
     ("metadata-copied", |seen| (root(seen).standing.level, report(seen, 2).running_s) = (9, 601)),
     ("session-names-unique", |seen| root(seen).session_names.push((why(), Default::default()))),
+    ("address-recorded", |seen| root(seen).unrecorded_addresses = [(NODE, why())].into()),
     ("names-distinct", |seen| seen.map.nodes[0].zone = "Z1".into()),
     ("configuration-in-force", |seen| seen.add_not_in_force(NODE, vec![why()])),
 ];
