@@ -15,6 +15,7 @@ pub mod report;
 pub mod secrets;
 pub mod settings;
 pub mod split_figures;
+pub mod store_folders;
 pub mod table_follower;
 pub mod units;
 pub mod witness;

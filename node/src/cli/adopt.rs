@@ -71,7 +71,7 @@ pub struct Adopt {
     /// The node file to write; the other files go beside it. Default: $KEEPSTONE_CONFIG, or /etc/keepstone/node.toml
     #[arg(long, value_name = "FILE", conflicts_with = "data")]
     config: Option<PathBuf>,
-    /// Short for --config DIR/node.toml. For a store of `up` or `server`: its data folder, by default the one that holds drive-1
+    /// Short for --config DIR/node.toml. For a store of `up` or `server`: its data folder, by default that of its first drive
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// The folder for the node's own state. Default: /var/lib/keepstone for /etc/keepstone/node.toml, else a folder beside the node file

@@ -1,15 +1,14 @@
 //! The data folder of `up` and `server`: the store's identity, and how commands reach the process that runs on it.
 
-pub mod identity_copies;
-pub mod layout;
+pub use node_local::store_folders::layout::{self, STATE};
 
 use crate::cli::files;
 use crate::cli::node_folders::NodeFolders;
 use crate::cli::startup::default_scheme;
-use layout::IDENTITY;
 use node::discovery::{AddressBook, Contacts};
 use node::secrets::Secrets;
 use node::settings;
+use node_local::store_folders::{self, StoreIdentity, address};
 use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, NodeId};
 use runtime::rpc::Secret;
 use serde::{Deserialize, Serialize};
@@ -22,10 +21,6 @@ pub const DATA: &str = "./keepstone-data";
 const PARTITIONS: u64 = 4;
 /// The id of the node.
 pub const THIS: NodeId = NodeId(1);
-/// The state folder within a data folder.
-pub const STATE: &str = "state";
-/// A file in the data folder with the address for `keepstone status`. It also identifies the folder, because a copy has this file too.
-pub const ADDRESS: &str = "rpc-address";
 
 /// The folder leads to no store.
 #[derive(Debug, thiserror::Error)]
@@ -34,9 +29,13 @@ pub enum Error {
     Files(#[from] files::Error),
     #[error(transparent)]
     Settings(#[from] settings::Error),
+    #[error(transparent)]
+    Folders(#[from] store_folders::Error),
     #[error("{0}")]
     Credentials(String),
-    #[error("no `keepstone up` runs on {data}: {why}. Use --data for another folder, or --config for a cluster")]
+    #[error(
+        "no `keepstone up` runs on {data}: {why}. Use --data for another folder, such as any other one of `keepstone server`, or --config for a cluster"
+    )]
     NotRunning { data: PathBuf, why: &'static str },
 }
 
@@ -50,63 +49,77 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Writes the file in `data`, durably. `region` must have been checked.
-    pub fn write(data: &Path, id: &str, secret: &[u8], region: &str) -> Result<(), files::Error> {
+    /// Writes the file at `path`, durably. `region` must have been checked.
+    pub fn write(path: &Path, id: &str, secret: &[u8], region: &str) -> Result<(), files::Error> {
         let identity = Identity { id: id.to_owned(), secret: hex::encode(secret), region: region.to_owned() };
-        files::write_secret(&data.join(IDENTITY), &identity.text())
+        files::write_secret(path, &identity.text())
     }
 
-    fn text(&self) -> String {
+    pub fn text(&self) -> String {
         toml::to_string(self).expect("three strings")
     }
 
     pub fn proved(&self) -> Result<(ClusterId, Secrets), Error> {
         let mut secret = [0; 32];
         hex::decode_to_slice(self.secret.trim_matches(runtime::text::is_blank), &mut secret)
-            .map_err(|_| Error::Credentials("cluster.toml: the secret must be 64 hex digits".to_string()))?;
+            .map_err(|_| Error::Credentials("the store's secret must be 64 hex digits".to_string()))?;
         // Only loopback is used, and a command may meet the process of an older release.
         Ok((settings::cluster_id(&self.id)?, Secrets::undivided(Secret(Arc::from(&secret[..])), node::config::Encryption::Accept)))
     }
 }
 
+/// The id and secret in the identity file at `path`.
+pub fn read_identity(path: &Path) -> Result<StoreIdentity, String> {
+    let identity: Identity = files::read_secret_toml(path).map_err(|error| error.to_string())?;
+    identity.proved().map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// The identity in any folder of a store; `None` if it has no such file.
+pub fn identity_of(folder: &Path) -> Result<Option<Identity>, files::Error> {
+    layout::identity_file(folder).map(|path| files::read_secret_toml(&path)).transpose()
+}
+
+/// The folder that commands use when they are given `data`: see [`address::entrance`].
+pub fn find(data: &Path) -> PathBuf {
+    address::entrance(data, read_identity)
+}
+
 /// The address and secret needed to reach the `keepstone up` that runs on `data`.
 pub fn running_on(data: &Path) -> Result<(placement::Bootstrap, Secrets), Error> {
-    let identity = data.join(IDENTITY);
-    if !files::exists(&identity) {
-        return Err(Error::NotRunning { data: data.to_path_buf(), why: "the folder has no cluster.toml" });
-    }
-    let identity: Identity = files::read_secret_toml(&identity)?;
-    let (cluster, secrets) = identity.proved()?;
     let not_running = |why| Error::NotRunning { data: data.to_path_buf(), why };
-    let left = files::read_line(&data.join(ADDRESS)).unwrap_or_default();
-    let (address, folder) = left.split_once(' ').ok_or(not_running("the folder has no address file"))?;
-    if folder != files::mark_of(data)? {
-        return Err(not_running("the folder is a copy, and its address file belongs to the original"));
-    }
-    let address = address.parse().map_err(|_| not_running("its address file is invalid"))?;
-    Ok((bootstrap(cluster, address, &layout::read(data)?, &identity.region), secrets))
+    let folder = find(data);
+    let identity = identity_of(&folder)?.ok_or(not_running("the folder has no cluster.toml"))?;
+    let (cluster, secrets) = identity.proved()?;
+    let address = address::read(&folder).map_err(not_running)?;
+    Ok((bootstrap(cluster, address, &layout::read(&folder)?, &identity.region), secrets))
 }
 
 /// As [`running_on`], with the nodes that have joined.
 pub fn contacts(data: &Path) -> Result<Contacts, Error> {
-    let (configured, secrets) = running_on(data)?;
+    let data = &find(data);
+    let (mut configured, secrets) = running_on(data)?;
     let addresses = AddressBook { overrides: [(THIS, configured.map.nodes[0].address.to_string())].into(), ..AddressBook::default() };
-    Ok(Contacts { note: node_folders(data)?.read_note(configured.map.cluster), configured, secrets, addresses })
+    let note = node_folders(data)?.read_note(configured.map.cluster);
+    // The first start may have chosen another scheme than the default.
+    configured.scheme = note.as_ref().map_or(configured.scheme, |note| note.founding.scheme);
+    Ok(Contacts { note, configured, secrets, addresses })
 }
 
 /// The folders of the `keepstone up` on `data`.
-pub fn node_folders(data: &Path) -> Result<NodeFolders, files::Error> {
-    Ok(NodeFolders { node: THIS, state: data.join(STATE), listed: layout::read(data)? })
+pub fn node_folders(data: &Path) -> Result<NodeFolders, store_folders::Error> {
+    Ok(NodeFolders::new(THIS, data.join(STATE), layout::read(data)?))
 }
 
 /// The region of the store in `data`, if there is one.
 pub fn region_of(data: &Path) -> Option<String> {
-    files::read_secret_toml::<Identity>(&data.join(IDENTITY)).ok().map(|identity| identity.region)
+    Some(identity_of(data).ok()??.region)
 }
 
-/// Records in `data` how `keepstone status` reaches this process.
-pub fn leave_address(data: &Path, address: SocketAddr) -> Result<(), files::Error> {
-    files::write_over(&data.join(ADDRESS), &format!("{address} {}\n", files::mark_of(data)?))
+/// Records the founding `drives` in `data`, whose identity file has this name.
+pub fn write_list(data: &Path, identity_name: &str, drives: &[PathBuf]) -> Result<(), files::Error> {
+    let path = data.join(layout::LIST);
+    let text = layout::encode(data, identity_name, drives).map_err(|reason| files::Error::Write { path: path.clone(), reason })?;
+    files::write_durably(&path, &text, 0o644)
 }
 
 /// The bootstrap record of a store on the drives at `paths`.
@@ -132,27 +145,4 @@ fn map(cluster: ClusterId, address: SocketAddr, paths: &[PathBuf]) -> ClusterMap
 
 fn label(path: &Path) -> String {
     path.file_name().map_or_else(|| path.display().to_string(), |name| name.to_string_lossy().into_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_copy_of_a_data_folder_does_not_answer_for_the_original() {
-        let folder = tempfile::tempdir().unwrap();
-        let (original, copy) = (folder.path().join("original"), folder.path().join("copy"));
-        let identity = format!("id = \"{}\"\nsecret = \"{}\"\nregion = \"here\"\n", "0a".repeat(16), "0b".repeat(32));
-        for data in [&original, &copy] {
-            files::create_folder(data).unwrap();
-            files::write_secret(&data.join(IDENTITY), &identity).unwrap();
-        }
-        assert!(running_on(&original).is_err_and(|error| error.to_string().contains("has no address file")));
-        for port in [40_000, 400] {
-            leave_address(&original, SocketAddr::from(([127, 0, 0, 1], port))).unwrap();
-            assert_eq!(running_on(&original).unwrap().0.map.nodes[0].address.port(), port);
-        }
-        files::write_over(&copy.join(ADDRESS), &files::read_line(&original.join(ADDRESS)).unwrap()).unwrap();
-        assert!(running_on(&copy).is_err_and(|error| error.to_string().contains("is a copy")));
-    }
 }

@@ -1,6 +1,7 @@
 //! `keepstone drive replace`: writes a replacement request into an empty folder, and reports progress. The node does the rest. So the
 //! command needs no port, and works whether the node runs now or starts later.
 
+use crate::cli::data_folder::layout::is_on_empty_disk;
 use crate::cli::node_folders::{NodeFolders, resolved};
 use crate::cli::waiting::RequestWatch;
 use crate::cli::{data_folder, duration, files};
@@ -10,7 +11,7 @@ use protocol::DriveId;
 use runtime::time::{now, sleep};
 use std::fs;
 use std::io::Write;
-use std::os::unix::fs::{MetadataExt, fchown};
+use std::os::unix::fs::{MetadataExt, fchown, lchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ const LOST_AND_FOUND: &str = "lost+found";
 pub enum Drive {
     /// Replace a permanently lost drive with an empty folder, and wait until its data is rebuilt
     ///
-    /// Swap the disk or empty the folder first. The node may be running or stopped. For `keepstone up` the folder is DIR/drive-N. The old
+    /// Swap the disk or empty the folder first. The node may be running or stopped. For `up` and `server` the folder is DIR/drive-N. The old
     /// drive counts as lost from then on, even if it comes back. To replace a machine, run this for each of its folders, then start the
     /// node. While it waits, the command warns if some data survives no further loss
     Replace {
@@ -67,10 +68,23 @@ async fn replace(folder: PathBuf, drive: Option<u64>, wait: Duration) -> Result<
 
 /// Checks the folder, and writes the request into it. Returns the folder's device.
 pub fn request(folder: &Path, lost: Option<DriveId>) -> Result<u64, String> {
+    if is_on_empty_disk(folder) {
+        create_for_owner(folder).map_err(|error| told(folder, &error))?;
+    }
     check(folder)?;
     let (found, path) = (fs::metadata(folder).map_err(|error| told(folder, &error))?, folder.join(drive::REQUEST));
     write_request(&path, &print(runtime::time::wall_ms(), lost), &found).map_err(|error| told(&path, &error))?;
     Ok(found.dev())
+}
+
+/// Creates `folder` for the owner of its parent, durably.
+fn create_for_owner(folder: &Path) -> std::io::Result<()> {
+    let parent = fs::File::open(folder.with_file_name("."))?;
+    let owner = parent.metadata()?;
+    fs::create_dir(folder)?;
+    // Only root may, and only root needs to.
+    let _ = lchown(folder, Some(owner.uid()), Some(owner.gid()));
+    parent.sync_all()
 }
 
 /// Writes the request for the owner of its `folder`, in the place of any earlier one: the node cannot open a file of root.

@@ -10,18 +10,20 @@ use node::map_note::{self, MAP, MapNote};
 use node::replacement::NO_REQUEST;
 use node::settings::{self, LocalSettings};
 use node::survival::{shared_disks, unknown_disks};
+use node_local::store_folders::AddedDrives;
 use protocol::{ClusterId, DriveId, NodeId};
-use runtime::disk::{Backing, Disk};
-use runtime::note::{self, Note, Reading};
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
+use runtime::disk::{Backing, Disk, unless_blocked};
+use runtime::note::Reading;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-/// The folders of `drive add`, one absolute path on each line. Damage costs only the lines that it touches, and the node reports
-/// their drives as missing.
-const ADDED: Note<String> = Note::text("added-drives", |text| Some(text.to_owned()), String::clone, note::first);
+/// A process goes on without a state folder that stands still for this long, as a start does without a drive.
+const STATE_WAIT: Duration = Duration::from_secs(20);
 
 #[derive(Clone)]
 pub struct NodeFolders {
@@ -29,11 +31,13 @@ pub struct NodeFolders {
     pub state: PathBuf,
     /// The drives in the node file.
     pub listed: Vec<PathBuf>,
+    /// The added drives, if a keeper gathers them from several state folders.
+    pub gathered: Option<AddedDrives>,
 }
 
 impl NodeConfig {
     pub fn folders(&self) -> NodeFolders {
-        NodeFolders { node: NodeId(self.file.node), state: self.state.clone(), listed: self.drives.clone() }
+        NodeFolders::new(NodeId(self.file.node), self.state.clone(), self.drives.clone())
     }
 
     /// How to reach the cluster, and the invalid parts of the cluster file.
@@ -49,11 +53,27 @@ impl NodeConfig {
 }
 
 impl NodeFolders {
+    pub fn new(node: NodeId, state: PathBuf, listed: Vec<PathBuf>) -> NodeFolders {
+        NodeFolders { node, state, listed, gathered: None }
+    }
+
+    /// The state folder, unless it hung when this process first read it.
+    fn answering_state(&self) -> Result<&Path, String> {
+        static ANSWERS: Mutex<BTreeMap<PathBuf, bool>> = Mutex::new(BTreeMap::new());
+        let state = self.state.clone();
+        let read = move || _ = [AddedDrives::FILE, MAP.name()].map(|name| fs::read(state.join(name)));
+        let mut answers = ANSWERS.lock().expect("nothing panics under this lock");
+        match *answers.entry(self.state.clone()).or_insert_with(|| unless_blocked(STATE_WAIT, read).is_some()) {
+            true => Ok(&self.state),
+            false => Err(format!("the state folder {} does not answer", self.state.display())),
+        }
+    }
+
     /// Those of the node file, and then the added ones.
     pub fn drives(&self) -> Vec<PathBuf> {
         let mut drives = self.listed.clone();
-        let added = ADDED.decode_file(fs::read(self.state.join(ADDED.name()))).intact().unwrap_or_default();
-        for path in added.lines().map(PathBuf::from).filter(|path| path.is_absolute()) {
+        let read = || self.answering_state().map(AddedDrives::read).unwrap_or_default();
+        for path in self.gathered.as_ref().map_or_else(read, AddedDrives::all) {
             if !drives.iter().any(|drive| std::path::absolute(drive).is_ok_and(|drive| drive == path)) {
                 drives.push(path);
             }
@@ -89,25 +109,24 @@ impl NodeFolders {
 
     /// Adds an absolute path without line breaks to the list, durably.
     pub fn remember(&self, folder: &Path) -> Result<(), Error> {
-        let path = self.state.join(ADDED.name());
-        let append = || {
-            let mut file = OpenOptions::new().append(true).create(true).open(&path)?;
-            // The first line break ends a line that a crash has cut.
-            file.write_all(format!("\n{}\n", folder.display()).as_bytes())?;
-            file.sync_all()?;
-            File::open(&self.state)?.sync_all()
-        };
-        append().map_err(|error| Error::Write { path: path.clone(), reason: error.to_string() })
+        let path = self.state.join(AddedDrives::FILE);
+        AddedDrives::append(&self.state, folder).map_err(|error| Error::Write { path, reason: error.to_string() })
     }
 
     /// The note of `cluster`. Drives are read only if the state folder has none, because one of them may hang.
     pub fn read_note(&self, cluster: ClusterId) -> Option<MapNote> {
-        self.read_copies(cluster).find_map(Reading::intact)
+        self.answering_state().ok().and_then(|state| read_map(state, cluster).intact()).or_else(|| {
+            let mut drives = self.drives();
+            // One beside the state folder is the least likely to hang.
+            drives.sort_by_key(|drive| drive.parent() != self.state.parent());
+            drives.into_iter().find_map(|drive| unless_blocked(STATE_WAIT, move || read_map(&drive, cluster))?.intact())
+        })
     }
 
     /// Fails if `cluster` has grown, or may have, and must not be founded again.
     pub fn permit_founding(&self, cluster: ClusterId) -> Result<(), String> {
-        let permitted = match MAP.merge(self.read_copies(cluster)) {
+        let folders = [self.answering_state()?.to_owned()].into_iter().chain(self.drives());
+        let permitted = match MAP.merge(folders.map(|folder| read_map(&folder, cluster))) {
             Reading::Present(note) => note.permit_founding(),
             Reading::Absent => Ok(()),
             Reading::Damaged(why) => {
@@ -117,23 +136,9 @@ impl NodeFolders {
         permitted.map_err(|why| format!("nothing was formatted: {why}"))
     }
 
-    fn read_copies(&self, cluster: ClusterId) -> impl Iterator<Item = Reading<MapNote>> {
-        let read = move |folder: PathBuf| {
-            let path = folder.join(MAP.name());
-            match MAP.decode_file(fs::read(&path)) {
-                Reading::Present(note) if note.map.head.cluster != cluster => Reading::Absent,
-                // A node runs without a state folder that it may not enter.
-                Reading::Damaged(_) if !path.exists() => Reading::Absent,
-                Reading::Damaged(why) => Reading::Damaged(format!("{}: {why}", folder.display())),
-                copy => copy,
-            }
-        };
-        [self.state.clone()].into_iter().chain(self.drives()).map(read)
-    }
-
     /// Forgets a former node of this machine.
     pub fn clear_state(&self) -> Result<(), Error> {
-        for path in [ADDED.name(), map_note::NOTE, node::joining::NONCE_NOTE].map(|name| self.state.join(name)) {
+        for path in [AddedDrives::FILE, map_note::NOTE, node::joining::NONCE_NOTE].map(|name| self.state.join(name)) {
             match fs::remove_file(&path).and_then(|()| File::open(&self.state)?.sync_all()) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(Error::Write { path, reason: error.to_string() }),
                 _ => {}
@@ -151,9 +156,17 @@ impl NodeFolders {
     /// A node runs without its state folder: the files of an earlier release may lie in a read-only place.
     pub fn local_settings(&self, addresses: AddressBook) -> LocalSettings {
         let warn = |error: &String| tracing::warn!(error, "no state folder: set `state` in the node's file before you add nodes or drives");
+        let opener = self.clone();
+        let opened = self.answering_state().ok().and_then(|_| unless_blocked(STATE_WAIT, move || opener.open_state()));
+        if opened.is_none() {
+            let state = self.state.display();
+            tracing::error!(
+                "the state folder {state} hangs, so the node runs without it and may lack added drives. Restart once it answers"
+            );
+        }
         let folders = self.clone();
         LocalSettings {
-            state: self.open_state().inspect_err(warn).ok(),
+            state: opened.and_then(|opened| opened.inspect_err(warn).ok()),
             addresses,
             folder_count: Some(Arc::new(move || folders.drives().len())),
             device_of: Some(|label| Some(fs::metadata(label).ok()?.dev())),
@@ -175,6 +188,17 @@ impl NodeFolders {
             }
             Err(RefusedDrive { drive: DriveId(0), label: format!("folder {}", place + 1), reason: NO_REQUEST.to_owned() })
         })
+    }
+}
+
+fn read_map(folder: &Path, cluster: ClusterId) -> Reading<MapNote> {
+    let path = folder.join(MAP.name());
+    match MAP.decode_file(fs::read(&path)) {
+        Reading::Present(note) if note.map.head.cluster != cluster => Reading::Absent,
+        // A node runs without a state folder that it may not enter.
+        Reading::Damaged(_) if !path.exists() => Reading::Absent,
+        Reading::Damaged(why) => Reading::Damaged(format!("{}: {why}", folder.display())),
+        copy => copy,
     }
 }
 

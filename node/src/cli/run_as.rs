@@ -11,15 +11,16 @@ const VARIABLE: &str = "KEEPSTONE_RUN_AS";
 
 /// If the process is root and [`VARIABLE`] is set, becomes the first owner of `folders` that is not root, or else the variable's user.
 /// That user first gets root's part of the folders, and of the entries whose name `is_of_store`. Missing folders are created.
+/// Under a rootless engine, root keeps its folders, and the process stays root.
 pub fn leave_root(folders: &[PathBuf], is_of_store: impl Fn(&OsStr) -> bool) -> Result<(), Failure> {
     let Some(text) = std::env::var_os(VARIABLE).filter(|text| !text.is_empty() && owner::is_root()) else { return Ok(()) };
     let named =
         parse(&text).ok_or_else(|| format!("{VARIABLE} must be USER:GROUP in numbers, such as 10001:10001, or empty to stay root"))?;
     let advice = format!("Start as a user who can write to the volume (`--user`), or set {VARIABLE} to nothing to stay root");
-    // A dead disk must not stop a store that has others. The first folder has its secrets.
+    // A dead disk must not stop a store that has others.
     let failed = |path: &PathBuf, error: std::io::Error| {
         let text = format!("cannot take over {}: {error}", path.display());
-        if *path == folders[0] {
+        if folders.len() == 1 {
             return Err(format!("{text}. {advice}"));
         }
         tracing::warn!("{text}");
@@ -33,7 +34,12 @@ pub fn leave_root(folders: &[PathBuf], is_of_store: impl Fn(&OsStr) -> bool) -> 
             Err(error) => failed(path, error)?,
         }
     }
-    let owner = opened.iter().find_map(|(_, owner, _)| *owner).unwrap_or(named);
+    let owner = match opened.iter().find_map(|(_, owner, _)| *owner) {
+        Some(owner) => owner,
+        // Root is the engine's ordinary user, who could neither read nor remove the files of another.
+        None if owner::is_rootless() => return Ok(()),
+        None => named,
+    };
     for (path, _, folder) in opened {
         match folder.give(owner, &is_of_store) {
             Ok(0) => {}

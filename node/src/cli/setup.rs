@@ -151,7 +151,7 @@ impl SetupFlags {
         for folder in folders {
             listed.push(name_apart(folder, &listed, &[&state, &self.node_file()])?);
         }
-        Ok(NodeFolders { node: NodeId(1), state, listed })
+        Ok(NodeFolders::new(NodeId(1), state, listed))
     }
 
     /// Creates the folders and the marker. The returned state folder is locked, which keeps out a second command.

@@ -47,7 +47,7 @@ impl StoreFlags {
 
     /// The folders of the node that the flags name.
     pub fn folders(&self) -> Result<NodeFolders, Failure> {
-        let Some(config) = &self.config else { return Ok(data_folder::node_folders(&self.data)?) };
+        let Some(config) = &self.config else { return Ok(data_folder::node_folders(&data_folder::find(&self.data))?) };
         Ok(files::read_node_config(config)?.folders())
     }
 

@@ -10,13 +10,13 @@ pub use banner::warnings;
 use crate::cli::admin_flags::{AdminFlags, NEEDS_TLS};
 use crate::cli::apply::{self, Declaration, DeclaredBucket};
 use crate::cli::certificate::CertificateFiles;
-use crate::cli::data_folder::identity_copies::IdentityCopies;
 use crate::cli::data_folder::layout::{self, FOLDERS_MAX, IDENTITY, Layout};
-use crate::cli::data_folder::{ADDRESS, DATA, Identity, THIS, bootstrap, leave_address, node_folders};
+use crate::cli::data_folder::{DATA, Identity, STATE, THIS, bootstrap, read_identity, write_list};
 use crate::cli::leniency::Leniency;
 use crate::cli::mirror_flags::MirrorFlags;
 use crate::cli::node_folders::NodeFolders;
 use crate::cli::running::{StopFlags, run_until};
+use crate::cli::setup::CREDENTIALS;
 use crate::cli::startup::{gateway_settings, open_folders};
 use crate::cli::{Failure, author, duration, files, first_login, minio_drives, served, variables};
 use banner::{Circumstances, Endpoint, banner};
@@ -28,15 +28,17 @@ use node::config::{AdminSection, Credentials, MetricsAddress, Website};
 use node::discovery::AddressBook;
 use node::drives;
 use node::map_note::MapNote;
-use node::secrets::Secrets;
 use node::settings::{self, ListenPolicy, LocalSettings, Settings};
-use protocol::ClusterId;
+use node_local::notes::state_memory;
+use node_local::store_folders::address::ADDRESS;
+use node_local::store_folders::{FOLDER_WAIT, FolderKeeper, StoreFolders, StoreIdentity};
 use runtime::process::stop_requested;
 use std::io::IsTerminal;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
-use tls_flags::TlsFlags;
+use tls_flags::{SELF_SIGNED, SELF_SIGNED_KEY, TlsFlags};
 use website_flags::WebsiteFlags;
 
 /// On this machine alone.
@@ -131,12 +133,17 @@ pub struct ServeFlags {
 
 /// A store on this machine, as a command line describes it.
 pub struct Store {
+    /// The folder that is named first.
     pub data: PathBuf,
     pub layout: Layout,
     pub listen: SocketAddr,
     pub admin: AdminSection,
     /// It is applied before clients are served.
     pub declaration: Declaration,
+    /// The scheme of a new store, in place of the default for its drives.
+    pub scheme: Option<protocol::Scheme>,
+    /// The certificate of `flags`, if it has been read already.
+    pub certificate: Option<CertificateFiles>,
     pub flags: ServeFlags,
 }
 
@@ -164,37 +171,40 @@ pub struct RunningCluster {
     status_file: Option<PathBuf>,
     stop: StopFlags,
     pub node: Node,
+    /// The record that the store is founded with.
+    pub bootstrap: placement::Bootstrap,
+    /// Where a client on this machine reaches S3.
+    pub url: String,
     /// For people: endpoint, keys, protection, snippets.
     pub banner: String,
+    differences: apply::Differences,
     /// With TLS: the files to watch.
     certificate: Option<CertificateFiles>,
-    identity: IdentityFile,
+    folders: FolderWatch,
 }
 
-/// `cluster.toml`, which may hold the only copy of the store secret.
-struct IdentityFile {
-    /// The folder that holds it.
-    data: PathBuf,
-    in_use: (ClusterId, Secrets),
+/// Looks after the folders while the store runs.
+struct FolderWatch {
+    keeper: Arc<FolderKeeper>,
+    /// The file with the only copy of the store secret. `None` if there are several, which the status counts.
+    only_identity: Option<PathBuf>,
+    in_use: StoreIdentity,
 }
 
-impl IdentityFile {
+impl FolderWatch {
     const POLL_INTERVAL: Duration = Duration::from_secs(2);
     const REPEAT_EVERY: Duration = Duration::from_secs(60);
 
-    /// Logs an error while the file lacks the id and secret in use. Reads without yielding: not for a thread that serves requests.
-    async fn watch(self, address: Option<SocketAddr>) -> std::convert::Infallible {
-        let path = self.data.join(IDENTITY);
+    /// Logs an error while that file lacks the id and secret in use. Reads without yielding: not for a thread that serves requests.
+    async fn watch(self) -> std::convert::Infallible {
         let mut logged = None;
         loop {
             runtime::time::sleep(Self::POLL_INTERVAL).await;
-            let found = files::read_secret_toml::<Identity>(&path).ok().and_then(|identity| identity.proved().ok());
-            if found.as_ref() == Some(&self.in_use) {
-                // The folder's disk was replaced, and commands must find this process there too. If the write fails, they say so.
-                if let Some(address) = address.filter(|_| !files::exists(&self.data.join(ADDRESS))) {
-                    let _ = leave_address(&self.data, address);
-                }
-            } else if logged.is_none_or(|at| runtime::time::since(at) >= Self::REPEAT_EVERY) {
+            self.keeper.refresh();
+            if let Some(path) = &self.only_identity
+                && read_identity(path).as_ref() != Ok(&self.in_use)
+                && logged.is_none_or(|at| runtime::time::since(at) >= Self::REPEAT_EVERY)
+            {
                 tracing::error!(
                     "{} cannot be read, or no longer holds the id and secret in use. Put it back. If you cannot, download all encrypted \
                      objects BEFORE this process stops",
@@ -220,22 +230,36 @@ pub async fn run(Up { data, folders, listen, admin, flags }: Up) -> Result<(), F
         tracing::warn!("`up` ignores MINIO_ROOT_USER and MinIO's other variables. `keepstone server` reads them");
     }
     let declaration = flags.declaration()?;
-    serve(Store { data, layout: Layout::Within(folders), listen, admin: admin.section(), declaration, flags }.start().await?).await
+    serve(
+        Store {
+            data,
+            layout: Layout::Within(folders),
+            listen,
+            admin: admin.section(),
+            declaration,
+            scheme: None,
+            certificate: None,
+            flags,
+        }
+        .start()
+        .await?,
+    )
+    .await
 }
 
 /// Lets clients in, prints the banner, and serves until a signal asks the process to stop.
 pub async fn serve(running: RunningCluster) -> Result<(), Failure> {
     let (status_file, stop) = (running.status_file, running.stop);
-    let address = running.node.rpc_address();
     running.node.open();
     // Polled second, when signals are listened for: a script may answer the banner with one at once.
     let announced = async {
         out!("{}", running.banner);
-        running.identity.watch(address).await
+        running.folders.watch().await
     };
     runtime::select! {
         ended = run_until(stop_requested(), running.node, running.certificate, None, status_file, stop) => ended,
         never = announced => match never {},
+        never = Box::pin(running.differences.watch()) => match never {},
     }
 }
 
@@ -250,28 +274,36 @@ impl ServeFlags {
 
 impl Store {
     /// Starts everything, and applies the declaration. Clients wait until [`serve`].
-    pub async fn start(self) -> Result<RunningCluster, Failure> {
+    pub async fn start(mut self) -> Result<RunningCluster, Failure> {
         let hold_level = super::level_hold::read()?;
-        files::create_folder(&self.data)?;
-        self.layout.settle(&self.data)?;
-        let identity = self.identity()?;
-        let (credentials, placeholder) = self.flags.keys.credentials(&self.data)?;
-        let certificate = self.flags.tls.certificate(
-            &self.data,
-            self.listen,
-            &[&self.flags.domains[..], &self.flags.websites.website_domains[..]].concat(),
-        )?;
+        let found = StoreFolders::find(&self.data, &self.layout, read_identity)?;
+        self.data.clone_from(&found.home);
+        let identity = self.identity(&found)?;
+        let keys_folder = found.folder_with(CREDENTIALS, |file| files::read_credentials(file).is_ok());
+        let tls_folder =
+            found.folder_with(SELF_SIGNED, |chain| CertificateFiles::open(chain, &chain.with_file_name(SELF_SIGNED_KEY)).is_ok());
+        // Read once: the file may be a pipe.
+        self.flags.keys.known = self.flags.keys.given()?;
+        let (credentials, placeholder) = self.flags.keys.credentials(keys_folder)?;
+        let domains = [&self.flags.domains[..], &self.flags.websites.website_domains[..]].concat();
+        let certificate = match self.certificate.take() {
+            None => self.flags.tls.certificate(tls_folder, self.listen, &domains)?,
+            read => read,
+        };
         let (cluster, secrets) = identity.proved()?;
-        let identity_file = IdentityFile { data: self.data.clone(), in_use: (cluster, secrets.clone()) };
-        let folders = node_folders(&self.data)?;
+        let mut folders = NodeFolders::new(THIS, self.data.join(STATE), found.drives.clone());
+        folders.gathered = found.is_spread().then(|| found.added_drives());
+        let watch = self.watch_folders(&found, &identity, &folders, keys_folder, tls_folder)?;
         let paths = folders.listed.clone();
-        let bootstrap = bootstrap(cluster, ANY_PORT, &paths, &identity.region);
+        let mut bootstrap = bootstrap(cluster, ANY_PORT, &paths, &identity.region);
         let note = folders.read_note(cluster);
         // Data may lie on added drives, or on other nodes that are to refill these folders.
         let is_replaced =
             note.as_ref().is_some_and(MapNote::has_grown) && paths.iter().any(|path| files::exists(&path.join(drive::REQUEST)));
         let is_drained = note.as_ref().is_some_and(|note| note.map.drives_of(THIS).next().is_none());
-        let first_start = !is_replaced && !is_drained && folders.drives() == paths && is_unused(&paths);
+        // A store of `server` that has run is never founded again: its drives may only be unmounted.
+        let has_run = found.has_stand_in_home() || (note.is_some() && matches!(self.layout, Layout::Spread(_)));
+        let first_start = found.is_complete && !has_run && !is_replaced && !is_drained && folders.drives() == paths && is_unused(&paths);
         if first_start {
             folders.permit_founding(cluster).map_err(Error::Grown)?;
             folders.clear_state()?;
@@ -280,6 +312,9 @@ impl Store {
                 files::create_folder(path)?;
             }
         }
+        // The node reports any scheme but the stored one as an edit that is not in force.
+        let stored_scheme = note.as_ref().filter(|_| !first_start).map(|note| note.founding.scheme);
+        bootstrap.scheme = stored_scheme.or(self.scheme).unwrap_or(bootstrap.scheme);
         let is_on_one_disk = paths.iter().all(|path| path.starts_with(&self.data));
         if !is_on_one_disk {
             let traced = folders.clone();
@@ -290,9 +325,13 @@ impl Store {
         if first_start && drives::is_first_start(&slots) {
             drives::bootstrap(cluster, THIS, &slots)?;
         }
-        let copies = IdentityCopies::new(&self.data, &paths, identity.clone())?;
-        copies.keep_at_start(cluster, &slots);
-        let (local, listens) = self.local_settings(&folders, note.as_ref());
+        watch.keeper.keep_at_start(&slots);
+        let (mut local, listens) = self.local_settings(&folders, note.as_ref());
+        if found.has_stand_in_home() {
+            // The store may have run on another state folder since it last used this one.
+            let forgets = |state| matches!(runtime::disk::unless_blocked(FOLDER_WAIT, move || state_memory::forget(&state)), Some(Ok(())));
+            local.state = local.state.filter(|state| forgets(state.clone()));
+        }
         let mut gateway = gateway_settings(self.listen, &identity.region, &credentials, self.flags.domains, !self.flags.no_presigned_v2);
         gateway.trusted_proxies = self.flags.trusted_proxies;
         gateway.connections_max = self.flags.connections_max;
@@ -324,15 +363,15 @@ impl Store {
         options.starts_closed = true;
         let mut options = self.flags.mirror.options(options);
         options.hold_level = hold_level;
-        options.secret_keeper = copies.into_keeper();
+        options.secret_keeper = watch.keeper.for_node();
         let mut node = Node::start_configured(settings, slots, local, options).await?;
         let admin = node.serve_admin(admin).await.map_err(Error::Admin)?;
         // Before S3 is served: with too many folders missing it never is, and `keepstone status` says which.
-        if let Some(address) = node.rpc_address()
-            && let Err(error) = leave_address(&self.data, address)
-        {
+        if node.rpc_address().is_some_and(|address| !watch.keeper.announce(address)) {
             // Serve S3 anyway: on a full disk, clients must be able to delete.
-            tracing::warn!(%error, "cannot write the address file, so `keepstone status` will not find this process");
+            tracing::warn!(
+                "cannot write the address file, so `keepstone status` will not find this process. Check the folder's free space"
+            );
         }
         let endpoint = Endpoint {
             scheme: if certificate.is_some() { "https" } else { "http" },
@@ -343,13 +382,7 @@ impl Store {
                 None => None,
             },
         };
-        if let Err(why) = apply::at_start(&self.data, &self.declaration, &credentials.access_key).await {
-            // A file may ask for protection. A mere bucket must not keep clients from their data, or from deleting on a full disk.
-            if first_start || self.flags.apply.is_some() {
-                return Err(format!("{why}\nThe store has stopped. To work on it, start it without --apply").into());
-            }
-            tracing::warn!("a bucket may be missing: {why}");
-        }
+        let differences = apply::at_start(&self.data, self.declaration, &credentials.access_key, first_start, &node).await?;
         // Programs read the keys from what is printed; but a journal or a container's log keeps them, and others read it.
         let is_kept = std::env::var_os("KEEPSTONE_HIDE_SECRET_KEY").is_some() || files::prints_to_journal();
         let hidden = is_kept.then(|| "(in credentials.toml of the data folder, or as given)".to_string());
@@ -364,10 +397,36 @@ impl Store {
             status_file: self.flags.status_file,
             stop: self.flags.stop,
             node,
+            bootstrap,
+            url: endpoint.local_url(),
             banner,
+            differences,
             certificate,
-            identity: identity_file,
+            folders: watch,
         })
+    }
+
+    /// Keys and a certificate are copied from these folders only if the store has made them.
+    fn watch_folders(
+        &self,
+        found: &StoreFolders,
+        identity: &Identity,
+        folders: &NodeFolders,
+        keys_folder: &Path,
+        tls_folder: &Path,
+    ) -> Result<FolderWatch, Failure> {
+        let in_use = identity.proved()?;
+        let added = folders.gathered.clone().unwrap_or_default();
+        let write = |path: &Path, content: &[u8], mode| files::write_durably(path, content, mode).map_err(|error| error.to_string());
+        let mut keeper = FolderKeeper::new(found, in_use.clone(), identity.text(), added, read_identity, write);
+        if self.flags.keys.known.is_none() {
+            keeper.add_key_file(keys_folder, CREDENTIALS, 0o600)?;
+        }
+        if self.flags.tls.is_self_signed() {
+            keeper.add_key_file(tls_folder, SELF_SIGNED_KEY, 0o600)?;
+            keeper.add_key_file(tls_folder, SELF_SIGNED, 0o644)?;
+        }
+        Ok(FolderWatch { keeper: Arc::new(keeper), only_identity: (!found.is_spread()).then(|| found.home.join(IDENTITY)), in_use })
     }
 
     fn local_settings(&self, folders: &NodeFolders, note: Option<&MapNote>) -> (LocalSettings, ListenPolicy) {
@@ -383,16 +442,20 @@ impl Store {
     }
 
     /// Read or make the cluster's identity.
-    fn identity(&self) -> Result<Identity, Error> {
-        let path = self.data.join(IDENTITY);
-        if !files::exists(&path) {
+    fn identity(&self, found: &StoreFolders) -> Result<Identity, Error> {
+        let path = found.identity_file.clone().unwrap_or_else(|| found.home.join(IDENTITY));
+        if found.identity_file.is_none() {
             let (mut id, mut secret) = ([0; 16], [0; 32]);
             runtime::entropy::fill(&mut id);
             runtime::entropy::fill(&mut secret);
             let region = self.flags.region.clone().unwrap_or_else(node::config::default_region);
             // The region is permanent, so check it before it is written.
             placement::root::map::check_region(&region).map_err(Error::Region)?;
-            Identity::write(&self.data, &hex::encode(id), &secret, &region)?;
+            files::create_folder(&found.home)?;
+            if !layout::read(&found.home).is_ok_and(|listed| listed == found.drives) {
+                write_list(&found.home, IDENTITY, &found.drives)?;
+            }
+            Identity::write(&path, &hex::encode(id), &secret, &region)?;
         }
         let identity: Identity = files::read_secret_toml(&path)?;
         match &self.flags.region {

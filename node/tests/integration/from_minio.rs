@@ -1,5 +1,6 @@
 //! `keepstone server` in place of `minio server`, and the variables of `up`.
 
+use crate::machines::eventually;
 use crate::ports;
 use crate::process::{Process, keepstone};
 use crate::server::{ACCESS_KEY, SECRET_KEY, Up};
@@ -9,7 +10,9 @@ use runtime::process::block_on;
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::UnixDatagram;
 use std::path::Path;
+use std::time::Duration;
 
 const OWN_KEYS: [(&str, &str); 2] = [("KEEPSTONE_ACCESS_KEY", ACCESS_KEY), ("KEEPSTONE_SECRET_KEY", SECRET_KEY)];
 
@@ -21,7 +24,7 @@ pub fn server(folder: &Path, line: &str, variables: &[(&str, &str)]) -> Result<U
     command.args(["-c", "exec \"$0\" server \"$@\" 2>&1", crate::process::BINARY]).args(line.split(' '));
     command.args(["--address", &address.to_string(), "--metrics", "0"]).current_dir(folder).env("HOME", folder);
     command.env("MINIO_ROOT_USER", ACCESS_KEY).env("MINIO_ROOT_PASSWORD", SECRET_KEY).envs(variables.iter().copied());
-    let (process, printed) = Process::start_until(command, "Ctrl-C")?;
+    let (process, printed) = Process::start_until(command, "API: http")?;
     Ok(Up { process, address, printed })
 }
 
@@ -75,21 +78,57 @@ fn a_set_up_for_minio_gets_its_keys_buckets_regions_and_health_checks() {
     assert_eq!(ask(&up, "auto", Request::bucket("PUT", "located").source(located.to_owned())).0, 200);
     assert_eq!(ask(&up, "eu-central-2", Request::bucket("GET", "logs").auth(Auth::Query { expires_s: 600 })).0, 200);
     assert_eq!(preflight(&up, "/plain/key", "https://a.test"), 200);
-    assert_eq!(["live", "ready", "cluster"].map(|check| anonymous(&up, "GET", &format!("/minio/health/{check}")).0), [200; 3]);
+    assert_eq!(
+        ["live", "ready", "cluster", "cluster/read"].map(|check| anonymous(&up, "GET", &format!("/minio/health/{check}")).0),
+        [200; 4]
+    );
+    assert_eq!(ask(&up, "US", Request::object("PUT", "plain", "key").header("x-amz-acl", "public-read")).0, 200);
     let (status, text) = ask(&up, "", Request::new("PUT", "/minio/admin/v3/add-user").header("user-agent", "MinIO madmin-go/3.0.70"));
     assert!(status == 501 && text.contains("access-key import"), "{text}");
 
     assert_eq!(ask(&up, "auto", Request::bucket("DELETE", "logs")).0, 204);
     up.kill();
-    let up = server(folder.path(), "data --bucket minio:public,plain:public", &[("MINIO_REGION", "us-east-1")]).unwrap();
+    let up = server(folder.path(), "data --bucket minio:public,plain:public,shown", &[("MINIO_REGION", "us-east-1")]).unwrap();
     assert!(up.printed.contains("add --bucket logs") && !up.printed.contains("NEW and empty"), "{}", up.printed);
     assert_eq!(["us-east-1", "auto"].map(|region| ask(&up, region, Request::bucket("GET", "logs")).0), [404, 400]);
+    assert!(up.printed.contains("shown exists and stays PUBLIC"), "{}", up.printed);
     assert!(up.printed.contains("plain exists and stays private"), "{}", up.printed);
     for key in ["health/live", "admin/v3/info"] {
         assert_eq!(ask(&up, "us-east-1", Request::object("PUT", "minio", key).source("mine".to_owned())).0, 200);
         assert!(anonymous(&up, "GET", &format!("/minio/{key}")).1.ends_with("mine"));
     }
     assert_eq!(anonymous(&up, "GET", "/minio/health/ready").0, 200);
+}
+
+#[test]
+fn it_starts_as_minios_image_and_unit_do_and_never_leaves_its_store() {
+    let folder = tempfile::tempdir().unwrap();
+    let at = |name: &str| folder.path().join(name);
+    let systemd = UnixDatagram::bind(at("notify")).unwrap();
+    systemd.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    fs::write(at("config.env"), "export MINIO_VOLUMES=\"d{1...3}\"\nMINIO_STORAGE_CLASS_STANDARD=EC:1\n").unwrap();
+    let variables = [
+        ("MINIO_CONFIG_ENV_FILE", "config.env"),
+        ("MINIO_ROOT_USER_FILE", "absent"),
+        ("MINIO_KMS_SECRET_KEY_FILE", "absent"),
+        ("NOTIFY_SOCKET", "notify"),
+    ];
+    let up = server(folder.path(), "unused -S certs --json --anonymous", &variables).unwrap();
+    assert!(up.printed.contains("rs(2,1)") && up.printed.contains("WITHOUT TLS") && !up.printed.contains(ACCESS_KEY), "{}", up.printed);
+    let mut message = [0; 7];
+    systemd.recv(&mut message).unwrap();
+    assert_eq!(&message, b"READY=1");
+    fs::create_dir(at("d1/late")).unwrap();
+    eventually(|| if buckets(&up) == ["late"] && at("d1/drive-1/map").exists() { Ok(()) } else { Err("no bucket, or no map".into()) });
+    up.stop();
+
+    // As `fsGroup` leaves it.
+    fs::set_permissions(at("d1/cluster.toml"), fs::Permissions::from_mode(0o660)).unwrap();
+    let up = server(folder.path(), "d{1...3}", &[("MINIO_VOLUMES", "unused"), ("MINIO_STORAGE_CLASS_STANDARD", "EC:2")]).unwrap();
+    for words in ["STAYS THERE", "keeps its scheme rs(2,1)", "rs(2,1) over"] {
+        assert!(up.printed.contains(words) && !up.printed.contains("the configuration says"), "{words}: {}", up.printed);
+    }
+    assert!(buckets(&up) == ["late"] && !at("unused").exists());
 }
 
 #[test]
@@ -101,7 +140,10 @@ fn minios_data_and_a_wish_for_protection_stop_it_before_it_writes() {
         ("new old", ("KEEPSTONE_RUN_AS", "10001:10001"), "keepstone import"),
         (".", ("MINIO_UPDATE", "off"), "keepstone import"),
         ("new", ("MINIO_KMS_SECRET_KEY", "name:hidden"), "MINIO_KMS_SECRET_KEY asks for encryption"),
-        ("new", ("MINIO_API_ROOT_ACCESS", "off"), "disables the root"),
+        ("new", ("MINIO_API_ROOT_ACCESS", "disabled"), "disables the root"),
+        ("new", ("MINIO_DATA_DIR", "unmounted"), "MINIO_DATA_DIR names unmounted"),
+        ("new", ("MINIO_CONFIG_ENV_FILE", "./absent"), "MINIO_CONFIG_ENV_FILE: cannot read"),
+        ("new -S absent", ("MINIO_SCHEME", "https"), "asks for TLS"),
         ("new{1...4}", ("MINIO_STORAGE_CLASS_STANDARD", "EC:3"), "more parity"),
         ("new", ("MINIO_ROOT_PASSWORD", "hidden"), "8 to 128"),
         ("new", ("MINIO_ROOT_USER", ""), "set both"),
@@ -117,20 +159,21 @@ fn minios_data_and_a_wish_for_protection_stop_it_before_it_writes() {
 }
 
 #[test]
-fn a_store_on_several_folders_keeps_their_order_and_survives_the_first() {
+fn a_store_on_several_folders_takes_them_in_any_order_and_survives_the_first() {
     let folder = tempfile::tempdir().unwrap();
     let up = server(folder.path(), "d{1...4} --bucket kept", &[]).unwrap();
+    assert!(up.printed.contains("MinIO would serve reads without any 2"), "{}", up.printed);
     let content = "x".repeat(100_000);
     let put = Request::object("PUT", "kept", "key").header("x-amz-server-side-encryption", "AES256").source(content.clone());
     assert_eq!(ask(&up, "auto", put).0, 200);
     up.stop();
-    for (line, words) in [("d2", "not the first"), ("e d1", "is the first"), ("d1 d3 d2 d4", "same order"), ("d{1...5}", "drive add")] {
+    for (line, words) in [("e d1", "founded on 4"), ("e d3 d2 d4", "is not named"), ("d{1...5}", "drive add")] {
         let printed = server(folder.path(), line, &[]).err().unwrap();
         assert!(printed.contains(words), "{line}: {printed}");
     }
     fs::remove_dir_all(folder.path().join("d1")).unwrap();
     fs::create_dir_all(folder.path().join("d2/late")).unwrap();
-    let up = server(folder.path(), "d{1...4}", &[]).unwrap();
+    let up = server(folder.path(), "d4 d1 d3 d2", &[]).unwrap();
     assert!(up.printed.contains("REFUSED") && !up.printed.contains("NEW and empty"), "{}", up.printed);
     assert!(ask(&up, "auto", Request::object("GET", "kept", "key")).1.ends_with(&content));
     assert_eq!(buckets(&up), ["kept"]);

@@ -1,4 +1,4 @@
-//! Each folder of `keepstone server` has the store secret, also after its disk was replaced.
+//! Each folder of `keepstone server` has the store's secret and keys, also after its disk was replaced.
 
 use crate::accounts::Commands;
 use crate::from_minio::server;
@@ -36,7 +36,7 @@ fn another_secret_is_reported_and_kept_and_only_founding_drives_get_a_copy() {
 
     let added = root.join("added/drive-4");
     fs::create_dir_all(&added).unwrap();
-    Commands(&root.join("d1")).ok(&format!("drive add {}", added.display()));
+    Commands(&root.join("d2")).ok(&format!("drive add {}", added.display()));
     up.kill();
     // A mount point without its disk, in which an empty folder was left.
     fs::remove_dir_all(root.join("d3")).unwrap();
@@ -45,6 +45,33 @@ fn another_secret_is_reported_and_kept_and_only_founding_drives_get_a_copy() {
     for name in ["added", "d3"] {
         assert_eq!(fs::read_dir(root.join(name)).unwrap().count(), 1, "{name}");
     }
+}
+
+#[test]
+fn a_store_keeps_its_keys_without_its_first_disk_and_is_not_founded_again() {
+    let folder = roomy_folder();
+    let root = folder.path();
+    let start = || server(root, "d1 d2 d3 --tls", &[("MINIO_ROOT_USER", ""), ("MINIO_ROOT_PASSWORD", "")]);
+    let up = start().unwrap();
+    let key = up.printed.lines().find(|line| line.starts_with("  access key")).unwrap().to_owned();
+    await_status(root, "in 3 of 3 folders");
+    up.kill();
+    fs::rename(root.join("d1"), root.join("unmounted")).unwrap();
+    fs::create_dir(root.join("d1")).unwrap();
+
+    let up = start().unwrap();
+    assert!(up.printed.contains(&key), "{}", up.printed);
+    assert_eq!(fs::read(root.join("d2/self-signed.crt")).unwrap(), fs::read(root.join("unmounted/self-signed.crt")).unwrap());
+    eventually(|| {
+        let said = Commands(&root.join("d3")).run("status");
+        if said.stdout.contains("in 2 of 3 folders") { Ok(()) } else { Err(format!("{said:?}")) }
+    });
+    up.kill();
+    for drive in ["d2/drive-2", "d3/drive-3"] {
+        fs::remove_dir_all(root.join(drive)).unwrap();
+    }
+    assert!(start().err().unwrap().contains("none of the drives"));
+    assert_eq!(fs::read_dir(root.join("d1")).unwrap().count(), 0);
 }
 
 mod slow {
@@ -70,9 +97,8 @@ mod slow {
     /// Puts an empty disk in the place of one, and returns the folder for its drive.
     fn swap_disk(root: &Path, number: u8) -> PathBuf {
         fs::rename(root.join(format!("d{number}")), root.join(format!("dead-{number}"))).unwrap();
-        let drive = root.join(format!("d{number}/drive-{number}"));
-        fs::create_dir_all(&drive).unwrap();
-        drive
+        fs::create_dir(root.join(format!("d{number}"))).unwrap();
+        root.join(format!("d{number}/drive-{number}"))
     }
 
     fn replace(drive: &Path) {
@@ -111,8 +137,9 @@ mod slow {
         // This fails the write for root too.
         let obstacle = root.join("d2/cluster-copy.draft");
         fs::create_dir(&obstacle).unwrap();
-        replace(&drive);
-        assert!(!await_status(root, "has no copy of the store secret"));
+        let incomplete = said(&["drive", "replace", drive.to_str().unwrap(), "--wait", "3m"]);
+        assert!(!incomplete.success && incomplete.stderr.contains("files of the store missing"), "{incomplete:?}");
+        assert!(!await_status(root, "lacks a copy of the store's files"));
         fs::remove_dir(&obstacle).unwrap();
         for number in [3, 1] {
             await_status(root, "all is well");

@@ -243,6 +243,11 @@ impl DriveReplacer {
             }
             _ => Some(format!("{volumes} volumes, {replicas} replicas\n{warning}")),
         };
+        // Without the secret, this disk alone would give no encrypted object.
+        let left = left.or_else(|| match self.drive_table.missing_secret_copies().remove(&id.0)? {
+            Some(why) => Some(format!("{LOST}files of the store missing beside the new drive: {why}\n")),
+            None => Some("the store's files\n".to_owned()),
+        });
         let written = disk.clone();
         let _ = disk::run(disk, move || match left {
             None => PROGRESS.remove_blocking(&written),

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// With the cluster's founding mark.
-const MIRROR: Note<(u128, MirrorRecord)> = Note::framed("mirror", note::first);
+pub(super) const MIRROR: Note<(u128, MirrorRecord)> = Note::framed("mirror", note::first);
 const PAUSED: Note<()> = Note::mark("paused");
 /// The longest wait for the state folder.
 const WAIT: Duration = Duration::from_secs(10);

@@ -1,12 +1,13 @@
 //! [`StateMemory`]: what the state folder of a stopped node knows of its drives. An old drive cannot know that it is old.
 
-use super::failover_notes::{SeenRecoveries, read_recoveries_in};
+use super::failover_notes::{RECOVERIES, SeenRecoveries, read_recoveries_in};
 use super::fence_note::Fences;
 use super::map_note::MAP;
-use super::mirror_note::MirrorNote;
+use super::mirror_note::{MIRROR, MirrorNote};
+use super::reached_note::REACHED;
 use consensus::Members;
 use protocol::{DriveId, GroupId, NodeId};
-use runtime::disk::Disk;
+use runtime::disk::{self, Disk};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -53,6 +54,21 @@ impl StateMemory {
         let is_near = |drive| self.seen.companions.contains(&drive);
         members.with_vote().all(|voter| self.witness == Some(voter.node) && (is_near(voter.drive) || !is_near(drive)))
     }
+}
+
+/// The notes of a state folder that hold only while the node runs on no other one.
+pub(crate) fn names() -> [&'static str; 4] {
+    [RECOVERIES.name(), MIRROR.name(), REACHED.name(), MAP.name()]
+}
+
+/// Makes `state` know as little as a new state folder, durably. One that may have missed a failover would vouch for the drive that was
+/// left behind. Blocks.
+pub fn forget(state: &Arc<dyn Disk>) -> disk::Result<()> {
+    // This goes first: without it the folder vouches for nothing.
+    RECOVERIES.remove_blocking(state)?;
+    MIRROR.remove_blocking(state)?;
+    REACHED.remove_blocking(state)?;
+    MAP.remove_blocking(state)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use super::{AdoptionRun, INVITED_WAIT, SecretSource};
 use crate::cli::data_folder::layout::{self, IDENTITY, IDENTITY_COPY};
 use crate::cli::data_folder::{self, Identity, THIS};
 use crate::cli::node_folders::name_apart;
+use crate::cli::setup::CREDENTIALS;
 use crate::cli::{Failure, files};
 use node::config::{AdminSection, Encryption};
 use node::discovery::AddressBook;
@@ -25,9 +26,9 @@ impl AdoptionRun<'_> {
     pub(super) async fn write_data_folder(&mut self) -> Result<bool, Failure> {
         self.refuse_node_flags()?;
         let data = self.data_folder()?;
-        if files::exists(&data.join(IDENTITY)) {
-            let (cluster, _) = files::read_secret_toml::<Identity>(&data.join(IDENTITY))?.proved()?;
-            self.accept_existing(&data.join(IDENTITY), cluster, THIS)?;
+        if let Some(file) = layout::identity_file(&data) {
+            let (cluster, _) = data_folder::read_identity(&file)?;
+            self.accept_existing(&file, cluster, THIS)?;
             return Ok(false);
         }
         let source = match self.check_invitation(&data.join(data_folder::STATE)).await? {
@@ -48,8 +49,8 @@ impl AdoptionRun<'_> {
             SecretSource::Invitation(token) => self.found.fetch_welcome(&token, &state, now() + INVITED_WAIT).await?.secrets().store,
         };
         let founding = &self.found.note.founding;
-        Identity::write(&data, &founding.map.cluster.to_string(), &secret.0, &founding.region)?;
-        if !files::exists(&data.join("credentials.toml")) {
+        Identity::write(&data.join(self.identity_name(&data)), &founding.map.cluster.to_string(), &secret.0, &founding.region)?;
+        if !files::exists(&data.join(CREDENTIALS)) && !self.drives.iter().any(|drive| files::exists(&drive.with_file_name(CREDENTIALS))) {
             self.notes.push("unless it is given its S3 keys, the store makes new ones and prints them".into());
         }
         self.notes.push(format!("start the store as before, or with: keepstone up --data {}", data.display()));
@@ -80,10 +81,21 @@ impl AdoptionRun<'_> {
         self.drives.iter().find(|drive| drive.ends_with(format!("drive-{number}")))
     }
 
+    /// The folders of the given founding drives, by their numbers.
+    fn founding_folders(&self) -> impl Iterator<Item = &Path> {
+        (1..=self.found.note.founding.map.nodes[0].drives.len()).filter_map(|number| self.numbered(number)?.parent())
+    }
+
+    /// Among the folders of `server`, the name goes by the drive: see [`layout`].
+    fn identity_name(&self, data: &Path) -> &'static str {
+        let (own, others): (Vec<_>, Vec<_>) = self.founding_folders().partition(|folder| *folder == data);
+        let is_first = self.numbered(1).is_some_and(|drive| drive.parent() == Some(data));
+        if own.len() == 1 && !others.is_empty() && !is_first { IDENTITY_COPY } else { IDENTITY }
+    }
+
     fn data_folder(&self) -> Result<PathBuf, String> {
-        let data = self.flags.data.as_deref().or_else(|| self.numbered(1)?.parent());
-        let data =
-            data.ok_or("these drives are from `up` or `server`, and drive-1 is not among them: name the first folder with --data")?;
+        let data = self.flags.data.as_deref().or_else(|| self.founding_folders().next());
+        let data = data.ok_or("these drives were added to a store of `up` or `server`: name its data folder with --data")?;
         let data: PathBuf = std::path::absolute(data).map_err(|error| error.to_string())?.components().collect();
         // The secret must not land in a drive.
         name_apart(&data.join(IDENTITY), &self.drives, &[]).map(|_| data)
@@ -91,8 +103,10 @@ impl AdoptionRun<'_> {
 
     /// `server` keeps the secret beside each drive.
     fn copied_secret(&self) -> Option<Secret> {
-        let copies = self.drives.iter().filter_map(|drive| files::read_secret_toml::<Identity>(&drive.with_file_name(IDENTITY_COPY)).ok());
-        let own = copies.filter_map(|copy| copy.proved().ok()).find(|(cluster, _)| *cluster == self.found.note.map.head.cluster);
+        let copies = self.drives.iter().flat_map(|drive| [IDENTITY, IDENTITY_COPY].map(|name| drive.with_file_name(name)));
+        let own = copies
+            .filter_map(|copy| data_folder::read_identity(&copy).ok())
+            .find(|(cluster, _)| *cluster == self.found.note.map.head.cluster);
         own.map(|(_, secrets)| secrets.store)
     }
 
@@ -103,11 +117,11 @@ impl AdoptionRun<'_> {
         let mut all = Vec::from_iter(self.drives.iter().cloned().chain(missing));
         let founding = |number: usize| {
             let name = format!("drive-{number}");
-            let path = all.extract_if(.., |drive| drive.ends_with(&name)).next().unwrap_or_else(|| PathBuf::from(&name));
-            path.strip_prefix(data).unwrap_or(&path).to_owned()
+            all.extract_if(.., |drive| drive.ends_with(&name)).next().unwrap_or_else(|| data.join(&name))
         };
         files::create_folder(data)?;
-        layout::write(data, (1..=self.found.note.founding.map.nodes[0].drives.len()).map(founding).collect())?;
+        let founding = Vec::from_iter((1..=self.found.note.founding.map.nodes[0].drives.len()).map(founding));
+        data_folder::write_list(data, self.identity_name(data), &founding)?;
         let folders = data_folder::node_folders(data)?;
         let state = folders.open_state()?;
         all.iter().filter(|added| folders.find(added).is_none()).try_for_each(|added| folders.remember(added))?;

@@ -3,16 +3,22 @@
 use crate::cli::apply::DeclaredBucket;
 use crate::cli::data_folder::layout::{self, FOLDERS_MAX, IDENTITY};
 use crate::cli::node_folders::name_apart;
-use crate::cli::{ANSWER_WAIT, Failure, drive, files, minio_drives};
-use runtime::time::now;
+use crate::cli::{ANSWER_WAIT, Failure, data_folder, drive, files, minio_drives};
+use node::operator::Operator;
+use runtime::time::{now, sleep};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// A file in the data folder with the buckets that the first start has yet to create. So a start that is cut short loses none.
 const FIRST_BUCKETS: &str = "first-buckets.txt";
 /// What a store keeps in its folders, besides drives and drafts.
 const OWN: &str = "cluster.toml cluster-copy.toml credentials.toml drives.toml first-buckets.txt first-login.toml rpc-address \
     self-signed.crt self-signed.key state";
+const SECRETS: [&str; 5] = [IDENTITY, layout::IDENTITY_COPY, "credentials.toml", "first-login.toml", "self-signed.key"];
+/// How long a first start waits for more folders, and how often it looks.
+const LATE_WAIT: Duration = Duration::from_secs(60);
+const LATE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The absolute folders that `patterns` stand for. There is at least one, and none overlaps with another.
 pub fn expand(patterns: &[String]) -> Result<Vec<PathBuf>, String> {
@@ -25,11 +31,16 @@ pub fn expand(patterns: &[String]) -> Result<Vec<PathBuf>, String> {
             let expanded = expand_first(&pattern).ok_or_else(|| format!("{pattern}: write a range with three dots, such as {{1...4}}"))?;
             left.extend(expanded.into_iter().rev());
         } else {
-            folders.push(name_apart(Path::new(&pattern), &folders, &[])?);
+            folders.push(std::path::absolute(&pattern).map_err(|error| format!("{pattern:?}: {error}"))?.components().collect::<PathBuf>());
         }
         if folders.len() + left.len() > FOLDERS_MAX.into() {
             return Err(format!("name at most {FOLDERS_MAX} folders. `keepstone drive add` adds more later"));
         }
+    }
+    // Links cannot be resolved in a folder that hangs.
+    let answering = node_local::store_folders::answering(&folders);
+    for (position, folder) in answering.iter().enumerate() {
+        name_apart(folder, &answering[..position], &[])?;
     }
     if folders.is_empty() { Err("name a folder, as in `keepstone server /data`".to_owned()) } else { Ok(folders) }
 }
@@ -60,6 +71,14 @@ pub fn check(folder: &Path) -> Result<(), String> {
     Ok(())
 }
 
+/// Makes the store's secrets private again. Under `fsGroup`, Kubernetes opens all files of a volume to the group when it mounts it.
+pub fn protect_secrets(folder: &Path) {
+    for name in SECRETS {
+        // A file that stays exposed is refused where it is read, with advice.
+        let _ = runtime::owner::revoke_group_access(&folder.join(name));
+    }
+}
+
 /// Whether a store makes an entry of this name in its folders.
 pub fn is_of_store(name: &OsStr) -> bool {
     name.to_str().is_some_and(|name| layout::is_drive(name) || name.ends_with(".draft") || OWN.split(' ').any(|own| own == name))
@@ -69,8 +88,7 @@ pub fn is_of_store(name: &OsStr) -> bool {
 pub fn find_empty(folders: &[PathBuf]) -> Vec<String> {
     let mut names = Vec::new();
     for path in folders.iter().flat_map(|folder| files::subfolders(folder)) {
-        let name = path.file_name().and_then(OsStr::to_str).filter(|name| gateway::is_bucket_name(name) && !layout::is_drive(name));
-        match name {
+        match bucket_name(&path) {
             Some(name) if files::is_empty(&path) => names.push(name.to_owned()),
             Some(name) if !is_of_store(name.as_ref()) && !drive::has_superblock(&path) => {
                 tracing::warn!("the files in {} are not served. To make them objects, upload them", path.display());
@@ -79,6 +97,10 @@ pub fn find_empty(folders: &[PathBuf]) -> Vec<String> {
         }
     }
     names
+}
+
+fn bucket_name(folder: &Path) -> Option<&str> {
+    folder.file_name()?.to_str().filter(|name| gateway::is_bucket_name(name) && !layout::is_drive(name))
 }
 
 /// The buckets that the first start owes. `found` are the empty folders, if the store is new.
@@ -101,6 +123,28 @@ pub async fn finish_buckets(data: &Path, empty: &[String], root: &placement::Cli
         }
     }
     if files::exists(&path) { files::remove(&path) } else { Ok(()) }
+}
+
+/// Makes buckets of the empty folders that appear in `data` just after a first start, as by a `postStart` hook of Kubernetes.
+/// The `known` ones are buckets already. Reads without yielding: not for a thread that serves requests.
+pub async fn create_late_buckets(data: &Path, mut known: Vec<String>) {
+    let deadline = now() + LATE_WAIT;
+    while now() < deadline {
+        for path in files::subfolders(data) {
+            let is_new = |name: &&str| !is_of_store(OsStr::new(name)) && !known.iter().any(|other| other == name);
+            let Some(name) = bucket_name(&path).filter(is_new).filter(|_| files::is_empty(&path)) else { continue };
+            known.push(name.to_owned());
+            match create_bucket(data, name).await {
+                Ok(()) => errln!("keepstone: bucket {name} is created, for the new folder {}", path.display()),
+                Err(why) => tracing::warn!("the new folder {} made no bucket: {why}. To get one, add --bucket {name}", path.display()),
+            }
+        }
+        sleep(LATE_INTERVAL).await;
+    }
+}
+
+async fn create_bucket(data: &Path, name: &str) -> Result<(), Failure> {
+    Ok(Operator::at(data_folder::contacts(data)?).create_bucket(access::AccountId::FIRST, name, false, ANSWER_WAIT).await?)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! Always holds: keys that were given are written to no file.
 
 use crate::cli::files;
+use crate::cli::setup::CREDENTIALS;
 use clap::Args;
 use node::config::Credentials;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ const SECRET_KEY: &str = "KEEPSTONE_SECRET_KEY";
 // No doc comment: clap would show it as the description of `up`.
 #[derive(Args, Clone)]
 pub struct KeyFlags {
-    /// Access key: 3 to 128 letters, digits, `-` and `_`. Needs --secret-key. Default: generated at the first start and kept in
+    /// Access key: 3 to 128 letters, digits and characters of `.@_-`. Needs --secret-key. Default: generated at the first start and kept in
     /// DIR/credentials.toml [env: KEEPSTONE_ACCESS_KEY]
     #[arg(long, requires = "secret_key", value_name = "KEY")]
     access_key: Option<String>,
@@ -43,7 +44,7 @@ pub enum Error {
 impl KeyFlags {
     /// The keys, and a text to print in place of a secret key that was given privately. Makes keys in `data` if there are no others.
     pub fn credentials(&self, data: &Path) -> Result<(Credentials, Option<String>), Error> {
-        self.given()?.map_or_else(|| Ok((read_or_make(&data.join("credentials.toml"))?, None)), Ok)
+        self.given()?.map_or_else(|| Ok((read_or_make(&data.join(CREDENTIALS))?, None)), Ok)
     }
 
     /// The same, without a look at the data folder. `None`: no keys were given.

@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 
 /// The validity of a self-signed certificate. Apple's systems refuse more than 825 days.
 const VALID_DAYS: u64 = 820;
-const SELF_SIGNED: &str = "self-signed.crt";
+pub const SELF_SIGNED: &str = "self-signed.crt";
+pub const SELF_SIGNED_KEY: &str = "self-signed.key";
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 // No doc comment: clap would show it as the description of `up`.
@@ -41,7 +42,9 @@ pub enum Error {
     Certificate(#[from] certificate::Error),
     #[error("cannot make a certificate: {0}")]
     Make(std::io::Error),
-    #[error("{chain} was not made for {name}: delete it to get a new certificate, and give that to the clients")]
+    #[error(
+        "{chain} was not made for {name}: delete it, in each folder of the store, to get a new certificate, and give that to the clients"
+    )]
     NotCovered { chain: PathBuf, name: String },
 }
 
@@ -54,6 +57,12 @@ impl TlsFlags {
     /// As if `--tls-certificate` and `--tls-key` had named these files.
     pub fn set_files(&mut self, chain: PathBuf, key: PathBuf) {
         (self.tls_certificate, self.tls_key) = (Some(chain), Some(key));
+    }
+
+    /// The given certificate, if there is one, as [`CertificateFiles::open_mounted`] reads it.
+    pub fn open_mounted(&self) -> Result<Option<CertificateFiles>, certificate::Error> {
+        let given = self.tls_certificate.as_ref().zip(self.tls_key.as_ref());
+        given.map(|(chain, key)| CertificateFiles::open_mounted(chain, key)).transpose()
     }
 
     /// Whether the certificate is one that `up` makes.
@@ -79,7 +88,7 @@ impl TlsFlags {
     fn self_signed(&self, data: &Path, listen: SocketAddr, domains: &[String]) -> Result<CertificateFiles, Error> {
         // The path is printed for clients that run in other folders.
         let data = std::path::absolute(data).map_err(Error::Make)?;
-        let (chain, key) = (data.join(SELF_SIGNED), data.join("self-signed.key"));
+        let (chain, key) = (data.join(SELF_SIGNED), data.join(SELF_SIGNED_KEY));
         let mut names = self.tls_name.clone();
         names.extend(LOOPBACK.map(String::from));
         names.extend((!listen.ip().is_unspecified()).then(|| listen.ip().to_string()));
