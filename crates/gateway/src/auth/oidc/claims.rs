@@ -11,6 +11,8 @@ const ADDRESSES: [(&str, &str); 2] = [("email", "email_verified"), ("phone_numbe
 /// These describe a token or a sign-in, not the user.
 const OF_TOKENS: [&str; 14] =
     ["iss", "aud", "azp", "exp", "nbf", "iat", "jti", "nonce", "auth_time", "acr", "amr", "sid", "at_hash", "c_hash"];
+/// Names the claims whose values must be fetched from other sources.
+const POINTERS: &str = "_claim_names";
 const NAMES_MAX: usize = 40;
 
 /// Whether the provider has checked the claim `name`. `None` if it does not say, or if that claim is no address.
@@ -20,6 +22,16 @@ pub(super) fn is_verified(claims: &Value, name: &str) -> Option<bool> {
     Some(*said == true || said.as_str().is_some_and(|text| text.eq_ignore_ascii_case("true")))
 }
 
+/// Whether the provider only points to the claim `name`, as OIDC Core 5.6.2 allows. Entra ID does so for a user with many groups, and in
+/// some flows sends just `hasgroups`.
+pub(super) fn is_elsewhere(claims: &Value, name: &str) -> bool {
+    let mut paths: BTreeSet<String> = claims[POINTERS].as_object().into_iter().flatten().map(|(name, _)| path_of(name)).collect();
+    if claims["hasgroups"] == true || claims["hasgroups"] == "true" {
+        paths.insert(path_of("groups"));
+    }
+    overlaps(&paths, name)
+}
+
 /// The claims of a verified token, and those of `user_info` that it lacks. Fails unless both have the same subject.
 pub(super) fn merge(token: &Value, user_info: &Value) -> Result<Value, &'static str> {
     let added = user_info.as_object().filter(|_| user_info["sub"] == token["sub"]).ok_or("it does not name the ID token's subject")?;
@@ -27,6 +39,10 @@ pub(super) fn merge(token: &Value, user_info: &Value) -> Result<Value, &'static 
     let own: BTreeSet<String> = merged.iter().filter(|(_, value)| !value.is_null()).map(|(name, _)| path_of(name)).collect();
     for (name, value) in added.iter().filter(|(name, _)| !is_of_tokens(name) && !overlaps(&own, name)) {
         merged.insert(name.clone(), value.clone());
+    }
+    // Each source may point to other claims.
+    if let (Some(Value::Object(pointers)), Some(more)) = (merged.get_mut(POINTERS), user_info[POINTERS].as_object()) {
+        pointers.extend(more.clone());
     }
     for (address, flag) in ADDRESSES {
         // A source confirms only the address that it names itself.

@@ -128,7 +128,7 @@ impl<'a> Jwt<'a> {
 
     /// Whether the claim may have a value that could not be read.
     pub(crate) fn is_unknown(&self, name: &str) -> bool {
-        self.is_partial && self.claim(name).is_empty()
+        (self.is_partial || claims::is_elsewhere(&self.payload, name)) && self.claim(name).is_empty()
     }
 
     /// Whether the claim is an address that the provider marks as unverified.

@@ -190,6 +190,14 @@ mod tests {
     }
 
     #[test]
+    fn a_claim_that_is_only_pointed_to_lifts_no_deny() {
+        for claims in [json!({ "_claim_names": { "Groups": "source" } }), json!({ "hasgroups": true })] {
+            assert!(!admits(("Deny", "ForAnyValue:StringEquals", "groups"), claims.clone(), false));
+            assert!(admits(("Deny", "StringEquals", "team"), claims, false));
+        }
+    }
+
+    #[test]
     fn an_unread_claim_fails_only_the_allow_that_tests_it() {
         let (unread, known) = (("Allow", "StringEquals", "groups"), ("Allow", "StringEquals", "team"));
         for conditions in [[unread, known], [known, unread]] {
