@@ -4,6 +4,10 @@
 //! A bucket may be called `health`. So only a request without signature, query and virtual host is a health check. If that bucket is
 //! public, the checks hide its keys `live` and `ready` from such requests.
 
+mod cluster;
+
+pub(crate) use cluster::{Ability, ClusterProbe};
+
 use futures::future::join;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -13,6 +17,7 @@ use runtime::sync::watch;
 use runtime::task::spawn;
 use runtime::time::{Instant, now, since};
 use s3s::{Body, HttpResponse};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::gate::target::Hosts;
@@ -40,6 +45,9 @@ pub struct Health {
     partitions: Vec<GroupId>,
     root: Option<placement::Client>,
     latest: CachedAnswer,
+    probe: Option<Arc<ClusterProbe>>,
+    latest_of_reads: CachedAnswer,
+    latest_of_writes: CachedAnswer,
     pub(crate) stop: OrderlyStop,
     pub(crate) is_closed: watch::Sender<bool>,
 }
@@ -94,6 +102,9 @@ impl Health {
             partitions,
             root: None,
             latest: CachedAnswer::default(),
+            probe: None,
+            latest_of_reads: CachedAnswer::default(),
+            latest_of_writes: CachedAnswer::default(),
             stop: OrderlyStop::default(),
             is_closed: Default::default(),
         }
@@ -102,6 +113,10 @@ impl Health {
     /// Ready only while the root group answers too. Without it, a gateway serves only what it has cached.
     pub fn with_root(self, root: placement::Client) -> Health {
         Health { root: Some(root), ..self }
+    }
+
+    pub(crate) fn with_probe(self, probe: ClusterProbe) -> Health {
+        Health { probe: Some(Arc::new(probe)), ..self }
     }
 
     /// Lets clients in, if the gateway [started closed](crate::Options::starts_closed).
@@ -122,6 +137,18 @@ impl Health {
             Question::Ready if takes_clients && self.is_ready().await => StatusCode::OK,
             Question::Ready => StatusCode::SERVICE_UNAVAILABLE,
         }
+    }
+
+    /// Yes if this gateway is ready, and the whole cluster has the `ability`.
+    pub(crate) async fn answer_for_cluster(&self, ability: Ability) -> StatusCode {
+        let readiness = self.answer(Question::Ready).await;
+        let Some(probe) = self.probe.clone().filter(|_| readiness.is_success()) else { return readiness };
+        let latest = match ability {
+            Ability::Reads => &self.latest_of_reads,
+            Ability::Writes => &self.latest_of_writes,
+        };
+        let ask = move || async move { probe.has(ability).await.unwrap_or(false) };
+        if latest.or_ask(ask).await { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
     }
 
     /// Whether the root group and any partition answer a linearizable read, so this gateway reaches their majorities. One partition
@@ -200,7 +227,6 @@ mod tests {
     #[test]
     fn callers_that_do_not_wait_for_the_answer_leave_it_to_the_next() {
         use runtime::time::{sleep, timeout};
-        use std::sync::Arc;
         use std::sync::atomic::{AtomicUsize, Ordering};
 
         runtime::process::block_on(async {

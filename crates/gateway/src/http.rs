@@ -394,7 +394,7 @@ impl Edge {
         if let Some((health, question)) = minio_check
             && !Box::pin(minio::has_bucket(self.cors.as_ref(), &self.dispatch.screen)).await
         {
-            return (health::response(health.answer(question).await), incoming.is_end_stream(), None);
+            return (Box::pin(question.answer(health)).await, incoming.is_end_stream(), None);
         }
         if let Some(refusal) = minio::refuse_admin(&head) {
             return (refusal, incoming.is_end_stream(), None);
@@ -450,7 +450,7 @@ impl Edge {
         // If the bucket `minio` has no such object for this caller, the request was a health check after all.
         if let Some((health, question)) = minio_check.filter(|_| matches!(response.status(), StatusCode::FORBIDDEN | StatusCode::NOT_FOUND))
         {
-            response = health::response(health.answer(question).await);
+            response = Box::pin(question.answer(health)).await;
         }
         if let Some(cross_origin) = cross_origin {
             cross_origin.complete(&mut response, &self.options.cors_origins).await;
@@ -535,6 +535,9 @@ impl Edge {
             return Ok((upload.admitted, upload.file, Some(upload.success)));
         }
         let admitted = self.gate.admit_with(head, time::wall_ms(), self.options.any_region)?;
+        if admitted.has_odd_region {
+            Box::pin(self.gate.replace_odd_region(head, &admitted)).await?;
+        }
         // A signature may cover headers that the request lacks. s3s verifies it again, and needs them for that.
         head.headers.extend(self.gate.verified_headers(&admitted).await?);
         let mut body = self.guarded(incoming, &admitted.framing, watch);
@@ -574,6 +577,7 @@ impl Edge {
             source: source.address,
             is_secure: source.is_secure,
             is_local: peer.ip().to_canonical().is_loopback() || self.address.get() == Some(&Some(peer.ip())),
+            is_like_minio: self.options.like_minio,
             requester: Arc::default(),
             notes: Arc::default(),
             body,

@@ -85,6 +85,11 @@ pub struct Options {
     pub cors_origins: Vec<String>,
     /// Leave clients waiting, and be unready, until [`Health::open`]. Commands and the console are served meanwhile.
     pub starts_closed: bool,
+    /// Follow MinIO where S3 refuses. An upload to a bucket without ACLs may state any canned ACL, which is not stored. A caller without
+    /// `s3:ListAllMyBuckets` gets the buckets that it may list.
+    pub like_minio: bool,
+    /// The root leader's rules for writing during an outage. The cluster's health check for writes applies them.
+    pub stand_ins: placement::stand_in::StandInRules,
 }
 
 /// The clients of the services below.
@@ -134,7 +139,8 @@ impl Gateway {
     #[runtime::boxed]
     pub async fn start_with(settings: Settings, options: Options, cluster: Cluster) -> std::io::Result<Gateway> {
         let gate = Gateway::gate(&settings, &cluster)?;
-        let health = Arc::new(Health::new(cluster.metadata.clone(), &cluster.partitions).with_root(cluster.placement.clone()));
+        let health = Health::new(cluster.metadata.clone(), &cluster.partitions).with_root(cluster.placement.clone());
+        let health = Arc::new(health.with_probe(health::ClusterProbe { cluster: cluster.clone(), stand_ins: options.stand_ins }));
         health.is_closed.send_replace(options.starts_closed);
         let placement = cluster.placement.clone();
         let operations = Operations::with_options(settings.clone(), &options, cluster.clone());

@@ -17,6 +17,10 @@ pub struct Leniency {
     #[arg(long, value_name = "ORIGIN", value_delimiter = ',', value_parser = origin)]
     #[serde(rename = "cors_origins", deserialize_with = "origins")]
     pub cors_origin: Vec<String>,
+    /// See [`gateway::Options::like_minio`]. Only `server` sets it.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub like_minio: bool,
 }
 
 impl Leniency {
@@ -44,6 +48,7 @@ impl Leniency {
     pub fn options(&self) -> gateway::Options {
         let mut options = gateway::Options::default();
         options.any_region = self.any_region;
+        options.like_minio = self.like_minio;
         options.cors_origins.clone_from(&self.cors_origin);
         options
     }

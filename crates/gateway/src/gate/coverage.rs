@@ -20,11 +20,16 @@ pub(super) const DROPPED: [(&str, &str); 5] = [
     ("transfer-encoding", "chunked"),
 ];
 
+/// Whether s3s refuses a region of this name.
+pub(super) fn is_odd(region: &str) -> bool {
+    !region.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+}
+
 /// Empty for other mechanisms, and for a malformed signature.
 #[derive(Default)]
 pub(super) struct SignatureCoverage<'a> {
-    credential: &'a str,
-    signed_headers: &'a str,
+    pub credential: &'a str,
+    pub signed_headers: &'a str,
 }
 
 impl<'a> SignatureCoverage<'a> {
@@ -44,11 +49,10 @@ impl<'a> SignatureCoverage<'a> {
     /// With `any_region` it always may.
     pub fn guessed_region(&self, operation: Operation, any_region: bool) -> Option<&'a str> {
         let region = Scope::parse(self.credential).filter(|scope| scope.service == "s3")?.region;
-        // s3s refuses other names without telling the right one, which s3cmd needs.
-        let is_name = region.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
         let is_allowed = match operation {
-            _ if any_region => is_name,
-            Operation::GetBucketLocation => is_name && !region.is_empty(),
+            _ if any_region => region.bytes().all(|byte| byte.is_ascii_graphic()),
+            // s3s refuses odd names without telling the right one, which s3cmd needs.
+            Operation::GetBucketLocation => !is_odd(region) && !region.is_empty(),
             // Not CreateBucket: MinIO's clients would remember their guess as the bucket's region.
             Operation::ListBuckets => region == FIRST_REGION,
             _ => false,

@@ -1,7 +1,7 @@
 //! The gate: identifies a request's operation or refuses it, before s3s sees the request and before its body is read.
 //!
 //! Always holds: a header or parameter to which S3 gives a meaning for the operation is honoured, or the request is refused. The rest is
-//! ignored, as in S3, but must still be signed. See `meaning.rs` and `parameter.rs`.
+//! ignored, as in S3, but must still be signed. See `meaning.rs` and `parameter.rs`, and `minio.rs` for MinIO's extensions.
 
 pub(crate) mod absent;
 pub(crate) mod canonical;
@@ -11,6 +11,8 @@ pub(crate) mod coverage;
 mod encryption;
 pub mod framing;
 mod meaning;
+mod minio;
+mod odd_region;
 pub mod operation;
 pub(crate) mod parameter;
 pub mod permitted;
@@ -77,6 +79,8 @@ pub struct AdmittedRequest {
     claim: Option<PresignedClaim>,
     /// The same signature, if it also covers these headers of the query, which have no effect.
     with_idle: Option<Box<(PresignedClaim, HeaderMap)>>,
+    /// s3s can verify it only after [`Gate::replace_odd_region`].
+    pub(crate) has_odd_region: bool,
 }
 
 impl Gate {
@@ -94,6 +98,7 @@ impl Gate {
         let mechanism = find_mechanism(&head.headers, &query, self.presigned_v2)?;
         check_form_type(head, &query, mechanism)?;
         let target = read_target(&self.hosts, &head.uri, &head.headers)?;
+        minio::check_query(&head.method, Level::of(&target.path), &query, mechanism)?;
 
         let is_source = |name: &str| carried::is_presigned_header(mechanism, name) && name.eq_ignore_ascii_case("x-amz-copy-source");
         let copies = head.headers.contains_key("x-amz-copy-source") || query.iter().any(|(name, _)| is_source(name));
@@ -119,10 +124,14 @@ impl Gate {
         }
 
         let CarriedHeaders { meant: carried, idle } = CarriedHeaders::read(row, mechanism, &query, &head.headers)?;
-        let check = |head: &request::Parts, headers: &HeaderMap| {
+        let mut has_odd_region = false;
+        let mut check = |head: &request::Parts, headers: &HeaderMap| {
             let (raw_path, host_bucket) = (head.uri.path(), target.host_bucket.as_deref());
             let signed = SignedRequest { method: &head.method, raw_path, host_bucket, headers, query: &query };
             let guessed = SignatureCoverage::of(mechanism, headers, &query).guessed_region(row.operation, any_region);
+            // Signatures of chunks build on that of the head, so it cannot be replaced. Their client is told our region.
+            let guessed = guessed.filter(|region| !coverage::is_odd(region) || !has_signed_chunks(headers));
+            has_odd_region = guessed.is_some_and(coverage::is_odd);
             signing::check(mechanism, &signed, guessed.unwrap_or(&self.region), now_ms)
         };
         // Version 4 signs the query, and lists the headers that were sent. Version 2 signs what the query carries as headers.
@@ -152,6 +161,7 @@ impl Gate {
         }
         let meant = hide_ignored(row, mechanism, &mut head.headers, &mut restated);
         check_headers(row, &meant, &mut restated)?;
+        minio::check_headers(row, &meant)?;
         if let Some(source) = self.hosts.source_of_url(&meant).filter(|_| row.copies) {
             restated.header(&HeaderName::from_static("x-amz-copy-source"), Some(source));
         }
@@ -188,7 +198,7 @@ impl Gate {
             head.uri = with_query(&head.uri, &query)?;
         }
         let (path, restated) = (Arc::new(target.path), Arc::new(restated));
-        Ok(AdmittedRequest { operation: row.operation, framing, mechanism, path, restated, claim, with_idle })
+        Ok(AdmittedRequest { operation: row.operation, framing, mechanism, path, restated, claim, with_idle, has_odd_region })
     }
 
     /// Check the PutObject that a verified form became. Its file has at most `length_max` bytes.
@@ -202,7 +212,16 @@ impl Gate {
         restated.keep_conditions(&meant);
         restated.keep_texts(&meant, &HeaderMap::new());
         let (framing, restated) = (Framing::Form { length_max }, Arc::new(restated));
-        Ok(AdmittedRequest { operation: row.operation, framing, mechanism, path, restated, claim: None, with_idle: None })
+        Ok(AdmittedRequest {
+            operation: row.operation,
+            framing,
+            mechanism,
+            path,
+            restated,
+            claim: None,
+            with_idle: None,
+            has_odd_region: false,
+        })
     }
 
     /// Verify the signature of what was admitted, if it is of version 2.
@@ -222,6 +241,10 @@ impl Gate {
             Err(error) => Err(Refusal::new(error.code().clone(), error.message().unwrap_or_default())),
         }
     }
+}
+
+fn has_signed_chunks(headers: &HeaderMap) -> bool {
+    headers.get("x-amz-content-sha256").is_some_and(|payload| payload.as_bytes().starts_with(b"STREAMING-AWS4-"))
 }
 
 fn payload_has_trailers(headers: &HeaderMap) -> bool {

@@ -41,6 +41,25 @@ fn admit(method: &str, uri: &str, headers: &[(&str, &str)]) -> Result<Operation,
 }
 
 #[test]
+fn minios_extensions_are_refused_by_name() {
+    for (method, uri, header, name) in [
+        ("GET", "/bucket?events=a&events=b&ping=10", "other", "events"),
+        ("GET", "/?events=a", "other", "events"),
+        ("GET", "/bucket?replication-metrics=2", "other", "replication-metrics"),
+        ("GET", "/bucket/key?lambdaArn=a", "other", "lambdaArn"),
+        ("GET", "/bucket?list-type=2", "x-minio-extract", "zip"),
+        ("PUT", "/bucket/key", "x-amz-meta-snowball-auto-extract", "snowball"),
+        ("PUT", "/bucket/key", "x-minio-source-mtime", "mtime"),
+        ("DELETE", "/bucket/key", "x-minio-force-delete", "force-delete"),
+    ] {
+        let refusal = gate().admit(&mut head(method, uri, &[(header, "true")]), NOW_MS).unwrap_err();
+        assert!(refusal.code == NotImplemented && refusal.message.contains(name), "{refusal:?}");
+    }
+    assert_eq!(admit("GET", "/bucket/key?events=mine", &[("x-minio-extract", "false")]), Ok(Operation::GetObject));
+    assert_eq!(admit("DELETE", "/bucket", &[("x-minio-force-delete", "true")]), Ok(Operation::DeleteBucket));
+}
+
+#[test]
 fn only_the_calls_that_precede_knowing_the_region_may_be_signed_for_another() {
     let gate = Gate { region: "eu-central-1".into(), ..gate() };
     for (method, uri, expected) in [

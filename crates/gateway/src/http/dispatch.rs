@@ -48,7 +48,7 @@ use crate::http::body_notes::BodyNotes;
 use crate::http::control;
 use crate::http::facts::{FormMetadata, RequestFacts};
 use crate::http::reply::RequestEcho;
-use crate::operations::{Order, interleave};
+use crate::operations::{ListedMetadata, Order, interleave};
 use crate::permission::Screen;
 use crate::tenants::Tenants;
 use crate::values::text;
@@ -124,6 +124,11 @@ impl Dispatch {
         }
         if let Some(asked) = asked {
             asked.complete(&mut response);
+        }
+        if let Some(listed) = response.extensions_mut().remove::<ListedMetadata>()
+            && let Some(document) = response.body().bytes()
+        {
+            *response.body_mut() = Body::from(listed.added_to(&document));
         }
         response
     }

@@ -34,6 +34,8 @@ pub struct RequestFacts {
     pub body: Arc<BodyWatch>,
     /// Whether `peer` is this machine.
     pub(crate) is_local: bool,
+    /// See [`crate::Options::like_minio`].
+    pub(crate) is_like_minio: bool,
     pub(crate) content: Content,
     pub(crate) framing: Framing,
     pub(crate) mechanism: Mechanism,
@@ -46,6 +48,12 @@ pub struct RequestFacts {
 /// In the extensions of a request that this node has signed for a client of its admin port.
 #[derive(Clone)]
 pub(crate) struct RelayMark;
+
+/// In the extensions of a command's request to which the bucket's policy does not apply. It gives the operator no new right: the
+/// account's root can always replace that policy. Clients cannot send extensions.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct PolicyWaiver {}
 
 /// Who signed the form that a PutObject was made of. Only a verified form has one; clients cannot send extensions.
 #[derive(Clone)]

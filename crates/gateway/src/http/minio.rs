@@ -8,7 +8,7 @@ use s3s::{Body, HttpResponse};
 use std::time::Duration;
 
 use crate::gate::target::Hosts;
-use crate::health::{self, Question};
+use crate::health::{self, Ability, Health, Question};
 use crate::permission::Screen;
 
 const BUCKET: &str = "minio";
@@ -33,11 +33,29 @@ const COMMANDS: [(&str, &str); 15] = [
     ("info", "`keepstone status`"),
 ];
 
+/// One of MinIO's health checks.
+#[derive(Clone, Copy)]
+pub(super) enum HealthCheck {
+    Node(Question),
+    Cluster(Ability),
+}
+
+impl HealthCheck {
+    pub async fn answer(self, health: &Health) -> HttpResponse {
+        health::response(match self {
+            HealthCheck::Node(question) => health.answer(question).await,
+            HealthCheck::Cluster(ability) => health.answer_for_cluster(ability).await,
+        })
+    }
+}
+
 /// The health check that the request asks for under MinIO's name for it.
-pub(super) fn question(head: &request::Parts, hosts: &Hosts) -> Option<Question> {
+pub(super) fn question(head: &request::Parts, hosts: &Hosts) -> Option<HealthCheck> {
     let question = match head.uri.path().strip_prefix("/minio/health/")? {
-        "live" => Question::Live,
-        "ready" | "cluster" | "cluster/read" => Question::Ready,
+        "live" => HealthCheck::Node(Question::Live),
+        "ready" => HealthCheck::Node(Question::Ready),
+        "cluster" => HealthCheck::Cluster(Ability::Writes),
+        "cluster/read" => HealthCheck::Cluster(Ability::Reads),
         _ => return None,
     };
     health::may_be_check(head, hosts).then_some(question)

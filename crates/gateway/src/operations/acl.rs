@@ -72,6 +72,10 @@ impl Operations {
         self.permit.rely_on(&view);
         let default = if view.access.ownership_in_force().acls_count() { CannedAcl::Private } else { CannedAcl::BucketOwnerFullControl };
         let stated = StatedAcl::of_headers(headers)?.unwrap_or(StatedAcl::Canned(default));
+        // Applications that were written for MinIO send `public-read` to no effect. Stored, it would open the object once ACLs count.
+        if self.permit.is_like_minio() && stated.canned().is_some() && !view.access.ownership_in_force().acls_count() {
+            return Ok(Acl::default());
+        }
         let owner = view.access.ownership_in_force().owner_of_new(self.permit.account(), view.owner(), stated.canned());
         self.accept_acl(&stated, owner, view.owner(), &view.access).await
     }

@@ -9,6 +9,7 @@ use crate::error::details::invalid_argument;
 use crate::gate::coverage::FIRST_REGION;
 use crate::permission::LateValues;
 use access::{Acl, Action, Ownership};
+use futures::{StreamExt, TryStreamExt, stream};
 use placement::{BucketAccess, feature};
 use runtime::time::now;
 use s3s::dto::*;
@@ -16,6 +17,8 @@ use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 
 /// Most buckets in one answer, as S3 has it.
 const BUCKETS_MAX: i32 = 10_000;
+/// Buckets whose policies one ListBuckets looks up at a time.
+const CONCURRENT_LOOKUPS_MAX: usize = 16;
 
 impl Operations {
     pub(super) async fn create_bucket(&self, req: S3Request<CreateBucketInput>) -> S3Result<S3Response<CreateBucketOutput>> {
@@ -130,7 +133,8 @@ impl Operations {
 
     pub(super) async fn list_buckets(&self, req: S3Request<ListBucketsInput>) -> S3Result<S3Response<ListBucketsOutput>> {
         let input = req.input;
-        let account = self.permit.check_account()?;
+        let is_filtered = self.permit.lists_some_buckets();
+        let account = if is_filtered { self.permit.account().ok_or_else(error::access_denied)? } else { self.permit.check_account()? };
         let owner = self.owners().await?.shown(account);
         let max = input.max_buckets.unwrap_or(BUCKETS_MAX);
         if !(1..=BUCKETS_MAX).contains(&max) {
@@ -140,18 +144,23 @@ impl Operations {
         let prefix = input.prefix.clone().unwrap_or_default();
         let mut after = super::list::token_key(input.continuation_token.as_deref())?.unwrap_or_default().max(just_before(&prefix));
         let here = input.bucket_region.as_ref().is_none_or(|region| *region == self.region);
-        let deadline = now() + REPLY_TIMEOUT;
         let mut found = Vec::new();
         let mut more = here;
         while more && found.len() <= max {
-            let page = self.cluster.placement.buckets_of(account, &after, 1000, deadline).await.map_err(error::of_placement)?;
+            let page =
+                self.cluster.placement.buckets_of(account, &after, 1000, now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
             // Names are in order: past the prefix there are no more.
             more = page.last().is_some_and(|last| last.name.starts_with(&prefix) || last.name.as_str() < prefix.as_str());
             if let Some(last) = page.last() {
                 after = last.name.clone();
             }
             // One that is being deleted is there until it is removed.
-            found.extend(page.into_iter().filter(|bucket| bucket.name.starts_with(&prefix)));
+            let page: Vec<placement::Bucket> = page.into_iter().filter(|bucket| bucket.name.starts_with(&prefix)).collect();
+            found.extend(if is_filtered { self.listable_buckets(page).await? } else { page });
+        }
+        // As at MinIO. An empty list would tell a caller without any rights that the store is empty.
+        if is_filtered && found.is_empty() && input.continuation_token.is_none() {
+            return Err(error::access_denied());
         }
         let truncated = found.len() > max;
         found.truncate(max);
@@ -172,6 +181,19 @@ impl Operations {
             continuation_token: token,
             prefix: input.prefix,
         }))
+    }
+
+    /// Those of `buckets` that the caller may list.
+    async fn listable_buckets(&self, buckets: Vec<placement::Bucket>) -> S3Result<Vec<placement::Bucket>> {
+        let judge = |bucket: placement::Bucket| async move {
+            match self.cluster.placement.bucket_view(&bucket.name, now() + REPLY_TIMEOUT).await {
+                Ok(view) => self.permit.may_list(&view).await.map(|may| may.then_some(bucket)),
+                Err(placement::Error::NoSuchBucket) => Ok(None),
+                Err(other) => Err(error::of_placement(other)),
+            }
+        };
+        let judged: Vec<_> = stream::iter(buckets).map(judge).buffered(CONCURRENT_LOOKUPS_MAX).try_collect().await?;
+        Ok(judged.into_iter().flatten().collect())
     }
 }
 

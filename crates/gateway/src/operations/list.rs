@@ -7,6 +7,7 @@
 //! or lies inside a common prefix, where a choice of positions would find the keys by bisection. Other callers get it sealed. The root
 //! keeps the plain form because older releases know no other, and serve no other caller.
 
+use super::listed_metadata::{ListedKey, ListedMetadata};
 use super::{Operations, etag, partition_deadline, signed, timestamp};
 use crate::body::digest;
 use crate::encryption::keys::StoreKey;
@@ -213,6 +214,7 @@ struct Page {
     prefixes: Vec<CommonPrefix>,
     /// Where to go on, if it is truncated.
     next: Option<Continuation>,
+    metadata: Option<ListedMetadata>,
 }
 
 impl Operations {
@@ -263,7 +265,7 @@ impl Operations {
         if input.optional_object_attributes.is_none() {
             page.contents.iter_mut().for_each(|entry| entry.restore_status = None);
         }
-        Ok(S3Response::new(ListObjectsV2Output {
+        let mut response = S3Response::new(ListObjectsV2Output {
             name: Some(input.bucket),
             prefix: Some(shown(&prefix, escape)),
             max_keys: Some(i32::try_from(max).unwrap_or(i32::MAX)),
@@ -277,7 +279,11 @@ impl Operations {
             encoding_type: input.encoding_type,
             start_after: input.start_after.map(|start| shown(&start, escape)),
             ..ListObjectsV2Output::default()
-        }))
+        });
+        if let Some(metadata) = page.metadata {
+            response.extensions.insert(metadata);
+        }
+        Ok(response)
     }
 
     async fn page(&self, listing: Listing<'_>, begin: Option<Continuation>, max: u32, escape: bool, owner: bool) -> S3Result<Page> {
@@ -299,9 +305,21 @@ impl Operations {
         let (view, page) = self.in_view(listing.bucket, deadline, list).await?;
         let owners = if owner { self.listed_owners().await? } else { None };
         let owner = |acl: &Acl| owners.as_ref().map(|owners| owners.of_object(&view, acl));
-        let page = show(if nothing { ListPage::default() } else { page }, escape, owner);
+        let page = if nothing { ListPage::default() } else { page };
+        let keys = self.permit.lists_metadata().then(|| page.entries.iter().filter_map(listed_key).collect());
+        let mut page = show(page, escape, owner);
+        if let Some(keys) = keys {
+            page.metadata = Some(self.fetch_listed_metadata(&view, keys).await?);
+        }
         let next = page.next.map(|next| listing.conceal(&self.store_key, next, self.permit.is_root_of(view.owner())));
         Ok(Page { next, ..page })
+    }
+}
+
+fn listed_key(entry: &ListEntry) -> Option<ListedKey> {
+    match entry {
+        ListEntry::Object { key, .. } => Some(ListedKey { key: key.clone(), version: None }),
+        ListEntry::Prefix(_) => None,
     }
 }
 
@@ -329,7 +347,7 @@ fn show(page: ListPage, escape: bool, owner: impl Fn(&Acl) -> Option<Owner>) -> 
             }),
         }
     }
-    Page { contents, prefixes, next }
+    Page { contents, prefixes, next, metadata: None }
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ mod encryption;
 mod expiration;
 mod lifecycle;
 mod list;
+mod listed_metadata;
 mod lock;
 mod logging;
 mod multipart;
@@ -32,6 +33,7 @@ mod versioning;
 mod versions;
 mod website;
 
+pub(crate) use listed_metadata::ListedMetadata;
 pub(crate) use versions::{Order, interleave};
 
 use crate::background::read_notes::ReadNotes;
@@ -70,6 +72,9 @@ use s3s::{S3, S3Error, S3Request, S3Response, S3Result, s3_error};
 use std::sync::Arc;
 
 pub use bucket::is_bucket_name;
+
+/// S3's `Content-Type` for an object that was stored without one.
+const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
 
 /// S3 over the services of the cluster, under one permit. Each call runs on a value of its own, with the permit of its request.
 ///

@@ -17,8 +17,8 @@ use super::multipart::no_part_number;
 use super::quota::{Growth, MarkerRoom};
 use super::replication::status_header;
 use super::{
-    Operations, REPLY_TIMEOUT, ResolvedVersion, check_key, content_headers, content_length, etag, http_date, not_implemented,
-    partition_deadline, parts_of, set_checksums, signed, tagging, timestamp,
+    DEFAULT_CONTENT_TYPE, Operations, REPLY_TIMEOUT, ResolvedVersion, check_key, content_headers, content_length, etag, http_date,
+    not_implemented, partition_deadline, parts_of, set_checksums, signed, tagging, timestamp,
 };
 use crate::blobs::orphans::Commit;
 use crate::blobs::pieces::Pieces;
@@ -53,8 +53,6 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 
 /// Deletions of one DeleteObjects under way at a time.
 const CONCURRENT_DELETES_MAX: usize = 16;
-/// S3's `Content-Type` for an object that was stored without one.
-const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
 
 /// Set the fields that GetObject and HeadObject share. It is a macro because s3s gives their outputs no common type.
 macro_rules! describe {
@@ -252,7 +250,7 @@ impl Operations {
             let mut output = GetObjectOutput { body: Some(StreamingBlob::new(pieces)), ..GetObjectOutput::default() };
             // `x-amz-expiration` applies to the current version, and one that is requested by id may not be current.
             if named.is_none() {
-                output.expiration = self.expiration(&input.bucket, &input.key, &record).await;
+                output.expiration = self.expiration_of_stored(&input.bucket, &input.key, &record, &extra).await;
             }
             describe!(output, record, version, requested, checksum);
             let mut headers = raw_expires(&record, input.response_expires.is_some());
@@ -278,7 +276,7 @@ impl Operations {
         let ResolvedVersion { record, extra, seen, version, .. } = current;
         let mut output = HeadObjectOutput::default();
         if named.is_none() {
-            output.expiration = self.expiration(&input.bucket, &input.key, &record).await;
+            output.expiration = self.expiration_of_stored(&input.bucket, &input.key, &record, &extra).await;
         }
         describe!(output, record, version, requested, checksum);
         // s3s applies the `response-*` overrides only to GET.

@@ -2,6 +2,7 @@
 //! them as two lists; [`interleave`] puts them back in their order.
 
 use super::list::{escaping, page_size, possible_prefix, shown};
+use super::listed_metadata::ListedKey;
 use super::naming::ForeignIds;
 use super::{Operations, etag, partition_deadline, signed, timestamp};
 use crate::body::digest;
@@ -47,6 +48,7 @@ impl Operations {
         let owners = self.listed_owners().await?;
         let page = if nothing { VersionPage::default() } else { page };
         let order = Order(page.entries.iter().filter_map(is_marker).collect());
+        let keys = self.permit.lists_metadata().then(|| listed_keys(&page, view.bucket.id, &foreign_ids));
         let mut page = Page::of(page, view.bucket.id, &foreign_ids, escape, |acl| Some(owners.as_ref()?.of_object(&view, acl)));
         if input.optional_object_attributes.is_none() {
             page.versions.iter_mut().for_each(|entry| entry.restore_status = None);
@@ -68,8 +70,22 @@ impl Operations {
             ..ListObjectVersionsOutput::default()
         });
         response.extensions.insert(order);
+        if let Some(keys) = keys {
+            response.extensions.insert(self.fetch_listed_metadata(&view, keys).await?);
+        }
         Ok(response)
     }
+}
+
+/// The versions of a page that are objects.
+fn listed_keys(page: &VersionPage, bucket: BucketId, foreign_ids: &ForeignIds) -> Vec<ListedKey> {
+    let objects = page.entries.iter().filter(|entry| is_marker(entry) == Some(false)).filter_map(|entry| entry.version(bucket));
+    objects
+        .map(|(key, id, facts)| {
+            let shown_id = foreign_ids.get(&(key.to_owned(), facts.id)).cloned().unwrap_or_else(|| version::shown(bucket, id));
+            ListedKey { key: key.to_owned(), version: Some((id, shown_id)) }
+        })
+        .collect()
 }
 
 /// Which entries of a page are markers, common prefixes left out; beside the response on its way out.

@@ -62,6 +62,8 @@ struct Client {
     caller: Arc<Caller>,
     head: Head,
     placement: Option<placement::Client>,
+    /// See [`PolicyWaiver`](crate::admin::PolicyWaiver).
+    waives_policy: bool,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -80,11 +82,11 @@ impl Permit {
         Permit { holder: Holder::Store(account), ..Permit::default() }
     }
 
-    pub(super) fn of_request(caller: Arc<Caller>, head: Head, placement: Option<placement::Client>) -> Permit {
+    pub(super) fn of_request(caller: Arc<Caller>, head: Head, placement: Option<placement::Client>, waives_policy: bool) -> Permit {
         let (operation, key) = (head.facts.operation, head.facts.path.get_object_key());
         let mut need = Need::of(operation, key, head.query.get("versionId"), head.header("x-amz-expected-bucket-owner"));
         need.actions.extend(actions::of_headers(operation, |name| head.header(name)));
-        Permit { holder: Holder::Client(Arc::new(Client { caller, head, placement })), need, ..Permit::default() }
+        Permit { holder: Holder::Client(Arc::new(Client { caller, head, placement, waives_policy })), need, ..Permit::default() }
     }
 
     pub(super) fn with_sender(self, sender: Option<ReplicaSender>) -> Permit {
@@ -111,6 +113,25 @@ impl Permit {
         let expected_owner = self.client().and_then(|client| client.head.header("x-amz-source-expected-bucket-owner"));
         let need = Need::of(Operation::GetObject, Some(key), version, expected_owner);
         Permit { holder: self.holder.clone(), need, ..Permit::default() }
+    }
+
+    /// The same caller, reading the objects that it has listed. Conditions no longer see the listing's parameters, such as `s3:prefix`.
+    pub fn for_listed_objects(&self) -> Permit {
+        let Some(client) = self.client() else { return self.renewed() };
+        let mut head = client.head.clone();
+        head.facts.operation = Operation::HeadObject;
+        Permit::of_request(client.caller.clone(), head, client.placement.clone(), false)
+    }
+
+    /// Whether the request is a listing with MinIO's `metadata=true`, which ListObjects version 1 does not have.
+    pub fn lists_metadata(&self) -> bool {
+        self.client()
+            .is_some_and(|Client { head, .. }| head.facts.operation != Operation::ListObjects && head.query.get("metadata") == Some("true"))
+    }
+
+    /// See [`crate::Options::like_minio`].
+    pub fn is_like_minio(&self) -> bool {
+        self.facts().is_some_and(|facts| facts.is_like_minio)
     }
 
     /// The same caller, deleting one key of its DeleteObjects.
@@ -195,7 +216,20 @@ impl Permit {
 
     /// As [`Permit::check_account`], before the document is read.
     pub(super) fn screen_account(&self) -> S3Result<()> {
-        require(self.verdicts(None, None).all(|verdict| verdict.allowed || verdict.needs_late_values))
+        require(self.verdicts(None, None).all(|verdict| verdict.allowed || verdict.needs_late_values) || self.lists_some_buckets())
+    }
+
+    /// Whether the request is a ListBuckets that no policy allows or denies, and that gets the buckets which pass [`Permit::may_list`].
+    pub fn lists_some_buckets(&self) -> bool {
+        self.is_like_minio()
+            && self.need.actions == [Action::ListAllMyBuckets]
+            && self.verdicts(None, None).all(|verdict| !verdict.allowed && !verdict.explicitly_denied)
+    }
+
+    /// Whether the caller may list the bucket, without a prefix or with an empty one. Fails if the view is too old to tell.
+    pub async fn may_list(&self, view: &BucketView) -> S3Result<bool> {
+        self.check_standing(view).await?;
+        Ok([self, &self.for_source("", None)].iter().any(|permit| permit.judge(Action::ListBucket, None, Some(view), None).allowed))
     }
 
     /// For ListBuckets and CreateBucket, where no bucket has a say. Returns the caller's account.
@@ -406,7 +440,8 @@ impl Client {
             let unknown = PublicAccessBlock { ignore_public_acls: true, restrict_public_buckets: true, ..block };
             block = account.map_or(unknown, |account| block.stricter(account.block));
         }
-        BucketFacts { owner, policy: view.policy.as_deref(), acl: &access.acl, ownership: access.ownership_in_force(), block }
+        let policy = view.policy.as_deref().filter(|_| !self.waives_policy);
+        BucketFacts { owner, policy, acl: &access.acl, ownership: access.ownership_in_force(), block }
     }
 
     /// Whether the headers grant full control to `owner`, and nothing else. That opens no more than `bucket-owner-full-control` does.

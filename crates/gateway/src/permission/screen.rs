@@ -25,7 +25,7 @@ use crate::error;
 use crate::gate::Gate;
 use crate::gate::operation::{Content, Operation};
 use crate::gate::signing::Mechanism;
-use crate::http::facts::{FormSigner, RelayMark, RequestFacts};
+use crate::http::facts::{FormSigner, PolicyWaiver, RelayMark, RequestFacts};
 use crate::tenants::{Excess, Payer, Tenants};
 
 /// Look-ups of uncached buckets that anonymous callers may have under way. Each is a read of the root group.
@@ -58,6 +58,8 @@ impl Screen {
         let mut facts = extensions.get::<RequestFacts>().expect("the edge gives them to every request").clone();
         let form = extensions.get::<FormSigner>();
         let token = sessions::token_of(&headers);
+        // A command always signs with a token, so most requests skip the look-up.
+        let waives_policy = token.is_some() && extensions.get::<PolicyWaiver>().is_some();
         let caller = match signer.or_else(|| form?.access_key.as_deref()) {
             Some(access_key) => {
                 // A temporary secret key still signs after its session has ended.
@@ -106,7 +108,7 @@ impl Screen {
             ));
         }
         let sender = ReplicaSender::of(&head, signer)?;
-        let permit = Permit::of_request(caller, head, placement.cloned()).with_sender(sender);
+        let permit = Permit::of_request(caller, head, placement.cloned(), waives_policy).with_sender(sender);
         match (path.get_bucket_name().filter(|_| operation != Operation::CreateBucket), placement) {
             (Some(name), Some(placement)) => {
                 has_valid_owners?;

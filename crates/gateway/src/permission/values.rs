@@ -42,6 +42,7 @@ const OF_UPLOADS: [&str; 14] = [
 ];
 
 /// A request as it arrived.
+#[derive(Clone)]
 pub(super) struct Head {
     pub facts: RequestFacts,
     pub query: Query,

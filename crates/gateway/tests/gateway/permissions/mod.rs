@@ -3,6 +3,7 @@
 mod acls;
 mod bucket_tags;
 mod iam;
+mod minio;
 mod namesakes;
 mod owners;
 mod policies;

@@ -1,0 +1,87 @@
+//! Whether the whole cluster serves reads, or writes. Readiness asks less: only that this gateway is of some use.
+//!
+//! Always holds: the answer is no only while a quorum or drives are lacking. A degraded or full store passes. Asking changes nothing.
+
+use std::collections::BTreeSet;
+
+use metadata::{Partitions, Visit};
+use placement::scheme_choice::Exclusion;
+use placement::stand_in::StandInRules;
+use placement::tally::{ReadableDrive, TallyRequest, VolumeTally};
+use placement::{Error, LiveMap, MapDrive, Membership};
+use protocol::{ClassName, DriveId, VolumeId};
+use runtime::time::now;
+
+use crate::buckets::REPLY_TIMEOUT;
+
+/// What the cluster is asked to serve.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Ability {
+    /// Of any object.
+    Reads,
+    /// Of any key, in the class STANDARD.
+    Writes,
+}
+
+/// Asks the root group and all partitions.
+pub(crate) struct ClusterProbe {
+    pub cluster: crate::Cluster,
+    pub stand_ins: StandInRules,
+}
+
+impl ClusterProbe {
+    /// Fails if the root group does not answer.
+    pub(super) async fn has(&self, ability: Ability) -> Result<bool, Error> {
+        let placement = &self.cluster.placement;
+        let map = placement.live_map(now() + REPLY_TIMEOUT).await?;
+        let health = placement.health(now() + REPLY_TIMEOUT).await?;
+        // Volumes may still name a lost drive after it was replaced.
+        let is_gone = |drive: &&MapDrive| match drive.state {
+            Membership::Removed => drive.lost,
+            _ => health.suspected_nodes.contains(&drive.node),
+        };
+        let mut offline: BTreeSet<DriveId> = map.drives.values().filter(is_gone).map(|drive| drive.id).collect();
+        offline.extend(health.closed_drives.iter().map(|(drive, _)| *drive));
+        let has_drives = match ability {
+            Ability::Reads => offline.is_empty() || self.are_volumes_readable(&map, &offline).await?,
+            Ability::Writes => !placement.are_writes_paused() && self.can_place_volume(&map, &offline),
+        };
+        Ok(has_drives && self.have_partitions_quorum().await)
+    }
+
+    /// By the root leader's rules. Asking the leader for a volume instead would make it create one.
+    fn can_place_volume(&self, map: &LiveMap, offline: &BTreeSet<DriveId>) -> bool {
+        let unusable = offline.union(&map.lost()).map(|drive| (*drive, Exclusion::Drive("offline".to_owned()))).collect();
+        self.stand_ins.choose(&map.for_class(ClassName::Standard), map.head.class.scheme, &unusable).is_ok()
+    }
+
+    async fn are_volumes_readable(&self, map: &LiveMap, offline: &BTreeSet<DriveId>) -> Result<bool, Error> {
+        let placement = &self.cluster.placement;
+        let readable = ReadableDrive { domains: None, is_reliable: true };
+        let drives = map.drives.keys().filter(|drive| !offline.contains(drive)).map(|drive| (*drive, readable)).collect();
+        let request = TallyRequest { drives, ..TallyRequest::default() };
+        if let Some(tally) = placement.tally(request.clone(), now() + REPLY_TIMEOUT).await? {
+            return Ok(is_readable(&tally));
+        }
+        let mut after = VolumeId(0);
+        loop {
+            let page = placement.volumes(after, now() + REPLY_TIMEOUT).await?;
+            let Some(last) = page.last() else { return Ok(true) };
+            if !is_readable(&request.count(&page)) {
+                return Ok(false);
+            }
+            after = last.id;
+        }
+    }
+
+    async fn have_partitions_quorum(&self) -> bool {
+        let deadline = now() + REPLY_TIMEOUT;
+        let ask = |visit: Visit| async move { visit.walks.garbage(visit.partition, None, 0, deadline).await };
+        let walks = self.cluster.metadata.walks();
+        Partitions::new(&walks, &self.cluster.partitions).try_cover(ask).await.is_ok()
+    }
+}
+
+fn is_readable(tally: &VolumeTally) -> bool {
+    tally.kinds.keys().all(|kind| kind.readable_slots >= kind.scheme.data())
+}
