@@ -15,7 +15,7 @@ use crate::workspace;
 /// What a server may have resident, whatever is asked of it.
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;
 /// The first is no client, but the lines that `keepstone up` prints for two of them. The last is the Helm chart.
-pub const CLIENTS: [&str; 27] = [
+pub const CLIENTS: [&str; 29] = [
     "snippets",
     "awscli",
     "awscli-iam",
@@ -35,6 +35,8 @@ pub const CLIENTS: [&str; 27] = [
     "chromium",
     "mc",
     "minio-server",
+    "minio-judge",
+    "minio-move",
     "copies",
     "s3fs-fuse",
     "opentofu",
@@ -89,7 +91,7 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     for client in CLIENTS.into_iter().filter(|client| options.only.iter().any(|only| only == client)) {
         let venv = install(client, &folder)?;
         // These start servers of their own.
-        let schemes = if matches!(client, "copies" | "helm") { &["http"][..] } else { options.schemes };
+        let schemes = if matches!(client, "copies" | "helm" | "minio-judge" | "minio-move") { &["http"][..] } else { options.schemes };
         runs.extend(schemes.iter().map(|scheme| (client, *scheme, venv.clone())));
     }
     let _ = std::fs::remove_dir_all(folder.join("server"));
@@ -194,7 +196,8 @@ fn install(client: &str, folder: &Path) -> Result<PathBuf, String> {
         "rclone" | "restic" => debian(client).map(drop)?,
         "s3fs-fuse" => debian("s3fs").map(drop)?,
         "mc" => conda_environment(&conda_folder(folder, client), &["minio-client"])?,
-        "minio-server" => conda_environment(&conda_folder(folder, client), &["minio-server"])?,
+        "minio-server" | "minio-move" => conda_environment(&conda_folder(folder, client), &["minio-server"])?,
+        "minio-judge" => conda_environment(&conda_folder(folder, client), &["minio-server", "minio-client"])?,
         "copies" => {
             ["radosgw", "ceph-mon", "ceph-osd", "faketime"].into_iter().try_for_each(|program| debian(program).map(drop))?;
             conda_environment(&conda_folder(folder, client), &["minio-server"])?;
