@@ -2,13 +2,19 @@
 //!
 //! Always holds: no path leads outside it. Paths are resolved one component at a time from its descriptor, and no link is followed.
 
+mod reader;
+
+pub use reader::{FileReader, FolderReader};
+
 use rustix::fs::{Advice, AtFlags, FileType, Mode, OFlags, mkdirat, openat, renameat, statat, unlinkat};
 use rustix::io::Errno;
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{self, BufRead, BufReader, ErrorKind, IoSlice, Read, Write};
 use std::num::NonZeroU64;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, UNIX_EPOCH};
 
 const NAME_BYTES_MAX: usize = 255;
@@ -16,11 +22,18 @@ const NAME_BYTES_MAX: usize = 255;
 const WRITEBACK_BYTES: u64 = 4 << 20;
 /// How file systems refuse a name, or a folder in the place of a file.
 const UNFIT: [Errno; 7] = [Errno::NOTDIR, Errno::LOOP, Errno::NAMETOOLONG, Errno::INVAL, Errno::ILSEQ, Errno::MLINK, Errno::NOENT];
+/// The types of ext4, XFS, Btrfs, F2FS, tmpfs and overlayfs. Elsewhere `syncfs` may do nothing: Linux does not pass it to FUSE servers.
+const SYNCED_AS_A_WHOLE: [u32; 6] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x0102_1994, 0x794c_7630];
+const OWNER_PROBE: &str = ".owner-probe";
 
 /// A locked folder that only this user can enter. Paths in it are relative, and separated by `/`.
 pub struct PrivateFolder {
     root: File,
     path: PathBuf,
+    /// Each file and folder needs a sync of its own.
+    syncs_each: bool,
+    /// With `syncs_each`, the folders below the root that may have new names.
+    unsynced: Mutex<BTreeSet<String>>,
 }
 
 /// A file that is written from its start.
@@ -28,22 +41,23 @@ pub struct NewFile {
     file: File,
     bytes: u64,
     written_back: u64,
+    needs_own_sync: bool,
 }
 
 impl PrivateFolder {
     /// Creates the folder if it is missing. An existing one must be this user's, and be empty or have the file `marker`, which this creates.
     pub fn open(path: &Path, marker: &str) -> io::Result<PrivateFolder> {
         DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-        let folder = PrivateFolder { root: File::open(path)?, path: path.to_owned() };
+        let folder = PrivateFolder::at(path)?;
         folder.root.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => io::Error::other("another command is writing to it"),
+            TryLockError::WouldBlock => io::Error::other("another command is using it"),
             TryLockError::Error(error) => error,
         })?;
         if folder.bytes_of(marker).is_none() && !fs::read_dir(path)?.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found"))
         {
             return Err(io::Error::other("it is not empty: name a new folder"));
         }
-        if folder.root.metadata()?.uid() != rustix::process::geteuid().as_raw() {
+        if !folder.is_own()? {
             return Err(io::Error::other("it belongs to another user: name a new folder"));
         }
         // A file system without modes refuses or ignores this.
@@ -52,12 +66,36 @@ impl PrivateFolder {
             return Err(io::Error::other("its file system lets other users in: mount it with umask=077, or choose another"));
         }
         folder.open_file(marker, OFlags::WRONLY | OFlags::CREATE)?;
+        if folder.syncs_each {
+            // These may be new too. One that this user cannot read or sync is not.
+            for above in fs::canonicalize(path)?.ancestors().skip(1) {
+                let _ = File::open(above).and_then(|above| above.sync_all());
+            }
+        }
         Ok(folder)
+    }
+
+    fn at(path: &Path) -> io::Result<PrivateFolder> {
+        let root = File::from(rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?);
+        let syncs_each = !rustix::fs::fstatfs(&root).is_ok_and(|found| SYNCED_AS_A_WHOLE.contains(&(found.f_type as u32)));
+        Ok(PrivateFolder { root, path: path.to_owned(), syncs_each, unsynced: Mutex::default() })
+    }
+
+    /// Whether it has the owner that this user's files get there. A mount with `uid=` or `root_squash` gives them another one.
+    fn is_own(&self) -> io::Result<bool> {
+        let owner = self.root.metadata()?.uid();
+        if owner == rustix::process::geteuid().as_raw() {
+            return Ok(true);
+        }
+        let Ok(probed) = self.create(OWNER_PROBE).map(|probe| probe.file.metadata()) else { return Ok(false) };
+        unlinkat(&self.root, OWNER_PROBE, AtFlags::empty())?;
+        Ok(probed?.uid() == owner)
     }
 
     /// Fails if the file exists. Creates the folders above it.
     pub fn create(&self, path: &str) -> io::Result<NewFile> {
-        Ok(NewFile { file: self.open_file(path, OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL)?, bytes: 0, written_back: 0 })
+        let file = self.open_file(path, OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL)?;
+        Ok(NewFile { file, bytes: 0, written_back: 0, needs_own_sync: self.syncs_each })
     }
 
     /// Creates a folder if it is missing.
@@ -109,9 +147,26 @@ impl PrivateFolder {
         }
     }
 
-    /// Makes all files and names durable. It syncs the whole file system, which is far quicker than a sync of each small file.
+    /// Makes all names durable, and the files that were [flushed](NewFile::flush) or closed. Where it can, it only syncs the whole file
+    /// system, which is far quicker than a sync of each small file.
     pub fn sync(&self) -> io::Result<()> {
+        let folders = std::mem::take(&mut *self.unsynced());
+        for folder in folders {
+            match self.parent_of(&format!("{folder}/file"), false) {
+                Ok((folder, _)) => sync_folder(&folder)?,
+                // It was removed since.
+                Err(Errno::NOENT) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        if self.syncs_each {
+            sync_folder(&self.root)?;
+        }
         Ok(rustix::fs::syncfs(&self.root)?)
+    }
+
+    fn unsynced(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.unsynced.lock().expect("nothing panics under this lock")
     }
 
     fn open_file(&self, path: &str, flags: OFlags) -> io::Result<File> {
@@ -132,6 +187,9 @@ impl PrivateFolder {
         let ((folders, name), mut parent) = (path.rsplit_once('/').unwrap_or((".", path)), None);
         for folder in folders.split('/') {
             parent = Some(File::from(enter(parent.as_ref().unwrap_or(&self.root), folder)?));
+        }
+        if creates && self.syncs_each {
+            self.unsynced().extend(path.match_indices('/').map(|(end, _)| path[..end].to_owned()));
         }
         Ok((parent.expect("a split has a piece"), name))
     }
@@ -177,9 +235,28 @@ impl NewFile {
         Ok(())
     }
 
-    /// Closes it with this time of modification, in milliseconds since 1970, if its file system takes that.
-    pub fn close(self, modified_ms: u64) {
+    /// Lets the next [`PrivateFolder::sync`] cover what was appended. A network file system may report a failed write only here.
+    pub fn flush(&self) -> io::Result<()> {
+        if self.needs_own_sync { self.file.sync_all() } else { Ok(()) }
+    }
+
+    /// Flushes and closes it with this time of modification, in milliseconds since 1970, if its file system takes that.
+    pub fn finish(self, modified_ms: u64) -> io::Result<()> {
         let _ = self.file.set_modified(UNIX_EPOCH + Duration::from_millis(modified_ms));
+        self.flush()
+    }
+
+    /// As [`finish`](Self::finish), but a failed write goes unnoticed.
+    pub fn close(self, modified_ms: u64) {
+        let _ = self.finish(modified_ms);
+    }
+}
+
+fn sync_folder(folder: &File) -> io::Result<()> {
+    match rustix::fs::fsync(folder) {
+        // Some network file systems have no such call.
+        Ok(()) | Err(Errno::INVAL | Errno::NOTSUP) => Ok(()),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -187,6 +264,19 @@ impl NewFile {
 #[cfg(not(madsim))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unknown_file_system_gets_a_sync_of_each_file_and_folder() {
+        assert!(PrivateFolder::at(Path::new("/proc")).unwrap().syncs_each);
+        let outside = tempfile::tempdir().unwrap();
+        let folder = PrivateFolder { syncs_each: true, ..PrivateFolder::open(outside.path(), "marker").unwrap() };
+        assert!(folder.create("work/draft").unwrap().needs_own_sync);
+        assert!(folder.place("work/draft", "a/b/c").unwrap());
+        assert_eq!(Vec::from_iter(folder.unsynced().clone()), ["a", "a/b", "work"]);
+        folder.remove("work").unwrap();
+        folder.sync().unwrap();
+        assert!(folder.unsynced().is_empty());
+    }
 
     #[test]
     fn nothing_is_overwritten_and_no_path_leads_outside() {

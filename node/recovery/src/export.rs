@@ -54,6 +54,12 @@ pub struct ExportRequest {
     pub only_copy: bool,
     /// Used where it is newer than the metadata on the drives.
     pub backup: Option<Backup>,
+    /// Only the objects in `backup`, whatever the metadata on the drives says.
+    pub only_backup: bool,
+    /// Only the buckets of these names, unless there are none.
+    pub buckets: BTreeSet<String>,
+    /// Only the keys that begin with one of these, unless there are none.
+    pub prefixes: Vec<String>,
     /// A stopped node and its state folder, which is only read. It shows whether the drives of a mirror are current.
     pub state: Option<(NodeId, Arc<dyn Disk>)>,
 }
@@ -76,12 +82,18 @@ pub struct ExportReport {
     pub uploads: u64,
     /// The time of the newest version or delete marker, in milliseconds since 1970. It gives away drives that are all old snapshots.
     pub newest_ms: Option<u64>,
-    /// The buckets that the root group lists.
+    /// The buckets that the root group lists, of those that were asked for.
     pub buckets: Vec<String>,
     /// Why objects may be missing or out of date.
     pub doubts: BTreeSet<String>,
     /// The group and replica, if only the objects of that one were asked for.
     pub only_replica: Option<(GroupId, ReplicaId)>,
+    /// The id of the backup, if only the objects in that one were asked for.
+    pub only_backup: Option<String>,
+    /// The buckets that were asked for; empty for all.
+    pub only_buckets: BTreeSet<String>,
+    /// The prefixes that were asked for; empty for all keys.
+    pub only_prefixes: Vec<String>,
     /// The first 1000 things that could not be read. Others may have stood in for them.
     pub remarks: Vec<String>,
 }
@@ -101,8 +113,15 @@ impl ExportRequest {
             replica: None,
             only_copy: false,
             backup: None,
+            only_backup: false,
+            buckets: BTreeSet::new(),
+            prefixes: Vec::new(),
             state: None,
         }
+    }
+
+    fn takes_bucket(&self, name: &str) -> bool {
+        self.buckets.is_empty() || self.buckets.contains(name)
     }
 }
 
@@ -151,13 +170,25 @@ pub async fn export(request: ExportRequest, destination: &mut dyn Destination, p
     let mut sources = Sources::find(drives, &request, progress.clone()).await?;
     let names = sources.read_root().await;
     let newest: BTreeMap<_, _> = names.iter().map(|(id, name)| (name.clone(), *id)).collect();
-    progress.count(|report| (report.buckets, report.only_replica) = (newest.keys().cloned().collect(), request.replica));
+    progress.count(|report| {
+        report.buckets = newest.keys().filter(|name| request.takes_bucket(name)).cloned().collect();
+        report.only_replica = request.replica;
+        report.only_backup = request.backup.as_ref().filter(|_| request.only_backup).map(|backup| backup.manifest().id.to_string());
+        report.only_buckets.clone_from(&request.buckets);
+        report.only_prefixes.clone_from(&request.prefixes);
+    });
+    let unmet = request.buckets.iter().filter(|name| !newest.contains_key(*name)).cloned().collect();
     let partitions = sources.partitions();
     let bodies = BodyQueue::new(shards, key, destination, progress.clone());
-    let mut walk = Walk { request: &request, sources, bodies, names, newest, progress };
+    let mut walk = Walk { request: &request, sources, bodies, names, newest, unmet, progress };
     for (index, group) in partitions.iter().enumerate() {
         walk.partition(*group, &format!("partition {} of {}", index + 1, partitions.len())).await?;
     }
     walk.bodies.finish().await?;
+    for name in &walk.unmet {
+        progress.doubt(format!(
+            "this metadata has no bucket {name:?}. If it was deleted, name an earlier backup with --backup, --id and --only-backup"
+        ));
+    }
     Ok(progress.now().1)
 }

@@ -28,7 +28,7 @@ const PRINTED_MAX: usize = 20;
 ///
 /// It needs no cluster and no quorum, and changes nothing on the drives. Each object is verified before it appears as OUT/BUCKET/KEY.
 /// Older versions, and keys that cannot be paths, go to OUT/_other. OUT/_index.jsonl lists all of them with their headers. After an
-/// interruption, or with more drives, run it again: it keeps the files that are done
+/// interruption, or with more drives, run it again: it keeps the files that are done. `keepstone import OUT` brings them back
 #[derive(clap::Args)]
 pub struct Flags {
     /// Drive folders, or folders that hold them, such as the data folder of `keepstone up`. Give all that can be read, of all nodes
@@ -40,6 +40,12 @@ pub struct Flags {
     /// Also write older versions, and list delete markers
     #[arg(long)]
     versions: bool,
+    /// Write only this bucket. May be repeated
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    bucket: Vec<String>,
+    /// Write only the keys that begin with this. May be repeated
+    #[arg(long, value_name = "PREFIX")]
+    prefix: Vec<String>,
     /// The store secret, for encrypted objects and the metadata copy. Default: that of the data folder, or of this machine's node
     #[arg(long, value_name = "FILE")]
     store_secret_file: Option<PathBuf>,
@@ -52,6 +58,9 @@ pub struct Flags {
     /// A metadata backup, for partitions of which the drives have nothing newer: a folder, or https://HOST/BUCKET/PREFIX
     #[arg(long, value_name = "SOURCE")]
     backup: Option<String>,
+    /// Write only the objects in that backup, also those that were deleted since, as long as it holds their data
+    #[arg(long, requires = "backup", conflicts_with_all = ["replica", "copy"])]
+    only_backup: bool,
     #[command(flatten)]
     chosen: SourceFlags,
     /// Print JSON
@@ -78,6 +87,9 @@ pub async fn run(flags: Flags) -> Result<(), Failure> {
     let mut request = ExportRequest::new(drives, tree.scratch());
     (request.store_secret, request.backup, request.all_versions, request.replica) = (store_secret, backup, flags.versions, flags.replica);
     request.only_copy = flags.copy;
+    request.only_backup = flags.only_backup;
+    request.buckets.extend(flags.bucket.iter().cloned());
+    request.prefixes.clone_from(&flags.prefix);
     // A node that runs on other drives has it locked, and then it vouches for nothing.
     request.state = folders.or_else(|| data_folder_of(&paths)).and_then(|own| Some((own.node, read_only::open_folder(&own.state).ok()?)));
     let report = export(request, &mut tree, &progress).await?;
@@ -175,7 +187,12 @@ fn print_report(report: &ExportReport, flags: &Flags) -> Result<(), Failure> {
     if report.uploads > 0 {
         errln!("note: {} left out", count(report.uploads, "unfinished multipart upload"));
     }
-    if let Some(newest) = report.newest_ms.map(remote::format_time) {
+    if !(report.only_buckets.is_empty() && report.only_prefixes.is_empty()) {
+        errln!("note: this is not the whole store, but only what --bucket and --prefix have chosen");
+    }
+    if let Some(backup) = &report.only_backup {
+        errln!("note: these are the objects of backup {backup}, without any later change");
+    } else if let Some(newest) = report.newest_ms.map(remote::format_time) {
         errln!("note: the newest object on these drives is from {newest}. If you expect later ones, the drives may be old snapshots");
     }
     report.doubts.iter().take(PRINTED_MAX).for_each(|doubt| errln!("WARNING: {doubt}"));

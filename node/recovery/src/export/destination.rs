@@ -1,10 +1,11 @@
 //! What an export hands over, and to whom.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use metadata::LockMode;
 use metadata::contents::StoredVersion;
-use protocol::encryption::Form;
-use protocol::{Record, Version};
+use protocol::encryption::{DEFAULT_KEY, Form};
+use protocol::{Body, ChecksumKind, Record, Version};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -35,9 +36,12 @@ pub struct ExportedVersion {
     pub etag: String,
     /// In milliseconds since 1970.
     pub modified_ms: u64,
-    /// Content headers, user metadata, class, encryption and lock, under their names in S3.
+    /// Content headers, user metadata, class, checksum, encryption and lock, under their names in S3.
     pub headers: BTreeMap<String, String>,
     pub tags: BTreeMap<String, String>,
+    /// The size of each part, if it was uploaded in parts.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub part_bytes: Vec<u64>,
     /// 32 hex digits that tell this write from all others, also among null versions.
     pub hash: String,
 }
@@ -72,12 +76,49 @@ impl ExportedVersion {
             modified_ms,
             headers: record.map(|record| headers(record, &stored.extra)).unwrap_or_default(),
             tags: record.iter().flat_map(|record| record.tags.iter().cloned()).collect(),
+            part_bytes: record.map(part_bytes).unwrap_or_default(),
             hash: hex::encode(&Sha256::digest(write)[..16]),
         }
     }
+
+    /// 32 hex digits that name its file if its key cannot. Unlike `hash`, they stay the same in a store that imports it.
+    pub fn file_name(&self) -> String {
+        let bucket = self.bucket.as_ref().unwrap_or(&self.hash);
+        let version = format!("{bucket} {} {} {} {}", self.version, self.modified_ms, self.etag, self.key);
+        hex::encode(&Sha256::digest(version)[..16])
+    }
 }
 
-fn headers(Record { headers, .. }: &Record, extra: &metadata::Extra) -> BTreeMap<String, String> {
+fn part_bytes(record: &Record) -> Vec<u64> {
+    let Body::Parts { parts, .. } = &record.body else { return Vec::new() };
+    parts.iter().map(|part| part.bytes).collect()
+}
+
+fn checksum_header(record: &Record) -> Option<(String, String)> {
+    let checksum = record.checksum.as_ref()?;
+    let algorithm = match checksum.kind {
+        ChecksumKind::Crc32 => "crc32",
+        ChecksumKind::Crc32C => "crc32c",
+        ChecksumKind::Crc64Nvme => "crc64nvme",
+        ChecksumKind::Sha1 => "sha1",
+        ChecksumKind::Sha256 => "sha256",
+    };
+    let suffix = if checksum.composite { format!("-{}", part_bytes(record).len()) } else { String::new() };
+    Some((format!("x-amz-checksum-{algorithm}"), BASE64_STANDARD.encode(&checksum.value) + &suffix))
+}
+
+fn kms_headers(form: &Form) -> Vec<(String, String)> {
+    let Form::Kms { master, context, bucket_key } = form else { return Vec::new() };
+    let json = serde_json::to_vec(&BTreeMap::from_iter(context.iter().cloned())).expect("a map of strings is JSON");
+    let all = [
+        ("aws-kms-key-id", (master.name != DEFAULT_KEY).then(|| master.name.clone())),
+        ("context", (!context.is_empty()).then(|| BASE64_STANDARD.encode(json))),
+        ("bucket-key-enabled", bucket_key.then(|| "true".to_owned())),
+    ];
+    all.into_iter().filter_map(|(name, value)| Some((format!("x-amz-server-side-encryption-{name}"), value?))).collect()
+}
+
+fn headers(record @ Record { headers, .. }: &Record, extra: &metadata::Extra) -> BTreeMap<String, String> {
     let (retention, until) = (extra.lock.retention, extra.lock.retention.map(|retention| remote::format_time(retention.until_ms)));
     let encryption = extra.encryption.as_ref().map(|envelope| match envelope.form {
         Form::S3 { .. } => ("x-amz-server-side-encryption", Some("AES256")),
@@ -100,6 +141,7 @@ fn headers(Record { headers, .. }: &Record, extra: &metadata::Extra) -> BTreeMap
         ("x-amz-object-lock-legal-hold", extra.lock.hold.map(|is_on| if is_on { "ON" } else { "OFF" })),
     ];
     let standard = standard.into_iter().chain(encryption).filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
+    let standard = standard.chain(checksum_header(record)).chain(extra.encryption.iter().flat_map(|envelope| kms_headers(&envelope.form)));
     // A record keeps the redirect among the user's names, which are all in lower case.
     let named = |name: &str| if name == "Location" { "x-amz-website-redirect-location".to_owned() } else { format!("x-amz-meta-{name}") };
     standard.chain(headers.user.iter().map(|(name, value)| (named(name), value.clone()))).collect()

@@ -32,6 +32,8 @@ pub(super) struct Sources {
     all: Vec<(RowCopy, Origin)>,
     /// The one that the operator has asked for.
     named: Option<usize>,
+    /// The operator has asked for the state of a backup, so later changes are not missed.
+    only_backup: bool,
     /// The partition table of the newest copy or backup.
     backed_up: Option<placement::PartitionTable>,
     /// The log of the drive that was read last.
@@ -52,7 +54,10 @@ impl Sources {
         for disk in &drives.disks {
             ahead.extend(COPY_AHEAD.read(disk).await.intact().map(|()| disk.clone()));
         }
-        if request.only_copy {
+        if request.only_backup && request.backup.is_none() {
+            return Err("--only-backup needs --backup".to_owned());
+        }
+        if request.only_copy || request.only_backup {
             // Replicas and notes may be of another branch, which has overtaken the copy.
             drives.replicas.clear();
             drives.table = placement::PartitionTable::default();
@@ -62,7 +67,7 @@ impl Sources {
             ));
         }
         let mut backups = Vec::from_iter(request.backup.clone());
-        if let Some(secret) = &request.store_secret {
+        if let Some(secret) = request.store_secret.as_ref().filter(|_| !request.only_backup) {
             let disks = if request.only_copy && !ahead.is_empty() { &ahead } else { &drives.disks };
             let stores = Vec::from_iter(disks.iter().cloned().map(Store::of_drive));
             let mut report = |line: &str| match line.strip_prefix("WARNING: ") {
@@ -94,8 +99,18 @@ impl Sources {
                 reached.merge(ReachedNote::read(&folder, mark).await);
             }
         }
-        let mut sources =
-            Sources { drives, memory, reached, all, named: None, backed_up: None, log: None, scratch: request.scratch.clone(), progress };
+        let mut sources = Sources {
+            drives,
+            memory,
+            reached,
+            all,
+            named: None,
+            only_backup: request.only_backup,
+            backed_up: None,
+            log: None,
+            scratch: request.scratch.clone(),
+            progress,
+        };
         backups.iter().try_for_each(|backup| sources.add_files(backup))?;
         if let Some((group, replica)) = request.replica {
             let is_named = |copy: &RowCopy| copy.group == group && copy.place.is_some_and(|place| place.replica == replica);
@@ -219,7 +234,7 @@ impl Sources {
         let Some(chosen @ FoundReplica { rows: Some(ReplicaRows { branch, .. }), .. }) =
             self.replica(source).filter(|found| found.group == group)
         else {
-            return Some("these drives have no newer replica of it".into());
+            return (!self.only_backup).then(|| "these drives have no newer replica of it".into());
         };
         let (number, whole_to, _) = self.rank(source);
         let is_former = |found: &FoundReplica| found.rows.as_ref().is_some_and(|rows| rows.copy.members.recovery_number() < number);
@@ -257,7 +272,7 @@ impl Sources {
 
     /// Whether rows that are not in doubt may still reference blobs that were re-encoded since.
     pub fn may_lack_moves(&self, source: usize) -> bool {
-        self.named.is_some() || self.all[source].0.members.recovery_number() > 0
+        self.named.is_some() || self.only_backup || self.all[source].0.members.recovery_number() > 0
     }
 
     /// Its name in messages.

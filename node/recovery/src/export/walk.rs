@@ -9,7 +9,7 @@ use consensus::Rows;
 use metadata::contents::{self, StoredVersion, VersionPage};
 use metadata::keys;
 use protocol::{BucketId, GroupId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A row key behind all versions.
 const END: &[u8] = &[keys::OBJECTS + 1];
@@ -23,6 +23,8 @@ pub(super) struct Walk<'a> {
     pub names: BTreeMap<BucketId, String>,
     /// The last bucket of each name. Stale rows may still have an earlier one.
     pub newest: BTreeMap<String, BucketId>,
+    /// The buckets that were asked for, and that no rows have named so far.
+    pub unmet: BTreeSet<String>,
     pub progress: &'a ExportProgress,
 }
 
@@ -94,6 +96,9 @@ impl Walk<'_> {
                 self.progress.count(|report| report.newest_ms = report.newest_ms.max(Some(version.modified_ms)));
                 cursor.objects += u64::from(!version.is_delete_marker);
                 self.progress.begin(format!("{}, object {} of {}", cursor.step, cursor.objects, holdings.objects.max(cursor.objects)));
+                if !self.takes(&version) {
+                    continue;
+                }
                 if self.request.all_versions || (stored.is_current && !version.is_delete_marker) {
                     self.bodies.push(version, stored, &rows, may_have_moved).await.map_err(WalkError::Destination)?;
                 } else if !version.is_delete_marker {
@@ -140,9 +145,24 @@ impl Walk<'_> {
         cursor.through = last;
     }
 
+    fn takes(&mut self, version: &ExportedVersion) -> bool {
+        let ExportRequest { buckets, prefixes, .. } = self.request;
+        let takes_key = prefixes.is_empty() || prefixes.iter().any(|prefix| version.key.starts_with(prefix));
+        let Some(name) = &version.bucket else {
+            if takes_key && !buckets.is_empty() {
+                self.progress.doubt("objects were left out whose bucket has lost its name: export them without --bucket".into());
+            }
+            return takes_key && buckets.is_empty();
+        };
+        self.unmet.remove(name);
+        takes_key && self.request.takes_bucket(name)
+    }
+
     fn describe(&self, stored: &StoredVersion) -> ExportedVersion {
         let name = stored.bucket_name.as_ref().or(self.names.get(&stored.bucket));
-        let is_replaced = name.and_then(|name| self.newest.get(name)).is_some_and(|newest| *newest > stored.bucket);
+        // The root group may be of another branch than a replica that was asked for.
+        let is_replaced =
+            self.request.replica.is_none() && name.and_then(|name| self.newest.get(name)).is_some_and(|newest| *newest > stored.bucket);
         ExportedVersion::of(stored, name.cloned(), stored.is_current && !is_replaced)
     }
 }

@@ -3,6 +3,7 @@
 //! Always holds:
 //! - A file gets its name only once it is verified and durable, and never replaces another.
 //! - The index lists a file only once its name is durable. A later run keeps a file, listed or not, only if its bytes are right.
+//! - A file that cannot be written is skipped. Only a target that takes no files at all ends the run.
 //! - The summary exists only if the last run has ended.
 
 use crate::cli::{Failure, output};
@@ -28,6 +29,8 @@ const DRAFT: &str = "_work/draft";
 /// A batch shares its syncs, and an interruption loses it. It ends with the version that reaches one of these.
 const BATCH_VERSIONS: usize = 2048;
 const BATCH_BYTES: u64 = 512 << 20;
+/// After so many files in a row have failed, the fault is taken to be the target's.
+const FAILURES_IN_A_ROW_MAX: u32 = 16;
 
 pub struct FileTree {
     label: String,
@@ -42,6 +45,12 @@ pub struct FileTree {
     batch_bytes: u64,
     draft: Option<NewFile>,
     draft_checksum: u64,
+    draft_bytes: u64,
+    /// Why the draft could not be written. The rest of its bytes are dropped.
+    draft_error: Option<io::Error>,
+    failures_in_a_row: u32,
+    /// Of the drafts that were given up.
+    dropped_bytes: u64,
     skipped: u64,
 }
 
@@ -107,6 +116,10 @@ impl FileTree {
             batch_bytes: 0,
             draft: None,
             draft_checksum: 0,
+            draft_bytes: 0,
+            draft_error: None,
+            failures_in_a_row: 0,
+            dropped_bytes: 0,
             skipped: 0,
         };
         tree.resume(progress)?;
@@ -122,6 +135,7 @@ impl FileTree {
     pub fn close(mut self, mut report: ExportReport) -> Result<ExportReport, String> {
         self.end_batch().map_err(|error| self.failed(&error))?;
         (report.files, report.skipped) = (report.files - (self.skipped - report.skipped), self.skipped);
+        report.bytes -= self.dropped_bytes;
         if self.unmet > 0 {
             report.doubts.insert(format!(
                 "{} has {} that an earlier run wrote and this one did not find, perhaps in the place of newer ones. Give the same drives \
@@ -135,7 +149,9 @@ impl FileTree {
         drop((earlier, scratch));
         let end = || {
             report.buckets.iter().try_for_each(|bucket| folder.create_folder(bucket))?;
-            folder.create(DRAFT)?.append(&[output::json(&Summary::of(&report)) + "\n"])?;
+            let mut summary = folder.create(DRAFT)?;
+            summary.append(&[output::json(&Summary::of(&report)) + "\n"])?;
+            summary.finish(runtime::time::wall_ms())?;
             folder.sync()?;
             folder.replace(DRAFT, SUMMARY)?;
             folder.remove(WORK)?;
@@ -171,6 +187,7 @@ impl FileTree {
             return Err(format!("move away the {} above, and run this again", count(changed, "file")).into());
         }
         self.earlier.insert(&rows)?;
+        self.index.flush()?;
         self.folder.sync()?;
         Ok(self.folder.replace(DRAFT, INDEX)?)
     }
@@ -190,13 +207,30 @@ impl FileTree {
     }
 
     fn add(&mut self, version: ExportedVersion, outcome: Result<(), String>) -> io::Result<()> {
-        if outcome.is_ok() && !version.is_delete_marker {
-            self.take_draft()?.close(version.modified_ms);
-            self.batch_bytes += version.bytes;
-        } else if self.draft.take().is_some() {
+        let has_file = outcome.is_ok() && !version.is_delete_marker;
+        let mut error = self.draft_error.take();
+        if has_file && error.is_none() {
+            error = self.take_draft().and_then(|draft| draft.finish(version.modified_ms)).err();
+        }
+        let outcome = outcome.and(error.as_ref().map_or(Ok(()), |error| Err(unwritable(error))));
+        let bytes = std::mem::take(&mut self.draft_bytes);
+        if outcome.is_err() {
+            self.draft = None;
+            self.dropped_bytes += bytes;
             self.folder.remove(&draft_name(self.batch.len()))?;
+        } else if bytes > 0 {
+            // An empty file fits even on a full disk, so it proves nothing.
+            self.failures_in_a_row = 0;
+            self.batch_bytes += bytes;
         }
         self.batch.push((version, outcome.and(Ok(std::mem::take(&mut self.draft_checksum)))));
+        if let Some(error) = error.filter(|error| error.kind() != io::ErrorKind::FileTooLarge) {
+            self.failures_in_a_row += 1;
+            if self.failures_in_a_row >= FAILURES_IN_A_ROW_MAX {
+                // The files before them still get their names.
+                return self.end_batch().and(Err(error));
+            }
+        }
         if self.batch.len() >= BATCH_VERSIONS || self.batch_bytes >= BATCH_BYTES { self.end_batch() } else { Ok(()) }
     }
 
@@ -228,20 +262,24 @@ impl FileTree {
         }
         self.batch_bytes = 0;
         self.folder.sync()?;
-        self.index.append(&[lines])
+        self.index.append(&[lines])?;
+        self.index.flush()
     }
 
     /// The path that the draft has got, or why it has none.
     fn place(&self, draft: &str, version: &ExportedVersion) -> io::Result<Result<String, String>> {
         let bucket = version.bucket.as_ref().filter(|bucket| version.is_current && !bucket.starts_with('_'));
-        let other = format!("{OTHER}/{}", version.hash);
-        for path in bucket.map(|bucket| format!("{bucket}/{}", version.key)).into_iter().chain([other.clone()]) {
-            if self.folder.place(draft, &path)? {
-                return Ok(Ok(path));
+        let other = format!("{OTHER}/{}", version.file_name());
+        let mut why = format!("{other} exists with other bytes: remove it, and run the export again");
+        for path in bucket.map(|bucket| format!("{bucket}/{}", version.key)).into_iter().chain([other]) {
+            match self.folder.place(draft, &path) {
+                Ok(true) => return Ok(Ok(path)),
+                Ok(false) => {}
+                Err(error) => why = unwritable(&error),
             }
         }
         self.folder.remove(draft)?;
-        Ok(Err(format!("{other} exists with other bytes: remove it, and run the export again")))
+        Ok(Err(why))
     }
 
     fn failed(&self, error: &dyn std::fmt::Display) -> String {
@@ -259,12 +297,20 @@ impl Destination for FileTree {
 
     fn append(&mut self, pieces: &[Bytes]) -> Result<(), String> {
         self.draft_checksum = pieces.iter().fold(self.draft_checksum, |before, piece| erasure::extend_checksum(before, piece));
-        self.take_draft().and_then(|draft| self.draft.insert(draft).append(pieces)).map_err(|error| self.failed(&error))
+        self.draft_bytes += pieces.iter().map(|piece| piece.len() as u64).sum::<u64>();
+        if self.draft_error.is_none() {
+            self.draft_error = self.take_draft().and_then(|draft| self.draft.insert(draft).append(pieces)).err();
+        }
+        Ok(())
     }
 
     fn finish(&mut self, version: ExportedVersion, outcome: Result<(), String>) -> Result<(), String> {
         self.add(version, outcome).map_err(|error| self.failed(&error))
     }
+}
+
+fn unwritable(error: &io::Error) -> String {
+    format!("its file cannot be written: {error}. Mend that and run this again, or export it elsewhere with --bucket and --prefix")
 }
 
 fn in_hex(checksum: u64) -> String {
