@@ -129,6 +129,8 @@ pub const UPLOAD_CONDITIONS: u32 = LEVEL_9;
 
 /// Rows that record evidence of lost writes, and stop deletions until an operator confirms them.
 pub const DOUBTS: u32 = LEVEL_10;
+/// A bucket whose import from another store is finished still takes an export.
+pub const EXPORTS_INTO_FINISHED_IMPORTS: u32 = LEVEL_10;
 /// Ids that jump at every election, and past the removal horizon of a drive.
 pub const ID_JUMPS: u32 = LEVEL_10;
 /// The time that ends locks rises only in steps, and a jump of running clocks stops it.

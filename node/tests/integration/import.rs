@@ -1,5 +1,6 @@
 //! `keepstone import` from another Keepstone, and `keepstone identity import`. `ci/clients/minio-server.py` imports from MinIO.
 
+mod exports;
 mod quirks;
 
 use crate::identities::{holding, printed, until};
@@ -28,7 +29,7 @@ impl Site {
         site
     }
 
-    fn write(&self, name: &str, text: &str) {
+    fn write(&self, name: &str, text: &(impl AsRef<[u8]> + ?Sized)) {
         std::fs::write(self.folder.path().join(name), text).unwrap();
         std::fs::set_permissions(self.folder.path().join(name), PermissionsExt::from_mode(0o600)).unwrap();
     }
@@ -198,6 +199,28 @@ fn a_bucket_or_account_of_another_store_is_not_taken_for_its_namesake() {
     old.set("", "policy", &PUBLIC.replace(r#""*""#, r#"{"AWS":"000000000001"}"#));
     new.import(&old, "--bucket moved --account other --finish", 1, "it names account 000000000001");
     assert_eq!(new.ask(&object("GET", "key")), Err(Some(403)));
+}
+
+/// MinIO 2025-01-20 wrote the zip. Its group `team` may do all but `payroll/*`, and has `ann` and the disabled `bob`.
+/// The service account `ann-pub` expires, and may only read `*/pub/*`.
+#[test]
+fn the_zip_of_minio_brings_each_key_with_the_rights_that_it_had() {
+    let site = Site::start();
+    site.write("iam.zip", include_bytes!("import/minio-iam.zip"));
+    ["identities", "payroll"].into_iter().for_each(|bucket| drop(site.change(Request::bucket("PUT", bucket))));
+    site.run("access-key import iam.zip", 1, "give --minio-root rootkey");
+    site.run("access-key import iam.zip --minio-root rootkey", 0, "ann-pub is imported as a user of its own");
+    let keys = |name: &str| Credentials::new(name, format!("{name}-secret"));
+    for (name, answer) in [("ann", "served"), ("ann-app", "served"), ("root-app", "served"), ("bob-app", "403 InvalidAccessKeyId")] {
+        block_on(async { until(&[site.up.client()], &keys(name), answer).await });
+    }
+    let listing =
+        block_on(async { site.up.client().with_credentials(keys("ann-app")).call_whole(&Request::bucket("GET", "payroll")).await });
+    assert_eq!(listing.unwrap_err().status(), Some(403));
+    let policy = site.run("policy get keepstone/user/ann-pub/minio", 0, "*/pub/*");
+    assert!(policy.contains("payroll") && !policy.contains(":::*\""), "{policy}");
+    site.run("access-key enable bob", 0, "");
+    site.run("access-key import iam.zip --minio-root rootkey", 1, "user bob is left out: its key exists here with another");
 }
 
 #[test]

@@ -9,6 +9,7 @@ pub mod remotes;
 
 pub use crate::buckets::replication::{SettingError, accept, finish_import, withdraw};
 pub use crate::values::encoded_words::decode as decode_words;
+pub use crate::values::text::shown as original_header;
 pub use configuration::rules_of;
 pub use copy_headers::differing_headers;
 pub use digests::DigestReader;

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 /// Most access keys that one bucket accepts replicas from.
 pub const SENDERS_MAX: usize = 16;
+/// Ends the label of a key that imports an export. A finished import does not bar it: it is meant to bring back keys that are gone.
+pub const EXPORT_LABEL_END: &str = " (export)";
 
 /// A bucket that has this is ranked, and keeps it until it is deleted.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

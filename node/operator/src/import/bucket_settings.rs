@@ -1,11 +1,19 @@
 //! The settings of a bucket. Those that protect objects come before the first copy, those that expire or expose them after the last.
 //!
-//! Always holds: a setting is taken whole or not at all, and replaces none that the bucket has here.
+//! Always holds: no setting replaces one that the bucket has here. MinIO's are [translated](super::minio), and others are taken whole or
+//! not at all. Every pass names those that are missing here, or differ.
 
 use super::attributes::{has_grants, kept_tags, key_name, tags_of};
+use super::destination::REPLY_TIMEOUT;
+use super::gap::ImportGap;
+use super::minio::lifecycle::TranslatedLifecycle;
+use super::minio::policy::TranslatedPolicy;
+use super::minio::quota;
 use super::obstacle::ImportObstacle::{self, Here};
 use super::obstacle::{Attempt, retry};
 use super::pass::BucketPass;
+use super::same_setting::is_same;
+use crate::operator::{Operator, Quota, QuotaTarget};
 use access::{AccountId, Kind, Policy};
 use bytes::Bytes;
 use http::Method;
@@ -13,11 +21,13 @@ use placement::BucketView;
 use protocol::Versioning;
 use protocol::limits::XML_BYTES_MAX;
 use remote::{Body, Element, escape};
+use runtime::time::now;
 
 const BLOCK: &str = "publicAccessBlock";
 const BLOCK_FLAGS: &[&str] = &["BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"];
 const LIFECYCLE: &str = "lifecycle";
 const POLICY: &str = "policy";
+const QUOTA: &str = "quota";
 /// The subresources that come last, in order, each with the elements that show it to be set. A policy may deny further changes.
 const LATE: [(&str, &[&str]); 8] = [
     ("tagging", &["Tag"]),
@@ -42,22 +52,32 @@ const LEFT_OUT: [(&str, &[&str]); 9] = [
     ("intelligent-tiering", &["IntelligentTieringConfiguration"]),
 ];
 
-/// The documents of [`LATE`] that the source has.
-pub(super) struct LateSettings(Vec<(&'static str, &'static [&'static str], Bytes)>);
+/// What the source has, as this store takes it.
+pub(super) struct LateSettings {
+    /// Those of [`LATE`].
+    documents: Vec<(&'static str, &'static [&'static str], Bytes)>,
+    quota_bytes: Option<u64>,
+}
 
-/// Sets versioning, object lock and default encryption. `view` is the bucket here.
-pub(super) async fn prepare(pass: &BucketPass, view: &BucketView) -> Attempt<()> {
-    match (pass.source.versioning.as_deref(), view.bucket.versioning) {
+/// Sets the status of versioning, and object lock. `view` is the bucket here.
+pub(super) async fn protect<S>(pass: &BucketPass<S>, view: &BucketView, versioning: Option<&str>, has_lock: bool) -> Attempt<()> {
+    match (versioning, view.bucket.versioning) {
         (Some("Suspended"), Versioning::Enabled) => pass.log.leave_out(None, "the suspension of versioning, because it is enabled here"),
         (None, _) | (_, Versioning::Enabled) => {}
         (Some(status), _) => {
             put(pass, "versioning", format!("<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>")).await?
         }
     }
-    if pass.source.has_lock && view.access.lock.is_none() {
+    if has_lock && view.access.lock.is_none() {
         put(pass, "object-lock", "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>")
             .await?;
     }
+    Ok(())
+}
+
+/// Sets versioning, object lock and default encryption. `view` is the bucket here.
+pub(super) async fn prepare(pass: &BucketPass, view: &BucketView) -> Attempt<()> {
+    protect(pass, view, pass.source.versioning.as_deref(), pass.source.has_lock).await?;
     if let Some(bytes) = pass.source.subresource("encryption", None).await?.filter(|_| view.access.encryption.is_none())
         && is_set("encryption", &["Rule"], &bytes)
     {
@@ -86,13 +106,15 @@ impl LateSettings {
                 }
                 Err(obstacle) => obstacle.to_string(),
                 Ok(Some(bytes)) if is_set(name, marks, &bytes) => {
+                    let Some(bytes) = restated(pass, name, bytes) else { continue };
                     match (name == POLICY).then(|| Policy::parse(Kind::Bucket(pass.destination.name()), &String::from_utf8_lossy(&bytes))) {
                         Some(Err(error)) => error.to_string(),
                         Some(Ok(_)) if !knows_block => NEEDS_BLOCK.to_owned(),
                         Some(Ok(_)) if owner != AccountId::FIRST && names_first_account(&bytes) => NAMES_FIRST.to_owned(),
+                        _ if name == "versioning" => "the prefixes and folders that it excludes get versions here too".to_owned(),
                         _ if !is_late => "an import does not bring it".to_owned(),
                         _ => {
-                            documents.extend(restated(pass, name, bytes).map(|bytes| (name, marks, bytes)));
+                            documents.push((name, marks, bytes));
                             continue;
                         }
                     }
@@ -101,25 +123,77 @@ impl LateSettings {
             };
             leave_out(pass, name, &why);
         }
-        Ok(LateSettings(documents))
+        let mut quota_bytes = None;
+        if pass.source.is_minio {
+            match quota::fetch(pass.source.client(), pass.destination.name()).await {
+                Ok(bytes) => quota_bytes = bytes,
+                Err(obstacle @ ImportObstacle::Source(remote::Error::Unreachable(_))) => return Err(obstacle),
+                Err(obstacle) => note_unknown(pass, QUOTA, &format!("{obstacle}. Allow this key pair admin:GetBucketQuota")),
+            }
+        }
+        Ok(LateSettings { documents, quota_bytes })
+    }
+
+    /// Names those that differ from the bucket here, or that it lacks. Lacking one is a finding only once its import is finished.
+    #[runtime::boxed]
+    pub async fn compare(&self, pass: &BucketPass, operator: &Operator, view: Option<&BucketView>) -> Attempt<()> {
+        let mut missing = Vec::new();
+        for (name, marks, bytes) in &self.documents {
+            let present = if view.is_some() { fetch_here(pass, name, marks).await } else { Ok(None) };
+            match present {
+                Ok(None) => missing.push(*name),
+                Ok(Some(present)) if is_same(&present, bytes) => {}
+                Ok(Some(_)) => leave_out(pass, name, DIFFERS),
+                Err(obstacle) if obstacle.ends_pass() => return Err(obstacle),
+                Err(obstacle) => note_unknown(pass, name, &obstacle.to_string()),
+            }
+        }
+        if self.quota_bytes.is_some() {
+            let directory = operator.placement().directory_now(now() + REPLY_TIMEOUT).await.map_err(ImportObstacle::failed)?;
+            match view.and_then(|view| directory.bucket_quota(view.bucket.id).bytes) {
+                None => missing.push(QUOTA),
+                present if present == self.quota_bytes => {}
+                Some(_) => leave_out(pass, QUOTA, DIFFERS),
+            }
+        }
+        if let Some(view) = view.filter(|_| pass.log.report().finished) {
+            let encryption = pass.source.document("encryption", None).await?;
+            let protections = [
+                ("versioning", pass.source.versioning.as_deref() == Some("Enabled") && view.bucket.versioning != Versioning::Enabled),
+                ("object-lock", pass.source.has_lock && view.access.lock.is_none() && !missing.contains(&"object-lock")),
+                ("encryption", encryption.child("Rule").is_some() && view.access.encryption.is_none()),
+            ];
+            missing.extend(protections.into_iter().filter(|(_, is_missing)| *is_missing).map(|(name, _)| name));
+            missing
+                .iter()
+                .for_each(|name| leave_out(pass, name, "it is missing here, and no pass changes a finished bucket: set it by hand"));
+        } else if !missing.is_empty() {
+            remark(pass, &format!("--finish will set its {}", missing.join(", ")));
+        }
+        Ok(())
     }
 
     /// Whether they could expire or expose objects.
     pub fn affect_objects(&self) -> bool {
-        self.0.iter().any(|(name, ..)| [LIFECYCLE, POLICY].contains(name))
+        self.documents.iter().any(|(name, ..)| [LIFECYCLE, POLICY].contains(name))
     }
 
     /// Sets them, and reports those that this store refuses.
-    pub async fn apply(self, pass: &BucketPass) -> Attempt<()> {
+    pub async fn apply(self, pass: &BucketPass, operator: &Operator) -> Attempt<()> {
+        // Not before the last copy: MinIO lets a bucket exceed its quota.
+        if self.quota_bytes.is_some() {
+            let target = QuotaTarget::Bucket(pass.destination.name().to_owned());
+            let limit = |quota: Quota| Quota { bytes: quota.bytes.or(self.quota_bytes), ..quota };
+            if operator.change_quota(&target, limit, now() + REPLY_TIMEOUT).await.map_err(ImportObstacle::failed)?.bytes != self.quota_bytes
+            {
+                leave_out(pass, QUOTA, DIFFERS);
+            }
+        }
         let mut has_block = true;
-        for (name, marks, bytes) in self.0 {
-            let present = match send(pass, Method::GET, name, Bytes::new()).await {
-                Err(Here(error)) if error.is_not_found() => None,
-                answer => Some(answer?).filter(|present| is_set(name, marks, present)),
-            };
-            let why = match present {
-                Some(present) if present == bytes => continue,
-                Some(_) => "the bucket has one here, which stays".to_owned(),
+        for (name, marks, bytes) in self.documents {
+            let why = match fetch_here(pass, name, marks).await? {
+                Some(present) if is_same(&present, &bytes) => continue,
+                Some(_) => DIFFERS.to_owned(),
                 None if name == POLICY && !has_block => NEEDS_BLOCK.to_owned(),
                 None => match put(pass, name, bytes).await {
                     Ok(()) => continue,
@@ -136,9 +210,22 @@ impl LateSettings {
 
 /// The document as this store takes it; `None` if nothing is left to set.
 fn restated(pass: &BucketPass, name: &str, bytes: Bytes) -> Option<Bytes> {
+    if name == POLICY && pass.source.is_minio {
+        let document: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        let policy = TranslatedPolicy::new(&document, Some(pass.destination.name())).inspect_err(|why| leave_out(pass, name, why)).ok()?;
+        policy.losses.iter().for_each(|loss| leave_out(pass, name, loss));
+        remark(pass, "its policy is translated to apply only to unsigned requests, as at MinIO");
+        return policy.to_bucket_policy().map(Bytes::from);
+    }
     let Ok(document) = Element::parse(&bytes) else { return Some(bytes) };
     let leaf = |name: &str, text: &str| format!("<{name}>{}</{name}>", escape(text));
     match name {
+        LIFECYCLE if pass.source.is_minio => {
+            let lifecycle = TranslatedLifecycle::new(&document);
+            lifecycle.losses.iter().for_each(|loss| leave_out(pass, name, loss));
+            lifecycle.delays.iter().for_each(|delay| remark(pass, delay));
+            lifecycle.document.map(Bytes::from)
+        }
         // Ceph has another name for it, and sends one without a true flag if none is set.
         BLOCK if document.name != "PublicAccessBlockConfiguration" => {
             find(&document, &["true"])?;
@@ -160,6 +247,7 @@ fn restated(pass: &BucketPass, name: &str, bytes: Bytes) -> Option<Bytes> {
     }
 }
 
+const DIFFERS: &str = "the bucket has another one here, which stays";
 const NEEDS_BLOCK: &str = "without the source's public access block it could grant more than it does there";
 const NAMES_FIRST: &str = "it names account 000000000001, which is not the bucket's owner here: set it with this cluster's account numbers";
 
@@ -170,7 +258,34 @@ fn names_first_account(policy: &[u8]) -> bool {
 }
 
 fn leave_out(pass: &BucketPass, name: &str, why: &str) {
-    pass.log.leave_out(None, &format!("its `{name}` setting: {why}"));
+    let reason = format!("its `{name}` setting: {why}");
+    // Only a comparison takes --accept.
+    if pass.compares {
+        pass.gap(ImportGap::Settings, None, &reason.replace(char::is_control, " "))
+    } else {
+        pass.log.leave_out(None, &reason)
+    }
+}
+
+/// A setting that cannot be read fails only a pass that vouches for the bucket.
+fn note_unknown(pass: &BucketPass, name: &str, why: &str) {
+    if pass.compares {
+        leave_out(pass, name, &format!("it cannot be compared: {why}"));
+    } else {
+        remark(pass, &format!("its `{name}` setting cannot be compared: {why}"));
+    }
+}
+
+fn remark(pass: &BucketPass, text: &str) {
+    pass.accepted.remark(&format!("{}: {text}", pass.destination.name()).replace(char::is_control, " "));
+}
+
+/// The setting of the bucket here, if it has one.
+async fn fetch_here(pass: &BucketPass, name: &str, marks: &[&str]) -> Attempt<Option<Bytes>> {
+    match send(pass, Method::GET, name, Bytes::new()).await {
+        Err(Here(error)) if error.is_not_found() => Ok(None),
+        answer => Ok(Some(answer?).filter(|present| is_set(name, marks, present))),
+    }
 }
 
 fn is_set(name: &str, marks: &[&str], bytes: &[u8]) -> bool {
@@ -189,11 +304,11 @@ fn find<'a>(element: &'a Element, marks: &[&str]) -> Option<&'a Element> {
     if is_marked { Some(element) } else { element.children.iter().find_map(|child| find(child, marks)) }
 }
 
-async fn put(pass: &BucketPass, name: &str, document: impl Into<Bytes>) -> Attempt<()> {
+async fn put<S>(pass: &BucketPass<S>, name: &str, document: impl Into<Bytes>) -> Attempt<()> {
     send(pass, Method::PUT, name, document.into()).await.map(drop)
 }
 
-async fn send(pass: &BucketPass, method: Method, name: &str, body: Bytes) -> Attempt<Bytes> {
+async fn send<S>(pass: &BucketPass<S>, method: Method, name: &str, body: Bytes) -> Attempt<Bytes> {
     retry(|| async {
         let request = pass.destination.request(method.clone(), "").query(name, "").body(Body::bytes(body.clone()));
         pass.destination.client().send(request).await.map_err(Here)?.bytes(XML_BYTES_MAX).await.map_err(Here)

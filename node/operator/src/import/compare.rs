@@ -4,10 +4,11 @@
 
 use super::attributes::{self, lock_in_force};
 use super::copy::confirmed;
-use super::obstacle::ImportObstacle::{self, Here, Source};
+use super::obstacle::ImportObstacle::{self, Here};
 use super::obstacle::{Attempt, retry};
 use super::pass::BucketPass;
 use super::plan::DestinationVersion;
+use super::version_reader::VersionReader;
 use bytes::{Buf, Bytes};
 use futures::TryFutureExt;
 use http::HeaderMap;
@@ -21,33 +22,53 @@ const RANGE_BYTES: u64 = 256 << 20;
 const REMEDY: &str = "delete this version here, and run another pass";
 
 pub(super) async fn compare(pass: &BucketPass, entry: &Entry, held: &DestinationVersion) -> Attempt<()> {
+    compare_from(pass, VersionReader::Store(&pass.source), entry, held).await
+}
+
+pub(super) async fn compare_from<S>(
+    pass: &BucketPass<S>,
+    reader: VersionReader<'_>,
+    entry: &Entry,
+    held: &DestinationVersion,
+) -> Attempt<()> {
     if !entry.is_marker {
         let id = held.header().version_id();
-        let (source, copy) = (pass.source.head(entry).await?.headers, head(pass, entry, &id).await?);
+        let (source, copy) = (reader.head(entry).await?, head(pass, entry, &id).await?);
         if let Some(name) = attributes::first_difference(&source, &copy) {
             return Err(ImportObstacle::Failed(format!("its {name} differs: {REMEDY}")));
         }
-        update(pass, entry, held, &source, &copy).await?;
+        update(pass, reader, entry, held, &source, &copy).await?;
         // MinIO has no ACLs.
-        if !pass.source.is_minio && attributes::has_grants(&pass.source.document("acl", Some(entry)).await?) {
+        if let VersionReader::Store(bucket) = reader
+            && !bucket.is_minio
+            && attributes::has_grants(&bucket.document("acl", Some(entry)).await?)
+        {
             pass.log.leave_out(Some(entry), "the grants of its ACL: allow that access in a bucket policy");
         }
         // Only AWS has annotations, and no header shows them.
         if source.get("server").is_some_and(|server| server == "AmazonS3")
-            && pass.source.document("annotation", Some(entry)).await?.all("Annotations").any(|list| !list.children.is_empty())
+            && let VersionReader::Store(bucket) = reader
+            && bucket.document("annotation", Some(entry)).await?.all("Annotations").any(|list| !list.children.is_empty())
         {
             pass.log.leave_out(Some(entry), "its annotations, which this store lacks: save them as objects");
         }
         for index in (0..entry.size.div_ceil(RANGE_BYTES)).filter(|_| pass.options.verify) {
-            retry(|| compare_bytes(pass, entry, &id, index * RANGE_BYTES)).await?;
+            retry(|| compare_bytes(pass, reader, entry, &id, index * RANGE_BYTES)).await?;
         }
     }
     pass.log.state().report.compared += 1;
     Ok(())
 }
 
-async fn update(pass: &BucketPass, entry: &Entry, held: &DestinationVersion, source: &HeaderMap, copy: &HeaderMap) -> Attempt<()> {
-    let (id, tags, now_ms) = (held.header().version_id(), pass.source.tags(entry).await?, wall_ms());
+async fn update<S>(
+    pass: &BucketPass<S>,
+    reader: VersionReader<'_>,
+    entry: &Entry,
+    held: &DestinationVersion,
+    source: &HeaderMap,
+    copy: &HeaderMap,
+) -> Attempt<()> {
+    let (id, tags, now_ms) = (held.header().version_id(), reader.tags(entry).await?, wall_ms());
     attributes::omissions(source, &tags).iter().for_each(|omission| pass.log.leave_out(Some(entry), omission));
     let tags = attributes::kept_tags(&tags);
     let held_tags = match copy.contains_key("x-amz-tagging-count") {
@@ -62,7 +83,8 @@ async fn update(pass: &BucketPass, entry: &Entry, held: &DestinationVersion, sou
     if !takes_tags && lock_in_force(source, now_ms) == lock_in_force(copy, now_ms) {
         return Ok(());
     }
-    if pass.options.dry_run {
+    // What this store has may be later than an export.
+    if pass.options.dry_run || matches!(reader, VersionReader::Export(_)) {
         return Err(ImportObstacle::failed("its tags or its lock differ from the source's"));
     }
     let header = ReplicaHeader { tags_rank: if takes_tags { held.facts.tags_rank + 1 } else { 0 }, ..held.header() };
@@ -76,20 +98,20 @@ async fn update(pass: &BucketPass, entry: &Entry, held: &DestinationVersion, sou
     Ok(())
 }
 
-async fn head(pass: &BucketPass, entry: &Entry, id: &str) -> Attempt<HeaderMap> {
+async fn head<S>(pass: &BucketPass<S>, entry: &Entry, id: &str) -> Attempt<HeaderMap> {
     Ok(retry(|| pass.destination.head_object(&entry.key, Some(id)).map_err(Here)).await?.headers)
 }
 
-async fn compare_bytes(pass: &BucketPass, entry: &Entry, id: &str, start: u64) -> Attempt<()> {
+async fn compare_bytes<S>(pass: &BucketPass<S>, reader: VersionReader<'_>, entry: &Entry, id: &str, start: u64) -> Attempt<()> {
     let (end, mut range) = (entry.size.min(start + RANGE_BYTES), HeaderMap::new());
     attributes::set(&mut range, "range", &format!("bytes={start}-{}", end - 1));
     let _admitted = pass.admit(end - start).await;
-    let mut source = pass.source.get(entry, (entry.size > RANGE_BYTES).then_some(start..end)).await?;
+    let mut source = reader.get(entry, (entry.size > RANGE_BYTES).then_some(start..end)).await?;
     let mut copy = pass.destination.get_object(&entry.key, Some(id), range).await.map_err(Here)?;
     let (mut theirs, mut ours) = (Some(Bytes::new()), Some(Bytes::new()));
     loop {
         match (&mut theirs, &mut ours) {
-            (Some(rest), _) if rest.is_empty() => theirs = source.chunk().await.map_err(Source)?,
+            (Some(rest), _) if rest.is_empty() => theirs = reader.next_chunk(&mut source).await?,
             (_, Some(rest)) if rest.is_empty() => ours = copy.chunk().await.map_err(Here)?,
             (Some(theirs), Some(ours)) if theirs.starts_with(ours) || ours.starts_with(theirs) => {
                 let equal = theirs.len().min(ours.len());

@@ -7,35 +7,55 @@ use super::obstacle::ImportObstacle::{self, Here};
 use super::obstacle::{Attempt, MISMATCH, retry};
 use super::pass::BucketPass;
 use super::plan::foreign_id;
+use super::version_reader::VersionReader;
 use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use http::HeaderMap;
 use md5::{Digest, Md5};
 use protocol::RankedId;
 use protocol::limits::{PART_BYTES_MIN, PART_NUMBER_MAX, PUT_BYTES_MAX, USER_METADATA_BYTES_MAX};
 use remote::replica::{ReplicaHeader, foreign_id_headers};
-use remote::{Body, Entry, Part, Response, Written};
+use remote::{Body, Entry, Part, Written};
 use std::ops::Range;
 
 /// Of an object whose own parts are unknown.
 const PART_BYTES: u64 = 64 << 20;
 
-/// Stores `entry` under `id`. A dry run only finds out whether it could.
+/// Stores `entry` of the source under `id`. A dry run only finds out whether it could.
 pub(super) async fn copy(pass: &BucketPass, entry: &Entry, id: RankedId) -> Attempt<()> {
-    let (alias, etag, modified_ms) = (foreign_id(entry).is_some(), (!entry.is_marker).then(|| entry.etag.clone()), entry.modified_ms);
-    let header = ReplicaHeader { name: id.name, rank: id.rank, modified_ms, etag, tags_rank: 0, import: true, null: !alias, alias };
-    let copy = VersionCopy { pass, entry, header };
-    if pass.options.dry_run {
-        copy.rehearse().await?;
-    } else if entry.is_marker {
-        confirmed(&copy.header, &retry(|| pass.destination.delete_object(&entry.key, None, copy.replica_headers()).map_err(Here)).await?)?;
-    } else if entry.size > PUT_BYTES_MAX || copy.part_count().is_some() {
-        confirmed(&copy.header, &Box::pin(copy.in_parts()).await?)?;
-    } else {
-        confirmed(&copy.header, &retry(|| copy.whole()).await?)?;
-    }
+    copy_from(pass, VersionReader::Store(&pass.source), entry, id).await?;
     if entry.storage_class.as_ref().is_some_and(|class| class != "STANDARD") && pass.log.is_first("class") {
         pass.log.leave_out(None, "storage classes: all copies are STANDARD. A lifecycle rule can move them");
     }
+    Ok(())
+}
+
+/// The same from any `source`. Clients see the id of `entry` if `id` is named after that.
+pub(super) async fn copy_from<S>(pass: &BucketPass<S>, source: VersionReader<'_>, entry: &Entry, id: RankedId) -> Attempt<()> {
+    let alias = foreign_id(entry).filter(|text| metadata::alias_of(text) == id.name);
+    let header = ReplicaHeader {
+        name: id.name,
+        rank: id.rank,
+        modified_ms: entry.modified_ms,
+        etag: (!entry.is_marker).then(|| entry.etag.clone()),
+        tags_rank: 0,
+        import: true,
+        null: foreign_id(entry).is_none(),
+        alias: alias.is_some(),
+    };
+    let mut terms = header.to_headers();
+    terms.extend(foreign_id_headers(alias));
+    if let Some(written) = (VersionCopy { pass, source, entry, terms }).run().await? {
+        confirmed(&header, &written)?;
+    }
+    pass.log.state().report.copied += 1;
+    Ok(())
+}
+
+/// Overwrites the current object, if it still has this `etag`. Partitions let no import do that, so it is a client's write, dated now.
+pub(super) async fn copy_over<S>(pass: &BucketPass<S>, source: VersionReader<'_>, entry: &Entry, etag: &str) -> Attempt<()> {
+    let mut terms = HeaderMap::new();
+    set(&mut terms, "if-match", &format!("\"{etag}\""));
+    VersionCopy { pass, source, entry, terms }.run().await?;
     pass.log.state().report.copied += 1;
     Ok(())
 }
@@ -46,24 +66,43 @@ pub(super) fn confirmed(header: &ReplicaHeader, written: &Written) -> Attempt<()
     header.is_echoed(&written.headers).then_some(()).ok_or_else(ignored)
 }
 
-struct VersionCopy<'a> {
-    pass: &'a BucketPass,
+struct VersionCopy<'a, S> {
+    pass: &'a BucketPass<S>,
+    source: VersionReader<'a>,
     entry: &'a Entry,
-    header: ReplicaHeader,
+    /// The headers that say which place the version takes.
+    terms: HeaderMap,
 }
 
-impl VersionCopy<'_> {
+impl<S> VersionCopy<'_, S> {
+    /// `None` in a dry run.
+    async fn run(&self) -> Attempt<Option<Written>> {
+        let VersionCopy { pass, entry, .. } = *self;
+        if pass.options.dry_run {
+            self.rehearse().await.map(|()| None)
+        } else if entry.is_marker {
+            retry(|| pass.destination.delete_object(&entry.key, None, self.terms.clone()).map_err(Here)).await.map(Some)
+        } else if entry.size > PUT_BYTES_MAX || self.part_count().is_some() {
+            Box::pin(self.in_parts()).await.map(Some)
+        } else {
+            retry(|| self.whole()).await.map(Some)
+        }
+    }
+
     async fn rehearse(&self) -> Attempt<()> {
         if self.entry.is_marker {
             return Ok(());
         }
         // A HEAD would succeed for an archived object.
-        let answer = retry(|| self.pass.source.get(self.entry, (self.entry.size > 1).then_some(0..1))).await?;
+        let mut answer = retry(|| self.source.get(self.entry, (self.entry.size > 1).then_some(0..1))).await?;
         self.report_omissions(&answer.headers, &[]);
         if !attributes::has_room(&answer.headers) {
             return Err(ImportObstacle::LeftOut(format!("its metadata exceeds {USER_METADATA_BYTES_MAX} bytes")));
         }
-        answer.bytes(1).await.map_err(ImportObstacle::Source)?;
+        // The one byte, and then the end of the answer, which frees its connection.
+        for _ in 0..2 {
+            self.source.next_chunk(&mut answer).await?;
+        }
         self.pass.log.state().report.copied_bytes += self.entry.size;
         Ok(())
     }
@@ -71,9 +110,8 @@ impl VersionCopy<'_> {
     async fn whole(&self) -> Attempt<Written> {
         let VersionCopy { pass, entry, .. } = *self;
         let _admitted = pass.admit(entry.size).await;
-        let answer = pass.source.get(entry, None).await?;
-        let has_tags = answer.header("x-amz-tagging-count").is_some_and(|count| count != "0");
-        let tags = if has_tags { pass.source.tags(entry).await? } else { Vec::new() };
+        let answer = self.source.get(entry, None).await?;
+        let tags = if answer.has_tags { self.source.tags(entry).await? } else { Vec::new() };
         let mut headers = self.headers(&answer.headers, &tags);
         if let Some(md5) = attributes::md5_of_etag(&entry.etag).filter(|_| self.etag_is_md5(&answer.headers)) {
             set(&mut headers, "content-md5", &md5);
@@ -81,16 +119,18 @@ impl VersionCopy<'_> {
         if let Some((algorithm, value)) = attributes::checksum(&answer.headers).filter(|(_, value)| !value.contains('-')) {
             set(&mut headers, &format!("x-amz-checksum-{algorithm}"), value);
         }
-        let written = pass.destination.put_object(&entry.key, headers, body(answer, entry.size)).await.map_err(Here)?;
+        let written = pass.destination.put_object(&entry.key, headers, Body::stream(entry.size, answer.chunks)).await.map_err(Here)?;
         pass.log.state().report.copied_bytes += entry.size;
         Ok(written)
     }
 
     async fn in_parts(&self) -> Attempt<Written> {
         let VersionCopy { pass, entry, .. } = *self;
-        let answer = pass.source.head(entry).await?.headers;
-        let (tags, borders) = (pass.source.tags(entry).await?, self.fetch_borders().await?);
-        let (mut first, mut last) = (self.headers(&answer, &tags), self.replica_headers());
+        let answer = self.source.head(entry).await?;
+        let (tags, borders) = (self.source.tags(entry).await?, self.fetch_borders().await?);
+        let (mut first, mut last) = (self.headers(&answer, &tags), self.terms.clone());
+        // A condition counts when the upload completes.
+        first.remove("if-match");
         let checksum = attributes::checksum(&answer).filter(|_| borders.is_some());
         if let Some((algorithm, value)) = checksum {
             set(&mut first, "x-amz-checksum-algorithm", algorithm);
@@ -133,7 +173,7 @@ impl VersionCopy<'_> {
             let _admitted = pass.admit(bytes).await;
             let body = match bytes {
                 0 => Body::empty(),
-                _ => body(pass.source.get(entry, (bytes < entry.size).then(|| range.clone())).await?, bytes),
+                _ => Body::stream(bytes, self.source.get(entry, (bytes < entry.size).then(|| range.clone())).await?.chunks),
             };
             pass.destination.upload_part(&entry.key, upload, number, HeaderMap::new(), body).await.map_err(Here)
         })
@@ -144,29 +184,35 @@ impl VersionCopy<'_> {
 
     /// The parts that the version has at the source; `None` if they are unknown, or not valid here.
     async fn fetch_borders(&self) -> Attempt<Option<Vec<Range<u64>>>> {
+        let bucket = match self.source {
+            VersionReader::Store(bucket) => bucket,
+            // Its checksum is then one of the whole file, which holds for any borders.
+            VersionReader::Export(file) if file.parts.is_empty() => return Ok(Some(even_borders(self.entry.size))),
+            VersionReader::Export(file) => return Ok(Some(file.parts.clone())),
+        };
         let Some(count) = self.part_count() else { return Ok(None) };
         let asking = stream::iter(1..count).map(|number| async move {
             let _admitted = self.pass.admit(0).await;
-            self.pass.source.part_bytes(self.entry, number).await
+            bucket.part_bytes(self.entry, number).await
         });
         let sizes: Vec<Option<u64>> = asking.buffered(self.pass.options.parallel.get().into()).try_collect().await?;
         Ok(borders(&sizes, self.entry.size))
     }
 
     fn part_count(&self) -> Option<usize> {
+        if let VersionReader::Export(file) = self.source {
+            return Some(file.parts.len()).filter(|count| *count > 0);
+        }
         self.entry.etag.split_once('-')?.1.parse().ok().filter(|count| (1..=usize::from(PART_NUMBER_MAX)).contains(count))
     }
 
     fn headers(&self, answer: &HeaderMap, tags: &[(String, String)]) -> HeaderMap {
         self.report_omissions(answer, tags);
         let mut headers = attributes::of_copy(answer, tags);
-        headers.extend(self.replica_headers());
-        headers
-    }
-
-    fn replica_headers(&self) -> HeaderMap {
-        let mut headers = self.header.to_headers();
-        headers.extend(foreign_id_headers(foreign_id(self.entry)));
+        if let VersionReader::Export(file) = self.source {
+            headers.extend(file.own_headers());
+        }
+        headers.extend(self.terms.clone());
         headers
     }
 
@@ -179,13 +225,11 @@ impl VersionCopy<'_> {
 
     /// Of encrypted objects, only those under SSE-S3 have such ETags. At MinIO, not even those if they have parts.
     fn etag_is_md5(&self, answer: &HeaderMap) -> bool {
-        let keeps_md5 = |form: &http::HeaderValue| form == "AES256" && !(self.pass.source.is_minio && self.part_count().is_some());
+        // An export has a checksum of each file, and may have ETags from any store.
+        let VersionReader::Store(bucket) = self.source else { return false };
+        let keeps_md5 = |form: &http::HeaderValue| form == "AES256" && !(bucket.is_minio && self.part_count().is_some());
         !self.pass.options.ignore_etags && answer.get(ENCRYPTION).is_none_or(keeps_md5)
     }
-}
-
-fn body(answer: Response, bytes: u64) -> Body<'static> {
-    Body::stream(bytes, answer.into_stream())
 }
 
 /// The parts of an object of `total` bytes, from the sizes of all but the last.

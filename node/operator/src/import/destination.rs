@@ -8,7 +8,7 @@ use access::AccountId;
 use futures::TryFutureExt;
 use gateway::replication::{accept, finish_import, withdraw};
 use http::Method;
-use placement::replication::SenderKind;
+use placement::replication::{EXPORT_LABEL_END, SenderKind};
 use placement::{BucketView, Holder, feature};
 use protocol::NodeId;
 use remote::{Client, Credentials, Endpoint, Request};
@@ -29,6 +29,8 @@ pub(super) struct ImportDestination<'a> {
     endpoint: Endpoint,
     pub client: Client,
     pub metadata: metadata::Client,
+    /// Its keys are labelled so that a finished import does not bar them.
+    pub brings_export: bool,
 }
 
 impl<'a> ImportDestination<'a> {
@@ -45,14 +47,15 @@ impl<'a> ImportDestination<'a> {
             (operator.account_id(account, now() + REPLY_TIMEOUT).await?, operator.metadata_writer(now() + REPLY_TIMEOUT).await?);
         let endpoint = port.endpoint(Credentials { access_key: "unused".into(), secret_key: "unused".into(), session_token: None });
         let client = Client::pinned(&endpoint).map_err(|error| no_port(error.to_string()))?;
-        Ok(ImportDestination { operator, account, access_key: None, endpoint, client, metadata })
+        Ok(ImportDestination { operator, account, access_key: None, endpoint, client, metadata, brings_export: false })
     }
 
     /// Creates a key of the account's root for a pass over this bucket. [`Self::remove_own_key`] removes it.
     #[runtime::boxed(?Send)]
     pub async fn issue_key(&mut self, bucket: &str) -> Result<(), Error> {
         let account = self.account;
-        let new = self.operator.issue_key(&label(bucket), |_| Holder::Root(account), now() + REPLY_TIMEOUT).await?;
+        let label = if self.brings_export { export_label(bucket) } else { label(bucket) };
+        let new = self.operator.issue_key(&label, |_| Holder::Root(account), now() + REPLY_TIMEOUT).await?;
         self.access_key = Some(new.identity.access_key.clone());
         let credentials = Credentials { access_key: new.identity.access_key, secret_key: new.secret_key, session_token: None };
         self.client = Client::pinned(&Endpoint { credentials, ..self.endpoint.clone() }).expect("only its keys have changed");
@@ -61,9 +64,9 @@ impl<'a> ImportDestination<'a> {
 
     /// Removes the keys of other passes over this bucket, whenever those were killed. With `also_unnamed`, also those that name no bucket.
     pub async fn remove_other_keys(&self, bucket: &str, also_unnamed: bool) -> Attempt<()> {
-        let label = label(bucket);
+        let labels = [label(bucket), export_label(bucket)];
         for identity in self.operator.placement().identities(now() + REPLY_TIMEOUT).await.map_err(ImportObstacle::failed)? {
-            let is_left = identity.name == label || (also_unnamed && identity.name == LABEL);
+            let is_left = labels.contains(&identity.name) || (also_unnamed && identity.name == LABEL);
             if is_left && self.access_key.as_ref() != Some(&identity.access_key) {
                 self.remove_key(&identity.access_key).await.map_err(ImportObstacle::failed)?;
             }
@@ -79,6 +82,11 @@ impl<'a> ImportDestination<'a> {
             Err(placement::Error::NoSuchBucket) => Ok(None),
             Err(error) => Err(ImportObstacle::failed(error)),
         }
+    }
+
+    /// Whether the bucket is known to exist, in any account.
+    pub async fn has(&self, name: &str) -> bool {
+        self.operator.placement().bucket_view_now(name, now() + REPLY_TIMEOUT).await.is_ok()
     }
 
     pub async fn create(&self, name: &str) -> Attempt<BucketView> {
@@ -126,6 +134,10 @@ impl<'a> ImportDestination<'a> {
             other => other,
         }
     }
+}
+
+fn export_label(bucket: &str) -> String {
+    format!("{LABEL} #{}{EXPORT_LABEL_END}", hex::encode(&Sha256::digest(bucket)[..12]))
 }
 
 fn label(bucket: &str) -> String {

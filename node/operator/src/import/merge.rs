@@ -16,6 +16,11 @@ const PAGE_WAIT: Duration = Duration::from_secs(10);
 
 pub(super) struct MergedListing {
     source: Listing,
+    local: LocalListing,
+}
+
+/// The versions here, by key and newest first.
+pub(super) struct LocalListing {
     metadata: metadata::Client,
     /// `None` after the last page, or if the bucket does not exist here.
     bucket: Option<BucketRef>,
@@ -25,28 +30,46 @@ pub(super) struct MergedListing {
 
 impl MergedListing {
     pub fn new(source: Listing, metadata: metadata::Client, bucket: Option<BucketRef>) -> MergedListing {
-        MergedListing { source, metadata, bucket, page: VecDeque::new(), after: None }
+        MergedListing { source, local: LocalListing::new(metadata, bucket) }
     }
 
     /// The next key that either side has. Both listings have passed it, so writing it does not change what follows.
     pub async fn next(&mut self, from: &SourceBucket) -> Attempt<Option<KeyPlan>> {
         let of_source = self.source.peek().await.map_err(ImportObstacle::Source)?.map(|entry| entry.key.clone());
-        let Some(key) = of_source.into_iter().chain(self.peek_local().await?.cloned()).min() else { return Ok(None) };
+        let Some(key) = of_source.into_iter().chain(self.local.peek().await?.cloned()).min() else { return Ok(None) };
         let (mut source, mut local) = (Vec::new(), Vec::new());
         while source.len().max(local.len()) <= KEY_VERSIONS_MAX {
             if self.source.peek().await.map_err(ImportObstacle::Source)?.is_some_and(|entry| entry.key == key) {
                 let entry = self.source.next().await.map_err(ImportObstacle::Source)?.expect("it was peeked");
                 source.push(from.with_etag(entry).await?);
-            } else if self.peek_local().await? == Some(&key) {
-                local.extend(self.page.pop_front().map(|(_, version)| version));
+            } else if self.local.peek().await? == Some(&key) {
+                local.extend(self.local.page.pop_front().map(|(_, version)| version));
             } else {
                 return Ok(Some(KeyPlan::new(key, source, &local, wall_ms())));
             }
         }
         Err(ImportObstacle::Failed(format!("the key {key:?} has more than {KEY_VERSIONS_MAX} versions: delete some at the source")))
     }
+}
 
-    async fn peek_local(&mut self) -> Attempt<Option<&String>> {
+impl LocalListing {
+    pub fn new(metadata: metadata::Client, bucket: Option<BucketRef>) -> LocalListing {
+        LocalListing { metadata, bucket, page: VecDeque::new(), after: None }
+    }
+
+    /// Skips the keys before `key`, and returns its versions.
+    pub async fn versions_of(&mut self, key: &str) -> Attempt<Vec<DestinationVersion>> {
+        let mut versions = Vec::new();
+        while self.peek().await?.is_some_and(|next| next.as_str() <= key) {
+            versions.extend(self.page.pop_front().filter(|(next, _)| next == key).map(|(_, version)| version));
+            if versions.len() > KEY_VERSIONS_MAX {
+                return Err(ImportObstacle::Failed(format!("the key {key:?} has more than {KEY_VERSIONS_MAX} versions here: delete some")));
+            }
+        }
+        Ok(versions)
+    }
+
+    async fn peek(&mut self) -> Attempt<Option<&String>> {
         if let Some(bucket) = self.bucket.clone().filter(|_| self.page.is_empty()) {
             let (after_key, after) = self.after.take().unzip();
             let query = VersionQuery { after_key, max: u32::MAX, ..VersionQuery::default() };

@@ -13,24 +13,33 @@ mod bucket_settings;
 mod compare;
 mod copy;
 mod destination;
+mod export_file;
+mod folder;
 mod gap;
+mod late_count;
 mod merge;
+mod minio;
 mod obstacle;
 mod origin;
 mod pass;
 mod plan;
 mod report;
+mod same_setting;
 mod second_listing;
 mod source;
 mod source_count;
+mod version_reader;
 mod walk;
 
+pub use folder::FolderImport;
 pub use gap::{AcceptedGaps, ImportGap};
+pub use minio::{IamExport, IamOutcome};
 pub use report::{BucketReport, FindingKind, ImportEvent, ImportFinding, Observer};
 
 use crate::operator::{Error, Operator};
 use bucket_settings::LateSettings;
 use destination::ImportDestination;
+use late_count::LateCount;
 use metadata::BucketRef;
 use node_local::plural::count;
 use obstacle::{Attempt, ImportObstacle};
@@ -48,6 +57,7 @@ use std::time::Duration;
 use walk::{ImportStage, WalkSummary, walk};
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
+const PUBLIC_HERE: &str = "it exists here with a public policy, which would apply to the copies: to accept that, name it with --bucket";
 const CLEANUP_WAIT: Duration = Duration::from_secs(15);
 
 /// What to import, and where to.
@@ -105,27 +115,26 @@ impl Import {
         let buckets = self.find_buckets(operator).await?;
         let mut destination = ImportDestination::open(operator, self.node, self.account.as_deref()).await?;
         let (mut stop, mut outcome, mut source_count) = (pin!(stop), Ok(()), SourceCount::default());
+        let mut late_count = accepted.counts_later().then(|| LateCount::new(self));
         for name in &buckets {
-            if !self.options.dry_run || self.options.verify {
+            // Even a dry run reads the settings of a bucket that exists.
+            if !self.options.dry_run || self.options.verify || !matches!(destination.find(name).await, Ok(None)) {
                 destination.issue_key(name).await?;
             }
-            let log = Arc::new(PassLog::new(name, self.observer.clone()));
-            runtime::select! {
-                () = &mut stop => outcome = Err("the import was interrupted"),
-                result = self.pass(&destination, name, &log, accepted, &mut source_count) => if let Err(obstacle) = result {
-                    log.note_obstacle(None, None, &obstacle);
-                    if let ImportObstacle::Source(remote::Error::Unreachable(_)) | ImportObstacle::Here(remote::Error::Unreachable(_)) = obstacle {
-                        outcome = Err("the import stopped, because a store does not answer");
-                    }
-                },
-                () = self.show_progress(&log) => {}
-            }
-            // What is left does no harm: uploads expire, and the next pass withdraws the key.
-            let _ = timeout(CLEANUP_WAIT, clean_up(&destination, name, &log)).await;
-            (self.observer)(ImportEvent::Done(&log.report()));
+            let log = match &mut late_count {
+                Some(late_count) => late_count.open_log(name),
+                None => Arc::new(PassLog::new(name, self.observer.clone())),
+            };
+            outcome = run_pass(&destination, &log, self.pass(&destination, name, &log, accepted, &mut source_count), &mut stop).await;
             destination.remove_own_key().await?;
             if outcome.is_err() {
                 break;
+            }
+        }
+        if let Some(late_count) = late_count.filter(|_| outcome.is_ok()) {
+            runtime::select! {
+                () = &mut stop => outcome = Err("the wait for MinIO's count was interrupted, so keep MinIO"),
+                result = late_count.conclude(accepted, &mut source_count) => outcome = result,
             }
         }
         if outcome.is_ok() && self.buckets.is_empty() {
@@ -134,7 +143,7 @@ impl Import {
                 () = self.name_unlisted_buckets(&buckets, accepted, &mut source_count) => {}
             }
         }
-        outcome.map_err(|why| Error::Incomplete(format!("{why}. What was copied stays: run the same command again to go on")))
+        outcome.map_err(stopped)
     }
 
     /// A store lists only the buckets that the key pair may see. Any other fails a comparison of the whole store.
@@ -205,9 +214,7 @@ impl Import {
                 _ => return Err(ImportObstacle::LeftOut("its import is finished, and another pass would bring deleted keys back".into())),
             }
         } else if self.buckets.is_empty() && view.as_ref().and_then(|view| view.policy.as_deref()).is_some_and(access::Policy::is_public) {
-            return Err(ImportObstacle::failed(
-                "it exists here with a public policy, which would apply to the copies: to accept that, name it with --bucket",
-            ));
+            return Err(ImportObstacle::failed(PUBLIC_HERE));
         }
         let (source, transfers) = (SourceBucket::open(self.source.bucket(name)).await?, Semaphore::new(options.parallel.get().into()));
         let (compares, accepted) = (self.options.verify || self.options.finish, accepted.clone());
@@ -233,6 +240,9 @@ impl Import {
             destination.take_over(view).await?;
             bucket_settings::prepare(&pass, view).await?;
         }
+        if !options.finish {
+            settings.compare(&pass, destination.operator, view.as_ref()).await?;
+        }
         let bucket = view.map(|view| BucketRef { id: view.bucket.id, partitions: view.bucket.partitions.clone() });
         let run = |stage| walk(&pass, &destination.metadata, bucket.as_ref(), stage);
 
@@ -257,7 +267,7 @@ impl Import {
             }
         }
         if let Some(bucket) = bucket.as_ref().filter(|_| options.finish) {
-            settings.apply(&pass).await?;
+            settings.apply(&pass, destination.operator).await?;
             destination.finish(name).await?;
             log.state().report.finished = true;
             // A row that stays does no harm.
@@ -265,13 +275,41 @@ impl Import {
         }
         Ok(())
     }
+}
 
-    async fn show_progress(&self, log: &PassLog) {
-        loop {
-            sleep(PROGRESS_EVERY).await;
-            (self.observer)(ImportEvent::Progress(&log.report()));
-        }
+/// Shows the progress of `pass`, cleans up after it and reports its end. An error says why no further bucket is to be begun.
+async fn run_pass(
+    destination: &ImportDestination<'_>,
+    log: &PassLog,
+    pass: impl Future<Output = Attempt<()>>,
+    stop: impl Future<Output = ()>,
+) -> Result<(), &'static str> {
+    let mut outcome = Ok(());
+    runtime::select! {
+        () = stop => outcome = Err("the import was interrupted"),
+        result = pass => if let Err(obstacle) = result {
+            log.note_obstacle(None, None, &obstacle);
+            if let ImportObstacle::Source(remote::Error::Unreachable(_)) | ImportObstacle::Here(remote::Error::Unreachable(_)) = obstacle {
+                outcome = Err("the import stopped, because a store does not answer");
+            }
+        },
+        () = show_progress(log) => {}
     }
+    // What is left does no harm: uploads expire, and the next pass withdraws the key.
+    let _ = timeout(CLEANUP_WAIT, clean_up(destination, &log.report().bucket, log)).await;
+    (log.observer)(ImportEvent::Done(&log.report()));
+    outcome
+}
+
+async fn show_progress(log: &PassLog) {
+    loop {
+        sleep(PROGRESS_EVERY).await;
+        (log.observer)(ImportEvent::Progress(&log.report()));
+    }
+}
+
+fn stopped(why: &str) -> Error {
+    Error::Incomplete(format!("{why}. What was copied stays: run the same command again to go on"))
 }
 
 /// Whether there is anything to delete. Fails if it is so much that the source may be the wrong one, or may have lost its data.

@@ -15,9 +15,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 const SMALL_BYTES_MAX: u64 = 1 << 20;
 const LARGE_WEIGHT: u16 = 4;
 
-pub(super) struct BucketPass {
+/// A pass over an export has no `source`: each of its versions is a file of its own.
+pub(super) struct BucketPass<S = SourceBucket> {
     pub options: ImportOptions,
-    pub source: SourceBucket,
+    pub source: S,
     pub destination: remote::Bucket,
     pub log: Arc<PassLog>,
     /// The copy is followed by a comparison of every version.
@@ -29,7 +30,7 @@ pub(super) struct BucketPass {
 
 /// The counts and findings of a pass, and what it leaves behind if it is interrupted.
 pub(super) struct PassLog {
-    observer: Observer,
+    pub observer: Observer,
     began: Instant,
     state: Mutex<State>,
 }
@@ -42,7 +43,7 @@ pub(super) struct State {
     done_once: BTreeSet<&'static str>,
 }
 
-impl BucketPass {
+impl<S> BucketPass<S> {
     /// Reports a finding, or only remarks on it if the operator has accepted its kind.
     pub fn gap(&self, gap: ImportGap, key: Option<&str>, reason: &str) {
         self.log.gap(&self.accepted, gap, key, reason);
@@ -95,7 +96,7 @@ impl PassLog {
             let (bucket, key) = (self.report().bucket.escape_debug().to_string(), key.map_or(String::new(), |key| format!(" {key:?}")));
             return accepted.remark(&format!("accepted as {gap}: {bucket}{key}: {reason}"));
         }
-        let kind = if gap == ImportGap::WrittenHere { FindingKind::LeftOut } else { FindingKind::Failed };
+        let kind = if matches!(gap, ImportGap::WrittenHere | ImportGap::Settings) { FindingKind::LeftOut } else { FindingKind::Failed };
         self.note(kind, key, None, &format!("{reason}. To go on without this check, give --accept {gap}"));
     }
 

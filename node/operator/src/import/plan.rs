@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// Between the ranks of versions of one millisecond. It leaves room for those that a later listing shows between them.
 const RANK_STEP: u64 = 256;
 /// A version's rank plus one belongs to the marker that may expire it.
-const RANK_STEP_MIN: u64 = 2;
+pub(super) const RANK_STEP_MIN: u64 = 2;
 
 /// A version or marker in this store.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -116,12 +116,12 @@ pub(super) fn foreign_id(entry: &Entry) -> Option<&str> {
     entry.version_id.as_deref().filter(|id| *id != "null")
 }
 
-fn content(entry: &Entry) -> Option<(u64, String)> {
+pub(super) fn content(entry: &Entry) -> Option<(u64, String)> {
     (!entry.is_marker).then(|| (entry.size, entry.etag.clone()))
 }
 
 /// Moves the rank of each missing version above its predecessor's, and then below its successor's.
-fn order(versions: &mut [(Entry, Counterpart)]) {
+pub(super) fn order(versions: &mut [(Entry, Counterpart)]) {
     let mut below = 0;
     for (_, counterpart) in versions.iter_mut() {
         match counterpart {

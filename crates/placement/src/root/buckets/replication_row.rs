@@ -4,7 +4,7 @@
 
 use crate::commands::Reply;
 use crate::root::{buckets, decode_row, identities, tables};
-use crate::rows::replication::{AcceptedSender, BucketReplication, ReplicationChange, SENDERS_MAX, SenderKind};
+use crate::rows::replication::{AcceptedSender, BucketReplication, EXPORT_LABEL_END, ReplicationChange, SENDERS_MAX, SenderKind};
 use crate::{Error, feature, refusals};
 use bytes::Bytes;
 use consensus::{Rows, RowsMut};
@@ -54,7 +54,9 @@ fn accept(rows: &RowsMut<'_>, known: &mut BucketReplication, sender: AcceptedSen
     if !(1..=ACCESS_KEY_BYTES_MAX).contains(&sender.access_key.len()) {
         return Err(Error::Refused("an access key has 1 to 128 bytes".into()));
     }
-    if sender.kind == SenderKind::Import && known.import_finished {
+    let brings_export = tables::standing(rows).level >= feature::EXPORTS_INTO_FINISHED_IMPORTS
+        && identities::find(rows, &sender.access_key).is_some_and(|identity| identity.name.ends_with(EXPORT_LABEL_END));
+    if sender.kind == SenderKind::Import && known.import_finished && !brings_export {
         return Err(Error::Refused("the import into this bucket was finished, and another would bring deleted keys back".into()));
     }
     // An import that is killed cannot withdraw its temporary key.

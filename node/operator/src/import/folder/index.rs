@@ -1,0 +1,181 @@
+//! [`ExportIndex`] lists the versions of an export by bucket and key.
+//!
+//! An export writes one partition after another, so its index consists of *runs*: stretches of one bucket whose keys ascend. One scan finds
+//! the runs, and a listing merges those of its bucket. That needs memory for each run, but not for each object.
+//!
+//! Always holds: a line that cannot be listed is counted among the flaws.
+
+use crate::import::export_file::IndexLine;
+use bytes::Bytes;
+use node_local::plural::count;
+use protocol::RankedId;
+use runtime::private_folder::{FileReader, FolderReader};
+use serde::Deserialize;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::ops::Range;
+
+const INDEX: &str = "_index.jsonl";
+const SUMMARY: &str = "_summary.json";
+const READ_BYTES: u64 = 64 << 10;
+/// The sizes of 10,000 parts take a tenth of it.
+const LINE_BYTES_MAX: usize = 1 << 20;
+const SUMMARY_BYTES_MAX: u64 = 64 << 20;
+
+pub(super) struct ExportIndex {
+    file: FileReader,
+    pub buckets: BTreeMap<String, IndexedBucket>,
+    /// The export's own warnings.
+    pub doubts: Vec<String>,
+    /// Why the listings lack versions.
+    pub flaws: Vec<String>,
+    /// One run of the command wrote all lines, so the versions of a key are in their true order.
+    is_ordered: bool,
+}
+
+/// An export has no settings, so the versions show which ones they need.
+#[derive(Default)]
+pub(super) struct IndexedBucket {
+    /// In bytes of the index.
+    pub runs: Vec<Range<u64>>,
+    pub needs_versioning: bool,
+    pub needs_lock: bool,
+}
+
+#[derive(Deserialize)]
+struct ExportSummary {
+    files: u64,
+    kept: u64,
+    skipped: u64,
+    buckets: Vec<String>,
+    doubts: Vec<String>,
+}
+
+/// The keys of one bucket, in the order of their bytes.
+pub(super) struct IndexListing {
+    runs: Vec<LineReader>,
+    /// The next line of each run, by its key and the number of the run.
+    heads: BTreeMap<(String, usize), IndexLine>,
+    is_ordered: bool,
+}
+
+struct LineReader {
+    file: FileReader,
+    /// What is not returned yet. It begins with `buffer`.
+    left: Range<u64>,
+    buffer: Bytes,
+}
+
+impl ExportIndex {
+    pub async fn scan(folder: &FolderReader) -> io::Result<ExportIndex> {
+        let file = folder.file(INDEX).await.map_err(|error| io::Error::other(format!("{INDEX}: {error}")))?;
+        let mut lines = LineReader { file: file.clone(), left: 0..file.bytes(), buffer: Bytes::new() };
+        let mut index = ExportIndex { file, buckets: BTreeMap::new(), doubts: Vec::new(), flaws: Vec::new(), is_ordered: false };
+        let mut last_key = String::new();
+        let mut objects = 0;
+        let mut damaged = 0;
+        let mut nameless = 0;
+        while let Some((place, text)) = lines.next().await? {
+            let Some(line) = serde_json::from_slice::<IndexLine>(&text).ok().filter(|line| !line.key.is_empty()) else {
+                damaged += 1;
+                continue;
+            };
+            objects += u64::from(!line.is_delete_marker);
+            let Some(name) = line.bucket else {
+                nameless += 1;
+                continue;
+            };
+            let bucket = index.buckets.entry(name).or_default();
+            bucket.needs_lock |= line.headers.keys().any(|name| name.starts_with("x-amz-object-lock-"));
+            bucket.needs_versioning |= bucket.needs_lock || line.is_delete_marker || line.version != "null";
+            match bucket.runs.last_mut() {
+                Some(run) if run.end == place.start && last_key <= line.key => run.end = place.end,
+                _ => bucket.runs.push(place),
+            }
+            last_key = line.key;
+        }
+        if damaged > 0 {
+            index.flaws.push(format!("{} of {INDEX} cannot be read: run the export again", count(damaged, "line")));
+        }
+        if nameless > 0 {
+            index.flaws.push(format!("{INDEX} names no bucket for {}: fill in their field `bucket`", count(nameless, "version")));
+        }
+        match read_summary(folder).await {
+            Ok(summary) => index.add_summary(summary, objects),
+            Err(error) => index.flaws.push(format!("the export may not have ended ({SUMMARY}: {error}): run it again")),
+        }
+        Ok(index)
+    }
+
+    fn add_summary(&mut self, summary: ExportSummary, objects: u64) {
+        let expected = summary.files.saturating_add(summary.kept).saturating_add(summary.skipped);
+        if objects < expected {
+            self.flaws.push(format!("{INDEX} lists {objects} of the {expected} objects that {SUMMARY} counts: copy the export again"));
+        }
+        self.is_ordered = summary.kept == 0 && objects == expected;
+        self.doubts = summary.doubts;
+        for name in summary.buckets {
+            self.buckets.entry(name).or_default();
+        }
+    }
+
+    pub async fn listing(&self, bucket: &IndexedBucket) -> io::Result<IndexListing> {
+        let runs = bucket.runs.iter().map(|run| LineReader { file: self.file.clone(), left: run.clone(), buffer: Bytes::new() }).collect();
+        let mut listing = IndexListing { runs, heads: BTreeMap::new(), is_ordered: self.is_ordered };
+        for run in 0..bucket.runs.len() {
+            listing.advance(run).await?;
+        }
+        Ok(listing)
+    }
+}
+
+async fn read_summary(folder: &FolderReader) -> io::Result<ExportSummary> {
+    let file = folder.file(SUMMARY).await?;
+    Ok(serde_json::from_slice(&file.read(0, file.bytes().min(SUMMARY_BYTES_MAX) as usize).await?)?)
+}
+
+impl IndexListing {
+    /// The versions of the next key, newest first. Empty at the end.
+    pub async fn next(&mut self) -> io::Result<Vec<IndexLine>> {
+        let mut lines: Vec<IndexLine> = Vec::new();
+        while let Some(head) = self.heads.first_entry().filter(|head| lines.first().is_none_or(|line| line.key == head.key().0)) {
+            let ((_, run), line) = head.remove_entry();
+            lines.push(line);
+            self.advance(run).await?;
+        }
+        if !self.is_ordered {
+            lines.sort_by_key(|line| Reverse((line.modified_ms, RankedId::parse(&line.version))));
+        }
+        lines.sort_by_key(|line| !line.is_current);
+        // If the store changed between two runs of the export, both may have written a version.
+        let mut seen = BTreeSet::new();
+        lines.retain(|line| seen.insert(line.version.clone()));
+        Ok(lines)
+    }
+
+    async fn advance(&mut self, run: usize) -> io::Result<()> {
+        if let Some((_, text)) = self.runs[run].next().await? {
+            let line: IndexLine = serde_json::from_slice(&text)?;
+            self.heads.insert((line.key.clone(), run), line);
+        }
+        Ok(())
+    }
+}
+
+impl LineReader {
+    /// A line and its place in the file. One that is too long comes in pieces.
+    async fn next(&mut self) -> io::Result<Option<(Range<u64>, Vec<u8>)>> {
+        let start = self.left.start;
+        let mut line = Vec::new();
+        while !self.left.is_empty() && !line.ends_with(b"\n") && line.len() < LINE_BYTES_MAX {
+            if self.buffer.is_empty() {
+                self.buffer = self.file.read(self.left.start, (self.left.end - self.left.start).min(READ_BYTES) as usize).await?;
+            }
+            let bytes = self.buffer.iter().position(|byte| *byte == b'\n').map_or(self.buffer.len(), |end| end + 1);
+            line.extend_from_slice(&self.buffer.split_to(bytes));
+            self.left.start += bytes as u64;
+        }
+        Ok((!line.is_empty()).then_some((start..self.left.start, line)))
+    }
+}
