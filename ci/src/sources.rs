@@ -64,6 +64,7 @@ const ALLOWED: &[Excuse] = &[
     ("node/src/cli/node_folders.rs", "files", "commands read the state folder while a running node has it locked"),
     ("node/local/src/store_folders/", "files", "the files of `up` and `server` lie beside the drives, and no simulation has them"),
     ("node/src/cli/waiting.rs", "files", "commands read a note in the state folder while a running node has it locked"),
+    ("node/src/cli/start_obstacles.rs", "files", "opening a folder as a drive would take its lock from a node that is starting"),
     ("node/src/cli/drive.rs", "files", "a replacement request lies in a folder that is not a drive yet"),
     ("crates/erasure/src/combine.rs", "unsafe", "calls code for a processor feature that it has just detected"),
     ("crates/erasure/src/combine/gfni.rs", "unsafe", "takes bytes as vector registers of the same size"),
