@@ -210,7 +210,7 @@ def omissions() -> None:
     minio.create_bucket(Bucket="omissions")
     minio.put_object(Bucket="omissions", Key="good", Body=b"1")
     minio.put_object(Bucket="omissions", Key="reserved tag", Body=b"2", Tagging="aws:a=b")
-    statement = {"Effect": "Allow", "Principal": {"AWS": ["ann"]}, "Action": "s3:GetObject", "Resource": "arn:aws:s3:::omissions/*"}
+    statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::omissions/${aws:username}/*"}
     minio.put_bucket_policy(Bucket="omissions", Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
     report = run_import("omissions", "--finish", code=1)
     found = [(finding["kind"], finding["key"]) for finding in report["findings"]]

@@ -10,10 +10,12 @@ use crate::cli::store_flags::StoreFlags;
 use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, IN_FORCE_S, files, served, user};
 use clap::{Args, Subcommand};
 use node::answers::KeyPair;
+use node::import::{IamExport, IamOutcome};
 use node::operator::{self, IssuedKeys, Operator, RequestedOwner};
 use placement::Error;
 use runtime::time::now;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 #[derive(Subcommand)]
 pub enum AccessKeyCommand {
@@ -35,13 +37,17 @@ pub enum AccessKeyCommand {
     },
     /// Import key pairs from another store, so that its clients keep their keys. Exits with 0 only if all of them exist afterwards
     ///
-    /// The secret keys are stored encrypted under the store secret. Give each key its rights in the file, or by flags
+    /// The secret keys are stored encrypted under the store secret. Give each key its rights in the file, or by flags.
+    /// The zip of `mc admin cluster iam export` brings MinIO's users, groups and service accounts, with their policies translated
     Import {
         #[command(flatten)]
         store: StoreFlags,
         /// A private file: CSV with the columns access_key, secret_key and optionally account, user, policy, name and status; or the
-        /// same fields as JSON, TOML or an AWS credentials file
+        /// same fields as JSON, TOML or an AWS credentials file; or MinIO's zip
         file: PathBuf,
+        /// With MinIO's zip: the name of its root user, whose service accounts are otherwise left out
+        #[arg(long, value_name = "NAME")]
+        minio_root: Option<String>,
         #[command(flatten)]
         owner: OwnerFlags,
     },
@@ -135,7 +141,7 @@ impl From<OwnerFlags> for RequestedOwner {
 pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
     match command {
         AccessKeyCommand::Create { store, name, owner, json } => create(&store.connect()?, &name, owner, json).await?,
-        AccessKeyCommand::Import { store, file, owner } => import(&store, &file, &owner.into()).await?,
+        AccessKeyCommand::Import { store, file, minio_root, owner } => import(&store, &file, minio_root.as_deref(), &owner.into()).await?,
         AccessKeyCommand::Restrict { store, access_key, policy, user } => {
             let operator = connect_to_change(&store, &access_key)?;
             operator.restrict_identity(&access_key, user.as_deref(), &policy, now() + ANSWER_WAIT).await?;
@@ -211,9 +217,18 @@ async fn create(operator: &Operator, label: &str, owner: OwnerFlags, json: bool)
     Ok(())
 }
 
-async fn import(store: &StoreFlags, file: &Path, default: &RequestedOwner) -> Result<(), Failure> {
-    let entries =
-        key_file::parse(&files::read_secret_text(file)?).map_err(|why| format!("{}: {why}. Nothing was imported", file.display()))?;
+async fn import(store: &StoreFlags, file: &Path, minio_root: Option<&str>, default: &RequestedOwner) -> Result<(), Failure> {
+    files::check_private(file)?;
+    // Only once, as it may be a pipe.
+    let bytes = files::read_bytes(file)?;
+    let unusable = |why: String| format!("{}: {why}. Nothing was imported", file.display());
+    if let Some(export) = IamExport::parse(&bytes).map_err(unusable)? {
+        return import_minio(store, &export, minio_root, default).await;
+    }
+    if minio_root.is_some() {
+        return Err("--minio-root is only for the zip of `mc admin cluster iam export`".into());
+    }
+    let entries = key_file::parse(&files::decode_text(file, &bytes)?).map_err(unusable)?;
     let (operator, own_key, mut left_out) = (store.connect()?, store.own_key()?.map(|(own, _)| own), 0);
     for entry in &entries {
         let why = match entry.keys(default) {
@@ -239,6 +254,29 @@ async fn import(store: &StoreFlags, file: &Path, default: &RequestedOwner) -> Re
     match left_out {
         0 => Ok(()),
         _ => Err(format!("left out {left_out} of {} key pairs: correct them, and run the command again", entries.len()).into()),
+    }
+}
+
+async fn import_minio(store: &StoreFlags, export: &IamExport, minio_root: Option<&str>, owner: &RequestedOwner) -> Result<(), Failure> {
+    if owner.root || owner.user.is_some() || owner.policies.is_some() {
+        return Err("MinIO's zip states the rights of each key: leave out --root, --user, --policy and --no-policy".into());
+    }
+    let operator = store.connect()?;
+    let own_key = store.own_key()?.map(|(own, _)| own);
+    let incomplete = AtomicU64::new(0);
+    let print = |outcome: IamOutcome| {
+        if let Some(access_key) = &outcome.access_key {
+            served::note_key(access_key);
+        }
+        outln!("{}", outcome.line);
+        incomplete.fetch_add(u64::from(!outcome.is_whole), Ordering::Relaxed);
+    };
+    export.import(&operator, owner.account.as_deref(), minio_root, own_key.as_deref(), &print).await?;
+    match incomplete.load(Ordering::Relaxed) {
+        0 => Ok(()),
+        items => {
+            Err(format!("{} left out or narrowed: the output lists each. The rest is imported", node::plural::count(items, "item")).into())
+        }
     }
 }
 

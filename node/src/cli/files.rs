@@ -174,16 +174,18 @@ pub fn read_secrets(path: &Path) -> Result<(Secret, Option<Secret>), Error> {
 
 /// Read a certificate chain and its key, which must be private.
 pub fn read_pem(chain: &Path, key: &Path) -> Result<Pem, Error> {
-    let read = |path: &Path| {
-        let failed = |error: std::io::Error| Error::Read { path: path.to_path_buf(), reason: error.to_string() };
-        // A pipe could be read only once, and would block the next look.
-        if !fs::metadata(path).map_err(failed)?.is_file() {
-            return Err(unusable(path, "a regular PEM file is needed".to_owned()));
-        }
-        read_lines(path, PEM_BYTES_MAX)
-    };
     check_private(key)?;
-    Ok(Pem { chain: read(chain)?, key: read(key)? })
+    Ok(Pem { chain: read_pem_file(chain)?, key: read_pem_file(key)? })
+}
+
+/// Read a chain or a key, whatever its mode.
+pub fn read_pem_file(path: &Path) -> Result<String, Error> {
+    let failed = |error: std::io::Error| Error::Read { path: path.to_path_buf(), reason: error.to_string() };
+    // A pipe could be read only once, and would block the next look.
+    if !fs::metadata(path).map_err(failed)?.is_file() {
+        return Err(unusable(path, "a regular PEM file is needed".to_owned()));
+    }
+    read_lines(path, PEM_BYTES_MAX)
 }
 
 /// Write the key, and then the chain, which everybody may read. So a first chain never exists without its key.
@@ -439,7 +441,12 @@ fn within(path: &Path, text: String, bytes_max: usize) -> Result<String, Error> 
 }
 
 fn read(path: &Path) -> Result<String, Error> {
-    syntax::decode(&read_bytes(path)?).map_err(|reason| unusable(path, reason))
+    decode_text(path, &read_bytes(path)?)
+}
+
+/// The text in what [`read_bytes`] has returned for `path`.
+pub fn decode_text(path: &Path, bytes: &[u8]) -> Result<String, Error> {
+    syntax::decode(bytes).map_err(|reason| unusable(path, reason))
 }
 
 /// The content of a file, converted to UTF-8 if an editor has saved it otherwise. A served command gets only what its client has sent.

@@ -15,19 +15,32 @@ pub enum ImportGap {
     Uncounted,
     /// Clients have written or deleted keys here, so readers get something else than at the source
     WrittenHere,
+    /// A setting of a bucket is left out, or differs from the source's
+    Settings,
 }
 
 /// The gaps that do not count as findings.
 #[derive(Clone)]
 pub struct AcceptedGaps {
     gaps: Vec<ImportGap>,
+    counts_later: bool,
     remarks: Arc<dyn Fn(&str) + Send + Sync>,
 }
 
 impl AcceptedGaps {
     /// `remarks` receives a line for each gap that is accepted, and for each wait. It must return soon.
     pub fn new(gaps: Vec<ImportGap>, remarks: impl Fn(&str) + Send + Sync + 'static) -> AcceptedGaps {
-        AcceptedGaps { gaps, remarks: Arc::new(remarks) }
+        AcceptedGaps { gaps, counts_later: false, remarks: Arc::new(remarks) }
+    }
+
+    /// For a pass that finishes: whether it accepts a listing that MinIO has not yet counted, until all buckets are finished.
+    /// It then remarks that the writers may switch, and awaits the count.
+    pub fn counting_later(self, counts_later: bool) -> AcceptedGaps {
+        AcceptedGaps { counts_later, ..self }
+    }
+
+    pub(super) fn counts_later(&self) -> bool {
+        self.counts_later
     }
 
     pub(super) fn contains(&self, gap: ImportGap) -> bool {

@@ -3,7 +3,7 @@
 //! Always holds: a count of MinIO confirms a listing only if MinIO has read every folder since the import began. No earlier time will
 //! do, because no listing shows when a hidden key was written.
 
-use super::gap::ImportGap;
+use super::gap::{AcceptedGaps, ImportGap};
 use super::obstacle::{Attempt, ImportObstacle, retry};
 use super::pass::BucketPass;
 use http::Method;
@@ -13,6 +13,7 @@ use runtime::time::{Instant, now, sleep};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// By default MinIO begins a scan every minute. One that takes longer than this is not waited for.
@@ -43,6 +44,8 @@ pub(super) struct SourceCount {
     /// Until when to wait for the next scan.
     deadline: Option<Instant>,
     latest: MinioUsage,
+    /// The listings that [`Self::check_deferred`] will check.
+    deferred: Vec<(Arc<BucketPass>, ListedCounts)>,
 }
 
 /// The part of MinIO's `metrics` about its scanner.
@@ -79,13 +82,31 @@ impl SourceCount {
     }
 
     /// Reports a gap unless the source's count confirms `listed`, or the source keeps none.
-    pub async fn check(&mut self, pass: &BucketPass, listed: ListedCounts) -> Attempt<()> {
+    pub async fn check(&mut self, pass: &Arc<BucketPass>, listed: ListedCounts) -> Attempt<()> {
         if !pass.source.is_minio {
-            return check_ceph(pass, listed.versions).await;
+            check_ceph(pass, listed.versions).await?;
+        } else if pass.accepted.counts_later() {
+            self.deferred.push((pass.clone(), listed));
+        } else {
+            self.check_minio(pass, listed).await;
         }
+        Ok(())
+    }
+
+    /// Does what [`Self::check`] has put off.
+    pub async fn check_deferred(&mut self, accepted: &AcceptedGaps) {
+        if !self.deferred.is_empty() {
+            accepted.remark("Keep MinIO running and unchanged until this command exits with 0: it may have keys that it does not list.");
+        }
+        for (pass, listed) in std::mem::take(&mut self.deferred) {
+            self.check_minio(&pass, listed).await;
+        }
+    }
+
+    async fn check_minio(&mut self, pass: &BucketPass, listed: ListedCounts) {
         // Only a listed key hides others.
         if listed.keys == 0 || (self.is_current() && self.keys_of(pass) == listed.keys) {
-            return Ok(());
+            return;
         }
         let failure = self.await_usage(pass, listed.keys).await.err();
         let counted = self.keys_of(pass);
@@ -103,7 +124,6 @@ impl SourceCount {
             let why = "its count may be out of date, so hidden keys are not ruled out";
             pass.gap(ImportGap::Uncounted, None, &format!("{figures}: {why}. {scans}. {remedy}"));
         }
-        Ok(())
     }
 
     /// The buckets that the source counts beyond those `listed`. There may be more unless the count [is current](Self::is_current).
@@ -129,7 +149,9 @@ impl SourceCount {
             let scans = self.fetch_scans(pass).await;
             self.latest = fetch_usage(pass.source.client()).await?;
             scans?;
-            let is_decided = self.is_current() || (!self.scans_ms.is_empty() && self.keys_of(pass) > listed);
+            // After deletions a count that is too high may still fall. That is worth the wait if the writers have gone on.
+            let is_too_high = !self.scans_ms.is_empty() && self.keys_of(pass) > listed;
+            let is_decided = self.is_current() || (is_too_high && !pass.accepted.counts_later());
             let is_needless = pass.accepted.contains(ImportGap::Uncounted) || pass.log.report().failed > 0;
             if is_decided || is_needless || self.deadline.is_none_or(|deadline| now() >= deadline) {
                 return Ok(());

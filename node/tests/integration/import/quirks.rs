@@ -167,7 +167,35 @@ fn only_a_count_after_a_full_scan_confirms_the_listing_of_minio() {
     site.run(&format!("{} --finish", minio(200, 3)), 1, "MinIO counts 3 keys and lists 1");
     site.run(&minio(403, 1), 1, "admin:ServerInfo");
     site.run(&format!("{} --accept uncounted", minio(200, 1)), 0, "hidden keys are not ruled out");
+    let findings = site.run(&format!("{} --finish --count-later", minio(200, 3)), 1, "The writers may switch");
+    assert!(findings.contains("MinIO counts 3 keys") && findings.contains("1 failed; its import is finished"), "{findings}");
     site.run(&format!("{} --finish", minio(200, 1)), 0, "Waiting for MinIO");
+}
+
+#[test]
+fn the_settings_of_minio_keep_their_meaning_and_every_pass_compares_them() {
+    let site = Site::start();
+    let import = start(|question| match question {
+        _ if question.path.ends_with("get-bucket-quota") => document(r#"{"quota":1000000,"size":0,"quotatype":"hard"}"#),
+        _ if question.has("policy") => document(&super::PUBLIC.replace("Allow", "Deny")),
+        _ if question.has("lifecycle") => document(
+            "<LifecycleConfiguration><Rule><ID>a</ID><Status>Enabled</Status><Filter><Prefix></Prefix></Filter>\
+             <NoncurrentVersionExpiration><NewerNoncurrentVersions>3</NewerNoncurrentVersions></NoncurrentVersionExpiration>\
+             </Rule></LifecycleConfiguration>",
+        ),
+        _ => {
+            let (status, headers, body) = usual(question, &["a"], true);
+            (status, headers + "server: MinIO\r\n", body)
+        }
+    });
+    site.run(&import, 0, "--finish will set its lifecycle, policy, quota");
+    let finish = format!("{import} --finish --accept uncounted");
+    site.run(&format!("{finish} --count-later"), 0, "Keep MinIO");
+    assert_serves(&site, &["a"]);
+    site.run(&finish, 0, "after one day");
+    site.change(super::Request::bucket("DELETE", BUCKET).query("lifecycle", ""));
+    site.run(&finish, 1, "its `lifecycle` setting: it is missing here");
+    site.run(&format!("{finish} --accept settings"), 0, "accepted as settings");
 }
 
 #[test]

@@ -1,0 +1,213 @@
+"""Moves a real MinIO with drawn users, groups, service accounts and policies, and sends both stores the same requests.
+
+Keepstone must allow nothing that MinIO denies. Unless the import has named a loss, it must also allow the plain reads, writes, deletions
+and listings that MinIO allows.
+"""
+
+import argparse
+import io
+import json
+import os
+import random
+import re
+import shutil
+import signal
+import sys
+import tempfile
+import zipfile
+from pathlib import Path
+from typing import Any
+
+# This folder has a file that is named like the package boto3: it is searched last.
+sys.path.append(sys.path.pop(0))
+
+from permission_probes import Keys, Prober, send
+from stores import ACCESS_KEY, SECRET_KEY, Keepstone, Minio, until
+
+ADMIN, SECRET = "minio/admin/v3", "a-drawn-secret"
+BUCKETS = ["pay", "pay-log"]
+ACTIONS = """* * * * Get* Put* List* Delete* *Object *Version* *Bucket* GetObject GetObject PutObject DeleteObject ListBucket ListBucket
+    GetObjectVersion DeleteObjectVersion ListBucketVersions GetObjectTagging GetObjectVersionTagging PutObjectVersionTagging
+    GetObjectVersionAttributes GetBucketPolicy PutBucketPolicy GetBucketLocation ListAllMyBuckets ListBucketMultipartUploads""".split()
+RESOURCES = """* * */* pay pay/ pay/* pay/* pay* pay? p?y *-log *-log/* pay*/* p*g/* pay/a/* pay/a* */a/* pay/a/k *k pay-log pay-log/*
+    pay/${aws:username}/* pay/${aws:userid}* pay/${jwt:sub}/*""".split()
+CONDITIONS = [
+    *((operator, "s3:prefix", value) for operator in ("StringLike", "StringNotLike") for value in ("a/*", "*", "${aws:username}/*")),
+    *((operator, "aws:SourceIp", value) for operator in ("IpAddress", "NotIpAddress") for value in ("127.0.0.0/8", "10.0.0.0/8")),
+    *((operator, "aws:Referer", value) for operator in ("StringLike", "StringNotLike") for value in ("http://site.test/*", "*")),
+    *((operator, key, "user1*") for operator in ("StringLike", "StringNotLike") for key in ("aws:username", "aws:userid")),
+    *(("Null", key, "true") for key in ("s3:prefix", "aws:Referer", "s3:versionid", "s3:x-amz-server-side-encryption")),
+    ("StringEquals", "s3:prefix", ""),
+    ("ForAllValues:StringNotEquals", "s3:prefix", "a/"),
+    ("NumericNotEquals", "s3:max-keys", "5"),
+    ("StringEquals", "aws:groups", "group0"),
+    ("StringEquals", "s3:ExistingObjectTag/a", "b"),
+    ("Bool", "aws:SecureTransport", "false"),
+    ("DateGreaterThan", "aws:CurrentTime", "2020-01-01T00:00:00Z"),
+]
+PLAIN = re.compile(r"(GET|PUT|DELETE)( +of a version)? +[\w-]+/.*|GET [\w-]+(\?list-type.*)?")
+LIFECYCLE = """<LifecycleConfiguration><Rule><ID>few</ID><Status>Enabled</Status><Filter/><NoncurrentVersionExpiration>
+    <NewerNoncurrentVersions>3</NewerNoncurrentVersions></NoncurrentVersionExpiration></Rule><Rule><ID>all</ID><Status>Enabled</Status>
+    <Filter><And><Tag><Key>a</Key><Value>b</Value></Tag><ObjectSizeLessThan>9</ObjectSizeLessThan></And></Filter>
+    <Expiration><Days>3</Days><ExpiredObjectAllVersions>true</ExpiredObjectAllVersions></Expiration></Rule></LifecycleConfiguration>"""
+
+
+class Move:
+    def __init__(self, seed: int, users: int, minio: Minio, ours: Keepstone) -> None:
+        self.random, self.users, self.ours = random.Random(seed), [f"user{number}" for number in range(users)], ours
+        self.old, self.new = (Prober(store.address, (ACCESS_KEY, SECRET_KEY)) for store in (minio, ours))
+        self.source = ("import", minio.url, "--credentials-file", minio.keys)
+        self.policies: dict[str, Any] = {}
+        self.faults: list[str] = []
+        self.counts = {"allowed by both": 0, "denied by both": 0, "allowed only by MinIO": 0}
+
+    def draw_statement(self, effect: str, resources: list[str]) -> dict[str, Any]:
+        """Never with NotAction, which MinIO 2025-01 takes but cannot export."""
+        draw = self.random
+        actions = ["*"] if effect == "Deny" and draw.random() < 0.03 else [f"s3:{name}" for name in draw.sample(ACTIONS, draw.randint(1, 3))]
+        arns = sorted({f"arn:aws:s3:::{pattern}" for pattern in draw.sample(resources, draw.randint(1, 2))})
+        statement = {"Effect": effect, "Action": sorted(set(actions)), "NotResource" if draw.random() < 0.1 else "Resource": arns}
+        if draw.random() < 0.4:
+            operator, key, value = draw.choice(CONDITIONS)
+            statement["Condition"] = {operator: {key: [value]}}
+        return statement
+
+    def put_policy(self, name: str, is_of_bucket: bool = False) -> None:
+        """Draws policies until MinIO takes one."""
+        target = f"{name}?policy" if is_of_bucket else f"{ADMIN}/add-canned-policy?name={name}"
+        resources = [pattern.replace("pay", name) for pattern in RESOURCES] if is_of_bucket else RESOURCES
+        effects = self.random.choice(["Allow", "Allow Allow", "Allow Deny", "Allow Allow Deny", "Deny"]).split()
+        for _ in range(2000):
+            statements = [self.draw_statement(effect, resources) for effect in effects]
+            if effects == ["Deny"]:
+                statements.append({"Effect": "Allow", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::*"]})
+            if is_of_bucket:
+                statements = [each | {"Principal": {"AWS": [self.random.choice(["*"] * 7 + ["user0"])]}} for each in statements]
+            self.policies[name] = {"Version": "2012-10-17", "Statement": statements}
+            if send(self.old.address, self.old.root, "PUT", target, json.dumps(self.policies[name]))[0] < 300:
+                return
+        raise RuntimeError(f"MinIO takes no policy at {target}")
+
+    def create_identities(self) -> dict[str, tuple[str, list[str]]]:
+        """Returns the user and the policies of each key. MinIO's own import is the one way to add keys that needs no encryption."""
+        draw = self.random
+        status = lambda: "disabled" if draw.random() < 0.05 else "enabled"
+        groups = {f"group{number}": {"status": "enabled", "members": draw.sample(self.users, 2)} for number in range(len(self.users) // 6)}
+        groups["idle"] = {"status": "enabled", "members": self.users[-1:]}
+        keys = {user: (user, [user, *(name for name in groups if user in groups[name]["members"])]) for user in self.users}
+        for name in [*self.users, *groups]:
+            self.put_policy(name)
+        accounts = {}
+        for number, parent in enumerate([ACCESS_KEY, self.users[-1], *draw.sample(self.users, len(self.users) // 2)]):
+            name = f"service{number}"
+            if number % 4 != 1:
+                self.put_policy(name)
+            accounts[name] = {"parent": parent, "accessKey": name, "secretKey": SECRET, "status": "on", "claims": {}}
+            accounts[name] |= {"sessionPolicy": self.policies[name]} if name in self.policies else {}
+            keys[name] = (parent, [name, *keys.get(parent, ("", []))[1]])
+        files = {"users": {user: {"secretKey": SECRET, "status": status()} for user in self.users}, "groups": groups, "svcaccts": accounts}
+        files |= {f"{kind}_mappings": {name: {"policy": name} for name in names} for kind, names in (("user", self.users), ("group", groups))}
+        with zipfile.ZipFile(buffer := io.BytesIO(), "w") as archive:
+            for name, content in files.items():
+                archive.writestr(f"iam-assets/{name}.json", json.dumps(content))
+        self.old.must("PUT", f"{ADMIN}/import-iam", buffer.getvalue())
+        self.old.must("PUT", f"{ADMIN}/set-group-status?group=idle&status=disabled")
+        return keys
+
+    def compare(self, keys: Keys, user: str, buckets: list[str], policies: list[str], is_whole: bool) -> None:
+        def answers(store: Prober) -> dict[str, bool]:
+            paths = [*(f"{bucket}/a/k" for bucket in buckets), f"{buckets[0]}/{user}/x-log"]
+            found = [answer for path in paths for answer in store.of_object(keys, path)]
+            found += [answer for bucket in buckets for answer in store.of_bucket(keys, bucket, ["", "a/", f"{user}/"])]
+            listing = send(store.address, keys, "GET", "")[1]
+            return dict(found) | {f"ListBuckets shows {bucket}": f"<Name>{bucket}<".encode() in listing for bucket in buckets}
+
+        theirs, here = answers(self.old), answers(self.new)
+        documents = json.dumps({name: self.policies.get(name) for name in policies})
+        for request, allowed in theirs.items():
+            # MinIO overlooks an object's tags in these requests, which tell no more than a GET that it allows.
+            if "ExistingObjectTag" in documents and request.startswith(("PUT copy", "GET attributes")):
+                continue
+            if here[request] == allowed:
+                self.counts["allowed by both" if allowed else "denied by both"] += 1
+            elif allowed and not (is_whole and PLAIN.fullmatch(request)):
+                self.counts["allowed only by MinIO"] += 1
+            else:
+                self.faults.append(f"only {'MinIO' if allowed else 'Keepstone'} allows {keys and keys[0]}: {request}, under {documents}")
+
+    def import_identities(self) -> str:
+        export = self.ours.folder / "iam.zip"
+        export.touch(0o600)
+        export.write_bytes(self.old.must("GET", f"{ADMIN}/export-iam")[0])
+        code, printed = self.ours.run("access-key", "import", export, "--minio-root", ACCESS_KEY)
+        assert code == ("but narrowed" in printed) and " is left out" not in printed, printed
+        assert self.ours.run("access-key", "import", export, "--minio-root", ACCESS_KEY) == (code, printed), "a repeat differs"
+        return printed
+
+    def import_buckets(self, buckets: list[str]) -> str:
+        _, printed = self.ours.run(*self.source, "--finish", "--bucket", ",".join(buckets))
+        assert printed.count("its import is finished") == len(buckets), printed
+        assert all("no equivalent" in line for line in printed.splitlines() if line.startswith("left out:")), printed
+        return printed
+
+    def drawn_policies(self) -> str:
+        keys, sites = self.create_identities(), [f"site{number}-log" for number in range(len(self.users) // 2)]
+        for bucket in BUCKETS + sites:
+            self.old.must("PUT", bucket, x_amz_bucket_object_lock_enabled="true")
+        for bucket in sites:
+            self.put_policy(bucket, is_of_bucket=True)
+        narrowed = set(re.findall(r"(\S+) is imported.*but narrowed", self.import_identities()))
+        narrowed |= set(re.findall(r"left out: (\S+):", self.import_buckets(BUCKETS + sites)))
+        for key, (user, policies) in keys.items():
+            self.compare((key, SECRET), user, BUCKETS, policies, narrowed.isdisjoint(policies))
+        for bucket in sites:
+            self.compare(None, "user0", [bucket], [bucket], bucket not in narrowed)
+            self.compare(("user0", SECRET), "user0", [bucket], [bucket, *keys["user0"][1]], narrowed.isdisjoint(keys["user0"][1]))
+        assert not self.faults, "\n".join([f"{len(self.faults)} answers differ", *self.faults])
+        assert self.counts["allowed by both"] and self.counts["denied by both"], self.counts
+        return ", ".join(f"{count} {verdict}" for verdict, count in self.counts.items())
+
+    def settings(self) -> str:
+        """The last pass as the manual has it, with the real count."""
+        self.old.must("PUT", "small")
+        self.old.must("PUT", "small/a", "1")
+        self.old.must("PUT", "small?lifecycle", LIFECYCLE)
+        self.old.must("PUT", f"{ADMIN}/set-bucket-quota?bucket=small", '{"quota":1000,"quotatype":"hard"}')
+        code, printed = self.ours.run(*self.source, "--bucket", "small", "--dry-run")
+        assert code == 1 and "loses ExpiredObjectAllVersions" in printed and "lifecycle, quota" in printed, printed
+        code, printed = self.ours.run(*self.source, "--bucket", "small", "--verify", "--finish", "--count-later", "--accept", "settings")
+        assert code == 0 and 0 <= printed.find("may switch") < printed.find("Keep MinIO"), printed
+        assert self.new.must("GET", "small?lifecycle")[0].count(b"<Rule>") == 2, "a lifecycle rule is missing"
+        until("the quota", lambda: b"Quota" in send(self.new.address, self.new.root, "PUT", "small/b", "1" * 2000)[1], 60)
+        code, printed = self.ours.run(*self.source, "--bucket", "small", "--verify", "--dry-run", "--accept", "uncounted,written-here")
+        assert code == 1 and printed.count("` setting") == 1, printed
+        return ""
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, epilog="It needs boto3.")
+    parser.add_argument("--binary", default=os.environ.get("KEEPSTONE_BINARY", "keepstone"))
+    parser.add_argument("--minio", default=f"{os.environ['KEEPSTONE_CONDA']}/bin/minio" if "KEEPSTONE_CONDA" in os.environ else "minio")
+    parser.add_argument("--seeds", nargs="+", type=int, default=[1, 2])
+    parser.add_argument("--users", type=int, default=30, help="for each seed, with half as many service accounts and bucket policies")
+    parser.add_argument("files", nargs="*", help=argparse.SUPPRESS)
+    options, failures = parser.parse_args(), 0
+    program = lambda name: os.path.abspath(shutil.which(name) or parser.error(f"{name} is no program"))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))
+    for name, seed, check in [("settings", 0, Move.settings), *((f"policies, seed {seed}", seed, Move.drawn_policies) for seed in options.seeds)]:
+        with (
+            tempfile.TemporaryDirectory() as folder,
+            Minio(Path(folder, "minio"), program(options.minio)) as minio,
+            Keepstone(Path(folder, "ours"), program(options.binary)) as ours,
+        ):
+            try:
+                print(f"{name}\tok\t{check(Move(seed, options.users, minio, ours))}", flush=True)
+            except Exception as error:
+                print(error, file=sys.stderr)
+                print(f"{name}\tFAIL\t{' '.join(repr(error).split())[:600]}", flush=True)
+                failures += 1
+    return int(failures > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
