@@ -75,6 +75,11 @@ impl Node {
         self.0.map_note()
     }
 
+    /// A function that sets what the node reports as declared but not applied. While there is a line, the store is not well.
+    pub fn unapplied_setter(&self) -> Box<dyn Fn(Vec<String>) + Send + Sync> {
+        self.0.unapplied_setter()
+    }
+
     /// The node's current report.
     pub fn report(&self) -> crate::report::Report {
         self.0.report()

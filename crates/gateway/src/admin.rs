@@ -8,6 +8,7 @@ pub use crate::http::admin_port::{AdminClient, Responder, serve};
 pub use crate::http::body_notes::{BodyNotes, NotedDeletion};
 pub use crate::http::console::{ConsoleCaller, ConsoleEntry, KeyProof, ObjectAddress};
 pub use crate::http::console_sign_on::SignedOnUser;
+pub use crate::http::facts::PolicyWaiver;
 pub use crate::metrics::trace::{Trace, TraceFilter, TracePage, TracedRequest};
 pub use crate::metrics::traffic::Traffic;
 pub use s3s::{Body, HttpResponse, S3Error};

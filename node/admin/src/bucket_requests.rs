@@ -2,7 +2,7 @@
 
 use crate::state::State;
 use access::AccountId;
-use gateway::admin::{HttpResponse, ObjectAddress};
+use gateway::admin::{HttpResponse, ObjectAddress, PolicyWaiver};
 use http::{Request, StatusCode};
 use node_operator::admin_rpc::{BucketRequest, S3Refusal, SettingQuestion};
 
@@ -22,13 +22,21 @@ pub(super) async fn respond(state: &State, account: AccountId, bucket: &str, req
     send(state, account, ObjectAddress { bucket, key: None, query }, head.body(body).expect("its parts are constant")).await.map(drop)
 }
 
-/// Reads or replaces a setting.
+/// Reads, replaces or removes a setting.
 pub(super) async fn respond_about_setting(state: &State, question: SettingQuestion) -> Result<String, S3Refusal> {
     let request = match question.replacement {
+        // A store may start before the receiver of its events does.
+        Some((document, md5)) if question.subresource == "notification" => {
+            Request::put("/").header("content-md5", md5).header("x-amz-skip-destination-validation", "true").body(document)
+        }
         Some((document, md5)) => Request::put("/").header("content-md5", md5).body(document),
+        None if question.removes => Request::delete("/").body(String::new()),
         None => Request::get("/").body(String::new()),
     };
-    let request = request.map_err(|error| refusal(StatusCode::BAD_REQUEST, "InvalidDigest", &error.to_string()))?;
+    let mut request = request.map_err(|error| refusal(StatusCode::BAD_REQUEST, "InvalidDigest", &error.to_string()))?;
+    if question.waives_policy {
+        request.extensions_mut().insert(PolicyWaiver::default());
+    }
     send(state, question.account, ObjectAddress { bucket: &question.bucket, key: None, query: &question.subresource }, request).await
 }
 

@@ -89,6 +89,9 @@ async fn answer(state: &State, question: &[u8]) -> serde_json::Result<Vec<u8>> {
     if let Ok(question) = serde_json::from_slice(question) {
         return serde_json::to_vec(&bucket_requests::respond_about_setting(state, question).await);
     }
+    if serde_json::from_slice::<node_operator::admin_rpc::SettingProbe>(question).is_ok() {
+        return serde_json::to_vec(&());
+    }
     match serde_json::from_slice(question)? {
         AdminQuestion::Console { scope, author } => serde_json::to_vec(&session::link(state, scope, &author)),
         AdminQuestion::S3Port => serde_json::to_vec(&state.endpoint().map(|served| {

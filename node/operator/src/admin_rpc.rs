@@ -38,7 +38,7 @@ pub enum BucketRequest {
     Remove,
 }
 
-/// Reads or replaces a setting of a bucket, as the root of `account`. The answer is a `Result<String, S3Refusal>` with S3's body.
+/// Reads or changes a setting of a bucket, as the root of `account`. The answer is a `Result<String, S3Refusal>` with S3's body.
 #[derive(Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SettingQuestion {
@@ -48,6 +48,19 @@ pub struct SettingQuestion {
     pub subresource: String,
     /// The new document and its `Content-MD5`. `None` reads.
     pub replacement: Option<(String, String)>,
+    /// Removes the setting in place of reading it. Only for a node that has answered [`SettingProbe::Removals`].
+    #[serde(default)]
+    pub removes: bool,
+    /// The bucket's policy does not apply. An older node ignores this.
+    #[serde(default)]
+    pub waives_policy: bool,
+}
+
+/// Asks whether a node knows a field of [`SettingQuestion`]. If it does, the answer is null.
+#[derive(Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum SettingProbe {
+    Removals,
 }
 
 /// S3's answer to a request that failed.

@@ -1,10 +1,12 @@
 //! `keepstone apply`, with the examples of its page.
 
 use crate::admin::port::Port;
-use crate::from_minio::{anonymous, ask, preflight};
+use crate::from_minio::{anonymous, ask, preflight, server};
+use crate::machines::eventually;
 use crate::ports;
 use crate::process::{Process, keepstone};
 use crate::server::{ACCESS_KEY, SECRET_KEY, Up};
+use crate::webhook::{Post, Webhook};
 use jepsen_like::s3::{Client, Credentials, Request};
 use runtime::process::block_on;
 use std::fs;
@@ -17,10 +19,14 @@ const SECRET: &str = "secret-of-the-app";
 
 /// A folder with `store.toml`, which has all examples, and the files that they name.
 fn examples() -> tempfile::TempDir {
+    examples_posting_to(&format!("http://127.0.0.1:{}/", ports::reserve()))
+}
+
+fn examples_posting_to(url: &str) -> tempfile::TempDir {
     let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operating/apply.md")).unwrap();
     let folder = tempfile::tempdir().unwrap();
     let text: String = page.split("```toml").skip(1).filter_map(|rest| rest.split("```").next()).collect();
-    fs::write(folder.path().join("store.toml"), text).unwrap();
+    fs::write(folder.path().join("store.toml"), text.replace("https://hooks.example.com/s3", url)).unwrap();
     fs::write(folder.path().join("auditor.key"), format!("{SECRET}\r\n")).unwrap();
     fs::set_permissions(folder.path().join("auditor.key"), fs::Permissions::from_mode(0o600)).unwrap();
     folder
@@ -37,7 +43,7 @@ fn run(folder: &Path, line: &str, variables: &[(&str, &str)]) -> (bool, String) 
 }
 
 #[test]
-fn a_file_is_planned_applied_and_repeated_and_deletes_nothing() {
+fn a_file_is_planned_applied_repeated_and_pruned() {
     let examples = examples();
     let folder = examples.path();
     let flags = ["--folders", "1", "--cors-origin", "*", "--admin", "0", "--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY];
@@ -67,7 +73,10 @@ fn a_file_is_planned_applied_and_repeated_and_deletes_nothing() {
         ("[[bucket]]\nname='photos'\npolicy_file='deny.json'\nquota.objects=9", true, "made 2 changes"),
         ("[[bucket]]\nname='site'\npublic=['read']", true, "replace policy"),
         ("[[bucket]]\nname='photos'\npublic=['read']", false, "a policy of its own"),
-        ("[[bucket]]\nname='site'\npublic=[]", false, "it is public"),
+        ("[[bucket]]\nname='site'\npublic=[]", true, "remove policy of bucket site"),
+        ("[[bucket]]\nname='photos'", true, "bucket photos keeps a lifecycle of 2 rules"),
+        ("[[user]]\nname='app'\npolicies=['bucket:fotos']", true, "there is no bucket fotos"),
+        ("[[bucket]]\nname='photos'\nquota='1GB'", false, "expected a table such as"),
         ("[[bucket]]\nname='records'", false, "belongs to account"),
         ("[[user]]\nname='new'\npolicies=['readwrite']", false, "no policy \"readwrite\""),
         (&format!("[[key]]\nsecret_key='{SECRET}'"), false, "line 2"),
@@ -77,6 +86,19 @@ fn a_file_is_planned_applied_and_repeated_and_deletes_nothing() {
     }
     assert!(!expect("account list", &[], true, "finance").contains("never"));
     expect("apply store.toml", &[], true, "made 1 change\n");
+
+    let guard = r#"{"Statement": [{"Effect": "Deny", "Action": "s3:DeleteBucket", "Resource": "*"}]}"#;
+    let named = "[[bucket]]\nname='site'\n[[bucket]]\nname='photos'\n[[user]]\nname='app'\n";
+    fs::write(folder.join("edit.toml"), format!("{named}policies=['guard']\n[[policy]]\nname='guard'\ndocument='{guard}'")).unwrap();
+    expect("apply edit.toml", &[], true, "The bucket is PUBLIC");
+    fs::write(folder.join("edit.toml"), format!("{named}policies=['read-only']")).unwrap();
+    // The policy of `site`, the lifecycle of `photos`, and the key and two policies of `app`.
+    expect("apply edit.toml --prune", &remote, true, "made 5 changes");
+    let rest = expect("apply edit.toml --prune", &[], true, "nothing to change, but see");
+    for kept in ["photos keeps a policy", "keeps the policy guard", "records keeps a lifecycle", "key auditor-key", "with list-records"] {
+        assert!(rest.contains(kept), "{kept}: {rest}");
+    }
+    eventually(|| if anonymous(&up, "GET", "/site").0 == 403 && !is_accepted(&up, "app-key") { Ok(()) } else { Err(rest.clone()) });
 }
 
 #[test]
@@ -94,4 +116,71 @@ fn the_first_client_of_a_start_finds_all_that_is_declared() {
         let client = Client::new(address, Credentials::new("auditor-key", SECRET), "us-east-1").with_timeout(Duration::from_secs(300));
         assert!(client.list_all("records", "", 10).await.unwrap().is_empty());
     });
+}
+
+#[test]
+fn a_later_start_serves_despite_differences_and_revives_no_key() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let deny = r#"{"Statement": [{"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::office"}]}"#;
+    let keys = ["gone", "app"].map(|name| format!("[[key]]\naccess_key='{name}'\nuser='app'\nsecret_key_variable='APP_SECRET'\n")).concat();
+    let start = |more: &str| {
+        let text = format!("[[user]]\nname='app'\npolicies=['full']\n{keys}[[bucket]]\nname='office'\nencryption=true\npolicy='{deny}'\n");
+        fs::write(folder.join("store.toml"), text + more).unwrap();
+        server(folder, "keepstone-data --apply store.toml", &[("APP_SECRET", SECRET)])
+    };
+    let up = start("").unwrap();
+    for line in ["access-key remove gone", "access-key rotate app"] {
+        assert!(run(folder, line, &[]).0, "{line}");
+    }
+    up.kill();
+
+    let up = start("tags.team='a'\nversioning=true").unwrap();
+    assert!(up.printed.contains("set tagging of bucket office") && !up.printed.contains("Access Denied"), "{}", up.printed);
+    assert!(!is_accepted(&up, "gone") && !is_accepted(&up, "app"));
+    let (is_well, status) = run(folder, "status", &[]);
+    assert!(!is_well && status.contains("key gone: it was removed") && status.contains("key app: it was rotated"), "{status}");
+    let (succeeded, printed) = run(folder, "apply store.toml", &[]);
+    assert!(succeeded && printed.contains("made 3 changes"), "{printed}");
+    eventually(|| {
+        let (_, status) = run(folder, "status", &[]);
+        if !status.contains("not applied") && is_accepted(&up, "gone") && is_accepted(&up, "app") { Ok(()) } else { Err(status) }
+    });
+    up.kill();
+
+    let printed = start("object_lock=true\naccount='other'\n[[account]]\nname='other'").err().unwrap();
+    assert!(printed.contains("belongs to account") && printed.contains("has stopped"), "{printed}");
+}
+
+#[test]
+fn events_reach_the_webhooks_of_the_file_and_of_minios_variables() {
+    let declared = Webhook::start(200);
+    let minios = Webhook::start(200);
+    let folder = examples_posting_to(&declared.url);
+    let variables = [
+        ("APP_SECRET", SECRET),
+        ("MINIO_NOTIFY_WEBHOOK_ENABLE_PRIMARY", "on"),
+        ("MINIO_NOTIFY_WEBHOOK_ENDPOINT_PRIMARY", minios.url.as_str()),
+        ("MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN_PRIMARY", "Bearer word"),
+    ];
+    let up = server(folder.path(), "data --apply store.toml", &variables).unwrap();
+    assert!(!up.printed.contains("hidden-path") && !up.printed.contains("MINIO_NOTIFY"), "{}", up.printed);
+    let queue = "<Queue>arn:minio:sqs::PRIMARY:webhook</Queue>";
+    let notification = |method: &str| Request::bucket(method, "photos").query("notification", "");
+    for (family, status) in [("ObjectAccessed", 501), ("ObjectCreated", 200)] {
+        let rule = format!("<QueueConfiguration>{queue}<Event>s3:{family}:*</Event></QueueConfiguration>");
+        let put = notification("PUT").source(format!("<NotificationConfiguration>{rule}</NotificationConfiguration>"));
+        assert_eq!(ask(&up, "us-east-1", put).0, status);
+    }
+    assert!(ask(&up, "us-east-1", notification("GET")).1.contains(queue));
+    for bucket in ["photos", "uploads"] {
+        assert_eq!(ask(&up, "us-east-1", Request::object("PUT", bucket, "a.jpg").source("content".to_owned())).0, 200);
+    }
+    assert_eq!(declared.next().body["Records"][0]["eventName"], "ObjectCreated:Put");
+    let Post { head, body, .. } = minios.next();
+    assert!(head.contains(": Bearer word") && body["Key"] == "photos/a.jpg" && body["EventName"] == "s3:ObjectCreated:Put", "{head}{body}");
+}
+
+fn is_accepted(up: &Up, access_key: &str) -> bool {
+    block_on(async { Client::new(up.address, Credentials::new(access_key, SECRET), "us-east-1").list_buckets().await.is_ok() })
 }

@@ -171,9 +171,8 @@ impl Courier {
         if self.connected.replace(target.clone()).as_ref() != Some(&target) {
             self.window.keep_connections(0);
         }
-        let owner = self.name.split('/').next().unwrap_or_default();
         let foreign_ids: BTreeMap<_, _> = events.iter().zip(foreign_ids).filter_map(|(event, id)| Some((event.revision, id?))).collect();
-        let message = |event: &Event| message::of_event(event, foreign_ids.get(&event.revision), region, owner);
+        let message = |event: &Event| message::of_event(event, foreign_ids.get(&event.revision), region, &self.name);
         let outcome = self.window.post(events, || target.open(&cluster.secret_keys), message).await;
         let arrived = events.iter().take_while(|event| self.window.is_accepted(event)).count();
         if arrived > 0 {

@@ -9,6 +9,7 @@ use protocol::wire;
 use s3s::dto::*;
 use s3s::{S3Error, S3Result, s3_error};
 
+use super::minio;
 use super::target::Target;
 use crate::error::details::{in_rule, invalid_argument};
 
@@ -55,6 +56,9 @@ pub(crate) fn of_document(document: NotificationConfiguration, region: &str, own
         if id.len() > ID_BYTES_MAX || rules.iter().any(|other| other.id == id) {
             return Err(named(s3_error!(InvalidArgument, "Each configuration needs an Id of its own, of at most {ID_BYTES_MAX} bytes.")));
         }
+        if minio::name_of(&arn).is_some() && events.iter().any(|event| String::from(event.clone()).starts_with(minio::READS)) {
+            return Err(s3_error!(NotImplemented, "Events of {} are not implemented. With mc, give `--event put,delete`.", minio::READS));
+        }
         let ((prefix, suffix), events) = (of_filter(filter).map_err(named)?, of_events(events).map_err(named)?);
         let rule = EventRule { id, target: of_arn(&arn, is_topic, region, owner).map_err(named)?, is_topic, events, prefix, suffix };
         if rules.iter().any(|other| other.overlaps(&rule)) {
@@ -68,12 +72,18 @@ pub(crate) fn of_document(document: NotificationConfiguration, region: &str, own
     Ok(rules)
 }
 
-/// The document that gives these rules again.
-pub(crate) fn to_document(rules: Vec<EventRule>, region: &str) -> GetBucketNotificationConfigurationOutput {
+/// The document that gives these rules again. With `any_region`, MinIO's ARNs have no region, as at a MinIO that has none set.
+pub(crate) fn to_document(rules: Vec<EventRule>, region: &str, any_region: bool) -> GetBucketNotificationConfigurationOutput {
     let mut output = GetBucketNotificationConfigurationOutput::default();
     for rule in rules {
-        let arn = arn(&rule, region);
-        let ends = [("Prefix", rule.prefix), ("Suffix", rule.suffix)].into_iter();
+        let minio_id = minio::id_of(&rule.target).filter(|_| !rule.is_topic);
+        let arn = match minio_id {
+            Some(id) => format!("arn:minio:sqs:{}:{id}:webhook", if any_region { "" } else { region }),
+            None => arn(&rule, region),
+        };
+        // `mc` knows these names only in lower case.
+        let names = if minio_id.is_some() { ["prefix", "suffix"] } else { ["Prefix", "Suffix"] };
+        let ends = names.into_iter().zip([rule.prefix, rule.suffix]);
         let ends: Vec<FilterRule> = ends
             .filter_map(|(name, end)| Some(FilterRule { name: Some(FilterRuleName::from_static(name)), value: Some(end?.written) }))
             .collect();
@@ -103,6 +113,9 @@ fn service(is_topic: bool) -> &'static str {
 }
 
 fn of_arn(arn: &str, is_topic: bool, region: &str, owner: AccountId) -> S3Result<String> {
+    if let Some(name) = minio::name_of(arn).filter(|_| !is_topic) {
+        return Ok(Target::row_name(owner, &name));
+    }
     let start = Target::arn(service(is_topic), region, &Target::row_name(owner, ""));
     match arn.strip_prefix(&start) {
         Some(name) if access::is_valid_name(name) => Ok(Target::row_name(owner, name)),

@@ -6,6 +6,7 @@ use serde_json::json;
 use time::OffsetDateTime;
 use time::macros::format_description;
 
+use super::minio;
 use crate::values::version;
 
 /// S3 encodes keys as a form does, but keeps the slash.
@@ -13,9 +14,10 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'
 /// What S3 gives as requester and address of its own changes. Consumers test for it.
 const SERVICE: &str = "s3.amazonaws.com";
 
-/// The message with this one event. `foreign_id` is that of an imported version, and `owner` the bucket's account.
-pub(crate) fn of_event(event: &Event, foreign_id: Option<&String>, region: &str, owner: &str) -> String {
+/// The message with this one event. `foreign_id` is that of an imported version, and `target` the name of the target's row.
+pub(crate) fn of_event(event: &Event, foreign_id: Option<&String>, region: &str, target: &str) -> String {
     use EventKind::*;
+    let owner = target.split('/').next().unwrap_or_default();
     let Event { origin, bucket_name, .. } = event;
     let key = utf8_percent_encode(&event.key, ESCAPED).to_string().replace(' ', "+");
     let mut object = json!({ "key": key, "sequencer": format!("{:016X}{:016X}", event.bucket.0, event.revision.0) });
@@ -56,6 +58,9 @@ pub(crate) fn of_event(event: &Event, foreign_id: Option<&String>, region: &str,
             record["glacierEventData"] = json!({ "restoreEventData": restore });
         }
         _ => {}
+    }
+    if minio::id_of(target).is_some() {
+        return minio::message(event, record).to_string();
     }
     json!({ "Records": [record] }).to_string()
 }

@@ -4,6 +4,8 @@
 
 pub(crate) mod configuration;
 pub(crate) mod message;
+pub(crate) mod minio;
 pub(crate) mod target;
 
+pub use minio::MINIO_PREFIX;
 pub use target::{Target, Webhook};

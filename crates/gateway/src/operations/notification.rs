@@ -2,7 +2,7 @@
 
 use super::{Operations, REPLY_TIMEOUT};
 use crate::error;
-use crate::events::{Target, configuration, message};
+use crate::events::{Target, configuration, message, minio};
 use crate::gate::operation::Operation;
 use crate::gate::signing::Mechanism;
 use metadata::events::{EventKind, EventRules, Origin};
@@ -38,7 +38,7 @@ impl Operations {
         let view = self.present_access(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         let rules = configuration::stored(&view.access)?.rules;
         self.buckets.finish_spreading(view).await?;
-        Ok(S3Response::new(configuration::to_document(rules, &self.region)))
+        Ok(S3Response::new(configuration::to_document(rules, &self.region, self.any_region)))
     }
 
     /// 400 unless each target exists and, with `sends_test`, accepts a test event. Only the node's log says why it did not.
@@ -49,7 +49,9 @@ impl Operations {
             let arn = configuration::arn(rule, &self.region);
             let target = directory.get::<Target>(&rule.target);
             let target = target.ok_or_else(|| configuration::invalid_destination(&arn, "The webhook does not exist"))?;
-            targets.insert(arn, target);
+            if minio::id_of(&rule.target).is_none() {
+                targets.insert(arn, target);
+            }
         }
         if !sends_test {
             return Ok(());

@@ -4,17 +4,14 @@
 //! rules for names, quotas, policies and emptiness apply.
 
 use super::{DetailedUsage, Error, Operator, Quota, UsageScope, bucket_facts};
-use crate::admin_rpc::{self, AdminQuestion, BucketRequest, S3Refusal, SettingQuestion};
+use crate::admin_rpc::{AdminQuestion, BucketRequest, S3Refusal};
 use access::{AccountId, Acl, Policy};
-use base64::prelude::{BASE64_STANDARD, Engine};
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use md5::{Digest, Md5};
 use node_local::discovery;
 use placement::{BucketView, Directory};
 use protocol::{NodeId, Versioning};
-use runtime::rpc::Class;
 use runtime::time::now;
 use serde::Serialize;
 use std::time::Duration;
@@ -22,7 +19,7 @@ use std::time::Duration;
 /// Buckets whose settings are fetched at a time.
 const FETCHED_AT_ONCE: usize = 32;
 /// The longest wait for a change. A gateway has given up or ended it by then.
-const CHANGE_WAIT: Duration = Duration::from_secs(60);
+pub(super) const CHANGE_WAIT: Duration = Duration::from_secs(60);
 
 /// A bucket with its usage and main settings. The names of its fields are those of `--json` and of the admin API.
 #[derive(Clone, Debug, Serialize)]
@@ -118,37 +115,7 @@ impl Operator {
         self.request(self.fetch_owner(name, wait).await?, name, BucketRequest::Remove, wait).await
     }
 
-    /// S3's document of the setting `subresource`, such as `cors`; `None` if it is not set. Each query may take `wait`.
-    #[runtime::boxed]
-    pub async fn bucket_setting(&self, name: &str, subresource: &str, wait: Duration) -> Result<Option<String>, Error> {
-        match self.ask_setting(name, subresource, None, wait).await? {
-            Ok(document) => Ok(Some(document)),
-            Err(S3Refusal { status: 404, .. }) => Ok(None),
-            Err(S3Refusal { status: 500.., message, .. }) => Err(Error::Incomplete(message)),
-            Err(refusal) => Err(explain(refusal, name)),
-        }
-    }
-
-    /// Replaces that document. Fails as [`Self::remove_bucket`] does.
-    #[runtime::boxed]
-    pub async fn put_bucket_setting(&self, name: &str, subresource: &str, document: &str, wait: Duration) -> Result<(), Error> {
-        self.ask_setting(name, subresource, Some(document), wait).await?.map(drop).map_err(|refusal| explain(refusal, name))
-    }
-
-    async fn ask_setting(
-        &self,
-        name: &str,
-        subresource: &str,
-        document: Option<&str>,
-        wait: Duration,
-    ) -> Result<Result<String, S3Refusal>, Error> {
-        let (account, node) = (self.fetch_owner(name, wait).await?, self.find_gateway(wait).await?);
-        let replacement = document.map(|document| (document.to_owned(), BASE64_STANDARD.encode(Md5::digest(document))));
-        let question = SettingQuestion { account, bucket: name.to_owned(), subresource: subresource.to_owned(), replacement };
-        admin_rpc::ask(&question, Class::Bulk, &self.view.rpc, node, now() + CHANGE_WAIT).await.map_err(Error::Incomplete)
-    }
-
-    async fn fetch_owner(&self, name: &str, wait: Duration) -> Result<AccountId, Error> {
+    pub(super) async fn fetch_owner(&self, name: &str, wait: Duration) -> Result<AccountId, Error> {
         match self.placement.bucket_now(name, now() + wait).await {
             Err(placement::Error::NoSuchBucket) => {
                 Err(Error::NotFound(format!("there is no bucket {name:?}: see `keepstone bucket list`")))
@@ -185,7 +152,7 @@ fn unknown(why: String) -> Error {
     Error::Incomplete(format!("{why}. The change may have been made: see `keepstone bucket list`"))
 }
 
-fn explain(S3Refusal { status, code, message }: S3Refusal, name: &str) -> Error {
+pub(super) fn explain(S3Refusal { status, code, message }: S3Refusal, name: &str) -> Error {
     let message = message.trim_end_matches('.');
     match code.as_str() {
         _ if status >= 500 => unknown(message.to_owned()),

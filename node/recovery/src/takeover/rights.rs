@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const KNOWN_TABLES: &str = "account admin-token backup import-source imported-secret incarnation key-mark key-owner lost-secret \
     missed-restore oidc oidc-token policy quota rate-limit remote remote-options ring role store-secret taken-bucket takeover target \
     trust-binding upload-expiry user account-policy group key-expiry profile \
-    diverged-replica first-login metadata-copy operator session-names sign-on sign-out";
+    declared-key diverged-replica first-login metadata-copy operator session-names sign-on sign-out";
 
 impl Planner<'_> {
     /// Decides which account here each of the backup's becomes. Fails if a name in `same_accounts` is not in both clusters.

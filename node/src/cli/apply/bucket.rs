@@ -1,11 +1,13 @@
 //! A declared bucket, and S3's documents for its settings.
 
 use super::document::{element, is_same, leaves};
+use super::events::{self, DeclaredEventRule};
 use super::inputs::{Inputs, require};
 use super::quota::DeclaredQuota;
 use crate::cli::{Failure, leniency};
 use access::{Kind, Policy};
 use node::plural::count;
+use placement::BucketView;
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +19,7 @@ const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "HEAD"];
 
 /// A setting that is not named stays as it is.
 #[derive(Deserialize, Default, Clone)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table with `name`")]
 pub struct DeclaredBucket {
     pub(super) name: String,
     pub(super) account: Option<String>,
@@ -27,12 +29,13 @@ pub struct DeclaredBucket {
     pub(super) encryption: Option<bool>,
     encryption_key: Option<String>,
     pub(super) public: Option<BTreeSet<PublicRight>>,
-    policy: Option<String>,
+    pub(super) policy: Option<String>,
     policy_file: Option<PathBuf>,
     tags: Option<BTreeMap<String, String>>,
     cors: Option<Vec<CorsRule>>,
     lifecycle: Option<Vec<LifecycleRule>>,
     website: Option<Website>,
+    pub(super) events: Option<Vec<DeclaredEventRule>>,
     #[serde(default)]
     pub(super) quota: DeclaredQuota,
     /// It comes from a flag, so a restart must not undo what was set since.
@@ -50,14 +53,14 @@ pub enum PublicRight {
 }
 
 #[derive(Deserialize, Clone)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table with `mode` and `days`")]
 struct Retention {
     mode: String,
     days: NonZeroU16,
 }
 
 #[derive(Deserialize, Clone)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table with `origins` and `methods`")]
 struct CorsRule {
     #[serde(deserialize_with = "leniency::origins")]
     origins: Vec<String>,
@@ -70,7 +73,7 @@ struct CorsRule {
 }
 
 #[derive(Deserialize, Clone)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table such as { expire_days = 7 }")]
 struct LifecycleRule {
     #[serde(default)]
     prefix: String,
@@ -81,14 +84,14 @@ struct LifecycleRule {
 }
 
 #[derive(Deserialize, Clone)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table with `days` and `class`")]
 struct Transition {
     days: u16,
     class: String,
 }
 
 #[derive(Deserialize, Clone)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table with `index`")]
 struct Website {
     index: String,
     error: Option<String>,
@@ -142,7 +145,11 @@ impl DeclaredBucket {
         require(self.encryption_key.is_none() || self.encryption == Some(true), "`encryption_key` needs `encryption = true`")?;
         require(self.quota.buckets.is_none(), "only an account can have a quota on buckets")?;
         let lengths = [self.tags.as_ref().map(BTreeMap::len), self.cors.as_ref().map(Vec::len), self.lifecycle.as_ref().map(Vec::len)];
-        require(!lengths.contains(&Some(0)), "`tags`, `cors` and `lifecycle` must not be empty: `apply` deletes no setting")?;
+        require(
+            !lengths.contains(&Some(0)),
+            "`tags`, `cors` and `lifecycle` must not be empty. To remove a lifecycle, leave it out and give --prune",
+        )?;
+        events::check(self.events.as_deref().unwrap_or_default())?;
         for CorsRule { origins, methods, .. } in self.cors.iter_mut().flatten() {
             methods.iter_mut().for_each(|method| method.make_ascii_uppercase());
             let is_valid = !origins.is_empty() && !methods.is_empty() && methods.iter().all(|method| METHODS.contains(&method.as_str()));
@@ -193,6 +200,21 @@ impl DeclaredBucket {
         }));
         settings.extend(self.public.iter().filter(|rights| !rights.is_empty()).map(|rights| self.granting(rights.iter().copied())));
         settings
+    }
+
+    /// Whether it has a document for the setting of this name.
+    pub(super) fn declares(&self, subresource: &str) -> bool {
+        self.settings().iter().any(|setting| setting.subresource == subresource)
+    }
+
+    /// Whether it declares an encryption, lock or policy that `present` is not seen to have. A view shows no key and no retention.
+    pub(super) fn may_lack_protection(&self, present: Option<&BucketView>) -> bool {
+        let is_encrypted = self.encryption_key.is_none() && present.is_some_and(|view| view.access.encryption.is_some());
+        let is_locked = self.retention.is_none() && present.is_some_and(|view| view.access.lock.is_some());
+        let old_policy = present.and_then(|view| view.access.policy.as_deref()).map_or("", access::unmarked);
+        (self.encryption == Some(true) && !is_encrypted)
+            || (self.object_lock == Some(true) && !is_locked)
+            || self.policy.as_ref().is_some_and(|policy| !is_same(policy, old_policy))
     }
 
     /// Whether `policy` is one that `public` makes, so that nothing else is lost with it.

@@ -3,6 +3,7 @@
 //! Always holds: no error quotes a line of the file, which may hold a secret by mistake.
 
 use super::bucket::DeclaredBucket;
+use super::events::DeclaredWebhook;
 use super::inputs::{Inputs, require};
 use super::quota::DeclaredQuota;
 use crate::cli::Failure;
@@ -24,13 +25,17 @@ pub struct Declaration {
     pub(super) user: Vec<DeclaredUser>,
     pub(super) key: Vec<DeclaredKey>,
     pub(super) bucket: Vec<DeclaredBucket>,
+    pub(super) webhook: Vec<DeclaredWebhook>,
+    /// `None` if flags and variables alone have made it.
+    #[serde(skip)]
+    pub(super) file: Option<PathBuf>,
     /// All that was read, by path or as `$VARIABLE`. A client of `--endpoint` sends it.
     #[serde(skip)]
     pub inputs: BTreeMap<String, Vec<u8>>,
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table with `name`")]
 pub(super) struct DeclaredAccount {
     pub name: String,
     #[serde(default)]
@@ -38,7 +43,7 @@ pub(super) struct DeclaredAccount {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table with `name`")]
 pub(super) struct DeclaredPolicy {
     pub name: String,
     /// Once the declaration is read, it also stands for `file`.
@@ -48,7 +53,7 @@ pub(super) struct DeclaredPolicy {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table with `name`")]
 pub(super) struct DeclaredUser {
     pub name: String,
     pub account: Option<String>,
@@ -57,7 +62,7 @@ pub(super) struct DeclaredUser {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table with `access_key`")]
 pub(super) struct DeclaredKey {
     pub access_key: String,
     pub account: Option<String>,
@@ -77,10 +82,27 @@ impl Declaration {
         let mut inputs = Inputs { path, read: BTreeMap::new() };
         let text = inputs.text(path)?;
         let mut declaration: Declaration = toml::from_str(&text).map_err(|error| {
-            format!("{}, line {}: {}", path.display(), syntax::line_at(&text, error.span().map_or(0, |span| span.start)), error.message())
+            let message = in_toml_terms(error.message());
+            format!("{}, line {}: {}", path.display(), syntax::line_at(&text, error.span().map_or(0, |span| span.start)), message)
         })?;
         declaration.resolve(&mut inputs).map_err(|why| format!("{}: {why}", path.display()))?;
-        Ok(Declaration { inputs: inputs.read, ..declaration })
+        Ok(Declaration { file: Some(path.to_owned()), inputs: inputs.read, ..declaration })
+    }
+
+    /// Takes up edits of its files. It stays as it is if they cannot be read, as after the process has left root.
+    pub(super) fn read_again(&mut self) {
+        // A pipe would block, or seem to declare nothing.
+        let is_repeatable = self.inputs.keys().all(|name| name.starts_with('$') || Path::new(name).is_file());
+        let Some(Ok(mut edited)) = self.file.as_deref().filter(|_| is_repeatable).map(Declaration::read) else { return };
+        edited.add_buckets(self.bucket.drain(..).filter(|bucket| bucket.is_only_if_missing).collect());
+        edited.add_webhooks(self.webhook.drain(..).filter(|webhook| webhook.is_of_variables).collect());
+        *self = edited;
+    }
+
+    /// Adds those of `webhooks` that it does not declare yet.
+    pub fn add_webhooks(&mut self, mut webhooks: Vec<DeclaredWebhook>) {
+        webhooks.retain(|new| !self.webhook.iter().any(|old| old.name == new.name && old.account == new.account));
+        self.webhook.extend(webhooks);
     }
 
     /// Adds those of `buckets` that it does not declare yet.
@@ -94,7 +116,7 @@ impl Declaration {
     }
 
     fn tables(&self) -> usize {
-        self.account.len() + self.policy.len() + self.user.len() + self.key.len() + self.bucket.len()
+        self.account.len() + self.policy.len() + self.user.len() + self.key.len() + self.bucket.len() + self.webhook.len()
     }
 
     fn resolve(&mut self, inputs: &mut Inputs<'_>) -> Result<(), String> {
@@ -111,6 +133,10 @@ impl Declaration {
         self.policy.iter_mut().try_for_each(|policy| once(format!("policy {}", policy.name), policy.resolve(inputs)))?;
         self.user.iter().try_for_each(|user| once(user.subject(), check_name(&user.name)))?;
         self.key.iter_mut().try_for_each(|key| once(format!("key {}", key.access_key), key.resolve(inputs)))?;
+        for webhook in &mut self.webhook {
+            let subject = format!("webhook {}{}", webhook.name, in_account(webhook.account.as_deref()));
+            once(subject, check_name(&webhook.name).and_then(|()| webhook.resolve(inputs)))?;
+        }
         self.bucket.iter_mut().try_for_each(|bucket| once(format!("bucket {}", bucket.name), bucket.resolve(inputs)))
     }
 }
@@ -138,12 +164,8 @@ impl DeclaredUser {
 impl DeclaredKey {
     fn resolve(&mut self, inputs: &mut Inputs<'_>) -> Result<(), Failure> {
         require(self.root == self.user.is_none(), "give either `user` or `root = true`")?;
-        let secret = match (&self.secret_key_file, &self.secret_key_variable) {
-            (Some(file), None) => inputs.secret(file)?,
-            (None, Some(name)) => inputs.variable(name)?,
-            _ => return Err("give either `secret_key_file` or `secret_key_variable`".into()),
-        };
-        String::from_utf8_lossy(&secret).trim_matches(runtime::text::is_blank).clone_into(&mut self.secret_key);
+        let secret = inputs.secret_text("secret_key", self.secret_key_file.as_deref(), self.secret_key_variable.as_deref())?;
+        self.secret_key = secret.ok_or("give either `secret_key_file` or `secret_key_variable`")?;
         Ok(gateway::imported_keys::check(&self.access_key, &self.secret_key)?)
     }
 }
@@ -151,6 +173,22 @@ impl DeclaredKey {
 /// The words that follow the name of a thing in `account`.
 pub(super) fn in_account(account: Option<&str>) -> String {
     account.map(|account| format!(" in account {account}")).unwrap_or_default()
+}
+
+/// The parser's message, without Rust's names for types.
+fn in_toml_terms(message: &str) -> String {
+    let terms = [
+        ("type: map, expected a sequence", "type: one table, expected a list of them, as in [[bucket]] or [{ ... }]"),
+        ("a sequence", "a list"),
+        ("type: sequence", "type: list"),
+        ("a map", "a table"),
+        ("type: map", "type: table"),
+        ("expected a nonzero u16", "expected a number from 1 to 65535"),
+        ("expected u16", "expected a number from 0 to 65535"),
+        ("expected u32", "expected a number from 0 to 4294967295"),
+        ("unknown variant", "unknown value"),
+    ];
+    terms.iter().fold(message.to_owned(), |message, (rust, toml)| message.replace(rust, toml))
 }
 
 fn check_name(name: &str) -> Result<(), Failure> {

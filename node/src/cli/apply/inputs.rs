@@ -19,7 +19,18 @@ impl Inputs<'_> {
         self.text(&files::beside(self.path, file))
     }
 
-    pub fn secret(&mut self, file: &Path) -> Result<Vec<u8>, Failure> {
+    /// The secret that the keys `STEM_file` and `STEM_variable` name; `None` if neither is given.
+    pub fn secret_text(&mut self, stem: &str, file: Option<&Path>, variable: Option<&str>) -> Result<Option<String>, Failure> {
+        let secret = match (file, variable) {
+            (Some(file), None) => self.secret(file)?,
+            (None, Some(name)) => self.variable(stem, name)?,
+            (None, None) => return Ok(None),
+            (Some(_), Some(_)) => return Err(format!("give either `{stem}_file` or `{stem}_variable`").into()),
+        };
+        Ok(Some(String::from_utf8_lossy(&secret).trim_matches(runtime::text::is_blank).to_owned()))
+    }
+
+    fn secret(&mut self, file: &Path) -> Result<Vec<u8>, Failure> {
         let path = files::beside(self.path, file);
         if !path.starts_with(files::MOUNTED_SECRETS) {
             files::check_private(&path)?;
@@ -27,11 +38,11 @@ impl Inputs<'_> {
         self.bytes(&path)
     }
 
-    pub fn variable(&mut self, name: &str) -> Result<Vec<u8>, Failure> {
+    fn variable(&mut self, stem: &str, name: &str) -> Result<Vec<u8>, Failure> {
         let sent_as = format!("${name}");
         if served::current().is_none() {
             // The name is not repeated: it may be the secret itself.
-            let value = variables::get(name).ok_or("the variable that `secret_key_variable` names is not set")?;
+            let value = variables::get(name).ok_or_else(|| format!("the variable that `{stem}_variable` names is not set"))?;
             self.read.insert(sent_as.clone(), value.into_bytes());
         }
         self.bytes(Path::new(&sent_as))

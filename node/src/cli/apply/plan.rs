@@ -1,20 +1,27 @@
 //! The difference between a declaration and a store.
 //!
-//! Always holds: users come before the bucket policies that may name them. Keys come last, so a new key finds its buckets protected.
+//! Always holds: users come before the bucket policies that may name them. Keys follow, so a new key finds its buckets protected.
+//! A step is planned only once a node is chosen whose release can take it.
 
-use super::bucket::{DeclaredBucket, Setting};
-use super::declaration::{Declaration, DeclaredAccount, DeclaredKey, DeclaredPolicy, DeclaredUser, in_account};
-use super::document::{element, is_same, leaves};
+mod buckets;
+mod keys;
+mod surplus;
+
+use super::declaration::{Declaration, DeclaredAccount, DeclaredPolicy, DeclaredUser, in_account};
+use super::declared_keys;
+use super::document::is_same;
+use super::events::DeclaredWebhook;
 use super::inputs::require;
 use super::quota::DeclaredQuota;
-use super::step::Step;
+use super::step::{ChosenGateway, Step};
 use crate::cli::{ANSWER_WAIT, Failure, quota};
 use access::AccountId;
-use node::operator::{BucketSummary, Operator, Quota};
-use placement::Directory;
-use placement::accounts::{KeyOwner, User};
+use gateway::events::Target;
+use node::operator::{Operator, Quota};
+use placement::accounts::User;
+use placement::{Directory, Identity};
 use runtime::time::now;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) struct Plan<'a> {
@@ -22,8 +29,24 @@ pub(super) struct Plan<'a> {
     pub steps: Vec<(String, Step<'a>)>,
     /// What the store has beyond the declaration, and keeps.
     pub remarks: Vec<String>,
+    /// What is declared and has no step: it names what does not exist, or could be met only by deleting.
+    pub conflicts: Vec<String>,
+    pub gateway: ChosenGateway<'a>,
+    operator: &'a Operator,
     declaration: &'a Declaration,
+    /// The node's access key.
+    own_key: Option<&'a str>,
+    occasion: Occasion,
     directory: Arc<Directory>,
+    /// By access key.
+    identities: BTreeMap<String, Identity>,
+}
+
+/// Why a plan is made.
+#[derive(PartialEq, Eq, Clone, Copy)]
+pub(super) enum Occasion {
+    Start,
+    Command { prunes: bool },
 }
 
 /// An account that exists, or that the plan creates.
@@ -34,29 +57,52 @@ enum Owner<'a> {
 }
 
 impl<'a> Plan<'a> {
-    /// Fails if the declaration names what does not exist, or could be met only by deleting. `own_key` is the node's access key.
-    pub async fn make(operator: &Operator, declaration: &'a Declaration, own_key: Option<&str>) -> Result<Plan<'a>, Failure> {
-        let directory = operator.placement().directory_now(now() + ANSWER_WAIT).await?;
-        let mut plan = Plan { steps: Vec::new(), remarks: Vec::new(), declaration, directory };
-        let about = |subject: String| move |why: Failure| format!("{subject}: {why}. Nothing was changed");
+    /// Fails if the store does not answer, or a conflict would leave a bucket without its declared protection.
+    pub async fn make(
+        operator: &'a Operator,
+        declaration: &'a Declaration,
+        own_key: Option<&'a str>,
+        occasion: Occasion,
+    ) -> Result<Plan<'a>, Failure> {
+        let identities = operator.identities(now() + ANSWER_WAIT).await?.0;
+        let mut plan = Plan {
+            steps: Vec::new(),
+            remarks: Vec::new(),
+            conflicts: Vec::new(),
+            gateway: ChosenGateway::new(operator),
+            operator,
+            declaration,
+            own_key,
+            occasion,
+            directory: operator.placement().directory_now(now() + ANSWER_WAIT).await?,
+            identities: identities.into_iter().map(|identity| (identity.access_key.clone(), identity)).collect(),
+        };
         declaration.account.iter().for_each(|account| plan.add_account(account));
         declaration.policy.iter().for_each(|policy| plan.add_policy(policy));
         for user in &declaration.user {
-            plan.add_user(user).map_err(about(user.subject()))?;
+            if let Err(why) = plan.add_user(user) {
+                plan.conflicts.push(format!("{}: {why}", user.subject()));
+            }
+        }
+        for webhook in &declaration.webhook {
+            if let Err(why) = plan.add_webhook(webhook) {
+                plan.conflicts.push(format!("webhook {}: {why}", webhook.name));
+            }
         }
         for bucket in &declaration.bucket {
-            plan.add_bucket(operator, bucket).await.map_err(about(format!("bucket {}", bucket.name)))?;
+            plan.add_bucket(bucket).await?;
         }
-        let identities = operator.identities(now() + ANSWER_WAIT).await?.0;
-        let disabled = BTreeSet::from_iter(identities.iter().filter(|identity| !identity.enabled).map(|identity| &identity.access_key));
         for key in &declaration.key {
-            let name = &key.access_key;
-            plan.add_key(operator, key, own_key).map_err(about(format!("key {name}")))?;
-            if disabled.contains(name) || plan.directory.key_expiry(name).has_passed(runtime::time::wall_ms()) {
-                plan.remarks.push(format!("key {name} is disabled or has expired, and stays so: see `keepstone access-key list`"));
+            if let Err(why) = plan.add_key(key) {
+                plan.conflicts.push(format!("key {}: {why}", key.access_key));
             }
         }
         Ok(plan)
+    }
+
+    /// Fails with all conflicts, if there is one.
+    pub fn refuse_conflicts(&self) -> Result<(), Failure> {
+        require(self.conflicts.is_empty(), &format!("{}. Nothing was changed", self.conflicts.join("\n")))
     }
 
     pub fn print(&self) {
@@ -65,13 +111,24 @@ impl<'a> Plan<'a> {
     }
 
     /// Stops at the first step that fails.
-    pub async fn carry_out(&self, operator: &Operator) -> Result<(), Failure> {
+    pub async fn carry_out(&mut self) -> Result<(), Failure> {
+        let taken = self.take_steps().await;
+        // Also after a failure: some keys may exist by then.
+        let noted = declared_keys::note(self.operator.placement(), &self.declaration.key).await;
+        Ok(taken.and(noted)?)
+    }
+
+    async fn take_steps(&mut self) -> Result<(), String> {
+        let all = self.steps.len();
         for (done, (line, step)) in self.steps.iter().enumerate() {
-            let failed =
-                |why| format!("cannot {line}: {why}. {done} of {} changes were made before; a repeat goes on here", self.steps.len());
-            step.take(operator).await.map_err(failed)?;
+            let failed = |why| format!("cannot {line}: {why}. {done} of {all} changes were made before; a repeat goes on here");
+            step.take(self.operator, &mut self.gateway).await.map_err(failed)?;
         }
         Ok(())
+    }
+
+    fn prunes(&self) -> bool {
+        self.occasion == Occasion::Command { prunes: true }
     }
 
     fn add_account(&mut self, account: &'a DeclaredAccount) {
@@ -99,103 +156,44 @@ impl<'a> Plan<'a> {
     }
 
     fn add_user(&mut self, user: &'a DeclaredUser) -> Result<(), Failure> {
-        let (subject, present) = (user.subject(), self.user(self.owner(user.account.as_deref())?, &user.name));
+        self.check_policies(user)?;
+        let subject = user.subject();
+        let Some(present) = self.user(self.owner(user.account.as_deref())?, &user.name) else {
+            let policies = if user.policies.is_empty() { "no policy".to_owned() } else { user.policies.join(", ") };
+            self.steps.push((format!("create {subject} with {policies}"), Step::CreateUser(user)));
+            return Ok(());
+        };
+        for name in user.policies.iter().filter(|name| !present.policies.contains(name)) {
+            self.steps.push((format!("attach policy {name} to {subject}"), Step::Attach(user, name)));
+        }
+        Ok(())
+    }
+
+    /// Fails unless the user has or can get each of its declared policies.
+    fn check_policies(&self, user: &'a DeclaredUser) -> Result<(), Failure> {
+        let present = self.user(self.owner(user.account.as_deref())?, &user.name);
         let held = present.as_ref().map_or(&[][..], |present| &present.policies);
         for name in user.policies.iter().filter(|name| !held.contains(name)) {
             let is_known = self.directory.policy_text(name).is_some() || self.declaration.policy.iter().any(|policy| policy.name == *name);
             require(is_known, &format!("there is no policy {name:?}: declare it, or see `keepstone policy list`"))?;
-            self.steps.extend(present.is_some().then(|| (format!("attach policy {name} to {subject}"), Step::Attach(user, name))));
-        }
-        if present.is_none() {
-            let policies = if user.policies.is_empty() { "no policy".to_owned() } else { user.policies.join(", ") };
-            self.steps.push((format!("create {subject} with {policies}"), Step::CreateUser(user)));
-        }
-        for name in held.iter().filter(|name| !user.policies.contains(name)) {
-            self.remarks.push(format!("{subject} keeps the policy {name}, which is not declared: `keepstone policy detach` removes it"));
         }
         Ok(())
     }
 
-    fn add_key(&mut self, operator: &Operator, key: &'a DeclaredKey, own_key: Option<&str>) -> Result<(), Failure> {
-        require(own_key != Some(&key.access_key), "that is the node's own key: choose another")?;
-        let owner = self.owner(key.account.as_deref())?;
-        if let Some(present) = self.directory.get::<KeyOwner>(&key.access_key) {
-            let is_same = Owner::Present(present.account) == owner && present.user == key.user;
-            let rule = "it exists with another secret key or owner. Declare a new access key, or run `keepstone access-key remove` first";
-            return require(is_same && operator.is_imported(&self.directory, &key.access_key, &key.secret_key), rule);
-        }
-        if let Some(name) = &key.user {
-            let is_it = |user: &'a DeclaredUser| user.name == *name && self.owner(user.account.as_deref()).is_ok_and(|its| its == owner);
-            let is_known = self.user(owner, name).is_some() || self.declaration.user.iter().any(is_it);
-            require(is_known, &format!("its account has no user {name:?}: declare it, or give the key's `account`"))?;
-        }
-        let holder = key.user.as_ref().map_or("the root".to_owned(), |name| format!("user {name}"));
-        self.steps
-            .push((format!("create key {} for {holder}{}", key.access_key, in_account(key.account.as_deref())), Step::CreateKey(key)));
-        Ok(())
-    }
-
-    async fn add_bucket(&mut self, operator: &Operator, declared: &'a DeclaredBucket) -> Result<(), Failure> {
-        let (bucket, account) = (declared.name.as_str(), declared.account.as_deref());
-        let (subject, owner) = (format!("bucket {bucket}"), self.owner(account)?);
-        let present = match operator.placement().bucket_view_now(bucket, now() + ANSWER_WAIT).await {
-            Ok(view) if declared.is_only_if_missing => {
-                if declared.public.is_some() && !BucketSummary::of(&view, &self.directory, None).public {
-                    self.remarks.push(format!("{subject} exists and stays private: `keepstone apply` can make it public"));
-                }
-                return Ok(());
-            }
-            Ok(view) if Owner::Present(view.owner()) == owner => Some(BucketSummary::of(&view, &self.directory, None)),
-            Ok(view) => return Err(format!("it belongs to account {}", view.owner()).into()),
-            Err(placement::Error::NoSuchBucket) => None,
-            Err(error) => return Err(error.into()),
+    fn add_webhook(&mut self, declared: &'a DeclaredWebhook) -> Result<(), Failure> {
+        let keys = self.operator.secret_keys();
+        let host = Target::new(&declared.webhook(), keys)?.host;
+        let present = match self.owner(declared.account.as_deref())? {
+            Owner::Present(account) => self.directory.get::<Target>(&Target::row_name(account, &declared.name)),
+            Owner::Planned(_) => None,
         };
-        let has = |setting: fn(&BucketSummary) -> bool| present.as_ref().is_some_and(setting);
-        let (is_locked, is_versioned) = (has(|it| it.object_lock), has(|it| it.versioning == "enabled"));
-        require(
-            !is_locked || ![declared.object_lock, declared.versioning].contains(&Some(false)),
-            "it has Object Lock and versioning for good",
-        )?;
-        require(
-            declared.encryption != Some(false) || !has(|it| it.default_encryption),
-            "it has default encryption: delete that through S3",
-        )?;
-        let is_private = declared.public.as_ref().is_some_and(BTreeSet::is_empty);
-        require(!is_private || !has(|it| it.public), "it is public: delete its policy or its grants through S3")?;
-        if present.is_none() {
-            self.steps.push((format!("create {subject}{}", in_account(account)), Step::CreateBucket(declared)));
-        }
-        if let Some(enabled) = declared.versioning.filter(|enabled| *enabled != is_versioned) {
-            let verb = if enabled { "enable" } else { "suspend" };
-            self.steps.push((format!("{verb} versioning of {subject}"), Step::SetVersioning { bucket, enabled }));
-        }
-        if declared.object_lock == Some(true) && !is_locked {
-            let document = element("ObjectLockConfiguration", &leaves("ObjectLockEnabled", ["Enabled"]));
-            self.steps.push((
-                format!("enable Object Lock of {subject}, for good"),
-                Step::PutSetting { bucket, subresource: "object-lock", document },
-            ));
-        }
-        self.add_quota(&subject, present.as_ref().map(|it| it.quota).unwrap_or_default(), declared.quota, Step::LimitBucket(declared));
-        for setting in declared.settings() {
-            let old = if present.is_some() { operator.bucket_setting(bucket, setting.subresource, ANSWER_WAIT).await? } else { None };
-            self.add_setting(declared, setting, old)?;
-        }
-        Ok(())
-    }
-
-    fn add_setting(&mut self, declared: &'a DeclaredBucket, setting: Setting, old: Option<String>) -> Result<(), Failure> {
-        let (bucket, Setting { subresource, document, effect }) = (declared.name.as_str(), setting);
-        let verb = match old {
-            Some(old) if is_same(&old, &document) => return Ok(()),
-            Some(old) if subresource == "policy" && declared.public.is_some() && !declared.is_made_by_public(&old) => {
-                return Err("it has a policy of its own, which `public` does not replace".into());
-            }
+        let verb = match present {
+            Some(present) if present.webhook(keys).is_ok_and(|present| declared.is_same(&present)) => return Ok(()),
             Some(_) => "replace",
-            None => "set",
+            None => "create",
         };
-        self.steps
-            .push((format!("{verb} {subresource} of bucket {bucket} ({effect})"), Step::PutSetting { bucket, subresource, document }));
+        let line = format!("{verb} webhook {}{} (at {host})", declared.name, in_account(declared.account.as_deref()));
+        self.steps.push((line, Step::PutWebhook(declared)));
         Ok(())
     }
 

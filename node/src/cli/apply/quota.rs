@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer};
 
 /// A limit that is not named stays.
 #[derive(Deserialize, Default, Clone, Copy)]
-#[serde(deny_unknown_fields, default)]
+#[serde(deny_unknown_fields, default, expecting = "a table such as { bytes = '500GB' }")]
 pub(super) struct DeclaredQuota {
     #[serde(deserialize_with = "bytes")]
     bytes: Option<Maximum>,
