@@ -60,6 +60,14 @@ impl SeenRecoveries {
             self.companions.extend(those(Nearness::Disk));
         }
     }
+
+    /// Counts the `untraced` drives as companions, unless the folder is known to lie beside one of the mirror's `drives`. This is never
+    /// stored: two companions would say that all three share one disk, which ends the doubt about either drive.
+    fn suspect_companions(&mut self, drives: &BTreeSet<DriveId>, untraced: Vec<DriveId>) {
+        if self.companions.is_disjoint(drives) {
+            self.companions.extend(untraced);
+        }
+    }
 }
 
 /// An annex of a node's clients, which is set once this process has run a mirror on both drives. It has then read the fences of both, and
@@ -157,9 +165,25 @@ pub async fn can_vouch(follower: &MapFollower) -> bool {
 
 /// What the node knows besides its fences, from its state folder or first-hand. `None` puts a failover in doubt.
 pub async fn recall_recoveries(follower: &MapFollower) -> Option<SeenRecoveries> {
-    let Some(sighting) = MirrorSighting::last(follower) else { return read_recoveries(follower).await };
+    let Some(sighting) = MirrorSighting::last(follower) else {
+        let mut seen = read_recoveries(follower).await?;
+        seen.suspect_companions(&mirror_drives(follower).0, untraced_drives(follower));
+        return Some(seen);
+    };
     let seen = if is_state_away(follower) { sighting.seen } else { read_recoveries(follower).await? };
     Some(SeenRecoveries { companions: BTreeSet::new(), ..seen })
+}
+
+/// The working drives that may share a disk with the state folder unseen, as on NFS, FUSE or a container's overlay.
+fn untraced_drives(follower: &MapFollower) -> Vec<DriveId> {
+    let (_, working) = mirror_drives(follower);
+    let is_state_untraced = follower.local.state.as_ref().is_some_and(is_untraced);
+    let open = follower.drive_table.open().into_iter().filter(|(drive, _)| working.contains(drive));
+    open.filter(|(_, disk)| is_state_untraced || is_untraced(disk)).map(|(drive, _)| drive).collect()
+}
+
+fn is_untraced(disk: &Arc<dyn Disk>) -> bool {
+    disk.backing().is_some_and(|backing| !backing.is_complete)
 }
 
 /// `None` if the state folder cannot tell.
@@ -240,6 +264,16 @@ mod tests {
         assert_eq!(after(&[[Disk, Nothing]]), [1]);
         assert_eq!(after(&[[Disk, Unknown], [Disk, Disk]]), [1, 2]);
         assert_eq!(after(&[[FileSystem, Disk], [Unknown, Disk]]), [1]);
+    }
+
+    #[test]
+    fn a_remaining_drive_of_unknown_disks_is_a_companion_unless_the_other_one_is() {
+        // Drive 3 was replaced.
+        for (known, is_suspected) in [(None, true), (Some(3), true), (Some(2), false)] {
+            let mut seen = SeenRecoveries { companions: known.into_iter().map(DriveId).collect(), ..SeenRecoveries::default() };
+            seen.suspect_companions(&[DriveId(1), DriveId(2)].into(), vec![DriveId(1)]);
+            assert_eq!(seen.companions.contains(&DriveId(1)), is_suspected);
+        }
     }
 
     #[test]

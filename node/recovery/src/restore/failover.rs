@@ -90,7 +90,7 @@ impl RestoreRun<'_> {
         let (intact, plans) = planned.map_err(|why| format!("nothing was changed: {why}"))?;
         let memories: Vec<MirrorMemory> = self.leases.ask_mirrors(&MirrorStep::Recall).await?;
         if kind == FailoverKind::Checked && memories.iter().any(|memory| memory.is_paused_in_doubt) {
-            return Err(format!("nothing was changed: the state folder is new, or lies on the disk of the remaining drive, {IN_DOUBT}"));
+            return Err(format!("nothing was changed: the state folder is new, or may lie on the disk of the remaining drive, {IN_DOUBT}"));
         }
         let done = self.carry_out_failovers(intact, &plans, kind).await;
         done.map_err(|why| format!("the failover is not complete; see `keepstone status`, and repeat the command: {why}"))?;
@@ -272,7 +272,7 @@ impl FailoverSurvey<'_> {
                 // That drive's own fences were read.
                 Some(Some(_)) if self.cluster.open_drives().contains(drive) => return None,
                 Some(Some(seen)) if seen.companions.contains(&source.place.drive) && !seen.companions.contains(drive) => {
-                    "has its state folder on the disk of the remaining drive"
+                    "has its state folder on the disk of the remaining drive, or cannot rule that out"
                 }
                 Some(Some(_)) => return None,
             };
