@@ -32,6 +32,11 @@ impl MissedRestore {
         rows.filter_map(|(name, row)| Some(MissedRestore { node: NodeId(name.parse().ok()?), fences: row.fences.clone() })).collect()
     }
 
+    /// The node that came back.
+    pub fn node(&self) -> NodeId {
+        self.node
+    }
+
     /// Does nothing if the node has reported more since.
     #[doc(hidden)]
     pub fn confirm(&self, directory: &Directory, edit: &mut Edit) {

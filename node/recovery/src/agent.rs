@@ -3,7 +3,7 @@
 //! Always holds: the lease changes hands only between steps, and what the former holder has staged is then discarded.
 
 use super::messages::{
-    LEASE, LeaseAction, LeaseCall, LeaseReply, MirrorMemory, MirrorStep, MirrorSurvey, NOT_UNDERSTOOD, NodeSurvey, SERVICE, Step,
+    LEASE, LeaseAction, LeaseCall, LeaseReply, MirrorMemory, MirrorStep, MirrorSurvey, NOT_UNDERSTOOD, NodeSurvey, SERVICE, SET_ASIDE, Step,
 };
 use consensus::restore::StagedReplica;
 use consensus::{Host, Members, ReplicaPlace};
@@ -84,7 +84,13 @@ struct RestoreAgent {
 pub fn serve(host: &Arc<Host>, follower: &Arc<MapFollower>) -> Task<()> {
     let (lease, (sender, steps)) = (Arc::new(watch::channel(Lease::default()).0), channel(1));
     let served = lease.clone();
-    follower.rpc.register(SERVICE, Arc::new(move |request| answer(served.clone(), sender.clone(), request).boxed()));
+    // The follower owns the endpoint that keeps this closure.
+    let weak = Arc::downgrade(follower);
+    let route = move |request: Request| match request.method {
+        SET_ASIDE => crate::set_aside::answer(weak.clone(), request).boxed(),
+        _ => answer(served.clone(), sender.clone(), request).boxed(),
+    };
+    follower.rpc.register(SERVICE, Arc::new(route));
     let (host, follower, table) = (host.clone(), follower.clone(), follower.drive_table.clone());
     let agent = RestoreAgent { host, follower: follower.clone(), table, staged: BTreeMap::new(), needs_restart: false };
     spawn(async move { _ = futures::join!(agent.run(lease, steps), node_health::missed_restores::report(&follower)) })

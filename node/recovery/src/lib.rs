@@ -6,6 +6,7 @@ pub mod messages;
 pub mod offline;
 mod recovery_number;
 pub mod restore;
+pub mod set_aside;
 pub mod survey;
 pub mod takeover;
 #[cfg(test)]

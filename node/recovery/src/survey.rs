@@ -163,6 +163,9 @@ impl fmt::Display for Survey {
             }
             if let Some(why) = one.out {
                 write!(f, ", UNFIT FOR RECOVERY: {why}")?;
+                if one.state.is_ok() && self.group != protocol::ROOT {
+                    write!(f, " (for its objects, try `keepstone export --replica {}:{}`)", self.group, one.replica)?;
+                }
             }
             if one.is_cut_short {
                 write!(f, ", END OF LOG UNREADABLE")?;
@@ -249,7 +252,7 @@ pub(crate) fn remains(
     let ReplicaLog { term, vote, commit, start, removed, damaged, .. } = *log;
     let out = match (removed, damaged) {
         (true, _) => Some("it left its group"),
-        (_, true) => Some("its state differed from that of the others, or what it had acknowledged was missing"),
+        (_, true) => Some("it was set aside, as it was damaged or its group went on without it"),
         (false, false) => None,
     };
     let configurations = state.as_ref().map_or_else(|_| Vec::new(), |state| configurations(state, log));

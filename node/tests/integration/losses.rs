@@ -112,7 +112,7 @@ mod slow {
         until_status(&zones, "deleted_bytes", 6 * BYTES);
         let review = zones.group(1, &["confirm"]);
         let orphans: u64 = review.split_once("small: ").expect(&review).1.split(' ').next().unwrap().parse().unwrap();
-        assert!(orphans >= 5 && review.contains("6 deleted objects"), "{review}");
+        assert!(orphans >= 5 && review.contains("6 deleted, overwritten or re-encoded objects"), "{review}");
         assert!(zones.try_keepstone(1, &["objects", "lost"]).stdout.contains("NOT CHECKED: what group 1 forgot"));
         zones.group(1, &["confirm", "--apply"]);
         until_status(&zones, "deleted_bytes", 0);

@@ -330,6 +330,50 @@ mod slow {
     }
 
     #[test]
+    fn after_both_machines_have_failed_over_the_plan_counts_the_losing_writes_and_brings_them_back() {
+        let (mut mirror, _) = Mirror::on("/disks/1");
+        mirror.until_well();
+        mirror.machines.run("a1", "keepstone node invite > invitation");
+        mirror.machines.serve("b1", "keepstone node join --token-file invitation --zone b --address b1.example.com:7100 /disks/1");
+        let advised = "keepstone class set STANDARD --survives nothing --scheme 'replicas(2)' --best-effort --no-wait";
+        eventually(|| mirror.machines.attempt("a1", advised).map(|text| assert!(text.contains("the store keeps all data"), "{text}")));
+        mirror.until_well();
+        let unchecked = format!("{FAILOVER} --unchecked");
+        mirror.machines.stop("b1", "KILL");
+        mirror.machines.until("a1", &unchecked, "those changes are LOST");
+        // These leave no orphan blob.
+        mirror.put(100);
+        mirror.machines.stop("a1", "KILL");
+        mirror.machines.start("b1", "keepstone node");
+        mirror.machines.until("b1", &unchecked, "those changes are LOST");
+        mirror.machines.start("a1", "keepstone node");
+        mirror.until_status_fails_with("node 1 missed the restore");
+
+        let plan_with = |mirror: &Mirror, wanted: &str| {
+            let mut plan = String::new();
+            eventually(|| {
+                let _ = mirror.machines.attempt("a1", "keepstone policy confirm --apply");
+                plan = mirror.machines.attempt("a1", "keepstone recover --finish").unwrap_or_else(|text| text);
+                if plan.contains(wanted) { Ok(()) } else { Err(plan.clone()) }
+            });
+            plan
+        };
+        let plan = plan_with(&mirror, "LOSES 12 object versions");
+        let printed = |start: &'static str| plan.lines().map(str::trim).filter(move |line| line.starts_with(start));
+        mirror.machines.stop("a1", "TERM");
+        for line in printed("keepstone export") {
+            mirror.machines.run("a1", &line.replace("DIR...", "/disks/1"));
+        }
+        mirror.machines.serve("a1", "keepstone node");
+        for line in printed("keepstone import") {
+            eventually(|| mirror.machines.attempt("a1", line).map(drop));
+        }
+        let plan = plan_with(&mirror, "metadata-group confirm --apply");
+        assert!(!plan.contains("keepstone export"), "{plan}");
+        mirror.reads_all();
+    }
+
+    #[test]
     fn a_store_with_one_voter_becomes_a_mirror_on_two_drives_and_needs_no_command_on_three() {
         let (mut mirror, _) = Mirror::on("/disks/1");
         mirror.until_well();

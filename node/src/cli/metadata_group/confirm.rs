@@ -47,7 +47,13 @@ pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
         outln!("nothing waits for a confirmation");
         return Ok(());
     }
+    let set_aside = operator.set_aside_objects(&review.unconfirmed).await?;
+    set_aside.findings.iter().for_each(|finding| outln!("{finding}"));
     print_review(review, has_evidence, &buckets);
+    if !set_aside.replicas.is_empty() {
+        outln!("- the data of the OBJECTS that only the set-aside metadata names");
+        outln!("  (before you confirm, `keepstone recover --finish` says how to get them back)");
+    }
     let replicas = diverged.iter().filter(|one| !one.is_copy()).count();
     if replicas < diverged.len() {
         outln!("- the metadata copies that are ahead, with the names and small objects that only they hold");
@@ -55,7 +61,6 @@ pub async fn run(Flags { store, mode }: Flags) -> Result<(), Failure> {
     }
     if replicas > 0 {
         outln!("- the files of {}, with the names and small objects that only they hold", count(replicas as u64, "diverged replica"));
-        outln!("  (to keep them, first stop their nodes and copy the folders raft/ of their drives)");
     }
     if losses.doubts.iter().any(|doubt| doubt.witness().is_some()) {
         outln!("- newer versions at remotes and in backups, once replication and backups go on");
@@ -124,7 +129,8 @@ fn print_review(review: &RecoveryReview, has_evidence: bool, buckets: &BucketNam
         outln!("    not measured: {}", count(unmeasured, "blob"));
     }
     if has_evidence || !review.unconfirmed.is_empty() {
-        outln!("- the data of {}: at least {}", count(review.deleted, "deleted object"), count(review.deleted_bytes, "byte"));
+        let objects = count(review.deleted, "deleted, overwritten or re-encoded object");
+        outln!("- the old data of {objects}: at least {}", count(review.deleted_bytes, "byte"));
         outln!("- stray slots that no object needs");
         outln!("- the metadata files of any drive whose Raft log is still damaged");
         outln!("  (a restore replaces such logs, and the former replicas' files that it has set aside stay in raft/)");
