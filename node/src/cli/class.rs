@@ -179,7 +179,15 @@ fn amount(change: &ClassChange) -> String {
 }
 
 fn once_well(map: &LiveMap) -> String {
-    format!("once `keepstone status` is well, {}", Survival::of_store(map))
+    format!("once `keepstone status` is well, {}", after_rise(map, |map| Survival::of_store(map).to_string()))
+}
+
+/// The `statement` about `map` with the voters that its drives allow. They rise only a moment after new drives are taken into use.
+fn after_rise(map: &LiveMap, statement: impl Fn(&LiveMap) -> String) -> String {
+    let mut risen = map.clone();
+    risen.head.voters = map.due_rise().map_or(map.head.voters, |rise| rise.voters);
+    let later = statement(&risen);
+    if later == statement(map) { later } else { format!("{later} (once the metadata has grown to {} voters)", risen.head.voters) }
 }
 
 fn describe(ListedClass { class, like, scheme, media, survives, cost, nines, .. }: &ListedClass, map: &LiveMap) -> String {
@@ -195,7 +203,7 @@ fn describe(ListedClass { class, like, scheme, media, survives, cost, nines, .. 
 
 fn survival(class: &str, map: &LiveMap) -> String {
     let name = ClassName::ALL.into_iter().find(|name| name.as_str() == class).expect("each listed class has one of these names");
-    Survival::of_class(map, name).statement("the class")
+    after_rise(map, |map| Survival::of_class(map, name).statement("the class"))
 }
 
 fn cells(ListedClass { class, scheme, media, survives, cost, nines, stored_bytes, .. }: &ListedClass, map: &LiveMap) -> Vec<String> {

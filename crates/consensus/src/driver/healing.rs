@@ -218,7 +218,9 @@ impl Driver {
         let lost = stopped.log.lost.len();
         stopped.healing.progress = Some(match &plan.contradiction {
             Some(told) => told.clone(),
-            None => format!("{lost} entries are still missing, {} of them also at all {} peers that answered", plan.missing, reports.len()),
+            None if reports.is_empty() => "no other replica of its group answers, so it cannot be repaired yet".to_owned(),
+            None if lost == 0 => "it waits for another replica to send it the group's state".to_owned(),
+            None => format!("its log lacks {lost} entries, and the other replicas that answered lack {} of those too", plan.missing),
         });
         if plan.contradiction.is_some() {
             return;

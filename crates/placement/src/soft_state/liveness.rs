@@ -180,7 +180,7 @@ impl Liveness {
         for drive in node.drives.iter().filter(|drive| drive.state == DriveState::In) {
             drives.entry(drive.id).or_insert_with(|| DriveHealth {
                 drive: drive.id,
-                closed: Some("its node does not have it".to_owned()),
+                closed: Some("its node does not have it open".to_owned()),
                 without_replicas: false,
                 free_bytes: 0,
                 total_bytes: 0,
@@ -404,7 +404,7 @@ impl NodeHealth {
 
     /// Why a drive of the node takes no slots, by what the node said of it.
     fn trouble(&self, drive: DriveId) -> Option<Exclusion> {
-        let Some(health) = self.drives.get(&drive) else { return Some(Exclusion::Drive("its node does not have it".into())) };
+        let Some(health) = self.drives.get(&drive) else { return Some(Exclusion::Drive("its node does not have it open".into())) };
         let DriveHealth { free_bytes, total_bytes, .. } = *health;
         let takes_slots = total_bytes == 0 || takes_slots(free_bytes, total_bytes);
         match &health.closed {
@@ -692,7 +692,7 @@ mod tests {
         short.drives.pop();
         short.drives[0].free_bytes = 1;
         liveness.heard(&map, short);
-        let closed = [(65_537, "path shows another drive"), (131_073, "its node does not have it")];
+        let closed = [(65_537, "path shows another drive"), (131_073, "its node does not have it open")];
         assert_eq!(liveness.closed(), closed.map(|(drive, why)| (DriveId(drive), why.to_string())));
         let unusable: Vec<_> = liveness.unusable(&map).into_iter().map(|(drive, why)| format!("{drive} {why:?}")).collect();
         assert_eq!(
@@ -700,7 +700,7 @@ mod tests {
             [
                 "65537 Drive(\"closed: path shows another drive\")",
                 "131072 Full(\"0 MiB free\")",
-                "131073 Drive(\"closed: its node does not have it\")",
+                "131073 Drive(\"closed: its node does not have it open\")",
             ]
         );
         // A refusal counts until the next heartbeat.

@@ -81,7 +81,7 @@ impl DriveScrub {
             ReportAnswer::Older => return Err(OLDER.to_owned()),
             ReportAnswer::Silent(_) => return Err("its node does not answer".to_owned()),
         };
-        let drive = report.drives.iter().find(|drive| drive.drive == self.drive.0).ok_or("its node does not have it")?;
+        let drive = report.drives.iter().find(|drive| drive.drive == self.drive.0).ok_or("its node does not have it open")?;
         let status = drive.closed.clone().map_or_else(|| drive.scrub.clone().ok_or_else(|| OLDER.to_owned()), Err)?;
         if self.status.running && !status.running && status.ended_ms <= self.status.ended_ms {
             return Err("its node restarted, and has not taken the scrub up again".to_owned());

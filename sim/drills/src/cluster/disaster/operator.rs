@@ -56,7 +56,7 @@ impl<'a> PlanFollower<'a> {
             }
             sleep(PAUSE).await;
             let is_over = now() > end || self.taken.len() > STEPS_MAX;
-            if is_over || plan.steps.iter().all(|step| step.kind == StepKind::Watch) {
+            if is_over || plan.steps.iter().all(|step| matches!(step.kind, StepKind::Watch | StepKind::Review)) {
                 let status = self.store.cluster.following_operator().overview(now() + PAUSE).await;
                 demand(!is_over, || format!("after {:?}, the plans lead no further:\n{plan}\n{status}", self.taken))?;
                 if names_lost_objects(&status) {
