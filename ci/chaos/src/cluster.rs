@@ -5,7 +5,7 @@
 pub mod files;
 mod margin;
 mod members;
-mod process;
+pub mod process;
 
 pub use members::Member;
 pub use process::ProcessOutput;

@@ -40,6 +40,7 @@ enum Command {
     List,
     Judge(judge::Arguments),
     Operator(operator::Arguments),
+    Accidents(operator::accidents::Arguments),
     Soak(soak::Arguments),
 }
 
@@ -50,6 +51,7 @@ fn main() -> ExitCode {
         Some(Command::List) => scenarios::list().map(|()| ExitCode::SUCCESS),
         Some(Command::Judge(arguments)) => judge::run(arguments).map_err(Into::into),
         Some(Command::Operator(arguments)) => operator::run(arguments),
+        Some(Command::Accidents(arguments)) => operator::accidents::run(arguments),
         Some(Command::Soak(arguments)) => soak::run(arguments),
     };
     ended.unwrap_or_else(|error| {

@@ -47,6 +47,7 @@ pub enum Kind {
     Soak,
     /// A named sequence, or a drawn one.
     Operator(Option<&'static str>),
+    Accidents,
     Client(&'static str),
     Platform(&'static str),
 }
@@ -61,6 +62,7 @@ pub fn all() -> Result<Vec<Part>, String> {
     all.extend([once("package", Kind::Package), part("chaos", Need::Seconds(30 * 60), Kind::Chaos), once("soak", Kind::Soak)]);
     all.extend(SEQUENCES.map(|name| once(&format!("operator/{name}"), Kind::Operator(Some(name)))));
     all.push(part("operator/drawn", Need::Runs(3), Kind::Operator(None)));
+    all.push(once("operator/accidents", Kind::Accidents));
     all.extend(clients::CLIENTS.map(|name| once(&format!("clients/{name}"), Kind::Client(name))));
     all.extend(platforms::PLATFORMS.map(|name| once(&format!("platforms/{name}"), Kind::Platform(name))));
     Ok(all)
@@ -141,6 +143,7 @@ impl Part {
             }
             Kind::Operator(Some("upgrade")) => chaos(&["operator", "upgrade", "--or-skip", "--released", &released()?.to_string_lossy()])?,
             Kind::Operator(Some(name)) => chaos(&["operator", name, "--or-skip"])?,
+            Kind::Accidents => chaos(&["accidents", "--draws", "60", "--or-skip", "--released", &released()?.to_string_lossy()])?,
             Kind::Operator(None) => chaos(&["operator", "--seed", draw, "--or-skip"])?,
             Kind::Client(LARGEST_CLIENT) => on_dist(command(ci, &["clients", "--only", LARGEST_CLIENT]))?,
             Kind::Client(name) => on_dist(command(ci, &["clients", "--only", name, "--max-size", OTHER_CLIENTS_SIZE_MAX]))?,

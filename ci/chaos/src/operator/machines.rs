@@ -25,12 +25,21 @@ const STOP_MAX: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(50);
 
 /// Absolute paths of `keepstone`.
+#[derive(Clone)]
 pub struct Binaries {
     pub tested: PathBuf,
     pub released: Option<PathBuf>,
 }
 
 impl Binaries {
+    /// By default, the tested one lies beside this program. Fails if a path leads nowhere.
+    pub fn find(tested: Option<&Path>, released: Option<&Path>) -> Result<Binaries> {
+        // Nodes run in their own folders.
+        let absolute = |path: &Path| path.canonicalize().map_err(at(path));
+        let beside = std::env::current_exe()?.with_file_name("keepstone");
+        Ok(Binaries { tested: absolute(tested.unwrap_or(&beside))?, released: released.map(absolute).transpose()? })
+    }
+
     /// The flags that choose them again.
     pub fn flags(&self) -> String {
         let released = self.released.as_ref().map(|path| format!(" --released {}", path.display()));

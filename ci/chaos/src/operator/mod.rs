@@ -3,6 +3,7 @@
 //! The rule under attack: no command and no edited file loses acknowledged data without saying so first. This operator believes what
 //! Keepstone says. After a refusal it follows the manual, and after a success it goes on to the next drive. So any loss breaks the rule.
 
+pub mod accidents;
 mod clients;
 mod draw;
 mod edit;
@@ -14,7 +15,7 @@ mod perform;
 mod sequence;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use runtime::process::block_on;
@@ -112,9 +113,5 @@ fn binaries(arguments: &Arguments, sequence: &Sequence) -> Result<Binaries> {
         (false, Some(_)) => return Err("this sequence has no use for --released; to run it on that binary, use --binary".into()),
         _ => {}
     }
-    // Nodes run in their own folders.
-    let absolute = |path: &Path| path.canonicalize().map_err(at(path));
-    let beside = std::env::current_exe()?.with_file_name("keepstone");
-    let tested = absolute(arguments.binary.as_ref().unwrap_or(&beside))?;
-    Ok(Binaries { tested, released: arguments.released.as_deref().map(absolute).transpose()? })
+    Binaries::find(arguments.binary.as_deref(), arguments.released.as_deref())
 }
