@@ -206,6 +206,9 @@ enum NodeCommand {
 }
 
 fn main() -> ExitCode {
+    if cli::mc::is_called() {
+        return cli::mc::run();
+    }
     node_local::report::COMMIT.get_or_init(|| COMMIT);
     let (Cli { command, log, remote }, matches) = cli::default_config::parse(cli::help::by_task(Cli::command()));
     let definition = Cli::command();

@@ -2,7 +2,7 @@
 //! waits 40 ms for a delayed ACK.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -46,6 +46,15 @@ async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
     }
     let (host, port) = host_and_port(address).ok_or_else(|| io::Error::other("not HOST:PORT"))?;
     timeout(RESOLVE_WAIT, side::hosts::resolve(host, port)).await.map_err(|_| io::ErrorKind::TimedOut)?
+}
+
+/// The address at which one listener serves all interfaces: `::` where that covers IPv4 and IPv6, and else `0.0.0.0`.
+pub fn all_interfaces() -> IpAddr {
+    #[cfg(not(madsim))]
+    if side::TcpListener::has_dual_stack() {
+        return IpAddr::from([0_u8; 16]);
+    }
+    IpAddr::from([0_u8; 4])
 }
 
 /// A listening socket.

@@ -3,7 +3,7 @@
 //! Always holds: only what root owns changes hands, and no link is followed. Each name is opened relative to its open parent, and is
 //! judged and changed through that descriptor. So a user who renames files meanwhile cannot lead root out of the folder.
 
-use rustix::fs::{AtFlags, CWD, Dir, FileType, Gid, Mode, OFlags, Uid, chownat, fstat, fsync, mkdirat, openat};
+use rustix::fs::{AtFlags, CWD, Dir, FileType, Gid, Mode, OFlags, Uid, chownat, fchmod, fstat, fsync, mkdirat, openat};
 use rustix::io::Errno;
 use std::ffi::OsStr;
 use std::io;
@@ -28,10 +28,12 @@ impl Owner {
         (user != 0 && user != u32::MAX && group != u32::MAX).then_some(Owner { user, group })
     }
 
-    /// Makes all threads of the process this user for good, without other groups. Fails unless the process is root.
+    /// Makes all threads of the process this user for good. Fails unless the process is root.
+    /// The supplementary groups stay, except root's: Kubernetes grants access to volumes and secrets through them.
     pub fn assume(self) -> io::Result<()> {
-        // SAFETY: the calls take numbers and an empty list. The C library applies each to all threads, unlike the bare system calls.
-        if unsafe { libc::setgroups(0, std::ptr::null()) != 0 || libc::setgid(self.group) != 0 || libc::setuid(self.user) != 0 } {
+        let groups = Vec::from_iter(rustix::process::getgroups()?.into_iter().map(Gid::as_raw).filter(|group| *group != 0));
+        // SAFETY: the calls take numbers, and a list with its length. Unlike the bare system calls, each applies to all threads.
+        if unsafe { libc::setgroups(groups.len(), groups.as_ptr()) != 0 || libc::setgid(self.group) != 0 || libc::setuid(self.user) != 0 } {
             return Err(io::Error::last_os_error());
         }
         // A change of the user resets this.
@@ -48,6 +50,27 @@ impl std::fmt::Display for Owner {
 /// Whether the process acts as root.
 pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
+}
+
+/// Whether root here is an ordinary user outside, as under a rootless container engine.
+pub fn is_rootless() -> bool {
+    std::fs::read_to_string("/proc/self/uid_map").is_ok_and(|map| maps_root_to_user(&map))
+}
+
+/// Each line has the first id inside, the first id outside, and a count. A longer range from 0 consists of subordinate ids.
+fn maps_root_to_user(map: &str) -> bool {
+    map.lines().any(|line| matches!(Vec::from_iter(line.split_whitespace())[..], ["0", outside, "1"] if outside != "0"))
+}
+
+/// Gives a file of mode 0660 the mode 0600, which it had before Kubernetes applied `fsGroup`. Any other file stays as it is.
+/// Fails for a link, and if the file is missing or another user's.
+pub fn revoke_group_access(path: &Path) -> io::Result<()> {
+    let file = openat(CWD, path, OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty())?;
+    let found = fstat(&file)?;
+    if FileType::from_raw_mode(found.st_mode) == FileType::RegularFile && found.st_mode & 0o777 == 0o660 {
+        fchmod(&file, Mode::from_raw_mode(0o600))?;
+    }
+    Ok(())
 }
 
 /// An open folder that was reached through no link.
@@ -104,7 +127,9 @@ fn give(entry: &OwnedFd, owner: Owner, is_chosen: &dyn Fn(&OsStr) -> bool, depth
         _ => return Ok(0),
     }
     if found.st_uid == 0 {
-        chownat(entry, "", Some(Uid::from_raw(owner.user)), Some(Gid::from_raw(owner.group)), AtFlags::EMPTY_PATH)?;
+        // Another group was chosen on purpose. If it changed, Kubernetes would go through the whole volume at each mount.
+        let group = (found.st_gid == 0).then(|| Gid::from_raw(owner.group));
+        chownat(entry, "", Some(Uid::from_raw(owner.user)), group, AtFlags::EMPTY_PATH)?;
         given += 1;
     }
     Ok(given)
@@ -115,6 +140,12 @@ mod tests {
     use super::*;
     use std::fs;
     use std::os::unix::fs::{MetadataExt, chown, symlink};
+
+    #[test]
+    fn only_a_root_that_stands_for_one_user_is_rootless() {
+        let maps = ["  0  1000  1\n  1  100000  65536\n", "0 0 4294967295\n", "0 100000 65536\n", "0 0 1\n"];
+        assert_eq!(maps.map(maps_root_to_user), [true, false, false, false]);
+    }
 
     #[test]
     fn only_chosen_files_of_root_change_hands_and_no_link_is_followed() {
@@ -133,11 +164,13 @@ mod tests {
             return io::Write::write_all(&mut io::stderr(), b"SKIPPED TEST of a change of owners: it needs root\n").unwrap();
         }
         chown(at("volume/store/lent"), Some(7), None).unwrap();
+        chown(at("volume/store"), None, Some(8)).unwrap();
 
         let (owner, user) = (Owner::new(5, 6).unwrap(), |name| fs::metadata(at(name)).unwrap().uid());
         assert_eq!(volume.give(owner, &|name| name == "store").unwrap(), 4);
         assert_eq!(volume.owner().unwrap(), Some(owner));
         assert_eq!(["volume/store/drive/slot", "volume/store/lent"].map(user), [5, 7]);
+        assert_eq!(fs::metadata(at("volume/store")).unwrap().gid(), 8);
         assert_eq!(["volume/foreign", "outside", "outside/a", "outside/b"].map(user), [0; 4]);
     }
 }

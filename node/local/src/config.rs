@@ -257,11 +257,14 @@ impl Credentials {
     /// The first field that not every S3 client can carry, and the rule that it breaks. Neither quotes a key.
     pub fn fault(&self) -> Option<(&'static str, &'static str)> {
         let Credentials { access_key, secret_key } = self;
-        if !(3..=128).contains(&access_key.len()) || !access_key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
-            return Some(("access_key", "the access key must have 3 to 128 letters, digits, `-` and `_`"));
+        if !(3..=128).contains(&access_key.len()) || !access_key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".@_-".contains(&byte))
+        {
+            return Some(("access_key", "the access key must have 3 to 128 letters, digits and characters of .@_-"));
         }
-        if !(8..=128).contains(&secret_key.len()) || !secret_key.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Some(("secret_key", "the secret key must have 8 to 128 printable ASCII characters, without spaces"));
+        // Clients trim the values in their files.
+        let is_printable = secret_key.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ') && secret_key.trim() == secret_key;
+        if !(8..=128).contains(&secret_key.len()) || !is_printable {
+            return Some(("secret_key", "the secret key must have 8 to 128 printable ASCII characters, without spaces at its ends"));
         }
         None
     }
@@ -456,7 +459,7 @@ mod tests {
     #[test]
     fn access_keys_may_have_what_people_put_between_words() {
         let fault = |access_key: &str| Credentials { access_key: access_key.into(), secret_key: "x".repeat(8) }.fault();
-        assert_eq!(fault("my-app_1"), None);
+        assert_eq!(fault("my-app_1@example.com"), None);
         for wrong in ["ab", "a b c", "a/b", "a=b&c", "ä-ö-ü"] {
             assert!(fault(wrong).is_some(), "{wrong}");
         }

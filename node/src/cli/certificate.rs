@@ -24,6 +24,8 @@ pub enum Error {
     Unusable { chain: PathBuf, key: PathBuf, reason: std::io::Error },
     #[error("the certificate in {0} has expired or is not valid yet")]
     NotValid(PathBuf),
+    #[error("{0}. If only root may read it, restart after each renewal, or let the user of the store's folder read it")]
+    NotRenewed(files::Error),
 }
 
 /// The two files, and the certificate that is served from them.
@@ -32,6 +34,8 @@ pub struct CertificateFiles {
     key: PathBuf,
     served: Pem,
     acceptor: Acceptor,
+    /// See [`Self::open_mounted`].
+    is_mounted: bool,
 }
 
 impl CertificateFiles {
@@ -40,7 +44,18 @@ impl CertificateFiles {
     pub fn open(chain: &Path, key: &Path) -> Result<CertificateFiles, Error> {
         let served = files::read_pem(chain, key)?;
         let acceptor = Acceptor::new(parse(&served, chain, key)?);
-        Ok(CertificateFiles { chain: chain.to_path_buf(), key: key.to_path_buf(), served, acceptor })
+        Ok(CertificateFiles { chain: chain.to_path_buf(), key: key.to_path_buf(), served, acceptor, is_mounted: false })
+    }
+
+    /// The same for files that may be mounted in a container, before the process leaves root. A key that others may read gets only a
+    /// warning, because engines mount secrets so. A key that only root may read is not needed again until the chain changes.
+    pub fn open_mounted(chain: &Path, key: &Path) -> Result<CertificateFiles, Error> {
+        let served = Pem { chain: files::read_pem_file(chain)?, key: files::read_pem_file(key)? };
+        if let Err(exposed) = files::check_private(key) {
+            tracing::warn!("{exposed}");
+        }
+        let acceptor = Acceptor::new(parse(&served, chain, key)?);
+        Ok(CertificateFiles { chain: chain.to_path_buf(), key: key.to_path_buf(), served, acceptor, is_mounted: true })
     }
 
     /// For the gateway. It follows the files while [`Self::watch`] runs.
@@ -69,7 +84,8 @@ impl CertificateFiles {
     }
 
     fn reload(&mut self, now_ms: u64) -> Result<(), Error> {
-        let found = files::read_pem(&self.chain, &self.key)?;
+        let found =
+            if self.is_mounted { self.read_mounted().map_err(Error::NotRenewed)? } else { files::read_pem(&self.chain, &self.key)? };
         if found == self.served {
             return Ok(());
         }
@@ -81,6 +97,12 @@ impl CertificateFiles {
         self.served = found;
         tracing::info!(file = %self.chain.display(), "serving a new certificate");
         Ok(())
+    }
+
+    fn read_mounted(&self) -> Result<Pem, files::Error> {
+        let chain = files::read_pem_file(&self.chain)?;
+        let key = if chain == self.served.chain { self.served.key.clone() } else { files::read_pem_file(&self.key)? };
+        Ok(Pem { chain, key })
     }
 
     /// What is wrong with the validity of the served certificate, or will be soon.
@@ -138,6 +160,18 @@ mod tests {
         assert_eq!(last_day_after(&pem(10..20), 70), (false, 100), "expired");
         assert_eq!(last_day_after(&next, 59), (false, 100), "not valid yet");
         assert_eq!(last_day_after(&next, 60), (true, 200));
+    }
+
+    #[test]
+    fn a_mounted_key_may_have_any_mode_and_is_missed_only_at_a_renewal() {
+        let folder = tempfile::tempdir().unwrap();
+        let CertificateFiles { chain, key, served, .. } = opened(folder.path(), &pem(10..100));
+        files::write_durably(&key, &served.key, 0o644).unwrap();
+        let mut watched = CertificateFiles::open_mounted(&chain, &key).unwrap();
+        files::remove(&key).unwrap();
+        watched.reload(70 * DAY_MS).unwrap();
+        files::write_durably(&chain, &pem(60..200).chain, 0o644).unwrap();
+        assert!(matches!(watched.reload(70 * DAY_MS), Err(Error::NotRenewed(_))));
     }
 
     #[test]

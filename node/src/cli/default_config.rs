@@ -3,7 +3,7 @@
 //! Always holds: a flag beats the environment, and `./keepstone-data` beats the standard file. So no command that worked without a default
 //! reaches another store.
 
-use crate::cli::{data_folder, files, variables};
+use crate::cli::{data_folder, files, minio_arguments, variables};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command, Parser};
@@ -12,9 +12,10 @@ use std::path::{Path, PathBuf};
 
 /// Parses the command line by `command`, which is that of `T`, or exits with clap's message.
 pub fn parse<T: Parser>(command: Command) -> (T, ArgMatches) {
-    let typed = command.clone().ignore_errors(true).try_get_matches().unwrap_or_default();
+    let arguments = minio_arguments::translate(std::env::args_os().collect());
+    let typed = command.clone().ignore_errors(true).try_get_matches_from(&arguments).unwrap_or_default();
     let arguments =
-        variables::complete(&command, &typed).unwrap_or_else(|why| clap::Error::raw(ErrorKind::InvalidValue, why + "\n").exit());
+        variables::complete(&command, arguments, &typed).unwrap_or_else(|why| clap::Error::raw(ErrorKind::InvalidValue, why + "\n").exit());
     let (data, named_data) = (given_data(&typed), variables::get(variables::DATA).map(PathBuf::from));
     let existing = |file: PathBuf| files::exists(&file).then_some(file);
     let file = match data {

@@ -43,7 +43,7 @@ pub struct Server {
     /// Serve HTTPS with public.crt and private.key from this folder, if it has them. Default: ~/.minio/certs
     #[arg(long, short = 'S', value_name = "DIR", conflicts_with_all = ["tls", "tls_certificate"])]
     certs_dir: Option<PathBuf>,
-    /// Take DIR/certs as the default of --certs-dir. Nothing else is read there
+    /// Look for a certificate in DIR/certs too. Nothing else is read there
     #[arg(long, short = 'C', value_name = "DIR")]
     config_dir: Option<PathBuf>,
     /// Print no keys and no link that logs in
@@ -175,8 +175,10 @@ impl Server {
 
     /// MinIO turns TLS on wherever it finds a certificate, so no flag need show that a set-up relies on it.
     fn find_certificate(&mut self) {
-        let config_dir = self.config_dir.take().or_else(|| variables::get("HOME").map(|home| Path::new(&home).join(".minio")));
-        let usual = config_dir.map(|folder| folder.join("certs")).filter(|_| !self.flags.tls.is_on());
+        // Releases of MinIO differ on whether --config-dir moves the certificates, so both places count.
+        let places = [self.config_dir.take(), variables::get("HOME").map(|home| Path::new(&home).join(".minio"))];
+        let mut places = places.into_iter().flatten().map(|folder| folder.join("certs"));
+        let usual = places.find(|folder| !self.flags.tls.is_on() && may_hold_certificate(folder));
         let Some(folder) = self.certs_dir.clone().or(usual) else { return };
         if may_hold_certificate(&folder) {
             self.flags.tls.set_files(folder.join("public.crt"), folder.join("private.key"));

@@ -38,9 +38,8 @@ pub fn switch(text: &str) -> Option<bool> {
     }
 }
 
-/// The arguments of this process, which were parsed as `typed`, and the flags that variables add.
-pub fn complete(keepstone: &Command, typed: &ArgMatches) -> Result<Vec<OsString>, String> {
-    let mut arguments = Vec::from_iter(std::env::args_os());
+/// The `arguments` of this process, which were parsed as `typed`, and the flags that variables add.
+pub fn complete(keepstone: &Command, mut arguments: Vec<OsString>, typed: &ArgMatches) -> Result<Vec<OsString>, String> {
     let Some((name @ ("up" | "server"), typed)) = typed.subcommand() else { return Ok(arguments) };
     let command = keepstone.find_subcommand(name).expect("this definition has parsed it");
     let is_typed = |flag: &&Arg| typed.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine);

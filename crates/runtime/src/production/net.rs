@@ -1,7 +1,7 @@
 //! Sockets of the system, with TCP_NODELAY.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -9,6 +9,8 @@ use crate::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Unsent bytes in a short queue: 21 ms at 100 Mbit/s.
 const UNSENT_BYTES_MAX: u32 = 256 << 10;
+/// Connections that may wait to be accepted. One more would try again only after a second. `net.core.somaxconn` may allow fewer.
+const BACKLOG: u32 = 4096;
 
 pub(crate) struct TcpListener(tokio::net::TcpListener);
 
@@ -16,11 +18,24 @@ pub(crate) struct TcpStream(tokio::net::TcpStream);
 
 impl TcpListener {
     pub async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-        Ok(TcpListener(tokio::net::TcpListener::bind(address).await?))
+        let socket = if address.is_ipv4() { tokio::net::TcpSocket::new_v4() } else { tokio::net::TcpSocket::new_v6() }?;
+        // A restart must not wait for the closed connections of the last process.
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
+        Ok(TcpListener(socket.listen(BACKLOG)?))
+    }
+
+    /// Whether a listener on `[::]` gets the connections of both IPv4 and IPv6.
+    pub fn has_dual_stack() -> bool {
+        let Ok(socket) = socket2::Socket::new(socket2::Domain::IPV6, socket2::Type::STREAM, None) else { return false };
+        // Where IPv6 is switched off, as in most containers, the socket exists but the loopback address does not.
+        matches!(socket.only_v6(), Ok(false)) && socket.bind(&SocketAddr::from((Ipv6Addr::LOCALHOST, 0)).into()).is_ok()
     }
 
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
-        let (stream, peer) = self.0.accept().await?;
+        let (stream, mut peer) = self.0.accept().await?;
+        // A listener on both families sees an IPv4 client as `::ffff:a.b.c.d`.
+        peer.set_ip(peer.ip().to_canonical());
         stream.set_nodelay(true)?;
         Ok((TcpStream(stream), peer))
     }

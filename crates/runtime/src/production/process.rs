@@ -2,6 +2,8 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::future::Future;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 /// Buffers of at least this many bytes are given back to the system when they are freed. Fixed, because glibc would
 /// otherwise raise it to the size of the largest buffer freed so far, and from then on keep such buffers in its heaps.
@@ -63,6 +65,18 @@ fn bound_the_allocator() {
         let taken = unsafe { libc::mallopt(parameter, value) };
         debug_assert_eq!(taken, 1, "parameter {parameter} of the allocator is not {value}");
     }
+}
+
+/// Tells systemd that the process serves, if `NOTIFY_SOCKET` asks for that: see sd_notify(3). Fails if the socket takes no message.
+pub fn notify_ready() -> std::io::Result<()> {
+    let Some(name) = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else { return Ok(()) };
+    let address = match name.as_encoded_bytes().strip_prefix(b"@") {
+        Some(name) => SocketAddr::from_abstract_name(name)?,
+        None => SocketAddr::from_pathname(&name)?,
+    };
+    let socket = UnixDatagram::unbound()?;
+    socket.set_write_timeout(Some(std::time::Duration::from_secs(5)))?;
+    socket.send_to_addr(b"READY=1", &address).map(drop)
 }
 
 /// Wait for SIGINT or SIGTERM.

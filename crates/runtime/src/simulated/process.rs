@@ -32,6 +32,11 @@ pub fn forbid_core_dumps() -> std::io::Result<()> {
     Ok(())
 }
 
+/// Does nothing in a simulation.
+pub fn notify_ready() -> std::io::Result<()> {
+    Ok(())
+}
+
 /// Never, in a simulation: nodes are stopped by killing them.
 pub async fn stop_requested() -> std::io::Result<()> {
     std::future::pending().await

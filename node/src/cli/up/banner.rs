@@ -18,6 +18,13 @@ pub struct Endpoint<'a> {
     pub websites: Option<Website>,
 }
 
+impl Endpoint<'_> {
+    /// The URL for a client on this machine.
+    pub fn local_url(&self) -> String {
+        format!("{}://{}", self.scheme, reachable(self.address))
+    }
+}
+
 /// What else there is to say about this start.
 pub struct Circumstances<'a> {
     pub is_new: bool,
@@ -105,7 +112,7 @@ pub fn warnings(banner: &str) -> String {
 /// that has to be there already.
 fn snippets(endpoint: &Endpoint<'_>, credentials: &Credentials, region: &str) -> String {
     let Credentials { access_key, secret_key } = credentials;
-    let url = format!("{}://{}", endpoint.scheme, reachable(endpoint.address));
+    let url = endpoint.local_url();
     let escaped = |text: &str| (text.replace('\'', r"'\''"), text.replace('\\', r"\\").replace('\'', r"\'"));
     let (for_shell, for_python) = escaped(secret_key);
     let trusted = endpoint.self_signed.map(|file| escaped(&file.to_string_lossy()));
@@ -132,6 +139,8 @@ fn snippets(endpoint: &Endpoint<'_>, credentials: &Credentials, region: &str) ->
 fn reachable(endpoint: SocketAddr) -> SocketAddr {
     match endpoint.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => SocketAddr::from((Ipv4Addr::LOCALHOST, endpoint.port())),
+        // It covers both families, and the published port of a container often has only IPv4.
+        ip if ip == runtime::net::all_interfaces() => SocketAddr::from((Ipv4Addr::LOCALHOST, endpoint.port())),
         IpAddr::V6(ip) if ip.is_unspecified() => SocketAddr::from((Ipv6Addr::LOCALHOST, endpoint.port())),
         _ => endpoint,
     }
