@@ -77,3 +77,6 @@ with step("none fires on a store that is well"):
 for alert, (pattern, values) in FAULTS.items():
     with step(f"{alert} fires"):
         fires(well | {series: values for series in well if re.search(pattern, series)}, alert)
+
+with step("NodeDown fires for a Helm release of any name"):
+    fires(well | {'up{job="other",product="keepstone"}': "0+0x90"}, "NodeDown")

@@ -59,6 +59,10 @@ with step("Kubernetes starts, and accepts the plain manifest"):
     start_kubernetes()
     run("kubectl", "apply", "--dry-run=server", "--filename", PACKAGING / "kubernetes.yaml")
 
+with step("the platform can choose the group of the volumes"):
+    must_say(run("helm", "template", *CHART), "fsGroup: 10001")
+    must("fsGroup:" not in run("helm", "template", *CHART, "--set=fsGroup=false"), "the group is fixed")
+
 with step("the pods pass the Pod Security level restricted"):
     run(*INSTALL, "--set=drives.storageClass=mistyped", "--set=ingress.host=s3.example.com")
     until_pods(3)

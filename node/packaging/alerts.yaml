@@ -57,7 +57,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The job {{ $labels.name }} has met a bug. Report it with the log of {{ $labels.instance }}."}
       - alert: KeepstoneNodeDown
-        expr: up{job="keepstone"} == 0
+        expr: up{job="keepstone"} == 0 or up{product="keepstone"} == 0
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The node at {{ $labels.instance }} does not answer."}

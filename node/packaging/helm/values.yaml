@@ -22,6 +22,8 @@ drives:
   size: 100Gi
   # Empty: the default class.
   storageClass: ""
+# The group that gets the volumes. With false, the platform must choose one, as OpenShift does.
+fsGroup: 10001
 
 # Neither can change once the cluster is founded. Partitions split by themselves. Give 16 if there will be 12 nodes or more.
 region: us-east-1

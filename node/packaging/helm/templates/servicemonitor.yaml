@@ -9,5 +9,6 @@ metadata:
 spec:
   jobLabel: app
   selector: {matchLabels: {app: {{ quote .Release.Name }}, service: nodes}}
-  endpoints: [{port: metrics, path: /metrics}]
+  # The job has the release's name, so alerts.yaml finds the nodes by this label.
+  endpoints: [{port: metrics, path: /metrics, relabelings: [{targetLabel: product, replacement: keepstone}]}]
 {{- end }}

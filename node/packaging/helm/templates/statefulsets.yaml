@@ -80,7 +80,10 @@ spec:
             - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: {{ quote $name }}}}}
       securityContext:
         runAsNonRoot: true
-        fsGroup: 10001
+        {{- /* `helm upgrade --reuse-values` brings no default for a value that the installed chart lacked. */}}
+        {{- with hasKey $.Values "fsGroup" | ternary $.Values.fsGroup 10001 }}
+        fsGroup: {{ int . }}
+        {{- end }}
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       volumes:
