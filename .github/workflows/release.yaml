@@ -140,9 +140,9 @@ jobs:
               KEEPSTONE_HIDE_SECRET_KEY=1 keepstone up &
               until keepstone bucket create trial; do sleep 1; done'
           done
-      - name: Both images build and serve
+      - name: The images build and serve
         run: |
-          for target in node server; do
+          for target in node server test; do
             docker build --file node/packaging/Containerfile --build-arg BINARY=given --target "$target" --tag "keepstone:$target-$ARCH" \
               --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" \
               --label "org.opencontainers.image.revision=$GITHUB_SHA" target/given
@@ -152,7 +152,7 @@ jobs:
               docker compose --file "node/packaging/$file" up --wait --wait-timeout 300
             docker compose --file "node/packaging/$file" down --volumes
           done
-          docker save --output "target/publish/images-$ARCH.tar" "keepstone:node-$ARCH" "keepstone:server-$ARCH"
+          docker save --output "target/publish/images-$ARCH.tar" "keepstone:node-$ARCH" "keepstone:server-$ARCH" "keepstone:test-$ARCH"
       - name: Kills and released data, on the processor that no part runs on
         if: matrix.arch == 'arm64'
         run: cargo ci test --quick
@@ -196,7 +196,7 @@ jobs:
           echo "name=$name" >>"$GITHUB_OUTPUT"
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
           for file in images-*.tar; do docker load --input "$file"; done
-          for target in node server; do
+          for target in node server test; do
             image=$name:${GITHUB_REF_NAME#v}-$target
             image=${image%-node}
             for arch in amd64 arm64; do
@@ -219,6 +219,11 @@ jobs:
         with:
           subject-name: ${{ steps.images.outputs.name }}
           subject-digest: ${{ steps.images.outputs.server }}
+          push-to-registry: true
+      - uses: actions/attest-build-provenance@v3
+        with:
+          subject-name: ${{ steps.images.outputs.name }}
+          subject-digest: ${{ steps.images.outputs.test }}
           push-to-registry: true
       - name: Publish the release
         run: gh release edit "$GITHUB_REF_NAME" --draft=false --prerelease=${{ contains(github.ref_name, '-') }}

@@ -51,7 +51,7 @@ def volume(service: str) -> Path:
     return Path(podman("volume", "inspect", "--format={{.Mountpoint}}", f"keepstone_{service}"))
 
 
-with step("both images build"):
+with step("the images build"):
     engine.prepare()
     engine.build_images()
     os.environ["DOCKER_HOST"] = "unix:///run/engine.sock"

@@ -67,7 +67,7 @@ def build(tag: str, folder: Word, recipe: str, *flags: str) -> None:
 
 
 def build_images() -> None:
-    """`keepstone` and `keepstone:server`, and `keepstone:released` with the binary of the last release."""
+    """`keepstone`, `keepstone:server` and `keepstone:test`, and `keepstone:released` with the binary of the last release."""
     recipe, arguments = (PACKAGING / "Containerfile").read_text(), (f"--build-arg=BASE={BASE}", "--build-arg=BINARY=given")
     Path("given").mkdir()
     run("strip", "-o", "given/keepstone", RELEASED)
@@ -75,6 +75,7 @@ def build_images() -> None:
     run("strip", "-o", "given/keepstone", BINARY)
     build("keepstone", "given", recipe, *arguments)
     build("keepstone:server", "given", recipe, *arguments, "--target=server")
+    build("keepstone:test", "given", recipe, *arguments, "--target=test")
 
 
 def inspect(container: str) -> Any:

@@ -1,4 +1,4 @@
-"""Both targets of the Containerfile under podman."""
+"""The targets `node` and `server` of the Containerfile under podman."""
 
 import os
 from pathlib import Path
@@ -38,7 +38,7 @@ def folder(name: str) -> Path:
     return Path(name).absolute()
 
 
-with step("both images build"):
+with step("the images build"):
     engine.prepare()
     engine.build_images()
 
@@ -84,10 +84,31 @@ with step("another container reaches MinIO's health path by name, with curl"):
 with step("behind a shell that makes a bucket's folder, server becomes the volume's owner"):
     data = folder("of-user")
     os.chown(data, 1000, 1000)
-    script = f"mkdir -p /export/{BUCKET} && exec keepstone server /export"
+    script = f"mkdir -p /export/{BUCKET} && exec minio server /export"
     replace(f"-v{data}:/export", *ROOT_KEYS, "--entrypoint=sh", "keepstone:server", "-c", script)
     Ledger(*KEYS).client(address(NAME)).head_bucket(Bucket=BUCKET)
     must_run_as(NAME, 1000)
+
+with step("a set-up for Bitnami's image stores in its volume, and its health checks pass"):
+    data = folder("of-bitnami")
+    replace(f"-v{data}:/bitnami/minio/data", *ROOT_KEYS, f"--env=MINIO_DEFAULT_BUCKETS={BUCKET}", "keepstone:server")
+    must((data / "cluster.toml").exists(), "the store is not in the volume")
+    podman("exec", NAME, "mc", "ready", "local")
+    must_say(podman("exec", NAME, "mc", "ls", "local"), BUCKET)
+
+with step("as in a pod with fsGroup, server starts twice, with a TLS key that only root may read"):
+    data = folder("of-pod")
+    certs = folder("certs")
+    pair = "-keyout", certs / "private.key", "-out", certs / "public.crt"
+    run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=test", *pair)
+    pod = f"-v{data}:/data", f"-v{certs}:/certs:ro", "--group-add=2000", "--entrypoint=/usr/bin/docker-entrypoint.sh"
+    for _ in range(2):
+        run("chgrp", "-R", "2000", data)
+        run("chmod", "-R", "g+rwX", data)
+        replace(*pod, "keepstone:server", "minio", "server", "/data", "-S", "/certs")
+        eventually(lambda: must_say(logs(NAME), "API: https://"))
+        podman("stop", "--time=60", NAME)
+        must(data.stat().st_gid == 2000, "the volume has lost its group")
 
 with step("on MinIO's data, server stops and changes nothing"):
     data = folder("of-minio")

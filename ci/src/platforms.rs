@@ -8,9 +8,9 @@ use std::process::{Command, ExitCode, Stdio};
 
 use crate::{last_release, server, tools, workspace};
 
-pub const PLATFORMS: [&str; 7] = ["images", "compose", "debian", "chart", "alerts", "btrfs", "zfs"];
-/// These run in containers, and begin an upgrade at the last release.
-const IN_CONTAINERS: [&str; 3] = ["images", "compose", "debian"];
+pub const PLATFORMS: [&str; 8] = ["images", "test_image", "compose", "debian", "chart", "alerts", "btrfs", "zfs"];
+/// These run in containers, and get the last release, at which an upgrade begins.
+const IN_CONTAINERS: [&str; 4] = ["images", "test_image", "compose", "debian"];
 /// What containers need: a program or file, and its Debian package.
 const ENGINE: [(&str, &str); 8] = [
     ("runc", "runc"),
@@ -28,6 +28,10 @@ const INSIDE: &str = r#"mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /dev/shm
 const UNPACK_PROMTOOL: &str = "mkdir -p tools-alerts; cd tools-alerts; apt-get update -qq
     apt-get download -qq promtool 2>/dev/null || apt-get download -qq prometheus
     dpkg-deb --fsys-tarfile prom*.deb | tar -x --strip-components 2 ./usr/bin/promtool; rm prom*.deb";
+/// Builds the programs of the folder `$0`, which use Testcontainers, in a copy.
+const BUILD_MODULES: &str = r#"cd tools-test_image; cp -p "$0"/* .
+    PATH=$PWD/bin:$PATH npm install --prefix . --ignore-scripts --no-audit --no-fund @testcontainers/minio@12.1.0
+    cargo build --quiet --target-dir target"#;
 
 #[derive(Default)]
 struct Options {
@@ -47,7 +51,7 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     lock.try_lock().map_err(|error| format!("another `cargo ci platforms` seems to run in this checkout: {error}"))?;
     let chosen =
         Vec::from_iter(PLATFORMS.into_iter().filter(|name| options.only.is_empty() || options.only.iter().any(|only| only == name)));
-    let venv = tools::python_environment(folder.join("venv"), &["boto3", "pyyaml"])?;
+    let venv = tools::python_environment(folder.join("venv"), &["boto3", "pyyaml", "testcontainers[minio]==4.15.0"])?;
     chosen.iter().try_for_each(|name| install(name, &folder))?;
     let binary = options.binary.map_or_else(|| server::build("dist", "keepstone"), Ok)?;
 
@@ -91,6 +95,12 @@ fn install(name: &str, folder: &Path) -> Result<(), String> {
         workspace::must("making the base image", Command::new(workspace::root().join("ci/platforms/base.sh")).arg(folder.join("base")))?;
     }
     match name {
+        "test_image" => {
+            conda(&["nodejs=24"])?;
+            let mut build = Command::new("sh");
+            build.args(["-ec", BUILD_MODULES]).arg(workspace::root().join("ci/platforms/modules")).current_dir(folder);
+            workspace::must("building the Testcontainers modules", &mut build)
+        }
         "compose" => conda(&["docker-compose"]),
         "chart" => conda(&["kubernetes-server", "kubernetes-client", "kubernetes-helm", "etcd", "openssl"]),
         "alerts" if !folder.join("tools-alerts/bin/promtool").exists() => {
