@@ -43,6 +43,8 @@ impl GroupPlacement {
             members.is_none_or(|members| members.has_vote(replica))
         };
         let founders = self.founded.iter().flat_map(|spec| spec.voters.iter().map(|voter| (spec.group, voter)));
+        // A recovery gives every voter of its group a new id.
+        let founders = founders.filter(|(group, voter)| !self.is_former(*group, voter.replica));
         let gone = founders.filter(|(group, voter)| !self.is_reshaped && self.heal.contains(&voter.drive) && !stays(*group, voter.replica));
         let text = |(group, voter): (GroupId, &ReplicaPlace)| {
             format!("replica {} of group {group} was replaced, and only its state had rotted", voter.replica)
