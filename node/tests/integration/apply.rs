@@ -174,11 +174,15 @@ fn events_reach_the_webhooks_of_the_file_and_of_minios_variables() {
     }
     assert!(ask(&up, "us-east-1", notification("GET")).1.contains(queue));
     for bucket in ["photos", "uploads"] {
-        assert_eq!(ask(&up, "us-east-1", Request::object("PUT", bucket, "a.jpg").source("content".to_owned())).0, 200);
+        assert_eq!(ask(&up, "us-east-1", Request::object("PUT", bucket, "d/a.jpg").source("content".to_owned())).0, 200);
     }
     assert_eq!(declared.next().body["Records"][0]["eventName"], "ObjectCreated:Put");
     let Post { head, body, .. } = minios.next();
-    assert!(head.contains(": Bearer word") && body["Key"] == "photos/a.jpg" && body["EventName"] == "s3:ObjectCreated:Put", "{head}{body}");
+    assert!(
+        head.contains(": Bearer word") && body["Key"] == "photos/d/a.jpg" && body["EventName"] == "s3:ObjectCreated:Put",
+        "{head}{body}"
+    );
+    assert_eq!(body["Records"][0]["s3"]["object"]["key"], "d%2Fa.jpg");
 }
 
 fn is_accepted(up: &Up, access_key: &str) -> bool {

@@ -4,7 +4,10 @@
 //! and no test event. The name alone selects all that, so every node of a cluster acts alike, whichever command started it.
 
 use metadata::events::Event;
+use percent_encoding::utf8_percent_encode;
 use serde_json::{Value, json};
+
+use crate::gate::query::SIGNED;
 
 /// How the name of a webhook begins that has MinIO's ARN, and gets MinIO's messages.
 pub const MINIO_PREFIX: &str = "minio+";
@@ -27,5 +30,11 @@ pub(super) fn message(event: &Event, mut record: Value) -> Value {
     let name = format!("s3:{}", event.kind.name());
     record["eventName"] = json!(name);
     record["eventSource"] = json!("minio:s3");
+    record["eventVersion"] = json!("2.0");
+    // Unlike S3, MinIO also encodes the slash, and receivers split keys at `%2F`.
+    record["s3"]["object"]["key"] = json!(utf8_percent_encode(&event.key, SIGNED).to_string().replace("%20", "+"));
+    record["requestParameters"]["principalId"] = record["userIdentity"]["principalId"].clone();
+    record["requestParameters"]["region"] = record["awsRegion"].clone();
+    record["source"] = json!({ "host": record["requestParameters"]["sourceIPAddress"], "port": "", "userAgent": "" });
     json!({ "EventName": name, "Key": format!("{}/{}", event.bucket_name, event.key), "Records": [record] })
 }
