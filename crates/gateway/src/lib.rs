@@ -140,7 +140,7 @@ impl Gateway {
     pub async fn start_with(settings: Settings, options: Options, cluster: Cluster) -> std::io::Result<Gateway> {
         let gate = Gateway::gate(&settings, &cluster)?;
         let health = Health::new(cluster.metadata.clone(), &cluster.partitions).with_root(cluster.placement.clone());
-        let health = Arc::new(health.with_probe(health::ClusterProbe { cluster: cluster.clone(), stand_ins: options.stand_ins }));
+        let health = Arc::new(health.with_probe(health::ClusterProbe::new(cluster.clone(), options.stand_ins)));
         health.is_closed.send_replace(options.starts_closed);
         let placement = cluster.placement.clone();
         let operations = Operations::with_options(settings.clone(), &options, cluster.clone());

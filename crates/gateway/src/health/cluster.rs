@@ -3,6 +3,7 @@
 //! Always holds: the answer is no only while a quorum or drives are lacking. A degraded or full store passes. Asking changes nothing.
 
 use std::collections::BTreeSet;
+use std::sync::Mutex;
 
 use metadata::{Partitions, Visit};
 use placement::scheme_choice::Exclusion;
@@ -10,9 +11,12 @@ use placement::stand_in::StandInRules;
 use placement::tally::{ReadableDrive, TallyRequest, VolumeTally};
 use placement::{Error, LiveMap, MapDrive, Membership};
 use protocol::{ClassName, DriveId, VolumeId};
-use runtime::time::now;
+use runtime::time::{Instant, now, since};
 
 use crate::buckets::REPLY_TIMEOUT;
+
+/// The result of a scan of all volumes is reused for this many times as long as the scan took.
+const REST: u32 = 50;
 
 /// What the cluster is asked to serve.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,11 +29,24 @@ pub(crate) enum Ability {
 
 /// Asks the root group and all partitions.
 pub(crate) struct ClusterProbe {
-    pub cluster: crate::Cluster,
-    pub stand_ins: StandInRules,
+    cluster: crate::Cluster,
+    stand_ins: StandInRules,
+    last_scan: Mutex<Option<VolumeScan>>,
+}
+
+/// Whether every volume was readable without the `offline` drives.
+#[derive(Clone)]
+struct VolumeScan {
+    offline: BTreeSet<DriveId>,
+    is_readable: bool,
+    fresh_until: Instant,
 }
 
 impl ClusterProbe {
+    pub fn new(cluster: crate::Cluster, stand_ins: StandInRules) -> ClusterProbe {
+        ClusterProbe { cluster, stand_ins, last_scan: Mutex::new(None) }
+    }
+
     /// Fails if the root group does not answer.
     pub(super) async fn has(&self, ability: Ability) -> Result<bool, Error> {
         let placement = &self.cluster.placement;
@@ -55,7 +72,20 @@ impl ClusterProbe {
         self.stand_ins.choose(&map.for_class(ClassName::Standard), map.head.class.scheme, &unusable).is_ok()
     }
 
+    /// Anybody can ask, and must not keep the root leader scanning while it repairs.
     async fn are_volumes_readable(&self, map: &LiveMap, offline: &BTreeSet<DriveId>) -> Result<bool, Error> {
+        let begun = now();
+        let last = self.last_scan.lock().expect("no holder panics").clone();
+        if let Some(last) = last.filter(|last| last.offline == *offline && begun < last.fresh_until) {
+            return Ok(last.is_readable);
+        }
+        let is_readable = self.scan_volumes(map, offline).await?;
+        let scan = VolumeScan { offline: offline.clone(), is_readable, fresh_until: now() + since(begun) * REST };
+        *self.last_scan.lock().expect("no holder panics") = Some(scan);
+        Ok(is_readable)
+    }
+
+    async fn scan_volumes(&self, map: &LiveMap, offline: &BTreeSet<DriveId>) -> Result<bool, Error> {
         let placement = &self.cluster.placement;
         let readable = ReadableDrive { domains: None, is_reliable: true };
         let drives = map.drives.keys().filter(|drive| !offline.contains(drive)).map(|drive| (*drive, readable)).collect();
