@@ -10,6 +10,7 @@ mod slow {
     use crate::server::{ACCESS_KEY, SECRET_KEY, Up};
     use crate::splits;
     use crate::watched::{status_of, until};
+    use crate::webhook::Webhook;
     use jepsen_like::s3::{Client, Content, Credentials, Error, List, ListKind, Request, Tamper};
     use runtime::process::block_on;
     use std::io::Write;
@@ -31,6 +32,10 @@ mod slow {
     const CONFIG: &str = "--config /etc/keepstone/node.toml";
     const BUCKET: &str = "ledger";
     const SURVIVES_A_ZONE: &str = "survive the loss of any one zone";
+    /// Only today's nodes can set its events. Its key is noted in a table that the earlier release must ignore.
+    const DECLARATION: &str = "[[webhook]]\nname = 'hook'\nurl = 'URL'\n\
+        [[bucket]]\nname = 'declared'\nevents = [{ webhook = 'hook', on = ['s3:ObjectCreated:*'] }]\n\
+        [[key]]\naccess_key = 'app-key'\nroot = true\nsecret_key_variable = 'APP_SECRET'\n";
 
     #[derive(Default)]
     struct Ledger {
@@ -253,7 +258,15 @@ mod slow {
             machines.serve(name, &format!("{binary} node {CONFIG}"));
             await_pairs(&ledger, 9);
         };
+        let webhook = Webhook::start(200);
+        std::fs::write(machines.path("a1", "etc/keepstone/store.toml"), DECLARATION.replace("URL", &webhook.url)).unwrap();
+        let apply = format!("env APP_SECRET=a-long-enough-secret keepstone apply /etc/keepstone/store.toml {CONFIG}");
+        machines.until("a1", "keepstone status", "all is well");
+        machines.refuses("a1", &apply, "upgrade one first");
         restart(&mut machines, 6, HELD);
+        // The refusal has made none of them, and the one new node is found.
+        machines.until("a1", &format!("{apply} --dry-run"), "this makes 4 changes");
+        machines.run("a1", &apply);
         (1..=5).for_each(|id| restart(&mut machines, id, "keepstone"));
         machines.run("a1", "keepstone partition split 1 --wait 3m");
 
