@@ -23,6 +23,7 @@ use crate::secrets::Secrets;
 use layout::{IDENTITY, Layout};
 use protocol::ClusterId;
 use runtime::disk::unless_blocked;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use survey::FolderSurvey;
@@ -102,6 +103,12 @@ impl StoreFolders {
             if surveys[0].is_foreign_to(chosen) {
                 return Err(Error::TwoStores(data.to_owned(), chosen.path.clone()));
             }
+            // A copy of the first folder lists the other folders of the original, and would take them over.
+            let own = listed.iter().filter(|survey| !survey.is_foreign_to(chosen));
+            let firsts = BTreeSet::from_iter(own.filter_map(|survey| survey.listed.as_ref()?.first()?.parent()));
+            if let Some(original) = firsts.into_iter().find(|first| is_other_first_folder(first, &folders[0])) {
+                return Err(Error::SameDrive(folders[0].clone(), original.to_owned()));
+            }
             return StoreFolders::of_spread_store(listed);
         }
         if !surveys[0].has(IDENTITY) {
@@ -175,6 +182,18 @@ impl StoreFolders {
         self.members.iter().for_each(|survey| added.extend(&survey.added));
         added
     }
+}
+
+/// Whether `folder` holds `drive-1`, and is not `first` under any name. One that hangs does not count.
+fn is_other_first_folder(folder: &Path, first: &Path) -> bool {
+    if folder == first {
+        return false;
+    }
+    let folder = folder.to_owned();
+    let first = first.to_owned();
+    let look =
+        move || layout::is_formatted(&layout::drive_in(&folder, 0)) && address::mark_of(&folder).ok() != address::mark_of(&first).ok();
+    unless_blocked(FOLDER_WAIT, look) == Some(true)
 }
 
 /// A folder with the identity that most folders have, so that one damaged file or one wrong disk decides nothing.

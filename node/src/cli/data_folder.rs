@@ -99,9 +99,10 @@ pub fn contacts(data: &Path) -> Result<Contacts, Error> {
     let data = &find(data);
     let (mut configured, secrets) = running_on(data)?;
     let addresses = AddressBook { overrides: [(THIS, configured.map.nodes[0].address.to_string())].into(), ..AddressBook::default() };
-    let note = node_folders(data)?.read_note(configured.map.cluster);
+    let folders = node_folders(data)?;
+    let note = folders.read_note(configured.map.cluster);
     // The first start may have chosen another scheme than the default.
-    configured.scheme = note.as_ref().map_or(configured.scheme, |note| note.founding.scheme);
+    configured.scheme = folders.founding_scheme(configured.map.cluster, note.as_ref()).unwrap_or(configured.scheme);
     Ok(Contacts { note, configured, secrets, addresses })
 }
 

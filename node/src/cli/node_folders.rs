@@ -10,8 +10,9 @@ use node::map_note::{self, MAP, MapNote};
 use node::replacement::NO_REQUEST;
 use node::settings::{self, LocalSettings};
 use node::survival::{shared_disks, unknown_disks};
+use node_local::notes::founding_note::FOUNDING;
 use node_local::store_folders::AddedDrives;
-use protocol::{ClusterId, DriveId, NodeId};
+use protocol::{ClusterId, DriveId, NodeId, Scheme};
 use runtime::disk::{Backing, Disk, unless_blocked};
 use runtime::note::Reading;
 use std::collections::BTreeMap;
@@ -121,6 +122,16 @@ impl NodeFolders {
             drives.sort_by_key(|drive| drive.parent() != self.state.parent());
             drives.into_iter().find_map(|drive| unless_blocked(STATE_WAIT, move || read_map(&drive, cluster))?.intact())
         })
+    }
+
+    /// The scheme with which `cluster` was founded. Without its map `note`, the bootstrap record on a drive tells.
+    pub fn founding_scheme(&self, cluster: ClusterId, note: Option<&MapNote>) -> Option<Scheme> {
+        let on_drive = |drive: PathBuf| {
+            let content = unless_blocked(files::LOOK_WAIT, move || fs::read(drive.join(FOUNDING.name())))?;
+            let founding = FOUNDING.decode_file(content).intact()?;
+            (founding.map.cluster == cluster).then_some(founding.scheme)
+        };
+        note.map(|note| note.founding.scheme).or_else(|| self.drives().into_iter().find_map(on_drive))
     }
 
     /// Fails if `cluster` has grown, or may have, and must not be founded again.

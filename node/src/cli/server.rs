@@ -91,7 +91,10 @@ pub async fn run(mut server: Server) -> Result<(), Failure> {
     folders::finish_buckets(&data, &empty_folders, running.node.placement()).await?;
     let shortfall = match is_new {
         true => parity::judge_new(&running.bootstrap, asked_parity, named.len()),
-        false => running.node.map_note().and_then(|note| parity::judge_existing(note.map.head.class.scheme, asked_parity?)),
+        false => {
+            let stored = running.node.map_note().map_or(running.bootstrap.scheme, |note| note.map.head.class.scheme);
+            asked_parity.and_then(|asked| parity::judge_existing(stored, asked))
+        }
     };
     if let Some(shortfall) = shortfall {
         tracing::warn!("{shortfall}");

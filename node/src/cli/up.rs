@@ -284,7 +284,7 @@ impl Store {
             found.folder_with(SELF_SIGNED, |chain| CertificateFiles::open(chain, &chain.with_file_name(SELF_SIGNED_KEY)).is_ok());
         // Read once: the file may be a pipe.
         self.flags.keys.known = self.flags.keys.given()?;
-        let (credentials, placeholder) = self.flags.keys.credentials(keys_folder)?;
+        let (credentials, placeholder) = self.credentials(&found, keys_folder)?;
         let domains = [&self.flags.domains[..], &self.flags.websites.website_domains[..]].concat();
         let certificate = match self.certificate.take() {
             None => self.flags.tls.certificate(tls_folder, self.listen, &domains)?,
@@ -302,7 +302,7 @@ impl Store {
             note.as_ref().is_some_and(MapNote::has_grown) && paths.iter().any(|path| files::exists(&path.join(drive::REQUEST)));
         let is_drained = note.as_ref().is_some_and(|note| note.map.drives_of(THIS).next().is_none());
         // A store of `server` that has run is never founded again: its drives may only be unmounted.
-        let has_run = found.has_stand_in_home() || (note.is_some() && matches!(self.layout, Layout::Spread(_)));
+        let has_run = found.has_stand_in_home() || (note.is_some() && (found.is_spread() || matches!(self.layout, Layout::Spread(_))));
         let first_start = found.is_complete && !has_run && !is_replaced && !is_drained && folders.drives() == paths && is_unused(&paths);
         if first_start {
             folders.permit_founding(cluster).map_err(Error::Grown)?;
@@ -313,7 +313,7 @@ impl Store {
             }
         }
         // The node reports any scheme but the stored one as an edit that is not in force.
-        let stored_scheme = note.as_ref().filter(|_| !first_start).map(|note| note.founding.scheme);
+        let stored_scheme = if first_start { None } else { folders.founding_scheme(cluster, note.as_ref()) };
         bootstrap.scheme = stored_scheme.or(self.scheme).unwrap_or(bootstrap.scheme);
         let is_on_one_disk = paths.iter().all(|path| path.starts_with(&self.data));
         if !is_on_one_disk {
@@ -404,6 +404,17 @@ impl Store {
             certificate,
             folders: watch,
         })
+    }
+
+    /// As [`KeyFlags::credentials`]. Release 0.3.0 kept generated keys only beside `drive-1`, so they may be away with it.
+    fn credentials(&self, found: &StoreFolders, keys_folder: &Path) -> Result<(Credentials, Option<String>), Failure> {
+        if self.flags.keys.known.is_none() && found.has_stand_in_home() && !files::exists(&keys_folder.join(CREDENTIALS)) {
+            tracing::warn!(
+                "no folder that works has {CREDENTIALS}, so the root gets NEW keys. To keep the former ones, give them at the start, or copy \
+                 that file to all folders"
+            );
+        }
+        Ok(self.flags.keys.credentials(keys_folder)?)
     }
 
     /// Keys and a certificate are copied from these folders only if the store has made them.

@@ -122,6 +122,10 @@ fn it_starts_as_minios_image_and_unit_do_and_never_leaves_its_store() {
     eventually(|| if buckets(&up) == ["late"] && at("d1/drive-1/map").exists() { Ok(()) } else { Err("no bucket, or no map".into()) });
     up.stop();
 
+    // The bootstrap records alone must tell the scheme.
+    for place in ["d1/state", "d1/drive-1", "d2/drive-2", "d3/drive-3"] {
+        let _ = fs::remove_file(at(place).join("map"));
+    }
     // As `fsGroup` leaves it.
     fs::set_permissions(at("d1/cluster.toml"), fs::Permissions::from_mode(0o660)).unwrap();
     let up = server(folder.path(), "d{1...3}", &[("MINIO_VOLUMES", "unused"), ("MINIO_STORAGE_CLASS_STANDARD", "EC:2")]).unwrap();

@@ -55,6 +55,7 @@ fn a_store_keeps_its_keys_without_its_first_disk_and_is_not_founded_again() {
     let up = start().unwrap();
     let key = up.printed.lines().find(|line| line.starts_with("  access key")).unwrap().to_owned();
     await_status(root, "in 3 of 3 folders");
+    eventually(|| fs::metadata(root.join("d1/state/map")).map(drop).map_err(|error| error.to_string()));
     up.kill();
     fs::rename(root.join("d1"), root.join("unmounted")).unwrap();
     fs::create_dir(root.join("d1")).unwrap();
@@ -72,6 +73,8 @@ fn a_store_keeps_its_keys_without_its_first_disk_and_is_not_founded_again() {
     }
     assert!(start().err().unwrap().contains("none of the drives"));
     assert_eq!(fs::read_dir(root.join("d1")).unwrap().count(), 0);
+    fs::remove_dir_all(root.join("unmounted/drive-1")).unwrap();
+    assert!(crate::server::Up::try_start(&root.join("unmounted")).err().unwrap().contains("none of the drives"));
 }
 
 mod slow {

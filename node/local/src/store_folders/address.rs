@@ -59,6 +59,6 @@ pub(super) fn leave(folder: &Path, address: SocketAddr) -> io::Result<()> {
 }
 
 /// Device and inode. A move within the file system keeps them; a copy does not.
-fn mark_of(folder: &Path) -> io::Result<String> {
+pub(super) fn mark_of(folder: &Path) -> io::Result<String> {
     fs::metadata(folder).map(|found| format!("{}:{}", found.dev(), found.ino()))
 }

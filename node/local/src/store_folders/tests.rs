@@ -129,4 +129,7 @@ fn a_read_only_folder_leads_to_the_process_and_a_copy_does_not() {
         disks.write(&format!("copy/{name}"), &fs::read_to_string(disks.at("a").join(name)).unwrap());
     }
     assert!(port("copy").is_err_and(|why| why.contains("is a copy")));
+    assert!(matches!(disks.find("copy"), Err(Error::SameDrive(..))));
+    std::os::unix::fs::symlink(disks.at("a"), disks.at("link")).unwrap();
+    assert!(disks.find("link").is_ok());
 }

@@ -221,6 +221,10 @@ impl Recovery<'_> {
                 }
                 _ => continue,
             };
+            // Without the root group, the overview may have an older map, which lacks this node.
+            if why.is_none() && !drive.lost && found.diagnosis.iter().all(|cause| cause.node != Some(drive.node)) {
+                found.diagnosis.push(Cause::on(drive.node, CauseKind::NodeSilent, format!("node {} does not answer", drive.node)));
+            }
             found.away.push(AwayDrive { drive: drive.clone(), why });
         }
         // No step brings back a drive that was retired.

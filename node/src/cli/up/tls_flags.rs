@@ -43,7 +43,8 @@ pub enum Error {
     #[error("cannot make a certificate: {0}")]
     Make(std::io::Error),
     #[error(
-        "{chain} was not made for {name}: delete it, in each folder of the store, to get a new certificate, and give that to the clients"
+        "{chain} was not made for {name}: delete it and {SELF_SIGNED_KEY}, in each folder of the store, to get a new certificate, and \
+         give that to the clients"
     )]
     NotCovered { chain: PathBuf, name: String },
 }
