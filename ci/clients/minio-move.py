@@ -125,9 +125,6 @@ class Move:
         theirs, here = answers(self.old), answers(self.new)
         documents = json.dumps({name: self.policies.get(name) for name in policies})
         for request, allowed in theirs.items():
-            # MinIO overlooks an object's tags in these requests, which tell no more than a GET that it allows.
-            if "ExistingObjectTag" in documents and request.startswith(("PUT copy", "GET attributes")):
-                continue
             if here[request] == allowed:
                 self.counts["allowed by both" if allowed else "denied by both"] += 1
             elif allowed and not (is_whole and PLAIN.fullmatch(request)):

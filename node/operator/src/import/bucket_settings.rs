@@ -128,7 +128,11 @@ impl LateSettings {
             match quota::fetch(pass.source.client(), pass.destination.name()).await {
                 Ok(bytes) => quota_bytes = bytes,
                 Err(obstacle @ ImportObstacle::Source(remote::Error::Unreachable(_))) => return Err(obstacle),
-                Err(obstacle) => note_unknown(pass, QUOTA, &format!("{obstacle}. Allow this key pair admin:GetBucketQuota")),
+                // A key pair or a proxy that allows only S3 is enough to move all data. No other store shows its quotas either.
+                Err(ImportObstacle::Source(remote::Error::Refused { status: 400..=499 | 501, .. })) => {
+                    remark(pass, "if it has a quota, that is not imported. Allow this key pair admin:GetBucketQuota, or set it by hand");
+                }
+                Err(obstacle) => note_mismatch(pass, QUOTA, &format!("it cannot be compared: {obstacle}")),
             }
         }
         Ok(LateSettings { documents, quota_bytes })
@@ -143,9 +147,9 @@ impl LateSettings {
             match present {
                 Ok(None) => missing.push(*name),
                 Ok(Some(present)) if is_same(&present, bytes) => {}
-                Ok(Some(_)) => leave_out(pass, name, DIFFERS),
+                Ok(Some(_)) => note_mismatch(pass, name, DIFFERS),
                 Err(obstacle) if obstacle.ends_pass() => return Err(obstacle),
-                Err(obstacle) => note_unknown(pass, name, &obstacle.to_string()),
+                Err(obstacle) => note_mismatch(pass, name, &format!("it cannot be compared: {obstacle}")),
             }
         }
         if self.quota_bytes.is_some() {
@@ -153,7 +157,7 @@ impl LateSettings {
             match view.and_then(|view| directory.bucket_quota(view.bucket.id).bytes) {
                 None => missing.push(QUOTA),
                 present if present == self.quota_bytes => {}
-                Some(_) => leave_out(pass, QUOTA, DIFFERS),
+                Some(_) => note_mismatch(pass, QUOTA, DIFFERS),
             }
         }
         if let Some(view) = view.filter(|_| pass.log.report().finished) {
@@ -267,12 +271,12 @@ fn leave_out(pass: &BucketPass, name: &str, why: &str) {
     }
 }
 
-/// A setting that cannot be read fails only a pass that vouches for the bucket.
-fn note_unknown(pass: &BucketPass, name: &str, why: &str) {
+/// A setting that differs or cannot be read fails only a pass that vouches for the bucket.
+fn note_mismatch(pass: &BucketPass, name: &str, why: &str) {
     if pass.compares {
-        leave_out(pass, name, &format!("it cannot be compared: {why}"));
+        leave_out(pass, name, why);
     } else {
-        remark(pass, &format!("its `{name}` setting cannot be compared: {why}"));
+        remark(pass, &format!("its `{name}` setting: {why}"));
     }
 }
 

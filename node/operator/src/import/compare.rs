@@ -2,7 +2,7 @@
 //!
 //! Always holds: no lock is loosened, and tags that a client has set here stay.
 
-use super::attributes::{self, lock_in_force};
+use super::attributes::{self, ENCRYPTION, lock_in_force};
 use super::copy::confirmed;
 use super::obstacle::ImportObstacle::{self, Here};
 use super::obstacle::{Attempt, retry};
@@ -36,6 +36,9 @@ pub(super) async fn compare_from<S>(
         let (source, copy) = (reader.head(entry).await?, head(pass, entry, &id).await?);
         if let Some(name) = attributes::first_difference(&source, &copy) {
             return Err(ImportObstacle::Failed(format!("its {name} differs: {REMEDY}")));
+        }
+        if matches!(reader, VersionReader::Export(_)) && source.contains_key(ENCRYPTION) && !copy.contains_key(ENCRYPTION) {
+            return Err(ImportObstacle::Failed(format!("it was encrypted, but is not here: {REMEDY}")));
         }
         update(pass, reader, entry, held, &source, &copy).await?;
         // MinIO has no ACLs.

@@ -18,7 +18,7 @@ use super::obstacle::{Attempt, ImportObstacle};
 use super::pass::{BucketPass, PassLog};
 use super::plan::DestinationVersion;
 use super::version_reader::VersionReader;
-use super::{AcceptedGaps, ImportOptions, Observer, PUBLIC_HERE, bucket_settings, run_pass, stopped};
+use super::{AcceptedGaps, ImportOptions, Observer, PUBLIC_HERE, bucket_settings, origin, run_pass, stopped};
 use crate::operator::{Error, Operator};
 use futures::{TryStreamExt, stream};
 use index::{ExportIndex, IndexListing, IndexedBucket};
@@ -55,6 +55,8 @@ struct FolderWalk<'a> {
     import: &'a FolderImport,
     pass: &'a BucketPass<()>,
     compares: bool,
+    /// The walk before this one has reported nothing, so no version may be missing.
+    expects_all: bool,
     /// Versions that later writes have replaced.
     outdated: Cell<u64>,
 }
@@ -118,7 +120,9 @@ impl FolderImport {
         };
         let bucket = self.prepare(destination, &pass, indexed).await?;
         for compares in [false].into_iter().chain(self.options.verify.then_some(true)) {
-            let walk = FolderWalk { import: self, pass: &pass, compares, outdated: Cell::new(0) };
+            let report = log.report();
+            let expects_all = compares && report.failed + report.left_out == 0;
+            let walk = FolderWalk { import: self, pass: &pass, compares, expects_all, outdated: Cell::new(0) };
             let listing = index.listing(indexed).await.map_err(unreadable_index)?;
             walk.run(listing, LocalListing::new(destination.metadata.clone(), bucket.clone())).await?;
             if walk.outdated.get() > 0 {
@@ -137,19 +141,31 @@ impl FolderImport {
         indexed: &IndexedBucket,
     ) -> Attempt<Option<BucketRef>> {
         let name = pass.destination.name();
+        let warn = |text: &str| pass.accepted.remark(&format!("{name}: {text}"));
         let view = match destination.find(name).await? {
-            Some(view) => view,
+            Some(view) => {
+                warn("it exists here. Keys and versions that were deleted since the export come back.");
+                view
+            }
             None if self.options.dry_run => return Ok(None),
             None => destination.create(name).await?,
         };
         if self.buckets.is_empty() && view.policy.as_deref().is_some_and(access::Policy::is_public) {
             return Err(ImportObstacle::failed(PUBLIC_HERE));
         }
+        if origin::is_claimed(destination.operator.placement(), view.bucket.id).await? {
+            warn("its import from another store is not finished. A further pass of that may replace or delete these copies.");
+        }
+        // Suspended versioning takes imported versions too, but no locks.
+        let enables = indexed.needs_lock || (indexed.needs_versioning && view.bucket.versioning == Versioning::Unversioned);
+        if indexed.needs_lock && view.access.lock.is_none() {
+            warn("the import turns on versioning and object lock, which its versions need. That cannot be undone.");
+        } else if enables && view.bucket.versioning != Versioning::Enabled {
+            warn("the import turns on versioning, which its versions need.");
+        }
         if !self.options.dry_run {
             destination.remove_other_keys(name, false).await?;
             destination.take_over(&view).await?;
-            // Suspended versioning takes imported versions too, but no locks.
-            let enables = indexed.needs_lock || (indexed.needs_versioning && view.bucket.versioning == Versioning::Unversioned);
             bucket_settings::protect(pass, &view, enables.then_some("Enabled"), indexed.needs_lock).await?;
         }
         Ok(Some(BucketRef { id: view.bucket.id, partitions: view.bucket.partitions.clone() }))
@@ -169,17 +185,25 @@ impl FolderWalk<'_> {
 
     async fn key(&self, lines: Vec<IndexLine>, local: Vec<DestinationVersion>) -> Attempt<()> {
         let entries = Vec::from_iter(lines.iter().map(IndexLine::entry));
+        let mut lacks_current = false;
         // Newest first, so that readers never get an older version meanwhile.
         for ((line, entry), place) in lines.iter().zip(&entries).zip(places(&entries, &local, wall_ms())) {
             let result = match place {
                 VersionPlace::Present(held) if self.compares && line.reason.is_none() => self.compare(line, entry, &held).await,
+                VersionPlace::Free(_) | VersionPlace::NoRank if self.expects_all => {
+                    Err(ImportObstacle::failed("it is missing here after the copy, perhaps deleted meanwhile: run this again"))
+                }
                 _ if self.compares => Ok(()),
                 VersionPlace::Free(_) if !lines[0].is_current => Err(ImportObstacle::LeftOut(
                     "the export has no current version of its key, and this older one would pass for that: copy its file with any client"
                         .into(),
                 )),
+                VersionPlace::Free(id) if lacks_current && local.iter().all(|held| held.facts.id < id) => Err(ImportObstacle::failed(
+                    "it would pass for the current version, which is missing. Mend that, or write or delete its key, and run this again",
+                )),
                 place => self.copy(line, entry, place, &local).await,
             };
+            lacks_current |= line.is_current && result.is_err();
             let result = result.map_err(|obstacle| match &obstacle {
                 ImportObstacle::Here(error) if error.code() == Some("BadDigest") => ImportObstacle::Failed(format!(
                     "its file {:?} has changed since it was exported. Restore that file, or export it again",
@@ -197,6 +221,7 @@ impl FolderWalk<'_> {
 
     async fn copy(&self, line: &IndexLine, entry: &Entry, place: VersionPlace, local: &[DestinationVersion]) -> Attempt<()> {
         let pass = self.pass;
+        let warn = |text: &str| pass.accepted.remark(&format!("{} {:?}: {text}", pass.destination.name(), line.key));
         match place {
             VersionPlace::Present(_) => pass.log.state().report.present += 1,
             VersionPlace::Outdated => self.outdated.set(self.outdated.get() + 1),
@@ -204,12 +229,12 @@ impl FolderWalk<'_> {
             VersionPlace::Free(id) => {
                 copy_from(pass, VersionReader::Export(&self.open(line, entry).await?), entry, id).await?;
                 if !keeps_id(entry, id) {
-                    pass.accepted.remark(&format!(
-                        "{} {:?}: version {} gets the id {id}, because the versions here leave no place for its own.",
-                        pass.destination.name().escape_debug(),
-                        line.key,
-                        line.version.escape_debug()
-                    ));
+                    let version = line.version.escape_debug();
+                    warn(&format!("version {version} gets the id {id}, because the versions here leave no place for its own."));
+                }
+                if entry.is_latest && local.first().is_some_and(|held| held.content.is_some() && held.facts.id < id) {
+                    let kind = if entry.is_marker { "delete marker" } else { "version" };
+                    warn(&format!("the export's later {kind} becomes current. The object here stays as an older version."));
                 }
             }
             VersionPlace::Occupied => {
@@ -222,6 +247,7 @@ impl FolderWalk<'_> {
                     return Err(ImportObstacle::failed("its key has an older object here: to overwrite that, give --replace-older"));
                 }
                 copy_over(pass, VersionReader::Export(&file), entry, etag).await?;
+                warn("the export's later write replaces the object here.");
             }
             VersionPlace::NoRank => pass.log.leave_out(Some(entry), "it would hide a later version here: copy its file to another key"),
         }

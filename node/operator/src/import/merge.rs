@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The versions of one key are held in memory.
-const KEY_VERSIONS_MAX: usize = 1_000_000;
+pub(super) const KEY_VERSIONS_MAX: usize = 1_000_000;
 const PAGE_WAIT: Duration = Duration::from_secs(10);
 
 pub(super) struct MergedListing {

@@ -45,6 +45,12 @@ pub(super) async fn claim(placement: &Client, bucket: BucketId, origin: &str, op
     )))
 }
 
+/// Whether an import from another store has begun, and is not finished.
+pub(super) async fn is_claimed(placement: &Client, bucket: BucketId) -> Attempt<bool> {
+    let directory = placement.directory_now(now() + REPLY_TIMEOUT).await.map_err(ImportObstacle::failed)?;
+    Ok(directory.get::<ImportSource>(&bucket.0.to_string()).is_some())
+}
+
 /// Call it once the import is finished.
 pub(super) async fn forget(placement: &Client, bucket: BucketId) -> Result<(), placement::Error> {
     let remove = |_: &Directory, edit: &mut Edit| {

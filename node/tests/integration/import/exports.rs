@@ -4,6 +4,7 @@ mod slow {
     use crate::export::Exported;
     use crate::import::{BUCKET, Site, object, put};
     use crate::machines::eventually;
+    use crate::process::Process;
     use crate::server::{Up, keepstone};
     use crate::three_zones::said;
     use jepsen_like::s3::{Content, Request};
@@ -13,6 +14,7 @@ mod slow {
     use std::fs;
     use std::path::Path;
     use std::process::Command;
+    use std::time::{Duration, Instant};
 
     const ENCRYPTION: &str = "x-amz-server-side-encryption";
     const VERSIONING: &str = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
@@ -115,6 +117,47 @@ mod slow {
     }
 
     #[test]
+    fn an_import_goes_on_after_a_kill_of_node_and_command_and_no_older_version_passes_for_the_current_one() {
+        let old = at_last_level();
+        old.change(Request::bucket("PUT", BUCKET));
+        old.set("", "versioning", VERSIONING);
+        for seed in [1, 2] {
+            for number in 10..50 {
+                old.change(put(&format!("k{number}"), seed).header(ENCRYPTION, "AES256"));
+            }
+        }
+        old.change(object("DELETE", "k11"));
+        old.up.stop();
+        let first = export(old.folder.path(), &["--versions"]);
+        let out = old.folder.path().join("out");
+        flip_a_bit(&out.join("moved/k49"));
+
+        let new = at_last_level();
+        let import = format!("import {}", out.display());
+        let one_by_one = format!("{import} --parallel 1 --data data");
+        let command = Process::start(keepstone().current_dir(&new.folder).args(one_by_one.split_whitespace()));
+        let deadline = Instant::now() + Duration::from_secs(120);
+        while new.ask(&object("GET", "k12")).is_err() {
+            assert!(Instant::now() < deadline, "the import copies nothing");
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        let Site { up, folder } = new;
+        up.kill();
+        drop(command);
+
+        let new = Site { up: Up::start(&folder.path().join("data")), folder };
+        new.run(&import, 1, "it would pass for the current version");
+        for key in ["k11", "k49"] {
+            assert_eq!(new.ask(&object("GET", key)), Err(Some(404)));
+        }
+        flip_a_bit(&out.join("moved/k49"));
+        new.run(&format!("{import} --verify"), 0, "79 already here, 81 compared");
+        assert_eq!(new.run("identity list", 0, ""), "");
+        new.up.stop();
+        assert_eq!(tree(&export(new.folder.path(), &["--versions"])), tree(&first));
+    }
+
+    #[test]
     fn an_export_of_a_backup_fills_the_gaps_of_a_live_store_and_spares_its_later_writes() {
         let site = at_last_level();
         for bucket in [BUCKET, "deleted", "unchosen"] {
@@ -168,6 +211,7 @@ mod slow {
             new.run(&format!("import {} {flags}", out.display()), code, expected)
         };
         import(&index.replace("moved/parts", "../out/moved/parts"), "", 1, "cannot be read");
+        import(&index.replace("\"moved\"", "\"moved/key\""), "", 1, "2 lines of _index.jsonl cannot be read");
         import(&index, "--verify", 1, "give --replace-older");
         assert_serves(&new, object("GET", "key"), 1);
         import(&index, "--replace-older --verify", 0, "1 already here, 1 compared");

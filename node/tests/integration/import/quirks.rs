@@ -207,7 +207,7 @@ fn an_import_of_a_whole_store_names_the_buckets_that_minio_counts_and_does_not_l
             let buckets = [BUCKET, "denied", "removed"].map(|name| format!(r#""{name}":{{"objectsCount":1}}"#)).join(",");
             document(&format!(r#"{{"lastUpdate":"2026-01-02T00:00:00Z","bucketsUsageInfo":{{{buckets}}}}}"#))
         }
-        "/denied" => (403, String::new(), String::new()),
+        "/denied" | "/minio/admin/v3/get-bucket-quota" => (403, String::new(), String::new()),
         _ => {
             let (status, headers, body) = usual(question, &["a"], true);
             (status, headers + "server: MinIO\r\n", body)

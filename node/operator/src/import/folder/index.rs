@@ -6,6 +6,7 @@
 //! Always holds: a line that cannot be listed is counted among the flaws.
 
 use crate::import::export_file::IndexLine;
+use crate::import::merge::KEY_VERSIONS_MAX;
 use bytes::Bytes;
 use node_local::plural::count;
 use protocol::RankedId;
@@ -22,6 +23,10 @@ const READ_BYTES: u64 = 64 << 10;
 /// The sizes of 10,000 parts take a tenth of it.
 const LINE_BYTES_MAX: usize = 1 << 20;
 const SUMMARY_BYTES_MAX: u64 = 64 << 20;
+/// An export writes a few for each partition of a bucket. An index that was sorted otherwise has one for every few lines.
+const RUNS_MAX: usize = 250_000;
+/// The runs of a listing share it.
+const BUFFERS_BYTES: u64 = 64 << 20;
 
 pub(super) struct ExportIndex {
     file: FileReader,
@@ -65,19 +70,21 @@ struct LineReader {
     /// What is not returned yet. It begins with `buffer`.
     left: Range<u64>,
     buffer: Bytes,
+    read_bytes: u64,
 }
 
 impl ExportIndex {
     pub async fn scan(folder: &FolderReader) -> io::Result<ExportIndex> {
         let file = folder.file(INDEX).await.map_err(|error| io::Error::other(format!("{INDEX}: {error}")))?;
-        let mut lines = LineReader { file: file.clone(), left: 0..file.bytes(), buffer: Bytes::new() };
+        let mut lines = LineReader { file: file.clone(), left: 0..file.bytes(), buffer: Bytes::new(), read_bytes: READ_BYTES };
         let mut index = ExportIndex { file, buckets: BTreeMap::new(), doubts: Vec::new(), flaws: Vec::new(), is_ordered: false };
         let mut last_key = String::new();
         let mut objects = 0;
         let mut damaged = 0;
         let mut nameless = 0;
+        let mut runs = 0;
         while let Some((place, text)) = lines.next().await? {
-            let Some(line) = serde_json::from_slice::<IndexLine>(&text).ok().filter(|line| !line.key.is_empty()) else {
+            let Some(line) = serde_json::from_slice::<IndexLine>(&text).ok().filter(is_well_formed) else {
                 damaged += 1;
                 continue;
             };
@@ -91,7 +98,11 @@ impl ExportIndex {
             bucket.needs_versioning |= bucket.needs_lock || line.is_delete_marker || line.version != "null";
             match bucket.runs.last_mut() {
                 Some(run) if run.end == place.start && last_key <= line.key => run.end = place.end,
-                _ => bucket.runs.push(place),
+                _ if runs == RUNS_MAX => return Err(io::Error::other(format!("{INDEX}: its lines are not sorted by bucket and key"))),
+                _ => {
+                    runs += 1;
+                    bucket.runs.push(place);
+                }
             }
             last_key = line.key;
         }
@@ -116,18 +127,36 @@ impl ExportIndex {
         self.is_ordered = summary.kept == 0 && objects == expected;
         self.doubts = summary.doubts;
         for name in summary.buckets {
-            self.buckets.entry(name).or_default();
+            if is_plain_name(&name) {
+                self.buckets.entry(name).or_default();
+            } else {
+                self.flaws.push(format!("{SUMMARY} lists {name:?}, which is no bucket's name: run the export again"));
+            }
         }
     }
 
     pub async fn listing(&self, bucket: &IndexedBucket) -> io::Result<IndexListing> {
-        let runs = bucket.runs.iter().map(|run| LineReader { file: self.file.clone(), left: run.clone(), buffer: Bytes::new() }).collect();
+        let read_bytes = (BUFFERS_BYTES / bucket.runs.len().max(1) as u64).min(READ_BYTES);
+        let runs = bucket
+            .runs
+            .iter()
+            .map(|run| LineReader { file: self.file.clone(), left: run.clone(), buffer: Bytes::new(), read_bytes })
+            .collect();
         let mut listing = IndexListing { runs, heads: BTreeMap::new(), is_ordered: self.is_ordered };
         for run in 0..bucket.runs.len() {
             listing.advance(run).await?;
         }
         Ok(listing)
     }
+}
+
+/// These fields become parts of requests.
+fn is_well_formed(line: &IndexLine) -> bool {
+    !line.key.is_empty() && !line.etag.contains(char::is_control) && line.bucket.as_deref().is_none_or(is_plain_name)
+}
+
+fn is_plain_name(bucket: &str) -> bool {
+    bucket.len() >= 3 && bucket.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
 }
 
 async fn read_summary(folder: &FolderReader) -> io::Result<ExportSummary> {
@@ -141,6 +170,9 @@ impl IndexListing {
         let mut lines: Vec<IndexLine> = Vec::new();
         while let Some(head) = self.heads.first_entry().filter(|head| lines.first().is_none_or(|line| line.key == head.key().0)) {
             let ((_, run), line) = head.remove_entry();
+            if lines.len() == KEY_VERSIONS_MAX {
+                return Err(io::Error::other(format!("the key {:?} has more than {KEY_VERSIONS_MAX} versions", line.key)));
+            }
             lines.push(line);
             self.advance(run).await?;
         }
@@ -170,7 +202,7 @@ impl LineReader {
         let mut line = Vec::new();
         while !self.left.is_empty() && !line.ends_with(b"\n") && line.len() < LINE_BYTES_MAX {
             if self.buffer.is_empty() {
-                self.buffer = self.file.read(self.left.start, (self.left.end - self.left.start).min(READ_BYTES) as usize).await?;
+                self.buffer = self.file.read(self.left.start, (self.left.end - self.left.start).min(self.read_bytes) as usize).await?;
             }
             let bytes = self.buffer.iter().position(|byte| *byte == b'\n').map_or(self.buffer.len(), |end| end + 1);
             line.extend_from_slice(&self.buffer.split_to(bytes));

@@ -136,8 +136,27 @@ impl TranslatedPolicy {
         }
         let rules = split_by_target(&rule, bucket).into_iter();
         let rules = rules.map(|rule| if rule.is_negated && rule.resources.is_empty() { rule.everywhere() } else { rule });
-        self.rules.extend(rules.filter(|rule| !rule.is_void()));
+        self.rules.extend(rules.filter(|rule| !rule.is_void()).flat_map(narrow_reads_by_tag));
     }
+}
+
+/// MinIO judges the source of a copy, and a read of attributes, as if the object had no tags. So tags must open neither here.
+fn narrow_reads_by_tag(mut rule: AccessRule) -> Vec<AccessRule> {
+    let is_of_tag = |key: &str| key.starts_with("s3:ExistingObjectTag/");
+    let mut denial = AccessRule { allows: false, ..rule.clone() };
+    denial.conditions.retain(|(_, key), _| !is_of_tag(key));
+    let holds_untagged = rule.conditions.keys().all(|(operator, key)| !is_of_tag(key) || operator.contains("Not"));
+    if denial.conditions == rule.conditions || rule.allows == holds_untagged || !rule.actions.contains(&Action::GetObject) {
+        return vec![rule];
+    }
+    let of_attributes = AccessRule { actions: [Action::GetObjectAttributes, Action::GetObjectVersionAttributes].into(), ..denial.clone() };
+    let is_no_copy = ("Null".to_owned(), "s3:x-amz-copy-source".to_owned());
+    if rule.allows {
+        rule.conditions.insert(is_no_copy, ["true".to_owned()].into());
+        return vec![rule, of_attributes];
+    }
+    denial.conditions.insert(is_no_copy, ["false".to_owned()].into());
+    vec![rule, of_attributes, denial]
 }
 
 /// Restates a rule whose resources are MinIO's, which match buckets and objects in different ways.
@@ -248,6 +267,15 @@ mod tests {
                 assert_eq!(resources(&policy, Action::PutObject), expected);
                 assert!(policy.losses.len() == 1 && policy.rules.iter().all(|rule| rule.conditions.is_empty()));
             }
+        }
+    }
+
+    #[test]
+    fn a_tag_opens_no_copy_and_no_attributes() {
+        for (effect, operator, is_no_copy) in [("Allow", "StringEquals", "true"), ("Deny", "StringNotEquals", "false")] {
+            let policy = translate(effect, "s3:GetObject", "pay/*", json!({ operator: { "s3:ExistingObjectTag/a": "b" } }));
+            assert!(policy.rules.iter().any(|rule| rule.to_statement()["Condition"]["Null"]["s3:x-amz-copy-source"][0] == is_no_copy));
+            assert!(policy.rules.iter().any(|rule| !rule.allows && rule.actions.contains(&Action::GetObjectAttributes)));
         }
     }
 
