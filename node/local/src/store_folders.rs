@@ -169,11 +169,14 @@ impl StoreFolders {
         self.is_spread() && self.drives[0].parent() != Some(&self.home)
     }
 
-    /// The first folder whose file `name` is intact, or else the first that has one, or else the home.
+    /// The folder with the newest intact file `name`, or else the first that has one, or else the home. Blocks.
+    ///
+    /// A disk that was away or read-only while keys were replaced still has the former ones, and such disks may be the majority.
     pub fn folder_with(&self, name: &str, is_intact: impl Fn(&Path) -> bool) -> &Path {
-        let mut holders = self.members.iter().filter(|survey| survey.has(name)).map(|survey| survey.path.as_path());
-        let has_choice = holders.clone().count() > 1;
-        holders.clone().find(|folder| has_choice && is_intact(&folder.join(name))).or_else(|| holders.next()).unwrap_or(&self.home)
+        let holders = Vec::from_iter(self.members.iter().filter(|survey| survey.has(name)));
+        let intact = holders.iter().copied().filter(|survey| holders.len() > 1 && is_intact(&survey.path.join(name)));
+        let chosen = survey::with_newest(intact, name).or(holders.first().copied());
+        chosen.map_or(self.home.as_path(), |survey| survey.path.as_path())
     }
 
     /// The added drives that any folder knows of.
@@ -182,6 +185,13 @@ impl StoreFolders {
         self.members.iter().for_each(|survey| added.extend(&survey.added));
         added
     }
+}
+
+/// The first of `folders` with the identity that [`StoreFolders::find`] chooses; `None` if it can choose none. Blocks as that does.
+pub fn first_member(folders: &[PathBuf], read: ReadIdentity) -> Option<PathBuf> {
+    let surveys = survey::of_all(folders, Some(read));
+    let chosen = elect(&surveys).ok()?;
+    surveys.iter().find(|survey| survey.identity == chosen.identity).map(|survey| survey.path.clone())
 }
 
 /// Whether `folder` holds `drive-1`, and is not `first` under any name. One that hangs does not count.

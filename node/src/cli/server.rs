@@ -67,7 +67,7 @@ pub async fn run(mut server: Server) -> Result<(), Failure> {
     let folders = node_local::store_folders::answering(&named);
     folders.iter().try_for_each(|folder| folders::check(folder))?;
     folders.iter().for_each(|folder| folders::protect_secrets(folder));
-    let data = folders.iter().find(|folder| has_identity(folder)).unwrap_or(&folders[0]).clone();
+    let data = node_local::store_folders::first_member(&folders, data_folder::read_identity).unwrap_or_else(|| folders[0].clone());
     server.adopt(&mut environment)?;
     server.find_certificate();
     let asked_parity = environment.take(&[parity::VARIABLE], parity::parse)?;

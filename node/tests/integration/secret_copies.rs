@@ -77,6 +77,20 @@ fn a_store_keeps_its_keys_without_its_first_disk_and_is_not_founded_again() {
     assert!(crate::server::Up::try_start(&root.join("unmounted")).err().unwrap().contains("none of the drives"));
 }
 
+#[test]
+fn a_disk_of_another_store_does_not_decide_the_region() {
+    let folder = roomy_folder();
+    let root = folder.path();
+    let up = server(root, "d1 d2 d3", &[("MINIO_REGION", "own")]).unwrap();
+    await_status(root, "all is well");
+    up.kill();
+    server(root, "other", &[("MINIO_REGION", "foreign")]).unwrap().kill();
+    fs::remove_dir_all(root.join("d1")).unwrap();
+    fs::rename(root.join("other"), root.join("d1")).unwrap();
+    let up = server(root, "d1 d2 d3", &[("MINIO_REGION", "foreign")]).unwrap();
+    assert!(up.printed.contains("the region of its first start, own."), "{}", up.printed);
+}
+
 mod slow {
     use super::*;
     use crate::server::Up;

@@ -10,7 +10,7 @@ use super::{ReadIdentity, StoreFolders, StoreIdentity, address, survey};
 use crate::drives::{DriveFolder, SecretKeeper};
 use crate::notes::state_memory;
 use runtime::disk::{self, Disk};
-use std::fs::{self, File};
+use std::fs::{self, File, FileTimes};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -49,6 +49,8 @@ struct KeyFile {
     name: &'static str,
     content: Vec<u8>,
     mode: u32,
+    /// Copies get the time of the original, because a start takes the newest file.
+    times: FileTimes,
 }
 
 impl FolderKeeper {
@@ -88,8 +90,10 @@ impl FolderKeeper {
     pub fn add_key_file(&mut self, folder: &Path, name: &'static str, mode: u32) -> Result<(), String> {
         if self.folders.len() > 1 {
             let path = folder.join(name);
-            let content = fs::read(&path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-            self.keys.push(KeyFile { name, content, mode });
+            let unreadable = |error: std::io::Error| format!("cannot read {}: {error}", path.display());
+            let content = fs::read(&path).map_err(unreadable)?;
+            let modified = fs::metadata(&path).and_then(|found| found.modified()).map_err(unreadable)?;
+            self.keys.push(KeyFile { name, content, mode, times: FileTimes::new().set_modified(modified) });
         }
         Ok(())
     }
@@ -218,7 +222,12 @@ impl FolderKeeper {
     fn keep_key(&self, folder: &KeptFolder, file: &KeyFile) -> Result<(), String> {
         let path = folder.path.join(file.name);
         match read_if_present(&path)? {
-            None => (self.write)(&path, &file.content, file.mode).map_err(with_advice),
+            None => {
+                (self.write)(&path, &file.content, file.mode).map_err(with_advice)?;
+                // A mount with a fixed owner refuses this. The copy is still good.
+                let _ = File::open(&path).and_then(|copy| copy.set_times(file.times));
+                Ok(())
+            }
             Some(found) if found == file.content => Ok(()),
             Some(_) => Err(format!(
                 "{} differs from the one in use. If you move it away, the store writes a new one. To use it, copy it to all folders and \

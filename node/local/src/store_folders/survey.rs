@@ -93,6 +93,20 @@ pub(super) fn of_all(folders: &[PathBuf], read: Option<ReadIdentity>) -> Vec<Fol
     answers.iter().zip(folders).map(|(answer, path)| answer.get().cloned().unwrap_or_else(|| hung(path))).collect()
 }
 
+/// The first of `holders` whose file `name` has the newest content. Folders without their drive come last. Blocks.
+pub(super) fn with_newest<'a>(holders: impl Iterator<Item = &'a FolderSurvey>, name: &str) -> Option<&'a FolderSurvey> {
+    let copies = Vec::from_iter(holders.filter_map(|survey| {
+        let path = survey.path.join(name);
+        Some((survey, fs::read(&path).ok()?, fs::metadata(&path).ok()?.modified().ok()?))
+    }));
+    let newest = copies.iter().min_by_key(|(survey, content, _)| {
+        let times = copies.iter().filter(|(_, other, _)| other == content).map(|(_, _, modified)| *modified);
+        // Keys are as old as their first copy. One that has rotted has the time of the others, and is outvoted.
+        std::cmp::Reverse((!survey.drives.is_empty(), times.clone().min(), times.count()))
+    });
+    newest.map(|(survey, ..)| *survey)
+}
+
 /// Runs `work` for each input on a thread of its own, and returns at once.
 pub(super) fn begin_each<I: Send + 'static, T: Send + Sync + 'static>(
     inputs: Vec<I>,

@@ -89,6 +89,26 @@ fn no_slip_leaves_a_store_or_one_of_its_drives_behind() {
 }
 
 #[test]
+fn replaced_keys_do_not_come_back() {
+    let disks = Disks::new();
+    let start = fs::metadata(disks.at("a")).unwrap().modified().unwrap();
+    let chosen = |files: [(&str, u64); 3]| {
+        for (name, (text, seconds)) in ["a/keys", "b/keys", "c/keys"].into_iter().zip(files) {
+            disks.write(name, text);
+            fs::File::open(disks.at(name)).unwrap().set_modified(start + Duration::from_secs(seconds)).unwrap();
+        }
+        let found = disks.find("a b c").unwrap();
+        fs::read_to_string(found.folder_with("keys", |file| fs::read_to_string(file).unwrap() != "?").join("keys")).unwrap()
+    };
+    assert_eq!(chosen([("old", 0), ("new", 10), ("new", 10)]), "new");
+    assert_eq!(chosen([("old", 0), ("old", 20), ("new", 10)]), "new");
+    assert_eq!(chosen([("rotted", 10), ("new", 10), ("new", 10)]), "new");
+    assert_eq!(chosen([("?", 20), ("old", 0), ("new", 10)]), "new");
+    fs::remove_dir_all(disks.at("a/drive-1")).unwrap();
+    assert_eq!(chosen([("of a bare mount point", 20), ("old", 0), ("new", 10)]), "new");
+}
+
+#[test]
 fn a_folder_that_hangs_is_left_out() {
     let disks = Disks::new();
     let hanging: ReadIdentity = |path| {
