@@ -8,13 +8,15 @@
 
 mod index;
 mod placing;
+mod stamp;
 
+use super::attributes;
 use super::compare::compare_from;
 use super::copy::{copy_from, copy_over};
-use super::destination::ImportDestination;
+use super::destination::{ImportDestination, REPLY_TIMEOUT};
 use super::export_file::{ExportFile, IndexLine};
 use super::merge::LocalListing;
-use super::obstacle::{Attempt, ImportObstacle};
+use super::obstacle::{Attempt, ImportObstacle, retry};
 use super::pass::{BucketPass, PassLog};
 use super::plan::DestinationVersion;
 use super::version_reader::VersionReader;
@@ -25,11 +27,12 @@ use index::{ExportIndex, IndexListing, IndexedBucket};
 use metadata::BucketRef;
 use node_local::plural::count;
 use placing::{VersionPlace, keeps_id, places};
-use protocol::{NodeId, Versioning};
+use protocol::{NodeId, Version, VersionId, Versioning};
 use remote::Entry;
 use runtime::private_folder::FolderReader;
 use runtime::sync::Semaphore;
-use runtime::time::wall_ms;
+use runtime::time::{now, wall_ms};
+use stamp::{STAMP_HEADER, STAMP_NAME, WriteStamp};
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -54,6 +57,9 @@ pub struct FolderImport {
 struct FolderWalk<'a> {
     import: &'a FolderImport,
     pass: &'a BucketPass<()>,
+    metadata: &'a metadata::Client,
+    /// `None` in a dry run, if the bucket does not exist here.
+    bucket: Option<&'a BucketRef>,
     compares: bool,
     /// The walk before this one has reported nothing, so no version may be missing.
     expects_all: bool,
@@ -122,7 +128,15 @@ impl FolderImport {
         for compares in [false].into_iter().chain(self.options.verify.then_some(true)) {
             let report = log.report();
             let expects_all = compares && report.failed + report.left_out == 0;
-            let walk = FolderWalk { import: self, pass: &pass, compares, expects_all, outdated: Cell::new(0) };
+            let walk = FolderWalk {
+                import: self,
+                pass: &pass,
+                metadata: &destination.metadata,
+                bucket: bucket.as_ref(),
+                compares,
+                expects_all,
+                outdated: Cell::new(0),
+            };
             let listing = index.listing(indexed).await.map_err(unreadable_index)?;
             walk.run(listing, LocalListing::new(destination.metadata.clone(), bucket.clone())).await?;
             if walk.outdated.get() > 0 {
@@ -188,9 +202,19 @@ impl FolderWalk<'_> {
         let mut lacks_current = false;
         // Newest first, so that readers never get an older version meanwhile.
         for ((line, entry), place) in lines.iter().zip(&entries).zip(places(&entries, &local, wall_ms())) {
+            let place = match self.place_by_stamps(line, place, &local).await {
+                Ok(place) => place,
+                // The walk that copies has reported it.
+                Err(ImportObstacle::Failed(_)) if self.compares && !self.expects_all => continue,
+                Err(obstacle) => {
+                    lacks_current |= line.is_current;
+                    self.pass.log.settle(&line.key, Some(&line.version), Err(obstacle))?;
+                    continue;
+                }
+            };
             let result = match place {
                 VersionPlace::Present(held) if self.compares && line.reason.is_none() => self.compare(line, entry, &held).await,
-                VersionPlace::Free(_) | VersionPlace::NoRank if self.expects_all => {
+                VersionPlace::Free(_) | VersionPlace::NoRank | VersionPlace::Occupied if self.expects_all => {
                     Err(ImportObstacle::failed("it is missing here after the copy, perhaps deleted meanwhile: run this again"))
                 }
                 _ if self.compares => Ok(()),
@@ -219,6 +243,50 @@ impl FolderWalk<'_> {
         Ok(())
     }
 
+    /// Corrects the place of a null version if its key has a replacement here, whose date is only that of an import.
+    async fn place_by_stamps(&self, line: &IndexLine, place: VersionPlace, local: &[DestinationVersion]) -> Attempt<VersionPlace> {
+        if !matches!(place, VersionPlace::Outdated | VersionPlace::Occupied) {
+            return Ok(place);
+        }
+        let exported = stamp_of(line);
+        for held in local {
+            // With versioning enabled, a replacement has an id.
+            let Some((bytes, etag)) = held.content.as_ref().filter(|(bytes, _)| held.is_null || *bytes == line.bytes) else { continue };
+            let Some(stamp) = self.fetch_stamp(&line.key, held).await? else { continue };
+            let is_export_dated = exported.vouches_for(&line.etag);
+            if stamp == exported && *bytes == line.bytes && (is_export_dated || *etag == line.etag) {
+                return Ok(VersionPlace::Present(held.clone()));
+            }
+            // A write lies between its stamp and its date, and at its stamp if that vouches for it.
+            let held_ms_max = if stamp.vouches_for(etag) { stamp.written_ms } else { held.modified_ms };
+            let exported_ms_max = if is_export_dated { exported.written_ms } else { line.modified_ms };
+            if held.is_null {
+                return match (held_ms_max < exported.written_ms, exported_ms_max <= stamp.written_ms) {
+                    (true, _) => Ok(VersionPlace::Occupied),
+                    (_, true) => Ok(VersionPlace::Outdated),
+                    _ => Err(ImportObstacle::failed(
+                        "its object here stems from another export, and it is unknown which is later. That one stays: to take this \
+                         one, delete it, and run this again",
+                    )),
+                };
+            }
+        }
+        Ok(place)
+    }
+
+    /// Asks the partition, because a dry run has no key for S3.
+    async fn fetch_stamp(&self, key: &str, held: &DestinationVersion) -> Attempt<Option<WriteStamp>> {
+        let Some(bucket) = self.bucket else { return Ok(None) };
+        let id = if held.is_null { VersionId::Null } else { VersionId::Ranked(held.facts.id) };
+        let (found, _) = retry(|| async move {
+            let found = self.metadata.get_seen(bucket, key, Some(id), now() + REPLY_TIMEOUT).await;
+            found.map_err(|error| ImportObstacle::Here(remote::Error::Unreachable(format!("its metadata cannot be read: {error}"))))
+        })
+        .await?;
+        let Some(record) = found.version.and_then(Version::record) else { return Ok(None) };
+        Ok(record.headers.user.iter().find(|(name, _)| name == STAMP_NAME).and_then(|(_, text)| WriteStamp::parse(text, key)))
+    }
+
     async fn copy(&self, line: &IndexLine, entry: &Entry, place: VersionPlace, local: &[DestinationVersion]) -> Attempt<()> {
         let pass = self.pass;
         let warn = |text: &str| pass.accepted.remark(&format!("{} {:?}: {text}", pass.destination.name(), line.key));
@@ -238,13 +306,19 @@ impl FolderWalk<'_> {
                 }
             }
             VersionPlace::Occupied => {
-                let file = self.open(line, entry).await?;
+                let mut file = self.open(line, entry).await?;
                 let etag = match local {
                     [DestinationVersion { content: Some((_, etag)), .. }] if entry.is_latest && !entry.is_marker => etag,
                     _ => return Err(ImportObstacle::failed("its key has an older null version here: delete that, and run this again")),
                 };
                 if !self.import.replace_older {
                     return Err(ImportObstacle::failed("its key has an older object here: to overwrite that, give --replace-older"));
+                }
+                attributes::set(&mut file.headers, STAMP_HEADER, &stamp_of(line).to_string());
+                if !attributes::has_room(&file.headers) {
+                    return Err(ImportObstacle::failed(
+                        "its metadata leaves no room for the time of its write: delete the older object here, and run this again",
+                    ));
                 }
                 copy_over(pass, VersionReader::Export(&file), entry, etag).await?;
                 warn("the export's later write replaces the object here.");
@@ -263,9 +337,17 @@ impl FolderWalk<'_> {
     }
 
     async fn compare(&self, line: &IndexLine, entry: &Entry, held: &DestinationVersion) -> Attempt<()> {
-        let file = ExportFile::open(&self.import.folder, line).await?;
+        let mut file = ExportFile::open(&self.import.folder, line).await?;
+        // A replacement has its own stamp in place of one that a client has copied from another key.
+        file.headers.remove(STAMP_HEADER);
         compare_from(self.pass, VersionReader::Export(&file), entry, held).await
     }
+}
+
+/// An exported object may itself be a replacement.
+fn stamp_of(line: &IndexLine) -> WriteStamp {
+    let carried = line.headers.get(STAMP_HEADER).and_then(|text| WriteStamp::parse(text, &line.key));
+    carried.unwrap_or_else(|| WriteStamp::new(&line.key, &line.etag, line.modified_ms))
 }
 
 fn unreadable_index(error: std::io::Error) -> ImportObstacle {

@@ -214,9 +214,34 @@ mod slow {
         import(&index.replace("\"moved\"", "\"moved/key\""), "", 1, "2 lines of _index.jsonl cannot be read");
         import(&index, "--verify", 1, "give --replace-older");
         assert_serves(&new, object("GET", "key"), 1);
-        import(&index, "--replace-older --verify", 0, "1 already here, 1 compared");
+        import(&index, "--replace-older --verify", 0, "1 already here, 2 compared");
         assert_serves(&new, object("GET", "key"), 2);
         import(index.lines().next().unwrap(), "", 1, "lists 1 of the 2 objects");
+    }
+
+    #[test]
+    fn a_replacement_yields_to_the_later_write_of_a_second_export() {
+        let old = at_last_level();
+        let new = at_last_level();
+        for (site, seed) in [(&new, 1), (&old, 2)] {
+            site.change(Request::bucket("PUT", BUCKET));
+            site.change(put("key", seed));
+        }
+        let (old, _) = while_stopped(old, |folder| export(folder, &[]));
+        let [first, second] = ["first", "out"].map(|name| old.folder.path().join(name));
+        fs::rename(&second, &first).unwrap();
+        old.change(put("key", 3));
+        old.up.stop();
+        export(old.folder.path(), &[]);
+
+        let import = |out: &Path, flags: &str, code, expected| new.run(&format!("import {} {flags}", out.display()), code, expected);
+        import(&first, "--replace-older --verify", 0, "1 compared");
+        import(&second, "", 1, "give --replace-older");
+        import(&second, "--replace-older --verify", 0, "1 compared");
+        import(&first, "--replace-older", 0, "later writes of 1 key");
+        assert_serves(&new, object("GET", "key"), 3);
+        new.change(put("key", 4));
+        import(&second, "--replace-older", 0, "later writes of 1 key");
     }
 
     #[test]
