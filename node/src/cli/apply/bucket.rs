@@ -219,9 +219,20 @@ impl DeclaredBucket {
 
     /// Whether `policy` is one that `public` makes, so that nothing else is lost with it.
     pub(super) fn is_made_by_public(&self, policy: &str) -> bool {
+        self.rights_of(policy).is_some()
+    }
+
+    /// Whether an earlier `public` may still grant what this one takes away. `policy` is the bucket's, or `None` if that is not known.
+    pub(super) fn may_stay_too_public(&self, policy: Option<&str>) -> bool {
+        let Some(declared) = self.public.as_ref().filter(|_| !self.is_only_if_missing) else { return false };
+        policy.is_none_or(|policy| self.rights_of(policy).is_some_and(|granted| !granted.is_subset(declared)))
+    }
+
+    /// The value of `public` that makes `policy`.
+    fn rights_of(&self, policy: &str) -> Option<BTreeSet<PublicRight>> {
         let all = [(1, PublicRight::Read), (2, PublicRight::List), (4, PublicRight::Write)];
         let subset = |bits: u8| all.into_iter().filter(move |(bit, _)| bits & bit != 0).map(|(_, right)| right);
-        (1..8).any(|bits| is_same(&self.granting(subset(bits)).document, policy))
+        (1..8u8).find(|bits| is_same(&self.granting(subset(*bits)).document, policy)).map(|bits| subset(bits).collect())
     }
 
     fn granting(&self, rights: impl Iterator<Item = PublicRight>) -> Setting {
@@ -287,5 +298,23 @@ impl LifecycleRule {
             (element("Transition", &(leaves("Days", [days]) + &leaves("StorageClass", [class]))), effect)
         });
         moves.chain(endings).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::PublicRight::{Read, Write};
+    use super::{DeclaredBucket, PublicRight};
+
+    #[test]
+    fn a_bucket_stays_too_public_only_if_its_file_takes_a_right_away() {
+        let by_flag = DeclaredBucket::if_missing("site", &[Read]).unwrap();
+        let by_file = DeclaredBucket { is_only_if_missing: false, ..by_flag.clone() };
+        let policy = |rights: &[PublicRight]| by_file.granting(rights.iter().copied()).document;
+        assert!(by_file.may_stay_too_public(Some(policy(&[Read, Write]).as_str())));
+        assert!(by_file.may_stay_too_public(None));
+        assert!(!by_file.may_stay_too_public(Some(policy(&[Read]).as_str())));
+        assert!(!by_file.may_stay_too_public(Some("")));
+        assert!(!by_flag.may_stay_too_public(None));
     }
 }

@@ -52,7 +52,8 @@ async fn apply(data: &Path, declaration: &Declaration, own_key: &str, is_new: bo
     if declaration.is_empty() && declaration.file.is_none() {
         return Ok(Vec::new());
     }
-    let unplanned = |why: Failure| match is_new || declaration.bucket.iter().any(|bucket| bucket.may_lack_protection(None)) {
+    let protects = declaration.bucket.iter().any(|bucket| bucket.may_lack_protection(None) || bucket.may_stay_too_public(None));
+    let unplanned = |why: Failure| match is_new || protects {
         true => Err(why),
         false => Ok(vec![why.to_string()]),
     };

@@ -29,7 +29,12 @@ impl<'a> Plan<'a> {
             Err(error) => Err(error.to_string().into()),
         };
         let Err(why) = planned else { return Ok(()) };
-        if declared.may_lack_protection(view.as_ref().ok()) {
+        let policy = match &view {
+            Ok(view) => Some(policy_of(view).unwrap_or_default()),
+            Err(placement::Error::NoSuchBucket) => Some(""),
+            Err(_) => None,
+        };
+        if declared.may_lack_protection(view.as_ref().ok()) || declared.may_stay_too_public(policy) {
             return Err(format!("bucket {}: {why}. Nothing was changed", declared.name).into());
         }
         self.steps.truncate(before);
