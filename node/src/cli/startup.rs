@@ -58,9 +58,26 @@ pub fn folders(node: NodeId, paths: &[PathBuf]) -> OpenFolder {
         let label = path.display().to_string();
         let refuse =
             |reason: String| RefusedDrive { drive, reason: drives::without_label(&label, &reason).to_string(), label: label.clone() };
-        runtime::disk::open_folder_within(path, files::LOOK_WAIT).map_err(|error| match files::exists(path) {
-            true => refuse(error.to_string()),
-            false => refuse("the folder is missing; bring it back, or mount its disk, and start again".to_string()),
+        runtime::disk::open_folder_within(path, files::LOOK_WAIT).map_err(|error| match path.try_exists() {
+            Ok(false) => refuse("the folder is missing; bring it back, or mount its disk, and start again".to_string()),
+            // A dead disk, or one that this user may not enter, fails the look too. Mounting mends neither.
+            Ok(true) | Err(_) => refuse(error.to_string()),
         })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use node::recovery::CauseKind;
+
+    #[test]
+    fn a_folder_that_fails_is_not_called_missing() {
+        let disk = tempfile::tempdir().unwrap();
+        // Every call on a name of this length fails.
+        let paths = [disk.path().join("absent"), disk.path().join("x".repeat(300))];
+        let refused = open_folders(NodeId(1), &paths).into_iter().filter_map(Result::err);
+        let kinds = Vec::from_iter(refused.map(|drive| CauseKind::of_drive(&drive.reason)));
+        assert_eq!(kinds, [CauseKind::DriveMissing, CauseKind::DriveFailed]);
+    }
 }
