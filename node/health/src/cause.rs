@@ -170,7 +170,9 @@ impl ReplicaNeed {
     pub fn decode(reason: &str) -> Option<ReplicaNeed> {
         let known =
             [("but this program supports only", Self::NewerRelease), ("its state ends at", Self::State), ("its log lost", Self::Entries)];
-        known.into_iter().find_map(|(words, need)| reason.contains(words).then_some(need))
+        // Other errors of a state, such as a full disk, may pass.
+        let is_corrupt = reason.starts_with("state: ") && reason.contains("fails its checksum");
+        known.into_iter().find_map(|(words, need)| reason.contains(words).then_some(need)).or(is_corrupt.then_some(Self::State))
     }
 
     /// Whether replicas of one group with these `needs` would wait for each other forever. `None` is one that runs, or may.

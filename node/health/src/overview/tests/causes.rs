@@ -34,6 +34,7 @@ fn a_command_that_is_refused_for_its_release_claims_no_outage() {
 fn a_replica_that_no_other_can_repair_is_not_waited_for() {
     for (reason, kind) in [
         ("its state ends at 19, its log begins after 28", CauseKind::ReplicaUnusable),
+        ("state: I/O error: the header fails its checksum", CauseKind::ReplicaUnusable),
         ("state: its group uses command version 12, but this program supports only up to 11: run a newer one", CauseKind::OlderRelease),
     ] {
         let mut seen = well(6);
