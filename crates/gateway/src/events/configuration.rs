@@ -16,8 +16,8 @@ use crate::error::details::{in_rule, invalid_argument};
 const ID_BYTES_MAX: usize = 255;
 /// Of all rules of a bucket, as they are stored.
 const STORED_BYTES_MAX: usize = 64 << 10;
-/// Families of S3's events for features that do not exist here.
-const ABSENT: [&str; 3] = ["Replication", "ReducedRedundancyLostObject", "IntelligentTiering"];
+/// Families of S3's and MinIO's events for features that do not exist here.
+const ABSENT: [&str; 5] = ["Replication", "ReducedRedundancyLostObject", "IntelligentTiering", "ObjectTransition", "Scanner"];
 
 /// The rules in a bucket's access row.
 pub(crate) fn stored(access: &BucketAccess) -> S3Result<EventRules> {
@@ -61,7 +61,10 @@ pub(crate) fn of_document(document: NotificationConfiguration, region: &str, own
         }
         let ((prefix, suffix), events) = (of_filter(filter).map_err(named)?, of_events(events).map_err(named)?);
         let rule = EventRule { id, target: of_arn(&arn, is_topic, region, owner).map_err(named)?, is_topic, events, prefix, suffix };
-        if rules.iter().any(|other| other.overlaps(&rule)) {
+        if let Some(other) = rules.iter().find(|other| other.overlaps(&rule)) {
+            if *other == (EventRule { id: other.id.clone(), ..rule.clone() }) {
+                return Err(named(s3_error!(InvalidArgument, "Configurations overlap: two of them are the same. {}.", minio::RULE_EXISTS)));
+            }
             return Err(named(s3_error!(
                 InvalidArgument,
                 "Configurations overlap: two of them match the same event type for the same key."

@@ -13,6 +13,9 @@ use crate::gate::query::SIGNED;
 pub const MINIO_PREFIX: &str = "minio+";
 /// MinIO's family of events for reads, which `mc event add` asks for by default.
 pub(super) const READS: &str = "s3:ObjectAccessed";
+/// `mc event add --ignore-existing` takes an error with these words for success. So only an exact repeat of a rule may get them.
+pub(super) const RULE_EXISTS: &str = "An object key name filtering rule defined with overlapping prefixes, overlapping suffixes, or \
+                                      overlapping combinations of prefixes and suffixes for the same event types";
 
 /// MinIO's id of the target in the row `row_name`, if it has one.
 pub(crate) fn id_of(row_name: &str) -> Option<&str> {
