@@ -1,7 +1,7 @@
 //! Finds the [causes](crate::cause) in an overview.
 
 use super::judging::Finding;
-use super::{Overview, Root};
+use super::{Overview, Root, reach};
 use crate::cause::{Cause, CauseKind, ReplicaNeed};
 use node_local::report::ReportAnswer;
 use placement::level::Obstacle;
@@ -54,8 +54,19 @@ impl Overview {
             }
             _ => self.silence_of(node) == Some(CauseKind::OlderRelease),
         };
-        let text = || format!("{} runs an older release than the store needs, so it does not count", self.node_name(node));
-        is_older.then(|| Cause::on(node, CauseKind::OlderRelease, text()))
+        is_older.then(|| self.older_release_cause(node))
+    }
+
+    /// A cause for each node that has reported, and whose release does not know `level`. For a caller that has learnt the cluster's level
+    /// without the root group.
+    pub fn releases_below(&self, level: u32) -> Vec<Cause> {
+        let older = self.reports().map(|(node, ..)| node).filter(|node| reach::known_level(self.facts.get(node)) < level);
+        older.map(|node| self.older_release_cause(node)).collect()
+    }
+
+    fn older_release_cause(&self, node: NodeId) -> Cause {
+        let text = format!("{} runs an older release than the store needs, so it does not count", self.node_name(node));
+        Cause::on(node, CauseKind::OlderRelease, text)
     }
 
     fn silence_of(&self, node: NodeId) -> Option<CauseKind> {

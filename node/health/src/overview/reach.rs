@@ -20,7 +20,7 @@ pub(super) fn discount_older_nodes(
 ) {
     for (node, answer) in answers {
         let is_older = match &*answer {
-            ReportAnswer::Said(..) => facts.get(node).and_then(|facts| facts.known_level).unwrap_or(LEVEL_9) < level,
+            ReportAnswer::Said(..) => known_level(facts.get(node)) < level,
             ReportAnswer::Silent(why) => CauseKind::of_silence(why) == CauseKind::OlderRelease,
             ReportAnswer::Older => level > 1,
         };
@@ -30,6 +30,11 @@ pub(super) fn discount_older_nodes(
             reach.broken_links.retain(|(from, to, _)| from != node && to != node);
         }
     }
+}
+
+/// The highest level that a node which has reported these `facts` may know.
+pub(super) fn known_level(facts: Option<&NodeFacts>) -> u32 {
+    facts.and_then(|facts| facts.known_level).unwrap_or(LEVEL_9)
 }
 
 /// See [`Root::unrecorded_addresses`]. A founder has no address in the map until a node joins, and then announces the one that it uses.

@@ -194,6 +194,10 @@ impl Recovery<'_> {
         }
         match outcome {
             Ok((map, trouble)) => {
+                if let (Some(_), Some(source)) = (&trouble, &source) {
+                    // A node without replicas cannot tell that its release is too old for what a restore would load.
+                    found.diagnosis.extend(overview.releases_below(source.manifest().level));
+                }
                 found.groups = trouble;
                 (Some(map), source)
             }

@@ -23,6 +23,16 @@ fn a_node_below_the_level_is_not_blamed_on_a_firewall() {
 }
 
 #[test]
+fn a_node_below_the_level_of_a_copy_is_named_without_the_root_group() {
+    let mut seen = well(6);
+    seen.root = Err("no leader".into());
+    (2..=6).for_each(|node| seen.facts.entry(NodeId(node)).or_default().known_level = Some(10));
+    let named = |level| Vec::from_iter(seen.releases_below(level).iter().map(|cause| (cause.kind, cause.node)));
+    assert_eq!(named(10), [(CauseKind::OlderRelease, Some(NodeId(1)))]);
+    assert!(named(9).is_empty(), "a restore in the middle of an upgrade goes on");
+}
+
+#[test]
 fn a_command_that_is_refused_for_its_release_claims_no_outage() {
     let mut seen = well(6);
     seen.root = Err("no leader".into());
