@@ -50,8 +50,15 @@ fn current_causes(found: &Findings) -> Vec<Cause> {
 
 fn choose(found: &Findings) -> RecoveryPlan {
     let mut plan = RecoveryPlan { well: found.is_well, ..RecoveryPlan::default() };
+    if found.has_wrong_release() {
+        return plan;
+    }
     // Nodes that seem dead may only be dialling the former addresses.
-    if found.has_wrong_release() || plan.offer_addresses(found.cluster, &found.diagnosis) || found.is_well {
+    if plan.offer_addresses(found.cluster, &found.diagnosis) || found.is_well {
+        if !found.is_well && found.groups.is_none() && found.away.is_empty() {
+            // Clients may be locked out until then, which matters more than the addresses.
+            finish(found, &mut plan);
+        }
         return plan;
     }
     plan.causes.extend(found.problems.iter().filter(|(code, _)| *code == "metadata-current").map(|(_, line)| line.clone()));
@@ -322,6 +329,14 @@ mod tests {
         assert_eq!(Vec::from_iter(plan.steps.iter().map(|step| step.kind)), [Export, Import, OtherSource, Finish]);
         assert_eq!(plan.steps[2].commands, ["keepstone recover"]);
         assert!(plan.own_step().is_none(), "{plan}");
+    }
+
+    #[test]
+    fn new_addresses_do_not_hide_that_clients_wait_for_a_confirmation() {
+        let mut found = Findings::new(ClusterId(5), NodeId(1));
+        found.diagnosis.push(Cause::on(NodeId(1), CauseKind::AddressUnrecorded, "why").at(Some("n1:7100".to_owned())));
+        found.problems.push(("permissions-confirmed", String::new()));
+        assert_eq!(Vec::from_iter(plan(&found).steps.iter().map(|step| step.kind)), [SetAddress, Finish]);
     }
 
     #[test]
