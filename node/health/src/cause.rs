@@ -133,6 +133,12 @@ impl CauseKind {
         (os_error(why)? == io::ErrorKind::AddrNotAvailable).then_some(Self::AddressGone)
     }
 
+    /// Decodes why a node has not taken a new drive yet. `None` unless the other nodes refuse its release.
+    pub fn of_waiting(why: &str) -> Option<CauseKind> {
+        // They refuse it in the same words as a command.
+        (Self::of_silence(why) == Self::OlderCommand).then_some(Self::OlderRelease)
+    }
+
     /// Decodes why a node has sent no report.
     pub(crate) fn of_silence(why: &str) -> CauseKind {
         if why.contains(OLDER_PEER) {

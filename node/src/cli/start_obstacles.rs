@@ -5,11 +5,15 @@
 use crate::cli::node_folders::{NodeFolders, resolved};
 use crate::cli::{drive, files};
 use node::recovery::{Cause, CauseKind};
+use node::waiting_note;
 use protocol::{DriveId, NodeId};
 use runtime::net::TcpListener;
 use std::fs::OpenOptions;
 use std::io::ErrorKind;
 use std::path::Path;
+
+/// After this time, the node's binary may have changed since it noted why a new drive waits.
+const NOTE_AGE_MAX_MS: u64 = 600_000;
 
 /// The addresses in the node's files that this machine does not have.
 pub async fn of_addresses(config: &files::NodeConfig) -> Vec<Cause> {
@@ -30,9 +34,12 @@ pub async fn of_addresses(config: &files::NodeConfig) -> Vec<Cause> {
 /// The node's folders that it could not use. Blocks for a few seconds on each that hangs.
 pub fn of_folders(folders: &NodeFolders) -> Vec<Cause> {
     let mut causes = Vec::new();
-    for folder in folders.drives() {
+    for (place, folder) in folders.drives().into_iter().enumerate() {
         let label = folder.display().to_string();
-        let found = runtime::disk::unless_blocked(files::LOOK_WAIT, move || look_into(&folder));
+        let state = folders.state.clone();
+        let since_ms = runtime::time::wall_ms().saturating_sub(NOTE_AGE_MAX_MS);
+        let look = move || look_into(&folder).or_else(|| look_at_request(&folder, &state, place, since_ms));
+        let found = runtime::disk::unless_blocked(files::LOOK_WAIT, look);
         let found = found.unwrap_or_else(|| Some((CauseKind::DriveFailed, "hangs".to_owned())));
         causes.extend(found.map(|(kind, what)| Cause::on(folders.node, kind, format!("{label} {what}")).in_folder(&label, None)));
     }
@@ -51,6 +58,16 @@ fn look_into(folder: &Path) -> Option<(CauseKind, String)> {
     (!is_usable).then(|| (CauseKind::DriveMissing, "holds no drive".to_owned()))
 }
 
+/// A node whose drives are all new sends no reports. So only its note shows that the others refuse it.
+fn look_at_request(folder: &Path, state: &Path, place: usize, since_ms: u64) -> Option<(CauseKind, String)> {
+    if !folder.join(::drive::REQUEST).exists() {
+        return None;
+    }
+    let note = drive::read_note(&state.join(waiting_note::NOTE)).ok().flatten()?;
+    let kind = CauseKind::of_waiting(&waiting_note::cause(&note, place, since_ms)?)?;
+    Some((kind, "cannot become a drive, because its node runs an older release than the store needs".to_owned()))
+}
+
 /// Those of the node's own drives among `found` that lie in none of its folders.
 pub fn of_paths<'a>(folders: &NodeFolders, found: impl Iterator<Item = (DriveId, &'a str)>) -> Vec<Cause> {
     let node = folders.node;
@@ -61,4 +78,21 @@ pub fn of_paths<'a>(folders: &NodeFolders, found: impl Iterator<Item = (DriveId,
         Cause::on(node, CauseKind::DriveMoved, text).in_folder(folder, Some(drive))
     };
     moved.map(cause).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_that_waits_for_a_newer_release_is_named_while_its_note_is_fresh() {
+        let scratch = tempfile::tempdir().unwrap();
+        let folder = scratch.path();
+        let kind = |place, since_ms| look_at_request(folder, folder, place, since_ms).map(|(kind, _)| kind);
+        let note = r#"{"written_ms":5,"causes":{"0":"refused: another version of the protocol","1":"Connection refused"}}"#;
+        std::fs::write(folder.join(waiting_note::NOTE), note).unwrap();
+        assert_eq!(kind(0, 5), None);
+        std::fs::write(folder.join(::drive::REQUEST), "").unwrap();
+        assert_eq!([kind(0, 5), kind(1, 5), kind(0, 6)], [Some(CauseKind::OlderRelease), None, None]);
+    }
 }
