@@ -193,7 +193,9 @@ impl Site {
         let mut faults = Vec::from_iter((self.subnet != self.configured_subnet).then(|| "the addresses have changed".to_owned()));
         for (index, Machine { home, disks, release, is_off, .. }) in self.machines.iter().enumerate() {
             faults.extend(is_off.then(|| format!("{home} is off")));
-            faults.extend((*release == InstalledRelease::Stale).then(|| format!("{home} has an old binary")));
+            // No binary starts on such disks, so the right one would save nothing yet.
+            let is_wiped = !self.runs(index) && disks.iter().all(|disk| matches!(disk.state, DiskState::Dead | DiskState::New));
+            faults.extend((*release == InstalledRelease::Stale && !is_wiped).then(|| format!("{home} has an old binary")));
             faults.extend((!self.is_configured(index)).then(|| format!("{home} has no node file")));
             let intact = disks.iter().filter(|disk| matches!(disk.state, DiskState::Unmounted | DiskState::ReadOnly));
             faults.extend(intact.map(|disk| format!("{} is {:?}", disk.folder, disk.state)));
