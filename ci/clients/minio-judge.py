@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 
 import minio_mc
+import minio_mc_coverage
 import minio_sdk
 import minio_starts
 from minio_pair import Answer, Differs, Refused, Store, fault, serving
@@ -43,8 +44,9 @@ def compare_story(theirs: Store, ours: Store, bucket: str, story: list, ask: Cal
 
 
 def compare_all(options: argparse.Namespace, scratch: Path) -> Verdicts:
-    missing = minio_mc.uncovered(options.mc, scratch) | minio_sdk.uncovered()
-    yield "coverage", f"no case for {sorted(missing)}" if missing else None
+    if not options.only or "coverage" in options.only:
+        missing = minio_mc_coverage.uncovered(options.mc, scratch) | minio_sdk.uncovered()
+        yield "coverage", f"no case for {sorted(missing)}" if missing else None
     clients = [("mc", minio_mc.STORIES, partial(minio_mc.ask, options.mc)), ("minio-py", minio_sdk.STORIES, minio_sdk.ask)]
     with serving(options.minio, scratch / "minio", True) as theirs, serving(options.keepstone, scratch / "keepstone", False) as ours:
         minio_mc.prepare(theirs)
@@ -64,7 +66,7 @@ def main() -> int:
     programs = {"keepstone": os.environ.get("KEEPSTONE_BINARY"), "minio": conda and f"{conda}/bin/minio", "mc": conda and f"{conda}/bin/mc"}
     for name, default in programs.items():
         parser.add_argument(f"--{name}", type=os.path.abspath, default=default, required=not default, metavar="PATH")
-    parser.add_argument("--only", nargs="+", choices=["mc", "minio-py", "starts", *minio_mc.STORIES, *minio_sdk.STORIES])
+    parser.add_argument("--only", nargs="+", choices=["coverage", "mc", "minio-py", "starts", *minio_mc.STORIES, *minio_sdk.STORIES])
     # `cargo ci clients` passes its sample files to every driver.
     parser.add_argument("files", nargs="*", help=argparse.SUPPRESS)
     options = parser.parse_args()

@@ -1,5 +1,6 @@
 """The commands of `mc` that both stores are given. Each story has a bucket of its own, for which `@` stands."""
 
+import gzip
 import json
 import os
 import re
@@ -10,12 +11,17 @@ from typing import Any
 
 from minio_pair import ACCESS_KEY, PEOPLE, SECRET_KEY, Answer, BothFail, Differs, Refused, Store
 
-# All but `admin` call MinIO's company.
-LEFT_OUT = {"admin", "license", "support", "update"}
 ADMIN = Refused("MinIO's admin API")
 ZIP = Refused("x-minio-extract")
 WATCH = Refused("Watch")
-QUEUE = "arn:minio:sqs::absent:webhook"
+KMS = Refused("encryption-key create")
+SSE_C = Differs("SSE-C")
+QUEUE = "arn:minio:sqs::hook:webhook"
+OWN_KEY = f"--enc-c @/c={'ab' * 32}"
+# It selects the latest version, by a listing of versions.
+REWIND = "--rewind 2100.01.01"
+HEADERS = "--storage-class REDUCED_REDUNDANCY --checksum SHA256"
+TIERS = "--transition-days 3 --transition-tier ABSENT --noncurrent-transition-days 3 --noncurrent-transition-tier ABSENT"
 VOLATILE = {
     "lastModified",
     "modTime",
@@ -32,7 +38,11 @@ VOLATILE = {
     "signature",
 }
 VOLATILE |= {"versionId", "versionID", "totalCount", "totalSize", "transferred", "servers", "serverMap", "writeQuorum", "Sid"}
+# MinIO counts it at a time of its own. *What differs* says that Keepstone does not report it.
+VOLATILE |= {"Usage"}
 FILES = {
+    "packed.csv": gzip.compress(PEOPLE),
+    "job.yaml": b"expire:\n  apiVersion: v1\n  bucket: absent\n",
     "in/file.csv": PEOPLE,
     "in/sub/other": b"other",
     "large": bytes(17 << 20),
@@ -45,19 +55,37 @@ FILES = {
 
 STORIES = {
     "service": [
-        "alias set other {url} {keys}",
+        "alias set other {url} {keys} --path on",
         "ls s",
         "ready s",
         "ready --cluster-read s",
         ("ready --maintenance s", BothFail()),
         "ping --count 1 s",
         ("ping --count 1 --distributed s", Differs("`mc ping --distributed`")),
+        ("ping --count 1 --node absent s", BothFail()),
         "alias set old {url} {keys} --api S3v2",
         ("ls old/service", Refused("AWS4-HMAC-SHA256")),
+    ],
+    "administration": [
+        ("batch generate s expire", ADMIN),
+        ("batch start s job.yaml", ADMIN),
         ("batch list s", ADMIN),
-        ("idp openid list s", ADMIN),
-        ("idp ldap list s", ADMIN),
-        ("ilm tier list s", ADMIN),
+        *[(f"batch {verb} s absent", ADMIN) for verb in ("status", "describe", "cancel")],
+        *[(f"idp {kind} {verb} s enable=off", ADMIN) for kind in ("openid", "ldap") for verb in ("add", "update")],
+        *[(f"idp {kind} {verb} s", ADMIN) for kind in ("openid", "ldap") for verb in ("list", "info", "enable", "disable", "remove")],
+        *[
+            (f"idp {kind} accesskey {verb} s absent", ADMIN)
+            for kind in ("openid", "ldap")
+            for verb in ("list", "info", "edit --name a", "enable", "disable", "remove")
+        ],
+        *[(f"idp ldap accesskey {verb} s absent", ADMIN) for verb in ("create", "sts-revoke --all")],
+        ("idp ldap accesskey create-with-login {url} --ldap-username a --ldap-password b", BothFail()),
+        *[(f"idp ldap policy {verb} s readonly --user a", ADMIN) for verb in ("attach", "detach")],
+        ("idp ldap policy entities s", ADMIN),
+        ("ilm tier add minio s COLD --endpoint {url} --access-key a --secret-key b --bucket absent", ADMIN),
+        ("ilm tier update s COLD --access-key a --secret-key b", ADMIN),
+        *[(f"ilm tier {verb} s", ADMIN) for verb in ("list", "info")],
+        *[(f"ilm tier {verb} s COLD", ADMIN) for verb in ("check", "remove")],
         ("quota set @ --size 1GiB", ADMIN),
         ("quota info @", ADMIN),
         ("quota clear @", ADMIN),
@@ -67,7 +95,7 @@ STORIES = {
         "ls --recursive --summarize --storage-class STANDARD @",
         "ls --incomplete @",
         "tree --files @",
-        "du --depth 2 @",
+        "du --recursive --depth 2 @",
         "diff in @",
         "cat @/kept.csv",
         "cat --offset 3 @/kept.csv",
@@ -79,18 +107,19 @@ STORIES = {
         "stat @/kept.csv",
         "stat --no-list @/kept.csv",
         "stat --recursive @/dir",
-        "stat @",
-        "share download --expire 1h @/kept.csv",
-        "share upload --content-type text/csv @/new",
+        "stat --verbose @",
+        "share download --recursive --expire 1h @/dir",
+        "share upload --recursive --expire 1h --content-type text/csv @/new",
         "sql --query 'select s.name from s3object s' --csv-input fh=USE @/kept.csv",
         "sql --query 'select * from s3object' --json-output 'rd=\\n' @/kept.csv",
         ("ls --zip @/a.zip/", ZIP),
         ("cat --zip @/a.zip/inner", ZIP),
         ("head --zip @/a.zip/inner", ZIP),
         ("cp --zip @/a.zip/inner got", ZIP),
-        ("watch @", WATCH),
+        ("watch --recursive --events put --prefix a --suffix b @", WATCH),
         ("find --watch @", WATCH),
         ("mirror --watch @ watched", WATCH),
+        ("mirror --active-active @ watched", WATCH),
     ],
     "find": [
         "find @ --name '*.csv' --larger 1B --newer-than 1d",
@@ -113,6 +142,15 @@ STORIES = {
         "put --part-size 5MiB --parallel 2 large @/j",
         "pipe --quiet --attr a=b --tags a=1 --part-size 5MiB @/k < in/file.csv",
         "od if=in/file.csv of=@/l",
+    ],
+    "headers": [
+        f"put {HEADERS} --enc-s3 @/a --disable-multipart in/file.csv @/a",
+        f"pipe --quiet {HEADERS} --enc-s3 @/b @/b < in/file.csv",
+        f"mirror {HEADERS} --enc-s3 @/c --disable-multipart --region eu-west-3 in @/c",
+        f"mv {HEADERS} --enc-s3 @/d --disable-multipart --recursive --preserve --attr a=b --tags a=1 @/dir/ @/d",
+        "cp --checksum CRC32C large @/e",
+        "cp packed.csv @/f/",
+        "sql --recursive --compression GZIP --csv-output 'fd=;' --csv-output-header a,b --query 'select * from s3object' @/f",
     ],
     "mirror": [
         "mirror --exclude 'sub/*' in @/a",
@@ -160,6 +198,24 @@ STORIES = {
         "rm @/copy",
         ("rm --force --versions @/copy", Differs("`deleteMarker`")),
     ],
+    "locked-reads": [
+        *[f"{command} {REWIND} @/kept.csv" for command in ("cat", "head", "stat")],
+        *[f"{command} {REWIND} @" for command in ("du", "tree")],
+        *[f"{command} --version-id {{old}} @/kept.csv" for command in ("head", "stat", "share download")],
+        "get --version-id {old} @/kept.csv got",
+        f"cp {REWIND} @/kept.csv @/copy",
+        f"rm --recursive --force --versions {REWIND} @/dir",
+        "undo --recursive --force --action PUT @",
+    ],
+    "locked-selections": [
+        command.replace("@", selection)
+        for selection in ("--version-id {old} @/kept.csv", f"--recursive --versions {REWIND} @")
+        for command in (
+            *("tag set @ a=1", "tag list @", "tag remove @"),
+            *("legalhold set @", "legalhold info @", "legalhold clear @"),
+            *("retention set --bypass governance 1d @", "retention info @", "retention clear @"),
+        )
+    ],
     "locked-objects": [
         "legalhold set --recursive @/dir",
         "legalhold info @/dir/plain",
@@ -192,29 +248,58 @@ STORIES = {
         "encrypt set sse-s3 @",
         "encrypt info @",
         "encrypt clear @",
-        (f"event add --event put --suffix .csv @ {QUEUE}", BothFail()),
-        "event list @",
-        "event remove --force @",
         ("cors set @ cors.xml", Differs("`mc cors`")),
         ("cors get @", Differs("`mc cors`")),
         ("cors remove @", Differs("`mc cors`")),
     ],
+    "events": [
+        ("event add @ arn:minio:sqs::absent:webhook", BothFail()),
+        f"event add --event put --prefix a/ --suffix .csv @ {QUEUE}",
+        f"event add --ignore-existing --event put --prefix a/ --suffix .csv @ {QUEUE}",
+        f"event add --event put,delete --prefix b/ @ {QUEUE}",
+        "event list @",
+        f"event remove --event put --prefix a/ --suffix .csv @ {QUEUE}",
+        f"event list @ {QUEUE}",
+        "event remove --force @",
+        "event list @",
+        f"event add --event put @ {QUEUE}",
+        (f"event add --ignore-existing --event put,delete --prefix c/ @ {QUEUE}", Refused("overlap")),
+        (f"event add @ {QUEUE}", Refused("s3:ObjectAccessed")),
+        (f"event add --event ilm @ {QUEUE}", Refused("s3:ObjectTransition")),
+        (f"event add --event replica @ {QUEUE}", Refused("s3:Replication")),
+        (f"event add --event scanner @ {QUEUE}", Refused("s3:Scanner")),
+    ],
     "encryption": [
-        ("cp --enc-kms @/a=default in/file.csv @/a", Refused("encryption-key create")),
+        *[(f"{command} --enc-kms @/a=default in/file.csv @/a", KMS) for command in ("cp", "put")],
+        ("mv --enc-kms @/a=default @/a.zip @/a", KMS),
+        ("mirror --enc-kms @/b=default in @/b", KMS),
+        ("pipe --enc-kms @/a=default @/a < in/file.csv", KMS),
         "encrypt set sse-kms default @",
-        (f"cp --enc-c @/b={'ab' * 32} in/file.csv @/b", Differs("SSE-C")),
+        *[(f"{command} {OWN_KEY} in/file.csv @/c.csv", SSE_C) for command in ("cp", "put")],
+        (f"pipe {OWN_KEY} @/c.csv < in/file.csv", SSE_C),
+        *[(f"{command} {OWN_KEY} @/c.csv", SSE_C) for command in ("cat", "head", "stat", "sql")],
+        (f"get {OWN_KEY} @/c.csv got", SSE_C),
+        (f"mv {OWN_KEY} @/c.csv @/c2", SSE_C),
+        (f"mirror {OWN_KEY} in @/c3", SSE_C),
     ],
     "lifecycle": [
         "ilm rule import @ < rules.json",
         "ilm rule edit --id one --expire-days 8 @",
         "ilm rule add --prefix a/ --tags a=1 --size-gt 1KiB --size-lt 1MiB --expire-days 3 @",
         "ilm rule add --noncurrent-expire-days 3 --noncurrent-expire-newer 2 --expire-delete-marker @",
+        "ilm rule edit --id one --disable --noncurrent-expire-days 3 --noncurrent-expire-newer 2 @",
+        "ilm rule edit --id one --enable --prefix b/ --tags a=1 --size-gt 1KiB --size-lt 1MiB @",
+        (f"ilm rule edit --id one {TIERS} @", BothFail()),
         "ilm rule list @",
         "ilm rule remove --id one @",
         "ilm rule export @",
         "ilm rule remove --all --force @",
-        ("ilm rule add --transition-days 3 --transition-tier ABSENT @", BothFail()),
-        ("ilm restore @/kept.csv", BothFail()),
+        "ilm rule import @ < rules.json",
+        "ilm rule edit --id one --expire-delete-marker @",
+        (f"ilm rule add {TIERS} @", BothFail()),
+        ("ilm restore --days 2 --version-id null @/kept.csv", BothFail()),
+        (f"ilm restore --recursive --versions {OWN_KEY} @/dir", BothFail()),
+        ("ilm rule edit --id one --expire-days 3 --expire-all-object-versions @", Refused("ExpiredObjectAllVersions")),
         ("ilm rule add --noncurrent-expire-newer 2 @", Refused("NoncurrentDays")),
         ("ilm rule add --expire-days 3 --expire-all-object-versions @", Refused("ExpiredObjectAllVersions")),
     ],
@@ -223,6 +308,7 @@ STORIES = {
         ("replicate import @ < rules.json", BothFail()),
         "replicate export @",
         ("replicate update --id one --state disable @", BothFail()),
+        "replicate remove --id one @",
         ("replicate remove --all --force @", BothFail()),
         ("replicate add @ --remote-bucket s/absent", ADMIN),
         ("replicate backlog @", ADMIN),
@@ -231,14 +317,6 @@ STORIES = {
         ("replicate resync status @", Refused("replication-reset-status")),
     ],
 }
-
-
-def uncovered(mc: str, home: Path) -> set[str]:
-    """The commands of this release of `mc` that no story has."""
-    text = subprocess.run([mc, "--help"], env=variables(mc, home), check=False, capture_output=True, text=True).stdout
-    commands = re.findall(r"^  (\w+)", text.split("COMMANDS:")[1].split("GLOBAL")[0], re.MULTILINE)
-    lines = [case if isinstance(case, str) else case[0] for story in STORIES.values() for case in story]
-    return set(commands) - LEFT_OUT - {line.split()[0] for line in lines}
 
 
 def variables(mc: str, home: Path) -> dict[str, str]:
@@ -255,8 +333,10 @@ def ask(mc: str, store: Store, bucket: str, line: str) -> Answer:
     old = store.old_version(bucket) if "{old}" in line else None
     line = line.replace("@", f"s/{bucket}").format(url=f"http://{store.address}", keys=f"{ACCESS_KEY} {SECRET_KEY}", old=old)
     line, _, source = line.partition(" < ")
+    # With `--json`, `mc sql` would ask for two formats at once.
+    form = "--quiet" if "--csv-output" in line else "--json"
     # These wait for ever.
-    command = ["timeout", "5" if re.search("watch|--maintenance|--distributed", line) else "60", mc, "--json", *shlex.split(line)]
+    command = ["timeout", "5" if re.search("watch|--maintenance|--distributed|--node ", line) else "60", mc, form, *shlex.split(line)]
     environment = variables(mc, store.folder) | {"MC_HOST_s": f"http://{ACCESS_KEY}:{SECRET_KEY}@{store.address}"}
     done = subprocess.run(command, cwd=store.folder, env=environment, input=FILES.get(source, b""), check=False, capture_output=True)
     text = (done.stdout + done.stderr).decode().replace(store.address, "ADDRESS").replace(str(store.folder), "")

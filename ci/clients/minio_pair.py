@@ -6,11 +6,13 @@ import os
 import re
 import socket
 import subprocess
+import threading
 import time
 import zipfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
@@ -112,6 +114,15 @@ class Store:
         return Answer(True, found)
 
 
+class Webhook(BaseHTTPRequestHandler):
+    """Accepts every event."""
+
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.send_response_only(204)
+        self.end_headers()
+
+
 @contextmanager
 def serving(program: str, folder: Path, is_minio: bool) -> Iterator[Store]:
     folder.mkdir()
@@ -119,6 +130,9 @@ def serving(program: str, folder: Path, is_minio: bool) -> Iterator[Store]:
         address = f"127.0.0.1:{free.getsockname()[1]}"
     variables = {"PATH": os.environ["PATH"], "HOME": str(folder), "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
     variables |= {"MINIO_ROOT_USER": ACCESS_KEY, "MINIO_ROOT_PASSWORD": SECRET_KEY}
+    webhook = ThreadingHTTPServer(("127.0.0.1", 0), Webhook)
+    threading.Thread(target=webhook.serve_forever, daemon=True).start()
+    variables |= {"MINIO_NOTIFY_WEBHOOK_ENABLE_hook": "on", "MINIO_NOTIFY_WEBHOOK_ENDPOINT_hook": f"http://127.0.0.1:{webhook.server_port}"}
     # Keepstone encrypts without being given a key.
     variables |= {"MINIO_KMS_SECRET_KEY": "default:" + base64.b64encode(bytes(32)).decode()} if is_minio else {"KEEPSTONE_UP_METRICS": "0"}
     with open(folder / "log", "w") as log:
@@ -133,6 +147,7 @@ def serving(program: str, folder: Path, is_minio: bool) -> Iterator[Store]:
     finally:
         process.kill()
         process.wait()
+        webhook.shutdown()
 
 
 def is_healthy(address: str) -> bool:
