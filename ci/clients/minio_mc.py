@@ -149,6 +149,8 @@ STORIES = {
         f"mirror {HEADERS} --enc-s3 @/c --disable-multipart --region eu-west-3 in @/c",
         f"mv {HEADERS} --enc-s3 @/d --disable-multipart --recursive --preserve --attr a=b --tags a=1 @/dir/ @/d",
         "cp --checksum CRC32C large @/e",
+        "cp rules.json @/",
+        "sql --json-input type=lines --query 'select count(*) from s3object' @/rules.json",
         "cp packed.csv @/f/",
         "sql --recursive --compression GZIP --csv-output 'fd=;' --csv-output-header a,b --query 'select * from s3object' @/f",
     ],
@@ -314,7 +316,7 @@ STORIES = {
         ("replicate backlog @", ADMIN),
         ("replicate status @", Refused("replication-metrics")),
         ("replicate resync start @ --remote-bucket arn", Refused("replication-reset")),
-        ("replicate resync status @", Refused("replication-reset-status")),
+        ("replicate resync status @ --remote-bucket arn", Refused("replication-reset-status")),
     ],
 }
 

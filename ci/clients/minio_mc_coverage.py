@@ -27,8 +27,8 @@ LOCAL = {
     "tree": "--depth",
     "undo": "--last",
 }
-# It edits what the refused `replicate add` would have made, so it fails before its flags matter.
-WITHOUT_SUBJECT = {"replicate update"}
+# These need what the refused `replicate add` or `idp ldap add` would have made, so they fail before their flags matter.
+WITHOUT_SUBJECT = {"replicate update", "idp ldap accesskey create-with-login"}
 
 
 def uncovered(mc: str, home: Path) -> set[str]:
