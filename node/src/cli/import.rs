@@ -18,7 +18,6 @@ use std::sync::{Arc, Mutex};
 pub struct Flags {
     /// The S3 address of the source, such as https://minio.example:9000. It may end with one bucket. Or the folder that `keepstone export` wrote
     #[allow(rustdoc::bare_urls, reason = "this is the text of --help")]
-    #[arg(value_name = "SOURCE")]
     url: String,
     #[command(flatten)]
     source: RemoteFlags,
