@@ -86,6 +86,8 @@ pub(crate) struct NextCheckpoint {
     /// Not all of them were [routine](StateMachine::is_routine).
     pub has_changes: bool,
     pub wanted: bool,
+    /// The size that the page cache is to get. That takes a checkpoint, even of a durable state.
+    pub cache_bytes: Option<usize>,
 }
 
 impl NextCheckpoint {
@@ -287,6 +289,10 @@ impl Replica {
         if is_waiting && self.members.has_vote(self.key.replica) && !self.takes_snapshot() {
             let _ = self.raw.campaign();
         }
+    }
+
+    pub(crate) fn should_checkpoint(&self) -> bool {
+        (self.checkpoint.wanted && self.applied > self.durable) || self.checkpoint.cache_bytes.is_some()
     }
 
     /// Whether to apply its backlog now. Only a follower for which no query waits may gather entries.

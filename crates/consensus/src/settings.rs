@@ -14,8 +14,8 @@ pub struct Settings {
     pub segment_bytes: u64,
     /// Segments of a drive's log beyond which whatever pins the oldest one is written forward.
     pub segments_max: usize,
-    /// Memory for the database pages of all replicas of a node, in bytes. Each replica gets an equal share, 512 KiB at least. A replica
-    /// that is created later gets the same amount.
+    /// Memory for the database pages of all replicas of a node, in bytes. Each replica gets an equal share, 512 KiB at least. The shares
+    /// of running replicas shrink when the node gains more.
     pub cache_bytes: usize,
     /// Raft's unit of time.
     pub tick: Duration,
@@ -77,7 +77,12 @@ impl Settings {
 
     /// Lower a replica's page cache, if need be, so that `replicas` of them fit in `bytes`.
     pub(crate) fn with_caches_in(self, bytes: usize, replicas: usize) -> Settings {
-        Settings { cache_bytes: self.cache_bytes.min(bytes / replicas.max(1)).max(CACHE_BYTES_MIN), ..self }
+        let mut cache_bytes = self.cache_bytes;
+        // In steps of a quarter, because each step empties the caches of all running replicas.
+        while cache_bytes > bytes / replicas.max(1) {
+            cache_bytes = cache_bytes / 4 * 3;
+        }
+        Settings { cache_bytes: cache_bytes.max(CACHE_BYTES_MIN), ..self }
     }
 
     /// Divide the node's memory among `replicas` and `drives`.

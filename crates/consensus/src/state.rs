@@ -7,6 +7,7 @@
 //! Calls block on the drive.
 
 mod barrier;
+mod cache;
 mod compaction;
 mod conversion;
 mod database;
@@ -77,6 +78,10 @@ pub(crate) struct AppliedEntries {
 
 fn read_meta(database: &Database) -> Result<Meta, Error> {
     let transaction = database.begin_read()?;
+    meta_in(&transaction)
+}
+
+fn meta_in(transaction: &redb::ReadTransaction) -> Result<Meta, Error> {
     let table = transaction.open_table(META)?;
     let stored = table.get(META_KEY)?.ok_or_else(|| Error::new("the row with the applied index is missing".to_owned()))?;
     let meta: Meta = decode(decode_value(META_KEY.as_bytes(), stored.value())?).map_err(|error| Error::new(error.to_string()))?;
@@ -273,8 +278,8 @@ impl State {
         let table = transaction.open_table(META)?;
         let stored = table.get(META_KEY)?.ok_or_else(|| Error::new("the row with the applied index is missing".to_owned()))?;
         let meta = decode(decode_value(META_KEY.as_bytes(), stored.value())?).map_err(|error| Error::new(error.to_string()))?;
-        let frozen = FrozenRows { meta, tables: [transaction.open_table(ROWS)?, transaction.open_table(SESSIONS)?] };
-        Ok(frozen)
+        let tables = [transaction.open_table(ROWS)?, transaction.open_table(SESSIONS)?];
+        Ok(FrozenRows { meta, tables, _pin: self.database.pin() })
     }
 
     /// Add rows of a snapshot, without syncing.
@@ -365,6 +370,7 @@ fn apply_one(
 pub(crate) struct FrozenRows {
     pub meta: Meta,
     tables: [redb::ReadOnlyTable<&'static [u8], &'static [u8]>; 2],
+    _pin: Arc<()>,
 }
 
 /// Rows of one page, and whether it is the last of its table.
@@ -424,6 +430,16 @@ mod tests {
     use crate::{GroupSpec, ReplicaPlace};
     use protocol::{DriveId, GroupId, NodeId, ReplicaId};
     use raft::eraftpb::EntryType;
+
+    pub(super) const KEY: Key = Key { group: GroupId(1), replica: ReplicaId(1) };
+    pub(super) const NAME: &str = "raft/state";
+
+    pub(super) fn empty_state(disk: Arc<dyn Disk>, cache_bytes: usize) -> State {
+        let place = ReplicaPlace { replica: KEY.replica, node: NodeId(1), drive: DriveId(1) };
+        let members = Members::founding(&GroupSpec { group: KEY.group, voters: vec![place] });
+        let meta = Meta { key: KEY, applied: 0, term: 0, members, state_hash: 0, marks: Vec::new() };
+        State::create(&disk, NAME, cache_bytes, 1024, meta).unwrap()
+    }
 
     /// Writes the version at which it applied a command under the command.
     struct Machine(u32);

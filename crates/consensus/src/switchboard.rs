@@ -122,7 +122,7 @@ impl Switchboard {
         self.founding.get(&group).cloned().or_else(|| self.children.get(group).map(|child| child.spec))
     }
 
-    /// The settings for a state that is opened now. The node may have got more replicas since its start; open states keep their caches.
+    /// The settings for a state, with its share of the page cache among the replicas that the node has now.
     pub(crate) fn state_settings(&self) -> Settings {
         self.settings.clone().with_caches_in(self.cache_bytes, self.routes.lock().expect("no holder panics").len())
     }

@@ -215,7 +215,7 @@ impl Driver {
     fn long_job_ended(&mut self) {
         assert!(self.running.long > self.running.freezes, "the job was counted when it began, and every freeze is a long job");
         self.running.long -= 1;
-        let waiting = self.replicas.values().filter(|replica| replica.checkpoint.wanted && replica.applied > replica.durable);
+        let waiting = self.replicas.values().filter(|replica| replica.should_checkpoint());
         let free = waiting.filter(|replica| !replica.job && replica.ending.is_none() && replica.incoming.switching.is_none());
         for replica in free.take(order::LONG_JOBS_MAX) {
             runtime::probe!("consensus-woken-for-checkpoint");

@@ -171,7 +171,7 @@ impl Driver {
         let Some(replica) = self.replicas.get(&key).filter(|replica| !replica.job) else { return };
         if replica.incoming.switching.is_some() {
             self.start_switch(key);
-        } else if replica.checkpoint.wanted && replica.applied > replica.durable && self.running.long < LONG_JOBS_MAX {
+        } else if replica.should_checkpoint() && self.running.long < LONG_JOBS_MAX {
             self.start_checkpoint(key);
         } else if let Some(memory) = self.may_compact(replica) {
             self.start_compaction(key, memory);
@@ -233,11 +233,17 @@ impl Driver {
         replica.job = true;
         self.running.long += 1;
         replica.checkpoint.wanted = false;
+        let cache_bytes = replica.checkpoint.cache_bytes.take().filter(|bytes| replica.state.should_resize_cache(*bytes));
         let state = replica.state.clone();
         let origin = Arc::downgrade(&state);
         self.jobs.push(Box::pin(async move {
             waypoint("consensus-before-checkpoint").await;
-            let result = disk::run(&disk, move || catching(|| state.checkpoint())).await;
+            let checkpoint = move || -> Result<_, Error> {
+                let meta = catching(|| state.checkpoint())?;
+                cache_bytes.map_or(Ok(()), |bytes| state.resize_cache(bytes))?;
+                Ok(meta)
+            };
+            let result = disk::run(&disk, checkpoint).await;
             waypoint("consensus-checkpoint-before-log-cut").await;
             FinishedJob::Checkpointed { key, origin, result }
         }));

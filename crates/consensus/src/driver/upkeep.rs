@@ -82,6 +82,7 @@ impl Driver {
     /// Bound what grows: memory and drive space of the log, and the time until a state is durable.
     pub(super) fn relieve(&mut self, now: Instant) {
         self.relief_missed = self.log.is_none();
+        self.fit_caches();
         let settings = &self.shared.settings;
         let pinning = self.crowded_log().map(Log::pinned_by).unwrap_or_default();
         let candidates = self.checkpoint_candidates(now);
@@ -147,6 +148,20 @@ impl Driver {
         }
     }
 
+    /// Ask for a checkpoint of each replica whose page cache does not match its share.
+    fn fit_caches(&mut self) {
+        let share_bytes = self.shared.state_settings().cache_bytes;
+        // On a full drive, a needless checkpoint could stop a replica that still serves reads.
+        let has_room = !self.reserve.is_short();
+        for replica in self.replicas.values_mut() {
+            let is_due = has_room && replica.state.should_resize_cache(share_bytes);
+            replica.checkpoint.cache_bytes = is_due.then_some(share_bytes);
+            if is_due {
+                self.dirty.insert(replica.key);
+            }
+        }
+    }
+
     /// The log, if it should let go of its oldest segment. `None` also while a batch is being written.
     pub(super) fn crowded_log(&self) -> Option<&Log> {
         self.log.as_deref().filter(|log| log.segments() > self.shared.settings.segments_max || log.is_short())
@@ -185,6 +200,7 @@ impl Driver {
         replica.job = false;
         replica.durable = meta.applied;
         replica.checkpoint.applied_bytes = 0;
+        replica.checkpoint.cache_bytes = None;
         replica.checkpoint.dirty_since = (replica.applied > meta.applied).then_some(now);
         replica.checkpoint.has_changes = replica.applied > meta.applied;
         self.dirty.insert(key);

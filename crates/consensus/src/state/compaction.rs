@@ -26,8 +26,8 @@ impl State {
 
     /// Bytes of the pages that hold rows. Reads them all, but blocks no other transaction.
     pub(crate) fn used_bytes(&self) -> Result<u64, Error> {
-        let transaction = self.database.begin_read()?;
-        let tables = [transaction.open_table(ROWS)?.stats()?, transaction.open_table(SESSIONS)?.stats()?];
+        let frozen = self.freeze()?;
+        let tables = [frozen.tables[0].stats()?, frozen.tables[1].stats()?];
         Ok(tables.iter().map(|table| table.stored_bytes() + table.metadata_bytes() + table.fragmented_bytes()).sum())
     }
 
@@ -45,15 +45,11 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::{Key, tests::MemoryDisk};
-    use crate::{GroupSpec, ReplicaPlace, members::Members};
-    use protocol::{DriveId, GroupId, NodeId, ReplicaId};
+    use crate::log::tests::MemoryDisk;
+    use crate::state::tests::{KEY, NAME, empty_state};
     use runtime::disk::intercept::{Call, CallKind, Interceptor, wrap};
     use runtime::disk::{self, Disk, Open};
     use std::sync::{Arc, Mutex};
-
-    const KEY: Key = Key { group: GroupId(1), replica: ReplicaId(1) };
-    const NAME: &str = "raft/state";
 
     /// Keeps the file as it is at each sync.
     #[derive(Default)]
@@ -70,10 +66,7 @@ mod tests {
 
     /// A state of which nine rows in ten were deleted.
     fn thinned(disk: &Arc<dyn Disk>) -> State {
-        let place = ReplicaPlace { replica: KEY.replica, node: NodeId(1), drive: DriveId(1) };
-        let members = Members::founding(&GroupSpec { group: KEY.group, voters: vec![place] });
-        let meta = Meta { key: KEY, applied: 0, term: 0, members, state_hash: 0, marks: Vec::new() };
-        let state = State::create(disk, NAME, 1 << 20, 1024, meta).unwrap();
+        let state = empty_state(disk.clone(), 1 << 20);
         state.fill(0, &Vec::from_iter((0..=255).map(|row| (vec![row].into(), vec![row; 8000].into())))).unwrap();
         let mut transaction = state.database.begin_write().unwrap();
         transaction.set_quick_repair(true);
