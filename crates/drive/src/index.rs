@@ -45,15 +45,14 @@ pub(crate) fn slot_name(name: &str) -> Option<&str> {
     name.strip_suffix(UNFINISHED).or(name.strip_suffix(SUFFIX))
 }
 
-/// An index in use. Its file is opened for each lookup, so that a slot costs only one open file.
+/// An index in use. It keeps its file from the first lookup on. The drive bounds the descriptors behind such handles.
 pub(crate) struct Index {
     disk: Arc<dyn Disk>,
     name: String,
     header: Header,
     /// The first blob of each block of rows, and the last one of all.
     borders: Vec<BlobId>,
-    /// The file, held open once a new index is about to take its name.
-    kept: OnceLock<Arc<dyn DiskFile>>,
+    file: OnceLock<Arc<dyn DiskFile>>,
     failed: AtomicBool,
     /// Failed attempts to open the index, plus attempts to scan the slot file instead.
     tries: AtomicU32,
@@ -150,7 +149,7 @@ impl Index {
             name,
             header,
             borders,
-            kept: OnceLock::new(),
+            file: OnceLock::new(),
             failed: AtomicBool::default(),
             tries: AtomicU32::default(),
         }
@@ -158,10 +157,17 @@ impl Index {
 
     /// Hold the file open, so that reads continue after a new index takes its name.
     pub(crate) fn keep(&self) {
-        if let Ok(file) = self.disk.open(&self.name, Open::Existing) {
-            // If a handle is kept already, that one serves as well.
-            let _ = self.kept.set(file);
+        // If this fails, a later lookup finds the checksums of another index, and the slot file is scanned.
+        let _ = self.file();
+    }
+
+    fn file(&self) -> disk::Result<&dyn DiskFile> {
+        if let Some(file) = self.file.get() {
+            return Ok(&**file);
         }
+        let opened = self.disk.open(&self.name, Open::Existing)?;
+        // This may be a new index that has just taken the name. Then `keep` came first, and its handle stays.
+        Ok(&**self.file.get_or_init(|| opened))
     }
 
     /// The offset up to which it covers the slot file.
@@ -195,8 +201,12 @@ impl Index {
             return Ok(None);
         }
         let Some(block) = self.firsts().partition_point(|first| first <= blob).checked_sub(1) else { return Ok(None) };
-        let rows = self.look(|file| self.rows(file, block))?;
-        Ok(rows.binary_search_by_key(blob, |(blob, _)| *blob).ok().map(|at| rows[at].1))
+        self.look(|file| {
+            let bytes = self.rows(file, block)?;
+            let (rows, _) = bytes.as_chunks::<ROW_BYTES>();
+            let Ok(at) = rows.binary_search_by_key(blob, |row| get_id(&mut row.as_slice())) else { return Ok(None) };
+            Ok(Some(self.decode_row(&rows[at])?.1))
+        })
     }
 
     /// At most `limit` rows after `after`, in order.
@@ -208,7 +218,12 @@ impl Index {
                 if page.len() >= limit {
                     break;
                 }
-                page.extend(self.rows(file, block)?.into_iter().filter(|(blob, _)| Some(*blob) > after));
+                for row in self.rows(file, block)?.chunks_exact(ROW_BYTES) {
+                    let (blob, state) = self.decode_row(row)?;
+                    if Some(blob) > after {
+                        page.push((blob, state));
+                    }
+                }
             }
             page.truncate(limit);
             Ok(page)
@@ -219,9 +234,7 @@ impl Index {
     fn look<T>(&self, read: impl Fn(&dyn DiskFile) -> disk::Result<T>) -> disk::Result<T> {
         let mut failures = 0;
         loop {
-            let kept = self.kept.get().cloned();
-            let was_kept = kept.is_some();
-            let file = match kept.map_or_else(|| self.disk.open(&self.name, Open::Existing), Ok) {
+            let file = match self.file() {
                 // Perhaps too many open files, which is not damage. But an index that never opens must not block its slot.
                 Err(error) if !matches!(error, disk::Error::NotFound { .. }) => {
                     if disk::files_left() > 0 && self.tries.fetch_add(1, Ordering::Relaxed) >= PASSING_TRIES {
@@ -231,10 +244,10 @@ impl Index {
                 }
                 opened => opened,
             };
-            match file.and_then(|file| read(&*file)) {
+            match file.and_then(&read) {
                 Err(error @ disk::Error::Closed { .. }) => return Err(error),
-                // We opened a new index that has just taken the name. Retry with the kept file.
-                Err(_) if !was_kept && self.kept.get().is_some() => {}
+                // Its descriptor was evicted, and none is free now. That is neither damage nor a full drive.
+                Err(disk::Error::Full { .. }) => return Err(unusable(&*self.disk, &self.name, 0, "too many open files")),
                 // The drive may have failed for a moment.
                 Err(_) if failures == 0 => failures += 1,
                 Err(error) => {
@@ -250,11 +263,15 @@ impl Index {
         &self.borders[..self.borders.len() - 1]
     }
 
-    fn rows(&self, file: &dyn DiskFile, block: usize) -> disk::Result<Vec<(BlobId, BlobState)>> {
-        let bytes = self.block(file, 1 + block as u64)?;
-        let rows = (self.header.blobs as usize - block * ROWS).min(ROWS);
-        let decoded: Option<Vec<_>> = bytes.chunks_exact(ROW_BYTES).take(rows).map(decode_row).collect();
-        decoded.ok_or_else(|| unusable(&*self.disk, &self.name, 0, "a row of an unknown kind"))
+    /// The encoded rows of a block.
+    fn rows(&self, file: &dyn DiskFile, block: usize) -> disk::Result<Vec<u8>> {
+        let mut bytes = self.block(file, 1 + block as u64)?;
+        bytes.truncate((self.header.blobs as usize - block * ROWS).min(ROWS) * ROW_BYTES);
+        Ok(bytes)
+    }
+
+    fn decode_row(&self, row: &[u8]) -> disk::Result<(BlobId, BlobState)> {
+        decode_row(row).ok_or_else(|| unusable(&*self.disk, &self.name, 0, "a row of an unknown kind"))
     }
 
     /// A block without its checksum.

@@ -22,6 +22,7 @@ use runtime::time::{now, since, sleep, timeout};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 /// Most entries of one page of [`Slot::list`].
 pub const LIST_PAGE_MAX: usize = 1000;
@@ -199,6 +200,24 @@ impl Slot {
 
     /// As [`read`](Self::read), but `verifier` verifies the blocks.
     pub async fn read_for(&self, verifier: Verifier, blob: BlobId, first: u32, count: u32) -> Result<Blocks, Refusal> {
+        self.read_admitted(count, move |file| file.read_for(verifier, blob, first, count)).await
+    }
+
+    /// As [`read_for`](Self::read_for), with the time for which the read was [blocked on I/O](disk::blocked_during).
+    pub async fn read_timed(&self, verifier: Verifier, blob: BlobId, first: u32, count: u32) -> Result<(Blocks, Duration), Refusal> {
+        let timed = move |file: &SlotFile| {
+            let (read, blocked) = disk::blocked_during(|| file.read_for(verifier, blob, first, count));
+            read.map(|blocks| (blocks, blocked))
+        };
+        self.read_admitted(count, timed).await
+    }
+
+    /// Run a `job` that reads `count` blocks, once the drive has room for them.
+    async fn read_admitted<T: Send + 'static>(
+        &self,
+        count: u32,
+        job: impl FnOnce(&SlotFile) -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<T, Refusal> {
         let bytes = (count as usize).saturating_mul(SHARD_BLOCK_BYTES).min(READING_BYTES_MAX / 2);
         let permit = self.admission.reading.clone().acquire_many_owned(permit_count(bytes)).await.expect("never closed");
         self.open()?;
@@ -206,7 +225,7 @@ impl Slot {
         // The job holds the permit even if the caller gives up. This bounds the drive's queue.
         let read = move || {
             let _permit = permit;
-            file.read_for(verifier, blob, first, count)
+            job(&file)
         };
         disk::run_if_awaited(&self.disk, read).await
     }

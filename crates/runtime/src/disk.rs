@@ -48,7 +48,7 @@ impl ThreadPool {
         }
     }
 
-    /// Its number of threads. `Work` has enough that a sync does not hold up reads.
+    /// Its number of threads. `Work` has enough that a sync does not hold up reads, and gains more on a real SSD.
     pub fn threads(self) -> usize {
         match self {
             ThreadPool::Work => 4,
@@ -263,6 +263,12 @@ pub fn open_folder_within(path: &std::path::Path, wait: Duration) -> Result<Arc<
 /// For a look at folders that are not open as drives, and may hang.
 pub fn unless_blocked<T: Send + 'static>(wait: Duration, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     crate::side::unless_blocked(wait, work)
+}
+
+/// Runs `work` within a drive's job, and returns for how long I/O held it up: zero if its thread never slept, and otherwise its time
+/// without the waits for a processor. Costs several system calls, so it is for samples.
+pub fn blocked_during<T>(work: impl FnOnce() -> T) -> (T, Duration) {
+    crate::side::blocked_during(work)
 }
 
 /// Syncs of files and directories by this process so far; 0 in a simulation.

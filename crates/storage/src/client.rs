@@ -110,7 +110,21 @@ impl Client {
     /// Read blocks `first .. first + count` of a shard, under any epoch. Verified on the drive's node, and again after a network.
     #[runtime::boxed]
     pub async fn read(&self, place: SlotPlace, shard: ShardAddress, first: u32, count: u32, deadline: Instant) -> Result<Blocks, Error> {
-        self.read_by(self.read, place, shard, first, count, deadline).await
+        self.read_by(self.read, false, place, shard, first, count, deadline).await.map(|(blocks, _)| blocks)
+    }
+
+    /// [`Client::read`], with the time for which the drive's thread was [blocked on I/O](runtime::disk::blocked_during). That is `None`
+    /// from an older build.
+    #[runtime::boxed]
+    pub async fn read_timed(
+        &self,
+        place: SlotPlace,
+        shard: ShardAddress,
+        first: u32,
+        count: u32,
+        deadline: Instant,
+    ) -> Result<(Blocks, Option<Duration>), Error> {
+        self.read_by(self.read, true, place, shard, first, count, deadline).await
     }
 
     /// [`Client::read`] for background work. The serving node paces it.
@@ -123,26 +137,32 @@ impl Client {
         count: u32,
         deadline: Instant,
     ) -> Result<Blocks, Error> {
-        match self.read_by(messages::READ_TO_REPAIR, place, shard, first, count, deadline).await {
+        match self.read_by(messages::READ_TO_REPAIR, false, place, shard, first, count, deadline).await {
             // An older build answers so to a method that it does not know.
             Err(Error::Invalid { .. }) => self.read(place, shard, first, count, deadline).await,
-            read => read,
+            read => read.map(|(blocks, _)| blocks),
         }
     }
 
     async fn read_by(
         &self,
         method: Method,
+        wants_time: bool,
         place: SlotPlace,
         shard: ShardAddress,
         first: u32,
         count: u32,
         deadline: Instant,
-    ) -> Result<Blocks, Error> {
+    ) -> Result<(Blocks, Option<Duration>), Error> {
         let message = Read { drive: place.drive, shard, first, count };
-        let body = if self.verifies { Vec::new() } else { vec![Bytes::from_static(messages::CALLER_VERIFIES)] };
+        let body = match (self.verifies, wants_time) {
+            (true, false) => Vec::new(),
+            (true, true) => vec![Bytes::from_static(&[messages::WANTS_TIME])],
+            (false, false) => vec![Bytes::from_static(&[messages::CALLER_VERIFIES])],
+            (false, true) => vec![Bytes::from_static(&[messages::CALLER_VERIFIES | messages::WANTS_TIME])],
+        };
         let reply = self.call(place, Class::Bulk, method, Epoch(0), &message, body, deadline).await?;
-        let ReadReply { header, checksums } = messages::decode_reply(&reply.meta)?;
+        let (ReadReply { header, checksums }, blocked) = messages::decode_read_reply(&reply.meta, wants_time)?;
         if checksums.len() != count as usize || reply.body.len() > count as usize * SHARD_BLOCK_BYTES {
             return Err(Error::Corrupt { detail: format!("{} blocks came, {count} were asked for", checksums.len()) });
         }
@@ -150,7 +170,7 @@ impl Client {
         if self.verifies && place.node != self.rpc.node() {
             drive::verify_blocks(&shard, first, &checksums, &reply.body)?;
         }
-        Ok(Blocks { header, bytes: reply.body })
+        Ok((Blocks { header, bytes: reply.body }, blocked))
     }
 
     /// Raise the slot's epoch durably, end appends in flight, and return its list.

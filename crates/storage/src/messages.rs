@@ -10,6 +10,7 @@ use protocol::{BlobId, DriveId, Scheme, wire};
 use runtime::rpc::Method;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// The high byte of all methods here.
 pub const SERVICE: u8 = 1;
@@ -20,8 +21,11 @@ pub const CREATE_SLOT: Method = Method(0x0101);
 pub const APPEND: Method = Method(0x0102);
 /// [`Read`] -> [`ReadReply`] with the blocks as body.
 pub const READ: Method = Method(0x0103);
-/// As the body of a [`READ`]: the caller verifies the whole blob, so the node need not verify the blocks. An older build ignores it.
-pub(crate) const CALLER_VERIFIES: &[u8] = &[1];
+/// A flag in the one byte that a [`READ`] may have as its body: the caller verifies the whole blob, so the node need not verify the blocks.
+pub(crate) const CALLER_VERIFIES: u8 = 1;
+/// Another flag: reply with `(ReadReply, u32)`, which adds the microseconds for which the read was blocked on I/O. An older build then
+/// ignores the whole byte.
+pub(crate) const WANTS_TIME: u8 = 2;
 /// [`Fence`] -> [`Page`].
 pub const FENCE: Method = Method(0x0104);
 /// [`Reopen`] -> `()`.
@@ -222,6 +226,14 @@ pub(crate) fn decode_reply<T: DeserializeOwned>(meta: &[u8]) -> Result<T, Error>
         .unwrap_or_else(|error| Err(Error::Unknown { detail: format!("a reply that cannot be decoded: {error}") }))
 }
 
+/// The reply to a [`READ`], and the time that [`WANTS_TIME`] asks for if the node has sent it.
+pub(crate) fn decode_read_reply(meta: &[u8], wants_time: bool) -> Result<(ReadReply, Option<Duration>), Error> {
+    if wants_time && let Ok((reply, blocked_us)) = decode_reply::<(ReadReply, u32)>(meta) {
+        return Ok((reply, Some(Duration::from_micros(u64::from(blocked_us)))));
+    }
+    Ok((decode_reply(meta)?, None))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -240,6 +252,17 @@ mod tests {
         Invalid { detail: String },
         Unreachable { detail: String },
         Unknown { detail: String },
+    }
+
+    #[test]
+    fn the_time_of_a_read_follows_the_reply_of_former_builds() {
+        let home = protocol::Home { bucket: protocol::BucketId(1), key_hash: 2 };
+        let header = ShardHeader { home, scheme: Scheme::Replicas { n: 1 }, blob_bytes: 3, blob_checksum: 4, shard_checksums: vec![4] };
+        let mut meta = wire::encode(&Ok::<_, Error>(ReadReply { header, checksums: vec![5] }));
+        assert_eq!(decode_read_reply(&meta, true).unwrap().1, None);
+        meta.extend([0xc0_u8, 0x3e]);
+        assert_eq!(decode_read_reply(&meta, true).unwrap().1, Some(Duration::from_millis(8)));
+        assert_eq!([CALLER_VERIFIES, WANTS_TIME], [1, 2]);
     }
 
     #[test]

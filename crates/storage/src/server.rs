@@ -265,11 +265,11 @@ impl Drives {
                 (encode(&appended), Bytes::new())
             }
             messages::READ | messages::READ_TO_REPAIR | messages::BACKGROUND_READ => match self.read_blocks(&request).await {
-                Ok((reply, body)) => {
+                Ok((meta, body)) => {
                     if request.method == messages::READ {
                         pace.note(Kind::Read, begun);
                     }
-                    (encode(&Ok::<_, Error>(reply)), body)
+                    (meta, body)
                 }
                 Err(error) => (encode(&Err::<ReadReply, _>(error)), Bytes::new()),
             },
@@ -301,19 +301,30 @@ impl Drives {
         within(request, slot.disk(), slot.append(shard.blob, Epoch(request.epoch), header, request.body.clone())).await
     }
 
-    async fn read_blocks(&self, request: &Request) -> Result<(ReadReply, Bytes), Error> {
+    /// The meta and the body of the reply.
+    async fn read_blocks(&self, request: &Request) -> Result<(Bytes, Bytes), Error> {
         let Read { drive, shard, first, count } = decode_request(&request.meta)?;
-        let verifier = if request.body == messages::CALLER_VERIFIES { Verifier::Caller } else { Verifier::Drive };
+        let has_flag = |flag: u8| request.body.first().is_some_and(|flags| flags & flag != 0);
+        let verifier = if has_flag(messages::CALLER_VERIFIES) { Verifier::Caller } else { Verifier::Drive };
         let read = match self.slot(request, drive, shard.at, READY_WAIT).await {
-            Ok(slot) => within(request, slot.disk(), slot.read_for(verifier, shard.blob, first, count)).await,
+            Ok(slot) if has_flag(messages::WANTS_TIME) => {
+                let timed = within(request, slot.disk(), slot.read_timed(verifier, shard.blob, first, count)).await;
+                timed.map(|(blocks, blocked)| (blocks, Some(u32::try_from(blocked.as_micros()).unwrap_or(u32::MAX))))
+            }
+            Ok(slot) => within(request, slot.disk(), slot.read_for(verifier, shard.blob, first, count)).await.map(|blocks| (blocks, None)),
             Err(error) => Err(error),
         };
         // A rebuild also asks for blobs that were never complete. Other callers have a record that references the blob.
         if matches!(read, Err(Error::NotFound)) && request.method != messages::READ_TO_REPAIR {
             self.drive(drive)?.note_absent(shard.at);
         }
-        let drive::Blocks { header, checksums, bytes } = read?;
-        Ok((ReadReply { header, checksums }, bytes))
+        let (drive::Blocks { header, checksums, bytes }, blocked_us) = read?;
+        let reply = ReadReply { header, checksums };
+        let meta = match blocked_us {
+            Some(blocked_us) => encode(&Ok::<_, Error>((reply, blocked_us))),
+            None => encode(&Ok::<_, Error>(reply)),
+        };
+        Ok((meta, bytes))
     }
 
     async fn fence(&self, request: &Request) -> Result<Page, Error> {

@@ -118,6 +118,8 @@ fn shards_go_there_and_back_by_socket_and_by_short_cut() {
                 let blocks = bytes.div_ceil(65536) as u32;
                 let got = client.read(PLACE, shard_address, 0, blocks, soon()).await.unwrap();
                 assert!(got.header == header && got.bytes == content);
+                let (timed, blocked) = client.read_timed(PLACE, shard_address, 0, blocks, soon()).await.unwrap();
+                assert!(timed.bytes == content && blocked.is_some());
                 if blocks > 2 {
                     let middle = client.read(PLACE, shard_address, 1, 2, soon()).await.unwrap();
                     assert_eq!(middle.bytes, content.slice(65536..3 * 65536));

@@ -38,10 +38,12 @@ pub struct Pieces {
 
 impl Pieces {
     /// Stream `range` of the source. Returns once the first piece is fetched. `connection` is the client's.
+    /// `is_open_range`: the client has asked for `bytes=N-`.
     pub(crate) async fn open(
         path: &Arc<ReadPath>,
         source: Source,
         range: Range<u64>,
+        is_open_range: bool,
         connection: Option<Arc<ConnectionHandle>>,
         tenant: Option<Arc<Tenant>>,
     ) -> Result<Pieces, Error> {
@@ -49,6 +51,7 @@ impl Pieces {
         let window = Window::open(range.clone(), path.share(remaining), connection.clone());
         let mut cursor = path.cursor(source, range);
         cursor.tenant = tenant;
+        cursor.start_slowly(is_open_range);
         cursor.fill(&window).await?;
         Ok(Pieces {
             window,

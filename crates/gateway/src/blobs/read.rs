@@ -3,12 +3,15 @@
 //! Always holds (I4):
 //! - Decoded blocks come from one generation of one volume, and have a header that identifies this blob.
 //! - A whole blob matches the checksum in its record. The blocks of a part of a blob have passed their own checksums.
+//!   A blob at the start of a response may leave in such parts, and is then compared before the last (see `slow_start`).
 //! - An encrypted chunk must also match its tag.
 //! - Bytes that fail are never returned. Before the first byte the request fails. Later the stream is cut (see `pieces`).
 
 mod cursor;
+mod extents;
 mod loads;
 mod shards;
+mod slow_start;
 
 pub use cursor::Cursor;
 
@@ -26,6 +29,7 @@ use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobRef, Body, Home, Volume};
 use runtime::rpc::flow::{ADMISSION_MAX, Budget, STALL_MAX, TICK, WORK_MAX};
 use runtime::time::{Instant, now};
+use slow_start::MismatchedBlobs;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -39,6 +43,7 @@ pub struct ReadPath {
     suspects: Arc<Suspects>,
     throttle: Throttle,
     loads: DriveLoads,
+    mismatched: MismatchedBlobs,
     /// Memory of the share of reads whose bytes are being fetched.
     fetching_bytes: AtomicUsize,
     /// Held by the response that is next to get the memory for a whole blob.
@@ -105,6 +110,7 @@ impl ReadPath {
             suspects,
             throttle: Throttle::default(),
             loads: DriveLoads::default(),
+            mismatched: MismatchedBlobs::default(),
             fetching_bytes: AtomicUsize::new(0),
             whole_blobs: Default::default(),
             hedges: Budget::default(),

@@ -235,8 +235,10 @@ impl Operations {
                 self.read_notes.note(&bucket, &input.key, &record, &extra);
             }
             let source = Source { bucket, key: input.key.clone(), body: record.body.clone(), object_key, reading };
+            let is_open_range = matches!(input.range, Some(Range::Int { last: None, .. }));
+            let range = requested.range.clone();
             // `open` fetches the first bytes, while a failure can still get an error status. A later one can only cut the response.
-            let pieces = match Pieces::open(&self.read, source, requested.range.clone(), connection.clone(), self.permit.tenant()).await {
+            let pieces = match Pieces::open(&self.read, source, range, is_open_range, connection.clone(), self.permit.tenant()).await {
                 Ok(pieces) => pieces,
                 // Overload or a failed metadata query would hit another version just the same.
                 Err(error @ (read::Error::Busy | read::Error::Metadata(_))) => return Err(error::of_read(error)),

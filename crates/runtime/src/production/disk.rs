@@ -9,12 +9,15 @@
 
 mod advice;
 mod backing;
+mod blocked;
 mod descriptors;
 mod direct;
 mod file;
 mod late;
+mod threads;
 
 pub(crate) use backing::backing_of;
+pub(crate) use blocked::blocked_during;
 pub(crate) use descriptors::files_left;
 pub(crate) use late::{open_folder_within, unless_blocked};
 
@@ -23,17 +26,17 @@ use descriptors::{DRIVES, DescriptorTable};
 use file::FolderFile;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags};
 use rustix::io::Errno;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fs::{File, TryLockError};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::MetadataExt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use threads::Threads;
 
 /// Held exclusively by the process that has the drive open.
 const LOCK: &str = "lock";
@@ -92,11 +95,9 @@ impl FolderDisk {
             reason: Mutex::new(None),
             table: Mutex::new(DescriptorTable::new(Root { folder, watched: Mutex::default(), _lock: lock })),
             closing: Mutex::new(None),
-            direct_buffer: Mutex::new(None),
+            direct_buffers: direct::BufferPool::within(super::process::memory_limit_bytes()),
         });
-        let threads = ThreadPool::ALL
-            .map(|_| Arc::new(Threads { queue: Mutex::new(Queue { jobs: VecDeque::new(), ended: false }), wake: Condvar::new() }));
-        Ok(FolderDisk { state, threads, running: Mutex::new(Vec::new()) })
+        Ok(FolderDisk { state, threads: ThreadPool::ALL.map(|lane| Threads::new(lane, super::process::cores())) })
     }
 }
 
@@ -121,8 +122,6 @@ struct FolderDisk {
     state: Arc<State>,
     /// By lane.
     threads: [Arc<Threads>; ThreadPool::ALL.len()],
-    /// Started with the first job, joined when the drive is dropped.
-    running: Mutex<Vec<JoinHandle<()>>>,
 }
 
 struct State {
@@ -139,8 +138,7 @@ struct State {
     table: Mutex<DescriptorTable>,
     /// The thread that closes the descriptors of a closed drive.
     closing: Mutex<Option<JoinHandle<()>>>,
-    /// Made by the first direct write. The drive's direct writes take turns with it.
-    direct_buffer: Mutex<Option<direct::Buffer>>,
+    direct_buffers: direct::BufferPool,
 }
 
 impl Drop for State {
@@ -182,17 +180,6 @@ struct WatchedFile {
 }
 
 type Job = Box<dyn FnOnce() + Send>;
-
-struct Threads {
-    queue: Mutex<Queue>,
-    wake: Condvar,
-}
-
-/// Jobs that wait for a thread: as many as there are requests under way, which their admission bounds.
-struct Queue {
-    jobs: VecDeque<Job>,
-    ended: bool,
-}
 
 /// What these locks guard is valid between any two statements, so a panic under one spoils nothing.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -410,69 +397,20 @@ impl Disk for FolderDisk {
     }
 
     fn submit(&self, lane: Lane, job: Job) {
-        self.enqueue(ThreadPool::of(lane), job);
+        self.threads[ThreadPool::of(lane) as usize].submit(job);
     }
 
     fn submit_metadata(&self, job: Job) {
-        self.enqueue(ThreadPool::Metadata, job);
-    }
-}
-
-impl FolderDisk {
-    fn enqueue(&self, lane: ThreadPool, job: Job) {
-        {
-            let mut running = lock(&self.running);
-            if running.is_empty() {
-                for lane in ThreadPool::ALL {
-                    for number in 0..lane.threads() {
-                        let threads = self.threads[lane as usize].clone();
-                        let name = match lane {
-                            ThreadPool::Work => format!("drive-{number}"),
-                            ThreadPool::Metadata => format!("drive-meta-{number}"),
-                            ThreadPool::Log => format!("drive-log-{number}"),
-                        };
-                        let named = std::thread::Builder::new().name(name);
-                        running.push(named.spawn(move || threads.work()).expect("the system gives threads"));
-                    }
-                }
-            }
-        }
-        let threads = &self.threads[lane as usize];
-        lock(&threads.queue).jobs.push_back(job);
-        threads.wake.notify_one();
-    }
-}
-
-impl Threads {
-    fn work(&self) {
-        loop {
-            let job = {
-                let mut queue = lock(&self.queue);
-                loop {
-                    if let Some(job) = queue.jobs.pop_front() {
-                        break job;
-                    }
-                    if queue.ended {
-                        return;
-                    }
-                    queue = self.wake.wait(queue).unwrap_or_else(std::sync::PoisonError::into_inner);
-                }
-            };
-            // The job's caller notices a panic as a missing result. Other jobs continue.
-            let _ = catch_unwind(AssertUnwindSafe(job));
-        }
+        self.threads[ThreadPool::Metadata as usize].submit(job);
     }
 }
 
 impl Drop for FolderDisk {
     fn drop(&mut self) {
-        for threads in &self.threads {
-            lock(&threads.queue).ended = true;
-            threads.wake.notify_all();
-        }
+        let running: Vec<_> = self.threads.iter().flat_map(|threads| threads.end()).collect();
         let this_thread = std::thread::current().id();
         // The last handle may be dropped by a job of the drive itself: that thread ends by itself.
-        join_or_detach(lock(&self.running).drain(..).filter(|thread| thread.thread().id() != this_thread));
+        join_or_detach(running.into_iter().filter(|thread| thread.thread().id() != this_thread));
     }
 }
 

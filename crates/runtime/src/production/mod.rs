@@ -12,7 +12,9 @@ pub(crate) mod tls;
 mod trusted;
 mod x509;
 
-pub(crate) use disk::{backing_of, files_left, open_folder, open_folder_to_read, open_folder_within, syncs, unless_blocked};
+pub(crate) use disk::{
+    backing_of, blocked_during, files_left, open_folder, open_folder_to_read, open_folder_within, syncs, unless_blocked,
+};
 pub(crate) use net::{TcpListener, TcpStream};
 pub(crate) use tokio::time::{sleep, sleep_until, timeout};
 

@@ -90,6 +90,13 @@ pub(crate) fn backing_of(_path: &std::path::Path) -> Option<crate::disk::Backing
     None
 }
 
+/// A simulated job never waits for a processor.
+pub(crate) fn blocked_during<T>(work: impl FnOnce() -> T) -> (T, std::time::Duration) {
+    let begun = now();
+    let output = work();
+    (output, now().saturating_duration_since(begun))
+}
+
 /// Syncs are counted per drive in a simulation.
 pub(crate) fn syncs() -> u64 {
     0

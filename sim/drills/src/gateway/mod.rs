@@ -5,6 +5,7 @@
 //!   gives way.
 //! - Each rule for memory holds, down to which transfer is ended. The gateway's own waits count against no client.
 //! - Slots are silent, busy, sealed, full or rotten. Hedges are rationed, errors name the drives, and orphan blobs go without an audit.
+//! - A short range asks one slot, and an open one is fetched in steps. Neither passes rot on.
 //! - A retry gets the outcome of its first try, and no other request does. A read of a version that is replaced never reports the key as
 //!   absent.
 //! - A crowd of anonymous callers has only a few look-ups under way. Bucket changes, remembered retries and the spool are bounded too.
@@ -23,6 +24,7 @@ mod logs;
 mod memory;
 mod providers;
 mod races;
+mod ranges;
 mod repeats;
 mod seats;
 mod server;
@@ -83,6 +85,7 @@ enum Trial {
     SlotsAreBlamed,
     WritesAreHedged,
     BucketIsReplaced,
+    RangesAreRead,
 }
 
 use Trial::*;
@@ -119,8 +122,8 @@ const TOGETHER: [(Trial, u32); 28] = [
     (BucketIsReplaced, 4),
 ];
 /// These follow one by one. Three count queries, and every gateway makes some when the directory changes. Three need their volumes to
-/// stay open, one reads the log of the whole process, and two harm the store.
-const ALONE: [(Trial, u32); 9] = [
+/// stay open, one reads the log of the whole process, and three harm the store.
+const ALONE: [(Trial, u32); 10] = [
     (HealthIsAsked, 5),
     (StrangersCrowd, 4),
     (ObjectsAreReplaced, 6),
@@ -130,6 +133,7 @@ const ALONE: [(Trial, u32); 9] = [
     (SlotsAreBlamed, 5),
     (SlotsRefuse, 5),
     (ShardsRot, 6),
+    (RangesAreRead, 8),
 ];
 
 pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
@@ -176,6 +180,7 @@ async fn go_through(store: &mut Store, together: Vec<(Trial, ChaCha12Rng)>, alon
             WritesAreHedged => hedges::writes_leave_laggards(bench, store).await,
             SlotsAreBlamed => hedges::slots_are_blamed(bench, store).await,
             SlotsRefuse => slots::refusals(bench, store).await,
+            RangesAreRead => ranges::read_little(bench, store).await,
             _ => slots::rot(bench, store).await,
         };
         verdict.map_err(|text| format!("{trial:?}: {text}"))?;
@@ -242,7 +247,7 @@ impl Trial {
             BucketIsReplaced => races::bucket_is_replaced(bench).await,
             TransfersLookAhead => memory::transfers_look_ahead(bench).await,
             WritesAreHedged | SlotsAreBlamed | HealthIsAsked | StrangersCrowd | ObjectsAreReplaced | WritesAreRepeated
-            | FailuresAreLogged | SlotsRefuse | ShardsRot => {
+            | FailuresAreLogged | SlotsRefuse | ShardsRot | RangesAreRead => {
                 unreachable!("it runs alone")
             }
         };

@@ -166,6 +166,15 @@ fn a_damaged_index_never_gives_a_wrong_answer() {
 }
 
 #[test]
+fn only_the_first_lookup_opens_the_index() {
+    let (disk, last) = indexed();
+    let slot = SlotFile::open(&disk.disk(), AT).unwrap();
+    read(&slot, 1).unwrap();
+    disk.refuse_files(true);
+    read(&slot, last).unwrap();
+}
+
+#[test]
 fn an_index_that_cannot_be_read_any_more_is_written_anew() {
     let (disk, last) = indexed();
     let slot = SlotFile::open(&disk.disk(), AT).unwrap();

@@ -1,5 +1,6 @@
 //! Walks over a range of a body: its parts, their blobs, and the memory that each step needs.
 
+use super::slow_start::SlowStart;
 use super::{Error, ReadPath, Source};
 use crate::blobs::throttle::Ticket;
 use crate::blobs::window::{Fetched, Window};
@@ -10,7 +11,8 @@ use crate::memory::share::Share;
 use crate::memory::transfers::Transfer;
 use crate::tenants::tenant::{Direction, Tenant};
 use bytes::Bytes;
-use protocol::encryption::Salt;
+use protocol::encryption::{CHUNK_PLAIN_BYTES, Salt};
+use protocol::limits::SHARD_BLOCK_BYTES;
 use protocol::{BlobRef, Body, Home};
 use runtime::rpc::flow::{ADMISSION_MAX, WORK_MAX};
 use runtime::time::{Instant, now, timeout_at};
@@ -47,6 +49,7 @@ pub struct Cursor {
     pub(crate) tenant: Option<Arc<Tenant>>,
     /// Up to where that has paid. Bytes that are fetched again are free.
     paid_to: Option<u64>,
+    slow_start: SlowStart,
 }
 
 /// A blob or an inline body. Positions in it are those of the plain text.
@@ -110,12 +113,18 @@ impl Cursor {
             source,
             tenant: None,
             paid_to: None,
+            slow_start: SlowStart::default(),
         };
         if !matches!(cursor.source.body, Body::Parts { .. }) {
             let body = std::mem::replace(&mut cursor.source.body, Body::Blobs(Vec::new()));
             cursor.add(0, body, 0, &Salt::default());
         }
         cursor
+    }
+
+    /// Let [`Cursor::fill`] begin with short steps, where that pays. `is_open_range`: the client has asked for `bytes=N-`.
+    pub(crate) fn start_slowly(&mut self, is_open_range: bool) {
+        self.slow_start = SlowStart::new(self.position..self.end, is_open_range);
     }
 
     /// The next pieces, at most a blob and at most `bytes_max`; none at the end of the range.
@@ -131,14 +140,21 @@ impl Cursor {
         let stored = segment.decryptor.as_ref().map_or(range.clone(), |decryptor| decryptor.stored(&range));
         let pieces = match &segment.stored {
             StoredBytes::Inline(inline) => vec![inline.slice(stored)],
-            StoredBytes::Blob(blob) => self.path.fetch(self.home, blob, stored, launch_by).await.inspect_err(|error| {
-                if matches!(error, Error::TooFew { lost: true, .. } | Error::Damaged) {
-                    self.path.under_way.note_failed(&self.source.bucket, &self.source.key, *blob);
-                }
-            })?,
+            StoredBytes::Blob(blob) => {
+                let pieces = self.path.fetch(self.home, blob, stored.clone(), launch_by).await.inspect_err(|error| {
+                    if matches!(error, Error::TooFew { lost: true, .. } | Error::Damaged) {
+                        self.path.under_way.note_failed(&self.source.bucket, &self.source.key, *blob);
+                    }
+                })?;
+                self.slow_start.verify(blob, stored, &pieces, &self.path.mismatched)?;
+                pieces
+            }
         };
         let Some(decryptor) = &segment.decryptor else { return Ok(pieces) };
         decryptor.decrypt(&range, pieces).map_err(|_| {
+            if let StoredBytes::Blob(blob) = &segment.stored {
+                self.path.mismatched.note(blob.blob);
+            }
             tracing::error!(bucket = ?self.source.bucket.id, key = ?self.source.key, "an encrypted chunk fails its authentication");
             Error::Damaged
         })
@@ -152,6 +168,9 @@ impl Cursor {
         let step_bytes = self.tenant.as_ref().map_or(usize::MAX, |tenant| tenant.step_bytes(Direction::Read));
         let Some((place, mut range)) = self.place(window.piece_bytes_max().min(step_bytes)).await? else { return Ok(()) };
         let at = self.position;
+        if self.slow_start.covers(at, range.len()) {
+            self.shorten_to_step(&place, &mut range).await?;
+        }
         self.await_rate_limit(at..at + range.len() as u64).await?;
         let is_new = std::mem::take(&mut self.is_new);
         let deadline = now() + if is_new { ADMISSION_MAX } else { NEXT_ADMISSION_WAIT };
@@ -172,6 +191,19 @@ impl Cursor {
                 let are_chunks = place.decryptor.is_some();
                 window.push(at, Fetched::new(pieces, are_chunks, admitted, admission));
             }
+        }
+        Ok(())
+    }
+
+    /// End `range`, which is next in `segment`, with its first step.
+    async fn shorten_to_step(&self, segment: &Segment, range: &mut Range<usize>) -> Result<(), Error> {
+        let StoredBytes::Blob(blob) = &segment.stored else { return Ok(()) };
+        // An encrypted chunk fills one block, together with its tag.
+        let block_bytes = if segment.decryptor.is_some() { CHUNK_PLAIN_BYTES } else { SHARD_BLOCK_BYTES };
+        let Some(end) = self.slow_start.step_end(&self.path, blob, range.start / block_bytes).await? else { return Ok(()) };
+        range.end = range.end.min(end * block_bytes);
+        if range.start == 0 && self.position + segment.bytes() <= self.end {
+            self.slow_start.begin_checksum(blob.blob);
         }
         Ok(())
     }

@@ -1,11 +1,14 @@
 //! How long a further read would wait at each drive, by this gateway's own reads.
 //!
-//! Always holds: a drive as quick as an SSD has no wait, however many reads it has. Their queue is then the processors', and decoding would
-//! lengthen it.
+//! A late answer may be due to the drive, to the link, or to busy processors at either end. So while a drive's answers are late, its node
+//! is asked now and then for how long the read was blocked on I/O. A slow link shows in that it delays every single answer.
+//!
+//! Always holds: a drive as quick as an SSD, behind a quick link, has no wait, however many reads it has. Their queue is then the
+//! processors', and decoding would lengthen it.
 
-use crate::blobs::distance::Distance;
+use crate::blobs::distance::{Distance, Surroundings};
 use crate::blobs::suspects::SUSPICION;
-use protocol::DriveId;
+use protocol::{DriveId, Volume};
 use runtime::time::{Instant, now};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -17,6 +20,11 @@ pub(super) const QUICK_BYTE_NS: u64 = 5;
 /// One read counts with at most this time, and with an eighth of the weight.
 const SAMPLE_MAX: Duration = Duration::from_millis(100);
 const SMOOTHING: u32 = 8;
+/// The least pause between two reads that a drive's node is asked to time. They are few, so each has a quarter of the weight.
+const TIMING_PAUSE: Duration = Duration::from_millis(50);
+const BLOCKED_SMOOTHING: u32 = 4;
+/// So many late answers in a row from another node are taken for a slow link.
+const LINK_LATE_READS: u32 = 8;
 /// An older measurement is forgotten, so that its drive is tried again.
 const AGE_MAX: Duration = Duration::from_secs(10);
 /// A drive that lost to a hedge is asked last for so many times as long as it was waited for.
@@ -31,6 +39,11 @@ pub(super) struct DriveLoad {
     pub answered: Option<Instant>,
     /// The mean time of a read, without its wait behind others and without [`QUICK_BYTE_NS`].
     service: Duration,
+    /// The same for the time blocked on I/O. `None` until the drive's node reports it, which an older build never does.
+    blocked: Option<Duration>,
+    timed_at: Option<Instant>,
+    /// How many of the latest reads, in a row, took longer than a quick drive needs.
+    late_reads: u32,
     outrun_until: Option<Instant>,
 }
 
@@ -41,6 +54,9 @@ pub(super) struct PendingRead<'a> {
     pub since: Instant,
     /// Set once the drive has returned them.
     pub bytes: Option<usize>,
+    /// The drive's node is to report the time `blocked` on I/O.
+    pub is_timed: bool,
+    pub blocked: Option<Duration>,
 }
 
 impl DriveLoads {
@@ -49,8 +65,22 @@ impl DriveLoads {
     }
 
     pub fn begin(&self, drive: DriveId) -> PendingRead<'_> {
-        self.lock().entry(drive).or_default().pending += 1;
-        PendingRead { loads: self, drive, since: now(), bytes: None }
+        let since = now();
+        let mut loads = self.lock();
+        let load = loads.entry(drive).or_default();
+        load.pending += 1;
+        let is_timed = load.service > QUICK_READ && load.timed_at.is_none_or(|at| since >= at + TIMING_PAUSE);
+        if is_timed {
+            load.timed_at = Some(since);
+        }
+        PendingRead { loads: self, drive, since, bytes: None, is_timed, blocked: None }
+    }
+
+    /// Whether none is slow of the k drives of `layout` that have answered last. The others may not have been tried for long.
+    pub fn are_quick(&self, layout: &Volume, around: &Surroundings) -> bool {
+        let mut loads: Vec<_> = layout.slots.iter().map(|place| (self.of(place.drive), around.distance(*place))).collect();
+        loads.sort_by_key(|(load, _)| load.answered);
+        !loads.iter().rev().take(layout.scheme.data()).any(|(load, distance)| load.is_slow(*distance))
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<DriveId, DriveLoad>> {
@@ -61,7 +91,7 @@ impl DriveLoads {
 impl DriveLoad {
     /// What a read there takes beyond one from an idle drive nearby. The way to another zone counts as one more read.
     pub fn wait(&self, distance: Distance, now: Instant) -> Duration {
-        let is_slow = self.service > QUICK_READ && self.answered.is_some_and(|at| now < at + AGE_MAX);
+        let is_slow = self.is_slow(distance) && self.answered.is_some_and(|at| now < at + AGE_MAX);
         if is_slow { self.service * (self.pending + u32::from(distance == Distance::OtherZone)) } else { Duration::ZERO }
     }
 
@@ -69,10 +99,20 @@ impl DriveLoad {
         self.outrun_until.is_some_and(|until| now < until)
     }
 
-    fn note(&mut self, since: Instant, bytes: usize, now: Instant) {
+    fn is_slow(&self, distance: Distance) -> bool {
+        let is_link_slow = distance != Distance::OwnNode && self.late_reads >= LINK_LATE_READS;
+        self.service > QUICK_READ && (is_link_slow || self.blocked.is_none_or(|blocked| blocked > QUICK_READ))
+    }
+
+    fn note(&mut self, since: Instant, bytes: usize, blocked: Option<Duration>, now: Instant) {
+        let sample_of = |took: Duration| took.saturating_sub(Duration::from_nanos(QUICK_BYTE_NS * bytes as u64)).min(SAMPLE_MAX);
         let begun = self.answered.replace(now).map_or(since, |last| last.max(since));
-        let sample = now.saturating_duration_since(begun).saturating_sub(Duration::from_nanos(QUICK_BYTE_NS * bytes as u64));
-        self.service = (self.service * (SMOOTHING - 1) + sample.min(SAMPLE_MAX)) / SMOOTHING;
+        let sample = sample_of(now.saturating_duration_since(begun));
+        self.service = (self.service * (SMOOTHING - 1) + sample) / SMOOTHING;
+        self.late_reads = if sample > QUICK_READ { self.late_reads.saturating_add(1) } else { 0 };
+        if let Some(sample) = blocked.map(sample_of) {
+            self.blocked = Some(self.blocked.map_or(sample, |mean| (mean * (BLOCKED_SMOOTHING - 1) + sample) / BLOCKED_SMOOTHING));
+        }
     }
 }
 
@@ -90,7 +130,7 @@ impl Drop for PendingRead<'_> {
         let load = loads.entry(self.drive).or_default();
         load.pending -= 1;
         if let Some(bytes) = self.bytes {
-            load.note(self.since, bytes, now);
+            load.note(self.since, bytes, self.blocked, now);
         }
     }
 }
@@ -101,11 +141,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn late_answers_count_against_a_blocked_drive_or_a_link_but_not_against_busy_processors() {
+        for (each_ms, blocked_ms, have_waits) in [([20, 1], 0, [false, false]), ([20, 1], 8, [true, true]), ([20, 20], 0, [false, true])] {
+            let mut load = DriveLoad { pending: 3, ..DriveLoad::default() };
+            let mut answered = now();
+            for ms in each_ms.into_iter().cycle().take(21) {
+                let asked = answered;
+                answered = asked + Duration::from_millis(ms);
+                load.note(asked, 16 << 10, Some(Duration::from_millis(blocked_ms)), answered);
+            }
+            assert_eq!([Distance::OwnNode, Distance::OtherZone].map(|distance| !load.wait(distance, answered).is_zero()), have_waits);
+        }
+    }
+
+    #[test]
     fn only_a_slow_drive_has_a_wait_and_not_for_ever() {
         for (each_ms, bytes, waits_ms) in [(1, 16 << 10, [0, 0]), (10, 2 << 20, [0, 0]), (8, 16 << 10, [23, 31])] {
             let (since, mut load) = (now(), DriveLoad { pending: 3, ..DriveLoad::default() });
             let after = |reads: u64| since + Duration::from_millis(reads * each_ms);
-            (1..=100).for_each(|reads| load.note(since, bytes, after(reads)));
+            (1..=100).for_each(|reads| load.note(since, bytes, None, after(reads)));
             assert_eq!([Distance::OwnZone, Distance::OtherZone].map(|distance| load.wait(distance, after(100)).as_millis()), waits_ms);
             assert_eq!(load.wait(Distance::OtherZone, after(100) + AGE_MAX), Duration::ZERO);
         }

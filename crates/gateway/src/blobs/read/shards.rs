@@ -1,7 +1,9 @@
 //! Fetches the same blocks of a blob from k slots, and decodes them. Another slot is asked for each that fails, stalls or lags.
+//! A short range begins with only the slots that hold it, and goes on with k as soon as one of those needs a replacement.
 //!
 //! Always holds: slots that work, load or are busy are waited for until the deadline, and get no blame for it.
 
+use super::extents::{Extents, cut};
 use super::loads::{PendingRead, QUICK_BYTE_NS};
 use super::{Error, Flight, ReadPath};
 use crate::blobs::distance::{Distance, Surroundings};
@@ -45,18 +47,29 @@ impl ReadPath {
         let whole = range.start == 0 && range.end == blob.bytes as usize;
         let stripes = erasure::stripes_of(code_of(layout.scheme), blob.bytes as usize, range.clone());
         let (deadline, shard_bytes) = (flight.deadline, (range.len() / layout.scheme.data()) as u64);
-        let gathering = |skips_blocks: bool, doubted: &[usize]| BlobFetch {
+        let extents = Extents::of(code_of(layout.scheme), blob.bytes as usize, range.clone());
+        let mut holders = extents.as_ref().map_or_else(Vec::new, Extents::holders);
+        // A mere queue at a holder is no reason to go around it: that would take k reads for one.
+        let is_avoided = |place: SlotPlace| self.suspects.suspected(place) || self.loads.of(place.drive).is_outrun(now());
+        if holders.iter().any(|slot| is_avoided(layout.slots[*slot])) {
+            holders.clear();
+        }
+        let start = range.start - stripes.first as usize * layout.scheme.data() * SHARD_BLOCK_BYTES;
+        let gathering = |skips_blocks: bool, first: &[usize]| BlobFetch {
             path: self,
             skips_blocks,
             home,
             layout,
             blob,
             stripes,
+            wanted: start..start + range.len(),
+            extents: extents.as_ref(),
+            spared: if holders.is_empty() { 0 } else { layout.scheme.data() - holders.len() },
             deadline,
             shard_bytes,
             clock: OutageClock::start(),
             slowest: None,
-            order: self.order(layout, shard_bytes, doubted).into(),
+            order: self.order(layout, shard_bytes, first).into(),
             silent: Vec::new(),
             unready: Vec::new(),
             busy: Vec::new(),
@@ -68,7 +81,7 @@ impl ReadPath {
             events: FuturesUnordered::new(),
         };
         // One checksum is enough for intact bytes. Only after a mismatch do the drives look for the damaged block.
-        let mut fetch = gathering(whole, &[]);
+        let mut fetch = gathering(whole, &holders);
         let mut decoded = fetch.run(whole, flight).await;
         if whole && matches!(decoded, Err(Error::Damaged)) {
             let doubted: Vec<usize> = (0..fetch.blocks.len()).filter(|slot| fetch.blocks[*slot].is_some()).collect();
@@ -77,14 +90,13 @@ impl ReadPath {
             decoded = Box::pin(fetch.run(whole, flight)).await;
         }
         drop(fetch);
-        let start = range.start - stripes.first as usize * layout.scheme.data() * SHARD_BLOCK_BYTES;
-        let cut = cut(decoded?, start..start + range.len());
-        if cut.iter().map(Bytes::len).sum::<usize>() < range.len() { Err(Error::Damaged) } else { Ok(cut) }
+        let pieces = decoded?;
+        if pieces.iter().map(Bytes::len).sum::<usize>() < range.len() { Err(Error::Damaged) } else { Ok(pieces) }
     }
 
-    fn order(&self, layout: &Volume, shard_bytes: u64, doubted: &[usize]) -> Vec<usize> {
+    fn order(&self, layout: &Volume, shard_bytes: u64, first: &[usize]) -> Vec<usize> {
         let (around, now) = (Surroundings::of(&self.cluster), now());
-        order(layout, shard_bytes, doubted, |place| {
+        order(layout, shard_bytes, first, |place| {
             let (load, distance) = (self.loads.of(place.drive), around.distance(place));
             SlotRank {
                 is_suspected: self.suspects.suspected(place),
@@ -96,18 +108,6 @@ impl ReadPath {
     }
 }
 
-/// What lies in `range` of pieces that follow one another.
-fn cut(pieces: Vec<Bytes>, range: Range<usize>) -> Vec<Bytes> {
-    let mut at = 0;
-    let within = pieces.into_iter().filter_map(|piece| {
-        let start = at;
-        at += piece.len();
-        let (first, last) = (range.start.clamp(start, at), range.end.clamp(start, at));
-        (first < last).then(|| piece.slice(first - start..last - start))
-    });
-    within.collect()
-}
-
 /// What to expect of a slot. The least is the best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct SlotRank {
@@ -117,9 +117,9 @@ struct SlotRank {
     distance: Distance,
 }
 
-/// The order in which slots are asked: by their prospects, with the cost of decoding for parity. The `doubted` ones come first all the same:
-/// one of them has returned wrong bytes, and its drive must find that out.
-fn order(layout: &Volume, shard_bytes: u64, doubted: &[usize], prospect: impl Fn(SlotPlace) -> SlotRank) -> Vec<usize> {
+/// The order in which slots are asked: by their prospects, with the cost of decoding for parity. Some come `first` all the same: the
+/// holders of a short range, or the slots that have made a wrong blob, as the drive of one must find that out.
+fn order(layout: &Volume, shard_bytes: u64, first: &[usize], prospect: impl Fn(SlotPlace) -> SlotRank) -> Vec<usize> {
     let data = layout.scheme.data();
     let mut order: Vec<usize> = (0..layout.slots.len()).collect();
     order.sort_by_cached_key(|slot| {
@@ -127,7 +127,7 @@ fn order(layout: &Volume, shard_bytes: u64, doubted: &[usize], prospect: impl Fn
         if *slot >= data && data > 1 {
             prospect.wait += DECODING + Duration::from_nanos(DECODING_BYTE_NS * shard_bytes);
         }
-        (!doubted.contains(slot), prospect)
+        (!first.contains(slot), prospect)
     });
     order
 }
@@ -141,6 +141,12 @@ struct BlobFetch<'a> {
     layout: &'a Volume,
     blob: &'a BlobRef,
     stripes: Stripes,
+    /// The range within the bytes of those stripes.
+    wanted: Range<usize>,
+    /// Of a range that fewer than k slots hold.
+    extents: Option<&'a Extents>,
+    /// By how many slots those that were asked fall short of k. Zero unless only the holders were asked.
+    spared: usize,
     deadline: Instant,
     /// About what each slot returns.
     shard_bytes: u64,
@@ -176,23 +182,27 @@ struct SilentSlot<'a> {
 
 struct SlotAnswer {
     slot: usize,
-    result: Result<storage::client::Blocks, storage::Error>,
+    /// With the time blocked on I/O, if that was reported.
+    result: Result<(storage::client::Blocks, Option<Duration>), storage::Error>,
 }
 
 impl BlobFetch<'_> {
     async fn run(&mut self, whole: bool, flight: &mut Flight<'_>) -> Result<Vec<Bytes>, Error> {
         assert!(whole || !self.skips_blocks, "only the checksums of its blocks cover a range");
         let need = self.layout.scheme.data();
-        for _ in 0..need {
-            self.ask();
+        for _ in self.spared..need {
+            self.ask_next();
         }
         let mut lags_at = self.earliest_lag();
         loop {
+            if let Some(slices) = self.extents.and_then(|extents| extents.slices(&self.blocks)) {
+                return Ok(slices);
+            }
             if self.blocks.iter().flatten().count() >= need {
                 match self.decode(whole) {
                     Some(decoded) => {
                         self.silent.iter().filter(|silent| silent.is_hedged).for_each(|silent| silent.read.outrun());
-                        return Ok(decoded);
+                        return Ok(cut(decoded, self.wanted.clone()));
                     }
                     None if self.blocks.iter().flatten().count() >= need => return Err(Error::Damaged),
                     // A rotten shard was found out and dropped.
@@ -228,17 +238,26 @@ impl BlobFetch<'_> {
         let hopeful = self.silent.len() + self.blocks.iter().flatten().count();
         assert_eq!(self.order.len() + hopeful + self.failed.len(), self.layout.slots.len(), "each slot is in exactly one state");
         assert_eq!(self.silent.len(), self.events.len(), "each silent slot has one call under way");
-        assert!(hopeful >= self.layout.scheme.data() || self.order.is_empty(), "a slot that fails is replaced while any is left");
+        let has_enough = hopeful + self.spared >= self.layout.scheme.data();
+        assert!(has_enough || self.order.is_empty(), "a slot that fails is replaced while any is left");
     }
 
-    /// Ask the next slot.
+    /// Ask a slot in the place of another. Its blocks are of use only for decoding, so no slot is spared any more.
     fn ask(&mut self) {
+        for _ in 0..=std::mem::take(&mut self.spared) {
+            self.ask_next();
+        }
+    }
+
+    fn ask_next(&mut self) {
         let Some(slot) = self.order.pop_front() else { return };
         let at = SlotAddress { volume: self.layout.id, generation: self.layout.generation, slot: slot_index(slot) };
         let shard = ShardAddress { at, blob: self.blob.blob };
         // The call outlasts the fetch, so that running out of time is never taken for its failure.
         let (path, place, stripes, deadline) = (self.path, self.layout.slots[slot], self.stripes, self.deadline + TICK);
-        self.silent.push(SilentSlot { slot, read: path.loads.begin(place.drive), asked_at_age: self.clock.age(), is_hedged: false });
+        let read = path.loads.begin(place.drive);
+        let is_timed = read.is_timed;
+        self.silent.push(SilentSlot { slot, read, asked_at_age: self.clock.age(), is_hedged: false });
         let storage = if self.skips_blocks { &path.unverified } else { &path.cluster.storage };
         let (was_unready, was_busy) = (self.unready.contains(&slot), self.busy.contains(&slot));
         self.events.push(Box::pin(async move {
@@ -247,7 +266,12 @@ impl BlobFetch<'_> {
             } else if was_unready {
                 sleep(ASK_AGAIN).await;
             }
-            SlotAnswer { slot, result: storage.read(place, shard, stripes.first, stripes.count, deadline).await }
+            let result = if is_timed {
+                storage.read_timed(place, shard, stripes.first, stripes.count, deadline).await
+            } else {
+                storage.read(place, shard, stripes.first, stripes.count, deadline).await.map(|blocks| (blocks, None))
+            };
+            SlotAnswer { slot, result }
         }));
     }
 
@@ -257,11 +281,14 @@ impl BlobFetch<'_> {
         let mut read = self.silent.remove(index).read;
         let result = match answer.result {
             // A header that names another blob is as good as rot: ids, home, scheme and checksum must all agree.
-            Ok(blocks) if !self.fits(&blocks) => Err(storage::Error::Corrupt { detail: "the shard's header names another blob".into() }),
+            Ok((blocks, _)) if !self.fits(&blocks) => {
+                Err(storage::Error::Corrupt { detail: "the shard's header names another blob".into() })
+            }
             result => result,
         };
         match result {
-            Ok(blocks) => {
+            Ok((blocks, blocked)) => {
+                read.blocked = blocked;
                 // The pause before a repeated call is not the drive's.
                 read.bytes = Some(blocks.bytes.len()).filter(|_| !self.unready.contains(&slot) && !self.busy.contains(&slot));
                 self.slowest = self.slowest.max(Some(since(read.since)));
@@ -337,8 +364,8 @@ impl BlobFetch<'_> {
         if stalled.len() <= self.layout.scheme.parity() {
             stalled.iter().for_each(|drive| self.path.suspects.suspect_drive(*drive, SUSPICION));
         }
-        let lacking = (self.lacking() + stalled.len()).saturating_sub(self.silent.len());
-        if is_tick && lacking > self.order.len() {
+        let lacking = (self.lacking() + stalled.len()).saturating_sub(self.silent.len() + self.spared);
+        if is_tick && lacking + self.spared > self.order.len() {
             self.clock.count_outage(!stalled.is_empty());
         }
         (0..lacking).for_each(|_| self.ask());
@@ -349,9 +376,9 @@ impl BlobFetch<'_> {
         self.layout.scheme.data().saturating_sub(self.blocks.iter().flatten().count())
     }
 
-    /// The age at which a silent slot lags. `None` while all are silent, or while the slots that are left could not replace them.
+    /// The age at which a silent slot lags. `None` while all of k are silent, or while the slots that are left could not replace them.
     fn lag(&self) -> Option<Duration> {
-        let lone = (self.layout.scheme.data() == 1).then_some(LONE_READ_LAG);
+        let lone = (self.layout.scheme.data() == 1 || self.spared > 0).then_some(LONE_READ_LAG);
         let hedged = self.silent.iter().filter(|silent| silent.is_hedged).count();
         let is_covered = !self.order.is_empty() && self.lacking() <= self.order.len() + hedged;
         let least = LAG_LEAST + Duration::from_nanos(QUICK_BYTE_NS * self.shard_bytes);

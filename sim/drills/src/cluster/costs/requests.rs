@@ -69,7 +69,7 @@ const NEEDS: [(Kind, Needs); 21] = [
     (Kind::GetBlob, READ),
     (Kind::GetBlobs, Needs { round_trips: 6, blobs_read: 2, kib_read: 552, ..READ }),
     (Kind::GetEncrypted, READ),
-    (Kind::GetRange, Needs { kib_read: 256, ..READ }),
+    (Kind::GetRange, Needs { kib_read: 65, ..READ }),
     (Kind::GetUnchanged, QUERY),
     (Kind::GetAbsent, QUERY),
     (Kind::GetAsUser, QUERY),
