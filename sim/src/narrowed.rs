@@ -5,7 +5,7 @@ use jepsen_like::swarm;
 use rand::Rng;
 use runtime::side::stream_for;
 
-use crate::plan::Plan;
+use crate::plan::{Plan, WIDE_DRIVES_MIN};
 
 /// Mixes that are tried for a seed. The rarest name needs about a hundred.
 const TRIES_MAX: usize = 10_000;
@@ -22,6 +22,8 @@ pub struct NarrowedSwarm {
 const SPLITS: &str = "splits";
 /// Stands among the features for the table `[hardware]`.
 const SLOW: &str = "slow hardware";
+/// Stands among the features too. Such mixes are costly, so only a name that asks for them has them.
+const WIDE: &str = "wide nodes";
 
 pub const ALL: &[NarrowedSwarm] = &[
     NarrowedSwarm { name: "crash-leaders", features: &[], faults: &[Fault::LeaderTransfer] },
@@ -35,6 +37,7 @@ pub const ALL: &[NarrowedSwarm] = &[
     NarrowedSwarm { name: "root-leader-deaf", features: &[], faults: &[Fault::AsymmetricPartition] },
     NarrowedSwarm { name: "swarm-slow", features: &[SLOW], faults: &[] },
     NarrowedSwarm { name: "swarm-splits", features: &[SPLITS], faults: &[] },
+    NarrowedSwarm { name: "swarm-wide", features: &[WIDE], faults: &[] },
     NarrowedSwarm { name: "torn-tails-everywhere", features: &[], faults: &[Fault::PowerCutMidWrite] },
     NarrowedSwarm { name: "workload-copy", features: &["copying"], faults: &[Fault::Kill] },
 ];
@@ -53,9 +56,12 @@ impl NarrowedSwarm {
             if !self.faults.iter().all(|fault| text.contains(fault.name())) {
                 continue;
             }
-            let mut features = swarm::features(&Scenario::parse(self.name, &text).map_err(|error| error.to_string())?);
+            let scenario = Scenario::parse(self.name, &text).map_err(|error| error.to_string())?;
+            let is_wide = scenario.cluster.drives_per_node >= WIDE_DRIVES_MIN;
+            let mut features = swarm::features(&scenario);
+            features.extend(is_wide.then_some(WIDE));
             features.extend(text.contains("[hardware]").then_some(SLOW));
-            if !self.features.iter().all(|feature| features.contains(feature)) {
+            if is_wide != self.features.contains(&WIDE) || !self.features.iter().all(|feature| features.contains(feature)) {
                 continue;
             }
             let plan = Plan::draw(self.name, &text, seed).map_err(|error| format!("{}: {error}", self.name))?;
@@ -77,6 +83,13 @@ impl NarrowedSwarm {
 mod tests {
     use super::*;
     use crate::scenarios;
+
+    #[test]
+    fn wide_nodes_have_more_memory_than_small_ones_or_far_less() {
+        let usual = protocol::limits::GATEWAY_BYTES_MAX;
+        let drawn: Vec<usize> = (0..40).map(|seed| scenarios::draw("swarm-wide", seed).unwrap().knobs.gateway_bytes_max).collect();
+        assert!(drawn.iter().any(|bytes| *bytes > usual) && drawn.iter().any(|bytes| *bytes < usual), "{drawn:?}");
+    }
 
     #[test]
     fn each_name_draws_mixes_with_its_faults_and_hides_no_file() {

@@ -232,6 +232,20 @@ fn the_scaling_study_is_bound_by_its_drives() {
 }
 
 #[test]
+fn the_studies_of_wide_nodes_are_bound_by_their_hard_disks() {
+    let cells = |table: &str, column: usize| -> Vec<f64> {
+        let figures = table.lines().skip(2).flat_map(|row| row.split('|').nth(column).unwrap().split(','));
+        figures.map(|figure| figure.trim().parse().unwrap()).collect()
+    };
+    // A disk moves 143 MiB/s. A third is added, because the measured requests may have begun earlier.
+    let table = succeeds(&["scaling", "--only", "wide", "--disks", "6", "--rounds", "3"]);
+    assert!(matches!(cells(&table, 4)[..], [put, get] if (1.0..763.0).contains(&put) && (1.0..1144.0).contains(&get)), "{table}");
+    // Two disks take the slots.
+    let table = succeeds(&["scaling", "--only", "wide-rebuild", "--disks", "3", "--blobs", "4"]);
+    assert!(matches!(cells(&table, 3)[..], [by_clock, steady] if 0.0 < by_clock && by_clock <= steady && steady < 286.0), "{table}");
+}
+
+#[test]
 fn the_scaling_study_lets_a_bucket_split_and_is_bound_by_its_logs() {
     let table = succeeds(&["scaling", "--only", "metadata", "--nodes", "6"]);
     let figure = |row: &str, cell| row.split('|').nth(cell).unwrap().split(',').next().unwrap().trim().parse::<u64>().unwrap();

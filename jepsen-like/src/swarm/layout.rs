@@ -9,6 +9,8 @@ use crate::scenario::{Cluster, Hardware};
 
 /// Processor time grows with the number of drives, so most clusters are small.
 const DRIVES_MAX: [usize; 4] = [4, 6, 9, 12];
+/// Zones, nodes in each, and drives in each node of the clusters with wide nodes.
+const WIDE_SHAPES: [(usize, usize, usize); 6] = [(1, 1, 14), (1, 1, 24), (1, 1, 36), (1, 2, 12), (3, 1, 8), (3, 1, 12)];
 const SCHEMES: [&str; 11] =
     ["replicas(2)", "replicas(3)", "rs(2,1)", "rs(2,2)", "rs(3,2)", "rs(3,3)", "rs(4,2)", "rs(3,4)", "rs(5,4)", "rs(6,3)", "rs(8,4)"];
 
@@ -42,7 +44,19 @@ impl Layout {
         if random.random_ratio(1, 10) {
             cluster = Cluster { zones: 1, nodes_per_zone: 1, drives_per_node: 2, nodes_per_rack: 1, ..cluster };
         }
-        let (node, drive) = (cluster.nodes() - 1, cluster.drives_per_node - 1);
+        Layout::draw_on(cluster, random)
+    }
+
+    /// Few machines with many drives each.
+    pub fn wide(random: &mut ChaCha12Rng) -> Layout {
+        let (zones, nodes_per_zone, drives_per_node) = one(random, &WIDE_SHAPES);
+        Layout::draw_on(Cluster { zones, nodes_per_zone, drives_per_node, nodes_per_rack: 1, scheme: Scheme::Replicas { n: 2 } }, random)
+    }
+
+    /// Draws the part of `cluster` that comes late, and a scheme for the rest.
+    fn draw_on(mut cluster: Cluster, random: &mut ChaCha12Rng) -> Layout {
+        let node = cluster.nodes() - 1;
+        let drive = cluster.drives_per_node - 1;
         let late = one(random, &[Hardware::Zone(cluster.zones - 1), Hardware::Node(node), Hardware::Drive { node, drive }]);
         let leaves_enough = Lineup::of(&cluster).without(late, &cluster).drives() >= 2;
         let late = (random.random_ratio(1, 4) && leaves_enough && late != Hardware::Drive { node, drive: 0 }).then_some(late);

@@ -38,12 +38,16 @@ const FIRST_SMALL_SEED: u64 = 10_000_000_000_000;
 const SECONDS_ON_PROCESSES: [u64; 2] = [60, 90];
 /// Simulated partitions split under the seeds that end in one of these digits.
 const SPLITTING_DIGITS: [u64; 3] = [1, 4, 7];
+/// Simulated mixes of full size have wide nodes under the seeds that are multiples of this.
+const WIDE_EVERY: u64 = 8;
 
 /// All of a scenario but its faults, which must suit it.
 struct Mix {
     world: RunsOn,
     seconds: u64,
     is_small: bool,
+    /// Its nodes have many drives.
+    is_wide: bool,
     /// Its faults destroy objects.
     is_beyond: bool,
     layout: Layout,
@@ -86,9 +90,12 @@ fn draw(world: RunsOn, has_splits: bool, seed: u64) -> String {
     let is_small = is_simulated && seed == small_seed(seed);
     let seconds = one(&mut stream("seconds"), if is_small { &SECONDS_IF_SMALL } else { seconds });
     let is_beyond = is_simulated && stream("beyond").random_ratio(1, 10);
-    let has_witness = is_simulated && !is_beyond && stream("witness").random_ratio(1, 25);
+    let is_wide = is_simulated && !is_small && seed.is_multiple_of(WIDE_EVERY);
+    let has_witness = is_simulated && !is_beyond && !is_wide && stream("witness").random_ratio(1, 25);
     let layout = if has_witness {
         Layout::with_witness()
+    } else if is_wide {
+        Layout::wide(&mut stream("layout"))
     } else if is_simulated && stream("mirror").random_ratio(1, 25) {
         Layout::growing_mirror(&mut stream("layout"))
     } else {
@@ -102,7 +109,7 @@ fn draw(world: RunsOn, has_splits: bool, seed: u64) -> String {
     };
     settings.chores.splits = has_splits.then(|| chores::splits(settings.leaves_drives_idle(&layout), is_small, &mut stream("splits")));
     settings.chores.attended = is_simulated;
-    let mix = Mix { world, seconds, is_small, is_beyond, layout, changes, settings };
+    let mix = Mix { world, seconds, is_small, is_wide, is_beyond, layout, changes, settings };
     let kinds = nemeses::kinds(&mix, &mut stream("kinds"));
     let claim = if is_beyond { "every lost object is named" } else { "nothing acknowledged is lost" };
     let head = format!(

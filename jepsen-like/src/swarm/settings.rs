@@ -156,7 +156,8 @@ pub(super) fn workloads(mix: &Mix, random: &mut ChaCha12Rng) -> Vec<String> {
     let pauses_ms = if mix.world == RunsOn::Sim { [1500, 3000] } else { [200, 400] };
     let mut tables: Vec<String> =
         light.into_iter().map(|workload| table(workload, random.random_range(2..=3), one(random, &pauses_ms), mix.seconds)).collect();
-    match random.random_range(0..16) {
+    // Only an overload makes a gateway write to all drives of a wide node.
+    match if mix.is_wide && random.random() { 0 } else { random.random_range(0..16) } {
         0 => tables.push(table(("overload", 12, "512KiB"), 24, 500, 6)),
         1 if makes_buckets => tables.push(table(("many-buckets", 90, "20KiB"), 3, 600, 40)),
         _ => {}

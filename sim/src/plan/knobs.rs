@@ -5,7 +5,7 @@ use super::budget::{Cost, cost};
 use super::{Phase, Shape};
 use crate::inventory;
 use jepsen_like::scenario::{Chores, Fault, Protection, Scenario, When};
-use node::settings::{AUDIT_AFTER, COLLECT_AFTER, CONNECTIONS_MAX, ConsensusSettings, REBUILD_AFTER, SCRUB_WITHIN};
+use node::settings::{AUDIT_AFTER, COLLECT_AFTER, CONNECTIONS_MAX, ConsensusSettings, DefaultMemory, REBUILD_AFTER, SCRUB_WITHIN};
 use protocol::limits::{BLOB_BYTES, GATEWAY_BYTES_MAX, INLINE_BYTES_MAX};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
@@ -16,6 +16,9 @@ use std::time::Duration;
 
 /// Capacity of a drive where the scenario does not say.
 pub const DRIVE_BYTES: u64 = 64 << 30;
+
+/// A node with so many drives is *wide*: its default memory exceeds that of a small one.
+pub const WIDE_DRIVES_MIN: usize = 7;
 
 /// Limits whose small values change what clients see. Only drills shrink them.
 pub const DRILL_LIMITS: [&str; 14] = [
@@ -36,8 +39,10 @@ pub const DRILL_LIMITS: [&str; 14] = [
     "told-last-copies",
 ];
 /// Limits whose small values make a small cluster act as a large or old one. Runs that predict or count its work do not shrink them.
-pub const SCALE_LIMITS: [&str; 10] = [
+pub const SCALE_LIMITS: [&str; 12] = [
     "compaction-gain",
+    "large-blob",
+    "large-call",
     "large-slot",
     "large-state",
     "many-drives",
@@ -228,7 +233,23 @@ impl Knobs {
 
     /// The knobs that `seed` draws, but for those that the scenario fixes. Each has a stream of its own.
     pub fn draw(seed: u64, shape: &Shape, scenario: &Scenario) -> Knobs {
-        Knobs::fit(Knobs::draw_all(seed, shape), seed, scenario)
+        let mut knobs = Knobs::draw_all(seed, shape);
+        let mut machine = stream_for(seed, "plan knob machine", 0, 0);
+        // The other wide nodes keep the small budgets, as if their configuration named those.
+        if shape.drives_per_node >= WIDE_DRIVES_MIN && machine.random_ratio(2, 3) {
+            let cores = *one(&mut machine, &[2, 8, 32]);
+            let memory_bytes = *one(&mut machine, &[2 << 30, 16 << 30, 256 << 30]);
+            knobs.set_memory(DefaultMemory::of_machine(shape.drives_per_node, cores, memory_bytes));
+        }
+        Knobs::fit(knobs, seed, scenario)
+    }
+
+    /// Gives each node these budgets.
+    pub fn set_memory(&mut self, memory: DefaultMemory) {
+        let consensus = ConsensusSettings::within(memory.metadata_bytes);
+        self.gateway_bytes_max = memory.body_bytes;
+        self.cache_bytes = consensus.cache_bytes;
+        self.entries_bytes = consensus.entries_bytes;
     }
 
     /// `knobs`, with what the scenario fixes or needs.

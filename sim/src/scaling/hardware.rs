@@ -59,6 +59,8 @@ impl Hardware {
 pub struct Measurement {
     pub what: String,
     pub nodes: usize,
+    /// Of all nodes.
+    pub drives: usize,
     pub seconds: f64,
     pub mib_per_second: f64,
     /// The share of the time for which drives worked.
@@ -77,16 +79,30 @@ pub struct Stopwatch {
 
 impl Stopwatch {
     pub fn start(cluster: &Cluster) -> Stopwatch {
-        let busy = cluster.machines.iter().flat_map(Machine::drives).map(|drive| (drive.clone(), drive.busy_time())).collect();
+        let busy = cluster.machines.iter().flat_map(Machine::drives).map(|drive| (drive.clone(), busy_time(drive))).collect();
         Stopwatch { begun: time::now(), nodes: cluster.machines.len(), busy }
     }
 
-    /// Ends the measurement, during which `bytes` were moved.
-    pub fn stop(self, what: &str, bytes: u64, failed: u64) -> Measurement {
+    /// The measurement until now, during which `bytes` were moved.
+    pub fn stop(&self, what: &str, bytes: u64, failed: u64) -> Measurement {
         let seconds = time::since(self.begun).as_secs_f64();
-        let busy = || self.busy.iter().map(|(drive, before)| (drive.busy_time() - *before).as_secs_f64() / seconds);
+        let busy = || self.busy.iter().map(|(drive, before)| busy_time(drive).saturating_sub(*before).as_secs_f64() / seconds);
         let (busy_mean, busy_most) = (busy().sum::<f64>() / self.busy.len() as f64, busy().fold(0.0, f64::max));
         let mib_per_second = bytes as f64 / f64::from(1 << 20) / seconds;
-        Measurement { what: what.to_owned(), nodes: self.nodes, seconds, mib_per_second, busy_mean, busy_most, failed }
+        Measurement {
+            what: what.to_owned(),
+            nodes: self.nodes,
+            drives: self.busy.len(),
+            seconds,
+            mib_per_second,
+            busy_mean,
+            busy_most,
+            failed,
+        }
     }
+}
+
+/// A hard disk is as busy as its head.
+fn busy_time(drive: &SimDrive) -> Duration {
+    drive.head_time().unwrap_or_else(|| drive.busy_time())
 }

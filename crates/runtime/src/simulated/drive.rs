@@ -410,6 +410,12 @@ impl SimDrive {
         state.busy_time.saturating_sub(queued.unwrap_or_default())
     }
 
+    /// The time for which its head has worked since the cache was emptied. `None` unless it is a hard disk in a running simulation.
+    pub fn head_time(&self) -> Option<Duration> {
+        let now = super::clock::true_now()?;
+        self.state().hard_disk.as_ref().map(|disk| disk.busy_time(now))
+    }
+
     /// Syncs of files and folders so far.
     pub fn syncs(&self) -> u64 {
         self.state().syncs

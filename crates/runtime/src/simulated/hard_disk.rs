@@ -35,12 +35,22 @@ pub(super) struct HardDisk {
     head: Page,
     /// The head has served all that is queued by this time.
     free_at: Option<Instant>,
+    /// All work that was queued.
+    work: Duration,
 }
 
 impl HardDisk {
     pub fn new(cache_bytes: u64) -> HardDisk {
         let cache_pages = usize::try_from(cache_bytes / PAGE_BYTES).expect("64 bits");
-        HardDisk { cache_pages, recent: BTreeSet::new(), older: BTreeSet::new(), dirty: BTreeSet::new(), head: (0, 0), free_at: None }
+        HardDisk {
+            cache_pages,
+            recent: BTreeSet::new(),
+            older: BTreeSet::new(),
+            dirty: BTreeSet::new(),
+            head: (0, 0),
+            free_at: None,
+            work: Duration::ZERO,
+        }
     }
 
     /// Empties the cache and the queue.
@@ -50,7 +60,13 @@ impl HardDisk {
 
     /// Queues `work` for the head; returns when it ends.
     pub fn queue(&mut self, now: Instant, work: Duration) -> Instant {
+        self.work += work;
         *self.free_at.insert(self.free_at.map_or(now, |at| at.max(now)) + work)
+    }
+
+    /// The work that the head has done by `now`.
+    pub fn busy_time(&self, now: Instant) -> Duration {
+        self.work.saturating_sub(self.free_at.unwrap_or(now).saturating_duration_since(now))
     }
 
     /// The head's work for a read: zero if all of it is cached.
