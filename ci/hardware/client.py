@@ -93,8 +93,17 @@ class Calls:
     """What became of a load."""
 
     done: list[str] = field(default_factory=list)
-    latencies_s: list[float] = field(default_factory=list)
+    spans: list[tuple[float, float]] = field(default_factory=list)
+    """When each successful call was sent and when it ended, in seconds since the load began."""
     failures: Counter[str] = field(default_factory=Counter)
+
+    def steady_per_s(self) -> float:
+        """The rate in the last three quarters of the time until the last call was sent. A call counts by its share in that time."""
+        end = max((sent for sent, _ in self.spans), default=0.0)
+        if all(ended > end for _, ended in self.spans):
+            raise TrialError(f"too few calls succeeded for a steady rate: {dict(self.failures)}")
+        start = end / 4
+        return sum(max(0.0, min(ended, end) - max(sent, start)) / (ended - sent) for sent, ended in self.spans) / (end - start)
 
 
 @dataclass
@@ -120,7 +129,7 @@ class Load:
                 if sent > begun + self.seconds or self.has_ended() or not threading.main_thread().is_alive():
                     return
                 if (outcome := client.call(self.verb, name, self.size)) == OK:
-                    calls.latencies_s.append(time.monotonic() - sent)
+                    calls.spans.append((sent - begun, time.monotonic() - begun))
                     calls.done.append(name)
                 else:
                     with lock:

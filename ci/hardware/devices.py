@@ -10,6 +10,7 @@ from host import Scope, compiled, run, shared_page, until
 
 DRIVES = 6
 DISK_BYTES = 12 * 10**12
+DISK_MB_PER_S = 150
 # As Linux sets them for a SATA disk.
 QUEUE = {"nr_requests": "32", "max_sectors_kb": "1024", "read_ahead_kb": "128"}
 
@@ -20,8 +21,8 @@ class Host(NamedTuple):
     """Put before a command, it runs that on this host."""
 
 
-def drive_folders() -> list[Path]:
-    return [Path(f"d{number + 1}").absolute() for number in range(DRIVES)]
+def drive_folders(count: int) -> list[Path]:
+    return [Path(f"d{number + 1}").absolute() for number in range(count)]
 
 
 class Disk:
@@ -54,17 +55,17 @@ class Disk:
 
 
 class Disks:
-    """One host with six hard disks. They take no time until `set_slow`."""
+    """One host with hard disks. They take no time until `set_slow`."""
 
-    def __init__(self, scope: Scope) -> None:
+    def __init__(self, scope: Scope, count: int) -> None:
         model = compiled("slowdisk")
         self.hosts = [Host("127.0.0.1")]
-        self.disks = [Disk(scope, model, folder) for folder in drive_folders()]
+        self.disks = [Disk(scope, model, folder) for folder in drive_folders(count)]
         scope.callback(self.set_slow, False)
 
-    def set_slow(self, is_slow: bool) -> None:
+    def set_slow(self, is_slow: bool, mb_per_s: int = DISK_MB_PER_S) -> None:
         for disk in self.disks:
-            struct.pack_into("q", disk.page, 0, is_slow)
+            struct.pack_into("q", disk.page, 0, mb_per_s if is_slow else 0)
 
     def remount(self) -> None:
         for disk in self.disks:

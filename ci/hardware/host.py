@@ -56,6 +56,12 @@ def together(*jobs: Callable[[], T]) -> list[T]:
         threads.shutdown(wait=False)
 
 
+def processor_idle_s() -> float:
+    """For how long this machine's processors have been idle or waiting for disks, on average."""
+    idle, waiting = Path("/proc/stat").read_text().split()[4:6]
+    return (int(idle) + int(waiting)) / os.sysconf("SC_CLK_TCK") / (os.cpu_count() or 1)
+
+
 def compiled(name: str) -> Path:
     """Builds the C program of this name into the working folder."""
     run("cc", "-O2", "-Wall", "-Wextra", "-o", name, Path(__file__).with_name(f"{name}.c"))
@@ -73,7 +79,7 @@ class Scope(contextlib.ExitStack):
 
     def __init__(self, log: Path) -> None:
         super().__init__()
-        self.log = self.enter_context(log.open("w"))
+        self.log = self.enter_context(log.open("a"))
 
     def spawn(self, *words: object, environment: Mapping[str, str] = ENVIRONMENT) -> subprocess.Popen[bytes]:
         # In its own session, so that Ctrl-C does not end a disk before its file system is unmounted.
@@ -85,7 +91,7 @@ class Scope(contextlib.ExitStack):
 
 @contextlib.contextmanager
 def fresh_scope(log: Path) -> Iterator[Scope]:
-    """Changes into an empty folder in memory. The output of all processes goes to `log`."""
+    """Changes into an empty folder in memory. The output of all processes is appended to `log`."""
     with Scope(log) as scope:
         folder = scope.enter_context(tempfile.TemporaryDirectory(prefix="hardware."))
         run("mount", "-t", "tmpfs", "-o", "size=16g", "none", folder)

@@ -1,6 +1,6 @@
 """Measures Keepstone, and MinIO if it is installed, on emulated hard disks and links.
 
-Needs root, FUSE, loop and tun devices, and 6 GB of memory. A trial takes one to four minutes for each store.
+Needs root, FUSE, loop and tun devices, and 6 GB of memory (10 GB for `wide`). A trial takes one to four minutes for each store.
 Exits with 1 if a request to Keepstone failed, and with 2 if a trial did not come to its end. No rate is judged.
 """
 
@@ -14,6 +14,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from devices import DISK_MB_PER_S, DRIVES
 from host import ENVIRONMENT, TrialError, fresh_scope, isolate
 from rig import Rig, Row
 from stores import Keepstone, Minio, Store
@@ -36,7 +37,13 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--only", action="append", choices=TRIALS, metavar="TRIAL", help="can be repeated (default: all)")
     parser.add_argument("--against", type=os.path.abspath, metavar="BASE", help="also measure this commit or binary")
     parser.add_argument("--no-minio", action="store_true", help="leave MinIO out")
+    parser.add_argument("--disks", type=int, nargs="+", default=[6, 24, 60], metavar="N", help="of `wide` (default: 6 24 60)")
+    parser.add_argument("--disk-speed", type=int, default=3, metavar="MB_PER_S", help="of `wide` (default: 3)")
     options = parser.parse_args()
+    if any(count < DRIVES or count % DRIVES for count in options.disks):
+        parser.error(f"--disks takes multiples of {DRIVES}, which is the size of MinIO's erasure sets here")
+    if not 1 <= options.disk_speed <= DISK_MB_PER_S:
+        parser.error(f"--disk-speed must be from 1 to {DISK_MB_PER_S}")
     for program, package in PACKAGES.items():
         if not shutil.which(program, path=ENVIRONMENT["PATH"]):
             parser.error(f"{program} is missing (Debian: apt-get install {package})")
@@ -75,9 +82,11 @@ def main() -> int:
         for store, (kind, binary) in stores.items():
             if kind is Keepstone or TRIALS[name] in OF_ALL_STORES:
                 log = out / f"{name}-{store}.log"
+                log.unlink(missing_ok=True)
+                successor = (OURS, stores[OURS][1]) if store == "base" else None
                 try:
                     with fresh_scope(log) as scope:
-                        TRIALS[name](Rig(scope, store, kind, binary, rows, (OURS, stores[OURS][1]) if store == "base" else None))
+                        TRIALS[name](Rig(scope, store, kind, binary, rows, successor, options.disks, options.disk_speed))
                 except (TrialError, OSError, subprocess.TimeoutExpired) as error:
                     print(f"{name} of {store}: {error}; see {log}", file=sys.stderr)
                     code = 2

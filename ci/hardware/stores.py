@@ -1,4 +1,4 @@
-"""Keepstone and MinIO, each with four data and two parity shards on six drives."""
+"""Keepstone and MinIO, each with four data and two parity shards."""
 
 import abc
 import http.client
@@ -17,9 +17,9 @@ from host import ENVIRONMENT, MIB, Scope, run, until
 class Store(abc.ABC):
     """A running store with one bucket. Its drives are spread evenly over `hosts`."""
 
-    def __init__(self, scope: Scope, binary: Path, hosts: list[Host]) -> None:
+    def __init__(self, scope: Scope, binary: Path, hosts: list[Host], drives: int) -> None:
         self.scope, self.binary, self.hosts = scope, binary, hosts
-        self.folders = [folder / "store" for folder in drive_folders()]
+        self.folders = [folder / "store" for folder in drive_folders(drives)]
         for folder in self.folders:
             folder.mkdir(parents=True)
         self.found()
@@ -34,7 +34,7 @@ class Store(abc.ABC):
         """Starts the process of this host."""
 
     def folders_of(self, index: int) -> list[str]:
-        each = DRIVES // len(self.hosts)
+        each = len(self.folders) // len(self.hosts)
         return [str(folder) for folder in self.folders[index * each :][:each]]
 
     def start(self) -> None:
@@ -110,6 +110,7 @@ class Minio(Store):
             "MINIO_BROWSER": "off",
             "MINIO_ROOT_USER": ACCESS_KEY,
             "MINIO_ROOT_PASSWORD": SECRET_KEY,
+            "MINIO_ERASURE_SET_DRIVE_COUNT": str(DRIVES),
             "MINIO_STORAGE_CLASS_STANDARD": "EC:2",
         }
         return self.scope.spawn(*self.hosts[index].enter, self.binary, "server", "--address", ":9000", *drives, environment=environment)

@@ -1,5 +1,6 @@
 """The trials. The docstring of each is its line in the help."""
 
+import dataclasses
 import itertools
 import shutil
 import signal
@@ -11,12 +12,14 @@ from pathlib import Path
 
 from client import ACCESS_KEY, BUCKET, ENDPOINT, NOISE, SECRET_KEY, Load, fill, keys
 from devices import DRIVES
-from host import ENVIRONMENT, KIB, MIB, TrialError, together, until
+from host import ENVIRONMENT, KIB, MIB, TrialError, fresh_scope, together, until
 from rig import Rig
 from stores import Keepstone
 
 STATES = "raft/*.redb"
 REPLICAS = 5
+# With less, a rate says more about the processors than about the disks.
+IDLE_PERCENT_MIN = 20
 
 
 def disks(rig: Rig) -> None:
@@ -38,6 +41,40 @@ def disks(rig: Rig) -> None:
     rig.measure("LIST 600", Load("LIST", ["64K/"], 600))
     rig.measure("DELETE x1", Load("DELETE", stored["64K"][:100], seconds=2))
     rig.measure("DELETE x32", Load("DELETE", stored["64K"][100:], clients=32, seconds=2))
+
+
+def wide(rig: Rig) -> None:
+    """PUTs and cold GETs of 8 MiB on one node with 6, 24 and 60 disks, slowed until the processors idle"""
+    first_per_disk: dict[str, float] = {}
+    for count in rig.wide_disks:
+        with fresh_scope(Path(rig.scope.log.name)) as scope:
+            saturate_disks(dataclasses.replace(rig, scope=scope), count)
+        for verb, row in zip(("PUT", "GET"), rig.rows[-2:], strict=True):
+            per_disk = row.figures["per_s"] / count
+            rig.note(f"{verb} growth to {count} disks", {"percent_of_linear": 100 * per_disk / first_per_disk.setdefault(verb, per_disk)})
+            if row.figures["cpu_idle_percent"] < IDLE_PERCENT_MIN:
+                print(f"{row.cell}: the processors were busy, so the rate may be too low. Lower --disk-speed, or stop other work")
+
+
+def saturate_disks(rig: Rig, count: int) -> None:
+    """Notes a row for PUT and one for GET, with a client for each disk."""
+    store, hardware = rig.on_disks(count)
+    hardware.settle()
+    # Keepstone opens its volumes under load. On the slowed disks that would last for much of the measurement.
+    fill("warm-up", 30 * count, 256 * KIB, count)
+    hardware.set_slow(True, rig.wide_mb_per_s)
+    # By count, because the disks keep their content in memory.
+    puts = Load("PUT", keys("large", 8 * count), 8 * MIB, count, seconds=60)
+    names = rig.measure(f"PUT 8M on {count} disks", puts, is_steady=True)
+    # No restart: the reads that follow one would occupy these disks for long.
+    hardware.settle()
+    store.forget_cached("slots/*.slot" if isinstance(store, Keepstone) else f"{BUCKET}/large/*/*/part.*")
+    hardware.set_slow(True, rig.wide_mb_per_s)
+    # Sorted hashes are in another order than that of writing.
+    rig.measure(f"GET 8M on {count} disks", Load("GET", sorted(names), 8 * MIB, count, seconds=60), is_steady=True)
+    hardware.set_slow(False)
+    if rig.rows[-1].figures.get("read_bytes_each", 0) < 7 * MIB:
+        raise TrialError("the GETs read too little from the disks, so they were not cold")
 
 
 def restart(rig: Rig) -> None:
@@ -191,6 +228,8 @@ def upkeep(rig: Rig, kib: int = 1024, count: int = 1200) -> None:
     def measure(cell: str, has_clients: bool, metric: str, drives: int, *words: object) -> None:
         store.chill(hardware)
         before, begun = hardware.counters(), time.monotonic()
+        busy_before_us = hardware.disks[-1].counters()["busy_us"]
+        filling: list[float] = []
         samples = [(begun, store.metric(metric), read_bytes())]
         command = rig.scope.spawn(*store.command(0, *words))
 
@@ -200,6 +239,8 @@ def upkeep(rig: Rig, kib: int = 1024, count: int = 1200) -> None:
         def sample() -> bool:
             is_last, value = has_ended(), store.metric(metric)
             samples.append((time.monotonic(), value, read_bytes()))
+            if not filling and any(lost.glob("slots/*.target")):
+                filling.append(samples[-2][0])
             return is_last
 
         loads = [
@@ -214,9 +255,11 @@ def upkeep(rig: Rig, kib: int = 1024, count: int = 1200) -> None:
         # Without the wait for the work to begin. A rebuild lasts until its drive has read all of it back.
         read_back = samples[0][2] + last - first if drives == 1 else 0
         ended = min((at for at, value, read in samples if value == last and read >= read_back), default=samples[-1][0])
-        seconds = ended - max(at for at, value, _ in samples if value == first)
+        # The metric moves only after a first batch, so a rebuild counts from its first file.
+        seconds = ended - min([*filling, max(at for at, value, _ in samples if value == first)])
         mib = (last - first) / MIB / drives
         figures = {"mib_per_s": mib / seconds, "mib": mib, "command_s": samples[-1][0] - begun}
+        figures["mib_per_busy_s"] = mib * 1e6 / max(1, hardware.disks[-1].counters()["busy_us"] - busy_before_us)
         rig.note(f"{cell} with clients" if has_clients else cell, figures | dict(hardware.counters() - before))
 
     for has_clients in False, True:
@@ -232,5 +275,5 @@ def upkeep_small(rig: Rig) -> None:
     upkeep(rig, 64, 8000)
 
 
-OF_ALL_STORES = disks, restart, listing, saturation, uplink, distance
+OF_ALL_STORES = disks, wide, restart, listing, saturation, uplink, distance
 OF_KEEPSTONE = metadata, space, upkeep, upkeep_small
