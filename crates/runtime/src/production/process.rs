@@ -39,8 +39,24 @@ pub fn open_files_max() -> Option<usize> {
 
 /// Memory of this process that is not swapped out; none if the system does not say.
 pub fn resident_bytes() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    read_size("/proc/self/status", "VmRSS:")
+}
+
+/// The memory of the machine, whatever [limit](memory_limit_bytes) the process has; none if the system does not say.
+pub fn memory_bytes() -> Option<u64> {
+    read_size("/proc/meminfo", "MemTotal:")
+}
+
+/// The processors that this process may use, within its affinity and the quota of its control group. At least 1, and read only once.
+pub fn cores() -> usize {
+    static CORES: std::sync::OnceLock<usize> = std::sync::OnceLock::new();
+    *CORES.get_or_init(|| std::thread::available_parallelism().map_or(1, usize::from))
+}
+
+/// The bytes that the line `label` of a file in `/proc` states.
+fn read_size(path: &str, label: &str) -> Option<u64> {
+    let text = std::fs::read_to_string(path).ok()?;
+    let line = text.lines().find_map(|line| line.strip_prefix(label))?;
     line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok().map(|kib| kib << 10)
 }
 
@@ -95,6 +111,7 @@ mod tests {
     #[test]
     fn the_system_says_how_much_memory_is_used() {
         assert!(resident_bytes().is_some_and(|bytes| bytes > 1 << 20));
+        assert!(memory_bytes() > resident_bytes());
     }
 
     #[test]

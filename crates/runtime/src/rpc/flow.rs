@@ -73,8 +73,8 @@ impl Rpc {
         if node == self.node() {
             return self.inner.services.drives.stall(drive);
         }
-        let links = [Class::Control, Class::Bulk].into_iter().flat_map(|class| self.link(node, class));
-        links.filter_map(|link| link.reported_stall(drive)).max().unwrap_or_default()
+        let Some(peer) = self.peer(node) else { return Duration::ZERO };
+        peer.links().filter_map(|link| link.reported_stall(drive)).max().unwrap_or_default()
     }
 
     /// [`Rpc::stalled_for`] with [`STALLED_AFTER`].
@@ -112,7 +112,7 @@ impl Rpc {
         if node == self.node() {
             drive.map_or(Duration::ZERO, |drive| self.inner.services.drives.stall(drive))
         } else {
-            self.link(node, class).map_or(Duration::ZERO, |link| link.stall(drive, waited))
+            self.peer(node).map_or(Duration::ZERO, |peer| peer.stall(class, drive, waited))
         }
     }
 }

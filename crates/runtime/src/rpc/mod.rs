@@ -1,6 +1,6 @@
 //! Requests between nodes: own frames with request ids, deadlines, epoch and checksum, over authenticated TLS.
 //!
-//! Each pair of nodes has two connections a direction, [`Class::Control`] and [`Class::Bulk`], so that a shard never
+//! Each pair of nodes has separate connections in each direction for [`Class::Control`] and [`Class::Bulk`], so that a shard never
 //! delays a heartbeat. A call to the own node takes a short cut inside the process that passes the same
 //! limits, deadline and fences, but no socket.
 
@@ -14,6 +14,7 @@ mod invited;
 mod life;
 mod outbox;
 mod outgoing;
+mod peer;
 mod progress;
 mod services;
 mod strangers;
@@ -31,7 +32,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use self::incoming::Listener;
-use self::outgoing::Link;
+use self::peer::Peer;
 use self::services::Services;
 use self::trust::Identity;
 use crate::jobs::Jobs;
@@ -171,16 +172,10 @@ struct Inner {
     own: Arc<Identity>,
     listen: SocketAddr,
     services: Arc<Services>,
-    peers: Mutex<BTreeMap<NodeId, Peer>>,
+    peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
     address: Mutex<Option<SocketAddr>>,
     jobs: Jobs,
     stands_aside: AtomicBool,
-}
-
-#[derive(Clone)]
-struct Peer {
-    control: Arc<Link>,
-    bulk: Arc<Link>,
 }
 
 impl Rpc {
@@ -232,10 +227,9 @@ impl Rpc {
     pub fn set_secrets(&self, secrets: &[Secret]) {
         assert!(!secrets.is_empty(), "a node needs a cluster secret");
         if self.inner.own.set_secrets(secrets) {
-            let peers: Vec<Peer> = self.peers().values().cloned().collect();
+            let peers: Vec<Arc<Peer>> = self.peers().values().cloned().collect();
             for peer in peers {
-                peer.control.renew();
-                peer.bulk.renew();
+                peer.links().for_each(|link| link.renew());
             }
         }
     }
@@ -268,6 +262,11 @@ impl Rpc {
         self.inner.services.held_bytes()
     }
 
+    /// Let the bulk requests to this node hold up to `bytes` together. The limit starts at 96 MiB, and is never lowered.
+    pub fn raise_bulk_limit(&self, bytes: usize) {
+        self.inner.services.raise_bulk_limit(bytes);
+    }
+
     /// `peer` is reached at `address` from now on. The own node needs no introduction.
     pub fn introduce(&self, peer: NodeId, address: SocketAddr) {
         self.introduce_at(peer, &address.to_string());
@@ -278,13 +277,8 @@ impl Rpc {
         if peer == self.node() || self.inner.own.trust().expelled.contains(&peer) {
             return;
         }
-        let new = || {
-            let (control, bulk) = Link::pair(&self.inner.own, peer, address);
-            Peer { control, bulk }
-        };
-        let known = self.peers().entry(peer).or_insert_with(new).clone();
-        known.control.set_address(address);
-        known.bulk.set_address(address);
+        let known = self.peers().entry(peer).or_insert_with(|| Arc::new(Peer::new(&self.inner.own, peer, address))).clone();
+        known.links().for_each(|link| link.set_address(address));
     }
 
     /// Forgets a node that was removed, closes its connections and refuses new ones, for as long as this `Rpc` lives.
@@ -378,8 +372,8 @@ impl Rpc {
         } else {
             frame::check_sizes(meta.len(), body.iter().map(Bytes::len).sum())
                 .map_err(|error| Error::Unreachable { to, reason: error.to_string() })?;
-            let link = self.link(to, class).ok_or_else(|| Error::Unreachable { to, reason: "its address is not known".to_string() })?;
-            link.call(method, epoch, meta, body, deadline).await?
+            let peer = self.peer(to).ok_or_else(|| Error::Unreachable { to, reason: "its address is not known".to_string() })?;
+            peer.call(class, method, epoch, meta, body, deadline).await?
         };
         crate::side::count_reply(method.0, reply.body.len());
         crate::side::pass(to, method, Leg::Reply).await?;
@@ -396,33 +390,27 @@ impl Rpc {
             tracing::error!(%to, method = method.0, "a one-way message is too large and was dropped");
         } else if to == self.node() {
             self.inner.services.cast_own(method, meta, body);
-        } else if let Some(link) = self.link(to, Class::Control) {
-            link.cast(method, meta, body);
+        } else if let Some(peer) = self.peer(to) {
+            peer.control.cast(method, meta, body);
         }
     }
 
     /// Bytes of one-way messages queued for `to`. The queue bounds only their number, so a sender of large messages must check this first.
     pub fn queued_bytes(&self, to: NodeId) -> usize {
-        self.link(to, Class::Control).map_or(0, |link| link.queued_bytes())
+        self.peer(to).map_or(0, |peer| peer.control.queued_bytes())
     }
 
     /// A hint: false if the last attempt to reach `to` failed, in either class, and none has succeeded since; or if its
     /// address is not known.
     pub fn is_reachable(&self, to: NodeId) -> bool {
-        let is_up = |class| self.link(to, class).is_some_and(|link| link.is_up());
-        to == self.node() || (is_up(Class::Control) && is_up(Class::Bulk))
+        to == self.node() || self.peer(to).is_some_and(|peer| peer.is_up())
     }
 
-    fn link(&self, to: NodeId, class: Class) -> Option<Arc<Link>> {
-        let peers = self.peers();
-        let peer = peers.get(&to)?;
-        Some(match class {
-            Class::Control => peer.control.clone(),
-            Class::Bulk => peer.bulk.clone(),
-        })
+    fn peer(&self, to: NodeId) -> Option<Arc<Peer>> {
+        self.peers().get(&to).cloned()
     }
 
-    fn peers(&self) -> MutexGuard<'_, BTreeMap<NodeId, Peer>> {
+    fn peers(&self) -> MutexGuard<'_, BTreeMap<NodeId, Arc<Peer>>> {
         self.inner.peers.lock().expect("nothing panics under this lock")
     }
 }
@@ -434,10 +422,9 @@ impl Drop for StopGuard {
     fn drop(&mut self) {
         let Some(inner) = self.0.upgrade() else { return };
         inner.services.stop();
-        let peers: Vec<Peer> = inner.peers.lock().expect("nothing panics under this lock").values().cloned().collect();
+        let peers: Vec<Arc<Peer>> = inner.peers.lock().expect("nothing panics under this lock").values().cloned().collect();
         for peer in peers {
-            peer.control.close();
-            peer.bulk.close();
+            peer.links().for_each(|link| link.close());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Connections that this node dials: one [`Link`] per peer and class, each with one [`Connection`] that takes new calls.
+//! Connections that this node dials: each [`Link`] has one [`Connection`] that takes new calls.
 //!
 //! Invariants:
 //! - A call fails as unknown once writing it has begun. Before that it fails as busy if its connection works, or else as unreachable.
@@ -46,13 +46,13 @@ const READ_BUFFER_BYTES: usize = 8 << 10;
 /// Bytes of a refusal that are shown.
 const REASON_BYTES_MAX: usize = 256;
 
-/// One class of connections to one peer.
+/// Successive connections of one class to one peer.
 pub(crate) struct Link {
     own: Arc<Identity>,
     to: NodeId,
     class: Class,
-    /// Of a control link, the bulk link to the same peer.
-    bulk: Option<Arc<Link>>,
+    /// The bulk links to the same peer that are renewed when this one breaks.
+    dependents: Vec<Arc<Link>>,
     state: Mutex<State>,
 }
 
@@ -110,14 +110,14 @@ enum OutboundMessage {
     Ping,
 }
 
-/// Counts the bytes of a one-way message until it is written, or dropped.
-struct QueuedBytes {
+/// Counts the bytes of a message until this is dropped.
+pub(super) struct QueuedBytes {
     of: Arc<AtomicUsize>,
     bytes: usize,
 }
 
 impl QueuedBytes {
-    fn new(of: &Arc<AtomicUsize>, bytes: usize) -> QueuedBytes {
+    pub fn new(of: &Arc<AtomicUsize>, bytes: usize) -> QueuedBytes {
         of.fetch_add(bytes, Ordering::Relaxed);
         QueuedBytes { of: of.clone(), bytes }
     }
@@ -130,14 +130,9 @@ impl Drop for QueuedBytes {
 }
 
 impl Link {
-    /// The control link and the bulk link to one peer.
-    pub fn pair(own: &Arc<Identity>, to: NodeId, address: &str) -> (Arc<Link>, Arc<Link>) {
-        let link = |class, bulk| {
-            let state = Mutex::new(State { address: address.to_owned(), current: None, draining: Vec::new(), failed: None });
-            Arc::new(Link { own: own.clone(), to, class, bulk, state })
-        };
-        let bulk = link(Class::Bulk, None);
-        (link(Class::Control, Some(bulk.clone())), bulk)
+    pub fn new(own: &Arc<Identity>, to: NodeId, class: Class, address: &str, dependents: Vec<Arc<Link>>) -> Arc<Link> {
+        let state = Mutex::new(State { address: address.to_owned(), current: None, draining: Vec::new(), failed: None });
+        Arc::new(Link { own: own.clone(), to, class, dependents, state })
     }
 
     pub fn address(&self) -> String {
@@ -178,6 +173,21 @@ impl Link {
     /// False if the last attempt failed, or the connection broke and was not established again.
     pub fn is_up(&self) -> bool {
         self.state().failed.is_none()
+    }
+
+    /// Whether a call would get a connection that is established and not stalled.
+    pub fn is_working(&self) -> bool {
+        self.state().current.as_ref().is_some_and(|(connection, _)| connection.is_working() && !connection.calls.has_ended())
+    }
+
+    /// Whether a connection from before a renewal is still open.
+    pub fn is_draining(&self) -> bool {
+        self.state().draining.iter().any(|(connection, _)| !connection.calls.has_ended())
+    }
+
+    /// Connect in the background, unless there is a connection or an attempt has just failed.
+    pub fn dial(self: &Arc<Self>) {
+        let _ = self.connection();
     }
 
     /// For how long the newest connection, or `drive` behind it, has stood still, for a call that is `waited` old.
@@ -335,8 +345,8 @@ impl Driver {
                 self.note(None);
                 let ended = self.run(stream, session, queued).await;
                 // An idle bulk connection is not pinged. If the peer has lost power, only its next call would find out, and fail.
-                if let Some(bulk) = self.link.upgrade().and_then(|link| link.bulk.clone()).filter(|_| !ended.clean) {
-                    bulk.renew();
+                if let Some(link) = self.link.upgrade().filter(|_| !ended.clean) {
+                    link.dependents.iter().for_each(|bulk| bulk.renew());
                 }
                 ended
             }

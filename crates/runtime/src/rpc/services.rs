@@ -9,6 +9,7 @@ use futures::FutureExt;
 use protocol::NodeId;
 use protocol::limits::REQUESTS_PER_CONNECTION_MAX;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ pub(super) const NO_SERVICE: &str = "has no service";
 const RUNNING_MAX: usize = 8192;
 /// Bytes of control requests, meta and body, that a node holds.
 const CONTROL_BYTES_MAX: usize = 64 << 20;
-/// Bytes of bulk requests, meta and body, that a node holds.
+/// Bytes of bulk requests, meta and body, that a node holds unless its limit is raised.
 const BULK_BYTES_MAX: usize = 96 << 20;
 /// One-way messages of this node to itself that wait for their turn.
 const OWN_CASTS_MAX: usize = 1024;
@@ -42,6 +43,8 @@ pub(crate) struct Services {
     own_calls: Arc<Semaphore>,
     control_bytes: Arc<Semaphore>,
     bulk_bytes: Arc<Semaphore>,
+    /// All permits of `bulk_bytes`, free or not.
+    bulk_units: AtomicUsize,
 }
 
 #[derive(Default)]
@@ -91,13 +94,20 @@ impl Services {
             own_calls: Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION_MAX)),
             control_bytes: Arc::new(Semaphore::new(CONTROL_BYTES_MAX / BUDGET_UNIT)),
             bulk_bytes: Arc::new(Semaphore::new(BULK_BYTES_MAX / BUDGET_UNIT)),
+            bulk_units: AtomicUsize::new(BULK_BYTES_MAX / BUDGET_UNIT),
         }
     }
 
     /// Bytes of requests that are under way here.
     pub fn held_bytes(&self) -> usize {
         let free = self.control_bytes.available_permits() + self.bulk_bytes.available_permits();
-        CONTROL_BYTES_MAX + BULK_BYTES_MAX - free * BUDGET_UNIT
+        CONTROL_BYTES_MAX + self.bulk_units.load(Ordering::SeqCst) * BUDGET_UNIT - free * BUDGET_UNIT
+    }
+
+    pub fn raise_bulk_limit(&self, bytes: usize) {
+        let units = bytes.min(usize::MAX / 2) / BUDGET_UNIT;
+        let before = self.bulk_units.fetch_max(units, Ordering::SeqCst);
+        self.bulk_bytes.add_permits(units.saturating_sub(before));
     }
 
     pub fn register(&self, service: u8, serve: Service) {

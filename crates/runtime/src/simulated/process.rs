@@ -22,6 +22,16 @@ pub fn resident_bytes() -> Option<u64> {
     None
 }
 
+/// Unknown: the plan of a run gives each node its memory.
+pub fn memory_bytes() -> Option<u64> {
+    None
+}
+
+/// Two, on whatever machine the run is simulated.
+pub fn cores() -> usize {
+    2
+}
+
 /// None: a run must not depend on the machine that simulates it.
 pub fn memory_limit_bytes() -> Option<u64> {
     None

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use protocol::{DriveId, NodeId};
 use runtime::disk::{self, Disk, Open, timed};
 use runtime::rpc::flow::{STALL_MAX, STALLED_AFTER, TICK, Target};
-use runtime::rpc::{Class, Method, Reply, Request, Rpc};
+use runtime::rpc::{Class, Method, Reply, Request, Rpc, Secret};
 use runtime::side::{self, Machine, SimDrive};
 use runtime::task::Task;
 use runtime::time::{now, sleep};
@@ -24,6 +24,7 @@ pub const CLAIMS: &[Claim] = &[
     ("a-cut-within-a-reply-is-a-stall", || Box::pin(stalls(DOWNLOAD, |nodes| side::block(&nodes.two, &nodes.one)))),
     ("a-hung-drive-is-a-stall-until-it-answers", || Box::pin(a_hung_drive_stalls())),
     ("small-frames-overtake-large-ones", || Box::pin(small_frames_overtake())),
+    ("only-a-fast-peer-gets-three-bulk-connections", || Box::pin(a_fast_peer_gets_three_connections())),
 ];
 
 const ECHO: Method = Method(0x0101);
@@ -102,6 +103,7 @@ async fn a_slow_link_is_no_stall() {
         let (took, replies) = time(join_all((0..3).map(|_| nodes.call(method, body)))).await;
         assert!(replies == [true; 3] && took > 2 * STALL_MAX, "{method:?}: {replies:?} after {took:?}");
     }
+    assert_eq!(side::connections(&nodes.one).open, 1, "more would not help");
 }
 
 async fn a_full_peer_is_no_stall() {
@@ -109,6 +111,30 @@ async fn a_full_peer_is_no_stall() {
     // It has room for 24.
     let (took, replies) = time(join_all((0..26).map(|_| nodes.call(WAIT, &LARGE)))).await;
     assert!(replies == [true; 26] && took > ms(20_000), "{replies:?} after {took:?}");
+    nodes.server.raise_bulk_limit(26 * LARGE.len());
+    let (took, _) = time(join_all((0..26).map(|_| nodes.call(WAIT, &LARGE)))).await;
+    assert!(took < ms(20_000) && nodes.server.held_bytes() == 0, "with room for all, {took:?}");
+}
+
+async fn a_fast_peer_gets_three_connections() {
+    side::set_default_link(side::Link::calm(Duration::from_micros(50)..Duration::from_micros(100)));
+    let nodes = Nodes::start(1 << 30).await;
+    for (method, body) in [(ECHO, &LARGE[..]), (DOWNLOAD, &[])] {
+        for _ in 0..4 {
+            assert_eq!(join_all((0..4).map(|_| nodes.call(method, body))).await, [true; 4]);
+        }
+        assert_eq!(side::connections(&nodes.one).open, 3, "{method:?}");
+        // A renewal under load must not make the peer close a connection that has calls.
+        let waiting: Vec<_> = (0..3).map(|_| nodes.call(WAIT, &[])).collect();
+        sleep(ms(10)).await;
+        nodes.client.set_secrets(&[settings(1).secret, Secret(method.0.to_le_bytes().as_slice().into())]);
+        for _ in 0..2 {
+            assert_eq!(join_all((0..4).map(|_| nodes.call(method, body))).await, [true; 4]);
+        }
+        assert_eq!(join_all(waiting).await, [true; 3]);
+        sleep(ms(35_000)).await;
+        assert_eq!(side::connections(&nodes.one).open, 0);
+    }
 }
 
 async fn a_paused_caller_blames_nobody() {

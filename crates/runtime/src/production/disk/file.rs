@@ -1,8 +1,8 @@
 //! [`FolderFile`]: a real file of a drive. It borrows a descriptor for each call.
 
 use super::descriptors::Handle;
-use super::direct::{Buffer, whole_blocks};
-use super::{State, advice, lock};
+use super::direct::whole_blocks;
+use super::{State, advice};
 use crate::disk::{DiskFile, Error, FileSystem, Result};
 use bytes::Bytes;
 use rustix::buffer::spare_capacity;
@@ -50,11 +50,7 @@ impl FolderFile {
     /// Write whole blocks past the cache. `None` if that is not possible, and they are to be written in the ordinary way.
     fn write_blocks(&self, offset: u64, blocks: &[u8]) -> Option<io::Result<()>> {
         let file = self.state.direct_descriptor(&self.handle)?;
-        let mut buffer = lock(&self.state.direct_buffer);
-        if buffer.is_none() {
-            *buffer = Buffer::new();
-        }
-        match buffer.as_mut()?.write(&file, offset, blocks) {
+        match self.state.direct_buffers.write(&file, offset, blocks)? {
             // The device needs a larger alignment.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => None,
             written => Some(written),
