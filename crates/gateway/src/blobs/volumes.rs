@@ -1,11 +1,13 @@
-//! The few open volumes that this gateway writes one class to. They come from the root group. The gateway creates the slots of a new
+//! The open volumes that this gateway writes one class to. They come from the root group. The gateway creates the slots of a new
 //! volume, and reopens those of a sealed one.
 //!
 //! Always holds: a volume is used only after all its slots were durably created or reopened. A cached layout may be stale, but the slots'
 //! epochs fence it. A volume is dropped once it is known to be sealed.
 
+mod widening;
+
 use super::distance::Surroundings;
-use super::rotation::Rotation;
+use super::rotation::{OPEN_MIN, Rotation, WriteLoads, is_large};
 use super::suspects::{SUSPICION, Suspects};
 use crate::Cluster;
 use erasure::Code;
@@ -22,8 +24,6 @@ use runtime::time::Instant;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-/// Volumes kept open at a time.
-const OPEN: usize = 2;
 /// A layout is fetched again after this long.
 const FRESH: Duration = Duration::from_secs(30);
 /// How long one answer of the root counts for "the store is not full", and for "no volume avoids the suspects".
@@ -43,6 +43,7 @@ pub struct Volumes {
     cluster: Cluster,
     suspects: Arc<Suspects>,
     state: Mutex<State>,
+    pub(super) loads: WriteLoads,
     /// Held while the root is asked: one question at a time.
     asking: runtime::sync::Mutex<()>,
     /// The same for inline objects, which must not wait for a build.
@@ -55,6 +56,8 @@ pub type ClassVolumes = std::collections::BTreeMap<ClassName, Arc<Volumes>>;
 #[derive(Default)]
 struct State {
     open: Vec<OpenVolume>,
+    /// [`Volumes::open_max`] for the newest volume.
+    open_max: usize,
     rotation: Rotation,
     /// Until then the root's answer counts that no volume avoids the suspects.
     unavoidable_until: Option<Instant>,
@@ -62,6 +65,8 @@ struct State {
     spread_at: Option<Instant>,
     /// Opens a volume that no blob waits for.
     opening: Option<Task<()>>,
+    /// See [`Volumes::widen`].
+    widening: Option<Task<()>>,
     /// The slots of the latest build, while they are being opened.
     building: Weak<Vec<SlotPlace>>,
 }
@@ -88,12 +93,15 @@ pub struct Destination<'a> {
 
 impl Destination<'_> {
     /// [`Volumes::pick`] within the limits.
-    pub async fn pick(self, mut failed: FailedTargets, deadline: Instant) -> Result<Arc<Volume>, Error> {
+    pub async fn pick(self, blob_bytes: usize, mut failed: FailedTargets, deadline: Instant) -> Result<Arc<Volume>, Error> {
         failed.drives.extend(self.limits.map_or(&[][..], |(_, avoid)| avoid));
-        let volume = self.volumes.pick(&failed, deadline).await?;
+        let volume = self.volumes.pick(blob_bytes, &failed, deadline).await?;
         if self.limits.is_some_and(|(relocation, _)| !relocation.is_target(&volume, self.volumes.class)) {
             self.volumes.forget(volume.id);
             return Err(Error::CannotPlace { scheme: volume.scheme, missing: format!("it falls short of {}", self.volumes.class) });
+        }
+        if is_large(blob_bytes) {
+            self.volumes.widen();
         }
         Ok(volume)
     }
@@ -143,6 +151,7 @@ impl Volumes {
                     cluster,
                     suspects,
                     state: Mutex::default(),
+                    loads: WriteLoads::default(),
                     asking: Default::default(),
                     asking_for_room: Default::default(),
                 }),
@@ -161,20 +170,20 @@ impl Volumes {
     }
 
     /// Count a blob of `bytes` as under way until the result is dropped: see [`Rotation`].
-    pub(super) fn enter_blob(&self, bytes: usize) -> Option<Arc<()>> {
+    pub(super) fn enter_blob(&self, bytes: usize) -> Arc<()> {
         self.state().rotation.enter(bytes)
     }
 
-    /// An open volume with nothing of `failed`, and without suspects if there is one.
-    pub async fn pick(self: &Arc<Self>, failed: &FailedTargets, deadline: Instant) -> Result<Arc<Volume>, Error> {
-        if let Some(volume) = self.choose(failed, true) {
+    /// An open volume for a blob of `blob_bytes`, with nothing of `failed`, and without suspects if there is one.
+    pub async fn pick(self: &Arc<Self>, blob_bytes: usize, failed: &FailedTargets, deadline: Instant) -> Result<Arc<Volume>, Error> {
+        if let Some(volume) = self.choose(blob_bytes, failed, true) {
             self.spread();
             return Ok(volume);
         }
         let busy = |_| Error::Placement(placement::Error::Busy);
         let _asking = runtime::time::timeout_at(deadline, self.asking.lock()).await.map_err(busy)?;
         // Another blob may have asked meanwhile.
-        if let Some(volume) = self.choose(failed, true) {
+        if let Some(volume) = self.choose(blob_bytes, failed, true) {
             return Ok(volume);
         }
         let mut avoid = self.suspected_drives(deadline).await;
@@ -187,7 +196,7 @@ impl Volumes {
                 other => return other,
             }
         }
-        if let Some(volume) = self.choose(failed, false) {
+        if let Some(volume) = self.choose(blob_bytes, failed, false) {
             return Ok(volume);
         }
         runtime::select! {
@@ -248,8 +257,8 @@ impl Volumes {
         self.state.lock().expect("nothing panics while holding it")
     }
 
-    /// One of the open volumes, in turn.
-    fn choose(&self, failed: &FailedTargets, avoid_suspects: bool) -> Option<Arc<Volume>> {
+    /// One of the open volumes.
+    fn choose(&self, blob_bytes: usize, failed: &FailedTargets, avoid_suspects: bool) -> Option<Arc<Volume>> {
         let now = runtime::time::now();
         let mut state = self.state();
         let placement = &self.cluster.placement;
@@ -261,7 +270,7 @@ impl Volumes {
             !failed.volumes.contains(&(volume.id, volume.epoch)) && volume.slots.iter().all(drive_fits)
         };
         let fit: Vec<&OpenVolume> = state.open.iter().filter(|open| fits(&open.volume)).collect();
-        let chosen = fit.get(turn % fit.len().max(1))?;
+        let chosen = self.loads.choose(&fit, |open| &open.volume.slots[..], blob_bytes, turn)?;
         Some(chosen.volume.clone())
     }
 
@@ -312,12 +321,15 @@ impl Volumes {
         Err(problem)
     }
 
+    /// Add `volume`. It replaces the oldest, unless large blobs need both.
     fn keep(&self, volume: Arc<Volume>) {
+        let open_max = self.open_max(volume.scheme);
         let mut state = self.state();
-        let now = runtime::time::now();
+        let kept = state.open.len().max(state.rotation.large_blobs()).clamp(OPEN_MIN, open_max);
+        state.open_max = open_max;
         state.open.retain(|open| open.volume.id != volume.id);
-        state.open.push(OpenVolume { volume, since: now });
-        if state.open.len() > OPEN {
+        state.open.push(OpenVolume { volume, since: runtime::time::now() });
+        if state.open.len() > kept {
             state.open.remove(0);
         }
     }
@@ -441,7 +453,7 @@ impl Volumes {
     fn spread(self: &Arc<Self>) {
         let now = runtime::time::now();
         let mut state = self.state();
-        if state.open.len() >= OPEN || state.spread_at.is_some_and(|at| at > now) {
+        if state.open.len() >= OPEN_MIN || state.spread_at.is_some_and(|at| at > now) {
             return;
         }
         state.spread_at = Some(now + SPREAD_EVERY);

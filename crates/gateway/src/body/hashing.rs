@@ -1,7 +1,7 @@
 //! Computes the MD5 of long bodies on other threads, while they are read, encoded and sent.
 //!
-//! Fewer than [`CROWD`] active bodies get a thread each, at once. More share the lanes of one thread's vector registers. Their bytes arrive in
-//! bursts, so each body may fall a blob behind to meet the others.
+//! Active bodies get a thread each, at once, while they are fewer than [`CROWD`] or take at most half of the cores. More are a *crowd*, and
+//! share the lanes of vector registers. Their bytes arrive in bursts, so each body may fall a blob behind to meet the others.
 //!
 //! Always holds:
 //! - A digest covers every byte of its body once, in order.
@@ -17,7 +17,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-const THREADS_MAX: usize = 4;
+/// So many threads may run on any machine.
+const THREADS_MIN: usize = 4;
+/// The queue has two pieces for each.
+const SPARE_CORES_MAX: usize = QUEUED_PIECES / 2;
 /// From so many bodies on, lanes save more than half of the time.
 const CROWD: usize = 4;
 /// A body counts for so long after each piece. Slow and waiting ones would hardly fill a lane.
@@ -47,6 +50,8 @@ struct Schedule {
     /// The bodies that have pieces and are in no round, the longest waiting first.
     ready: VecDeque<u64>,
     threads: usize,
+    /// So many threads may run with lanes that are not full. At least one.
+    spare_cores: usize,
     /// A crowd outlasts the gap between two requests of a client. Otherwise all that has waited would be hashed singly then.
     crowded_until: Option<Instant>,
 }
@@ -80,7 +85,9 @@ pub(super) struct OffloadedMd5 {
 impl HashingThreads {
     pub fn new(blob_bytes: usize) -> Arc<HashingThreads> {
         let piece_bytes = (blob_bytes / PIECES_PER_BLOB).clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX);
-        Arc::new(HashingThreads { piece_bytes, room: Semaphore::new(QUEUED_PIECES * piece_bytes).into(), schedule: Mutex::default() })
+        let spare_cores = (runtime::process::cores() / 2).clamp(1, SPARE_CORES_MAX);
+        let schedule = Mutex::new(Schedule { spare_cores, ..Schedule::default() });
+        Arc::new(HashingThreads { piece_bytes, room: Semaphore::new(QUEUED_PIECES * piece_bytes).into(), schedule })
     }
 
     /// Begin a body of `bytes`, unless it is short.
@@ -93,7 +100,7 @@ impl HashingThreads {
     fn change(self: &Arc<Self>, change: impl FnOnce(&mut Schedule)) {
         let mut schedule = self.schedule();
         change(&mut schedule);
-        if schedule.threads < THREADS_MAX && schedule.has_round(schedule.threads, self.piece_bytes) {
+        if schedule.threads < schedule.spare_cores.max(THREADS_MIN) && schedule.has_round(schedule.threads, self.piece_bytes) {
             schedule.threads += 1;
             drop(schedule);
             // It ends when nothing is due, so at the latest with the last body.
@@ -139,22 +146,27 @@ impl Schedule {
         if body.pieces.len() == 1 {
             self.ready.push_back(id);
         }
-        if self.bodies.values().filter(|body| body.active_until > Some(now)).nth(CROWD - 1).is_some() {
+        if self.bodies.values().filter(|body| body.active_until > Some(now)).nth(self.crowd() - 1).is_some() {
             self.crowded_until = Some(now + ACTIVE);
         }
     }
 
+    /// The fewest bodies that share lanes.
+    fn crowd(&self) -> usize {
+        CROWD.max(self.spare_cores + 1)
+    }
+
     fn is_crowded(&self) -> bool {
-        self.ready.len() >= CROWD || self.crowded_until > Some(now())
+        self.ready.len() >= self.crowd() || self.crowded_until > Some(now())
     }
 
     /// Whether there is work for a thread beside so many `others`.
     fn has_round(&self, others: usize, piece_bytes: usize) -> bool {
         let is_due = |bytes| self.ready.iter().map(|id| &self.bodies[id]).any(|body| body.awaited.is_some() || body.bytes >= bytes);
-        match (self.is_crowded(), others) {
+        match (self.is_crowded(), others < self.spare_cores) {
             (false, _) => is_due(piece_bytes),
-            (true, 0) => self.ready.len() >= CROWD || is_due(PIECES_PER_BLOB * piece_bytes + 1),
-            (true, _) => self.ready.len() >= Md5::LANES,
+            (true, true) => self.ready.len() >= CROWD || is_due(PIECES_PER_BLOB * piece_bytes + 1),
+            (true, false) => self.ready.len() >= Md5::LANES,
         }
     }
 
@@ -287,18 +299,22 @@ mod tests {
 
     #[test]
     fn few_bodies_are_hashed_at_once_and_a_crowd_waits_for_full_lanes() {
-        let cases: [(&[usize], usize, usize); 7] = [
-            (&[1], 1, 1),
-            (&[1; 3], 3, 1),
-            (&[0, 8, 8, 8], 1, 0),
-            (&[0, 0, 9, 1], 1, 2),
-            (&[1; 4], 1, 4),
-            (&[1; 7], 2, 0),
-            (&[1; 9], 2, 8),
+        let cases: [(&[usize], usize, usize, usize); 10] = [
+            (&[1], 1, 1, 1),
+            (&[1; 3], 1, 3, 1),
+            (&[0, 8, 8, 8], 1, 1, 0),
+            (&[0, 0, 9, 1], 1, 1, 2),
+            (&[1; 4], 1, 1, 4),
+            (&[1; 7], 1, 2, 0),
+            (&[1; 9], 1, 2, 8),
+            (&[1; 7], 4, 2, 7),
+            (&[1; 16], 16, 16, 1),
+            (&[1; 17], 16, 1, 8),
         ];
         let far_off = Some(now() + Duration::from_secs(3600));
-        for (queued, threads, lanes) in cases {
-            let (mut schedule, room) = (Schedule { threads, ..Schedule::default() }, Arc::new(Semaphore::new(QUEUED_PIECES)));
+        for (queued, spare_cores, threads, lanes) in cases {
+            let mut schedule = Schedule { threads, spare_cores, ..Schedule::default() };
+            let room = Arc::new(Semaphore::new(QUEUED_PIECES));
             for pieces in queued {
                 let id = schedule.enter();
                 (0..*pieces).for_each(|_| schedule.push(id, "x".into(), room.clone().try_acquire_owned().unwrap()));

@@ -56,9 +56,9 @@ pub fn secret_keys() -> SecretKeys {
 }
 
 /// Once a volume is sealed, the root leader holds writers back for up to 3 s until each drive has named its slots with room.
-async fn report_no_room(placement: placement::Client) {
+async fn report_no_room(placement: placement::Client, count: u16) {
     loop {
-        let drives = (0..DRIVES).map(|ordinal| placement::DriveRoom { drive: DriveId::at_bootstrap(NODE, ordinal), slots: Vec::new() });
+        let drives = (0..count).map(|ordinal| placement::DriveRoom { drive: DriveId::at_bootstrap(NODE, ordinal), slots: Vec::new() });
         // A report that meets an election is followed by the next.
         let _ = placement.tell_room(drives.collect(), now() + Duration::from_secs(1)).await;
         sleep(Duration::from_millis(100)).await;
@@ -73,12 +73,17 @@ impl Cluster {
 
     /// The same with this state machine in all partitions. With one of version 5 or 6 the cluster stays at level 7 or 8.
     pub async fn start_with(partition: Arc<dyn consensus::StateMachine>) -> Cluster {
+        Cluster::start_on(DRIVES, partition).await
+    }
+
+    /// The same on any number of folders.
+    pub async fn start_on(drive_count: u16, partition: Arc<dyn consensus::StateMachine>) -> Cluster {
         let level = match partition.version() {
             5 => placement::level::LEVEL_7,
             6 => placement::level::LEVEL_8,
             _ => placement::level::LEVEL,
         };
-        let folders: Vec<TempDir> = (0..DRIVES).map(|_| TempDir::new().unwrap()).collect();
+        let folders: Vec<TempDir> = (0..drive_count).map(|_| TempDir::new().unwrap()).collect();
         let rpc = Rpc::new(runtime::rpc::Settings {
             node: NODE,
             cluster: CLUSTER,
@@ -89,7 +94,7 @@ impl Cluster {
         let listening = rpc.listen().await.unwrap();
         let mut disks = Vec::new();
         let mut drives = Vec::new();
-        for (ordinal, folder) in (0..DRIVES).zip(&folders) {
+        for (ordinal, folder) in (0..drive_count).zip(&folders) {
             let id = DriveId::at_bootstrap(NODE, ordinal);
             let disk = runtime::disk::open_folder(folder.path()).unwrap();
             drive::format(&disk, CLUSTER, id).unwrap();
@@ -144,7 +149,7 @@ impl Cluster {
             to_be_replaced: Vec::new(),
             refounded: Vec::new(),
         });
-        let room_reports = runtime::task::spawn(report_no_room(placement.clone()));
+        let room_reports = runtime::task::spawn(report_no_room(placement.clone(), drive_count));
         let writer = placement.open_writer(now() + Duration::from_secs(20)).await.unwrap();
         placement.require_level_of(level, now() + Duration::from_secs(60)).await.unwrap();
         let asked = placement.clone();

@@ -17,7 +17,7 @@ fn a_volume_that_is_picked_too_late_gets_no_blame() {
         let path = WritePath::new(clients, admission, volumes.clone(), suspects.clone(), BLOB_BYTES, INLINE_BYTES);
         let to = Destination { volumes: &volumes[&ClassName::Standard], limits: None };
         // Once a volume is open, picking it takes no time.
-        to.pick(Default::default(), now() + Duration::from_secs(20)).await.unwrap();
+        to.pick(0, Default::default(), now() + Duration::from_secs(20)).await.unwrap();
         let error = path.place(Home::of(BucketId(1), "key"), to, Default::default(), now(), path.begin_blobs()).await.unwrap_err();
         assert_eq!(suspects.present(), (vec![], vec![]), "{error:?}");
     });

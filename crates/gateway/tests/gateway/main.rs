@@ -25,4 +25,5 @@ mod slow_clients;
 mod stack;
 mod unset;
 mod websites;
+mod wide;
 mod worker;

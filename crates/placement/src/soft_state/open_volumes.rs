@@ -331,7 +331,7 @@ impl OpenVolumes {
     }
 }
 
-/// Each volume once. A gateway uses only the first two or so of an answer. Among many volumes these lie far apart, in bit-reversed order,
+/// Each volume once. Most gateways use only the first few of an answer. Among many volumes these lie far apart, in bit-reversed order,
 /// so that successive turns share none.
 fn in_turn<'a>(volumes: &[&'a Volume], turn: usize) -> impl Iterator<Item = &'a Volume> {
     let (count, steps) = (volumes.len(), volumes.len().next_power_of_two());

@@ -24,7 +24,7 @@ pub async fn slots_are_blamed(mut bench: Bench, store: &Store) -> Verdict {
     let volumes = Volumes::of_each_class(&clients, &suspects)[&ClassName::Standard].clone();
     let pick = async |drives: &[SlotPlace]| {
         let failed = FailedTargets { drives: drives.iter().map(|place| place.drive).collect(), volumes: Vec::new() };
-        volumes.pick(&failed, soon()).await
+        volumes.pick(0, &failed, soon()).await
     };
     let (detail, ahead) = (String::new, Epoch(u64::MAX));
     // Whether the drive is avoided, and whether the volume is sealed.
@@ -90,7 +90,7 @@ async fn failed_drives_are_passed_over(bench: &Bench, store: &Store) -> Verdict 
     let _lost = side::intercept(&bench.machine, move |method, leg| if is_opened(method, leg) { Fate::Lost } else { Fate::Passes });
     let clients = bench.clients.clone();
     let picking = async move {
-        Volumes::of_each_class(&clients, &Arc::default())[&ClassName::Standard].pick(&FailedTargets::default(), soon()).await
+        Volumes::of_each_class(&clients, &Arc::default())[&ClassName::Standard].pick(0, &FailedTargets::default(), soon()).await
     };
     // If the root group has an open volume after all, nothing is built and nothing is tested.
     let picked = bench.machine.spawn(picking).await;

@@ -91,7 +91,7 @@ impl WritePath {
             pick_error: None,
             events: FuturesUnordered::new(),
         };
-        // Small blobs that are in flight together go to one volume, and share its syncs. The guard counts this one, if it is small.
+        // Small blobs that are in flight together share one volume and its syncs. Large ones get more volumes opened.
         let _under_way = to.volumes.enter_blob(bytes as usize);
         let (volume, blob) = write.run().await?;
         written.add(volume, blob);
@@ -289,7 +289,8 @@ impl BlobWrite<'_> {
         self.picking = true;
         let to = self.to;
         let deadline = self.deadline;
-        self.events.push(Box::pin(async move { Event::Picked(to.pick(failed, deadline).await) }));
+        let bytes = self.bytes as usize;
+        self.events.push(Box::pin(async move { Event::Picked(to.pick(bytes, failed, deadline).await) }));
     }
 
     fn pause(&self) {
@@ -333,6 +334,9 @@ impl BlobWrite<'_> {
     fn send(&mut self, volume: Arc<Volume>) {
         let path = self.path;
         let storage = self.to.volumes.storage();
+        let loads = &self.to.volumes.loads;
+        // Before the encoding, during which other blobs would take these drives for idle.
+        let mut pending: Vec<_> = volume.slots.iter().rev().filter_map(|place| loads.enter(place.drive, self.bytes as usize)).collect();
         let code = code_of(volume.scheme);
         path.codes().insert(self.to.volumes.class(), code);
         self.shards.encode(code);
@@ -357,7 +361,9 @@ impl BlobWrite<'_> {
             let bytes = bytes.clone();
             let epoch = volume.epoch;
             let header = header.clone();
+            let pending = pending.pop();
             self.events.push(Box::pin(async move {
+                let _pending = pending;
                 loop {
                     match storage.append(place, ShardAddress { at, blob }, epoch, header.clone(), bytes.clone(), deadline).await {
                         // Backpressure is no fault. Repeating one shard costs less than sending all of them elsewhere.
