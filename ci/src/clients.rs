@@ -12,7 +12,7 @@ use crate::server::{self, Server};
 use crate::tools::{conda_environment, debian, python_environment};
 use crate::workspace;
 
-/// What a server may have resident, whatever is asked of it.
+/// What a server may have resident, whatever is asked of it. Each core beyond six adds 32 MiB for bodies.
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;
 /// The first is no client, but the lines that `keepstone up` prints for two of them. The last is the Helm chart.
 pub const CLIENTS: [&str; 29] = [
@@ -110,9 +110,10 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
             results.operations.insert("server".to_owned(), Some(reason));
         }
         results.resident_peak = server.resident_peak();
+        let allowed_bytes = RESIDENT_BYTES_MAX + (32 << 20) * crate::parallel::processors().saturating_sub(6) as u64;
         let resident = match results.resident_peak {
-            Some(bytes) if bytes < RESIDENT_BYTES_MAX => None,
-            Some(bytes) => Some(format!("{} MiB resident, {} allowed", bytes >> 20, RESIDENT_BYTES_MAX >> 20)),
+            Some(bytes) if bytes < allowed_bytes => None,
+            Some(bytes) => Some(format!("{} MiB resident, {} allowed", bytes >> 20, allowed_bytes >> 20)),
             None => Some("the server's memory cannot be read".to_owned()),
         };
         results.operations.insert("memory".to_owned(), resident);

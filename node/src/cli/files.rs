@@ -223,6 +223,8 @@ pub fn is_journal(descriptor: u8) -> bool {
 /// A node's configuration with every path resolved and every file read.
 pub struct NodeConfig {
     pub file: NodeFile,
+    /// Whether the file sets `[s3] bytes_max`. The default in `file` cannot know of the drives that were added later.
+    pub sets_body_memory: bool,
     pub leniency: Leniency,
     pub mirror: MirrorFlags,
     pub cluster: ClusterFile,
@@ -275,8 +277,10 @@ fn read_node_config_with(path: &Path, read_secrets: fn(&SecretFiles) -> Result<S
             return Err(Error::Content { path: path.to_path_buf(), reason });
         }
     };
+    let sets_body_memory = config::parse::<toml::Table>(path, &text)?.get("s3").is_some_and(|s3| s3.get("bytes_max").is_some());
     Ok(NodeConfig {
         file,
+        sets_body_memory,
         leniency,
         mirror,
         cluster,

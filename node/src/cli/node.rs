@@ -44,6 +44,9 @@ pub async fn run(
     let admin = admin.with_commands(served::calls());
     let admin = first_login::add_to(admin, &first_login);
     let slots = startup::open_folders(node, &config.folders().drives());
+    if !config.sets_body_memory {
+        settings.gateway.bytes_max = settings::DefaultMemory::of_node(slots.len()).body_bytes;
+    }
     let local = LocalSettings { listen: config.file.rpc.listen, ..config.folders().local_settings(addresses) };
     // One listener for all phases: a signal between two listeners would be lost.
     let mut stop = std::pin::pin!(stop_requested());

@@ -333,6 +333,7 @@ impl Store {
             local.state = local.state.filter(|state| forgets(state.clone()));
         }
         let mut gateway = gateway_settings(self.listen, &identity.region, &credentials, self.flags.domains, !self.flags.no_presigned_v2);
+        gateway.bytes_max = settings::DefaultMemory::of_node(slots.len()).body_bytes;
         gateway.trusted_proxies = self.flags.trusted_proxies;
         gateway.connections_max = self.flags.connections_max;
         gateway.day_ms = self.flags.test_day_ms;

@@ -262,6 +262,8 @@ pub(super) fn open_rpc(settings: &Settings, local: &LocalSettings, founding: &Bo
     let address = local.addresses.address(node, note);
     let listen = local.listen.or_else(|| discovery::default_listen(address.as_ref()?)).ok_or(Error::NotListed(node))?;
     let rpc = Rpc::new(rpc::Settings { node, cluster, secret, listen, peers: BTreeMap::new() });
+    // The shards that other gateways send need room in proportion to the drives, as bodies do.
+    rpc.raise_bulk_limit(settings.gateway.bytes_max / 2);
     settings.secrets.apply(&rpc);
     introduce(&rpc, local, founding, note);
     Ok(rpc)
