@@ -359,6 +359,12 @@ impl Host {
         self.shared.failed_drives()
     }
 
+    /// For each drive, the share of a recent minute in which applies waited for slow reads, from 0 to 100. A drive that has had no such
+    /// read for two minutes has no entry.
+    pub fn read_wait_percents(&self) -> BTreeMap<DriveId, u64> {
+        self.shared.read_waits.percents(runtime::time::now())
+    }
+
     /// What the entries of all replicas of this node take of its memory at present.
     pub fn entries_held(&self) -> EntryMemory {
         self.shared.budget.held()

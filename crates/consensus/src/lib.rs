@@ -29,6 +29,7 @@ mod methods;
 mod milestone;
 mod opening;
 mod place;
+mod read_waits;
 mod refetch;
 mod replica;
 mod reserved;

@@ -22,6 +22,7 @@ use crate::backend::Backend;
 use crate::history::{History, Signature, election_in};
 use crate::log::{Key, Start, kind_of};
 use crate::members::{Change, ChangeRefusal, Members};
+use crate::read_waits::ReadTimer;
 use crate::rows::{ROWS, Rows, RowsMut, SESSIONS, StateHash, decode_value, encode_value};
 use crate::session;
 use crate::wire::{self, Answer};
@@ -174,6 +175,10 @@ impl State {
 
     pub(crate) fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock().expect("no holder panics")
+    }
+
+    pub(crate) fn read_timer(&self) -> &ReadTimer {
+        &self.database.read_timer
     }
 
     /// Apply consecutive committed entries, without syncing.

@@ -12,6 +12,7 @@ use crate::floors::Floors;
 use crate::input::Input;
 use crate::log::Key;
 use crate::place::GroupSpec;
+use crate::read_waits::ReadWaits;
 use crate::settings::Settings;
 use crate::snapshot::Offers;
 use crate::status::ReplicaStatus;
@@ -69,6 +70,7 @@ pub(crate) struct Switchboard {
     /// Drives whose drivers panicked.
     failed: Mutex<BTreeSet<DriveId>>,
     pub states: States,
+    pub read_waits: ReadWaits,
     /// For each restored group, the recovery number below which no replica runs.
     pub fences: Mutex<BTreeMap<GroupId, u64>>,
     pub floors: Arc<Floors>,
@@ -109,6 +111,7 @@ impl Switchboard {
             diverged: Mutex::default(),
             failed: Mutex::default(),
             states: States::default(),
+            read_waits: ReadWaits::default(),
         }
     }
 

@@ -76,6 +76,8 @@ pub struct NodeFacts {
     pub backings: Option<BTreeMap<u64, DriveBacking>>,
     /// For each open drive, by its id: its [least sync time](runtime::disk::timed::CallTimer::least_sync), in microseconds.
     pub least_sync_us: Option<BTreeMap<u64, u64>>,
+    /// See [`consensus::Host::read_wait_percents`].
+    pub read_wait_percents: Option<Vec<(DriveId, u64)>>,
     /// For each slot that it is filling: its volume, and the bytes in its file so far.
     pub fills: Option<Vec<(VolumeId, u64)>>,
     /// See [`repair::SlotRepairer::filled_bytes_per_s`].

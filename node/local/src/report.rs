@@ -343,6 +343,7 @@ impl Reporter {
             are_writes_paused: Some(self.placement.get().is_some_and(placement::Client::are_writes_paused)),
             unapplied: Some(self.unapplied.lock().expect("nothing panics under this lock").clone()),
             least_sync_us: Some(least_syncs.collect()),
+            read_wait_percents: Some(self.host.upgrade().iter().flat_map(|host| host.read_wait_percents()).collect()),
             backings: Some(backings.collect()),
             lagging_voters: Some(self.host.upgrade().map(|host| host.lagging_voters()).unwrap_or_default()),
             diverged_replicas: Some(self.host.upgrade().map(|host| host.diverged_replicas()).unwrap_or_default()),

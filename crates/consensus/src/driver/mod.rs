@@ -56,6 +56,7 @@ use runtime::sync::{Receiver, oneshot};
 use runtime::time::{self, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 /// Bytes taken in one turn, and bytes of a batch that waits, beyond which no more input is taken.
 const TURN_BYTES_MAX: usize = 4 << 20;
@@ -63,7 +64,7 @@ const TURN_BYTES_MAX: usize = 4 << 20;
 /// A finished job.
 enum FinishedJob {
     Logged { log: Box<Log>, batch: u64, result: Result<Vec<Record>, crate::Error> },
-    Applied { key: Key, origin: Weak<State>, result: Result<AppliedEntries, Error> },
+    Applied { key: Key, origin: Weak<State>, result: Result<AppliedEntries, Error>, read_wait: Duration },
     Checkpointed { key: Key, origin: Weak<State>, result: Result<Meta, Error> },
     Compaction { key: Key, origin: Weak<State>, result: Result<compacting::CompactionStep, Error> },
     Frozen { key: Key, result: Result<OfferedSnapshot, Error> },
@@ -253,7 +254,10 @@ impl Driver {
                     }
                 }
             }
-            FinishedJob::Applied { key, origin, result } => {
+            FinishedJob::Applied { key, origin, result, read_wait } => {
+                if !read_wait.is_zero() {
+                    self.shared.read_waits.note(self.drive, read_wait, time::now());
+                }
                 if self.runs_on(key, &origin) {
                     self.entries_applied(key, result);
                     while let Some(command) = self.replicas.get_mut(&key).and_then(|replica| replica.proposals.release()) {

@@ -259,7 +259,8 @@ impl Driver {
         let origin = Arc::downgrade(&state);
         let leads = replica.leads();
         self.jobs.push(Box::pin(async move {
-            let result = disk::run_metadata(&disk, move || catching(|| state.apply(machine.as_ref(), &entries))).await;
+            let apply = move || state.read_timer().during(|| catching(|| state.apply(machine.as_ref(), &entries)));
+            let (result, read_wait) = disk::run_metadata(&disk, apply).await;
             if leads {
                 waypoint("consensus-leader-before-answer").await;
             }
@@ -270,7 +271,7 @@ impl Driver {
                     Change::AddLearner(_) | Change::Release | Change::RemoveLearner(_) | Change::Raise(_) => {}
                 }
             }
-            FinishedJob::Applied { key, origin, result }
+            FinishedJob::Applied { key, origin, result, read_wait }
         }));
     }
 

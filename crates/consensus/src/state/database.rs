@@ -2,6 +2,7 @@
 
 use super::barrier::HeaderBarrier;
 use super::{Error, catching};
+use crate::read_waits::{ReadTimer, TimedStorage};
 use crate::sums::SummedStorage;
 use redb::{CompactionError, CompactionMode, ReadTransaction, ReadableDatabase, StorageBackend};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -13,6 +14,7 @@ pub(super) struct Database {
     instance: RwLock<Result<Instance, Error>>,
     cache_bytes: AtomicUsize,
     pins: Arc<()>,
+    pub read_timer: Arc<ReadTimer>,
 }
 
 /// An open redb that writes nothing when it is closed. Checkpoints and the log already hold everything. On closing, redb would make the
@@ -42,8 +44,10 @@ impl std::ops::Deref for ShortRead<'_> {
 impl Database {
     /// Open the database in `storage`, or make it if there is nothing yet.
     pub(super) fn new(storage: impl StorageBackend, cache_bytes: usize) -> Result<Database, Error> {
+        let read_timer = Arc::new(ReadTimer::default());
+        let storage = TimedStorage { inner: storage, timer: read_timer.clone() };
         let instance = RwLock::new(Ok(Instance::open(storage, cache_bytes)?));
-        Ok(Database { instance, cache_bytes: AtomicUsize::new(cache_bytes), pins: Arc::default() })
+        Ok(Database { instance, cache_bytes: AtomicUsize::new(cache_bytes), pins: Arc::default(), read_timer })
     }
 
     pub(super) fn begin_read(&self) -> Result<ShortRead<'_>, Error> {
@@ -85,7 +89,7 @@ impl Database {
         // The old one closes first: two must never share a file.
         *instance = Err(Error::new("it is closed"));
         *instance = catching(|| {
-            let opened = Instance::open(storage, cache_bytes)?;
+            let opened = Instance::open(TimedStorage { inner: storage, timer: self.read_timer.clone() }, cache_bytes)?;
             let transaction = opened.redb().begin_read()?;
             verify(&transaction)?;
             Ok(opened)

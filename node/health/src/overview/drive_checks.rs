@@ -16,6 +16,8 @@ use std::collections::BTreeSet;
 const SLOW_SYNC_US_MIN: u64 = 250_000;
 /// A slow drive takes at least so many times as long as the others.
 const SLOW_FACTOR: u64 = 10;
+/// Applies that wait for reads this much of the time are near the limit of a hard disk, which must also write their pages.
+const READ_WAIT_PERCENT_MIN: u64 = 25;
 
 impl Overview {
     /// Without the root group, the map may list drives that were replaced since.
@@ -100,6 +102,14 @@ impl Overview {
             drive,
             format!("{name} is slow, and delays the writes that need it: {times}. Check its disk, and what else uses it"),
         ))
+    }
+
+    pub(super) fn uncached_metadata(&self, drive: &DriveReport) -> Option<Finding> {
+        let mut waits = self.facts.values().filter_map(|facts| facts.read_wait_percents.as_ref()).flatten();
+        let (id, percent) = waits.find(|(id, percent)| id.0 == drive.drive && *percent >= READ_WAIT_PERCENT_MIN)?;
+        let name = self.name(*id);
+        let text = format!("{name} delays writes: they wait {percent} % of the time for it to read metadata. Keep the metadata on SSDs");
+        Some(Finding::failed(drive, text))
     }
 
     /// `None` unless a node of `keepstone server` answers.

@@ -312,6 +312,10 @@ pub(super) static CHECKS: &[Check] = &[
         .counts("slow drive")
         .says("no open drive is known to sync ten times slower than the others", "check the disk, and what else uses it")
         .see("drives.md#slow-drives"),
+    Check::new("metadata-reads-quick", Notice, EachOpenDrive(Overview::uncached_metadata))
+        .counts("such drive")
+        .says("no open drive is known to delay writes by its reads of metadata", "keep the metadata on SSDs")
+        .see("sizing.md#ssds-for-metadata"),
     Check::new("drive-size-known", Warning, EachOpenDrive(Overview::sizeless))
         .counts("such drive")
         .says("every open drive tells its size and free space", "watch the free space of its disk by other means"),

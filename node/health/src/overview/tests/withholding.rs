@@ -118,6 +118,7 @@ const FAULTS: &[(&str, Change)] = &[
     ("voters-settled", |seen| root(seen).voters_move = true),
     ("release-reports", |seen| drop(seen.nodes.insert(NODE, ReportAnswer::Older))),
     ("drive-keeps-pace", |seen| time_syncs(seen, 400_000, 5_000)),
+    ("metadata-reads-quick", |seen| seen.facts.entry(NODE).or_default().read_wait_percents = Some(vec![(DriveId(20), 60)])),
     ("drive-size-known", |seen| drive(seen).total_bytes = 0),
     ("disks-known", |seen| drive(seen).device = Some(1)),
     ("disks-known", |seen| backing(seen, 0, "pool tank").is_complete = false),
