@@ -1,6 +1,6 @@
-//! A node's memory for entries: one bound for all its groups.
+//! A node's memory for entries: one bound for all its groups. The write queues of checkpoints borrow what entries leave free.
 //!
-//! Always holds: every entry that a replica keeps, or that waits for a driver, is counted once until it is dropped. Nothing waits for
+//! Always holds: every entry that a replica keeps, or that waits for a driver, is counted once until it is dropped. No entry waits for
 //! memory. A command that does not fit is refused. An append is shortened, and its leader sends the rest again.
 //!
 //! No group starves: each may always hold [`GROUP_BYTES_MIN`].
@@ -32,6 +32,8 @@ pub struct Budget {
     entries: AtomicUsize,
     queued: AtomicUsize,
     most: AtomicUsize,
+    /// Bytes in the write queues of states.
+    queued_blocks: AtomicUsize,
     compacted_pages: Arc<Semaphore>,
 }
 
@@ -56,6 +58,7 @@ impl Budget {
             entries: AtomicUsize::new(0),
             queued: AtomicUsize::new(0),
             most: AtomicUsize::new(0),
+            queued_blocks: AtomicUsize::new(0),
             compacted_pages,
         })
     }
@@ -82,6 +85,22 @@ impl Budget {
         self.compacted_pages.clone().try_acquire_many_owned(pages).ok()
     }
 
+    /// A copy of `bytes` for the write queue of a state.
+    pub(crate) fn queue_block(self: &Arc<Budget>, bytes: &[u8]) -> QueuedBlock {
+        self.queued_blocks.fetch_add(bytes.len(), Ordering::Relaxed);
+        QueuedBlock { budget: self.clone(), bytes: bytes.into() }
+    }
+
+    /// Whether the write queues hold less than a third of what entries leave free. The rest of their memory is for applies.
+    pub(crate) fn has_room_for_checkpoint(&self) -> bool {
+        self.queued_blocks.load(Ordering::Relaxed) < self.free() / 2
+    }
+
+    /// Whether they hold more than half of what entries leave free.
+    pub(crate) fn are_write_queues_full(&self) -> bool {
+        self.queued_blocks.load(Ordering::Relaxed) > self.free()
+    }
+
     /// Whether checkpoints should make room without delay.
     pub fn is_short(&self) -> bool {
         self.free() < self.bytes_max / 4
@@ -94,11 +113,29 @@ impl Budget {
 
     fn free(&self) -> usize {
         let held = self.held();
-        self.bytes_max.saturating_sub(held.entries + held.queued)
+        self.bytes_max.saturating_sub(held.entries + held.queued + self.queued_blocks.load(Ordering::Relaxed))
     }
 
     fn note(&self, held: usize) {
         self.most.fetch_max(held, Ordering::Relaxed);
+    }
+}
+
+/// A block in a write queue, counted until it is dropped.
+pub(crate) struct QueuedBlock {
+    budget: Arc<Budget>,
+    bytes: Box<[u8]>,
+}
+
+impl QueuedBlock {
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Drop for QueuedBlock {
+    fn drop(&mut self) {
+        self.budget.queued_blocks.fetch_sub(self.bytes.len(), Ordering::Relaxed);
     }
 }
 

@@ -88,9 +88,16 @@ pub(crate) struct NextCheckpoint {
     pub wanted: bool,
     /// The size that the page cache is to get. That takes a checkpoint, even of a durable state.
     pub cache_bytes: Option<usize>,
+    /// The flushes that the last checkpoint has begun; 0 once its write queue is empty.
+    pub flushes: u32,
 }
 
 impl NextCheckpoint {
+    /// A checkpoint has taken all that was applied. What follows counts towards the next one.
+    pub(crate) fn note_taken(&mut self) {
+        *self = NextCheckpoint { wanted: self.wanted, flushes: self.flushes, ..NextCheckpoint::default() };
+    }
+
     /// Whether the state has been ahead of its file for too long. `after` is [`Settings::checkpoint_after`].
     pub(crate) fn is_late(&self, now: Instant, after: Duration) -> bool {
         let limit = if self.has_changes { after } else { after.saturating_mul(ROUTINE_FACTOR) };
@@ -134,7 +141,7 @@ pub(crate) struct Replica {
     /// A job works on the state.
     pub job: bool,
     pub applied: u64,
-    /// Applied as of the last checkpoint.
+    /// Applied as of the last checkpoint that is durable.
     pub durable: u64,
     pub checkpoint: NextCheckpoint,
     pub compaction: compaction::NextCompaction,
@@ -289,6 +296,11 @@ impl Replica {
         if is_waiting && self.members.has_vote(self.key.replica) && !self.takes_snapshot() {
             let _ = self.raw.campaign();
         }
+    }
+
+    /// Whether a job works on the state, or a checkpoint is being flushed. Whatever syncs, renames, replaces or closes the file waits.
+    pub(crate) fn is_state_busy(&self) -> bool {
+        self.job || self.checkpoint.flushes > 0
     }
 
     pub(crate) fn should_checkpoint(&self) -> bool {

@@ -13,12 +13,13 @@ mod conversion;
 mod database;
 mod error;
 mod staging;
+mod write_queue;
 
 pub(crate) use conversion::CHILD_START;
 pub(crate) use error::{Error, catching};
 
 use crate::StateMachine;
-use crate::backend::Backend;
+use crate::budget::Budget;
 use crate::history::{History, Signature, election_in};
 use crate::log::{Key, Start, kind_of};
 use crate::members::{Change, ChangeRefusal, Members};
@@ -35,6 +36,7 @@ use runtime::disk::{Disk, DiskFile, Open};
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard};
+use write_queue::WriteQueue;
 
 const META: TableDefinition<'static, &'static str, &'static [u8]> = TableDefinition::new("meta");
 const META_KEY: &str = "replica";
@@ -58,6 +60,8 @@ pub(crate) struct Meta {
 pub(crate) struct State {
     database: Database,
     file: Arc<dyn DiskFile>,
+    /// Every change of the file passes through it.
+    queue: WriteQueue,
     /// As of the last commit.
     meta: Mutex<Meta>,
     /// A copy of the stored one, for the driver, which must not block.
@@ -127,7 +131,8 @@ impl State {
         catching(|| {
             let file = disk.open(name, Open::OrNew)?;
             file.set_len(0)?;
-            let database = Database::new(Backend(file.clone()), cache_bytes)?;
+            let queue = WriteQueue::new(file.clone());
+            let database = Database::new(queue.clone(), cache_bytes)?;
             let mut transaction = database.begin_write()?;
             // Every durable commit uses two phases. After a one-phase commit, redb would read the next commit's pages even if they were
             // never written, and they would fail their checksums (see `sums`).
@@ -137,7 +142,7 @@ impl State {
             write_meta(&transaction, &meta)?;
             transaction.commit()?;
             disk.sync_dir(crate::log::FOLDER)?;
-            Ok(State { database, file, meta: Mutex::new(meta), history: Mutex::default(), mark_interval })
+            Ok(State { database, file, queue, meta: Mutex::new(meta), history: Mutex::default(), mark_interval })
         })
     }
 
@@ -154,8 +159,9 @@ impl State {
         if file.is_empty()? {
             return Err(Error::new(format!("{name} is empty")));
         }
+        let queue = WriteQueue::new(file.clone());
         let (database, meta) = catching(|| {
-            let database = Database::new(Backend(file.clone()), cache_bytes)?;
+            let database = Database::new(queue.clone(), cache_bytes)?;
             let meta = read_meta(&database)?;
             Ok((database, meta))
         })?;
@@ -165,7 +171,7 @@ impl State {
         if meta.members.machine > known {
             return Err(Error::newer(meta.members.machine, known));
         }
-        Ok(State { history: Mutex::new(read_history(&database)?), database, file, meta: Mutex::new(meta), mark_interval })
+        Ok(State { history: Mutex::new(read_history(&database)?), database, file, queue, meta: Mutex::new(meta), mark_interval })
     }
 
     /// What was applied, as of the last commit.
@@ -260,6 +266,15 @@ impl State {
 
     /// Make the state durable as it is; says what it holds.
     pub(crate) fn checkpoint(&self) -> Result<Meta, Error> {
+        self.begin_checkpoint(None)
+    }
+
+    /// With `queue_memory`, the checkpoint is only queued, and is durable after the next [`State::flush_queue`]. Without, it is on return.
+    pub(crate) fn begin_checkpoint(&self, queue_memory: Option<Arc<Budget>>) -> Result<Meta, Error> {
+        assert!(!self.queue.is_open(), "a checkpoint waits until the one before is flushed");
+        if let Some(budget) = queue_memory {
+            self.queue.open(budget);
+        }
         let meta = self.meta();
         let mut transaction = self.database.begin_write()?;
         transaction.set_durability(Durability::Immediate)?;
@@ -268,6 +283,12 @@ impl State {
         write_meta(&transaction, &meta)?;
         transaction.commit()?;
         Ok(meta)
+    }
+
+    /// Carry out the queued writes and syncs. False if more were queued meanwhile: the caller must then flush again.
+    pub(crate) fn flush_queue(&self) -> Result<bool, Error> {
+        self.queue.flush().map_err(redb::StorageError::from)?;
+        Ok(!self.queue.is_open())
     }
 
     /// Look at one snapshot of the rows.

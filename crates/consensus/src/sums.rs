@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// What has a sum: redb's smallest page. It reads and writes whole ones, but for its header.
-const BLOCK_BYTES: u64 = 4096;
+pub(crate) const BLOCK_BYTES: u64 = 4096;
 /// Blocks behind each block of sums.
 const GROUP_BLOCKS: u64 = BLOCK_BYTES / 4;
 /// The header with its sum at its end: what a drive writes wholly or not at all.

@@ -53,6 +53,7 @@ pub const WAYPOINTS: &[&str] = &[
     "consensus-before-checkpoint",
     "consensus-before-vote",
     "consensus-checkpoint-before-log-cut",
+    "consensus-checkpoint-queued",
     "consensus-compaction-before-checkpoint",
     "consensus-crippled-before-asking",
     "consensus-diverged-before-mark",

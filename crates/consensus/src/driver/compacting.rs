@@ -143,7 +143,9 @@ impl Driver {
             Ok(CompactionStep::Compacted(Some((meta, allocated)))) => {
                 next.is_running = false;
                 next.history.note_compacted(allocated);
-                self.checkpointed(key, Ok(meta));
+                replica.job = false;
+                replica.checkpoint.note_taken();
+                self.checkpointed(key, meta.applied);
             }
             Ok(CompactionStep::Compacted(None)) => (replica.job, next.is_running, next.history) = (false, false, SizeHistory::default()),
             Err(error) => self.stop_of(key, &error),

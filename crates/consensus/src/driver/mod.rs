@@ -10,10 +10,11 @@
 //! 4. **acknowledge**: proposers and readers are answered in [`Driver::entries_applied`], after the transaction.
 //!
 //! Installing a snapshot (`install`): new state file synced, then the manifest, then the log is reset, then Raft may
-//! answer ([`Driver::switched`]). Cutting the log (`upkeep`): checkpoint durable, then the new start in the log, then
+//! answer ([`Driver::switched`]). Cutting the log (`checkpointing`, `upkeep`): checkpoint durable, then the new start in the log, then
 //! segments go ([`Driver::checkpointed`]).
 
 mod batch;
+mod checkpointing;
 mod compacting;
 mod conversion;
 mod divergence;
@@ -38,7 +39,7 @@ use crate::input::Input;
 use crate::log::{Key, Log, Record};
 use crate::replica::Replica;
 use crate::reserved::{InUse, Reserve, ReservedDisk};
-use crate::state::{AppliedEntries, Error, Meta, State};
+use crate::state::{AppliedEntries, Error, State};
 use crate::switchboard::Switchboard;
 use batch::NextBatch;
 use futures::StreamExt;
@@ -65,7 +66,7 @@ const TURN_BYTES_MAX: usize = 4 << 20;
 enum FinishedJob {
     Logged { log: Box<Log>, batch: u64, result: Result<Vec<Record>, crate::Error> },
     Applied { key: Key, origin: Weak<State>, result: Result<AppliedEntries, Error>, read_wait: Duration },
-    Checkpointed { key: Key, origin: Weak<State>, result: Result<Meta, Error> },
+    Checkpoint { key: Key, origin: Weak<State>, result: Result<checkpointing::CheckpointStep, Error> },
     Compaction { key: Key, origin: Weak<State>, result: Result<compacting::CompactionStep, Error> },
     Frozen { key: Key, result: Result<OfferedSnapshot, Error> },
     Proved { key: Key, frozen: OfferedSnapshot, result: Result<(u64, u64), Error> },
@@ -217,7 +218,7 @@ impl Driver {
         assert!(self.running.long > self.running.freezes, "the job was counted when it began, and every freeze is a long job");
         self.running.long -= 1;
         let waiting = self.replicas.values().filter(|replica| replica.should_checkpoint());
-        let free = waiting.filter(|replica| !replica.job && replica.ending.is_none() && replica.incoming.switching.is_none());
+        let free = waiting.filter(|replica| !replica.is_state_busy() && replica.ending.is_none() && replica.incoming.switching.is_none());
         for replica in free.take(order::LONG_JOBS_MAX) {
             runtime::probe!("consensus-woken-for-checkpoint");
             self.dirty.insert(replica.key);
@@ -265,12 +266,7 @@ impl Driver {
                     }
                 }
             }
-            FinishedJob::Checkpointed { key, origin, result } => {
-                self.long_job_ended();
-                if self.runs_on(key, &origin) {
-                    self.checkpointed(key, result);
-                }
-            }
+            FinishedJob::Checkpoint { key, origin, result } => self.checkpoint_step(key, &origin, result),
             FinishedJob::Compaction { key, origin, result } => self.compaction_step(key, &origin, result),
             FinishedJob::Frozen { key, result } => self.frozen(key, result),
             FinishedJob::Proved { key, frozen, result } => self.proved(key, &frozen, result),

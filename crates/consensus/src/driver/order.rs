@@ -159,7 +159,7 @@ impl Driver {
         if self.replicas.get(&key).is_some_and(|replica| replica.compaction.is_running) {
             return;
         }
-        let free = self.replicas.get_mut(&key).filter(|replica| !replica.job && replica.incoming.switching.is_none());
+        let free = self.replicas.get_mut(&key).filter(|replica| !replica.is_state_busy() && replica.incoming.switching.is_none());
         match free.and_then(|replica| replica.ending.take()) {
             Some(Ending::Conversion(conversion)) => return self.start_conversion(key, conversion),
             Some(Ending::Abandonment) => return self.start_examination(key),
@@ -170,12 +170,14 @@ impl Driver {
         self.start_freeze(key);
         let Some(replica) = self.replicas.get(&key).filter(|replica| !replica.job) else { return };
         if replica.incoming.switching.is_some() {
-            self.start_switch(key);
-        } else if replica.should_checkpoint() && self.running.long < LONG_JOBS_MAX {
+            if !replica.is_state_busy() {
+                self.start_switch(key);
+            }
+        } else if replica.should_checkpoint() && !replica.is_state_busy() && self.running.long < LONG_JOBS_MAX {
             self.start_checkpoint(key);
         } else if let Some(memory) = self.may_compact(replica) {
             self.start_compaction(key, memory);
-        } else if replica.should_apply() || (self.closing.is_some() && !replica.backlog.is_empty()) {
+        } else if (replica.should_apply() || (self.closing.is_some() && !replica.backlog.is_empty())) && !self.waits_for_flush(replica) {
             self.start_apply(key);
         }
     }
@@ -223,29 +225,6 @@ impl Driver {
             .await;
             waypoint("consensus-snapshot-before-log-reset").await;
             FinishedJob::Switched { key, result }
-        }));
-    }
-
-    /// Make the state durable. [`Driver::checkpointed`] cuts the log afterwards.
-    fn start_checkpoint(&mut self, key: Key) {
-        let Some(replica) = self.replicas.get_mut(&key) else { return };
-        let disk = self.disk.clone();
-        replica.job = true;
-        self.running.long += 1;
-        replica.checkpoint.wanted = false;
-        let cache_bytes = replica.checkpoint.cache_bytes.take().filter(|bytes| replica.state.should_resize_cache(*bytes));
-        let state = replica.state.clone();
-        let origin = Arc::downgrade(&state);
-        self.jobs.push(Box::pin(async move {
-            waypoint("consensus-before-checkpoint").await;
-            let checkpoint = move || -> Result<_, Error> {
-                let meta = catching(|| state.checkpoint())?;
-                cache_bytes.map_or(Ok(()), |bytes| state.resize_cache(bytes))?;
-                Ok(meta)
-            };
-            let result = disk::run(&disk, checkpoint).await;
-            waypoint("consensus-checkpoint-before-log-cut").await;
-            FinishedJob::Checkpointed { key, origin, result }
         }));
     }
 

@@ -6,7 +6,7 @@ use crate::log::{Key, Log, Record};
 use crate::refetch::DamagedLog;
 use crate::replica::Replica;
 use crate::settings::Settings;
-use crate::state::{Error, Meta, catching};
+use crate::state::{Error, catching};
 use futures::StreamExt;
 use runtime::disk;
 use runtime::time::{self, Instant};
@@ -97,7 +97,8 @@ impl Driver {
             let kept = replica.kept_from(now);
             let ahead = replica.applied > replica.durable && kept.is_none();
             if old || full || heavy || (pins && ahead) {
-                replica.checkpoint.wanted = true;
+                // One that is being flushed may bring the relief. If not, the next look asks again.
+                replica.checkpoint.wanted |= replica.checkpoint.flushes == 0;
                 self.dirty.insert(replica.key);
                 // Each checkpoint leaves a tail. A group with a trickle of commands is ahead at every relief, and its tail would pin the
                 // segment for minutes.
@@ -188,26 +189,17 @@ impl Driver {
         tail_bytes.min(log_memory_bytes / 2 / self.replicas.len().max(1))
     }
 
-    /// A checkpoint is durable: the log may begin behind it.
-    pub(super) fn checkpointed(&mut self, key: Key, result: Result<Meta, Error>) {
-        let meta = match result {
-            Ok(meta) => meta,
-            Err(error) => return self.stop_of(key, &error),
-        };
+    /// The state is durable as of the entry `durable`: the log may begin behind it.
+    pub(super) fn checkpointed(&mut self, key: Key, durable: u64) {
         let now = time::now();
         let (tail, kept) = (self.tail_bytes(), self.kept_bytes(now));
         let Some(replica) = self.replicas.get_mut(&key) else { return };
-        replica.job = false;
-        replica.durable = meta.applied;
-        replica.checkpoint.applied_bytes = 0;
-        replica.checkpoint.cache_bytes = None;
-        replica.checkpoint.dirty_since = (replica.applied > meta.applied).then_some(now);
-        replica.checkpoint.has_changes = replica.applied > meta.applied;
+        replica.durable = durable;
         self.dirty.insert(key);
         let kept_from = replica.kept_from(now);
         let store = replica.raw.mut_store();
-        let start = store.cut(kept_from.map_or(meta.applied, |from| from.min(meta.applied)), tail);
-        if let Some(start) = store.cut(meta.applied, kept.max(tail)).or(start) {
+        let start = store.cut(kept_from.map_or(durable, |from| from.min(durable)), tail);
+        if let Some(start) = store.cut(durable, kept.max(tail)).or(start) {
             self.batch.record_of(key).start = Some(start);
             self.batch.urgent = true;
         }
@@ -296,14 +288,14 @@ impl Driver {
     pub(super) fn may_close(&self) -> bool {
         let waits = self.replicas.values().any(|replica| replica.leads() && !replica.votes_alone());
         let late = self.closing.as_ref().is_none_or(|(deadline, _)| time::now() >= *deadline);
-        let busy = self.log.is_none() || self.replicas.values().any(|replica| replica.job);
+        let busy = self.log.is_none() || self.replicas.values().any(Replica::is_state_busy);
         late || (!waits && !busy)
     }
 
     /// Checkpoint every replica and end.
     pub(super) async fn close(mut self) {
         // What is under way ends by itself or fails with the drive; only work on the state must not be met.
-        while self.log.is_none() || self.replicas.values().any(|replica| replica.job) {
+        while self.log.is_none() || self.replicas.values().any(Replica::is_state_busy) {
             let Some(done) = self.jobs.next().await else { break };
             self.finished(done);
         }

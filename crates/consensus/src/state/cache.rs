@@ -5,7 +5,6 @@
 //! Always holds: no reader notices that, except by a short wait.
 
 use super::{Error, State, meta_in};
-use crate::backend::Backend;
 
 impl State {
     /// Whether the cache should and can be set to `share_bytes` now. Does not block.
@@ -18,7 +17,7 @@ impl State {
     /// Continue with an empty cache of `bytes`, unless rows are frozen. Nothing may have been applied since the last checkpoint.
     pub(crate) fn resize_cache(&self, bytes: usize) -> Result<(), Error> {
         let applied = self.meta().applied;
-        self.database.reopen(Backend(self.file.clone()), bytes, |transaction| {
+        self.database.reopen(self.queue.clone(), bytes, |transaction| {
             // A drive that has lost the header's write shows the checkpoint before, with valid checksums.
             let found = meta_in(transaction)?.applied;
             if found != applied {

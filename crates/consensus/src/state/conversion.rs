@@ -18,6 +18,7 @@ impl State {
     /// The learners have applied different numbers of entries since the freeze. So nothing is kept that those can change: sessions,
     /// the rolling hash and its marks, and the version of commands.
     pub(crate) fn convert(&self, machine: &dyn StateMachine, key: Key, members: Members, hash: u64) -> Result<bool, Error> {
+        assert!(!self.queue.is_open(), "a conversion waits until the last checkpoint is flushed");
         let mut state_hash = StateHash(hash);
         let mut transaction = self.database.begin_write()?;
         // As a checkpoint.

@@ -1,6 +1,6 @@
 //! What a [restore](crate::restore) does to states that no replica runs on.
 
-use super::{Database, Error, FrozenRows, Meta, State, catching, read_meta};
+use super::{Database, Error, FrozenRows, Meta, State, WriteQueue, catching, read_meta};
 use crate::rows::{ROWS, RowsMut, SESSIONS, StateHash, decode_value};
 use bytes::Bytes;
 use redb::ReadableTable;
@@ -12,11 +12,13 @@ impl State {
     pub(crate) fn of_copy(disk: &dyn Disk, name: &str, copy: impl redb::StorageBackend) -> Result<State, Error> {
         catching(|| {
             let database = Database::new(copy, 1 << 20)?;
+            let file = disk.open(name, Open::Existing)?;
             Ok(State {
                 meta: Mutex::new(read_meta(&database)?),
                 history: Mutex::default(),
                 database,
-                file: disk.open(name, Open::Existing)?,
+                queue: WriteQueue::new(file.clone()),
+                file,
                 mark_interval: u64::MAX,
             })
         })

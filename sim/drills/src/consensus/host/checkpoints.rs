@@ -180,3 +180,41 @@ pub async fn busy_log_is_cut(bench: &mut Bench) -> Verdict {
     }
     Ok(())
 }
+
+/// A sole voter serves commands and queries while its checkpoint waits to be written. Then the power fails, in each round one operation
+/// later, until the checkpoint and the cut of the log are through. No peer could make up for a loss.
+pub async fn checkpoint_loses_power(bench: &mut Bench) -> Verdict {
+    const CHECKPOINT_BYTES: usize = 4 * KIB;
+    const OPERATIONS_MIN: u64 = 6;
+    const OPERATIONS_MAX: u64 = 200;
+    // Each round has the same commands, and so the same operations.
+    let commands = bench.random.clone();
+    let mut cuts = bench.random.clone();
+    for operations in 0..OPERATIONS_MAX {
+        bench.random = commands.clone();
+        bench.found(Settings { checkpoint_bytes: CHECKPOINT_BYTES, tail_bytes: 0, ..small() }, 1).await?;
+        bench.write(GROUP, CHECKPOINT_BYTES).await?;
+        time::sleep(MOMENT).await;
+        let mut armed = side::arm_waypoint("consensus-checkpoint-queued", 1);
+        bench.write(GROUP, CHECKPOINT_BYTES).await?;
+        let held = time::timeout(LOOK, armed.reached()).await.map_err(|_| "a checkpoint that is due is not queued")?;
+        bench.write_some(GROUP, 3).await?;
+        bench.read(GROUP).await?;
+
+        bench.tell(format!("power fails after {operations} operations"));
+        let drive = bench.nodes[0].drives[0].clone();
+        drive.cut_power_after(operations, &mut cuts);
+        drop(held);
+        let has_struck = time::timeout(MOMENT, drive.power_lost()).await.is_ok();
+        bench.nodes[0].kill();
+        drive.cut_power(&mut cuts);
+        bench.start([0]).await?;
+        bench.read(GROUP).await?;
+        same("the damage after a power cut", bench.nodes[0].status(GROUP)?.healed, None)?;
+        if !has_struck {
+            return demand(operations >= OPERATIONS_MIN, || format!("a checkpoint takes only {operations} operations"));
+        }
+        bench.story.pop();
+    }
+    Err(format!("a checkpoint takes over {OPERATIONS_MAX} operations"))
+}

@@ -13,6 +13,7 @@
 //! - The drill plays the receiver of snapshots, and a sender with a drawn flaw. The rows end up right and durable, with no file left over.
 //! - Crowds meet a silent quorum or a stuck drive. What fits in memory is served, and the rest is refused at once and never applied.
 //! - Checkpoints come when they are due, two at a time. A leader leaves a slow drive, and steps down when it is alone.
+//! - A replica serves during its checkpoint, and survives a power cut at each of its writes and syncs.
 //! - A log that is never idle is cut, beside groups with few commands or none.
 //! - A snapshot is released once it is delivered, and a compaction waits until its group is quiet.
 //!
@@ -85,10 +86,11 @@ enum Trial {
     CheckpointsQueue,
     SnapshotIsReleased,
     CompactionWaitsForQuiet,
+    CheckpointLosesPower,
 }
 
 /// Every seed goes through these.
-const TRIALS: [Trial; 23] = [
+const TRIALS: [Trial; 24] = [
     Trial::ClientIsAnswered,
     Trial::QuorumIsLost,
     Trial::LogIsModelled,
@@ -112,6 +114,7 @@ const TRIALS: [Trial; 23] = [
     Trial::CheckpointsQueue,
     Trial::SnapshotIsReleased,
     Trial::CompactionWaitsForQuiet,
+    Trial::CheckpointLosesPower,
 ];
 /// Of these, a seed draws two.
 const TRIALS_OF_LOAD: [Trial; 10] = [
@@ -175,6 +178,7 @@ async fn trials(bench: &mut Bench, machine: &Machine) -> Verdict {
             Trial::LogIsNeverIdle => checkpoints::busy_log_is_cut(bench).await,
             Trial::LogsStall => stalls::logs_stall(bench).await,
             Trial::CheckpointsQueue => checkpoints::checkpoints_queue(bench).await,
+            Trial::CheckpointLosesPower => checkpoints::checkpoint_loses_power(bench).await,
             Trial::SnapshotIsReleased => free_pages::snapshot_is_released(bench).await,
             Trial::CompactionWaitsForQuiet => free_pages::compaction_waits_for_quiet(bench).await,
             Trial::DriveIsSlow => leaders::drive_is_slow(bench).await,
