@@ -26,7 +26,9 @@ pub(crate) mod console;
 pub(crate) mod console_sign_on;
 pub(crate) mod control;
 pub(crate) mod dispatch;
+pub(crate) mod early_answer;
 pub(crate) mod facts;
+mod long_copy;
 mod minio;
 pub(crate) mod proxies;
 pub(crate) mod reply;
@@ -315,6 +317,9 @@ impl Edge {
                 let stop = edge.stop.clone();
                 let (mut response, read_whole, logged) = match sites {
                     Some(domains) => Box::pin(edge.respond_as_website(request, &domains, peer, tls_version, handle)).await,
+                    None if long_copy::may_be_copy(&request) => {
+                        Box::pin(edge.respond_to_copy(request, peer, tls_version, handle, body)).await
+                    }
                     None => edge.respond(request, peer, tls_version, handle, body).await,
                 };
                 // A load balancer routes only new connections elsewhere, so a gateway that stops makes its clients reconnect.
@@ -468,13 +473,7 @@ impl Edge {
         if is_s3_control {
             control::complete(&mut response, operation, &request_id);
         }
-        for (name, id) in [("x-amz-request-id", &request_id), ("x-amz-id-2", &self.host_id)] {
-            response.headers_mut().insert(name, HeaderValue::from_str(id).expect("letters, digits and signs"));
-        }
-        // The next request would begin behind the unread body, which may have gigabytes. Closing is cheaper than reading it.
-        if !read_whole {
-            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-        }
+        self.add_connection_headers(&mut response, &request_id, read_whole);
         let action = call_notes.and_then(|notes| notes.action.get().copied());
         match action {
             Some(action) => self.figures.count(action, response.status(), time::since(begun)),
@@ -492,6 +491,17 @@ impl Edge {
             logged.answered(&response);
         }
         (response, read_whole, logged)
+    }
+
+    /// Name the request and this gateway, and close the connection unless the request was `read_whole`.
+    fn add_connection_headers(&self, response: &mut HttpResponse, request_id: &str, read_whole: bool) {
+        for (name, id) in [("x-amz-request-id", request_id), ("x-amz-id-2", self.host_id.as_str())] {
+            response.headers_mut().insert(name, HeaderValue::from_str(id).expect("letters, digits and signs"));
+        }
+        // The next request would begin behind the unread body, which may have gigabytes. Closing is cheaper than reading it.
+        if !read_whole {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
     }
 
     /// Run the operation of an admitted request. Websites and the console enter here too. `success` is how a POST form wants its answer.

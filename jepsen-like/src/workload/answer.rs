@@ -45,10 +45,18 @@ pub(super) async fn ask(client: &Client, request: &Request) -> Answer {
     match head(client, request).await {
         Ok((mut reply, revision)) => {
             let headers = std::mem::take(&mut reply.headers);
-            Answer { result: reply.bytes(REPLY_BYTES_MAX).await.map(|bytes| (headers, bytes)), revision }
+            let body = reply.bytes(REPLY_BYTES_MAX).await;
+            let revision = revision.or_else(|| late_revision(body.as_ref().ok()?));
+            Answer { result: body.map(|bytes| (headers, bytes)), revision }
         }
         Err(FailedRequest { error, revision, .. }) => Answer { result: Err(error), revision },
     }
+}
+
+/// The revision of a copy that was answered before it ended.
+fn late_revision(body: &Bytes) -> Option<u64> {
+    let root = body.ends_with(b"</CopyObjectResult>").then(|| s3::Element::parse(body))?.ok()?;
+    root.text_of("Revision").parse().ok()
 }
 
 /// Send `request` and wait for the head of a good reply; a refusal is read whole.

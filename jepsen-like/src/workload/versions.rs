@@ -192,9 +192,10 @@ async fn copy(client: &Client, values: &Values, bucket: &str, (from, id): (&str,
             Err(outcome) => return outcome,
         };
         let etag = root.text_of("ETag");
+        let made = version(headers).or_else(|| root.child("VersionId").map(|id| id.text.clone()));
         match values.named(etag) {
             // Unlike other writes, a copy names the null version.
-            Some(Some(copied)) if copied == value => Outcome::Made(version(headers).filter(|id| id != "null")),
+            Some(Some(copied)) if copied == value => Outcome::Made(made.filter(|id| id != "null")),
             _ => wrong(format!("a copy of version {id} of {from} has ETag {etag}, which is not of {value:?}")),
         }
     })

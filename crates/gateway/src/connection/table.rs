@@ -29,6 +29,8 @@ pub(crate) struct ConnectionHandle {
     writing: AtomicBool,
     /// The piece of the response that was yielded last belongs into one write with the next.
     is_corked: AtomicBool,
+    /// See [`ConnectionHandle::end_request_at_eof`].
+    ends_at_eof: AtomicBool,
     stage: Mutex<Stage>,
     request: Mutex<Option<TenantRequest>>,
     leave: Mutex<Option<Eviction>>,
@@ -65,6 +67,7 @@ impl ConnectionHandle {
             proved: AtomicBool::new(false),
             writing: AtomicBool::new(false),
             is_corked: AtomicBool::new(false),
+            ends_at_eof: AtomicBool::new(false),
             stage: Mutex::new(Stage::Idle(now)),
             request: Mutex::default(),
             leave: Mutex::default(),
@@ -106,9 +109,15 @@ impl ConnectionHandle {
     pub fn is_owed_an_answer(&self, closed: Duration, patience: Duration) -> bool {
         match &*self.stage() {
             Stage::Idle(_) | Stage::Heard => self.writing.load(Ordering::Relaxed),
+            _ if self.ends_at_eof.load(Ordering::Relaxed) => false,
             Stage::Working(body) => closed < if body.is_awaited() { CLOSED_GLANCE } else { patience },
             Stage::Answering => true,
         }
+    }
+
+    /// For the rest of the request under way, a client that closes its sending side counts as gone.
+    pub fn end_request_at_eof(&self) {
+        self.ends_at_eof.store(true, Ordering::Relaxed);
     }
 
     /// Whether the client lets bytes wait that were to be sent.
@@ -182,6 +191,7 @@ impl ActiveRequest {
 impl Drop for ActiveRequest {
     fn drop(&mut self) {
         self.0.set_request(None);
+        self.0.ends_at_eof.store(false, Ordering::Relaxed);
         *self.0.stage() = Stage::Idle(time::now());
     }
 }

@@ -1,9 +1,14 @@
 //! CopyObject and UploadPartCopy. A copy writes new blobs. Each blob has one home, so a copy that shared blobs would lose its data when the
 //! source is deleted.
+//!
+//! So a copy can outlast its client's timeout. If its status and headers are known beforehand, it offers an [`EarlyAnswer`]. A CopyObject
+//! can also be continued by its retry: see `copy_jobs.rs`.
 
+use super::copy_jobs::{CopiedBody, CopyWork};
 use super::multipart::{check_part_number, upload_id};
 use super::object::{CreatedVersion, WriteTerms};
 use super::quota::Growth;
+use super::retries::Call;
 use super::{
     Operations, REPLY_TIMEOUT, ResolvedVersion, check_key, content_headers, etag, not_implemented, reference, set_checksums, timestamp,
 };
@@ -18,6 +23,7 @@ use crate::encryption::headers::{SOURCE_CUSTOMER, has_any};
 use crate::encryption::keys::ObjectName;
 use crate::error;
 use crate::error::details::invalid_argument;
+use crate::http::early_answer::{CopiedBytes, EarlyAnswer, EarlyAnswerSender};
 use crate::permission::LateValues;
 use crate::values::conditions::{self, Conditions, Verdict};
 use crate::values::range;
@@ -25,20 +31,30 @@ use crate::values::revision;
 use crate::values::version::{self, RequestedVersion};
 use access::Action;
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
-use http::HeaderMap;
-use metadata::{BucketRef, Part};
+use futures::future::{BoxFuture, ready};
+use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
+use http::{Extensions, HeaderMap, HeaderValue};
+use metadata::{BucketRef, Part, Preconditions};
 use protocol::encryption::CHUNK_PLAIN_BYTES;
 use protocol::limits::PUT_BYTES_MAX;
-use protocol::{Home, Record, Revision};
+use protocol::{Home, Record, Revision, Versioning};
 use runtime::probe::waypoint;
 use runtime::time::now;
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// When UploadPartCopy is answered early: before the 30 s after which the least patient SDKs give up.
+const PART_ANSWER_AFTER: Duration = Duration::from_secs(20);
+/// The same for CopyObject: just before the usual 60 s. It is late, because a client that overlooks an error in the body of a 200 may go
+/// on to delete the source.
+const OBJECT_ANSWER_AFTER: Duration = Duration::from_secs(55);
 
 impl Operations {
     pub(super) async fn copy_object(&self, req: S3Request<CopyObjectInput>) -> S3Result<S3Response<CopyObjectOutput>> {
-        let S3Request { mut input, headers, .. } = req;
+        let S3Request { mut input, headers, extensions, .. } = req;
         check_key(&input.key)?;
         let (source_bucket, source_key, source_version) = named_source(&headers, &input.copy_source)?;
         let (source_bucket, source_key) = (source_bucket.as_str(), source_key.as_str());
@@ -102,9 +118,38 @@ impl Operations {
         let weight = metadata::usage::weight::of(&input.key, &content, &tags, &terms.extra);
         self.check_quotas(&input.bucket, &input.key, Growth::Object { bytes: record.bytes, weight }).await?;
         let source_etags = source.object_key.as_ref().map(|key| key.etags.clone()).unwrap_or_default();
-        let stored = self
-            .copy_bytes((home, terms.extra.class), source, 0..record.bytes, ExpectedDigests::compute(kind), encryption.encryptor, false)
-            .await?;
+        // A copy of one blob is bounded like a PUT, and is not worth a task.
+        let call = if record.bytes > self.write.blob_bytes() as u64 {
+            // Between two tries the source or the default encryption may change. Of an SSE-C key, the headers have the digest.
+            let source_version = format!("{:?}", (source.bucket.id, source_key, record.revision, &record.etag));
+            let stored_as = format!("{:?}", (terms.extra.class, kind, &encryption.response_headers));
+            Call::of_request(&headers, self.permit.requester(), bucket.id, &input.key, &[source_version, stored_as].concat())
+        } else {
+            None
+        };
+        let (storing, copied_bytes) = self.copy_bytes(
+            (home, terms.extra.class),
+            source,
+            0..record.bytes,
+            ExpectedDigests::compute(kind),
+            encryption.encryptor,
+            false,
+        );
+        let envelope = terms.extra.encryption.clone();
+        let etags = encryption.etags;
+        let mut work = CopyWork { body: storing.map_ok(move |stored| CopiedBody { stored, envelope, etags }).boxed(), copied_bytes };
+        if let Some(call) = call {
+            work = self.copy_jobs.join(call, work);
+        }
+        let copied = told(copied);
+        // SDKs take any error in the body of a 200 for a 500, so a 412 needs its status.
+        if conditions == Preconditions::default() {
+            let head = early_headers(&encryption.response_headers, copied.as_deref());
+            self.offer_early_answer(&extensions, OBJECT_ANSWER_AFTER, self.is_never_versioned(&input.bucket), head, work.copied_bytes);
+        }
+        let CopiedBody { stored, envelope, etags } = work.body.await?;
+        // Each try draws its own key, and only that of the try which began the job decrypts the blobs.
+        terms.extra.encryption = envelope;
         // An ETag without a dash follows from the MD5 of the bytes: what was read must be what was once written.
         // So must a checksum of the whole object be the same, if it is of the same kind.
         let (was, is) = (record.checksum.as_ref().filter(|checksum| !checksum.composite), stored.digested.checksum.as_ref());
@@ -120,7 +165,7 @@ impl Operations {
             // The partition decides this, by the versioning of the bucket.
             null: false,
             bytes: stored.bytes,
-            etag: encryption.etags.etag(stored.digested.etag),
+            etag: etags.etag(stored.digested.etag),
             checksum: stored.digested.checksum,
             headers: content,
             modified_ms: runtime::time::wall_ms(),
@@ -139,7 +184,7 @@ impl Operations {
         let output = CopyObjectOutput {
             copy_object_result: Some(result),
             expiration: self.expiration(&input.bucket, &input.key, &copy).await,
-            copy_source_version_id: told(copied),
+            copy_source_version_id: copied,
             version_id: made.version.or(made.is_null.then(|| "null".to_owned())),
             ..CopyObjectOutput::default()
         };
@@ -150,7 +195,7 @@ impl Operations {
     }
 
     pub(super) async fn upload_part_copy(&self, req: S3Request<UploadPartCopyInput>) -> S3Result<S3Response<UploadPartCopyOutput>> {
-        let S3Request { input, headers, .. } = req;
+        let S3Request { input, headers, extensions, .. } = req;
         check_key(&input.key)?;
         let number = check_part_number(input.part_number)?;
         let id = upload_id(&input.upload_id)?;
@@ -173,8 +218,12 @@ impl Operations {
             self.encrypt_part(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &upload.extra, number)?;
         self.check_quotas(&input.bucket, &input.key, Growth::Part { upload: id, number, bytes: range.end - range.start }).await?;
         let kind = upload.checksum.map_or(digest::DEFAULT, |(kind, _)| kind);
-        let stored =
-            self.copy_bytes((home, upload.extra.class), source, range, ExpectedDigests::compute(kind), encryption.encryptor, true).await?;
+        let (storing, copied_bytes) =
+            self.copy_bytes((home, upload.extra.class), source, range, ExpectedDigests::compute(kind), encryption.encryptor, true);
+        let copied = told(copied);
+        let head = early_headers(&encryption.response_headers, copied.as_deref());
+        self.offer_early_answer(&extensions, PART_ANSWER_AFTER, ready(true).boxed(), head, copied_bytes);
+        let stored = storing.await?;
         let VerifiedDigests { etag: tag, checksum, .. } = stored.digested;
         let part = Part {
             number,
@@ -190,12 +239,33 @@ impl Operations {
             CopyPartResult { e_tag: Some(etag(&part.etag)), last_modified: Some(timestamp(part.modified_ms)), ..CopyPartResult::default() };
         // Part checksums are returned only if the upload asked for checksums.
         let _ = set_checksums!(result, digest::show(part.checksum.as_ref().filter(|_| upload.checksum.is_some()), 1));
-        let output = UploadPartCopyOutput {
-            copy_part_result: Some(result),
-            copy_source_version_id: told(copied),
-            ..UploadPartCopyOutput::default()
-        };
+        let output =
+            UploadPartCopyOutput { copy_part_result: Some(result), copy_source_version_id: copied, ..UploadPartCopyOutput::default() };
         Ok(S3Response::with_headers(output, encryption.response_headers))
+    }
+
+    /// Does nothing unless the request came through the S3 port.
+    fn offer_early_answer(
+        &self,
+        extensions: &Extensions,
+        after: Duration,
+        is_allowed: BoxFuture<'static, bool>,
+        headers: HeaderMap,
+        copied_bytes: CopiedBytes,
+    ) {
+        if let (Some(EarlyAnswerSender(sender)), Some(facts)) = (extensions.get::<EarlyAnswerSender>(), self.permit.facts()) {
+            let _ = sender.try_send(EarlyAnswer { after, is_allowed, request_id: facts.request_id.clone(), headers, copied_bytes });
+        }
+    }
+
+    /// Whether a write to `bucket` gets no version id, at the time when the result is polled. False if the root group does not say.
+    fn is_never_versioned(&self, bucket: &str) -> BoxFuture<'static, bool> {
+        let placement = self.cluster.placement.clone();
+        let name = bucket.to_owned();
+        Box::pin(async move {
+            let view = placement.bucket_view_now(&name, now() + REPLY_TIMEOUT).await;
+            view.is_ok_and(|view| view.bucket.versioning == Versioning::Unversioned && view.bucket.setting.is_none())
+        })
     }
 
     /// The time that the partition gave a version which was just made, in milliseconds: not always that of this gateway's clock.
@@ -248,8 +318,8 @@ impl Operations {
         Ok((source, current))
     }
 
-    /// Read a range of the source and make it safe, for an object or for a part of one.
-    async fn copy_bytes(
+    /// The work that reads a range of the source and makes it safe, for an object or for a part of one, and its progress.
+    fn copy_bytes(
         &self,
         (home, class): (Home, protocol::ClassName),
         source: Source,
@@ -257,7 +327,7 @@ impl Operations {
         expected: ExpectedDigests,
         encryptor: Option<Encryptor>,
         part: bool,
-    ) -> S3Result<StoredBody> {
+    ) -> (BoxFuture<'static, S3Result<StoredBody>>, CopiedBytes) {
         let (bytes, blob_bytes) = (range.end - range.start, self.write.blob_bytes());
         let blob_bytes = if encryptor.is_some() { chunks_per_blob(blob_bytes) * CHUNK_PLAIN_BYTES } else { blob_bytes };
         let cursor = self.read.cursor(source, range);
@@ -273,14 +343,24 @@ impl Operations {
                 Err(error) => Err(of_source(error)),
             }
         });
-        let mut incoming = IncomingBody::of_copy(pieces.try_flatten().boxed(), bytes, expected).encrypted(encryptor);
+        let copied_bytes = CopiedBytes::default();
+        let counter = copied_bytes.clone();
+        let pieces: BoxStream<'static, S3Result<Bytes>> = pieces.try_flatten().boxed();
+        let pieces = pieces.inspect_ok(move |piece| {
+            counter.fetch_add(piece.len() as u64, Ordering::Relaxed);
+        });
+        let mut incoming = IncomingBody::of_copy(pieces.boxed(), bytes, expected).encrypted(encryptor);
         incoming.tenant = self.permit.tenant();
-        let stored = if part {
-            self.write.store_part(home, class, &mut incoming, Memory::Copy).await
-        } else {
-            self.write.store(home, class, &mut incoming, Memory::Copy).await
+        let write = self.write.clone();
+        let storing = async move {
+            let stored = if part {
+                write.store_part(home, class, &mut incoming, Memory::Copy).await
+            } else {
+                write.store(home, class, &mut incoming, Memory::Copy).await
+            };
+            stored.map_err(error::of_write)
         };
-        stored.map_err(error::of_write)
+        (storing.boxed(), copied_bytes)
     }
 
     /// Commit a part whose body is safe.
@@ -307,6 +387,15 @@ impl Operations {
 /// The id of the version that was copied; S3 does not tell it of a null version.
 fn told(copied: Option<String>) -> Option<String> {
     copied.filter(|id| id != "null")
+}
+
+/// The headers of a success that are known before the bytes are copied.
+fn early_headers(encryption: &HeaderMap, source_version: Option<&str>) -> HeaderMap {
+    let mut headers = encryption.clone();
+    if let Some(id) = source_version.and_then(|id| HeaderValue::from_str(id).ok()) {
+        headers.insert("x-amz-copy-source-version-id", id);
+    }
+    headers
 }
 
 /// The source was there when the copy began.

@@ -7,6 +7,7 @@ mod bucket_encryption;
 mod bucket_tagging;
 mod class;
 mod copy;
+mod copy_jobs;
 mod cors;
 mod encryption;
 mod expiration;
@@ -104,6 +105,7 @@ pub struct Store {
     clock: MajorityClock,
     lifecycles: LifecycleCache,
     repeats: Repeats,
+    copy_jobs: copy_jobs::CopyJobs,
     read_notes: ReadNotes,
     quotas: Quotas,
     queries: select::Queries,
@@ -140,6 +142,7 @@ impl Operations {
             clock: MajorityClock::default(),
             lifecycles: LifecycleCache::default(),
             repeats: Repeats::default(),
+            copy_jobs: copy_jobs::CopyJobs::default(),
             queries: select::Queries::new(settings.bytes_max),
             store_key,
             write: Arc::new(write),

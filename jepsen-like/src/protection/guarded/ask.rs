@@ -71,7 +71,7 @@ impl Answer {
     /// The cluster could not decide it. Copy and Complete may say so after a 200.
     pub fn is_trouble(&self) -> bool {
         matches!(self.status, 0 | 503 | 507)
-            || matches!(&*self.code, "RequestTimeout" | "ServiceUnavailable" | "SlowDown" | "OperationAborted")
+            || matches!(&*self.code, "RequestTimeout" | "ServiceUnavailable" | "SlowDown" | "OperationAborted" | "InsufficientStorage")
     }
 }
 

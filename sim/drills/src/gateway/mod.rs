@@ -8,6 +8,7 @@
 //! - A short range asks one slot, and an open one is fetched in steps. Neither passes rot on.
 //! - A retry gets the outcome of its first try, and no other request does. A read of a version that is replaced never reports the key as
 //!   absent.
+//! - A long copy is answered early or joined by its retry, and commits only while a client waits.
 //! - A crowd of anonymous callers has only a few look-ups under way. Bucket changes, remembered retries and the spool are bounded too.
 //! - Encrypted objects and session tokens are decoded by their documented formats alone.
 //! - Bucket changes that were left at any stage are untouched for 30 s, and then finished or taken back.
@@ -16,6 +17,7 @@
 mod bench;
 mod buckets;
 mod connections;
+mod copies;
 mod events;
 mod figures;
 mod formats;
@@ -85,6 +87,7 @@ enum Trial {
     SlotsAreBlamed,
     WritesAreHedged,
     BucketIsReplaced,
+    CopiesTakeLong,
     RangesAreRead,
 }
 
@@ -121,9 +124,9 @@ const TOGETHER: [(Trial, u32); 28] = [
     (TransfersLookAhead, 8),
     (BucketIsReplaced, 4),
 ];
-/// These follow one by one. Three count queries, and every gateway makes some when the directory changes. Three need their volumes to
+/// These follow one by one. Three count queries, and every gateway makes some when the directory changes. Four need their volumes to
 /// stay open, one reads the log of the whole process, and three harm the store.
-const ALONE: [(Trial, u32); 10] = [
+const ALONE: [(Trial, u32); 11] = [
     (HealthIsAsked, 5),
     (StrangersCrowd, 4),
     (ObjectsAreReplaced, 6),
@@ -131,6 +134,7 @@ const ALONE: [(Trial, u32); 10] = [
     (FailuresAreLogged, 4),
     (WritesAreHedged, 10),
     (SlotsAreBlamed, 5),
+    (CopiesTakeLong, 8),
     (SlotsRefuse, 5),
     (ShardsRot, 6),
     (RangesAreRead, 8),
@@ -179,6 +183,7 @@ async fn go_through(store: &mut Store, together: Vec<(Trial, ChaCha12Rng)>, alon
             FailuresAreLogged => figures::failures(bench).await,
             WritesAreHedged => hedges::writes_leave_laggards(bench, store).await,
             SlotsAreBlamed => hedges::slots_are_blamed(bench, store).await,
+            CopiesTakeLong => copies::outlast_timeouts(bench).await,
             SlotsRefuse => slots::refusals(bench, store).await,
             RangesAreRead => ranges::read_little(bench, store).await,
             _ => slots::rot(bench, store).await,
@@ -207,6 +212,7 @@ impl Trial {
             FormatsAreKept => (settings.inline_bytes_max, settings.trusted_proxies) = (formats::INLINE_BYTES, logs::proxies()),
             TransfersLookAhead => settings.blob_bytes = 100 << 10,
             WritesLeaveOrphans => settings.blob_bytes = slots::BLOB_BYTES,
+            CopiesTakeLong => settings.blob_bytes = copies::BLOB_BYTES,
             SeatsGiveWay => settings.connections_max = random.random_range(5..10),
             LinesAreLogged if random.random_ratio(2, 3) => settings.trusted_proxies = logs::proxies(),
             FailuresAreLogged => settings.tls = Some(server::acceptor()),
@@ -247,7 +253,7 @@ impl Trial {
             BucketIsReplaced => races::bucket_is_replaced(bench).await,
             TransfersLookAhead => memory::transfers_look_ahead(bench).await,
             WritesAreHedged | SlotsAreBlamed | HealthIsAsked | StrangersCrowd | ObjectsAreReplaced | WritesAreRepeated
-            | FailuresAreLogged | SlotsRefuse | ShardsRot | RangesAreRead => {
+            | FailuresAreLogged | CopiesTakeLong | SlotsRefuse | ShardsRot | RangesAreRead => {
                 unreachable!("it runs alone")
             }
         };
