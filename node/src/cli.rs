@@ -100,6 +100,7 @@ mod startup;
 pub mod store_flags;
 mod variables;
 mod waiting;
+mod wide_scheme;
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! `keepstone init`: makes the secrets, files and drives of a new cluster's first machine.
 
 use crate::cli::setup::{self, CLUSTER_FILE, CLUSTER_SECRET, CREDENTIALS, STORE_SECRET, SetupFlags, quoted};
-use crate::cli::{Failure, files, first_login, startup};
+use crate::cli::{Failure, files, first_login, startup, wide_scheme};
 use node::config::{self, ClusterFile, Repair};
 use node::plural::count;
 use node::survival::Survival;
@@ -29,8 +29,8 @@ pub struct Init {
     /// This machine's availability zone
     #[arg(long, default_value = "a", value_name = "NAME", value_parser = crate::cli::label::parse)]
     zone: String,
-    /// How objects are stored: `rs(k,m)` is k data and m parity shards, `replicas(n)` is n copies. Default: rs(4,2) with six drives or
-    /// more, rs(2,2) with four or five, else a copy on each drive
+    /// How objects are stored: `rs(k,m)` is k data and m parity shards, `replicas(n)` is n copies. Default: rs(6,3) on ten or more
+    /// separate disks, rs(4,2) with six drives or more, rs(2,2) with four or five, else a copy on each drive
     #[arg(long)]
     scheme: Option<Scheme>,
     /// Region that clients must sign for. It cannot change
@@ -98,7 +98,7 @@ impl Init {
     /// The cluster file, and what a node will read from it.
     fn cluster(&self, cluster: ClusterId, best_effort: bool) -> Result<(String, Bootstrap), Failure> {
         let drives = self.folders.len();
-        let scheme = self.scheme.unwrap_or(startup::default_scheme(drives));
+        let scheme = self.scheme.or_else(|| wide_scheme::for_folders(&self.folders)).unwrap_or(startup::default_scheme(drives));
         let (map, partitions) =
             (ClusterMap { cluster, version: 1, nodes: Vec::new() }, (1..=self.partitions.into()).map(GroupId).collect());
         let rack = self.setup.rack.as_ref().map_or(String::new(), |rack| format!("rack = {}\n", quoted(rack)));

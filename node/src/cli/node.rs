@@ -62,6 +62,7 @@ pub async fn run(
     let told = running.metrics_address();
     told.into_iter().for_each(tell_metrics);
     outln!("node {node} runs; waiting for a quorum of the root group");
+    super::wide_scheme::suggest(running.map_note().as_deref(), &config.drives);
     let lacks_a_drive = !running.refused().is_empty() || !running.without_replicas().is_empty();
     if lacks_a_drive && running.map_note().is_some_and(|note| note.map.head.voters == 2) {
         outln!(

@@ -35,7 +35,7 @@ pub fn gateway_settings(
     }
 }
 
-/// The scheme of a new store on this many drives of one machine.
+/// The scheme of a new store on this many drives of one machine, unless its disks allow that of `wide_scheme.rs`.
 pub fn default_scheme(drives: usize) -> Scheme {
     match u8::try_from(drives) {
         Ok(n @ ..=3) => Scheme::Replicas { n },

@@ -18,7 +18,7 @@ use crate::cli::node_folders::NodeFolders;
 use crate::cli::running::{StopFlags, run_until};
 use crate::cli::setup::CREDENTIALS;
 use crate::cli::startup::{gateway_settings, open_folders};
-use crate::cli::{Failure, author, duration, files, first_login, minio_drives, served, variables};
+use crate::cli::{Failure, author, duration, files, first_login, minio_drives, served, variables, wide_scheme};
 use banner::{Circumstances, Endpoint, banner};
 use clap::Args;
 use gateway::admin::AdminScope;
@@ -314,7 +314,12 @@ impl Store {
         }
         // The node reports any scheme but the stored one as an edit that is not in force.
         let stored_scheme = if first_start { None } else { folders.founding_scheme(cluster, note.as_ref()) };
-        bootstrap.scheme = stored_scheme.or(self.scheme).unwrap_or(bootstrap.scheme);
+        let may_be_wide = hold_level.is_none_or(|level| level >= placement::feature::WIDE_DEFAULT_SCHEME);
+        let wide = || wide_scheme::for_folders(&paths).filter(|_| may_be_wide);
+        bootstrap.scheme = stored_scheme.or(self.scheme).or_else(wide).unwrap_or(bootstrap.scheme);
+        if !first_start && self.scheme.is_none() {
+            wide_scheme::suggest(note.as_ref(), &paths);
+        }
         let is_on_one_disk = paths.iter().all(|path| path.starts_with(&self.data));
         if !is_on_one_disk {
             let traced = folders.clone();

@@ -120,10 +120,16 @@ fn metadata(map: &ClusterMap, widest: Domain) -> MetadataDurability {
     MetadataDurability { replicas, losses: counts.losses(may_be_lost), spare_after_widest: may_be_lost.checked_sub(counts.most(widest)) }
 }
 
+/// The default scheme of one machine with at least [`WIDE_DRIVES_MIN`] drives. It takes the space of rs(4,2).
+pub const WIDE_SCHEME: Scheme = Scheme::ReedSolomon { k: 6, m: 3 };
+/// One more than the slots of [`WIDE_SCHEME`], so that a lost drive can be rebuilt on the others.
+pub const WIDE_DRIVES_MIN: usize = 10;
+
 /// The default scheme of the class STANDARD, and whether it is only best effort.
 ///
 /// It is the cheapest scheme of up to 15 slots that, after losing the widest domain, keeps one spare and still fits on distinct drives.
-/// Ties go to the wider scheme. On a single machine it need not fit after a loss: rs(4,2) is used from six drives up.
+/// Ties go to the wider scheme. On a single machine it need not fit after a loss: rs(4,2) is used from six drives up, and rs(6,3)
+/// from ten.
 pub fn default_scheme(map: &ClusterMap) -> (Scheme, bool) {
     let shape = Shape::of(map, &BTreeSet::new());
     let widest = shape.widest();
@@ -134,7 +140,8 @@ pub fn default_scheme(map: &ClusterMap) -> (Scheme, bool) {
             2 => (Scheme::Replicas { n: 2 }, true),
             3 => (Scheme::Replicas { n: 3 }, false),
             4 | 5 => (Scheme::ReedSolomon { k: 2, m: 2 }, false),
-            _ => (Scheme::ReedSolomon { k: 4, m: 2 }, false),
+            6..WIDE_DRIVES_MIN => (Scheme::ReedSolomon { k: 4, m: 2 }, false),
+            _ => (WIDE_SCHEME, false),
         };
     }
     let left = drives - shape.domains(widest).into_iter().max().unwrap_or(0);
@@ -414,7 +421,8 @@ mod tests {
             format!("{scheme}{}", if best_effort { " best-effort" } else { "" })
         };
         assert_eq!(of(1, 1, 6), "rs(4,2)");
-        assert_eq!(of(1, 1, 12), "rs(4,2)");
+        assert_eq!(of(1, 1, 9), "rs(4,2)");
+        assert_eq!(of(1, 1, 10), "rs(6,3)");
         assert_eq!(of(1, 1, 4), "rs(2,2)");
         assert_eq!(of(1, 1, 1), "replicas(1) best-effort");
         assert_eq!(of(3, 4, 4), "rs(9,6)");
