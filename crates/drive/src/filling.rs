@@ -11,7 +11,7 @@ use crate::drive::{Drive, FILLING_SUFFIX};
 use crate::partial::{self, FileClaim};
 use crate::record::{self, Shard};
 use crate::slot::Slot;
-use crate::slot_file::{EarlierShards, SlotFile, Sweep};
+use crate::slot_file::{EarlierShards, SlotFile, Sweep, Syncing};
 use crate::slot_header::RECORDS_START;
 use bytes::Bytes;
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
@@ -181,8 +181,18 @@ impl Filling {
 
     /// Add shards; all are durable when this returns.
     pub async fn add(&mut self, shards: Shards) -> Result<(), Refusal> {
+        self.write(shards, Syncing::Now).await
+    }
+
+    /// As [`add`](Self::add), but the file is synced only every 16 MiB, and before it is read back. After an interruption, the next fill
+    /// must add again what no later record shows to be synced.
+    pub async fn add_unsynced(&mut self, shards: Shards) -> Result<(), Refusal> {
+        self.write(shards, Syncing::Deferred).await
+    }
+
+    async fn write(&mut self, shards: Shards, syncing: Syncing) -> Result<(), Refusal> {
         let (replaces, bytes) = (self.in_place || self.is_inherited, shards.iter().map(|(_, _, bytes)| bytes.len() as u64).sum());
-        self.run(move |file| file.fill(shards, replaces)).await?;
+        self.run(move |file| file.fill(shards, replaces, syncing)).await?;
         self.promised.keep(bytes);
         Ok(())
     }

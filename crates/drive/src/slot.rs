@@ -7,7 +7,7 @@
 
 use crate::record::Shard;
 use crate::slot_file::{
-    Blocks, Digest, Operation, Page, Positions, Reading, STEP_BYTES_MAX, ScrubStep, SlotFile, Sweep, Verifier, WriteResult,
+    Blocks, Digest, Operation, Page, Positions, Reading, STEP_BYTES_MAX, ScrubStep, ShardBatch, SlotFile, Sweep, Verifier, WriteResult,
 };
 use crate::{Damage, Refusal};
 use bytes::Bytes;
@@ -264,6 +264,30 @@ impl Slot {
         }
         page.shards.sort_by_key(|(blob, _)| *blob);
         self.check_fence(epoch).map(|()| page)
+    }
+
+    /// The shards of `blobs` in the order of the file, until they have `bytes_max` or more. Absent and unreadable ones are left out.
+    /// Awaits `turn` before each step, and holds its result during the step.
+    pub async fn read_batch<F: Future>(
+        &self,
+        blobs: BTreeSet<BlobId>,
+        bytes_max: usize,
+        turn: impl Fn() -> F,
+    ) -> Result<ShardBatch, Refusal> {
+        let mut left = self.ask(move |file| file.locate(blobs)).await?;
+        let mut room = bytes_max;
+        left.retain(|(_, entry)| {
+            let has_room = room > 0;
+            room = room.saturating_sub(entry.shard_bytes as usize);
+            has_room
+        });
+        let mut batch = ShardBatch::default();
+        while !left.is_empty() {
+            let _turn = turn().await;
+            let step = Reading::Record.take_step(&mut left, STEP_BYTES_MAX);
+            batch = self.ask(move |file| file.read_into(&step, &mut batch).map(|()| batch)).await?;
+        }
+        Ok(batch)
     }
 
     /// Follows the reading of a list. Epochs never repeat, so the slot was fenced the whole time.

@@ -2,7 +2,8 @@
 //!
 //! Invariants:
 //! - Bytes below `end` never change, except those of deleted shards.
-//! - A shard is in the catalog only after its record was synced.
+//! - A shard is in the catalog only after its record was synced, unless the file is being filled and so is not served.
+//! - No horizon, in a record or in the header, lies beyond what was synced.
 //! - A fence or reopening is durable before it is acknowledged.
 //! - A shard is accepted only under the slot's own epoch.
 
@@ -18,8 +19,9 @@ mod upkeep;
 
 pub(crate) use resuming::EarlierShards;
 pub(crate) use spans::Reading;
-pub use spans::STEP_BYTES_MAX;
+pub use spans::{STEP_BYTES_MAX, ShardBatch};
 pub use sweep::Sweep;
+pub(crate) use upkeep::Syncing;
 
 use crate::catalog::Catalog;
 use crate::entry::{BlobState, Entry};
@@ -77,8 +79,10 @@ struct State {
     sealed: bool,
     /// Of the slot header's newest copy.
     sequence: u64,
-    /// Where the next record goes; all before is durable.
+    /// Where the next record goes; all before is durable, except from `unsynced_from` on.
     end: u64,
+    /// Where the records begin that a fill has written since its last sync.
+    unsynced_from: Option<u64>,
     damage: Damage,
     /// Up to `SUSPECTS_MAX` shards that a read found damaged. The error may have been temporary.
     suspects: BTreeSet<BlobId>,
@@ -460,7 +464,9 @@ impl SlotFile {
                 for queued in &batch.records {
                     self.catalog.insert(queued.shard.address.blob, queued.entry);
                 }
-                self.state().end = batch.end;
+                let mut state = self.state();
+                state.end = batch.end;
+                state.unsynced_from = batch.unsynced_from;
             }
             Err(error) => {
                 *next = Batch::new(batch.start, self.present_limit());
@@ -484,7 +490,7 @@ impl SlotFile {
         }
         self.trim_preallocation(batch.end, space.free)?;
         blocking_waypoint("drive-shards-written");
-        self.file.sync()
+        if batch.unsynced_from.is_some() { Ok(()) } else { self.file.sync() }
     }
 
     fn fence(&self, epoch: Epoch) -> WriteResult {
@@ -513,6 +519,8 @@ impl SlotFile {
     /// Make the new fence durable, then apply it in memory.
     fn change(&self, epoch: Epoch, sealed: bool) -> WriteResult {
         assert!(epoch >= self.fence_state().0, "the epoch of a slot never falls: stale requests were refused before");
+        // The header calls all records durable, and could reach the drive before them.
+        self.sync_filled()?;
         self.cut_tail()?;
         if sealed {
             self.release_preallocation();
@@ -652,6 +660,7 @@ impl State {
             sealed: header.sealed,
             sequence: header.sequence,
             end: RECORDS_START,
+            unsynced_from: None,
             damage: Damage::default(),
             suspects: BTreeSet::new(),
             lacking: BTreeSet::new(),
@@ -678,6 +687,8 @@ struct Batch {
     limit: u64,
     /// The room that it may take of a drive, from the free and the total bytes.
     room: fn(u64, u64) -> u64,
+    /// Set for a piece of a fill that gets no sync of its own: the end of the file at its last sync.
+    unsynced_from: Option<u64>,
     records: Vec<BatchedShard>,
     /// Positions of the operations whose outcome is the batch's.
     waiting: Vec<usize>,
@@ -700,20 +711,31 @@ struct BatchedShard {
 
 impl Batch {
     fn new(start: u64, limit: u64) -> Batch {
-        let room = room_for_shards;
-        Batch { start, end: start, limit, room, records: Vec::new(), waiting: Vec::new(), writes: Vec::new(), gathered: BytesMut::new() }
+        Batch {
+            start,
+            end: start,
+            limit,
+            room: room_for_shards,
+            unsynced_from: None,
+            records: Vec::new(),
+            waiting: Vec::new(),
+            writes: Vec::new(),
+            gathered: BytesMut::new(),
+        }
     }
 
     fn push(&mut self, frame: &Frame, shard: Shard, bytes: Bytes) -> Result<(), Refusal> {
         assert_eq!(bytes.len(), shard.bytes(), "`record::check` compared the shard with its header");
-        let record = Record { offset: self.end, durable: self.start, content: Content::Shard(shard) };
+        let record = Record { offset: self.end, durable: self.unsynced_from.unwrap_or(self.start), content: Content::Shard(shard) };
         let end = self.end + record.total_bytes();
         if end > self.limit {
             return Err(Refusal::Full);
         }
         self.gathered.extend_from_slice(&record.encode(frame));
         let filling = bytes.len().next_multiple_of(SECTOR_BYTES) - bytes.len();
-        if bytes.len() <= GATHERED_BYTES_MAX {
+        // A piece without a sync goes past the cache, so that it takes the drive's time now and not in one long sync.
+        let gathered_bytes_max = if self.unsynced_from.is_some() { UNCACHED_BYTES_MIN } else { GATHERED_BYTES_MAX };
+        if bytes.len() <= gathered_bytes_max {
             self.gathered.extend_from_slice(&bytes);
         } else {
             let offset = record.offset + record.header_bytes() as u64;
@@ -732,7 +754,8 @@ impl Batch {
     fn finish_gathering(&mut self, end: u64) {
         if !self.gathered.is_empty() {
             let bytes = self.gathered.split().freeze();
-            self.writes.push(Write { offset: end - bytes.len() as u64, bytes, is_uncached: false });
+            let is_uncached = self.unsynced_from.is_some() && bytes.len() >= UNCACHED_BYTES_MIN;
+            self.writes.push(Write { offset: end - bytes.len() as u64, bytes, is_uncached });
         }
     }
 }

@@ -3,7 +3,9 @@
 //! It polls the root leader for work, and cancels work that the leader no longer lists. No other node fills or removes slots here. If the
 //! repairer dies, its drives go silent with it, which the leader notices anyway.
 
+mod batch;
 mod beyond_repair;
+mod chunk_budget;
 mod comparing;
 mod fill;
 mod fill_error;
@@ -13,6 +15,7 @@ mod last_copies;
 mod left_behind;
 mod needless;
 mod passes;
+mod pipeline;
 mod progress;
 mod proving;
 mod remains;
@@ -23,17 +26,17 @@ mod suspects;
 mod vacuum;
 
 use crate::losses::Losses;
+use chunk_budget::ChunkBudget;
 use fill_error::FillError;
 use last_copies::NeededStrays;
 use metadata::{Partitions, Walks};
 use placement::{DriveRoom, Error, RoomySlot, Work};
 use protocol::{DriveId, GroupId, NodeId, SlotIndex, VolumeId};
 use runtime::jobs::JobPace;
-use runtime::sync::Semaphore;
 use runtime::task::{Task, spawn};
 use runtime::time::{now, sleep};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -53,8 +56,6 @@ const DAMAGED_MAX: usize = 8;
 const ROOMY_MAX: usize = 32;
 /// The pause before an outcome is reported again.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Chunks of blobs that are rebuilt at a time, for all slots together: each is held in memory.
-const CHUNKS_AT_ONCE: usize = 2;
 
 /// Fills slots on the drives of a node.
 pub struct SlotRepairer {
@@ -69,7 +70,9 @@ pub struct SlotRepairer {
     knows_partitions: AtomicBool,
     /// The age of the oldest object read in progress at this node's gateway.
     reading: Box<dyn Fn() -> Duration + Send + Sync>,
-    chunks: Semaphore,
+    chunks: ChunkBudget,
+    /// What a batch asks of each source at present.
+    batch_bytes: AtomicUsize,
     filled_bytes: AtomicU64,
     progress: Mutex<progress::FillProgress>,
     /// Some of this node's damaged slots.
@@ -92,7 +95,6 @@ impl SlotRepairer {
         partitions: Vec<GroupId>,
         reading: impl Fn() -> Duration + Send + Sync + 'static,
     ) -> Arc<SlotRepairer> {
-        let chunks = Semaphore::new(CHUNKS_AT_ONCE);
         Arc::new(SlotRepairer {
             node,
             placement,
@@ -102,7 +104,8 @@ impl SlotRepairer {
             partitions,
             knows_partitions: AtomicBool::new(false),
             reading: Box::new(reading),
-            chunks,
+            chunks: ChunkBudget::of_process(),
+            batch_bytes: AtomicUsize::new(batch::BATCH_BYTES_MIN),
             filled_bytes: AtomicU64::new(0),
             progress: Mutex::default(),
             damaged: Mutex::default(),

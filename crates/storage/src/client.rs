@@ -1,6 +1,6 @@
 //! Client of storage nodes.
 //! Invariant: bytes that it returns were verified on this node, against checksums that cover their address. Only
-//! [`Client::leaving_verification`] makes a client without that promise.
+//! [`Client::leaving_verification`] and [`Client::read_unverified_batch`] go without that promise.
 
 use crate::messages::{
     self, Append, CreateSlot, Delete, Digest, Fence, HeaderQuery, ListedShard, Page, Positions, PresenceQuery, PresenceReply, Read,
@@ -171,6 +171,22 @@ impl Client {
             drive::verify_blocks(&shard, first, &checksums, &reply.body)?;
         }
         Ok((Blocks { header, bytes: reply.body }, blocked))
+    }
+
+    /// The whole shards of at most [`messages::SOUGHT_MAX`] blobs, up to [`messages::BATCH_BYTES_MAX`], for a fill. Needs level 10.
+    ///
+    /// They **may be damaged**: the caller must compare each with its writer's checksum. Any may be left out, which says nothing about it.
+    #[runtime::boxed]
+    pub async fn read_unverified_batch(
+        &self,
+        place: SlotPlace,
+        at: SlotAddress,
+        blobs: Vec<BlobId>,
+        deadline: Instant,
+    ) -> Result<Vec<(BlobId, Bytes)>, Error> {
+        let message = messages::BatchQuery { drive: place.drive, at, blobs };
+        let reply = self.call(place, Class::Bulk, messages::READ_BATCH, Epoch(0), &message, Vec::new(), deadline).await?;
+        messages::decode_batch(&reply.meta, reply.body)
     }
 
     /// Raise the slot's epoch durably, end appends in flight, and return its list.

@@ -2,6 +2,7 @@
 
 pub mod client;
 mod compat;
+mod drive_pace;
 mod full_scrub;
 pub mod messages;
 mod pace;
@@ -12,6 +13,7 @@ pub mod server;
 mod times;
 
 pub use client::{Blocks, Client, List};
+pub use drive_pace::DriveTurn;
 pub use full_scrub::{FullScrubs, ScrubStatus};
 pub use messages::{Digest, ListedShard, Page, PresenceReply, SOUGHT_MAX};
 pub use pace::{Kind, Pace, Turn};

@@ -54,6 +54,11 @@ pub const SIZE: Method = Method(0x0122);
 pub const POSITIONS: Method = Method(0x0123);
 /// [`HeaderQuery`] -> [`Page`]. The slot must be fenced at the frame's epoch. The serving node paces it.
 pub const HEADERS: Method = Method(0x0124);
+/// [`BatchQuery`] -> `Vec<(BlobId, u32)>`: the lengths of the unverified shards that make up the body. Paced. From level 10 on.
+pub const READ_BATCH: Method = Method(0x0125);
+
+/// An answer to [`READ_BATCH`] ends with the shard that brings it to so many bytes.
+pub const BATCH_BYTES_MAX: usize = 4 << 20;
 
 /// Most slots in one answer to [`SLOTS`].
 pub const SUMMARIES_MAX: usize = 500;
@@ -131,6 +136,15 @@ pub struct HeaderQuery {
     pub blobs: Vec<BlobId>,
     /// The caller will read these shards next.
     pub prefetch: bool,
+}
+
+/// Asks for the whole shards of at most [`SOUGHT_MAX`] blobs, under any epoch.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BatchQuery {
+    pub drive: DriveId,
+    pub at: SlotAddress,
+    pub blobs: Vec<BlobId>,
 }
 
 impl From<drive::Page> for Page {
@@ -234,10 +248,30 @@ pub(crate) fn decode_read_reply(meta: &[u8], wants_time: bool) -> Result<(ReadRe
     Ok((decode_reply(meta)?, None))
 }
 
+/// Decode the reply to [`READ_BATCH`].
+pub(crate) fn decode_batch(meta: &[u8], mut body: Bytes) -> Result<Vec<(BlobId, Bytes)>, Error> {
+    let lengths: Vec<(BlobId, u32)> = decode_reply(meta)?;
+    let announced: u64 = lengths.iter().map(|(_, bytes)| u64::from(*bytes)).sum();
+    if announced != body.len() as u64 {
+        return Err(Error::Corrupt { detail: format!("{} bytes of shards came, {announced} were announced", body.len()) });
+    }
+    Ok(lengths.into_iter().map(|(blob, bytes)| (blob, body.split_to(bytes as usize))).collect())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use protocol::Epoch;
+    use protocol::{Epoch, Generation, SlotIndex, VolumeId, WriterId};
+
+    #[test]
+    fn a_batch_has_these_bytes_and_its_lengths_must_match_its_body() {
+        let [first, second] = [6, 7].map(|counter| BlobId { writer: WriterId(5), counter });
+        let at = SlotAddress { volume: VolumeId(2), generation: Generation(3), slot: SlotIndex(4) };
+        assert_eq!(wire::encode(&BatchQuery { drive: DriveId(9), at, blobs: vec![first, second] }), [1, 9, 2, 3, 4, 2, 5, 6, 5, 7]);
+        let decode = |body: &'static str| decode_batch(&[1, 0, 2, 5, 6, 1, 5, 7, 2], Bytes::from(body));
+        assert_eq!(decode("abc"), Ok(vec![(first, Bytes::from("a")), (second, Bytes::from("bc"))]));
+        assert!(decode("ab").is_err() && decode("abcd").is_err());
+    }
 
     /// As it was before there was a code for slots that are not ready. Never changes.
     #[derive(Debug, PartialEq, Serialize, Deserialize)]

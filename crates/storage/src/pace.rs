@@ -1,6 +1,6 @@
 //! Paces background work by the latency of client requests.
 //!
-//! Rebuilds, reads for the rebuilds of other nodes, and scrubs run in small pieces. Each waits for its turn here, unless no client came
+//! Scrubs, copies of blobs and single reads for repair run in small pieces. Each waits for its turn here, unless no client came
 //! for a second. On average `load` pieces run at once: above 1 they overlap, below 1 each is followed by a rest.
 //!
 //! At the end of each [`PERIOD`] no piece starts for a moment. Requests that meet no piece give the baseline. It is compared with all
@@ -128,7 +128,12 @@ impl Pace {
                 turn
             }
         };
-        (turn, self.state().piece_bytes(now()))
+        (turn, self.piece_bytes())
+    }
+
+    /// About how many bytes of one drive a piece may take in a row without clients noticing. Unlimited without clients.
+    pub(crate) fn piece_bytes(&self) -> usize {
+        self.state().piece_bytes(now())
     }
 
     /// Wait for a turn of other drives that this one can share.

@@ -4,8 +4,9 @@
 //! Invariants:
 //! - A closed, refused or unknown drive answers [`Error::Drive`] with its name.
 //! - No work begins after the caller's deadline.
-//! - Blocks are verified on this node before they are sent, unless the caller says that it verifies their whole blob.
+//! - Blocks are verified on this node before they are sent, unless the caller verifies their whole blob or shard.
 
+use crate::drive_pace::{DrivePace, DriveTurn};
 use crate::messages::{
     self, Append, CreateSlot, Delete, Digest, Fence, HeaderQuery, Page, Positions, PresenceQuery, PresenceReply, Read, ReadReply, Reopen,
     SlotQuery, decode_request, encode,
@@ -52,6 +53,7 @@ struct Drives(RwLock<BTreeMap<DriveId, DriveEntry>>);
 enum DriveEntry {
     Open {
         drive: Arc<Drive>,
+        pace: DrivePace,
         /// Reads its slots and keeps their indexes, for as long as it is served.
         _reading: Task<()>,
     },
@@ -125,7 +127,7 @@ impl Server {
             let drive = reading.clone();
             futures::future::join3(drive.clone().recover_slots(), drive.clone().keep_indexes(), drive.expire_partial_files()).map(drop)
         }));
-        let former = self.drives.write().insert(id, DriveEntry::Open { drive, _reading });
+        let former = self.drives.write().insert(id, DriveEntry::Open { drive, pace: DrivePace::default(), _reading });
         if self.allows_large_slots.load(Ordering::SeqCst) {
             self.allow_large_slots();
         }
@@ -169,7 +171,13 @@ impl Server {
     /// [`Drive::resume_filling`] on a drive of this node, paced. The caller reserves the room.
     #[runtime::boxed]
     pub async fn resume_filling(&self, drive: DriveId, at: SlotAddress, epoch: Epoch, scheme: Scheme) -> Result<drive::Filling, Error> {
-        Ok(self.drives.drive(drive)?.resume_filling(at, epoch, scheme, || self.pace.turn()).await?)
+        Ok(self.drives.drive(drive)?.resume_filling(at, epoch, scheme, || self.fill_turn(drive)).await?)
+    }
+
+    /// Wait until a piece of a fill may read or write `drive`, for 5 s at most. Also returns about how many bytes it should take.
+    /// What it does must not wait for another turn.
+    pub async fn fill_turn(&self, drive: DriveId) -> (DriveTurn, usize) {
+        self.drives.fill_turn(drive, &self.pace).await
     }
 
     /// Slots that need a rebuild, at most `max` per drive. New damage asks for a full scrub of its drive.
@@ -203,7 +211,7 @@ impl Server {
         self.drives.open().iter().map(|(_, drive)| drive.held_bytes()).sum()
     }
 
-    /// Where background work on this node's drives waits for its turn.
+    /// Where background work on this node waits for its turn. Fills use [`fill_turn`](Self::fill_turn).
     pub fn pace(&self) -> &Arc<Pace> {
         &self.pace
     }
@@ -272,6 +280,10 @@ impl Drives {
                     (meta, body)
                 }
                 Err(error) => (encode(&Err::<ReadReply, _>(error)), Bytes::new()),
+            },
+            messages::READ_BATCH => match self.read_batch(&request, pace).boxed().await {
+                Ok(batch) => (encode(&Ok::<_, Error>(batch.lengths)), Bytes::from(batch.bytes)),
+                Err(error) => (encode(&Err::<(), _>(error)), Bytes::new()),
             },
             messages::FENCE => (encode(&self.fence(&request).await), Bytes::new()),
             messages::POSITIONS => (encode(&self.positions(&request).await), Bytes::new()),
@@ -350,7 +362,27 @@ impl Drives {
             return Err(Error::Invalid { detail: format!("{} blobs, at most {}", blobs.len(), messages::SOUGHT_MAX) });
         }
         let (slot, blobs) = (self.slot(request, drive, at, Duration::MAX).await?, blobs.into_iter().collect());
-        within(request, slot.disk(), slot.headers(Epoch(request.epoch), blobs, prefetch, || pace.turn_on(drive))).await.map(Page::from)
+        let turn = || self.fill_turn(drive, pace);
+        within(request, slot.disk(), slot.headers(Epoch(request.epoch), blobs, prefetch, turn)).await.map(Page::from)
+    }
+
+    async fn read_batch(&self, request: &Request, pace: &Pace) -> Result<drive::ShardBatch, Error> {
+        let messages::BatchQuery { drive, at, blobs } = decode_request(&request.meta)?;
+        if blobs.len() > messages::SOUGHT_MAX {
+            return Err(Error::Invalid { detail: format!("{} blobs, at most {}", blobs.len(), messages::SOUGHT_MAX) });
+        }
+        let slot = self.slot(request, drive, at, READY_WAIT).await?;
+        let turn = || self.fill_turn(drive, pace);
+        within(request, slot.disk(), slot.read_batch(blobs.into_iter().collect(), messages::BATCH_BYTES_MAX, turn)).await
+    }
+
+    async fn fill_turn(&self, id: DriveId, node_pace: &Pace) -> (DriveTurn, usize) {
+        let (drive, pace) = match self.read().get(&id) {
+            Some(DriveEntry::Open { drive, pace, .. }) => (drive.clone(), pace.clone()),
+            // The piece fails by itself, with the reason.
+            Some(DriveEntry::Gone { .. }) | None => return DriveTurn::out_of_turn(),
+        };
+        pace.turn(&drive, node_pace).await
     }
 
     async fn delete(&self, request: &Request) -> Result<(), Error> {

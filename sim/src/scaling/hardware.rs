@@ -35,7 +35,7 @@ pub struct Hardware {
 impl Hardware {
     /// Starts a cluster with one partition for every three nodes. It runs at full speed until [`Hardware::throttle`].
     pub async fn start(self, seed: u64, nodes: usize, buckets: Vec<String>) -> Result<Arc<Cluster>, String> {
-        side::shrink_limits(["chunk-bytes".to_owned()].into());
+        side::shrink_limits(["chunk-bytes".to_owned(), "fill-sync".to_owned()].into());
         let shape = self.shape(nodes);
         let knobs = Knobs { partitions: shape.nodes_per_zone as u16, ..Knobs::usual(&shape) };
         study::start_cluster(seed, &shape, &knobs, buckets).await

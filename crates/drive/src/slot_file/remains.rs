@@ -70,6 +70,8 @@ impl SlotFile {
         if self.find(&blob)?.is_some() {
             return Err(Refusal::Invalid { detail: format!("{blob:?} is here already") });
         }
+        // The new record calls all before it durable.
+        self.sync_filled()?;
         let mut batch = Batch { room: room_for_rewriting, waiting: vec![0], ..Batch::new(self.end(), size::FILLED_BYTES_MAX) };
         self.prepare_for(&batch)?;
         batch.push(&self.frame, shard.clone(), bytes.clone())?;

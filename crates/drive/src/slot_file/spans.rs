@@ -20,6 +20,16 @@ const HEADER_GAP_MAX: u64 = 64 << 10;
 /// Shards in the order of their file.
 pub(crate) type Sorted = VecDeque<(BlobId, Entry)>;
 
+/// Whole shards of one slot, **not verified**.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct ShardBatch {
+    /// Each blob, with the bytes of its shard.
+    pub lengths: Vec<(BlobId, u32)>,
+    /// The shards in that order, one after another.
+    pub bytes: Vec<u8>,
+}
+
 /// What is read of each record.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reading {
@@ -102,6 +112,19 @@ impl SlotFile {
         }
         shards.sort_unstable_by_key(|(_, entry)| entry.offset);
         Ok(shards.into())
+    }
+
+    /// Append the unverified bytes of `shards`, which are sorted by offset, to `batch`. Those of an unreadable span are left out.
+    pub(crate) fn read_into(&self, shards: &[(BlobId, Entry)], batch: &mut ShardBatch) -> Result<(), Refusal> {
+        batch.bytes.reserve(shards.iter().map(|(_, entry)| entry.shard_bytes as usize).sum());
+        self.read_spans(shards, Reading::Record, |blob, entry, record| {
+            if let Some(record) = record {
+                // A slice would keep the whole span in memory, with its gaps.
+                batch.bytes.extend_from_slice(&record[entry.header_bytes as usize..][..entry.shard_bytes as usize]);
+                batch.lengths.push((blob, entry.shard_bytes));
+            }
+            Ok(())
+        })
     }
 
     /// The headers of `shards`, which are sorted by offset, as a last page.

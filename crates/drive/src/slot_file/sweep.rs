@@ -52,6 +52,8 @@ impl SlotFile {
 
     /// Verify about `bytes` more, and fail at a damaged shard other than remains. True at the end of the file.
     pub(crate) fn prove(&self, sweep: &mut Sweep, bytes: usize) -> Result<bool, Refusal> {
+        // Unsynced pages cannot leave the cache, so reading them would prove nothing about the drive.
+        self.sync_filled()?;
         let damaged =
             |blob, detail| if self.state().beyond_repair.remains.contains(&blob) { Ok(()) } else { Err(Refusal::Corrupt { detail }) };
         Ok(self.sweep(sweep, bytes, damaged)?.next.is_none())

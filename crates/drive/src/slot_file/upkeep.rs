@@ -16,11 +16,21 @@ use std::collections::{BTreeMap, BTreeSet};
 const LACKING_AT_ONCE: usize = 4096;
 /// Entries of another file that are searched for tombstones at a time. Each batch costs a sync.
 const DEAD_AT_ONCE: usize = 100_000;
+/// A fill syncs after so many bytes. A sync costs a hard disk as much as writing 3 MiB.
+const UNSYNCED_BYTES_MAX: u64 = 16 << 20;
+
+/// When the shards of a fill become durable.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Syncing {
+    Now,
+    /// After [`UNSYNCED_BYTES_MAX`], or before anything relies on them.
+    Deferred,
+}
 
 impl SlotFile {
-    /// Add rebuilt shards, even to a sealed slot. All are durable on return. Leaves free space for clients' writes, unless the file
+    /// Add rebuilt shards, even to a sealed slot. Leaves free space for clients' writes, unless the file
     /// `replaces` one of this drive or its predecessor: then the drive ends up no fuller than before.
-    pub(crate) fn fill(&self, shards: Vec<(BlobId, ShardHeader, Bytes)>, replaces: bool) -> WriteResult {
+    pub(crate) fn fill(&self, shards: Vec<(BlobId, ShardHeader, Bytes)>, replaces: bool, syncing: Syncing) -> WriteResult {
         let _writing = self.writing.lock().expect("a panic here ends the process");
         let space = self.disk.space()?;
         if !replaces && space.free < left_by_rebuilding(space.total) {
@@ -32,6 +42,11 @@ impl SlotFile {
         };
         let mut batch = Batch::new(end, size::FILLED_BYTES_MAX);
         batch.room = room_for_rewriting;
+        let horizon = self.state().unsynced_from.unwrap_or(end);
+        match syncing {
+            Syncing::Now => self.sync_filled()?,
+            Syncing::Deferred => batch.unsynced_from = Some(horizon),
+        }
         let mut outcomes: Vec<WriteResult> = Vec::with_capacity(shards.len());
         for (blob, header, bytes) in shards {
             record::check(self.frame.at.slot, self.frame.scheme, &header, &bytes)?;
@@ -39,7 +54,17 @@ impl SlotFile {
             outcomes.push(self.enter(&mut batch, outcomes.len(), shard, bytes));
         }
         self.flush(&mut batch, &mut outcomes);
-        outcomes.into_iter().collect()
+        outcomes.into_iter().collect::<WriteResult>()?;
+        if self.end() - horizon >= runtime::shrinkable("fill-sync", UNSYNCED_BYTES_MAX, 128 << 10) { self.sync_filled() } else { Ok(()) }
+    }
+
+    /// Make durable what was filled in with [`Syncing::Deferred`]. Does no I/O if there is nothing.
+    pub(super) fn sync_filled(&self) -> WriteResult {
+        if self.state().unsynced_from.is_some() {
+            self.file.sync().map_err(Refusal::of_closing)?;
+            self.state().unsynced_from = None;
+        }
+        Ok(())
     }
 
     /// Note in the header that all is durable: from here on, nothing of it can be taken for torn.

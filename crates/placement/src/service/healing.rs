@@ -46,7 +46,7 @@ pub(crate) const CHOSEN_MAX: usize = 64;
 const REMEMBERED_MAX: usize = 1024;
 /// Most concurrent rebuilds onto one drive.
 pub const COMING_TO_DRIVE_MAX: usize = 2;
-/// Most concurrent rebuilds onto one node.
+/// From so many concurrent rebuilds onto one node on, only its drives without any take another.
 pub const COMING_TO_NODE_MAX: usize = 8;
 /// The pauses after failed rebuilds of one volume.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(3600));
@@ -453,7 +453,7 @@ impl RebuildState {
     pub(super) fn takes(&self, node: NodeId, drive: DriveId) -> bool {
         let coming = self.works.onto(node);
         let (to_drive, to_node) = (coming.iter().filter(|work| target(work).drive == drive).count(), coming.len());
-        self.repairers.contains_key(&node) && !self.refuses(drive) && to_drive < COMING_TO_DRIVE_MAX && to_node < COMING_TO_NODE_MAX
+        self.repairers.contains_key(&node) && !self.refuses(drive) && priority::takes_repair(to_drive, to_node)
     }
 }
 

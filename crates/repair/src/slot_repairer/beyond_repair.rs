@@ -1,7 +1,7 @@
 //! Looks again at the blobs that a rebuild in place had to leave damaged. Their slots ask for no further rebuild, but a drive may return,
 //! or its read errors may end.
 
-use super::shard::RebuildOutcome;
+use super::shard::{FetchedShards, RebuildOutcome};
 use super::{ANSWER_WAIT, SlotRepairer};
 use crate::inventory::slots;
 use crate::sources::{Holder, ListedBlob};
@@ -51,8 +51,8 @@ impl SlotRepairer {
         let Ok(named) = self.named_now(blobs.clone()).await else { return after };
         for blob in &blobs {
             let found = self.find_holders(&volume, *blob).await;
-            let is_repairable =
-                matches!(self.shard(&volume, at.slot, &found).await, RebuildOutcome::Copied(_) | RebuildOutcome::Computed(_));
+            let outcome = self.shard(&volume, at.slot, &found, &FetchedShards::new()).await;
+            let is_repairable = matches!(outcome, RebuildOutcome::Copied(_) | RebuildOutcome::Computed(_));
             // After a group recovery, a reference may be lost and come back.
             if is_repairable || !named.contains(blob) && crate::references::check_trusted(&self.placement, &self.partitions()).await.is_ok()
             {

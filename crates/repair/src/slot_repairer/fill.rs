@@ -9,15 +9,14 @@
 use super::SlotRepairer;
 use super::fill_error::{FillError, refused, stuck};
 use super::left_behind::Urgency;
-use super::shard::{RebuildOutcome, agreed, shard_bytes};
+use super::pipeline::{MissingBlobs, Pipeline, next_chunk};
+use super::shard::shard_bytes;
 use crate::loss_survey::{request_searches, uses_rows, uses_short_rows};
 use crate::sources::{ListedBlob, Sources, reported_copies};
-use futures::stream::{StreamExt, iter};
 use metadata::losses::LossCommand;
 use placement::{FillFailure, Plan, Work};
 use protocol::layout::SlotAddress;
 use protocol::{BlobId, SlotIndex, SlotPlace, Volume, VolumeState};
-use runtime::sync::Semaphore;
 use runtime::time::{now, sleep};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,32 +24,12 @@ use storage::Filling;
 
 /// The longest wait for the root group or a partition.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
-/// Limits of a chunk: the blobs that are rebuilt together, and the bytes of their new shards. Without clients they are synced once, which
-/// costs a hard disk as much as writing 3 MiB.
-const CHUNK_BLOBS: usize = 512;
-const CHUNK_BYTES: usize = 16 << 20;
-/// Blobs of a chunk that are read concurrently, and their bytes. More would only wait for their turn at the sources.
-const BLOBS_AT_ONCE: usize = 8;
-const BYTES_AT_ONCE: usize = 16 << 20;
 /// Blobs per query for references.
 const NAMED_AT_ONCE: usize = 10_000;
 /// Blobs that are unreadable for the moment are retried at the end: the most blobs, the tries, and the pause between tries.
 const LATER_MAX: usize = 10_000;
 const LATER_TRIES: usize = 5;
 const LATER_PAUSE: Duration = Duration::from_secs(3);
-
-/// Blobs that the new slot does not get, and how it compares with the current one.
-#[derive(Default)]
-struct MissingBlobs {
-    gaps: BTreeSet<BlobId>,
-    dead: BTreeSet<BlobId>,
-    /// The slot's current file lists one of the gaps. Some blocks of that shard may be readable.
-    is_gap_listed: bool,
-    /// The new slot has a shard that the current file lacks.
-    has_gained: bool,
-    /// It has one that may be damaged or absent there.
-    has_mended: bool,
-}
 
 impl SlotRepairer {
     /// Fill the slot of `work` on its new drive. When this returns it is whole and durable there, and no reader knows of it yet.
@@ -77,6 +56,7 @@ impl SlotRepairer {
         runtime::probe::waypoint("repair-filling-begun").await;
         let (mut missing, mut later) = (MissingBlobs::default(), Vec::new());
         let mut left_behind: Vec<ListedBlob> = Vec::new();
+        let mut pipeline = Pipeline::new(self, &volume, slot, to.drive);
         loop {
             let chunk = next_chunk(&mut sources, &volume).await;
             if chunk.is_empty() {
@@ -90,14 +70,12 @@ impl SlotRepairer {
             let (alone, chunk): (Vec<ListedBlob>, Vec<ListedBlob>) =
                 chunk.into_iter().partition(|found| found.holders.iter().all(|holder| holder.is_former));
             left_behind.extend(alone);
-            if chunk.is_empty() {
-                continue;
-            }
-            later.extend(self.rebuild(&volume, slot, to, chunk, &mut filling, &mut missing).await?);
+            later.extend(pipeline.push(chunk, &mut filling, &mut missing).await?);
             if later.len() > runtime::shrinkable("later-blobs", LATER_MAX, 80) {
                 return Err(stuck(format!("{} blobs of it cannot be read now", later.len())));
             }
         }
+        pipeline.flush(&mut filling).await?;
         let urgency = match sources.are_complete() {
             true if !saves && sources.has_whole_list(slot) => Urgency::Move,
             true => Urgency::Rebuild,
@@ -106,9 +84,7 @@ impl SlotRepairer {
         let kept = self.still_needed(volume.id, left_behind.iter().map(|found| found.blob).collect(), urgency).await?;
         let (living, dead): (Vec<ListedBlob>, Vec<ListedBlob>) = left_behind.into_iter().partition(|found| kept.contains(&found.blob));
         missing.dead.extend(dead.into_iter().map(|found| found.blob));
-        for chunk in chunks(living.into_iter(), &volume) {
-            later.extend(self.rebuild(&volume, slot, to, chunk, &mut filling, &mut missing).await?);
-        }
+        later.extend(pipeline.write_all(living, &mut filling, &mut missing).await?);
         let may_lack = saves && self.are_gone(&volume, slot, to, &sources, &missing).await?;
         let lacks_lists = !sources.are_complete() && !may_lack && !is_written_off;
         if lacks_lists {
@@ -120,11 +96,7 @@ impl SlotRepairer {
             }
             runtime::probe!("repair: blobs were read again later");
             sleep(LATER_PAUSE).await;
-            let (all, mut left) = (std::mem::take(&mut later).into_iter(), Vec::new());
-            for chunk in chunks(all, &volume) {
-                left.extend(self.rebuild(&volume, slot, to, chunk, &mut filling, &mut missing).await?);
-            }
-            later = left;
+            later = pipeline.write_all(later, &mut filling, &mut missing).await?;
         }
         if !later.is_empty() {
             return Err(stuck(format!("{} blobs of it cannot be read now", later.len())));
@@ -154,7 +126,7 @@ impl SlotRepairer {
         let awaited = if may_lack { left_out.clone() } else { BTreeSet::new() };
         // An old file on the target may have such a blob, and only have failed to read it. Then that file must not be replaced.
         let given_up = missing.gaps.union(&missing.dead).filter(|blob| !awaited.contains(blob)).copied().collect();
-        filling.finish_in_steps(given_up, || self.server.pace().turn_on(to.drive)).await.map_err(refused)?;
+        filling.finish_in_steps(given_up, || self.server.fill_turn(to.drive)).await.map_err(refused)?;
         let is_poorer = !awaited.is_empty() || !sources.are_complete();
         if is_poorer && !self.are_gone(&volume, slot, to, &sources, &missing).await? {
             // The switch would drop a returned drive that has the missing blobs. The file here stays a stray slot.
@@ -181,7 +153,7 @@ impl SlotRepairer {
         if !is_improved && filling.settle_for_former(lost).await.map_err(refused)? {
             return Ok(false);
         }
-        filling.keep_remains(lost, || self.server.pace().turn()).await.map(|()| true).map_err(refused)
+        filling.keep_remains(lost, || self.server.fill_turn(to.drive)).await.map(|()| true).map_err(refused)
     }
 
     /// Begin or resume the slot's new file. The target must keep room for clients, unless it replaces the slot's drive.
@@ -198,66 +170,6 @@ impl SlotRepairer {
             runtime::probe::tell("repair-fills-a-drive", &[to.drive.0]);
         }
         Ok(filling)
-    }
-
-    /// Write the shards of these blobs into the slot. Returns the blobs to retry later.
-    async fn rebuild(
-        &self,
-        volume: &Volume,
-        slot: SlotIndex,
-        to: SlotPlace,
-        mut chunk: Vec<ListedBlob>,
-        filling: &mut Filling,
-        missing: &mut MissingBlobs,
-    ) -> Result<Vec<ListedBlob>, FillError> {
-        let is_listed = |found: &ListedBlob| found.holders.iter().any(|holder| holder.slot == slot && !holder.is_former);
-        chunk.retain(|found| {
-            let is_reused = agreed(found).is_some_and(|(header, _)| filling.reuse(found.blob, header));
-            missing.has_gained |= is_reused && !is_listed(found);
-            missing.has_mended |= is_reused;
-            !is_reused
-        });
-        if chunk.is_empty() {
-            return Ok(Vec::new());
-        }
-        let _chunk = self.chunks.acquire().await.expect("never closed");
-        let (mut shards, mut later) = (Vec::with_capacity(chunk.len()), Vec::new());
-        let (memory, mut each) = (&Semaphore::new(BYTES_AT_ONCE), Vec::new());
-        for found in &chunk {
-            each.push(async move {
-                let _memory = memory.acquire_many(blob_bytes(volume, found).min(BYTES_AT_ONCE) as u32).await.expect("never closed");
-                self.shard(volume, slot, found).await
-            });
-        }
-        let rebuilt: Vec<RebuildOutcome> = iter(each).buffered(BLOBS_AT_ONCE).collect().await;
-        assert_eq!(rebuilt.len(), chunk.len(), "a blob without an outcome would be left out of the slot unnoticed");
-        for (found, rebuilt) in chunk.into_iter().zip(rebuilt) {
-            let is_listed = is_listed(&found);
-            missing.has_mended |= matches!(rebuilt, RebuildOutcome::Computed(_));
-            match rebuilt {
-                RebuildOutcome::Copied(shard) | RebuildOutcome::Computed(shard) => {
-                    shards.push(shard);
-                    missing.has_gained |= !is_listed;
-                }
-                RebuildOutcome::Gap => {
-                    missing.gaps.insert(found.blob);
-                    missing.is_gap_listed |= is_listed;
-                }
-                RebuildOutcome::Dead => _ = missing.dead.insert(found.blob),
-                RebuildOutcome::Later => later.push(found),
-            }
-        }
-        while !shards.is_empty() {
-            let (_turn, wanted) = self.server.pace().turn_on(to.drive).await;
-            let (mut count, mut bytes) = (0, 0);
-            while count < shards.len() && bytes < wanted {
-                bytes += shards[count].2.len();
-                count += 1;
-            }
-            filling.add(shards.drain(..count).collect()).await.map_err(refused)?;
-            self.note_filled(volume.id, filling, bytes);
-        }
-        Ok(later)
     }
 
     /// Decide whether the slot may do with lists that can lack blobs. It may if no better list can come: its drive and all silent ones were
@@ -382,40 +294,4 @@ impl SlotRepairer {
         }
         Ok(named)
     }
-}
-
-/// The same blobs in runs of a bounded size.
-fn chunks(all: impl Iterator<Item = ListedBlob>, volume: &Volume) -> Vec<Vec<ListedBlob>> {
-    let (mut chunks, mut bytes) = (vec![Vec::new()], 0);
-    for found in all {
-        let last = chunks.last_mut().expect("there is one from the start");
-        if is_full(last, bytes, volume) {
-            bytes = 0;
-            chunks.push(Vec::new());
-        }
-        bytes += blob_bytes(volume, &found);
-        chunks.last_mut().expect("there is one from the start").push(found);
-    }
-    chunks
-}
-
-/// Whether a chunk whose blobs have so many bytes takes no more.
-fn is_full(chunk: &[ListedBlob], bytes: usize, volume: &Volume) -> bool {
-    chunk.len() >= runtime::shrinkable("rebuild-chunk", CHUNK_BLOBS, 8)
-        || bytes >= runtime::shrinkable("chunk-bytes", CHUNK_BYTES * volume.scheme.data(), 256 << 10)
-}
-
-fn blob_bytes(volume: &Volume, found: &ListedBlob) -> usize {
-    found.holders.first().map_or(0, |holder| shard_bytes(volume, &holder.header)) * volume.scheme.data()
-}
-
-/// Some blobs that follow one another; none at the end.
-async fn next_chunk(sources: &mut Sources, volume: &Volume) -> Vec<ListedBlob> {
-    let (mut chunk, mut bytes) = (Vec::new(), 0);
-    while !is_full(&chunk, bytes, volume) {
-        let Some(found) = sources.next().await else { break };
-        bytes += blob_bytes(volume, &found);
-        chunk.push(found);
-    }
-    chunk
 }

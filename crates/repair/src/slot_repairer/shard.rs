@@ -9,16 +9,20 @@ use erasure::{Code, Stripes};
 use futures::stream::{FuturesUnordered, StreamExt};
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
 use protocol::limits::SHARD_BLOCK_BYTES;
-use protocol::{BlobId, SlotIndex, Volume};
+use protocol::{BlobId, DriveId, SlotIndex, Volume};
 use runtime::task::yield_now;
 use runtime::time::now;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The longest wait for a shard from a drive that shows no progress.
-const SHARD_WAIT: Duration = Duration::from_secs(10);
+pub(super) const SHARD_WAIT: Duration = Duration::from_secs(10);
 
 /// A shard for the slot that is filled.
 pub(super) type Shard = (BlobId, ShardHeader, Bytes);
+
+/// Unverified shards that came in a batch, by their source and blob.
+pub(super) type FetchedShards = BTreeMap<(SlotIndex, DriveId, BlobId), Bytes>;
 
 /// The outcome for one blob.
 pub(super) enum RebuildOutcome {
@@ -58,7 +62,7 @@ fn without_enough_shards(listed: usize, dead: usize, parity: usize, is_later: bo
 
 impl SlotRepairer {
     /// This slot's shard of a blob: copied if a source has it, otherwise computed from any k others.
-    pub(super) async fn shard(&self, volume: &Volume, slot: SlotIndex, found: &ListedBlob) -> RebuildOutcome {
+    pub(super) async fn shard(&self, volume: &Volume, slot: SlotIndex, found: &ListedBlob, fetched: &FetchedShards) -> RebuildOutcome {
         let Some((header, holders)) = agreed(found) else { return RebuildOutcome::Gap };
         if header.scheme != volume.scheme && holders.iter().any(|holder| !holder.is_former) {
             // The root group was set back, and has reused the volume's id. This file has refused all shards of the present volume.
@@ -66,7 +70,7 @@ impl SlotRepairer {
         }
         let (mut is_later, mut dead) = (false, 0);
         for holder in holders.iter().filter(|holder| holder.slot == slot) {
-            match self.read(volume, found.blob, holder).await {
+            match self.read(volume, found.blob, holder, fetched).await {
                 ShardRead::Intact(bytes) => {
                     runtime::probe!("repair: a shard was copied");
                     return RebuildOutcome::Copied((found.blob, header.clone(), bytes));
@@ -80,7 +84,7 @@ impl SlotRepairer {
         let mut shards: Vec<Option<Bytes>> = vec![None; volume.slots.len()];
         let mut waiting = holders.iter().filter(|holder| holder.slot != slot).map(|holder| (*holder).clone());
         let mut reads = FuturesUnordered::new();
-        let read = |holder: Holder| async move { (holder.slot, self.read(volume, found.blob, &holder).await) };
+        let read = |holder: Holder| async move { (holder.slot, self.read(volume, found.blob, &holder, fetched).await) };
         reads.extend(waiting.by_ref().take(code.data).map(read));
         while let Some((from, outcome)) = reads.next().await {
             match outcome {
@@ -97,11 +101,9 @@ impl SlotRepairer {
                 }
             }
         }
-        let turn = self.server.pace().turn().await;
         let rebuilt = erasure::rebuild_one(code, header.blob_bytes as usize, &shards, usize::from(slot.0));
         // A large blob takes milliseconds: other tasks run before the next one.
         yield_now().await;
-        drop(turn);
         let Ok(bytes) = rebuilt else {
             // `NotFound` counts as a deletion only if fewer than k shards remain. Otherwise the blob is rebuilt, and a deletion in progress
             // reaches this slot before it completes.
@@ -118,18 +120,19 @@ impl SlotRepairer {
         verified(volume, slot, (found.blob, header.clone(), bytes))
     }
 
-    /// Read a whole shard and verify its writer's checksum.
-    async fn read(&self, volume: &Volume, blob: BlobId, holder: &Holder) -> ShardRead {
+    /// Take a whole shard from `fetched` or else read it, and verify its writer's checksum.
+    async fn read(&self, volume: &Volume, blob: BlobId, holder: &Holder, fetched: &FetchedShards) -> ShardRead {
         let Holder { slot, place, header, .. } = holder;
+        if let Some(bytes) = fetched.get(&(*slot, place.drive, blob))
+            && is_intact(holder, bytes)
+        {
+            return ShardRead::Intact(bytes.clone());
+        }
         let address = address(volume, blob, holder);
         let blocks = u32::try_from(shard_bytes(volume, header).div_ceil(SHARD_BLOCK_BYTES)).expect("a blob has at most 32 MiB");
         let read = self.storage.patient().read_to_repair(*place, address, 0, blocks, now() + SHARD_WAIT).await;
         match read {
-            Ok(read)
-                if read.header == *header && header.shard_checksums.get(usize::from(slot.0)) == Some(&erasure::checksum(&read.bytes)) =>
-            {
-                ShardRead::Intact(read.bytes)
-            }
+            Ok(read) if read.header == *header && is_intact(holder, &read.bytes) => ShardRead::Intact(read.bytes),
             // A drive that lost the whole file gives the same answer. A stray slot gets no tombstones.
             Err(storage::Error::NotFound) if !holder.is_former => {
                 let has_file = self.storage.digest(*place, address.at, now() + SHARD_WAIT).await.is_ok();
@@ -161,7 +164,6 @@ impl SlotRepairer {
             }
             let stripe_bytes = Stripes { first, count: 1 }.in_blob(code, blob_bytes).len();
             let own = blocks[usize::from(slot.0)].take();
-            let _turn = self.server.pace().turn().await;
             match own.map_or_else(|| erasure::rebuild_one(code, stripe_bytes, &blocks, usize::from(slot.0)), Ok) {
                 Ok(block) => shard.extend_from_slice(&block),
                 Err(_) if failed.contains(&true) => return RebuildOutcome::Later,
@@ -171,6 +173,11 @@ impl SlotRepairer {
         runtime::probe!("repair: a shard was computed stripe by stripe");
         verified(volume, slot, (blob, header.clone(), shard.freeze()))
     }
+}
+
+/// Whether `bytes` match the writer's checksum for the shard that `holder` has listed.
+fn is_intact(holder: &Holder, bytes: &[u8]) -> bool {
+    holder.header.shard_checksums.get(usize::from(holder.slot.0)) == Some(&erasure::checksum(bytes))
 }
 
 /// A computed shard counts only if it matches its writer's checksum.
@@ -193,6 +200,11 @@ fn code_of(volume: &Volume) -> Code {
 
 pub(super) fn shard_bytes(volume: &Volume, header: &ShardHeader) -> usize {
     erasure::shard_bytes(code_of(volume), header.blob_bytes as usize)
+}
+
+/// The bytes of each shard of a blob, by its first holder.
+pub(super) fn listed_shard_bytes(volume: &Volume, found: &ListedBlob) -> usize {
+    found.holders.first().map_or(0, |holder| shard_bytes(volume, &holder.header))
 }
 
 /// The header on which most holders agree, and those holders. `None` if there are no holders.

@@ -102,9 +102,14 @@ impl CallTimer {
         self.state().is_revoked = true;
     }
 
+    /// Whether all calls have returned.
+    pub fn is_idle(&self) -> bool {
+        self.state().pending.count() == 0
+    }
+
     /// Ends when all calls have returned.
     pub async fn until_idle(&self) {
-        while self.state().pending.count() > 0 {
+        while !self.is_idle() {
             sleep(TICK).await;
         }
     }

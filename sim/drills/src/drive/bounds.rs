@@ -22,6 +22,7 @@ static FILES_LEFT: AtomicU64 = AtomicU64::new(0);
 pub async fn run(bench: &mut Bench) -> Verdict {
     batches(bench).await?;
     reads(bench).await?;
+    unsynced_fill(bench).await?;
     if bench.one_in(4) { hanging_job(bench).await } else { open_files(bench).await }
 }
 
@@ -40,6 +41,46 @@ async fn batches(bench: &mut Bench) -> Verdict {
         got,
         (Some(2), if is_one_batch { runtime::shrinkable("group-commit", 1, 2) } else { 2 }),
     )
+}
+
+/// The pieces of a fill share a sync. It precedes all that calls them durable, and their reading back.
+async fn unsynced_fill(bench: &mut Bench) -> Verdict {
+    let (drive, _) = bench.begin("a fill that syncs seldom").await?;
+    let scheme = bench.scheme;
+    let resume = || drive.resume_filling(address(8), EPOCH, scheme, || async {});
+    let mut filling = done("a filling", resume().await)?;
+    let syncs = bench.platter.syncs();
+    for _ in 0..3 {
+        done("a piece", filling.add_unsynced(vec![bench.shard(700)]).await)?;
+    }
+    same("the syncs of small pieces", bench.platter.syncs() - syncs, 0)?;
+    drop(filling);
+    let mut filling = done("the next filling", resume().await)?;
+    same("the bytes that it takes for durable", filling.written_bytes(), 0)?;
+
+    done("a piece", filling.add_unsynced(vec![bench.shard(700)]).await)?;
+    let syncs = bench.platter.syncs();
+    let (blob, header, _) = bench.shard(700);
+    done("remains", filling.add_moved_remains(blob, header, vec![None]).await)?;
+    same("the syncs before and after remains", bench.platter.syncs() - syncs, 2)?;
+
+    done("a piece", filling.add_unsynced(vec![bench.shard(700)]).await)?;
+    let syncs = bench.platter.syncs();
+    done("a long piece", filling.add_unsynced(vec![bench.shard(200 << 10), bench.shard(700)]).await)?;
+    // A slot that becomes large syncs its records, and then each copy of its header.
+    let due = runtime::shrinkable("large-slot", 0, 3) + runtime::shrinkable("fill-sync", 0, 1);
+    same("the syncs of a long piece", bench.platter.syncs() - syncs, due)?;
+
+    done("a piece", filling.add_unsynced(vec![bench.shard(700)]).await)?;
+    let syncs = bench.platter.syncs();
+    bench.tricks.plan(Trick::Waits, ALL, |step| step.kind == StepKind::Read);
+    let (finished, early_syncs) = futures::join!(filling.finish_in_steps([].into(), || async { ((), MIB) }), async {
+        sleep(SECOND).await;
+        bench.tricks.end();
+        bench.platter.syncs() - syncs
+    });
+    same("the syncs before the file is read back", early_syncs, 1)?;
+    done("the end of the filling", finished)
 }
 
 /// Reads hold 64 MiB of a drive at most. Further ones wait and are not refused, and appends have a budget of their own.

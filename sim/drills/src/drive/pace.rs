@@ -102,7 +102,7 @@ pub async fn run(bench: &mut Bench) -> Verdict {
     waits_for_nothing(&pace).await
 }
 
-/// A rebuild syncs 1 MiB times the load at once.
+/// A piece has 1 MiB times the load.
 fn load(pace: &Pace) -> f64 {
     pace.write_bytes() as f64 / f64::from(1 << 20)
 }

@@ -51,6 +51,8 @@ pub async fn run(bench: &mut Bench) -> Verdict {
     let client = Client::new(if bench.one_in(2) { own.clone() } else { rpc(2) });
     unread(bench, &server, &client, blobs[0]).await?;
     pacing(bench, &server, &client, blobs[0]).await?;
+    fill_turns(bench, &server, &client, blobs[0]).await?;
+    batches(bench, &server, &client, &blobs).await?;
     refusals(bench, &server, &client).await?;
     patience(bench, &client, blobs[0]).await?;
     questions(bench, &server, &client, &blobs).await?;
@@ -101,6 +103,42 @@ async fn pacing(bench: &mut Bench, server: &Server, client: &Client, blob: BlobI
     let read = timeout(SECOND / 2, client.read_to_repair(GOOD, shard(blob), 0, 1, soon())).await;
     drop(turn);
     demand(read.is_err(), || "a read for repair does not wait for its turn".to_owned())
+}
+
+/// Fills get all the time of an idle drive, although its node has clients, and a third of a busy one's.
+async fn fill_turns(bench: &mut Bench, server: &Server, client: &Client, blob: BlobId) -> Verdict {
+    const PIECE: Duration = Duration::from_millis(200);
+    // Gives the rest after a piece, counted in pieces, and the bytes of the next one.
+    let rest = || async move {
+        let turn = server.fill_turn(GOOD.drive).await;
+        sleep(PIECE).await;
+        drop(turn);
+        let ended = now();
+        server.pace().note(storage::Kind::Read, ended);
+        let (_, bytes) = server.fill_turn(GOOD.drive).await;
+        (since(ended).div_duration_f64(PIECE).round() as u32, bytes)
+    };
+    same("the rest of an idle drive, and its next piece", rest().await, (0, 4 << 20))?;
+    bench.tricks.plan(Trick::Waits, ALL, |step| step.is_on_slot_file(StepKind::Read));
+    let (read, (rested, bytes)) = futures::join!(client.read(GOOD, shard(blob), 0, 1, soon()), async {
+        let outcome = rest().await;
+        bench.tricks.end();
+        outcome
+    });
+    answers("a read beside a fill", read, "done")?;
+    demand(rested == 2 && bytes <= 1 << 20, || format!("a busy drive rests for {rested} pieces, and then takes {bytes} bytes"))
+}
+
+/// A batch has the shards that are there. It waits for its turn, but not for ever.
+async fn batches(bench: &mut Bench, server: &Server, client: &Client, blobs: &[BlobId]) -> Verdict {
+    answers("too long a batch", client.read_unverified_batch(GOOD, AT, vec![blobs[0]; 1001], soon()).await, "Invalid")?;
+    let asked = vec![blobs[0], bench.blob(), blobs[2]];
+    let _hanging = server.fill_turn(GOOD.drive).await;
+    let begun = now();
+    let batch = client.read_unverified_batch(GOOD, AT, asked, begun + 10 * SECOND).await.map_err(|error| error.to_string())?;
+    same("the seconds that a batch waits behind a piece that hangs", since(begun).as_secs(), 5)?;
+    let has = |blob: BlobId| batch.contains(&(blob, bench.model.living[&blob].1.clone()));
+    demand(batch.len() == 2 && has(blobs[0]) && has(blobs[2]), || "a batch has other shards".to_owned())
 }
 
 /// While nothing says that the drive stands still, a patient call outlasts its deadline.

@@ -216,6 +216,11 @@ impl Bench {
         self.servers[0].pace().clone()
     }
 
+    /// Keeps fills off `HOME` for up to 5 s.
+    pub async fn take_turn(&self) -> storage::DriveTurn {
+        self.servers[0].fill_turn(HOME).await.0
+    }
+
     pub fn place_slot(&self, drive: DriveId) {
         self.change_volume(|volume| volume.slots[usize::from(self.slot.0)] = place(drive));
     }

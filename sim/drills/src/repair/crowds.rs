@@ -21,7 +21,7 @@ impl Bench {
         }
     }
 
-    /// While the target hangs, a node holds two chunks for all its works. Work that is withdrawn gives its chunk to the others.
+    /// While the target takes nothing, it has two chunks for all its works. Work that is withdrawn gives its chunk to the others.
     async fn fills_several_slots(&mut self) -> Verdict {
         let are_large = shrinkable("chunk-bytes", false, true) && self.maybe("large blobs", 2);
         let (chunk, shard_bytes) = if are_large { (3, 100_000 / self.k) } else { (shrinkable("rebuild-chunk", 512, 8), 10) };
@@ -41,14 +41,14 @@ impl Bench {
         self.hold(Call::Read).await?;
         sleep(secs(1)).await;
         same("the blobs that are read at once", self.state().read.len(), 2 * chunk.min(8))?;
-        self.platter(HOME).set_stuck(true);
+        let turn = self.take_turn().await;
         self.release();
         sleep(secs(3)).await;
         let read = self.state().read.clone();
         let (begun, waiting): (Vec<_>, Vec<_>) = works.iter().partition(|(_, blobs)| blobs.iter().any(|blob| read.contains(blob)));
         self.state().works.retain(|work| waiting.iter().any(|(volume, _)| *volume == work.volume));
         sleep(secs(3)).await;
-        self.platter(HOME).set_stuck(false);
+        drop(turn);
         same("the blobs in memory, and their works", (read.len(), begun.len()), (2 * chunk, 2))?;
         self.within(30, "the other works end", |bench| bench.state().works.is_empty()).await?;
         for (volume, _) in waiting {

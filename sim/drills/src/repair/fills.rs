@@ -68,6 +68,8 @@ impl Bench {
         };
         let slot = done("the filled slot", self.drive(HOME).await.slot(self.address(self.slot)))?;
         same("its epoch and fence", slot.fence_state(), (EPOCH, true))?;
+        let may_batch = self.placement.level() >= placement::feature::BATCHED_FILLS;
+        demand(may_batch || self.state().count(Call::Batch) == 0, || "a batch is asked for below its level".to_owned())?;
         let (mut shards, mut bytes) = (0, 0);
         for (blob, encoded) in &self.blobs {
             if !without.contains(blob) {
@@ -383,21 +385,17 @@ impl Bench {
         same("the blame, and whether room is the cause", failure, Some((true, target == HasTooLittleRoom)))
     }
 
-    /// Beside clients, each computation, each write of about 1 MiB times the load, and each verification waits for a turn of its own.
+    /// The write and the verification each wait for a turn of the target. Nothing waits for one of its node.
     pub async fn fills_in_turns(&mut self) -> Verdict {
-        let (is_computed, blobs, shard_bytes, pieces) =
-            self.pick(&[(false, 1, 100, 2), (true, 1, 100, 3), (true, 1, 100, 3), (false, 2, 700_000, 3)]);
         self.stock_with(0, &self.layout()).await;
-        let files = if is_computed { self.others.clone() } else { vec![self.own()] };
-        for _ in 0..blobs {
-            self.put_sized(shard_bytes, &files).await;
-        }
+        self.put_sized(100, &self.others.clone()).await;
         self.fill().await;
         self.hold(Call::Read).await?;
         // Other work holds the only turn, and lets one piece pass at a time.
         let (pace, mut passed) = (self.pace(), 0);
+        let _node_turn = pace.turn().await;
         while passed < 10 {
-            let _turn = pace.turn().await;
+            let _turn = self.take_turn().await;
             pace.note(storage::Kind::Read, now());
             self.release();
             sleep(Duration::from_millis(200)).await;
@@ -406,8 +404,34 @@ impl Bench {
             }
             passed += 1;
         }
-        demand((pieces..10).contains(&passed), || format!("the fill takes {passed} turns for {pieces} pieces"))?;
+        demand((2..6).contains(&passed), || format!("the fill takes {passed} turns for 2 pieces"))?;
         self.ends(Filled(&[])).await
+    }
+
+    /// From level 10 on, a source gets one call for many shards. Only what that does not bring intact is read alone.
+    pub async fn fills_in_batches(&mut self) -> Verdict {
+        let layout = self.layout();
+        for _ in 0..5 {
+            self.put_sized(100, &layout).await;
+        }
+        let (own, _) = self.own();
+        let trouble = self.pick(&["none", "its drive is lost", "garbled", "refused"]);
+        match trouble {
+            "its drive is lost" => _ = self.lose_own(true),
+            "garbled" => _ = self.state().garbled.insert(own),
+            "refused" => self.refuse(Call::Batch),
+            _ => {}
+        }
+        self.fill().await;
+        self.hold(Call::Headers).await?;
+        // The fill needs no group from here on, and the script cannot answer the other jobs of this level.
+        self.state().are_groups_silent = true;
+        self.placement.learn_level(placement::feature::BATCHED_FILLS);
+        self.release();
+        self.ends(Filled(&[])).await?;
+        let state = self.state();
+        same("the batches", state.count(Call::Batch), if trouble == "its drive is lost" { self.k } else { 1 })?;
+        same("whether shards are read alone", state.count(Call::Read) > 0, matches!(trouble, "garbled" | "refused"))
     }
 
     /// Sealing raises the epoch once, and needs k fences.

@@ -116,6 +116,9 @@ fn end_work(state: &mut State, volume: VolumeId, attempt: u64, outcome: Result<(
 
 /// Commands and queries of all groups.
 pub async fn serve_group(script: &Script, request: Request) -> Reply {
+    if script.state().are_groups_silent {
+        return std::future::pending().await;
+    }
     let group = match request.method {
         QUERY => wire::decode::<(GroupId, ReplicaId)>(&request.meta).map(|(group, _)| group),
         COMMAND => wire::decode::<(GroupId, ReplicaId, Option<[u64; 3]>)>(&request.meta).map(|(group, ..)| group),

@@ -85,6 +85,7 @@ enum Case {
     Audit,
     Expiry,
     Turns,
+    Batches,
     Rests,
     Crowd,
     UnconfirmedFill,
@@ -98,7 +99,7 @@ enum Case {
 }
 
 /// Each case, and how often a run goes through it.
-const CASES: [(Case, usize); 49] = [
+const CASES: [(Case, usize); 50] = [
     (Case::Fill, 8),
     (Case::Quorum, 6),
     (Case::Lists, 8),
@@ -148,6 +149,7 @@ const CASES: [(Case, usize); 49] = [
     (Case::Trust(Cause::MissedRestore), 1),
     (Case::Trust(Cause::OwnDeferral), 1),
     (Case::Trust(Cause::OthersDeferral), 1),
+    (Case::Batches, 3),
 ];
 
 /// These come once more, each alone: only then does a warning in the log tell something about them.
@@ -214,6 +216,7 @@ async fn go_through(case: Case, mut bench: Bench) -> Verdict {
         Case::Audit => bench.audits().await,
         Case::Expiry => bench.expires().await,
         Case::Turns => bench.fills_in_turns().await,
+        Case::Batches => bench.fills_in_batches().await,
         Case::Rests => bench.walks_with_rests().await,
         Case::Crowd => bench.meets_a_crowd().await,
         Case::UnconfirmedFill => bench.keeps_what_a_recovery_forgot().await,

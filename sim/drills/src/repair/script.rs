@@ -17,6 +17,7 @@ pub enum Call {
     Headers,
     Read,
     LaterBlock,
+    Batch,
     Digest,
     Ids,
     Held,
@@ -80,6 +81,8 @@ pub struct State {
     pub copies: Vec<(SlotIndex, SlotPlace)>,
     /// The leader runs a build that knows no last copies.
     pub is_older: bool,
+    /// No group answers a command or query. The root leader still does.
+    pub are_groups_silent: bool,
     pub reading_ms: u64,
     pub time_ms: u64,
 

@@ -32,6 +32,7 @@ async fn pass(script: &Script, server: impl Fn(DriveId) -> Rpc, request: Request
             state.wrong.extend((method == messages::READ).then(|| "a read of repair passes for a client's, and is not paced".to_owned()));
             (if first == 0 { Call::Read } else { Call::LaterBlock }, drive)
         }
+        messages::READ_BATCH => (Call::Batch, decode::<messages::BatchQuery>(&meta).drive),
         messages::BURY => (Call::Bury, bury.insert(decode::<Bury>(&meta)).drive),
         messages::DIGEST | messages::SIZE => (Call::Digest, decode::<SlotQuery>(&meta).drive),
         messages::IDS => (Call::Ids, decode::<SlotQuery>(&meta).drive),

@@ -90,7 +90,7 @@ fn a_slot_grows_only_when_allowed_and_changes_its_version_before_4_gib() {
 fn a_fill_exceeds_the_limit_of_appends_and_4_gib() {
     let (_folder, slot) = new_slot(false);
     skip_to(&slot, 200 * GIB);
-    slot.fill(vec![shard(1)], false).unwrap();
+    slot.fill(vec![shard(1)], false, crate::slot_file::Syncing::Now).unwrap();
     assert_eq!(versions(&slot), [[3, 0, 0, 0]; 2]);
     assert_recovers(&slot, &[1]);
 }

@@ -29,13 +29,13 @@ fn unfinished(disk: &MemoryDisk) -> Vec<String> {
     names.filter(|name| name.ends_with(".target")).collect()
 }
 
-/// Fill in batches of two. Also returns the number of reused shards.
+/// Fill in batches of two. Above epoch 10, only every third is synced. Also returns the number of reused shards.
 async fn fill(drive: &Arc<Drive>, epoch: u64, seeds: &[u64]) -> Result<(Filling, usize), Refusal> {
     let (mut filling, mut reused) = (drive.resume_filling(AT, Epoch(epoch), SCHEME, || async {}).await?, 0);
-    for batch in seeds.chunks(2) {
+    for (nth, batch) in seeds.chunks(2).enumerate() {
         let new: Vec<_> = batch.iter().map(|seed| shard(*seed)).filter(|(blob, header, _)| !filling.reuse(*blob, header)).collect();
         reused += batch.len() - new.len();
-        filling.add(new).await?;
+        if epoch > 10 && nth % 3 < 2 { filling.add_unsynced(new).await? } else { filling.add(new).await? }
     }
     Ok((filling, reused))
 }
@@ -84,12 +84,13 @@ fn shards_that_are_not_wanted_again_vanish_without_tombstones() {
 fn power_cuts_at_any_step_leave_a_fill_exactly_its_shards() {
     block_on(async {
         let mut reused = 0;
-        for seed in 0..600 {
+        for seed in 0..900 {
             let (mut disk, mut draw) = (MemoryDisk::new(), Draw(seed));
             let wanted = |draw: &mut Draw| -> Vec<u64> {
                 (1..=14).filter_map(|id| [None, Some(id + 1000)].get(draw.below(12) as usize).copied().unwrap_or(Some(id))).collect()
             };
-            for epoch in 1..=3 {
+            let last_epoch = if seed < 600 { 3 } else { 13 };
+            for epoch in last_epoch - 2..=last_epoch {
                 let drive = open(&disk);
                 disk.cut_after(draw.below(28));
                 if let Ok((filling, _)) = fill(&drive, epoch, &wanted(&mut draw)).await {
@@ -97,7 +98,7 @@ fn power_cuts_at_any_step_leave_a_fill_exactly_its_shards() {
                 }
                 disk = if draw.below(3) == 0 { disk.after_kill() } else { disk.after_power_cut(&mut draw) };
             }
-            reused += complete(&disk, &open(&disk), 3, &wanted(&mut draw)).await;
+            reused += complete(&disk, &open(&disk), last_epoch, &wanted(&mut draw)).await;
         }
         assert!(reused > 600, "{reused}");
     });

@@ -12,11 +12,20 @@ use std::collections::BTreeSet;
 /// Lesser moves get one in this many places: of a drive, of a node and of the cluster.
 const LESSER_SHARE: usize = 2;
 
+/// Whether a drive takes a repair, by the works onto it and onto its node. A second one only fills the pauses of the first.
+pub(super) fn takes_repair(to_drive: usize, to_node: usize) -> bool {
+    to_drive == 0 || (to_drive < COMING_TO_DRIVE_MAX && to_node < COMING_TO_NODE_MAX)
+}
+
+fn takes_lesser(to_drive: usize, to_node: usize) -> bool {
+    to_drive < COMING_TO_DRIVE_MAX / LESSER_SHARE && to_node < COMING_TO_NODE_MAX / LESSER_SHARE
+}
+
 impl State {
     /// As [`targets`](Self::targets), with half the places of each drive and node kept for repair.
     pub fn lesser_targets(&self, map: &ClusterMap, gone: &BTreeSet<DriveId>) -> Targets {
         let mut targets = self.targets(map, gone);
-        map.nodes.iter().for_each(|node| targets.mark_busy(node, LESSER_SHARE));
+        map.nodes.iter().for_each(|node| targets.mark_busy(node, takes_lesser));
         targets
     }
 }
@@ -24,22 +33,22 @@ impl State {
 impl Targets {
     /// Count a repair that is about to begin.
     pub fn add_repair(&mut self, map: &MoveMap, plan: Plan) {
-        self.add(map, plan, 1);
+        self.add(map, plan, takes_repair);
     }
 
     /// Count a lesser move that is about to begin.
     pub fn add_lesser(&mut self, map: &MoveMap, plan: Plan) {
-        self.add(map, plan, LESSER_SHARE);
+        self.add(map, plan, takes_lesser);
     }
 
-    fn add(&mut self, map: &MoveMap, Plan::Move { to, .. }: Plan, share: usize) {
+    fn add(&mut self, map: &MoveMap, Plan::Move { to, .. }: Plan, takes: fn(usize, usize) -> bool) {
         *self.coming.entry(to.drive).or_default() += 1;
-        map.node_of(to.drive).into_iter().for_each(|(_, node)| self.mark_busy(node, share));
+        map.node_of(to.drive).into_iter().for_each(|(_, node)| self.mark_busy(node, takes));
     }
 
-    fn mark_busy(&mut self, node: &Node, share: usize) {
-        let is_node_busy = self.coming_to(node) >= COMING_TO_NODE_MAX / share;
-        let is_busy = |drive: &DriveId| is_node_busy || self.coming.get(drive).is_some_and(|count| *count >= COMING_TO_DRIVE_MAX / share);
+    fn mark_busy(&mut self, node: &Node, takes: fn(usize, usize) -> bool) {
+        let to_node = self.coming_to(node);
+        let is_busy = |drive: &DriveId| !takes(self.coming.get(drive).copied().unwrap_or(0), to_node);
         self.busy.extend(node.drives.iter().map(|drive| drive.id).filter(is_busy));
     }
 }

@@ -51,3 +51,17 @@ fn a_full_table_of_blocked_volumes_still_updates_their_reasons() {
     healing.note_wait(VolumeId(1), "new");
     assert_eq!((healing.waits().len(), &*healing.waits()[0].1), (REMEMBERED_MAX, "new"));
 }
+
+#[test]
+fn every_drive_of_a_wide_node_takes_one_rebuild() {
+    let node = NodeId(1);
+    let mut healing = RebuildState::default();
+    healing.repairers.insert(node, RepairerReport { asked: now(), reading: Duration::ZERO, defers_deletions: false });
+    for number in 1..=60 {
+        let to = SlotPlace { node, drive: DriveId(number) };
+        assert!(healing.takes(node, to.drive), "{to:?}");
+        let plan = Plan::Move { slot: SlotIndex(0), to, at_risk: false };
+        healing.works.insert(Work { volume: VolumeId(number), epoch: Epoch(2), attempt: number, plan });
+        assert_eq!(healing.takes(node, to.drive), number < 8, "a second one onto {to:?}");
+    }
+}

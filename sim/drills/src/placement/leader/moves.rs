@@ -127,7 +127,7 @@ async fn all_have_begun(stage: &Stage, drives: &Drives) -> Verdict {
     let (works, volumes) = (done(stage.client.all_works(soon()).await)?, stage.volumes().await?);
     for volume in volumes.iter().filter(|volume| works.iter().all(|work| work.volume != volume.id)) {
         let Some(slot) = volume.slots.iter().position(|place| drives.gone.contains(&place.drive)) else { continue };
-        let is_idle = |to: &SlotPlace| matches!(coming(&works, *to), (..TO_DRIVE_MAX, ..TO_NODE_MAX));
+        let is_idle = |to: &SlotPlace| matches!(coming(&works, *to), (0, _) | (..TO_DRIVE_MAX, ..TO_NODE_MAX));
         let idle = drives.best(volume, slot).into_iter().find(is_idle);
         demand(idle.is_none(), || format!("{volume:?} waits, and {idle:?} could take its slot"))?;
     }
@@ -160,8 +160,10 @@ async fn carry_out(stage: &mut Stage, drives: &Drives, at_once: bool, is_due: im
         idle_s = if works.is_empty() { idle_s + ROUND_S } else { 0.0 };
         demand(idle_s < WALKED_S, || format!("nothing is done for {due:?}"))?;
         for work in &works {
-            let (to_drive, to_node) = coming(&works, target(work));
-            demand(to_drive <= TO_DRIVE_MAX && to_node <= TO_NODE_MAX, || format!("too many works share a target: {works:?}"))?;
+            let (to_drive, _) = coming(&works, target(work));
+            // The node's limit does not bind a work that has its drive to itself.
+            let sharing = works.iter().map(target).filter(|to| to.node == target(work).node && coming(&works, *to).0 > 1).count();
+            demand(to_drive <= TO_DRIVE_MAX && sharing <= TO_NODE_MAX, || format!("too many works share a target: {works:?}"))?;
             if judged.insert(work.attempt) {
                 let volume = &volumes[&work.volume];
                 drives.judge(volume, work, at_once || round > 0).map_err(|text| format!("{work:?} on {volume:?}: {text}"))?;
