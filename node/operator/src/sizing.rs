@@ -35,7 +35,6 @@ const YEAR_S: f64 = 365.0 * 86_400.0;
 
 const MAP_DRIVES_MAX: u64 = placement::live_map::DRIVES_MAX as u64;
 const WORKS_MAX: f64 = placement::root::volumes::works::LEVEL_7_WORKS_MAX as f64;
-const NODE_FILLS_MAX: u64 = placement::service::COMING_TO_NODE_MAX as u64;
 const DRIVE_SLOTS_MAX: u64 = drive::SLOTS_OF_DRIVE_MAX as u64;
 
 /// What a plan assumes besides the hardware.
@@ -243,7 +242,7 @@ impl Assumptions {
         let node_rate = (self.rebuild_bytes_per_s as f64).min(speeds.link_bytes_per_s(hardware.nodes()) / sources as f64);
         // Each fill keeps its sources and its target busy. A replacement drive is the only target.
         let fills = if hardware.drives() == slots { 1 } else { (hardware.drives() - 1) / (sources + 1) };
-        let targets = nodes * (hardware.drives_per_node - 1).clamp(1, NODE_FILLS_MAX);
+        let targets = nodes * (hardware.drives_per_node - 1).max(1);
         by(nodes, node_rate).max(by(fills.clamp(1, targets), speeds.drive_bytes_per_s(shard_bytes(scheme, object_bytes))))
     }
 

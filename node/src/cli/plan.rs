@@ -5,9 +5,6 @@ use node::sizing::{Assumptions, ClusterPlan, DriveKind, Hardware, Speeds};
 use protocol::Scheme;
 use std::time::Duration;
 
-/// The rate of one node with `rs(4,2)` and large objects, from `cargo ci bench --only rebuild`. `docs/operating/sizing.md` and
-/// `docs/scale.md` have figures that follow from it.
-const REBUILD_BYTES_PER_S: u64 = 170 << 20;
 const LINK_BITS_PER_S: u64 = 10_000_000_000;
 
 /// Compare erasure-coding schemes for planned hardware
@@ -50,7 +47,7 @@ pub struct Flags {
     #[arg(long, default_value_t = 2.0, value_name = "NUMBER")]
     failure_percent: f64,
     /// Bytes that one node rebuilds per second, as you measured it. Then --drive-kind and --link-rate count only if given.
-    /// Default: what those allow, up to 170MiB
+    /// Default: what those allow, up to 170MiB with 6 drives, rising to 680MiB with 24
     #[arg(long, value_name = "SIZE", value_parser = size::parse)]
     rebuild_rate: Option<u64>,
     /// Time until a failed drive is replaced. It counts only where no other drive can take over
@@ -65,7 +62,8 @@ pub fn run(flags: &Flags) -> Result<(), Failure> {
     let Flags { zones, nodes_per_zone, drives_per_node, failure_percent, objects, .. } = *flags;
     let racks_per_zone = flags.racks_per_zone.unwrap_or(nodes_per_zone);
     let hardware = Hardware { zones, racks_per_zone, nodes_per_zone, drives_per_node, drive_bytes: flags.drive_size };
-    let (rebuild_bytes_per_s, replacement_s) = (flags.rebuild_rate.unwrap_or(REBUILD_BYTES_PER_S), flags.replace_within.as_secs());
+    let rebuild_bytes_per_s = flags.rebuild_rate.unwrap_or(hardware.usual_rebuild_bytes_per_s());
+    let replacement_s = flags.replace_within.as_secs();
     let assumptions = Assumptions { failure_percent, rebuild_bytes_per_s, replacement_s, object_bytes: flags.object_size, objects };
     let (mut speeds, is_guessed) = (Speeds::default(), flags.rebuild_rate.is_none());
     speeds.drive_kind = flags.drive_kind.or(is_guessed.then_some(DriveKind::usual_for(flags.drive_size)));

@@ -11,6 +11,13 @@ use protocol::{ClusterId, ClusterMap, Drive, DriveId, DriveState, GroupId, Node,
 use serde::Serialize;
 use std::collections::BTreeMap;
 
+/// What a node of six drives and two cores rebuilds with `rs(4,2)` and large objects: at most half the rate of
+/// `cargo ci bench --only rebuild`. `docs/operating/sizing.md` and `docs/scale.md` have figures that follow from it.
+const SMALL_NODE_BYTES_PER_S: u64 = 170 << 20;
+const SMALL_NODE_DRIVES: u64 = 6;
+/// A node's processors are taken to grow with its drives, up to so many drives.
+const LARGE_NODE_DRIVES: u64 = 24;
+
 /// The machines of a plan: up to a million nodes, and 16 EiB in all.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Hardware {
@@ -52,6 +59,11 @@ impl Hardware {
     pub(super) fn share_left_after_loss(&self) -> f64 {
         let members = [self.nodes_per_zone, self.drives_per_node, self.zones].into_iter().find(|count| *count > 1);
         members.map_or(1.0, |count| (count - 1) as f64 / count as f64)
+    }
+
+    /// The default of [`rebuild_bytes_per_s`](super::Assumptions::rebuild_bytes_per_s): from 170 to 680 MiB, by the drives of a node.
+    pub fn usual_rebuild_bytes_per_s(&self) -> u64 {
+        SMALL_NODE_BYTES_PER_S * self.drives_per_node.clamp(SMALL_NODE_DRIVES, LARGE_NODE_DRIVES) / SMALL_NODE_DRIVES
     }
 
     /// The nodes that share the rebuild of a drive. Repair keeps a volume even, so a slot may have to stay in its node, rack or zone if

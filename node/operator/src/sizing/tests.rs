@@ -48,13 +48,25 @@ fn hard_disks_and_slow_links_lengthen_a_rebuild_and_cost_nines() {
         let speeds = Speeds { drive_kind: Some(kind), link_bits_per_s: Some(bits) };
         ClusterPlan::new(hardware, speeds, assumed, "rs(4,2)".parse().ok()).unwrap().sizing.selected
     };
-    // 11.4 TB at 170 and at 30.3 MiB/s. One machine needs no link.
+    // 11.4 TB at 170 and at 46.7 MiB/s. One machine needs no link.
     let [ssd, hdd] = [DriveKind::Ssd, DriveKind::Hdd].map(|kind| plan(machines(1, 1, 6, 12 * TB), kind, 1_000_000));
-    assert_eq!((ssd.rebuild_s / 3600, hdd.rebuild_s / 3600), (17, 99));
+    assert_eq!((ssd.rebuild_s / 3600, hdd.rebuild_s / 3600), (17, 64));
     assert!(hdd.data_nines < ssd.data_nines && hdd.metadata_nines < ssd.metadata_nines);
     // Four times those bytes at 11.75 MB/s.
     let linked = plan(machines(3, 1, 2, 12 * TB), DriveKind::Hdd, 100_000_000);
     assert!(linked.rebuild_s / 86_400 == 44 && linked.data_nines < hdd.data_nines);
+}
+
+#[test]
+fn a_wide_node_rebuilds_onto_many_disks_if_its_link_allows() {
+    let hardware = machines(3, 1, 20, 12 * TB);
+    let assumed = Assumptions { rebuild_bytes_per_s: hardware.usual_rebuild_bytes_per_s(), object_bytes: Some(1 << 20), ..ASSUMED };
+    let hours = [25, 10].map(|gigabits: u64| {
+        let speeds = Speeds { drive_kind: Some(DriveKind::Hdd), link_bits_per_s: Some(gigabits * 1_000_000_000) };
+        ClusterPlan::new(hardware, speeds, assumed, "rs(4,2)".parse().ok()).unwrap().sizing.selected.rebuild_s / 3600
+    });
+    // 10.8 TB in eleven fills of 46.7 MiB/s take 5.8 h. The slower link brings the sources of 280 MiB/s.
+    assert_eq!(hours, [5, 10]);
 }
 
 #[test]
