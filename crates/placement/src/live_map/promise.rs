@@ -1,7 +1,7 @@
 //! What a map survives, and whether that is what its classes promise. Pure.
 
 use super::{LiveMap, MapDrive, Membership};
-use crate::policy::durability::{Domain, Shape, default_scheme};
+use crate::policy::durability::{Domain, Shape, WIDE_SCHEME, default_scheme};
 use protocol::{ClassName, ClusterMap, Scheme};
 use std::collections::BTreeSet;
 
@@ -99,6 +99,7 @@ impl LiveMap {
     }
 
     /// The map after the advised command. With `mirrors`, data survives the loss of an added machine even if the quorum cannot.
+    /// Without it, the advice goes into replicated replies, and must be the same in every release.
     pub(super) fn advised(&self, mirrors: bool) -> Option<LiveMap> {
         let mut best = self.with_all_admitted();
         let (shards, present) = (best.for_class(ClassName::Standard), self.head.class.scheme);
@@ -106,6 +107,7 @@ impl LiveMap {
         let advised = match default_scheme(&shards).0 {
             // The same three drives keep a spare this way.
             Scheme::ReedSolomon { k: 2, m: 1 } => Scheme::Replicas { n: 3 },
+            WIDE_SCHEME if !mirrors && shape(&shards).widest() == Domain::Drive => Scheme::ReedSolomon { k: 4, m: 2 },
             scheme => scheme,
         };
         let fitting = [advised, present].into_iter().filter(|scheme| scheme.total() <= shape(&shards).drives());

@@ -52,6 +52,11 @@ fn versions_are_tiered_only_to_other_schemes_or_drives_and_never_against_a_defin
 }
 
 #[test]
+fn a_replicated_refusal_on_many_drives_advises_the_scheme_that_older_releases_do() {
+    seeded(1, 12, "rs(8,4)").refuses(drain(first(1), false), "--scheme 'rs(4,2)'");
+}
+
+#[test]
 fn a_weaker_code_is_told_and_growth_suggests_none() {
     let mut model = seeded(3, 4, "rs(4,2)");
     let map = model.live();
