@@ -12,9 +12,12 @@ const CHUNKS_OF_DRIVE: usize = 2;
 const CHUNKS_MAX: usize = 256;
 /// A node gets a chunk for so many bytes of its memory. With the shards that it is computed from, a chunk takes about a tenth of that.
 const MEMORY_BYTES_PER_CHUNK: u64 = 256 << 20;
+/// So many fills may run on any node, and one for each chunk on a larger one.
+const FILLS_MIN: usize = 8;
 
 /// The chunks that the fills of one node may hold.
 pub(super) struct ChunkBudget {
+    fills: Arc<Semaphore>,
     of_node: Arc<Semaphore>,
     /// Each drive that was a target since the start.
     of_drives: Mutex<BTreeMap<DriveId, Arc<Semaphore>>>,
@@ -32,7 +35,14 @@ impl ChunkBudget {
     fn within(memory_bytes: Option<u64>) -> ChunkBudget {
         let chunks = memory_bytes.map_or(CHUNKS_MAX, |bytes| (bytes / MEMORY_BYTES_PER_CHUNK) as usize);
         let chunks = runtime::shrinkable("fill-memory", chunks.clamp(CHUNKS_OF_DRIVE, CHUNKS_MAX), CHUNKS_OF_DRIVE);
-        ChunkBudget { of_node: Arc::new(Semaphore::new(chunks)), of_drives: Mutex::default() }
+        let fills = Arc::new(Semaphore::new(chunks.max(FILLS_MIN)));
+        ChunkBudget { fills, of_node: Arc::new(Semaphore::new(chunks)), of_drives: Mutex::default() }
+    }
+
+    /// Wait until a fill may begin. The root leader gives one to every drive, and each holds the lists and the catalog of its blobs:
+    /// tens of MiB for a slot of small shards.
+    pub async fn admit_fill(&self) -> OwnedSemaphorePermit {
+        self.fills.clone().acquire_owned().await.expect("never closed")
     }
 
     /// Wait for a chunk. A caller that has one must go on writing it meanwhile, or all fills could wait for each other.
@@ -61,5 +71,15 @@ mod tests {
             permits.len()
         });
         assert_eq!(granted, [2, 2, 8, 40]);
+    }
+
+    #[test]
+    fn a_node_with_little_memory_does_not_fill_all_its_drives_at_once() {
+        let admitted = [512, 4096, 65_536].map(|mib: u64| {
+            let budget = ChunkBudget::within(Some(mib << 20));
+            let permits = Vec::from_iter((0..60).filter_map(|_| budget.admit_fill().now_or_never()));
+            permits.len()
+        });
+        assert_eq!(admitted, [8, 16, 60]);
     }
 }
