@@ -206,8 +206,11 @@ async fn outdated_index(bench: &mut Bench) -> Verdict {
             }
         }
         IsRemovedInUse | CannotBeOpened => {
-            bench.bury(&slot, &first[..2]).await?;
-            bench.put(&slot, &[1500]).await?;
+            // The first lookup opens the index for good, so only a slot without one meets the mishap.
+            if bench.one_in(3) {
+                bench.bury(&slot, &first[..2]).await?;
+                bench.put(&slot, &[1500]).await?;
+            }
             if way == IsRemovedInUse {
                 bench.remove(&index)?;
             } else {
