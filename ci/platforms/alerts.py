@@ -27,6 +27,7 @@ FAULTS = {
     "JobPanicked": ("job_panics", RISING),
     "NodeDown": ("^up{", "0+0x90"),
     "DriveFilling": ("drive_free_bytes", "1+0x90"),
+    "BucketQuotaFilling": ("bucket_quota_used_ratio", "0.95+0x90"),
     "ServerErrors": ('status="501"', RISING),
     "Rot": ("scrub_damaged_shards", RISING),
     "ClocksDisagree": ("clocks_disagree", "1+0x90"),
@@ -62,7 +63,7 @@ with step("none fires on a store that is well"):
     run("truncate", "--size=8G", "disk")
     run("mkfs.ext4", "-q", "disk")
     run("mount", "-o", "loop", "disk", "keepstone-data")
-    start(BINARY, "up", "--access-key=tester", "--secret-key=of-the-test")
+    start(BINARY, "up", "--access-key=tester", "--secret-key=of-the-test", "--metrics-buckets=5")
     ledger = Ledger("tester", "of-the-test")
     ledger.is_served("127.0.0.1")
     s3 = ledger.client("127.0.0.1")
@@ -71,6 +72,8 @@ with step("none fires on a store that is well"):
         s3.get_object_torrent(Bucket=BUCKET, Key="1")
     eventually(run, BINARY, "status")
     eventually(lambda: must(scrape().get("keepstone_cluster_well") == "1.0+0x90", "the store is not well"))
+    run(BINARY, "quota", "set", "--bucket", BUCKET, "--bytes", "4GB")
+    eventually(lambda: must(any("bucket_quota_used_ratio" in series for series in scrape()), "the quota has no series"))
     well = scrape()
     fires(well)
 

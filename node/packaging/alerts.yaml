@@ -66,6 +66,11 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "Drive {{ $labels.drive }} is 90% full. A full store refuses PUTs."}
+      - alert: KeepstoneBucketQuotaFilling
+        expr: max by (bucket) (keepstone_bucket_quota_used_ratio) > 0.9
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "Bucket {{ $labels.bucket }} has used 90% of its quota, at which PUTs are refused. See `keepstone usage`."}
       - alert: KeepstoneServerErrors
         expr: sum(rate(keepstone_s3_requests_total{status=~"5.."}[5m])) / sum(rate(keepstone_s3_requests_total[5m])) > 0.01
         for: 5m

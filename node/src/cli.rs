@@ -14,6 +14,7 @@ pub mod audit;
 pub mod backup;
 pub mod bootstrap;
 pub mod bucket;
+mod bucket_metrics;
 pub mod bucket_restore;
 pub mod clock;
 pub mod console;

@@ -40,6 +40,7 @@ pub use health::Health;
 pub use http::facts::RequestFacts;
 pub use http::stopping::OrderlyStop;
 pub use metrics::Figures;
+pub use metrics::buckets::{BucketFigures, BucketTraffic, TrafficByBucket};
 pub use operations::{Operations, is_bucket_name};
 pub use replication::remotes;
 pub use values::version::shown as version_id;
@@ -88,6 +89,8 @@ pub struct Options {
     /// Follow MinIO where S3 refuses. An upload to a bucket without ACLs may state any canned ACL, which is not stored. A caller without
     /// `s3:ListAllMyBuckets` gets the buckets that it may list.
     pub like_minio: bool,
+    /// The most buckets that the metrics name. With 0, nothing is counted by bucket.
+    pub metrics_buckets_max: u16,
     /// The root leader's rules for writing during an outage. The cluster's health check for writes applies them.
     pub stand_ins: placement::stand_in::StandInRules,
 }
@@ -152,12 +155,14 @@ impl Gateway {
             listener.map_err(|error| std::io::Error::new(error.kind(), format!("cannot listen on {}: {error}", settings.listen)))?;
         let address = listener.local_addr()?;
         let limits = http::Limits { connections: connections(settings.connections_max), ..http::Limits::default() };
-        let edge = http::Edge::new(gate, operations, limits).with_health(health.clone()).with_tls(settings.tls).with_options(options);
-        let figures = edge.figures().clone();
+        let edge = http::Edge::new(gate, operations, limits).with_health(health.clone()).with_tls(settings.tls);
+        let figures = edge.figures().with_buckets(options.metrics_buckets_max);
+        let edge = edge.with_options(options);
         let log_lines = Arc::new(access_log::queue::Queue::new(figures.logs.clone()));
         let recorder = access_log::logged_request::Recorder {
             queue: log_lines.clone(),
             trace: figures.trace().clone(),
+            buckets: figures.buckets().cloned(),
             placement: placement.clone(),
             cluster: cluster.secret_keys.cluster().0.to_be_bytes(),
         };

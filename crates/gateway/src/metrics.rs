@@ -1,9 +1,11 @@
-//! Metrics of the S3 front end. Labels come from fixed sets: nothing that a client sends becomes a label.
+//! Metrics of the S3 front end. Labels come from fixed sets, or name accounts and buckets that exist: no request can invent one.
 
+pub(crate) mod buckets;
 pub(crate) mod trace;
 pub(crate) mod traffic;
 
 use crate::gate::operation::Operation;
+use buckets::BucketFigures;
 use http::StatusCode;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -37,6 +39,7 @@ pub struct Figures {
     errors: Counter,
     latencies: Arc<[AtomicU64; traffic::BUCKETS]>,
     trace: Arc<Trace>,
+    buckets: Option<Arc<BucketFigures>>,
     pub(crate) events: EventFigures,
     pub(crate) logs: LogFigures,
     pub(crate) accounts: AccountFigures,
@@ -116,6 +119,7 @@ impl Default for Figures {
             errors: Counter::default(),
             latencies: Arc::new([const { AtomicU64::new(0) }; _]),
             trace: Arc::default(),
+            buckets: None,
             events: EventFigures::default(),
             logs: LogFigures::default(),
             accounts: AccountFigures::default(),
@@ -124,6 +128,11 @@ impl Default for Figures {
 }
 
 impl Figures {
+    /// The same figures, with counts for up to `named_max` buckets.
+    pub(crate) fn with_buckets(&self, named_max: u16) -> Figures {
+        Figures { buckets: (named_max > 0).then(|| Arc::new(BucketFigures::new(named_max.into()))), ..self.clone() }
+    }
+
     /// A request is answered `took` after its head came.
     pub(crate) fn answered(&self, operation: Option<Operation>, status: StatusCode, took: Duration) {
         let operation = operation.map_or(NONE, Operation::name);
@@ -149,6 +158,11 @@ impl Figures {
         let latencies = (0..).zip(self.latencies.iter().map(|count| count.load(Ordering::Relaxed))).filter(|(_, count)| *count > 0);
         let (received_bytes, sent_bytes) = (self.received_bytes.get(), self.sent_bytes.get());
         Traffic { errors: self.errors.get(), received_bytes, sent_bytes, latencies: latencies.collect() }
+    }
+
+    /// Requests by bucket, unless [`Options::metrics_buckets_max`](crate::Options::metrics_buckets_max) is 0.
+    pub fn buckets(&self) -> Option<&Arc<BucketFigures>> {
+        self.buckets.as_ref()
     }
 
     /// The latest requests.

@@ -3,10 +3,12 @@
 //! Always holds: connections, header sizes and waits are bounded, and no request is stored. The node runs even if it cannot listen. It
 //! retries a busy address only if the operator configured that address.
 
+mod buckets;
 mod page;
 
 use crate::start::serving::Readiness;
 use bytes::Bytes;
+use gateway::BucketFigures;
 use gateway::health::Question;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
@@ -14,7 +16,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use node_health::overview::{ClusterView, Overview};
-use node_health::usage::{AccountUsage, DetailedUsage, UsageReport, UsageScope};
+use node_health::usage::{DetailedUsage, UsageReport, UsageScope};
 use node_local::config::{METRICS, MetricsAddress};
 use node_local::report::Reporter;
 use node_local::split_figures::SplitFigures;
@@ -47,7 +49,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const LOOK_WAIT: Duration = Duration::from_secs(10);
 const LOOK_REST: u32 = 20;
 const LOOK_REST_MAX: Duration = Duration::from_secs(30);
-/// The longest that a scrape waits for the usage of accounts.
+/// The longest that a scrape waits for the usage of accounts and buckets.
 const USAGE_WAIT: Duration = Duration::from_secs(1);
 
 /// Where the metrics come from.
@@ -61,8 +63,14 @@ pub(crate) struct Source {
     storage: Weak<storage::Server>,
     /// The cluster as it was last seen, and when, while this node leads the root group.
     overview: Mutex<Option<(Instant, Overview)>>,
-    /// What accounts held, and when that was asked.
-    accounts: runtime::sync::Mutex<Option<(Instant, Vec<AccountUsage<DetailedUsage>>)>>,
+    usage: runtime::sync::Mutex<Option<FetchedUsage>>,
+}
+
+/// What accounts and buckets held at the last query.
+struct FetchedUsage {
+    asked: Instant,
+    /// `None`: the root group did not answer.
+    report: Option<Arc<UsageReport<DetailedUsage>>>,
 }
 
 /// Whether the monitoring port is open.
@@ -183,7 +191,7 @@ impl Source {
             host: Arc::downgrade(host),
             storage: Arc::downgrade(storage),
             overview: Mutex::default(),
-            accounts: Default::default(),
+            usage: Default::default(),
         }
     }
 
@@ -195,8 +203,8 @@ impl Source {
         }
         match (path, Question::at(path)) {
             ("/metrics", _) => {
-                let accounts = if self.leads() { self.fetch_accounts().await } else { Vec::new() };
-                let mut response = Response::new(Full::from(self.page(&accounts)));
+                let usage = self.fetch_usage().await;
+                let mut response = Response::new(Full::from(self.page(usage.as_deref())));
                 let form = HeaderValue::from_static(prometheus_client::encoding::prometheus_text::CONTENT_TYPE);
                 response.headers_mut().insert(header::CONTENT_TYPE, form);
                 response
@@ -206,15 +214,34 @@ impl Source {
         }
     }
 
-    /// Only a scrape asks the partitions, and at most every [`POLL_INTERVAL`]. Empty if the root group does not answer.
-    async fn fetch_accounts(&self) -> Vec<AccountUsage<DetailedUsage>> {
-        let mut last = self.accounts.lock().await;
-        if let Some((_, accounts)) = last.as_ref().filter(|(asked, _)| since(*asked) < POLL_INTERVAL) {
-            return accounts.clone();
+    /// Chooses the buckets to name, and returns the usage if this node exports it. Only a scrape asks the partitions.
+    async fn fetch_usage(&self) -> Option<Arc<UsageReport<DetailedUsage>>> {
+        let leads = self.leads();
+        let figures = self.bucket_figures();
+        if !leads && figures.is_none() {
+            return None;
         }
-        let (asked, walks) = (now(), metadata::Walks::new(self.view.groups.clone()));
-        let report = UsageReport::fetch(&self.view.placement, &walks, &UsageScope::All, asked + USAGE_WAIT).await;
-        last.insert((asked, report.map(|report| report.accounts).unwrap_or_default())).1.clone()
+        // The other nodes need the usage only to rank buckets. Together they ask about as often as the leader.
+        let askers = if leads { 1 } else { self.view.rpc.known_peers().len().max(1) };
+        let interval = POLL_INTERVAL.saturating_mul(u32::try_from(askers).unwrap_or(u32::MAX));
+        let mut last = self.usage.lock().await;
+        if last.as_ref().is_none_or(|last| since(last.asked) >= interval) {
+            let asked = now();
+            let walks = metadata::Walks::new(self.view.groups.clone());
+            let report = UsageReport::fetch(&self.view.placement, &walks, &UsageScope::All, asked + USAGE_WAIT).await.ok();
+            if let Some((figures, report)) = figures.zip(report.as_ref()) {
+                let named = figures.read().named;
+                let sizes = report.buckets.iter().map(|bucket| (bucket.name.as_str(), bucket.usage.as_ref().map(|usage| usage.bytes)));
+                figures.name_first(buckets::rank(sizes.collect(), |name| named.contains_key(name)));
+            }
+            *last = Some(FetchedUsage { asked, report: report.map(Arc::new) });
+        }
+        last.as_ref().filter(|_| leads)?.report.clone()
+    }
+
+    /// `None` if metrics by bucket are off, or S3 has not started.
+    fn bucket_figures(&self) -> Option<Arc<BucketFigures>> {
+        self.ready.borrow().iter().flatten().find_map(|served| served.figures.buckets().cloned())
     }
 
     /// Answers like the S3 port, but also before S3 has started.

@@ -5,6 +5,7 @@
 
 pub mod syntax;
 
+use crate::cli::bucket_metrics::BucketMetrics;
 use crate::cli::leniency::Leniency;
 use crate::cli::mirror_flags::MirrorFlags;
 use crate::cli::{served, variables};
@@ -227,6 +228,7 @@ pub struct NodeConfig {
     pub sets_body_memory: bool,
     pub leniency: Leniency,
     pub mirror: MirrorFlags,
+    pub bucket_metrics: BucketMetrics,
     pub cluster: ClusterFile,
     pub secrets: Secrets,
     pub secret_files: SecretFiles,
@@ -283,6 +285,7 @@ fn read_node_config_with(path: &Path, read_secrets: fn(&SecretFiles) -> Result<S
         sets_body_memory,
         leniency,
         mirror,
+        bucket_metrics: BucketMetrics::parse(path, &text)?,
         cluster,
         secrets,
         secret_files,

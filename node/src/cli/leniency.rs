@@ -24,7 +24,8 @@ pub struct Leniency {
 }
 
 impl Leniency {
-    /// Parses a node's file. Programs build a [`NodeFile`] field by field, so it cannot gain these keys, or those of [`MirrorFlags`].
+    /// Parses a node's file. Programs build a [`NodeFile`] field by field, so it cannot gain these keys, those of [`MirrorFlags`],
+    /// or `[metrics] buckets`.
     pub fn split(path: &Path, text: &str) -> Result<(NodeFile, Leniency), config::Error> {
         #[derive(Deserialize)]
         struct Sections {
@@ -34,6 +35,9 @@ impl Leniency {
             if let Some(DeValue::Table(s3)) = file.get_mut().get_mut("s3").map(toml::Spanned::get_mut) {
                 s3.remove("any_region");
                 s3.remove("cors_origins");
+            }
+            if let Some(DeValue::Table(metrics)) = file.get_mut().get_mut("metrics").map(toml::Spanned::get_mut) {
+                metrics.remove("buckets");
             }
             MirrorFlags::KEYS.into_iter().for_each(|key| _ = file.get_mut().remove(key));
             NodeFile::deserialize(toml::Deserializer::from(file))

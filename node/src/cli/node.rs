@@ -27,6 +27,7 @@ pub async fn run(
         return Err(fault.into());
     }
     let mut options = config.mirror.options(config.leniency.options());
+    options.gateway.metrics_buckets_max = config.bucket_metrics.named_max;
     options.hold_level = super::level_hold::read()?;
     let (Contacts { configured: cluster, addresses, .. }, faults) = config.contacts()?;
     let node = NodeId(config.file.node);

@@ -9,6 +9,7 @@ pub use banner::warnings;
 
 use crate::cli::admin_flags::{AdminFlags, NEEDS_TLS};
 use crate::cli::apply::{self, Declaration, DeclaredBucket};
+use crate::cli::bucket_metrics::BucketMetrics;
 use crate::cli::certificate::CertificateFiles;
 use crate::cli::data_folder::layout::{self, FOLDERS_MAX, IDENTITY, Layout};
 use crate::cli::data_folder::{DATA, Identity, STATE, THIS, bootstrap, read_identity, write_list};
@@ -114,6 +115,8 @@ pub struct ServeFlags {
     /// Address for Prometheus metrics, or `off`. Default: 127.0.0.1:9180, if it is free
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = node::config::metrics_at)]
     metrics: Option<MetricsAddress>,
+    #[command(flatten)]
+    bucket_metrics: BucketMetrics,
     /// Write this node's status to FILE as JSON every second
     #[arg(long, value_name = "FILE")]
     status_file: Option<PathBuf>,
@@ -367,6 +370,7 @@ impl Store {
         };
         let mut options = self.flags.leniency.options();
         options.starts_closed = true;
+        options.metrics_buckets_max = self.flags.bucket_metrics.named_max;
         let mut options = self.flags.mirror.options(options);
         options.hold_level = hold_level;
         options.secret_keeper = watch.keeper.for_node();

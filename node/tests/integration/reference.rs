@@ -59,7 +59,9 @@ fn the_page_of_configuration_keys_names_exactly_those_of_the_files() {
     let page = read("../docs/reference/configuration.md");
     let (cluster, node) = page.split_once("## The node file").unwrap();
     // The binary reads these apart from the others.
-    let apart = BTreeSet::from(["[s3] any_region", "[s3] cors_origins", "auto_failover", "single_copy_writes"].map(str::to_owned));
+    let apart = BTreeSet::from(
+        ["[s3] any_region", "[s3] cors_origins", "[metrics] buckets", "auto_failover", "single_copy_writes"].map(str::to_owned),
+    );
     for (part, keys) in [(cluster, keys::<ClusterFile>()), (node, &keys::<NodeFile>() | &apart)] {
         let mut named = BTreeSet::new();
         for cell in first_cells(part) {

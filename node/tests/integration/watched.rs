@@ -78,7 +78,8 @@ fn every_metric_is_documented_and_there_and_tells_nobody_what_is_stored() {
     // Only a cluster with links has the others, and the test of the reference looks for those.
     let documented = documented.into_iter().filter(|name| !name.starts_with("replication_"));
     let documented: BTreeSet<String> = documented.map(|name| format!("keepstone_{name}")).collect();
-    assert_eq!(there.into_iter().map(str::to_string).collect::<BTreeSet<_>>(), documented);
+    let by_default = documented.iter().map(String::as_str).filter(|name| !name.starts_with("keepstone_bucket_"));
+    assert_eq!(there, by_default.collect::<BTreeSet<_>>());
     assert!(page.contains("keepstone_s3_requests_total{operation=\"PutObject\",status=\"200\"} 1\n"), "{page}");
     assert!(page.contains("keepstone_cluster_volumes{spare=\"2\"} "), "{page}");
     for secret in ["confidential", ACCESS_KEY, SECRET_KEY] {
@@ -95,6 +96,46 @@ fn every_metric_is_documented_and_there_and_tells_nobody_what_is_stored() {
         }
     }
     assert!(asked > 10);
+}
+
+#[test]
+fn the_largest_buckets_have_metrics_and_the_others_a_sum() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let up = Up::try_start_with(&data, &["--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY, "--metrics-buckets", "1"], &[]).unwrap();
+    let client = up.client();
+    block_on(async {
+        client.get("invented", "a").await.unwrap_err();
+        for (bucket, bytes) in [("small", 95), ("large", 5000), ("medium", 200)] {
+            client.create_bucket(bucket).await.unwrap();
+            client.put(bucket, "a", Content::new(1, bytes)).await.unwrap();
+        }
+    });
+    crate::events::done(&data, &["quota", "set", "--bucket", "small", "--bytes", "1MB", "--objects", "2"]);
+    let page_with = |expected: &[&str]| {
+        let end = Instant::now() + Duration::from_secs(60);
+        loop {
+            let page = get(up.metrics(), "/metrics").1.replace(".0\n", "\n").replace('"', "");
+            if expected.iter().all(|line| page.contains(&format!("keepstone_bucket_{line}\n"))) {
+                return page;
+            }
+            assert!(Instant::now() < end, "{expected:?}: {page}");
+            std::thread::sleep(Duration::from_millis(200));
+        }
+    };
+    page_with(&["bytes{bucket=large} 5000", "bytes{bucket=_other} 295", "objects{bucket=_other} 2", "quota_used_ratio{bucket=_other} 0.5"]);
+    block_on(async {
+        client.put("large", "b", Content::new(1, 70)).await.unwrap();
+        client.get("large", "a").await.unwrap();
+    });
+    page_with(&["received_bytes_total{bucket=large} 70", "sent_bytes_total{bucket=large} 5000"]);
+    block_on(client.get("large", "missing")).unwrap_err();
+    let page = page_with(&["requests_total{bucket=large} 3", "errors_total{bucket=large,class=4xx} 1"]);
+    assert!(["=invented", "=small", "=medium"].iter().all(|label| !page.contains(label)), "{page}");
+    let there = page.lines().filter_map(|line| line.strip_prefix("# TYPE keepstone_bucket_")?.split(' ').next());
+    let manual = include_str!("../../../docs/reference/metrics.md");
+    let documented = manual.lines().filter_map(|line| line.strip_prefix("| `keepstone_bucket_")?.split('{').next());
+    assert_eq!(BTreeSet::from_iter(there), BTreeSet::from_iter(documented));
 }
 
 #[test]

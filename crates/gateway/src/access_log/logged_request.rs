@@ -1,4 +1,4 @@
-//! Follows one request until its answer is sent or its client leaves, and then queues its lines and traces it.
+//! Follows one request until its answer is sent or its client leaves, and then queues its lines, traces it and counts it for its bucket.
 //!
 //! Always holds: for a bucket that is not logged, the root group is not asked, and a line is built only for a trace.
 
@@ -22,6 +22,7 @@ use crate::gate::operation::{Operation, TABLE};
 use crate::gate::signing::Mechanism;
 use crate::gate::target::{Hosts, read_target};
 use crate::http::facts::RequestFacts;
+use crate::metrics::buckets::BucketFigures;
 use crate::metrics::trace::{Trace, TracedRequest};
 use crate::website::page::PageError;
 
@@ -29,6 +30,7 @@ use crate::website::page::PageError;
 pub(crate) struct Recorder {
     pub queue: Arc<Queue>,
     pub trace: Arc<Trace>,
+    pub buckets: Option<Arc<BucketFigures>>,
     pub placement: placement::Client,
     pub cluster: [u8; 16],
 }
@@ -115,6 +117,15 @@ impl LoggedRequest {
         }
     }
 
+    fn count_for_bucket(&self, figures: &BucketFigures) {
+        let Some(bucket) = self.path.as_ref().and_then(|path| path.get_bucket_name()) else { return };
+        let exists = || self.recorder.placement.cached_bucket_view(bucket).is_some();
+        let status = self.reply.as_ref().map(|reply| reply.status);
+        // Not the announced length, which any client can make up.
+        let received_bytes = self.facts.as_ref().map_or(0, |facts| facts.body.received_bytes());
+        figures.count(bucket, exists, status, received_bytes, self.sent_bytes);
+    }
+
     fn traced(&self) -> TracedRequest {
         let Line { source, requester, request_id, key, method, status, error, sent_bytes, .. } = self.line();
         let operation = self.facts.as_ref().map(|facts| facts.operation.name()).or(self.website_error.as_ref().map(|_| "Website"));
@@ -183,6 +194,9 @@ impl LoggedRequest {
 impl Drop for LoggedRequest {
     fn drop(&mut self) {
         self.recorder.trace.record(|| self.traced());
+        if let Some(figures) = &self.recorder.buckets {
+            self.count_for_bucket(figures);
+        }
         let (log, others) = (self.log(), self.facts.as_ref().map(|facts| facts.notes.take_others()).unwrap_or_default());
         if log.is_none() && others.is_empty() {
             return;

@@ -17,7 +17,7 @@ pub(crate) mod unsigned;
 use std::collections::VecDeque;
 use std::fmt;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -72,6 +72,7 @@ pub struct BodyWatch {
     arrival: Arc<Arrival>,
     /// A reader is waiting for the client's next bytes.
     is_awaited: AtomicBool,
+    received_bytes: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -99,6 +100,11 @@ impl BodyWatch {
     /// The pace at which it comes.
     pub(crate) fn arrival(&self) -> Arc<Arrival> {
         self.arrival.clone()
+    }
+
+    /// What has arrived so far, with the framing of signed chunks and forms.
+    pub(crate) fn received_bytes(&self) -> u64 {
+        self.received_bytes.load(Ordering::Relaxed)
     }
 
     /// Whether the client is waited for.
@@ -249,6 +255,7 @@ where
                     let Ok(data) = frame.into_data() else { continue };
                     this.patience.progress(data.len());
                     this.watch.arrival.progress(data.len());
+                    this.watch.received_bytes.fetch_add(data.len() as u64, Ordering::Relaxed);
                     if let Err(error) = this.admit_data(data) {
                         return Poll::Ready(Some(Err(error)));
                     }

@@ -1,11 +1,13 @@
 //! The page of `/metrics`. `docs/reference/metrics.md` lists all that is on it; a test compares the two.
 
-use super::Source;
+use super::{Source, buckets};
 use crate::start::serving::HeldBytes;
+use gateway::{BucketTraffic, TrafficByBucket};
 use node_health::overview::Labels;
-use node_health::usage::{AccountUsage, DetailedUsage};
+use node_health::usage::{AccountUsage, BucketUsage, DetailedUsage, UsageReport};
 use node_local::report::{DriveReport, Report};
 use node_local::split_figures::SplitCounts;
+use placement::tenants::Quota;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet, prometheus_text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
@@ -69,20 +71,58 @@ fn accounts(page: &mut Page, accounts: &[AccountUsage<DetailedUsage>]) {
     gauges("account_objects", "All versions, without delete markers", |it| Some(it.usage.as_ref()?.objects as f64));
     gauges("account_buckets", "Buckets that the account owns", |it| Some(it.buckets as f64));
     gauges("account_quota_used_ratio", "Of the account's fullest quota; 0 without one", |it| {
-        let usage = it.usage.as_ref()?;
-        let all = [
-            (usage.bytes, it.quota.bytes),
-            (usage.metadata_bytes, it.quota.metadata_bytes()),
-            (usage.objects + usage.uploads, it.quota.objects),
-            (usage.delete_markers, it.quota.objects),
-            (it.buckets, it.quota.buckets),
-        ];
-        Some(all.into_iter().filter_map(|(used, quota)| Some(used as f64 / quota?.max(1) as f64)).fold(0.0, f64::max))
+        Some(quota_used_ratio(it.usage.as_ref()?, it.buckets, it.quota))
     });
 }
 
+/// How full the fullest limit of `quota` is; 0 without one.
+fn quota_used_ratio(usage: &DetailedUsage, buckets: u64, quota: Quota) -> f64 {
+    let all = [
+        (usage.bytes, quota.bytes),
+        (usage.metadata_bytes, quota.metadata_bytes()),
+        (usage.objects + usage.uploads, quota.objects),
+        (usage.delete_markers, quota.objects),
+        (buckets, quota.buckets),
+    ];
+    all.into_iter().filter_map(|(used, quota)| Some(used as f64 / quota?.max(1) as f64)).fold(0.0, f64::max)
+}
+
+fn bucket_usage(page: &mut Page, all: &[BucketUsage<DetailedUsage>], traffic: &TrafficByBucket) {
+    let is_named = |name: &str| traffic.named.contains_key(name);
+    let add = |sum: f64, next: f64| sum + next;
+    let held = |of: fn(&DetailedUsage) -> u64| buckets::lines(all.iter(), is_named, |it| Some(of(it.usage.as_ref()?) as f64), add);
+    page.gauges("bucket_bytes", "Of all versions and unfinished parts", held(|usage| usage.bytes));
+    page.gauges("bucket_objects", "All versions, without delete markers", held(|usage| usage.objects));
+    let allowed = |of: fn(Quota) -> Option<u64>| {
+        buckets::lines(all.iter().filter(|it| of(it.quota).is_some()), is_named, |it| Some(of(it.quota)? as f64), add)
+    };
+    page.gauges("bucket_quota_bytes", "The bucket's quota of bytes", allowed(|quota| quota.bytes));
+    page.gauges("bucket_quota_objects", "The bucket's quota of objects", allowed(|quota| quota.objects));
+    // The rest shows its fullest bucket, so that an alert covers the small ones too.
+    let limited = all.iter().filter(|it| it.quota != Quota::default());
+    let ratios = buckets::lines(limited, is_named, |it| Some(quota_used_ratio(it.usage.as_ref()?, 0, it.quota)), f64::max);
+    page.gauges("bucket_quota_used_ratio", "Of the bucket's fullest quota", ratios);
+}
+
+fn bucket_traffic(page: &mut Page, traffic: &TrafficByBucket) {
+    let each = |class: Option<&str>, figure: fn(&BucketTraffic) -> u64| {
+        let all = traffic.named.iter().map(|(name, counts)| (name.as_str(), counts)).chain([(buckets::REST, &traffic.rest)]);
+        Vec::from_iter(all.map(|(name, counts)| {
+            let mut labels = vec![("bucket", name.to_owned())];
+            labels.extend(class.map(|class| ("class", class.to_owned())));
+            (labels, figure(counts) as f64)
+        }))
+    };
+    let mut counters = |name: &str, help: &str, values| page.0.register(name, help, Lines { is_counter: true, values });
+    counters("bucket_requests", "Requests that have ended, by bucket", each(None, |it| it.requests));
+    let errors = [each(Some("4xx"), |it| it.client_errors), each(Some("5xx"), |it| it.server_errors)];
+    counters("bucket_errors", "Those that were answered with an error", errors.concat());
+    counters("bucket_received_bytes", "Of the bodies of requests", each(None, |it| it.received_bytes));
+    counters("bucket_sent_bytes", "Of the bodies of answers", each(None, |it| it.sent_bytes));
+}
+
 impl Source {
-    pub(super) fn page(&self, usage: &[AccountUsage<DetailedUsage>]) -> String {
+    pub(super) fn page(&self, usage: Option<&UsageReport<DetailedUsage>>) -> String {
         let mut page = Page(Registry::with_prefix("keepstone"));
         let report = self.reporter.report();
         self.process(&mut page, &report);
@@ -98,7 +138,15 @@ impl Source {
         self.groups(&mut page);
         splits(&mut page, self.splits.read());
         jobs(&mut page, &self.view.rpc.jobs().statuses());
-        accounts(&mut page, usage);
+        if let Some(usage) = usage {
+            accounts(&mut page, &usage.accounts);
+        }
+        if let Some(traffic) = self.bucket_figures().map(|figures| figures.read()) {
+            bucket_traffic(&mut page, &traffic);
+            if let Some(usage) = usage {
+                bucket_usage(&mut page, &usage.buckets, &traffic);
+            }
+        }
         if let Some(served) = self.ready.borrow().iter().flatten().next() {
             served.figures.register(&mut page.0);
         }
