@@ -13,13 +13,14 @@ mod strike;
 
 use std::fs;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::sync::Mutex;
 use std::time::Instant;
 
 use super::failure::{Failure, violation};
 use super::machines::Binaries;
+use super::run_options::RunOptions;
 use crate::error::{Result, at};
 use crate::isolation;
 use draw::{AccidentKind, Draw};
@@ -38,34 +39,21 @@ pub struct Arguments {
     /// How many draws run at a time. Each takes up to 1 GiB of memory
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..))]
     jobs: u16,
-    /// The `keepstone` under test. Default: the one beside this program
-    #[arg(long, value_name = "PATH")]
-    binary: Option<PathBuf>,
-    /// The `keepstone` of the last release. Without it, a power cut takes the place of each accident that needs it
-    #[arg(long, value_name = "PATH")]
-    released: Option<PathBuf>,
-    /// Each draw saves its transcript and logs in a new folder here
-    #[arg(long, value_name = "DIR", default_value = "target/chaos")]
-    out: PathBuf,
-    /// Print the draws instead of running them
-    #[arg(long)]
-    print: bool,
-    /// Exit with 0 if this machine lacks something that `cargo ci chaos` needs, and say what
-    #[arg(long)]
-    or_skip: bool,
+    #[command(flatten)]
+    options: RunOptions,
 }
 
 /// The exit code is a failure after a violation. An error means that there is no verdict.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let seeds = arguments.seed..arguments.seed.saturating_add(arguments.draws);
-    if arguments.print {
-        seeds.for_each(|seed| println!("seed {seed}: {}", Draw::of(seed, arguments.released.is_some())));
+    if arguments.options.print {
+        seeds.for_each(|seed| println!("seed {seed}: {}", Draw::of(seed, arguments.options.released.is_some())));
         return Ok(ExitCode::SUCCESS);
     }
-    if arguments.or_skip && isolation::is_skipped(true)? {
+    if arguments.options.is_skipped()? {
         return Ok(ExitCode::SUCCESS);
     }
-    let binaries = Binaries::find(arguments.binary.as_deref(), arguments.released.as_deref())?;
+    let binaries = arguments.options.binaries()?;
     if arguments.draws == 1 { run_one(arguments, &binaries) } else { run_many(arguments, &binaries, seeds) }
 }
 
@@ -76,7 +64,7 @@ fn run_many(arguments: &Arguments, binaries: &Binaries, seeds: Range<u64>) -> Re
     let next = || seeds.lock().expect("nothing panics under it").next();
     let run_seed = |seed: u64| {
         let mut command = Command::new(&program);
-        command.args(["accidents", "--seed", &seed.to_string(), "--binary"]).arg(&binaries.tested).arg("--out").arg(&arguments.out);
+        command.args(["accidents", "--seed", &seed.to_string(), "--binary"]).arg(&binaries.tested).arg("--out").arg(&arguments.options.out);
         if let Some(released) = &binaries.released {
             command.arg("--released").arg(released);
         }
@@ -101,7 +89,7 @@ fn run_one(arguments: &Arguments, binaries: &Binaries) -> Result<ExitCode> {
     let isolation = isolation::enter().map_err(|error| format!("{error}; this machine lacks: {}", isolation::lacks().join(", ")))?;
     let seed = arguments.seed;
     let draw = Draw::of(seed, binaries.released.is_some());
-    let logs = arguments.out.join(format!("accidents-{seed}-{}", runtime::time::wall_ms()));
+    let logs = arguments.options.out.join(format!("accidents-{seed}-{}", runtime::time::wall_ms()));
     fs::create_dir_all(&logs).map_err(at(&logs))?;
     let begun = Instant::now();
     let mut site = Site::new(draw.shape, &isolation.scratch().join("store"), &logs, binaries)?;

@@ -12,10 +12,10 @@ mod identity;
 mod machines;
 mod named;
 mod perform;
+mod run_options;
 mod sequence;
 
 use std::fs;
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 use runtime::process::block_on;
@@ -26,6 +26,7 @@ use crate::isolation;
 use failure::Failure;
 use machines::{Binaries, Machines};
 use perform::Operator;
+use run_options::RunOptions;
 use sequence::Sequence;
 
 /// Edit files, replace drives and change binaries in a real cluster, and check that nothing acknowledged is lost
@@ -36,39 +37,23 @@ pub struct Arguments {
     /// Draws the sequence. Default: random
     #[arg(long, conflicts_with = "sequence")]
     seed: Option<u64>,
-    /// The `keepstone` under test. Default: the one beside this program
-    #[arg(long, value_name = "PATH")]
-    binary: Option<PathBuf>,
-    /// An earlier `keepstone`. A drawn sequence then begins with an upgrade from it
-    #[arg(long, value_name = "PATH")]
-    released: Option<PathBuf>,
-    /// Each run saves its sequence, history and logs in a new folder here
-    #[arg(long, value_name = "DIR", default_value = "target/chaos")]
-    out: PathBuf,
-    /// Print the sequence instead of running it
-    #[arg(long)]
-    print: bool,
-    /// Exit with 0 if this machine lacks something that `cargo ci chaos` needs, and say what
-    #[arg(long)]
-    or_skip: bool,
+    #[command(flatten)]
+    options: RunOptions,
 }
 
 /// Runs one sequence. The exit code is a failure after a violation. An error means that there is no verdict.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
-    if arguments.print {
+    if arguments.options.print {
         print!("{}", choose(arguments)?.1.to_lines());
         return Ok(ExitCode::SUCCESS);
     }
-    if arguments.or_skip
-        && let lacks @ [_, ..] = isolation::lacks().as_slice()
-    {
-        println!("SKIPPED: this machine lacks {}", lacks.join(", "));
+    if arguments.options.is_skipped()? {
         return Ok(ExitCode::SUCCESS);
     }
     let isolation = isolation::enter().map_err(|error| format!("{error}; this machine lacks: {}", isolation::lacks().join(", ")))?;
     let (name, sequence) = choose(arguments)?;
     let binaries = binaries(arguments, &sequence)?;
-    let folder = arguments.out.join(format!("operator-{name}-{}", time::wall_ms()));
+    let folder = arguments.options.out.join(format!("operator-{name}-{}", time::wall_ms()));
     let saved = folder.join("sequence.jsonl");
     fs::create_dir_all(&folder).and_then(|()| fs::write(&saved, sequence.to_lines())).map_err(at(&saved))?;
     println!("{name}: {} steps; sequence, history and logs are in {}", sequence.steps.len(), folder.display());
@@ -97,7 +82,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
 fn choose(arguments: &Arguments) -> Result<(String, Sequence)> {
     let Some(name) = &arguments.sequence else {
         let seed = arguments.seed.unwrap_or_else(|| runtime::entropy::u64() >> 32);
-        return Ok((format!("seed-{seed}"), draw::sequence(seed, arguments.released.is_some())));
+        return Ok((format!("seed-{seed}"), draw::sequence(seed, arguments.options.released.is_some())));
     };
     if let Some(sequence) = named::find(name) {
         return Ok((name.clone(), sequence));
@@ -108,10 +93,10 @@ fn choose(arguments: &Arguments) -> Result<(String, Sequence)> {
 }
 
 fn binaries(arguments: &Arguments, sequence: &Sequence) -> Result<Binaries> {
-    match (sequence.uses_release(), &arguments.released) {
+    match (sequence.uses_release(), &arguments.options.released) {
         (true, None) => return Err("this sequence installs an earlier release: pass its binary with --released".into()),
         (false, Some(_)) => return Err("this sequence has no use for --released; to run it on that binary, use --binary".into()),
         _ => {}
     }
-    Binaries::find(arguments.binary.as_deref(), arguments.released.as_deref())
+    arguments.options.binaries()
 }
