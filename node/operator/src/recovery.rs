@@ -83,7 +83,7 @@ impl<'a> Recovery<'a> {
         Recovery { start_obstacles: Some(look), ..self }
     }
 
-    /// With `finishes`, the steps are the two confirmations that end a recovery.
+    /// With `finishes`, the steps are the two confirmations that end a recovery, and then the recording of new addresses.
     pub fn finishing(self, finishes: bool) -> Recovery<'a> {
         Recovery { finishes, ..self }
     }

@@ -56,8 +56,10 @@ fn choose(found: &Findings) -> RecoveryPlan {
     // Nodes that seem dead may only be dialling the former addresses.
     if plan.offer_addresses(found.cluster, &found.diagnosis) || found.is_well {
         if !found.is_well && found.groups.is_none() && found.away.is_empty() {
-            // Clients may be locked out until then, which matters more than the addresses.
+            // The confirmations come first: clients may be locked out until then, and `--finish` ends by recording the addresses.
+            let addresses = plan.steps.pop();
             finish(found, &mut plan);
+            plan.steps.extend(addresses);
         }
         return plan;
     }
@@ -336,7 +338,7 @@ mod tests {
         let mut found = Findings::new(ClusterId(5), NodeId(1));
         found.diagnosis.push(Cause::on(NodeId(1), CauseKind::AddressUnrecorded, "why").at(Some("n1:7100".to_owned())));
         found.problems.push(("permissions-confirmed", String::new()));
-        assert_eq!(Vec::from_iter(plan(&found).steps.iter().map(|step| step.kind)), [SetAddress, Finish]);
+        assert_eq!(Vec::from_iter(plan(&found).steps.iter().map(|step| step.kind)), [Finish, SetAddress]);
     }
 
     #[test]

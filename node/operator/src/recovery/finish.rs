@@ -6,6 +6,7 @@ use super::plan::{Action, CAUSES_MAX, Loss, RecoveryPlan, StepKind, numbered};
 use super::{ANSWER_WAIT, Recovery};
 use crate::operator::SetAsideObjects;
 use futures::StreamExt;
+use node_health::cause::CauseKind;
 use node_local::plural::count;
 use protocol::ROOT;
 use runtime::time::now;
@@ -20,7 +21,7 @@ impl Recovery<'_> {
     #[runtime::boxed]
     pub(super) async fn plan_finish(&self, found: &Findings, report: &mut (dyn FnMut(&str) + Send)) -> RecoveryPlan {
         let mut plan = RecoveryPlan { well: found.is_well, diagnosis: found.diagnosis.clone(), ..RecoveryPlan::default() };
-        let planned = if found.is_well {
+        let planned = if end_with_addresses(found, &mut plan) || found.is_well {
             Ok(())
         } else if found.has_wrong_release() {
             Err("a node or this command runs an older release".into())
@@ -173,6 +174,15 @@ impl Recovery<'_> {
     }
 }
 
+/// Offers to record new addresses once all is confirmed. That loses nothing, so the command that confirms goes on with it.
+fn end_with_addresses(found: &Findings, plan: &mut RecoveryPlan) -> bool {
+    if found.awaits_finish() || found.has_wrong_release() || found.groups.is_some() {
+        return false;
+    }
+    plan.causes.extend(found.diagnosis.iter().filter(|cause| cause.kind == CauseKind::AddressUnrecorded).map(|cause| cause.text.clone()));
+    plan.offer_addresses(found.cluster, &found.diagnosis)
+}
+
 /// The blobs of these objects are orphans to the store, so they must be exported before the confirmation.
 fn offer_back(set_aside: &SetAsideObjects, plan: &mut RecoveryPlan) {
     plan.causes.extend(set_aside.findings.iter().cloned());
@@ -186,4 +196,22 @@ fn offer_back(set_aside: &SetAsideObjects, plan: &mut RecoveryPlan) {
     let imports = Vec::from_iter(ids().map(|(group, id)| format!("import OUT-{group}-{id} --replace-older")));
     let text = "Start the nodes, import the objects, and ask again. Later writes stay, but objects that clients have deleted since return.";
     plan.advise(StepKind::Import, text, &Vec::from_iter(imports.iter().map(String::as_str)));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use node_health::cause::Cause;
+    use protocol::{ClusterId, NodeId};
+
+    #[test]
+    fn new_addresses_are_recorded_after_the_last_confirmation() {
+        let mut found = Findings::new(ClusterId(5), NodeId(1));
+        found.diagnosis.push(Cause::on(NodeId(1), CauseKind::AddressUnrecorded, "why").at(Some("n1:7100".to_owned())));
+        found.problems.push(("permissions-confirmed", String::new()));
+        let mut plan = RecoveryPlan::default();
+        assert!(!end_with_addresses(&found, &mut plan));
+        found.problems.clear();
+        assert!(end_with_addresses(&found, &mut plan) && plan.is_due(None), "{plan}");
+    }
 }

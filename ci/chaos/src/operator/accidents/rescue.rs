@@ -119,12 +119,6 @@ impl Rescue<'_> {
             if step.kind == "replace" {
                 self.replace_elsewhere(plan)?;
             }
-            // Unlike most steps, these two are no alternatives: a plan that lists both asks for both.
-            if step.kind == "set-address"
-                && let Some(next) = plan.steps.iter().find(|next| next.kind == "finish")
-            {
-                self.finish(plan, next)?;
-            }
             return Ok(true);
         }
         Ok(false)
