@@ -63,6 +63,14 @@ impl Root {
         TallyRequest { drives, unreadable, retired: self.classes.retired_runs(), watched: waits.keys().copied().collect() }
     }
 
+    /// A new root leader needs a moment to count what is left on lost drives, even on those that were rebuilt long ago. But if every
+    /// volume is whole, none has a slot on an absent drive. Call this after the volumes were counted.
+    pub(super) fn forget_rebuilt_drives(&mut self, present: &Availability) {
+        if !self.uncounted && self.volumes.lacking == 0 {
+            self.leaving.retain(|drive, left| *left != (None, 0) || !self.declared_lost.contains(drive) || present.drives.contains(drive));
+        }
+    }
+
     pub(super) fn add_tally(&mut self, tally: VolumeTally, unreliable: BTreeSet<DriveId>, waits: &Waits) {
         let mut counted = CountedVolumes { survived: 0, without: unreliable, spare: None };
         for (kind, count) in tally.kinds {

@@ -192,6 +192,7 @@ impl ClusterView {
         let unreliable =
             stopping.map(|stopping| stopping::unreliable_drives(&map, nodes, addenda, &[stopping, &root.health.suspected_nodes].concat()));
         root.uncounted = !self.count_volumes(&present, unreliable, &mut root, deadline).await?;
+        root.forget_rebuilt_drives(&present);
         let partitions = metadata::Partitions::new(&metadata::Walks::new(self.groups.clone()), &self.partitions);
         root.backups = BackupList::fetch_holds(&directory, &self.placement, &self.groups, &partitions, now() + DELETED_WAIT).await.summary;
         Ok((map, root))

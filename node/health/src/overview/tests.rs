@@ -185,6 +185,25 @@ fn a_split_is_a_problem_only_when_it_lasts_an_hour_or_a_side_is_silent_at_the_ha
 }
 
 #[test]
+fn a_drive_that_was_rebuilt_is_no_problem_while_a_new_leader_still_counts() {
+    let is_left = |change: fn(&mut Root, &mut Availability)| {
+        let mut overview = well(6);
+        let mut present = Availability::default();
+        let root = root(&mut overview);
+        root.declared_lost.push(DriveId(20));
+        root.leaving.insert(DriveId(20), (None, 0));
+        change(root, &mut present);
+        root.forget_rebuilt_drives(&present);
+        !root.leaving.is_empty()
+    };
+    assert!(!is_left(|_, _| ()));
+    assert!(is_left(|root, _| root.volumes.add(5, 4, 6)));
+    assert!(is_left(|root, _| root.uncounted = true));
+    assert!(is_left(|root, _| _ = root.leaving.insert(DriveId(20), (None, 1))));
+    assert!(is_left(|_, present| _ = present.drives.insert(DriveId(20))));
+}
+
+#[test]
 fn what_is_well_is_summed_up() {
     assert_eq!(
         well(6).to_string(),
