@@ -56,7 +56,7 @@ task("Hardware follows re-encoding and a drain", link, async (tab) => {
 });
 
 task("Overview works without a quorum, and shows no old verdict without its node", link, async (tab) => {
-  await tab.see("1 folder", tab.region("Can lose now"));
+  await tab.see(/Protection: .*survives the loss of any 1 zone/);
   const [, version, commit, level] = /(\S+) \(commit (\S+), level (\d+)/.exec(await keepstone("--version")) ?? [];
   await tab.see(`Version ${version} (commit ${commit}) · Level ${level}`);
   await tab.press("Sign out");
@@ -64,9 +64,13 @@ task("Overview works without a quorum, and shows no old verdict without its node
   for (const other of others) other.kill("SIGKILL");
   await tab.page.goto(await keepstone("console", ...ON_FIRST));
   await tab.see("1 of 3", tab.region("Nodes up"));
-  await tab.see("Unknown", tab.region("Can lose now"));
-  await tab.see("Needs attention");
+  await tab.see("Protection: unknown");
+  await tab.see("Unavailable: some data cannot be read");
   await tab.screenshots("no-quorum");
+  await tab.press("Show the recovery plan");
+  await tab.see("Bring back node");
+  await tab.screenshots("no-quorum-plan");
+  await tab.press("Close");
   await tab.follow("Hardware");
   await tab.see("No answer", tab.region("Zone b"));
   await tab.screenshots("no-quorum-hardware");

@@ -16,12 +16,11 @@
  *   disabled: boolean}} Link
  * @typedef {{partition: number, parent: Maybe<number>, leader_node: Maybe<number>, bytes: Maybe<number>,
  *   split: Maybe<{state: string, stuck: boolean, text: string}>}} Partition
- * @typedef {{code: string, severity: string, result: string, text: string, waits_for: Maybe<string>}} Check
- * @typedef {{well: boolean, checks: Check[], metadata_answers: boolean, zones: string[], nodes: ClusterNode[],
- *   volumes: Maybe<{by_spare: Record<string, number>, unreadable: number, all_counted: boolean}>,
- *   groups: Maybe<{by_spare: Record<string, number>, without_majority: number}>,
- *   reads_survive: Maybe<string>, writes_survive: Maybe<string>, write_scheme: Maybe<string>,
- *   survival: Maybe<{drives: number, needs_failover: boolean}>, survival_text: Maybe<string>, shared_disks: Maybe<string>,
+ * @typedef {{text: string, consequences: string[], clients: string, command: Maybe<string>, checks: string[]}} Item
+ * @typedef {{verdict: string, objects: string, protection: string, metadata_copy: Maybe<string>, items: Item[], warnings: string[],
+ *   notices: string[]}} Summary
+ * @typedef {{well: boolean, causes: string[], steps: {text: string, commands: string[], losses: string[]}[]}} Plan
+ * @typedef {{well: boolean, summary: Summary, metadata_answers: boolean, zones: string[], nodes: ClusterNode[],
  *   stored_bytes: number, metadata_bytes: number, available_bytes: Maybe<number>, objects_lost: number,
  *   objects: Maybe<{count: number, bytes: number, all_counted: boolean}>, drives_closed: {drive: number, reason: string}[],
  *   slots_being_rebuilt: Maybe<number>, slots_to_be_rebuilt: Maybe<number>, rebuilt_in_s: Maybe<number>,
@@ -49,7 +48,7 @@
  * @typedef {{account: string, name: string, keys: number, usage: Maybe<Usage>, quota: Maybe<Quota>}} Account
  * @typedef {{account: string, name: string, policies: string[], keys: string[]}} User
  * @typedef {{access_key: string, name: string, enabled: boolean, account: Maybe<string>, user: Maybe<string>, policies: string[],
- *   expires_ms: Maybe<number>}} Identity
+ *   expires_ms: Maybe<number>, created_ms: number, description: string, last_used_ms: Maybe<number>, last_use_known: boolean}} Identity
  * @typedef {{arn: string, account: string, name: string, trust: string, policies: string[], duration_s_max: number,
  *   warning: Maybe<string>}} Role
  * @typedef {{name: string, scope: string, created_ms: number, expires_ms: Maybe<number>}} Token

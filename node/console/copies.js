@@ -1,4 +1,4 @@
-// The Copies screen: metadata backups, replication links and remotes.
+// The Copies screen: the metadata copy, metadata backups, replication links and remotes.
 
 /** @import { Backup, Backups, Link } from "./answers.js" */
 import { call, get, isAdmin, listAll, path } from "./api.js";
@@ -14,6 +14,7 @@ export const LINK_TITLES = ["Bucket", "Remote", "State", "Pending", "Lag"];
 export function copies() {
   return [
     heading("Copies"),
+    card("Metadata copy", polled(metadataCopy)),
     card(
       "Metadata backups",
       polled(async () => backups(await get("backups"))),
@@ -24,6 +25,14 @@ export function copies() {
     ),
     card("Remotes", loaded(remotes)),
   ];
+}
+
+async function metadataCopy() {
+  const { summary } = await get("status");
+  const advice =
+    "The store copies its names and settings to its data drives, and `keepstone recover` restores from there. " +
+    "`keepstone backup copy` renews the copy now. Unlike a backup, it is lost with those drives.";
+  return [paragraph(prose(capitalized(summary.metadata_copy ?? "none known"))), small(prose(advice))];
 }
 
 /** @param {Backups} list */

@@ -8,9 +8,9 @@ import { div, element, literal, paragraph, small } from "./dom.js";
 import { capitalized, count, date, duration, number, size } from "./format.js";
 import { icon } from "./icons.js";
 import { polled } from "./loading.js";
-import { verdict } from "./overview.js";
 import { partitions } from "./partitions.js";
 import { redraw } from "./route.js";
+import { verdict } from "./verdict.js";
 import { badge, bar, button, card, facts, heading, notice, prose } from "./widgets.js";
 
 export function hardware() {
@@ -35,11 +35,12 @@ function machine(node, drives) {
   return div("node stack", title, commit, own.length ? div("drives", own.map(tile)) : small("No drives"));
 }
 
-/** @param {Drive} drive @returns {[import("./widgets.js").Tone, string]} */
-function condition({ state, membership, scrub }) {
+/** The word is that of `keepstone drive list`. @param {Drive} drive @returns {[import("./widgets.js").Tone, string]} */
+function condition({ state, membership }) {
+  if (state === "closed") return ["bad", "Offline"];
   if (state !== "ok") return [["damaged", "starting", "full"].includes(state) ? "warn" : "bad", capitalized(state)];
   if (membership && membership !== "in") return ["warn", capitalized(membership)];
-  return ["good", scrub?.running ? "Scrubbing" : "Healthy"];
+  return ["good", "OK"];
 }
 
 /** @param {Drive} drive */
@@ -48,9 +49,10 @@ function tile(drive) {
   const content = [
     div("spread", icon("drive"), badge(tone, state)),
     `Drive ${drive.drive}`,
-    small(drive.folder?.split("/").at(-1) ?? "–"),
+    small(drive.folder ? literal(`in ${drive.folder}`) : "–"),
     bar("Space used", drive.total_bytes ? 1 - (drive.free_bytes ?? 0) / drive.total_bytes : 0),
     small(drive.total_bytes ? `${size(drive.free_bytes)} free` : "No figures"),
+    drive.scrub?.running && small("A scrub is running"),
   ];
   const region = async () => details(drive.drive, (await get("hardware")).drives, await get("status"));
   return Object.assign(
@@ -103,7 +105,7 @@ function replacement({ drive, folder, state }, node) {
   const quoted = /^[\w./-]+$/.test(place) ? place : `'${place.replaceAll("'", "'\\''")}'`;
   const steps = [
     state === "closed" && "If the disk is only unmounted or its folder was moved, put it back. That needs no rebuild.",
-    ["hung", "failing"].includes(state) && "If it does not recover, stop the node, unless that has closed the drive.",
+    ["hung", "failing"].includes(state) && "If it does not recover, stop the node, unless the drive is offline by then.",
     [
       "Unmount the old disk, and mount an empty one at ",
       element("code", {}, literal(place)),

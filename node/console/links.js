@@ -35,7 +35,8 @@ export function share(bucket, { key, versionId }) {
 
 /** @param {string} url */
 function loopbackWarning(url) {
-  const advice = "This link works only on the node's own machine. To share with others, an operator must set `public_url` under `[s3]`.";
+  const advice =
+    "This link works only on the node's own machine. To share with others, an operator must set `public_url` under `[s3]`, or give `up` or `server` the flag `--public-url`.";
   return /^(localhost|127(\.\d+){3}|\[::1\])$/.test(new URL(url).hostname) && notice("warn", paragraph(prose(advice)));
 }
 

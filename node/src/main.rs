@@ -34,13 +34,7 @@ struct Cli {
 enum Command {
     Up(Box<cli::up::Up>),
     /// Show the store's health, and what to do about each problem. Exits with 0 only if all is well
-    Status {
-        #[command(flatten)]
-        store: cli::store_flags::StoreFlags,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-    },
+    Status(cli::status::Flags),
     /// Print a link that logs in to the web console for an hour. It works even if most nodes are down
     Console(cli::console::Flags),
     /// Create, list, show, restore and remove buckets
@@ -279,7 +273,7 @@ async fn dispatch(command: Command) -> Result<(), cli::Failure> {
         Command::Manual { checks: true, .. } => cli::reference::checks(),
         Command::Manual { folder: None, .. } => cli::markdown::run(Cli::command()),
         Command::Secret => cli::secret::run(),
-        Command::Status { store, json } => cli::status::run(&store, json).await,
+        Command::Status(flags) => cli::status::run(flags).await,
         Command::Settings(flags) => cli::settings::run(flags).await,
         Command::Node { command: Some(NodeCommand::OkToStop(flags)), .. } => cli::ok_to_stop::run(flags).await,
         Command::Node { command: Some(NodeCommand::Invite(invite)), .. } => invite.run().await,

@@ -42,6 +42,7 @@ pub(crate) struct State {
     pub contacts: ContactSource,
     pub view_commands: Arc<Semaphore>,
     pub admin_commands: Arc<Semaphore>,
+    pub recovery_plans: Semaphore,
     /// Until it is known to be stored.
     first_login: runtime::sync::Mutex<Option<(String, String)>>,
     ready: Readiness,
@@ -73,6 +74,7 @@ impl State {
             contacts,
             view_commands,
             admin_commands,
+            recovery_plans: Semaphore::new(1),
             first_login,
             ready,
             traffic,

@@ -121,6 +121,20 @@ pub(crate) fn named(folders: &[String]) -> Option<String> {
 
 /// [`shared_disks`] for the open drives of the nodes that answer. An older release tells only their file systems.
 pub fn traced_shared_disks(nodes: &BTreeMap<NodeId, ReportAnswer>, facts: &BTreeMap<NodeId, NodeFacts>) -> Option<String> {
+    shared_disks(traced_folders(nodes, facts))
+}
+
+/// How many of those drives lie on each disk, the highest number first.
+pub(crate) fn folders_per_disk(nodes: &BTreeMap<NodeId, ReportAnswer>, facts: &BTreeMap<NodeId, NodeFacts>) -> Vec<usize> {
+    let mut disks: BTreeMap<(NodeId, String), usize> = BTreeMap::new();
+    traced_folders(nodes, facts).into_iter().for_each(|(disk, _)| *disks.entry(disk).or_default() += 1);
+    let mut numbers = Vec::from_iter(disks.into_values());
+    numbers.sort_unstable_by(|a, b| b.cmp(a));
+    numbers
+}
+
+/// Each disk below an open drive, with that drive's name.
+fn traced_folders(nodes: &BTreeMap<NodeId, ReportAnswer>, facts: &BTreeMap<NodeId, NodeFacts>) -> Vec<((NodeId, String), String)> {
     let mut folders = Vec::new();
     for (node, answer) in nodes {
         let ReportAnswer::Said(report, _) = answer else { continue };
@@ -132,7 +146,7 @@ pub fn traced_shared_disks(nodes: &BTreeMap<NodeId, ReportAnswer>, facts: &BTree
             folders.extend(disks.into_iter().map(|disk| ((*node, disk), format!("{} on node {node}", drive.label))));
         }
     }
-    shared_disks(folders)
+    folders
 }
 
 #[cfg(test)]

@@ -55,6 +55,8 @@ pub struct RemoteCall {
     prefix: String,
     token: String,
     body: Vec<u8>,
+    /// For `status` on a terminal, which the node cannot see: the same with `--brief`.
+    brief_body: Option<Vec<u8>>,
     /// It only prints, so it ends with the reader of its output.
     is_endless: bool,
 }
@@ -85,7 +87,10 @@ impl EndpointFlags {
         let (url, prefix) = self.url(endpoint.trim())?;
         let (anchors, token) = (self.anchors(&url)?, self.token()?);
         let (pool, is_endless) = (Pool::new(url, anchors, SILENCE_MAX), judgement.subject == "trace");
-        Ok(Some(RemoteCall { pool, prefix, token, body: body(judgement)?, is_endless }))
+        let names_form = std::env::args_os().any(|word| word == "--json" || word == "--verbose" || word == "--brief");
+        let is_brief = judgement.subject == "status" && !names_form && output::is_terminal();
+        let brief_body = is_brief.then(|| body(judgement, Some("--brief"))).transpose()?;
+        Ok(Some(RemoteCall { pool, prefix, token, body: body(judgement, None)?, brief_body, is_endless }))
     }
 
     /// The address, and its path.
@@ -136,8 +141,9 @@ fn variable(name: &str) -> Option<OsString> {
 }
 
 /// The arguments of this process, and the files that they name.
-fn body(judgement: &Judgement) -> Result<Vec<u8>, Failure> {
-    let arguments: Result<Vec<String>, OsString> = std::env::args_os().skip(1).map(OsString::into_string).collect();
+fn body(judgement: &Judgement, added_flag: Option<&str>) -> Result<Vec<u8>, Failure> {
+    let arguments: Result<Vec<String>, OsString> =
+        std::env::args_os().skip(1).chain(added_flag.map(OsString::from)).map(OsString::into_string).collect();
     let mut request = CommandRequest::new(arguments.map_err(|_| "with an endpoint, all arguments must be UTF-8")?);
     for (name, kind) in &judgement.files {
         if *kind == SentFile::Declaration {
@@ -160,8 +166,7 @@ fn body(judgement: &Judgement) -> Result<Vec<u8>, Failure> {
 }
 
 impl RemoteCall {
-    /// Fails as the command does.
-    pub async fn run(self) -> Result<(), Failure> {
+    async fn send(&self, body: &[u8]) -> Result<Response<ResponseBody>, Failure> {
         let url = self.pool.origin();
         let head = Request::post(self.prefix.clone() + CommandRequest::PATH).header(header::CONTENT_TYPE, "application/json");
         let head = head.header(header::AUTHORIZATION, format!("Bearer {}", self.token)).body(())?;
@@ -171,10 +176,21 @@ impl RemoteCall {
             std::future::pending::<std::convert::Infallible>().await
         };
         let answer = runtime::select! {
-            answer = self.pool.send(head, Bytes::from(self.body.clone()).into()) => answer,
+            answer = self.pool.send(head, Bytes::copy_from_slice(body).into()) => answer,
             never = remark => match never {},
         };
-        let answer = answer.map_err(|error| unanswered(url, &error.to_string()))?;
+        Ok(answer.map_err(|error| unanswered(url, &error.to_string()))?)
+    }
+
+    /// Fails as the command does.
+    pub async fn run(self) -> Result<(), Failure> {
+        let url = self.pool.origin();
+        let mut answer = self.send(self.brief_body.as_ref().unwrap_or(&self.body)).await?;
+        if self.brief_body.is_some() && answer.status() == StatusCode::BAD_REQUEST {
+            // Release 0.3.0 does not know the flag.
+            drop(answer);
+            answer = self.send(&self.body).await?;
+        }
         if answer.status() != StatusCode::OK || answer.headers().get(header::CONTENT_TYPE).is_none_or(|given| given != CommandEvent::TYPE) {
             return Err(refusal(url, !self.prefix.is_empty(), answer).await.into());
         }

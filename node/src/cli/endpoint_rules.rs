@@ -48,9 +48,9 @@ const COMMANDS: &[(Reach, &str)] = &[
     (Reach::Served(AdminScope::View), "bucket list, bucket show, access-key list, account list, user list, token list"),
     (Reach::Served(AdminScope::View), "policy get, policy list, policy test, role get, role list, oidc list, quota list, rate-limit list"),
     (Reach::Served(AdminScope::View), "encryption-key list, webhook list, backup list, remote list, replication status"),
-    (Reach::Served(AdminScope::View), "metadata-group status, partition list, operator list, sign-on list"),
+    (Reach::Served(AdminScope::View), "metadata-group status, partition list, operator list, sign-on list, encryption-key transit show"),
     (Reach::Served(AdminScope::Admin), "bucket create, bucket set, bucket restore, bucket remove, trace, scrub, lost-objects list"),
-    (Reach::Served(AdminScope::Admin), "access-key create, access-key import, access-key restrict, access-key rotate"),
+    (Reach::Served(AdminScope::Admin), "access-key create, access-key describe, access-key import, access-key restrict, access-key rotate"),
     (Reach::Served(AdminScope::Admin), "access-key disable, access-key enable, access-key end-sessions, access-key remove"),
     (Reach::Served(AdminScope::Admin), "node drain, node remove, node set, drive drain, drive remove, drive set, zone drain, zone remove"),
     (Reach::Served(AdminScope::Admin), "class set, balance pause, balance resume, partition split, token create, token remove"),
@@ -71,12 +71,14 @@ const COMMANDS: &[(Reach, &str)] = &[
     (SECRET, "encryption-key export, node invite"),
     (RECOVERY, "recover, drive failover, metadata-group replace, metadata-group restore, metadata-group confirm"),
     (RECOVERY, "policy confirm, encryption-key adopt, backup take-over, clock accept"),
+    (Reach::Refused("no token may choose what wraps the keys"), "encryption-key move, encryption-key transit remove"),
+    (Reach::Refused("the nodes would read one of their files, and send it away"), "encryption-key transit set"),
     (Reach::Refused("its link would outlast the token"), "console"),
     (Reach::Refused("it copies the objects through the machine that runs it"), "import"),
 ];
 
 /// The ids of the arguments that change nothing. Any other makes a `view` command need the scope `admin`.
-const VIEW_ARGUMENTS: &str = "json, account, bucket, name, nodes, signer, action, resource, with";
+const VIEW_ARGUMENTS: &str = "json, brief, verbose, account, bucket, name, nodes, signer, action, resource, with";
 
 /// Commands, and the id of an argument that changes their reach.
 const EXCEPTIONS: &[(&str, &str, Reach)] = &[

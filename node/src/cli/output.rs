@@ -53,6 +53,11 @@ pub fn json(answer: &impl Serialize) -> String {
     serde_json::to_value(answer).expect("an answer has only text and numbers as keys").to_string()
 }
 
+/// Whether the output goes to a terminal. A node cannot tell that for a client of `--endpoint`.
+pub fn is_terminal() -> bool {
+    served::current().is_none() && stdout().is_terminal()
+}
+
 /// Whether a write to stdout has failed, so that a command that only prints can end.
 pub fn is_closed() -> bool {
     served::current().is_none() && CLOSED.get().is_some()

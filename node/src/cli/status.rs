@@ -2,7 +2,7 @@
 
 use crate::cli::store_flags::StoreFlags;
 use crate::cli::waiting::explain_silence;
-use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, files};
+use crate::cli::{ANSWER_WAIT, FIND_WAIT, Failure, files, output};
 use node::file_edits;
 use node::operator::Operator;
 use node::overview::Overview;
@@ -13,8 +13,23 @@ use std::time::Duration;
 /// The longest wait for the sizes of the partitions, and for the number of objects.
 const COUNT_WAIT: Duration = Duration::from_secs(3);
 
+#[derive(clap::Args)]
+pub struct Flags {
+    #[command(flatten)]
+    store: StoreFlags,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    /// Print every finding and figure. This is the default unless the output is a terminal
+    #[arg(long)]
+    verbose: bool,
+    /// Print only the verdict, the protection, the space, and one item for each cause. This is the default on a terminal
+    #[arg(long, conflicts_with_all = ["json", "verbose"])]
+    brief: bool,
+}
+
 /// Prints the overview, and fails unless all is well.
-pub async fn run(store: &StoreFlags, json: bool) -> Result<(), Failure> {
+pub async fn run(Flags { store, json, verbose, brief }: Flags) -> Result<(), Failure> {
     let overview = match &store.config {
         None => look(&store.find_to_watch().await?).await,
         Some(config) => {
@@ -39,6 +54,8 @@ pub async fn run(store: &StoreFlags, json: bool) -> Result<(), Failure> {
     };
     if json {
         outln!("{}", overview.json());
+    } else if brief || (!verbose && output::is_terminal()) {
+        out!("{}", overview.brief_text());
     } else {
         out!("{overview}");
     }

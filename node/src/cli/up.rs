@@ -19,7 +19,7 @@ use crate::cli::node_folders::NodeFolders;
 use crate::cli::running::{StopFlags, run_until};
 use crate::cli::setup::CREDENTIALS;
 use crate::cli::startup::{gateway_settings, open_folders};
-use crate::cli::{Failure, author, duration, files, first_login, minio_drives, served, variables, wide_scheme};
+use crate::cli::{Failure, author, duration, files, first_login, minio_drives, output, served, variables, wide_scheme};
 use banner::{Circumstances, Endpoint, banner};
 use clap::Args;
 use gateway::admin::AdminScope;
@@ -34,7 +34,6 @@ use node_local::notes::state_memory;
 use node_local::store_folders::address::ADDRESS;
 use node_local::store_folders::{FOLDER_WAIT, FolderKeeper, StoreFolders, StoreIdentity};
 use runtime::process::stop_requested;
-use std::io::IsTerminal;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -396,12 +395,22 @@ impl Store {
         // Programs read the keys from what is printed; but a journal or a container's log keeps them, and others read it.
         let is_kept = std::env::var_os("KEEPSTONE_HIDE_SECRET_KEY").is_some() || files::prints_to_journal();
         let hidden = is_kept.then(|| "(in credentials.toml of the data folder, or as given)".to_string());
-        let console = match !is_kept && (placeholder.is_none() || std::io::stdout().is_terminal()) {
+        let console = match !is_kept && (placeholder.is_none() || output::is_terminal()) {
             true => admin.link(AdminScope::Admin, &author::name()),
             false => admin.url(),
         };
         let shown = Credentials { secret_key: placeholder.or(hidden).unwrap_or(credentials.secret_key), ..credentials };
-        let circumstances = Circumstances { is_new: first_start, is_on_one_disk, leniency: &self.flags.leniency };
+        let data_folders = match found.is_spread() {
+            true => found.drives.iter().filter_map(|drive| drive.parent()).collect(),
+            false => vec![self.data.as_path()],
+        };
+        let circumstances = Circumstances {
+            is_new: first_start,
+            is_on_one_disk,
+            is_brief: output::is_terminal(),
+            data_folders: &data_folders,
+            leniency: &self.flags.leniency,
+        };
         let banner = banner(&self.data, &endpoint, &shown, &bootstrap, &node, console, &circumstances);
         Ok(RunningCluster {
             status_file: self.flags.status_file,

@@ -179,6 +179,9 @@ fn a_store_on_several_folders_takes_them_in_any_order_and_survives_the_first() {
     fs::create_dir_all(folder.path().join("d2/late")).unwrap();
     let up = server(folder.path(), "d4 d1 d3 d2", &[]).unwrap();
     assert!(up.printed.contains("REFUSED") && !up.printed.contains("NEW and empty"), "{}", up.printed);
+    let line = |label: &str| up.printed.lines().find(|line| line.starts_with(label)).unwrap();
+    assert!(line("  protection").contains("REDUCED by the 1 folder"), "{}", up.printed);
+    assert!(["/d1", "/d2", "/d3", "/d4"].iter().all(|folder| line("  data").contains(folder)), "{}", up.printed);
     assert!(ask(&up, "auto", Request::object("GET", "kept", "key")).1.ends_with(&content));
     assert_eq!(buckets(&up), ["kept"]);
 }

@@ -8,6 +8,7 @@ mod integrations;
 mod operators;
 mod partitions;
 mod permissions;
+mod recovery;
 mod replication;
 mod sessions;
 pub(super) mod sign_ons;
@@ -88,6 +89,7 @@ pub(super) const ROUTES: &[Route] = routes! {
     DELETE "/tokens/{token}" Admin "Remove the token of this name" sessions::remove_token(NONE) -> DONE;
 
     GET "/status" View "The health of the cluster" cluster::get_status(NONE) -> cluster::STATUS;
+    GET "/recovery" View "The plan of `keepstone recover`, to read" recovery::get_recovery(NONE) -> recovery::PLAN;
     GET "/hardware" View "All drives, and what moves between them" cluster::get_hardware(NONE) -> cluster::HARDWARE;
     GET "/traffic" View "Requests, bytes and latency in the last hour" cluster::get_traffic(NONE) -> cluster::TRAFFIC;
     GET "/nodes" View "List the nodes" cluster::list_nodes(PAGED) -> Page(cluster::NODE);
@@ -131,6 +133,8 @@ pub(super) const ROUTES: &[Route] = routes! {
         identities::create_identity(identities::NEW_IDENTITY) -> Object(KEY_PAIR);
     PATCH "/identities/{access_key}" Admin "Enable or disable a key" identities::change_identity(&[("enabled", Flag)]) -> DONE;
     DELETE "/identities/{access_key}" Admin "Remove a key" identities::remove_identity(NONE) -> DONE;
+    PUT "/identities/{access_key}/description" Admin "Say what a key is for. An empty text removes the description"
+        identities::describe_identity(&[("description", Text)]) -> DONE;
     POST "/identities/{access_key}/rotate" Admin "Replace the secret key" identities::rotate_identity(NONE) -> Object(KEY_PAIR);
     POST "/identities/{access_key}/restrict" Admin "Leave a key only these policies, and every Deny that it had"
         identities::restrict_identity(&[("policies", TEXTS), ("user?", Text)]) -> DONE;

@@ -51,7 +51,7 @@ impl Overview {
         Finding::of_cluster((is_due && !is_met).then_some(text))
     }
 
-    pub(super) fn copy_line(&self) -> Option<String> {
+    pub(super) fn copy_state(&self) -> Option<String> {
         let (copies, root) = (self.metadata_copies(), self.root.as_ref().ok());
         let mut parts = Vec::from_iter(root.filter(|root| root.is_copy_off).map(|_| "turned off".to_owned()));
         if let Some(newest) = copies.first() {
@@ -62,7 +62,7 @@ impl Overview {
         }
         let failure = self.facts.values().find_map(|facts| facts.copy_failures.as_ref()?.first());
         parts.extend(failure.map(|why| format!("the last attempt failed: {why}")));
-        (!parts.is_empty()).then(|| format!("metadata copy: {}", parts.join("; ")))
+        (!parts.is_empty()).then(|| parts.join("; "))
     }
 }
 

@@ -5,6 +5,7 @@ use super::capacity::ObjectCount;
 use super::drive_checks::is_full;
 use super::spares::Spares;
 use super::splits::PartitionAnswer;
+use super::summary::Summary;
 use super::{Overview, Root};
 use crate::cause::Cause;
 use crate::check::{CheckRow, Severity};
@@ -24,6 +25,7 @@ use storage::ScrubStatus;
 #[derive(Serialize)]
 struct StatusAnswer<'a> {
     well: bool,
+    summary: Summary,
     checks: Vec<CheckRow>,
     diagnosis: Vec<Cause>,
     troubles: Vec<String>,
@@ -161,6 +163,7 @@ impl Overview {
         let (tolerance, survival) = (root.map(|root| root.layout.tolerance()), root.and_then(Root::survival));
         StatusAnswer {
             well: self.is_well(),
+            summary: self.summary(),
             checks: self.checks(),
             diagnosis: self.diagnosis(),
             troubles: self.troubles(),

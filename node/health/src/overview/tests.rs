@@ -1,3 +1,4 @@
+mod brief;
 mod causes;
 mod withholding;
 

@@ -15,18 +15,7 @@ const NAMED_MAX: usize = 8;
 
 impl fmt::Display for Overview {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_repairing = self.root.as_ref().is_ok_and(|root| root.rebuilding > 0);
-        writeln!(
-            f,
-            "{}",
-            match (self.is_well(), is_repairing) {
-                (true, _) => "all is well",
-                (false, _) if self.older_command().is_some() => "unknown",
-                (false, _) if self.root.is_err() => "unavailable",
-                (false, false) => "degraded",
-                (false, true) => "degraded, and repair is in progress",
-            }
-        )?;
+        writeln!(f, "{}", self.verdict())?;
         self.problems(f)?;
         writeln!(f, "{}", self.extent())?;
         if let Ok(root) = &self.root {
@@ -45,11 +34,11 @@ impl fmt::Display for Overview {
             root.splits.lines().iter().try_for_each(|line| writeln!(f, "{line}"))?;
             root.backups.line().iter().try_for_each(|line| writeln!(f, "{line}"))?;
         }
-        self.copy_line().iter().try_for_each(|line| writeln!(f, "{line}"))?;
+        self.copy_state().iter().try_for_each(|state| writeln!(f, "metadata copy: {state}"))?;
         if let Some(copies) = self.file_copies().filter(|copies| copies.folders > 1) {
             writeln!(f, "the store's secret and other files: in {} of {} folders", copies.kept, copies.folders)?;
         }
-        self.capacity(f)?;
+        self.capacity_line().iter().try_for_each(|line| writeln!(f, "{line}"))?;
         self.bytes(f)?;
         self.scrub(f)?;
         self.replication_line().iter().try_for_each(|line| writeln!(f, "{line}"))?;
@@ -73,6 +62,16 @@ impl fmt::Display for Overview {
 }
 
 impl Overview {
+    pub(super) fn verdict(&self) -> &'static str {
+        match &self.root {
+            _ if self.is_well() => "all is well",
+            _ if self.older_command().is_some() => "unknown",
+            Err(_) => "unavailable",
+            Ok(root) if root.rebuilding > 0 => "degraded, and repair is in progress",
+            Ok(_) => "degraded",
+        }
+    }
+
     /// The lines of the required checks, and then their codes.
     fn problems(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (mut codes, mut may_recover) = (Vec::new(), false);
@@ -135,13 +134,13 @@ impl Overview {
         Ok(())
     }
 
-    fn capacity(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(available) = self.available_bytes() else { return Ok(()) };
-        if let Some(objects) = self.objects {
+    /// `None` without the root group.
+    pub(super) fn capacity_line(&self) -> Option<String> {
+        let stored = self.objects.map(|objects| {
             let least = if objects.all_counted { "" } else { "at least " };
-            write!(f, "{least}{} in {}; ", size(objects.bytes), count(objects.count, "object"))?;
-        }
-        writeln!(f, "room for up to {} more", size(available))
+            format!("{least}{} in {}; ", size(objects.bytes), count(objects.count, "object"))
+        });
+        Some(format!("{}room for up to {} more", stored.unwrap_or_default(), size(self.available_bytes()?)))
     }
 
     fn bytes(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -1,9 +1,12 @@
 //! What `keepstone up` prints once it serves S3: endpoint, keys, protection, and lines to paste.
+//!
+//! A terminal gets half the lines. Programs read the full form from a pipe.
 
 use crate::cli::first_login;
 use crate::cli::leniency::Leniency;
 use node::Node;
 use node::config::{Credentials, Website};
+use node_local::plural::count;
 use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
@@ -30,6 +33,10 @@ pub struct Circumstances<'a> {
     pub is_new: bool,
     /// All founding drives lie in the data folder.
     pub is_on_one_disk: bool,
+    /// The output is a terminal.
+    pub is_brief: bool,
+    /// The folders that hold the founding drives.
+    pub data_folders: &'a [&'a Path],
     pub leniency: &'a Leniency,
 }
 
@@ -41,12 +48,20 @@ pub fn banner(
     bootstrap: &placement::Bootstrap,
     node: &Node,
     console: Option<String>,
-    &Circumstances { is_new, is_on_one_disk, leniency }: &Circumstances<'_>,
+    &Circumstances { is_new, is_on_one_disk, is_brief, data_folders, leniency }: &Circumstances<'_>,
 ) -> String {
     let operator = first_login::describe(&data.join(first_login::FILE));
-    let (access, secret, region, data) = (&credentials.access_key, &credentials.secret_key, &bootstrap.region, data.display());
-    let protection = match node.map_note().filter(|note| note.has_grown() || note.map.head.class.scheme != bootstrap.scheme) {
+    let Credentials { access_key: access, secret_key: secret } = credentials;
+    let region = &bootstrap.region;
+    let data = listed(data_folders);
+    let impaired = node.refused().len() + node.without_replicas().len();
+    // The founding record tells the protection only while the store has exactly its drives and its scheme.
+    let changed = node.map_note().filter(|note| {
+        note.has_grown() || note.map.head.class.scheme != bootstrap.scheme || note.map.drives.values().any(|drive| drive.lost)
+    });
+    let protection = match changed {
         Some(_) => "see `keepstone status`".to_owned(),
+        None if impaired > 0 => format!("REDUCED by the {} named below: see `keepstone status`", count(impaired as u64, "folder")),
         None if bootstrap.map.nodes[0].drives.len() == 1 => {
             "NO REDUNDANCY: one copy on one drive. `keepstone drive add` and `keepstone class set` add more".to_owned()
         }
@@ -55,6 +70,7 @@ pub fn banner(
             let place = if is_on_one_disk { " on one disk" } else { "" };
             format!("{} over two folders{place}: {}", bootstrap.scheme, node::survival::Survival::at_bootstrap(bootstrap))
         }
+        None if is_brief && is_on_one_disk => format!("none against a disk failure: {} over folders on one disk", bootstrap.scheme),
         None => placement::describe(&bootstrap.map, bootstrap.scheme, is_on_one_disk),
     };
     let Endpoint { scheme, address, self_signed, websites } = endpoint;
@@ -89,7 +105,9 @@ pub fn banner(
     }
     if let Some(link) = console {
         let _ = writeln!(text, "  console               {link}");
-        let _ = writeln!(text, "                        `keepstone console` prints a new link that logs in for an hour");
+        if !is_brief {
+            let _ = writeln!(text, "                        `keepstone console` prints a new link that logs in for an hour");
+        }
         let _ = writeln!(text, "  operator              {operator}");
     }
     for drive in node.refused() {
@@ -98,8 +116,20 @@ pub fn banner(
     for drive in node.without_replicas() {
         let _ = writeln!(text, "  WITHOUT METADATA      {}: {}; its objects' shards are served", drive.label, drive.reason);
     }
-    let _ = write!(text, "\n{}\nCtrl-C stops it; the data stays in {data}.\n", snippets(endpoint, credentials, region));
+    let snippets = snippets(endpoint, credentials, region, is_brief);
+    let _ = match is_brief {
+        true => write!(text, "Ctrl-C stops it, and the data stays. To try it, paste this into another shell:\n{snippets}"),
+        false => write!(text, "\n{snippets}\nCtrl-C stops it; the data stays in {data}.\n"),
+    };
     text
+}
+
+/// Up to four folders in full; of more, the first and the last.
+fn listed(folders: &[&Path]) -> String {
+    match folders {
+        [first, _, _, _, .., last] => format!("{} folders, from {} to {}", folders.len(), first.display(), last.display()),
+        _ => Vec::from_iter(folders.iter().map(|folder| folder.display().to_string())).join(", "),
+    }
 }
 
 /// The lines of a `banner` that a quiet start prints too.
@@ -109,8 +139,8 @@ pub fn warnings(banner: &str) -> String {
 }
 
 /// Lines to paste into a shell and into Python, one after the other: without indentation, each with a bucket of its own, and with nothing
-/// that has to be there already.
-fn snippets(endpoint: &Endpoint<'_>, credentials: &Credentials, region: &str) -> String {
+/// that has to be there already. With `is_brief`, only those for a shell.
+fn snippets(endpoint: &Endpoint<'_>, credentials: &Credentials, region: &str, is_brief: bool) -> String {
     let Credentials { access_key, secret_key } = credentials;
     let url = endpoint.local_url();
     let escaped = |text: &str| (text.replace('\'', r"'\''"), text.replace('\\', r"\\").replace('\'', r"\'"));
@@ -118,10 +148,16 @@ fn snippets(endpoint: &Endpoint<'_>, credentials: &Credentials, region: &str) ->
     let trusted = endpoint.self_signed.map(|file| escaped(&file.to_string_lossy()));
     let (bundle, verify) =
         trusted.map(|(shell, python)| (format!(" AWS_CA_BUNDLE='{shell}'"), format!(", verify='{python}'"))).unwrap_or_default();
+    let exports = format!(
+        "export AWS_ACCESS_KEY_ID='{access_key}' AWS_SECRET_ACCESS_KEY='{for_shell}'\n\
+         export AWS_DEFAULT_REGION={region} AWS_ENDPOINT_URL={url}{bundle}"
+    );
+    if is_brief {
+        return format!("{exports}\naws s3 mb s3://photos; echo hello | aws s3 cp - s3://photos/greeting.txt\n");
+    }
     format!(
         "awscli:\n\
-         export AWS_ACCESS_KEY_ID='{access_key}' AWS_SECRET_ACCESS_KEY='{for_shell}'\n\
-         export AWS_DEFAULT_REGION={region} AWS_ENDPOINT_URL={url}{bundle}\n\
+         {exports}\n\
          aws s3 mb s3://photos\n\
          echo hello | aws s3 cp - s3://photos/greeting.txt\n\
          aws s3 ls s3://photos\n\
@@ -154,12 +190,15 @@ mod tests {
     fn pasted_lines_carry_any_secret_to_where_clients_can_connect() {
         let credentials = Credentials { access_key: "a-b_c".into(), secret_key: r"it's\n".into() };
         let plain = Endpoint { scheme: "http", address: "0.0.0.0:9000".parse().unwrap(), self_signed: None, websites: None };
-        let text = snippets(&plain, &credentials, "us-east-1");
+        let text = snippets(&plain, &credentials, "us-east-1", false);
         assert!(text.contains(r"AWS_SECRET_ACCESS_KEY='it'\''s\n'"), "{text}");
         assert!(text.contains(r"aws_secret_access_key='it\'s\\n'"), "{text}");
         assert!(!text.contains("0.0.0.0") && text.contains("http://127.0.0.1:9000"), "{text}");
         assert!(text.lines().all(|line| !line.starts_with(' ')), "{text}");
-        let text = snippets(&Endpoint { scheme: "https", self_signed: Some(Path::new("/jo's/c")), ..plain }, &credentials, "us-east-1");
+        let brief = snippets(&plain, &credentials, "us-east-1", true);
+        assert!(brief.lines().count() == 3 && brief.lines().take(2).eq(text.lines().skip(1).take(2)), "{brief}");
+        let text =
+            snippets(&Endpoint { scheme: "https", self_signed: Some(Path::new("/jo's/c")), ..plain }, &credentials, "us-east-1", false);
         assert!(text.contains(r"=https://127.0.0.1:9000 AWS_CA_BUNDLE='/jo'\''s/c'") && text.contains(r"verify='/jo\'s/c'"), "{text}");
     }
 }

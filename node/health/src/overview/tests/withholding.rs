@@ -244,6 +244,7 @@ fn a_fault_shows_alike_in_verdict_text_json_metrics_and_ok_to_stop() {
         let (word, value) = if judged.result() == CheckResult::Failed { ("failed", 0.0) } else { ("unknown", -1.0) };
         let json: serde_json::Value = serde_json::from_str(&seen.json()).unwrap();
         assert!(json["checks"].as_array().unwrap().iter().any(|row| row["code"] == code && row["result"] == word), "{code}");
+        assert_eq!(json["summary"]["items"].to_string().contains(&format!("\"{code}\"")), is_required, "{code}");
         let (_, _, samples) = seen.gauges().into_iter().find(|(name, ..)| *name == "cluster_check").unwrap();
         assert!(samples.iter().any(|(labels, sample)| labels[0].1 == code && *sample == value), "{code}");
         assert!(judged.check.against_stopping.is_none_or(|words| without(&seen, &[6]).contains(words)), "{code}");
@@ -256,6 +257,7 @@ fn without_any_one_input_the_store_is_not_well_and_says_why() {
     for &(code, gap) in GAPS {
         let seen = after(&[gap]);
         assert!(!seen.is_well() && !judged(&seen, code).findings.is_empty() && !seen.to_string().contains("older"), "{code}: {seen}");
+        assert_eq!(seen.brief_text().contains(brief::READABLE), ["splits-read", "replication-read"].contains(&code), "{code}");
         for (input, cause) in seen.judged(|_| true).filter_map(|judged| judged.gap) {
             assert_eq!(cause, code);
             withheld.push(input);
