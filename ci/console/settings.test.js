@@ -28,6 +28,7 @@ async function startProxy() {
 /** Reads the dialog with a new key pair, and closes it. @param {import("./browser.js").Tab} tab */
 async function keyPair(tab) {
   const pair = { "Access key": await tab.field("Access key").inputValue(), "Secret key": await tab.field("Secret key").inputValue() };
+  assert.ok((await tab.field("Client settings").inputValue()).includes(pair["Secret key"]));
   await tab.confirm("Close");
   return pair;
 }
@@ -163,6 +164,7 @@ task("a key gets a picked bucket in place of all buckets, and a misspelt one is 
   await s3("PUT", "photos");
   await tab.follow("Access", "Keys");
   await tab.press("Create key");
+  assert.equal(await tab.field("Policies").inputValue(), "");
   await tab.fill({ User: "gallery", Bucket: "photos" });
   assert.equal(await tab.field("Policies").inputValue(), "bucket:photos:read-write");
   await tab.screenshots("picker");
@@ -207,9 +209,10 @@ task("accounts, policies, keys, users and roles are made, explained and removed"
   await tab.confirm("Save", { Name: "no-reads", Document: policy({ Effect: "Deny", Action: "s3:GetObject", Resource: "*" }) });
   await tab.follow("Keys");
   await tab.press("Create key");
-  await tab.confirm("Create", { Account: "lab", User: "ingest", Label: MARKUP });
+  await tab.confirm("Create", { Account: "lab", User: "ingest", Policies: "read-only", Description: MARKUP });
   await tab.screenshots("secret");
   const pair = await keyPair(tab);
+  await tab.see("None recorded", tab.row(MARKUP));
   await tab.press("Rotate", tab.row(MARKUP));
   await tab.confirm("Rotate");
   assert.notEqual((await keyPair(tab))["Secret key"], pair["Secret key"]);
@@ -260,7 +263,7 @@ task("a user sees only what its key may, until the key is disabled", keyLink, as
   for (const bucket of ["orders", "payroll"]) await s3("PUT", bucket, { key: `${bucket}.csv` }, "1");
   await tab.follow("Access");
   await tab.press("Create key");
-  await tab.confirm("Create", { Account: "shop", User: "clerk" });
+  await tab.confirm("Create", { Account: "shop", User: "clerk", Policies: "read-only" });
   const pair = await keyPair(tab);
   await tab.press("Sign out");
   await tab.press("Key pair");

@@ -75,7 +75,7 @@ task("a root sees its quota, and creates, rotates, expires and removes a user's 
   await tab.see("2 of 5", tab.region("Usage and quota"));
   await tab.see("No users");
   await tab.press("Create user");
-  await tab.confirm("Create", { Name: "clerk", "Key expires": "In 90 days" });
+  await tab.confirm("Create", { Name: "clerk", "Key expires": "In 90 days", Rights: "Read all buckets", Description: "till" });
   const first = await keyPair(tab);
   await tab.see(/Expires/, row(tab, first));
   await becomes(200, first);
@@ -85,7 +85,8 @@ task("a root sees its quota, and creates, rotates, expires and removes a user's 
   await tab.screenshots("tenant-rotate");
   await tab.confirm("Rotate", { "Old key stops": "In 1 hour" });
   const second = await keyPair(tab);
-  await row(tab, second).waitFor();
+  await tab.see("till", row(tab, second));
+  await tab.see(/Last used/, row(tab, first));
   await row(tab, second).evaluate(() => scrollTo(0, document.body.scrollHeight));
   await tab.screenshots("tenant-keys");
   assert.deepEqual([await status(first), await status(second)], [200, 200]);

@@ -4,20 +4,20 @@
 import { get, login, Refusal, tolerate } from "./api.js";
 import { ask } from "./dialogs.js";
 import { policyBadges } from "./directory.js";
-import { div, element, paragraph, small } from "./dom.js";
+import { div, element, literal, paragraph, small } from "./dom.js";
 import { AT_ONCE, expiryChoice, expiryLabel, nearestSpan } from "./expiry.js";
 import { date, reason } from "./format.js";
 import * as iam from "./iam.js";
-import { showSecret } from "./keys.js";
+import { creation, describeButton, descriptionField, showSecret } from "./keys.js";
 import { paged } from "./loading.js";
 import { redraw } from "./route.js";
 import { changeRights } from "./user_rights.js";
 import { addButton, badge, button, empty, field, iconButton, input, notice, prose, select } from "./widgets.js";
 import * as xml from "./xml.js";
 
-/** @typedef {{user: string, id: string, isActive: boolean, created: string, expiration: string}} Key */
+/** @typedef {{user: string, id: string, isActive: boolean, created: string, expiration: string, description: string}} Key */
 
-/** Each user takes four more calls. */
+/** Each user takes four more calls, and each key one. */
 const PAGE_USERS = 10;
 const ADVICE = "The account's root or an operator can grant this, for example with the policy `iam-admin`.";
 
@@ -70,6 +70,7 @@ function readKey(user, member) {
     isActive,
     created: xml.text(member, "CreateDate"),
     expiration: xml.text(member, "Expiration"),
+    description: xml.text(member, "Description"),
   };
 }
 
@@ -81,6 +82,17 @@ const update = (key, change) => iam.call("UpdateAccessKey", { UserName: key.user
 
 /** @param {Key} key */
 const remove = (key) => iam.call("DeleteAccessKey", { UserName: key.user, AccessKeyId: key.id });
+
+/** It is filled in later, because the answer waits for every node. @param {Key} key */
+function lastUse(key) {
+  const label = small("");
+  iam
+    .call("GetAccessKeyLastUsed", { AccessKeyId: key.id })
+    .then((answer) => xml.text(answer, "LastUsedDate"))
+    .then((time) => label.append(time ? `Last used ${date(time)}` : "No use recorded"))
+    .catch(() => label.append("Last use unknown"));
+  return label;
+}
 
 /** @param {Key} key */
 function keyRow(key) {
@@ -94,34 +106,35 @@ function keyRow(key) {
     confirm("Disable", "Its requests are refused until you enable it again.", () => update(key, { Status: "Inactive" }));
   const end = () => confirm("Remove", "It stops working permanently, with its sessions and shared links. Objects stay.", () => remove(key));
   const actions = [
+    describeButton(key.id, key.description, (text) => update(key, { Description: text })),
     key.isActive && button("Rotate", () => rotate(key), "quiet"),
     button("Expiry", () => setExpiry(key), "quiet"),
     key.isActive ? button("Disable", disable, "quiet") : button("Enable", () => update(key, { Status: "Active" }).then(redraw), "quiet"),
     iconButton("remove", "Remove", end),
   ];
-  const named = div("row", element("code", {}, key.id), state);
+  const history = div("row", small(creation(Date.parse(key.created))), lastUse(key));
+  const named = div("tight", div("row", element("code", {}, key.id), state, literal(key.description)), history);
   return element("div", { className: "spread", role: "group", ariaLabel: key.id }, named, div("actions", actions));
 }
 
 function createUser() {
   const [name, expiry] = [input({ required: true }), expiryChoice()];
-  const rights = select(
-    [
-      ["read-only", "Read all buckets"],
-      ["read-write", "Read and write all buckets"],
-      ["", "None yet"],
-    ],
-    "read-only",
-  );
+  const description = input();
+  const rights = select([
+    ["", "None yet"],
+    ["read-only", "Read all buckets"],
+    ["read-write", "Read and write all buckets"],
+  ]);
   ask({
     title: "Create user",
     content: [
       field("Name", name, "Up to 64 letters, digits and characters of `+=,.@_-`."),
       field("Rights", rights, "For a single bucket, open it and choose “A key for this bucket”."),
       field("Key expires", expiry),
+      descriptionField(description),
     ],
     verb: "Create",
-    submit: () => iam.createUserWithKey(name.value, rights.value, expiry.moment()),
+    submit: () => iam.createUserWithKey(name.value, rights.value, expiry.moment(), description.value),
     done: showSecret,
   });
 }
@@ -135,8 +148,10 @@ function removeUser(user) {
 /** @param {string} user */
 function addKey(user) {
   const expiry = expiryChoice();
-  const content = [paragraph("The key has all the rights of its user."), field("Expires", expiry)];
-  ask({ title: `Add a key for ${user}`, content, verb: "Create", submit: () => iam.createKey(user, expiry.moment()), done: showSecret });
+  const description = input();
+  const content = [paragraph("The key has all the rights of its user."), field("Expires", expiry), descriptionField(description)];
+  const submit = () => iam.createKey(user, expiry.moment(), description.value);
+  ask({ title: `Add a key for ${user}`, content, verb: "Create", submit, done: showSecret });
 }
 
 /** @param {Key} key */
@@ -173,7 +188,7 @@ async function rotate(key) {
   async function submit() {
     // One may have been prolonged while the dialog was open.
     for (const other of await expiredBeside(key)) if (expired.includes(other.id)) await remove(other);
-    const pair = await iam.createKey(key.user, expiry.moment());
+    const pair = await iam.createKey(key.user, expiry.moment(), key.description);
     /** @type {Content} */
     const warning = await endOld().then(
       () => null,

@@ -21,15 +21,16 @@ export const accountChoice = async (chosen = FIRST_ACCOUNT) => select([...(await
 /**
  * The policies of a user or role, with a picker of its account's buckets.
  * @param {string | HTMLSelectElement} account Its number, or the field that has it.
- * @param {string[]} [present] Those that it has. Without them `read-only` is suggested, until a bucket is picked.
+ * @param {string[]} [present] Those that it has.
+ * @param {string} suggested What a new one starts with, until a bucket is picked.
  */
-export async function policyChoice(account, present) {
+export async function policyChoice(account, present, suggested = "read-only") {
   const [stored, buckets] = await Promise.all([listAll("policies"), listAll("buckets")]);
-  const box = input({ value: (present ?? ["read-only"]).join(" ") });
+  const box = input({ value: (present ?? [suggested]).join(" ") });
   box.setAttribute("list", "policies");
   const typed = () => box.value.split(" ").filter(Boolean);
   const [bucket, rights] = [select([]), select(BUCKET_RIGHTS, ":read-write")];
-  let picked = present ? "" : "read-only";
+  let picked = present ? "" : suggested;
   function pick() {
     const others = typed().filter((name) => name !== picked);
     const wanted = bucket.value && `bucket:${bucket.value}${rights.value}`;
@@ -61,5 +62,6 @@ export async function policyChoice(account, present) {
   const hint = "Separated by spaces. `read-only`, `read-write` and `full` cover all buckets of the account.";
   const policies = field("Policies", box, hint);
   policies.append(element("datalist", { id: "policies" }, offered));
-  return Object.assign(div("stack", field("Bucket", bucket), field("Rights in the bucket", rights), policies), { chosen });
+  const isEmpty = () => typed().length === 0;
+  return Object.assign(div("stack", field("Bucket", bucket), field("Rights in the bucket", rights), policies), { chosen, isEmpty });
 }

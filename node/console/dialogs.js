@@ -86,11 +86,16 @@ export function toast(text, waits = false) {
 /** @param {string} label @param {string} value */
 export function copyable(label, value) {
   const box = input({ value, readOnly: true });
+  return div("copyable", field(label, box), copyButton(box));
+}
+
+/** @param {HTMLInputElement | HTMLTextAreaElement} box */
+export function copyButton(box) {
   async function copy() {
     box.select();
     // Browsers offer the clipboard only over HTTPS and on loopback.
-    await navigator.clipboard?.writeText(value);
+    await navigator.clipboard?.writeText(box.value);
     toast(navigator.clipboard ? "Copied" : "Selected: copy it with the keyboard");
   }
-  return div("copyable", field(label, box), button("Copy", copy));
+  return button("Copy", copy);
 }

@@ -27,8 +27,9 @@ export async function page(action, parameters) {
 export const ofUser = async (action, user) => (await page(action, { UserName: user, MaxItems: "1000" })).members;
 
 /** @param {string} user @param {string} expiration In ISO 8601, or empty. @returns {Promise<KeyPair>} */
-export async function createKey(user, expiration) {
-  const answer = await call("CreateAccessKey", { UserName: user, Expiration: expiration || undefined });
+export async function createKey(user, expiration, description = "") {
+  const parameters = { UserName: user, Expiration: expiration || undefined, Description: description || undefined };
+  const answer = await call("CreateAccessKey", parameters);
   return { access_key: xml.text(answer, "AccessKeyId"), secret_key: xml.text(answer, "SecretAccessKey") };
 }
 
@@ -37,14 +38,14 @@ export async function createKey(user, expiration) {
  * If a later step fails, the user is removed again, or the error says that it stays.
  * @param {string} user @param {string} policy Empty for none. @param {string} expiration
  */
-export async function createUserWithKey(user, policy, expiration) {
+export async function createUserWithKey(user, policy, expiration, description = "") {
   const attachment = { UserName: user, PolicyArn: `arn:aws:iam::aws:policy/${policy}` };
   let isAttached = false;
   await call("CreateUser", { UserName: user });
   try {
     if (policy) await call("AttachUserPolicy", attachment);
     isAttached = Boolean(policy);
-    return await createKey(user, expiration);
+    return await createKey(user, expiration, description);
   } catch (error) {
     try {
       if (isAttached) await call("DetachUserPolicy", attachment);

@@ -3,42 +3,69 @@
 /** @import { Identity, User } from "./answers.js" */
 import { call, login, path } from "./api.js";
 import { accountChoice, policyChoice } from "./choices.js";
+import { clientSettings } from "./client_settings.js";
 import { ask, copyable, openDialog } from "./dialogs.js";
 import { actions, directory, policyBadges, removeButton } from "./directory.js";
 import { div, element, fill, literal, paragraph, small } from "./dom.js";
 import { expiryLabel } from "./expiry.js";
+import { date } from "./format.js";
 import { redraw } from "./route.js";
 import { addButton, badge, button, checkbox, facts, field, input, notice } from "./widgets.js";
 
+const NO_RIGHTS = "Its user has no policy yet. Give it one under Users.";
+
 export function keys() {
-  return directory({
+  const list = directory({
     route: "identities",
-    advice: "Give each application a key of its own. The key in a node's credentials file is not listed.",
+    advice: "Give each application a key of its own.",
     create: addButton("Create key", createKey),
-    titles: ["Access key", "Owner", "Policies", ""],
+    titles: ["Access key", "Owner", "Policies", "Last used", ""],
     row: (key, account) => [
       div(
-        "row",
-        element("code", {}, key.access_key),
-        !key.enabled && badge("bad", "Disabled"),
-        expiryLabel(key.expires_ms),
-        small(literal(key.name)),
+        "tight",
+        div("row", element("code", {}, key.access_key), !key.enabled && badge("bad", "Disabled"), expiryLabel(key.expires_ms)),
+        div("", literal([key.name, key.description].filter(Boolean).join(": "))),
+        small(creation(key.created_ms)),
       ),
       `${account} / ${key.user ?? "root"}`,
       key.user ? policyBadges(key.policies) : badge("warn", "Whole account"),
+      lastUse(key),
       keyActions(key),
     ],
   });
+  return div("stack", list, small("Each node also accepts the root key in its credentials file, which is not listed here."));
+}
+
+/** @param {number} ms 0 for a key from the cluster's first seconds. */
+export const creation = (ms) => (ms ? `Created ${date(ms)}` : "Created with the cluster");
+
+/** @param {Identity} key */
+function lastUse({ last_used_ms, last_use_known }) {
+  if (last_used_ms) return `${date(last_used_ms)}${last_use_known ? "" : " or later"}`;
+  return small(last_use_known ? "None recorded" : "Unknown");
+}
+
+/** @param {HTMLInputElement} box */
+export const descriptionField = (box) => field("Description", box, "Optional. Which application or person uses the key.");
+
+/** @param {string} accessKey @param {string} present @param {(text: string) => Promise<unknown>} save */
+export function describeButton(accessKey, present, save) {
+  function describe() {
+    const box = input({ value: present });
+    ask({ title: `Describe key ${accessKey}`, content: descriptionField(box), verb: "Save", submit: () => save(box.value), done: redraw });
+  }
+  return button("Describe", describe, "quiet");
 }
 
 /** @param {Identity} key */
-function keyActions({ access_key, enabled }) {
+function keyActions({ access_key, enabled, description }) {
   const route = path`identities/${access_key}`;
   /** @param {string} verb @param {string} effect @param {() => ReturnType<typeof call>} submit @param {typeof showSecret} done */
   const asking = (verb, effect, submit, done) =>
     button(verb, () => ask({ title: `${verb} key ${access_key}?`, content: paragraph(effect), verb, danger: true, submit, done }), "quiet");
   const toggle = () => call("PATCH", route, { enabled: !enabled });
   return actions(
+    describeButton(access_key, description, (text) => call("PUT", `${route}/description`, { description: text })),
     enabled
       ? asking("Disable", "Its requests are refused until you enable it again.", toggle, redraw)
       : button("Enable", () => toggle().then(redraw), "quiet"),
@@ -54,8 +81,8 @@ function keyActions({ access_key, enabled }) {
 
 export async function createKey() {
   const account = await accountChoice();
-  const policies = await policyChoice(account);
-  const [label, user, root] = [input(), input({ required: true }), input()];
+  const policies = await policyChoice(account, undefined, "");
+  const [description, user, root] = [input(), input({ required: true }), input()];
   const userFields = [field("User", user, "A new user. For an existing one, choose “Add key” under Users."), policies];
   const rights = div("stack", userFields);
   root.onchange = () => fill(rights, !root.checked && userFields);
@@ -66,11 +93,11 @@ export async function createKey() {
       field("Account", account),
       checkbox("Root key: may do everything in the account", root),
       rights,
-      field("Label", label, "Optional."),
+      descriptionField(description),
     ],
     verb: "Create",
-    submit: async () => call("POST", "identities", { name: label.value || undefined, account: account.value, ...(await owner()) }),
-    done: showSecret,
+    submit: async () => call("POST", "identities", { description: description.value, account: account.value, ...(await owner()) }),
+    done: (pair) => showSecret(pair, !root.checked && policies.isEmpty() && notice("warn", NO_RIGHTS)),
   });
 }
 
@@ -85,6 +112,7 @@ export function showSecret({ access_key, secret_key }, warning) {
     copyable("Access key", access_key),
     copyable("Secret key", secret_key),
     facts({ "S3 endpoint": login.session?.s3_url, Region: login.session?.region }),
+    clientSettings({ access_key, secret_key }),
   ]);
   dialog.addEventListener("close", redraw);
 }

@@ -31,12 +31,12 @@ iam_actions! {
     CreatePolicyVersion GetPolicyVersion ListPolicyVersions DeletePolicyVersion SetDefaultPolicyVersion
     GetOpenIDConnectProvider ListOpenIDConnectProviders
     ListInstanceProfilesForRole ListSSHPublicKeys ListMFADevices ListVirtualMFADevices ListSigningCertificates
-    ListServiceSpecificCredentials GetLoginProfile DeleteLoginProfile
+    ListServiceSpecificCredentials GetLoginProfile DeleteLoginProfile GetAccessKeyLastUsed
 }
 
 /// Actions of AWS that are not served. Policies written for AWS may deny them; any other name is a mistake.
 const NEVER_ASKED: &str = "
-    PassRole ChangePassword CreateLoginProfile UpdateLoginProfile GetAccessKeyLastUsed GetAccountSummary GetAccountAuthorizationDetails
+    PassRole ChangePassword CreateLoginProfile UpdateLoginProfile GetAccountSummary GetAccountAuthorizationDetails
     PutUserPermissionsBoundary DeleteUserPermissionsBoundary PutRolePermissionsBoundary DeleteRolePermissionsBoundary
     CreateServiceLinkedRole DeleteServiceLinkedRole CreateInstanceProfile DeleteInstanceProfile AddRoleToInstanceProfile
     CreateOpenIDConnectProvider DeleteOpenIDConnectProvider CreateSAMLProvider UpdateSAMLProvider DeleteSAMLProvider

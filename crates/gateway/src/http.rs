@@ -173,7 +173,7 @@ impl Edge {
         let dispatch = Dispatch::new(operations, &gate, Tenants::new(limits.connections, figures.accounts.clone()));
         Edge {
             sts: Sts::new(gate.identities.clone()),
-            iam: Iam::new(gate.identities.clone()),
+            iam: Iam::new(gate.identities.clone(), gate.region.clone()),
             gate,
             dispatch,
             room: ChunkRoom::default(),

@@ -17,6 +17,7 @@ mod drive_index;
 mod groups;
 mod healing;
 mod identities;
+pub(crate) mod key_uses;
 mod levels;
 mod maps;
 mod mirror;
@@ -94,6 +95,7 @@ struct Inner {
     loads: identities::Loads,
     loading: runtime::sync::Mutex<mirror::Loading>,
     level: AtomicU32,
+    key_uses: Arc<key_uses::UnwrittenUses>,
     deferrals: Mutex<Vec<std::sync::Weak<Instant>>>,
     maps: runtime::sync::watch::Sender<Option<Arc<crate::LiveMap>>>,
     tables: runtime::sync::watch::Sender<Option<Arc<crate::PartitionTable>>>,
@@ -112,7 +114,9 @@ impl Client {
         let (loading, level) = (runtime::sync::Mutex::default(), AtomicU32::new(1));
         let (maps, tables) = (runtime::sync::watch::channel(None).0, runtime::sync::watch::channel(None).0);
         let deferrals = Mutex::default();
-        let inner = Inner { groups, leader, sessions, caches, loads, loading, level, deferrals, maps, tables, reports, _reporter };
+        let key_uses = Arc::default();
+        let inner =
+            Inner { groups, leader, sessions, caches, loads, loading, level, key_uses, deferrals, maps, tables, reports, _reporter };
         Client { inner: Arc::new(inner), bound: None }
     }
 

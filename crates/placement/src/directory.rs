@@ -13,11 +13,13 @@ pub(crate) mod doubts;
 mod entities;
 pub mod iam;
 pub mod imported_keys;
+pub(crate) mod key_description;
 pub(crate) mod key_ring;
 pub(crate) mod missed_restores;
 pub(crate) mod restriction;
 pub mod roles;
 pub mod tenants;
+pub(crate) mod transit;
 pub(crate) mod upload_expiry;
 
 use crate::Error;

@@ -145,3 +145,9 @@ pub const REACHED_NOTES: u32 = LEVEL_10;
 pub const WIDE_DEFAULT_SCHEME: u32 = LEVEL_10;
 /// A fill fetches many shards of a source in one call.
 pub const BATCHED_FILLS: u32 = LEVEL_10;
+/// Descriptions of access keys. An older release would leave one behind when it removes the key.
+pub const KEY_DESCRIPTIONS: u32 = LEVEL_10;
+/// The root group stores when each access key was last used.
+pub const KEY_USES: u32 = LEVEL_10;
+/// Master keys that the Transit engine of Vault wraps. An older release would take their facts for a part of their names.
+pub const TRANSIT_KEYS: u32 = LEVEL_10;

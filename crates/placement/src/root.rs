@@ -1,7 +1,7 @@
 //! The state machine of the root group. Its rows hold its whole state; `docs/internals/formats/placement.md` lists them.
 //!
 //! Always holds: `apply` is a pure function of rows and command. A refused command changes no row. A command that changes something raises
-//! `revision` by one.
+//! `revision` by one, unless it only notes the use of keys.
 
 pub mod buckets;
 mod clock;
@@ -10,6 +10,7 @@ pub mod groups;
 pub mod identities;
 mod invitations;
 mod jumps;
+mod key_uses;
 pub mod map;
 mod map_changes;
 mod map_edits;
@@ -201,6 +202,7 @@ fn conclude<R: Serialize>(rows: &mut RowsMut<'_>, mut counters: Counters, verdic
 fn answer_root_query(rows: &Rows<'_>, query: RootQuery) -> Result<RootReply, Error> {
     match query {
         RootQuery::BucketsOf { account, after } => Ok(RootReply::Buckets(buckets::index::query_owned(rows, account, &after))),
+        RootQuery::KeyUses { access_key } => Ok(RootReply::KeyUses(key_uses::query(rows, access_key.as_deref()))),
         RootQuery::RightsRevision => Ok(RootReply::RightsRevision(rights::query(rows))),
         RootQuery::Clock { clocks_ms } => Ok(RootReply::Clock(clock::query(rows, clocks_ms))),
     }
@@ -212,6 +214,7 @@ fn apply_root_command(rows: &mut RowsMut<'_>, counters: &mut Counters, command: 
         RootCommand::EnterTenthLevel => Ok(owners::enter_later_level(rows, counters, LEVEL_10).done()),
         RootCommand::NoteClockJump { from_ms } => Ok(time::note_jump(rows, from_ms)),
         RootCommand::AcceptClock { cluster_ms, clocks_ms } => clock::accept(rows, counters, cluster_ms, clocks_ms),
+        RootCommand::NoteKeyUses { uses } => Ok(key_uses::note(rows, &uses)),
         RootCommand::SkipVolumes { horizon } => Ok(jumps::skip_volumes(counters, horizon)),
         RootCommand::ClaimInvitation { hash, claimed } => invitations::claim(rows, &hash, &claimed).map(Verdict::done),
     }

@@ -7,9 +7,11 @@
 use crate::Error;
 use crate::clock::ClockStatus;
 use crate::commands::{VERSION_11, VERSION_12};
+use crate::rows::key_use::KeyUse;
 use protocol::wire;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The number of a variant that no released enum has.
 const ESCAPE: u8 = 127;
@@ -30,6 +32,8 @@ pub enum RootCommand {
     NoteClockJump { from_ms: u64 },
     /// Give no new volume an id up to `horizon`, because a drive refuses those. Repeating it changes nothing.
     SkipVolumes { horizon: protocol::VolumeId },
+    /// Keep the later use of each access key that exists. It leaves the revision alone. Repeating it changes nothing.
+    NoteKeyUses { uses: BTreeMap<String, KeyUse> },
 }
 
 /// A read of the root group's state.
@@ -42,6 +46,8 @@ pub enum RootQuery {
     BucketsOf { account: access::AccountId, after: String },
     /// The revision of the last change of rights. [`RootReply::RightsRevision`]
     RightsRevision,
+    /// The stored last use of one access key, or of all. [`RootReply::KeyUses`]
+    KeyUses { access_key: Option<String> },
 }
 
 /// The result of a [`RootCommand`] or a [`RootQuery`].
@@ -52,6 +58,7 @@ pub enum RootReply {
     Clock(ClockStatus),
     Buckets(Vec<crate::Bucket>),
     RightsRevision(u64),
+    KeyUses(BTreeMap<String, KeyUse>),
 }
 
 /// The root group's revision, and the result. A refusal has the same bytes as in an [`Answer`](crate::commands::Answer).
@@ -63,6 +70,7 @@ impl RootCommand {
         match self {
             RootCommand::EnterNinthLevel | RootCommand::AcceptClock { .. } | RootCommand::ClaimInvitation { .. } => VERSION_11,
             RootCommand::NoteClockJump { .. } | RootCommand::EnterTenthLevel | RootCommand::SkipVolumes { .. } => VERSION_12,
+            RootCommand::NoteKeyUses { .. } => VERSION_12,
         }
     }
 

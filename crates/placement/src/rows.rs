@@ -3,6 +3,7 @@
 //! Always holds: the order of fields and variants is a disk format (`docs/internals/formats/placement.md`) and never changes.
 
 pub(crate) mod bucket_access;
+pub(crate) mod key_use;
 pub mod recoveries;
 pub mod replication;
 

@@ -6,7 +6,7 @@
 use crate::operator::{GroupStatus, IssuedKeys, KeyRights, ListedAccount, ListedProvider, ListedRole, ListedTarget, ListedUser, MapChange};
 use access::{PublicAccessBlock, Resource};
 use consensus::ReplicaPlace;
-use placement::{Directory, Identity, MapNode, RingKey};
+use placement::{Directory, Identity, KeyDescription, LastUses, MapNode, RingKey};
 use protocol::{GroupId, NodeId, ReplicaId};
 use serde::Serialize;
 
@@ -76,9 +76,29 @@ pub struct AccessKeyRow {
     /// When it stops working, if its account has set that. Filled in by [`AccessKeyRow::with_expiry`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_ms: Option<u64>,
+    /// What the key is for, or empty. This and the following are filled in by [`AccessKeyRow::with_details`].
+    pub description: String,
+    /// When it last signed a request. `None` if no use is recorded.
+    pub last_used_ms: Option<u64>,
+    /// The API of that request: `s3`, `iam` or `sts`.
+    pub last_used_service: Option<&'static str>,
+    /// False if a later use may be missing, because a node did not answer or the cluster is below level 10.
+    pub last_use_known: bool,
 }
 
 impl AccessKeyRow {
+    /// The same, with its expiry, description and last use. `uses` is `None` below level 10.
+    pub fn with_details(self, directory: &Directory, uses: Option<&LastUses>) -> AccessKeyRow {
+        let used = uses.and_then(|uses| uses.by_key.get(&self.access_key));
+        AccessKeyRow {
+            description: KeyDescription::of(directory, &self.access_key).text().to_owned(),
+            last_used_ms: used.map(|used| used.at_ms),
+            last_used_service: used.map(|used| used.api.name()),
+            last_use_known: uses.is_some_and(|uses| uses.silent_nodes.is_empty()),
+            ..self.with_expiry(directory)
+        }
+    }
+
     /// The same, with the expiry that `directory` has for it.
     pub fn with_expiry(self, directory: &Directory) -> AccessKeyRow {
         AccessKeyRow { expires_ms: directory.key_expiry(&self.access_key).at_ms, ..self }
@@ -96,6 +116,10 @@ impl AccessKeyRow {
             user: rights.and_then(|rights| rights.owner.user.clone()),
             policies: rights.map(|rights| rights.policies.clone()).unwrap_or_default(),
             expires_ms: None,
+            description: String::new(),
+            last_used_ms: None,
+            last_used_service: None,
+            last_use_known: false,
         }
     }
 }
@@ -195,12 +219,19 @@ pub struct EncryptionKeyRow {
     pub rotations: u64,
     /// When its present generation began.
     pub since_ms: u64,
+    /// The key of the Transit engine that wraps that generation. `None`: the store secret does.
+    pub transit_key: Option<String>,
 }
 
 impl EncryptionKeyRow {
     /// From an entry of the [key ring](crate::operator::KeyRing).
     pub fn new(name: String, key: &RingKey) -> EncryptionKeyRow {
-        EncryptionKeyRow { name, rotations: key.rotations, since_ms: key.since_ms }
+        EncryptionKeyRow {
+            name,
+            rotations: key.rotations,
+            since_ms: key.since_ms,
+            transit_key: key.current.transit_key().map(str::to_owned),
+        }
     }
 }
 

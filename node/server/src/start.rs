@@ -183,6 +183,7 @@ impl Roles {
         launch.rejoin_drives(skipped, &repairer);
         launch.replace_drives(&view, &repairer);
         let keys = SecretKeys::new(&settings.secrets.store, member.map.cluster);
+        launch.renew_keys(&reporter, &keys);
         launch.guard_copies(view, &keys);
         launch.copy_metadata(&reporter, &keys, &witness, copies_deferral);
         launch.confirm_founding(std::mem::take(&mut member.mounted));
@@ -331,6 +332,9 @@ impl Roles {
             && time::timeout(SPOOL_WAIT, spool.flush()).await.is_err()
         {
             tracing::warn!("the last lines of access logs are lost: their drive does not answer");
+        }
+        if let Err(error) = self.follower.placement.write_key_uses(time::now() + departure::KEY_USES_WAIT).await {
+            tracing::info!(%error, "the uses of access keys on this node in its last hour may not be recorded");
         }
         let Roles { host, listener, tasks, storage, _service, follower, witness, .. } = self;
         drop(tasks);

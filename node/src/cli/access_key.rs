@@ -29,6 +29,9 @@ pub enum AccessKeyCommand {
         /// A label for the key, at most 64 bytes
         #[arg(long, value_name = "NAME", default_value = "")]
         name: String,
+        /// What the key is for, at most 256 bytes. `access-key describe` changes it
+        #[arg(long, value_name = "TEXT")]
+        description: Option<String>,
         #[command(flatten)]
         owner: OwnerFlags,
         /// Print JSON
@@ -68,7 +71,16 @@ pub enum AccessKeyCommand {
         #[arg(long, value_name = "NAME")]
         user: Option<String>,
     },
-    /// List all access keys with their owners and policies. It shows no secret keys
+    /// Set the description of an access key
+    Describe {
+        #[command(flatten)]
+        store: StoreFlags,
+        /// As `access-key list` prints it
+        access_key: String,
+        /// What the key is for, at most 256 bytes. An empty text removes the description
+        text: String,
+    },
+    /// List all access keys with their owners, policies and last use. It shows no secret keys
     List(ListFlags),
     /// Give an access key a new secret key, and print that once. The old one stops working within 30 seconds
     Rotate {
@@ -140,7 +152,13 @@ impl From<OwnerFlags> for RequestedOwner {
 
 pub async fn run(command: AccessKeyCommand) -> Result<(), Failure> {
     match command {
-        AccessKeyCommand::Create { store, name, owner, json } => create(&store.connect()?, &name, owner, json).await?,
+        AccessKeyCommand::Create { store, name, description, owner, json } => {
+            create(&store.connect()?, &name, &description.unwrap_or_default(), owner, json).await?
+        }
+        AccessKeyCommand::Describe { store, access_key, text } => {
+            connect_to_change(&store, &access_key)?.describe_identity(&access_key, &text, now() + ANSWER_WAIT).await?;
+            outln!("the description of {access_key} is {}", if text.is_empty() { "removed" } else { "set" });
+        }
         AccessKeyCommand::Import { store, file, minio_root, owner } => import(&store, &file, minio_root.as_deref(), &owner.into()).await?,
         AccessKeyCommand::Restrict { store, access_key, policy, user } => {
             let operator = connect_to_change(&store, &access_key)?;
@@ -196,9 +214,9 @@ async fn warn_if_expired(operator: &Operator, access_key: &str) {
     }
 }
 
-async fn create(operator: &Operator, label: &str, owner: OwnerFlags, json: bool) -> Result<(), Failure> {
+async fn create(operator: &Operator, label: &str, description: &str, owner: OwnerFlags, json: bool) -> Result<(), Failure> {
     let keyless = if owner.user.is_some() { user::without_keys(operator).await? } else { Vec::new() };
-    let issued = operator.create_identity_for(label, owner.into(), ANSWER_WAIT).await.map_err(|error| match error {
+    let issued = operator.create_described_identity(label, description, owner.into(), ANSWER_WAIT).await.map_err(|error| match error {
         operator::Error::Store(Error::Unknown(_)) => {
             format!("{error}. Check `keepstone access-key list`: if the key was created, remove it and try again")
         }

@@ -36,6 +36,7 @@ fn every_preview_takes_dry_run_but_never_beside_a_flag_that_acts() {
         ("backup take-over", &["--apply"]),
         ("recover", &["--apply", "--accept 0123"]),
         ("clock accept", &["--apply"]),
+        ("encryption-key move", &["--apply"]),
         ("metadata-group recover", &["--apply"]),
         ("metadata-group restore", &["--apply"]),
         ("metadata-group confirm", &["--apply"]),
@@ -105,6 +106,11 @@ fn buckets_and_users_are_made_by_the_rules_of_s3_and_every_list_has_json() {
     let listed = commands.run("access-key list");
     assert!(listed.stderr.starts_with("ACCESS KEY ") && listed.stdout.lines().count() == 1, "{listed:?}");
     assert!(commands.rows("access-key list")[0].contains("enabled shop bob full, read-only"));
+    commands.ok(&format!("access-key describe {} gallery", keys["access_key"].as_str().unwrap()));
+    commands.fails("access-key describe KSAAAAAAAAAAAAAAAA gallery", "no such access key");
+    commands.fails(&format!("access-key create --description {}", "x".repeat(257)), "at most 256 bytes");
+    let key = &json(&commands, "access-key list")["access_keys"][0];
+    assert_eq!([&key["description"], &key["last_used_service"], &key["last_use_known"]], [&json!("gallery"), &json!("s3"), &json!(true)]);
     commands.ok("quota set --account shop --buckets 1");
     commands.ok("rate-limit set --account shop --read 100M");
     for (command, key, count) in [
@@ -131,4 +137,9 @@ fn buckets_and_users_are_made_by_the_rules_of_s3_and_every_list_has_json() {
     for key in status.as_object().unwrap().keys() {
         assert!(page.contains(&format!("`{key}`")), "docs/reference/status.md lacks the key {key}");
     }
+
+    // The last use was only in memory so far.
+    up.stop();
+    let _up = Up::start(&data);
+    assert_eq!(&json(&commands, "access-key list")["access_keys"][0], key);
 }

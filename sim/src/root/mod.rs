@@ -5,6 +5,7 @@
 
 mod buckets;
 mod groups;
+mod key_uses;
 pub mod spread;
 
 use crate::violation::Violation;
@@ -114,6 +115,8 @@ impl RootModel {
             return None;
         }
         let followed = match RootCommand::decode(command) {
+            Some(RootCommand::NoteKeyUses { .. }) if version < 12 => Err(format!("a node notes the uses of keys at version {version}")),
+            Some(RootCommand::NoteKeyUses { uses }) => key_uses::judge(&uses, self.revision, rows),
             Some(command) => self.follow_root(&command, version, answer),
             None => self.follow(&wire::decode(command).ok()?, version, answer, rows),
         };

@@ -12,7 +12,7 @@ use super::secret_keys::SecretKeys;
 use super::sessions::{self, SessionGrant, Sessions};
 use access::{AccountId, Caller, Principal};
 use async_trait::async_trait;
-use placement::Directory;
+use placement::{Directory, KeyUse, SignedApi};
 use runtime::time::{now, wall_ms};
 use s3s::auth::{S3Auth, SecretKey};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
@@ -146,7 +146,8 @@ impl Identities {
     }
 
     /// Who holds the access key of a verified signature, which came with `token`. 403 if it is nobody's; 503 if that is not known.
-    pub(crate) async fn caller(&self, access_key: &str, token: Option<&str>) -> S3Result<Arc<Caller>> {
+    /// It counts as a use of a stored key for `api`.
+    pub(crate) async fn caller(&self, access_key: &str, token: Option<&str>, api: SignedApi) -> S3Result<Arc<Caller>> {
         if let Some(root) = self.of_the_root.as_ref().filter(|_| self.is_temporary(access_key)) {
             let grant = token.and_then(|token| root.sessions.keys.open(access_key, token));
             let grant = grant.ok_or_else(|| s3_error!(InvalidAccessKeyId, "A temporary access key needs its own session token."))?;
@@ -163,10 +164,12 @@ impl Identities {
         let denied = || s3_error!(AccessDenied, "Access Denied");
         let placement = self.placement().ok_or_else(denied)?;
         let caller = placement.caller(access_key, now() + REPLY_TIMEOUT).await.map_err(rights_unknown)?.ok_or_else(denied)?;
+        let now_ms = wall_ms();
         // This copy is no older than the one that had the caller.
-        if placement.last_directory().is_some_and(|directory| directory.key_expiry(access_key).has_passed(wall_ms())) {
+        if placement.last_directory().is_some_and(|directory| directory.key_expiry(access_key).has_passed(now_ms)) {
             return Err(s3_error!(InvalidAccessKeyId, "The access key has expired."));
         }
+        placement.note_key_use(access_key, KeyUse::new(now_ms, api));
         Ok(caller)
     }
 

@@ -128,7 +128,7 @@ impl ConsoleEntry {
             Proof::Role(role) => return self.role_holder(role).await,
         };
         let Some(identity) = self.proved(parent).await? else { return Ok(None) };
-        self.0.gate.identities.caller(identity.access_key(), None).await.map(Some)
+        self.0.gate.identities.caller(identity.access_key(), None, placement::SignedApi::S3).await.map(Some)
     }
 
     /// The client's address, and the condition keys that follow from its connection.

@@ -66,7 +66,7 @@ impl Screen {
                 if !self.identities.is_temporary(access_key) {
                     facts.connection.keep();
                 }
-                let caller = self.identities.caller(access_key, token).await?;
+                let caller = self.identities.caller(access_key, token, placement::SignedApi::S3).await?;
                 facts.connection.keep();
                 facts.requester.get_or_init(|| caller.principal.arn());
                 // A command on this machine needs no TLS. The clients of a proxy, of the console and of shared links can be anywhere.

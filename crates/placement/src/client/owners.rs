@@ -6,6 +6,7 @@ use crate::commands::{Command, Reply, applied_somehow};
 use crate::directory::accounts::{Account, FULL, Holder, KeyOwner, StoredPolicy, User};
 use crate::directory::iam::{AccountPolicy, Attachment, Entity, EntityKind, Profile, UserGroup};
 use crate::directory::imported_keys::ImportedKey;
+use crate::directory::key_description::KeyDescription;
 use crate::directory::restriction::Restriction;
 use crate::directory::roles::{KeyMark, SessionMark};
 use crate::directory::tenants::{Quota, RateLimit};
@@ -85,12 +86,44 @@ impl Client {
         holder: &Holder,
         deadline: Instant,
     ) -> Result<Identity, Error> {
+        self.issue_described_key(access_key, name, &KeyDescription::default(), salt, holder, deadline).await
+    }
+
+    /// As [`issue_key`](Self::issue_key), with a description in the same command. One that is not empty requires level 10.
+    #[runtime::boxed]
+    pub async fn issue_described_key(
+        &self,
+        access_key: &str,
+        name: &str,
+        description: &KeyDescription,
+        salt: [u8; SALT_BYTES],
+        holder: &Holder,
+        deadline: Instant,
+    ) -> Result<Identity, Error> {
+        if !description.text().is_empty() {
+            self.require_level_of(feature::KEY_DESCRIPTIONS, deadline).await?;
+        }
         self.require_level_for(policies_of(holder), deadline).await?;
         let command = |writes| Command::IssueKey { access_key: access_key.to_owned(), name: name.to_owned(), salt, writes };
-        match self.edit_by(command, deadline, |directory, edit| give_key(directory, edit, access_key, holder)).await? {
+        let give = |directory: &Directory, edit: &mut Edit| {
+            description.put(directory, edit, access_key)?;
+            give_key(directory, edit, access_key, holder)
+        };
+        match self.edit_by(command, deadline, give).await? {
             ((), Reply::Identity(identity)) => Ok(identity),
             ((), other) => Err(applied_somehow(&other)),
         }
+    }
+
+    /// Replace the description of a key. Requires level 10. [`Error::NoSuchIdentity`] if the root group has no such key.
+    #[runtime::boxed]
+    pub async fn describe_key(&self, access_key: &str, description: &KeyDescription, deadline: Instant) -> Result<(), Error> {
+        self.require_level_of(feature::KEY_DESCRIPTIONS, deadline).await?;
+        self.edit(deadline, |directory, edit| {
+            directory.get::<KeyOwner>(access_key).ok_or(Error::NoSuchIdentity)?;
+            description.put(directory, edit, access_key)
+        })
+        .await
     }
 
     /// Create an identity with the keys that it had in another store. Requires level 6. Refused if the access key is taken.

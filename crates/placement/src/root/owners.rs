@@ -2,11 +2,12 @@
 //!
 //! Always holds at level 2: an identity and its owner come and go in one command, and the account of every bucket exists.
 
-use super::{Counters, Verdict, buckets, identities, tables};
+use super::{Counters, Verdict, buckets, identities, key_uses, tables};
 use crate::commands::{LEVEL_2, LEVEL_3, Reply};
 use crate::directory::accounts::{Account, KeyOwner, User};
 use crate::directory::iam::{KeyExpiry, Profile};
 use crate::directory::imported_keys::ImportedSecret;
+use crate::directory::key_description::KeyDescription;
 use crate::directory::roles::KeyMark;
 use crate::directory::{EncodedRow, KEY_BYTES_MAX, ROW_BYTES_MAX, Row, Writes, key};
 use crate::rows::{Identity, SALT_BYTES};
@@ -124,10 +125,12 @@ pub(super) fn withdraw_key(rows: &mut RowsMut<'_>, counters: &Counters, access_k
 
 fn remove_with_rows(rows: &mut RowsMut<'_>, counters: &Counters, access_key: &str) -> Result<Verdict, Error> {
     let verdict = identities::remove(rows, access_key)?;
+    key_uses::forget(rows, access_key);
     remove_imported_secret(rows, counters, access_key);
     if remove_if_present::<KeyOwner>(rows, counters, access_key) {
         remove_if_present::<KeyMark>(rows, counters, access_key);
         remove_if_present::<KeyExpiry>(rows, counters, access_key);
+        remove_if_present::<KeyDescription>(rows, counters, access_key);
     }
     Ok(verdict)
 }

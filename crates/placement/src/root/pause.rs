@@ -22,7 +22,10 @@ const OPEN_TABLES: [&str; 7] =
 pub fn passes_pause(command: &[u8]) -> bool {
     use Command::*;
     let Ok(command) = wire::decode(command) else {
-        return matches!(RootCommand::decode(command), Some(RootCommand::NoteClockJump { .. } | RootCommand::ClaimInvitation { .. }));
+        return matches!(
+            RootCommand::decode(command),
+            Some(RootCommand::NoteClockJump { .. } | RootCommand::NoteKeyUses { .. } | RootCommand::ClaimInvitation { .. })
+        );
     };
     match command {
         OpenWriter | MarkTime { .. } | SealVolume { .. } => true,

@@ -65,6 +65,6 @@ mod tests {
     #[test]
     fn only_the_tables_of_rights_count() {
         let counts = |key: &str| are_changed_by(&Command::Edit(Writes { seen: 0, rows: [(key.to_owned(), None)].into() }));
-        assert_eq!(["user/1/ann", "backup/1", "doubt/user/"].map(counts), [true, false, false]);
+        assert_eq!(["user/1/ann", "backup/1", "doubt/user/", "key-description/K"].map(counts), [true, false, false, false]);
     }
 }

@@ -21,8 +21,13 @@ pub const IDENTITY: Fields = &[
     ("user?", Text),
     ("policies", TEXTS),
     ("expires_ms?", COUNT),
+    ("description?", Text),
+    ("last_used_ms?", COUNT),
+    ("last_used_service?", Text),
+    ("last_use_known?", Flag),
 ];
-pub const NEW_IDENTITY: Fields = &[("name?", Text), ("account?", Text), ("root?", Flag), ("user?", Text), ("policies?", TEXTS)];
+pub const NEW_IDENTITY: Fields =
+    &[("name?", Text), ("description?", Text), ("account?", Text), ("root?", Flag), ("user?", Text), ("policies?", TEXTS)];
 
 pub async fn list_users(call: &Call) -> Outcome<Page<UserRow>> {
     let users = call.operator().users(now() + ANSWER_WAIT).await?;
@@ -38,9 +43,10 @@ pub async fn list_identities(call: &Call) -> Outcome<Page<AccessKeyRow>> {
     let rights: BTreeMap<String, KeyRights> =
         call.operator().accounts(now() + ANSWER_WAIT).await?.into_iter().flat_map(|listed| listed.keys).collect();
     let directory = call.operator().placement().directory_now(now() + ANSWER_WAIT).await?;
+    let uses = call.operator().placement().last_key_uses(None, now() + ANSWER_WAIT).await?;
     let rows = identities.into_iter().map(|identity| {
         let rights = rights.get(&identity.access_key);
-        AccessKeyRow::new(identity, rights).with_expiry(&directory)
+        AccessKeyRow::new(identity, rights).with_details(&directory, uses.as_ref())
     });
     Ok(call.page(rows, |row| row.access_key.clone()))
 }
@@ -48,11 +54,15 @@ pub async fn list_identities(call: &Call) -> Outcome<Page<AccessKeyRow>> {
 pub async fn create_identity(call: &Call) -> Outcome<KeyPair> {
     let [account, user] = ["account", "user"].map(|name| call.optional(name).map(str::to_owned));
     let owner = RequestedOwner { account, root: call.flag("root"), user, policies: call.texts("policies") };
-    Ok(KeyPair::from(&call.operator().create_identity_for(call.text("name"), owner, ANSWER_WAIT).await?))
+    Ok(KeyPair::from(&call.operator().create_described_identity(call.text("name"), call.text("description"), owner, ANSWER_WAIT).await?))
 }
 
 pub async fn change_identity(call: &Call) -> Outcome<Done> {
     done(call.operator().set_identity_enabled(stored_key(call)?, call.flag("enabled"), now() + ANSWER_WAIT).await)
+}
+
+pub async fn describe_identity(call: &Call) -> Outcome<Done> {
+    done(call.operator().describe_identity(stored_key(call)?, call.text("description"), now() + ANSWER_WAIT).await)
 }
 
 pub async fn remove_identity(call: &Call) -> Outcome<Done> {

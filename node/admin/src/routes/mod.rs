@@ -165,9 +165,10 @@ pub(super) const ROUTES: &[Route] = routes! {
     GET "/replication" View "List the replication links with their lag" replication::list_links(PAGED) -> Page(replication::LINK);
     PATCH "/replication/{bucket}/{remote}" Admin "Pause or resume a link" replication::change_link(&[("paused", Flag)]) -> DONE;
     GET "/keys" View "List the keys of server-side encryption"
-        cluster::list_keys(PAGED) -> Page(&[("name", Text), ("rotations", COUNT), ("since_ms", COUNT)]);
+        cluster::list_keys(PAGED) -> Page(&[("name", Text), ("rotations", COUNT), ("since_ms", COUNT), ("transit_key?", Text)]);
     PUT "/keys/{key}" Admin "Create an encryption key, unless it exists" cluster::create_key(NONE) -> DONE;
     POST "/keys/{key}/rotate" Admin "Begin a new generation of an encryption key" cluster::rotate_key(NONE) -> DONE;
+    GET "/transit" View "Show where the Transit engine is" cluster::get_transit(NONE) -> cluster::TRANSIT;
 };
 
 impl Route {

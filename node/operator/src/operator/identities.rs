@@ -4,7 +4,7 @@
 use super::Operator;
 use gateway::gate::signing::format_iso;
 use gateway::secret_keys;
-use placement::{Error, Holder, Identity, SALT_BYTES, feature};
+use placement::{Error, Holder, Identity, KeyDescription, SALT_BYTES, feature};
 use runtime::time::{Instant, now};
 use std::fmt;
 use std::time::Duration;
@@ -45,7 +45,21 @@ impl Operator {
     /// only the default owner is accepted. After [`Error::Unknown`] the identity may exist, though its secret key was not returned.
     #[runtime::boxed]
     pub async fn create_identity_for(&self, name: &str, owner: RequestedOwner, wait: Duration) -> Result<IssuedKeys, super::Error> {
-        if owner == RequestedOwner::default() && self.placement.require_level_of(feature::ACCOUNTS, now() + LEVEL_WAIT).await.is_err() {
+        self.create_described_identity(name, "", owner, wait).await
+    }
+
+    /// As [`Self::create_identity_for`], with a [description](Self::describe_identity). If that is refused, no key is created.
+    #[runtime::boxed]
+    pub async fn create_described_identity(
+        &self,
+        name: &str,
+        description: &str,
+        owner: RequestedOwner,
+        wait: Duration,
+    ) -> Result<IssuedKeys, super::Error> {
+        let is_plain = owner == RequestedOwner::default() && description.is_empty();
+        let description = KeyDescription::new(description).map_err(super::Error::Invalid)?;
+        if is_plain && self.placement.require_level_of(feature::ACCOUNTS, now() + LEVEL_WAIT).await.is_err() {
             return Ok(self.create_identity(name, now() + wait).await?);
         }
         let RequestedOwner { account, root, user, policies } = owner;
@@ -53,11 +67,20 @@ impl Operator {
             return Err(super::Error::Invalid("a root's key cannot have a user or policies".to_owned()));
         }
         let account = self.account_id(account.as_deref(), now() + wait).await?;
-        let holder = |access_key: &str| match root {
+        self.check_store_secret(now() + wait).await?;
+        let (access_key, salt) = draw();
+        let holder = match root {
             true => Holder::Root(account),
-            false => Holder::User { account, name: user.unwrap_or_else(|| access_key.to_owned()), policies },
+            false => Holder::User { account, name: user.unwrap_or_else(|| access_key.clone()), policies },
         };
-        Ok(self.issue_key(name, holder, now() + wait).await?)
+        Ok(self.issued(self.placement.issue_described_key(&access_key, name, &description, salt, &holder, now() + wait).await?))
+    }
+
+    /// Says what a key is for, in one line of at most 256 bytes. An empty text removes the description. Requires level 10.
+    #[runtime::boxed]
+    pub async fn describe_identity(&self, access_key: &str, description: &str, deadline: Instant) -> Result<(), super::Error> {
+        let description = KeyDescription::new(description).map_err(super::Error::Invalid)?;
+        Ok(self.placement.describe_key(access_key, &description, deadline).await?)
     }
 
     /// Creates an identity with the label `name`, which may do everything in the first account.

@@ -11,13 +11,13 @@ use placement::iam::{EntityKind, KeyExpiry};
 use placement::imported_keys::{GENERATION, ImportedKey, ImportedSecret};
 use placement::roles::{Role, SessionMark};
 use placement::tenants::{Quota, RateLimit};
-use placement::{Account, Directory, Holder, Identity, RingKey, Row};
+use placement::{Account, Directory, Holder, Identity, KeyDescription, RingKey, Row};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The tables that are taken over, and those that mean something only in their own cluster, as do all that begin with `link-`.
 const KNOWN_TABLES: &str = "account admin-token backup import-source imported-secret incarnation key-mark key-owner lost-secret \
     missed-restore oidc oidc-token policy quota rate-limit remote remote-options ring role store-secret taken-bucket takeover target \
-    trust-binding upload-expiry user account-policy group key-expiry profile \
+    trust-binding upload-expiry user account-policy group key-description key-expiry profile \
     declared-key diverged-replica first-login metadata-copy operator session-names sign-on sign-out";
 
 impl Planner<'_> {
@@ -103,9 +103,11 @@ impl Planner<'_> {
         self.plan_limits::<Quota>("quota of account");
         self.plan_limits::<RateLimit>("rate limit of account");
         // Objects here are under this cluster's generations, so only the names matter.
-        for (name, _) in self.saved.directory.all::<RingKey>() {
+        for (name, key) in self.saved.directory.all::<RingKey>() {
             let is_there = self.here.directory.get::<RingKey>(&name).is_some();
-            self.offer(format!("encryption key {name}"), is_there.then_some(true), Step::EncryptionKey(name));
+            let leaves_transit = !is_there && key.current.transit_key().is_some();
+            let caveat = if leaves_transit { " (under the store secret until `keepstone encryption-key move`)" } else { "" };
+            self.offer(format!("encryption key {name}{caveat}"), is_there.then_some(true), Step::EncryptionKey(name));
         }
     }
 
@@ -264,6 +266,12 @@ impl Planner<'_> {
             if is_same.is_none() && here.directory.key_expiry(&access_key) != expiry {
                 let before = here.directory.get::<KeyExpiry>(&access_key);
                 self.steps.push(Step::Row(RowWrite::new(access_key.clone(), expiry, before.as_deref())));
+            }
+            if let Some(description) = saved.directory.get::<KeyDescription>(&access_key)
+                && is_same.is_none()
+                && here.directory.get::<KeyDescription>(&access_key).is_none()
+            {
+                self.steps.push(Step::Row(RowWrite::new(access_key.clone(), KeyDescription::clone(&description), None)));
             }
             let secret = imported_keys::encrypt(self.keys, &access_key, &secret_key);
             self.offer(what, is_same, Step::Key(ImportedKey { access_key, label, enabled, secret, holder }));

@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// How long [`Roles::shut_down`] waits for running requests.
 pub(super) const REQUESTS_WAIT: Duration = Duration::from_secs(5);
+/// How long it tries to write the last uses of access keys. The last nodes of a cluster find no quorum.
+pub(super) const KEY_USES_WAIT: Duration = Duration::from_secs(1);
 /// How long a removed node tries to note its removal. Its folders may have been wiped already.
 const REMOVAL_NOTE_WAIT: Duration = Duration::from_secs(10);
 

@@ -87,6 +87,7 @@ impl<'a> Launch<'a> {
             member.loss_notes.clone(),
         );
         tasks.push(task::spawn(watching));
+        tasks.push(placement.publish_key_uses());
         let (found, missing) = watch::channel(MissingVoters::new());
         tasks.push(job("start").spawn_vital(old_copies::compare(settings.node, host.clone(), placement.clone(), found.clone())));
         tasks.push(placement.heartbeat(pulse(settings.node, drive_table.clone(), host.clone(), missing)));
@@ -256,6 +257,12 @@ impl<'a> Launch<'a> {
             repairer: repairer.clone(),
         };
         self.tasks.push(self.job("replace-drives").spawn_vital(replacer.run()));
+    }
+
+    /// Holds the master keys that the Transit engine unwraps. Nothing of the start waits for that.
+    pub fn renew_keys(&mut self, reporter: &Reporter, keys: &SecretKeys) {
+        reporter.note_transit_keys(keys.transit_keys().clone());
+        self.tasks.push(node_local::transit::start(&self.follower.rpc, self.placement(), keys.transit_keys().clone()));
     }
 
     /// Verifies replication links and takes scheduled backups, while the node leads the root group.

@@ -19,16 +19,22 @@ pub async fn run(flags: ListFlags) -> Result<(), Failure> {
     let operator = flags.store.connect()?;
     let (identities, accounts) = (operator.identities(now() + ANSWER_WAIT).await?.0, operator.accounts(now() + ANSWER_WAIT).await?);
     let directory = operator.placement().directory_now(now() + ANSWER_WAIT).await?;
+    let uses = operator.placement().last_key_uses(None, now() + ANSWER_WAIT).await?;
     let owners: BTreeMap<_, _> =
         accounts.iter().flat_map(|listed| listed.keys.iter().map(move |(key, rights)| (key, (&listed.account, rights)))).collect();
     let rows = identities.into_iter().map(|identity| {
         let (account, rights) = owners.get(&identity.access_key).copied().unzip();
         KeyInAccount {
-            row: AccessKeyRow::new(identity, rights).with_expiry(&directory),
+            row: AccessKeyRow::new(identity, rights).with_details(&directory, uses.as_ref()),
             account_name: account.map(|account| account.name.clone()),
         }
     });
     flags.print(&Vec::from_iter(rows));
+    match uses.map(|uses| Vec::from_iter(uses.silent_nodes.iter().map(|node| format!("node {node}")))) {
+        None => errln!("the last use of keys is recorded from cluster level 10 on"),
+        Some(silent) if silent.is_empty() => {}
+        Some(silent) => errln!("no answer from {}: the latest uses of keys there may be missing", silent.join(", ")),
+    }
     if let Some((own, _)) = flags.store.own_key()? {
         errln!("this node also accepts {own}, from its credentials file");
     }
@@ -37,7 +43,8 @@ pub async fn run(flags: ListFlags) -> Result<(), Failure> {
 
 impl Listed for KeyInAccount {
     const KEY: &'static str = "access_keys";
-    const HEADER: &'static [&'static str] = &["ACCESS KEY", "STATE", "ACCOUNT", "USER", "POLICIES", "CREATED", "NAME"];
+    const HEADER: &'static [&'static str] =
+        &["ACCESS KEY", "STATE", "ACCOUNT", "USER", "POLICIES", "CREATED", "NAME", "LAST USED", "DESCRIPTION"];
     const NONE: &'static str = "The store holds no access keys. `keepstone access-key create` creates one.";
 
     fn cells(&self) -> Vec<String> {
@@ -59,6 +66,22 @@ impl Listed for KeyInAccount {
             Some(at_ms) if at_ms <= runtime::time::wall_ms() => format!("expired at {}", format_iso(at_ms)),
             Some(at_ms) => format!("enabled until {}", format_iso(at_ms)),
         };
-        vec![key.access_key.clone(), state, optional(self.account_name.as_ref()), user, policies, created + &history, key.name.clone()]
+        let last_use = match key.last_used_ms {
+            Some(at_ms) => format_iso(at_ms),
+            None if key.last_use_known => "none recorded".to_owned(),
+            None => "unknown".to_owned(),
+        };
+        let account = optional(self.account_name.as_ref());
+        vec![
+            key.access_key.clone(),
+            state,
+            account,
+            user,
+            policies,
+            created + &history,
+            key.name.clone(),
+            last_use,
+            key.description.clone(),
+        ]
     }
 }

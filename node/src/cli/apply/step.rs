@@ -18,6 +18,7 @@ pub(super) enum Step<'a> {
     Attach(&'a DeclaredUser, &'a str),
     Detach(&'a DeclaredUser, String),
     CreateKey(&'a DeclaredKey),
+    DescribeKey(&'a DeclaredKey, &'a str),
     RemoveKey(&'a DeclaredKey),
     DisableKey(String),
     PutWebhook(&'a DeclaredWebhook),
@@ -94,6 +95,7 @@ impl Step<'_> {
                     |_: &Directory, _: &mut Edit| Ok::<_, String>(((), Some(KeyChange::Remove { access_key: key.access_key.clone() })));
                 operator.placement().edit_account(id(key.account.as_deref()).await?, now() + ANSWER_WAIT, remove).await??;
             }
+            Step::DescribeKey(key, text) => operator.describe_identity(&key.access_key, text, now() + ANSWER_WAIT).await?,
             Step::DisableKey(access_key) => _ = operator.set_identity_enabled(access_key, false, now() + ANSWER_WAIT).await?,
             Step::PutWebhook(declared) => {
                 let account = id(declared.account.as_deref()).await?;

@@ -1,6 +1,7 @@
 //! Temporary credentials: which callers get them, for how long, and what ends them.
 
 use jepsen_like::s3::{Auth, Request, Tamper, iso_date};
+use placement::{KeyUse, SignedApi};
 use runtime::side::{Clock, Machine};
 use runtime::time;
 use serde_json::json;
@@ -92,7 +93,30 @@ pub async fn work(asker: &mut Asker) -> Option<()> {
     // A session policy adds no right.
     let widened = session(asker, &bob, home.assume("users").query("Policy", policy(&[statement("Allow", "*", "*")]))).await;
     asker.expect(&widened, list(), DENIED).await;
+    uses_are_noted(asker, &home).await?;
     end(asker, &home, &ann, [of_ann, of_role]).await
+}
+
+/// A key's last use shows at once, whichever gateway saw it. A wrong signature is no use, but a denied request is one.
+async fn uses_are_noted(asker: &mut Asker, home: &Tenant) -> Option<()> {
+    let idle = home.user(asker, "idle", &[]).await?;
+    let operator = asker.operator.clone();
+    let placement = operator.placement();
+    asker.settle().await;
+    let list = || Request::new("GET", "/");
+    let spoilt = list().tamper(Tamper { signature: true, ..Tamper::default() });
+    for (request, outcome, expected) in [(spoilt, (403, "SignatureDoesNotMatch"), None), (list(), DENIED, Some(SignedApi::S3))] {
+        let answer = asker.expect(&idle, request, outcome).await;
+        let uses = asker.done("access-key list", placement.last_key_uses(None, soon()).await)?;
+        if let Some(uses) = uses.filter(|uses| uses.silent_nodes.is_empty() && answer.is(outcome)) {
+            asker.same(&answer, "the last use", uses.by_key.get(idle.access_key()).map(|used| used.api), expected);
+        }
+    }
+    // As the hourly write of a node, which has also seen a key that is removed by now. The model of the root group judges it.
+    for access_key in [idle.access_key(), "KSREMOVEDMEANWHILE"] {
+        placement.note_key_use(access_key, KeyUse::new(time::wall_ms(), SignedApi::Sts));
+    }
+    asker.done("noting the uses of keys", placement.write_key_uses(soon()).await)
 }
 
 /// One drawn change. `ann` began the first session, and another key the second, which is of the role `accounts`.

@@ -17,6 +17,8 @@ enum Subject {
     New(EntityKind),
     /// The user in `UserName`, or else the caller. A root is a user with an empty name.
     UserOrCaller,
+    /// The user or root that has the key in `AccessKeyId`. If the account has no such key, all users.
+    KeyHolder,
     /// All of a kind, as an entity with an empty name.
     Every(EntityKind),
     /// The policy in `PolicyArn`. It must exist.
@@ -59,6 +61,10 @@ fn resolve(call: &mut Call<'_>, subject: Subject) -> Result<(Entity, String), Fa
             Principal::Root { .. } => return Ok(unnamed(caller.principal.arn())),
             _ => return Err(Fault::invalid("The parameter UserName is required, because the caller is not a user.")),
         },
+        Subject::KeyHolder => match keys::given_owner(call).map(|owner| owner.user.clone()) {
+            Some(None) => return Ok(unnamed(Principal::Root { account }.arn())),
+            user => Entity::new(account, EntityKind::User, &user.flatten().unwrap_or_default()),
+        },
         Subject::Every(kind) => Entity::new(account, kind, ""),
         Subject::PolicyArn => policy_at(&call.given.required("PolicyArn")?)?,
         Subject::ProviderArn => return Ok(unnamed(providers::given_arn(call)?)),
@@ -93,6 +99,8 @@ fn authorize(call: &Call<'_>, resource: &str, resource_path: &str, values: &dyn 
     if decision.allowed {
         return Ok(());
     }
+    // The ARN would tell whether the key exists, and whose it is.
+    let resource = if call.action == IamAction::GetAccessKeyLastUsed { "the user of this access key" } else { resource };
     let is_of_key = call.caller.session.is_some() && !matches!(call.caller.principal, Principal::Role { .. });
     let hint = if is_of_key { ". Of temporary credentials, only those of a role can call IAM" } else { "" };
     Err(Fault::forbidden("AccessDenied", format!("User: {who} is not authorized to perform: iam:{action} on resource: {resource}{hint}")))
@@ -101,7 +109,7 @@ fn authorize(call: &Call<'_>, resource: &str, resource_path: &str, values: &dyn 
 fn plan(action: IamAction) -> Option<(Subject, Verb)> {
     use EntityKind::{Group, Policy, Role, User};
     use IamAction::*;
-    use Subject::{Every, Named, New, Others, PolicyArn, ProviderArn, UserOrCaller};
+    use Subject::{Every, KeyHolder, Named, New, Others, PolicyArn, ProviderArn, UserOrCaller};
     // For the actions that users, groups and roles share.
     let kind = [("User", User), ("Group", Group), ("Role", Role)].into_iter().find(|(word, _)| action.name().contains(word));
     let kind = kind.map_or(Policy, |(_, kind)| kind);
@@ -133,6 +141,7 @@ fn plan(action: IamAction) -> Option<(Subject, Verb)> {
         ListAccessKeys => row(UserOrCaller, keys::list),
         UpdateAccessKey => row(UserOrCaller, keys::update),
         DeleteAccessKey => row(UserOrCaller, keys::delete),
+        GetAccessKeyLastUsed => row(KeyHolder, keys::name_holder),
 
         CreatePolicy => row(New(Policy), policies::create),
         GetPolicy => row(PolicyArn, policies::get),

@@ -1,8 +1,10 @@
-//! The access keys of users. `Expiration` is an addition to AWS's calls.
+//! The access keys of users. `Expiration` and `Description` are additions to AWS's calls.
+
+use std::sync::Arc;
 
 use placement::accounts::KeyOwner;
 use placement::iam::{Entity, KeyExpiry};
-use placement::{Identity, KeyChange, SALT_BYTES};
+use placement::{Identity, KeyChange, KeyDescription, KeyUse, SALT_BYTES};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -30,8 +32,9 @@ pub(super) fn create(call: &mut Call<'_>, user: &Entity) -> Answer {
     let access_key = secret_keys::access_key(random);
     call.edit.put(&access_key, &owner(user));
     call.edit.put_unless_default(call.directory, &access_key, &expiry);
+    let description = describe(call, &access_key)?.unwrap_or_default();
     call.key = Some(KeyChange::Issue { access_key, label: user.name.clone(), salt });
-    Ok(of_user(user, expiry))
+    Ok(of_user(user, expiry, &description))
 }
 
 /// The result of CreateAccessKey, from what [`create`] returned.
@@ -42,7 +45,10 @@ pub(super) fn issued(of_user: &str, identity: &Identity, secret_key: &str) -> St
 pub(super) fn list(call: &mut Call<'_>, user: &Entity) -> Answer {
     let (directory, owner) = (call.directory, owner(user));
     let own = call.identities.iter().filter(|identity| directory.get::<KeyOwner>(&identity.access_key).as_deref() == Some(&owner));
-    let item = |it: &Identity| (it.access_key.clone(), of_user(user, directory.key_expiry(&it.access_key)) + &of_identity(it));
+    let item = |it: &Identity| {
+        let description = KeyDescription::of(directory, &it.access_key);
+        (it.access_key.clone(), of_user(user, directory.key_expiry(&it.access_key), &description) + &of_identity(it))
+    };
     let items = own.map(item).collect();
     call.listing("AccessKeyMetadata", items)
 }
@@ -50,8 +56,9 @@ pub(super) fn list(call: &mut Call<'_>, user: &Entity) -> Answer {
 pub(super) fn update(call: &mut Call<'_>, user: &Entity) -> Answer {
     let access_key = given_key(call, user)?;
     let (status, expiry) = (call.given.choice("Status", &["Active", "Inactive"])?, given_expiry(call)?);
-    if status.is_none() && expiry.is_none() {
-        return Err(Fault::invalid("The parameter Status or Expiration is required."));
+    let description = describe(call, &access_key)?;
+    if status.is_none() && expiry.is_none() && description.is_none() {
+        return Err(Fault::invalid("The parameter Status, Expiration or Description is required."));
     }
     if let Some(expiry) = expiry {
         call.edit.put_unless_default(call.directory, &access_key, &expiry);
@@ -63,6 +70,39 @@ pub(super) fn update(call: &mut Call<'_>, user: &Entity) -> Answer {
 pub(super) fn delete(call: &mut Call<'_>, user: &Entity) -> Answer {
     call.key = Some(KeyChange::Remove { access_key: given_key(call, user)? });
     Ok(String::new())
+}
+
+/// The owner of the key in `AccessKeyId`, if that is in the caller's account.
+pub(super) fn given_owner(call: &Call<'_>) -> Option<Arc<KeyOwner>> {
+    call.directory.get::<KeyOwner>(call.given.peek("AccessKeyId")?).filter(|owner| owner.account == call.account)
+}
+
+/// The result of GetAccessKeyLastUsed, without what [`last_use`] adds.
+pub(super) fn name_holder(call: &mut Call<'_>, user: &Entity) -> Answer {
+    let owner = given_owner(call);
+    call.given.required("AccessKeyId")?;
+    owner.map(|_| unless_empty("UserName", &user.name)).ok_or_else(|| missing("The account has no access key with this id."))
+}
+
+/// As in AWS, a key without a recorded use has no date, and `N/A` for the rest.
+pub(super) fn last_use(used: Option<&KeyUse>, region: &str) -> String {
+    let fields = match used {
+        Some(used) => elements(&[("LastUsedDate", &format_iso(used.at_ms)), ("ServiceName", used.api.name()), ("Region", region)]),
+        None => elements(&[("ServiceName", "N/A"), ("Region", "N/A")]),
+    };
+    within("AccessKeyLastUsed", &fields)
+}
+
+pub(super) fn needs_level_10(what: &str) -> Fault {
+    Fault::not_implemented(format!("{what} needs cluster level 10. Ask the operator to finish the upgrade."))
+}
+
+/// Gives the key the call's `Description`, if it has one. An empty one removes the present one.
+fn describe(call: &mut Call<'_>, access_key: &str) -> Result<Option<KeyDescription>, Fault> {
+    let Some(text) = call.given.take("Description") else { return Ok(None) };
+    let description = KeyDescription::new(&text).map_err(|why| Fault::invalid(format!("Nothing was changed: {why}.")))?;
+    description.put(call.directory, call.edit, access_key).map_err(|_| needs_level_10("The description of a key"))?;
+    Ok(Some(description))
 }
 
 fn owner(user: &Entity) -> KeyOwner {
@@ -99,9 +139,13 @@ fn given_expiry(call: &mut Call<'_>) -> Result<Option<KeyExpiry>, Fault> {
     }
 }
 
-fn of_user(user: &Entity, expiry: KeyExpiry) -> String {
-    let name = if user.name.is_empty() { String::new() } else { elements(&[("UserName", &user.name)]) };
-    name + &expiry.at_ms.map(|at_ms| elements(&[("Expiration", &format_iso(at_ms))])).unwrap_or_default()
+fn of_user(user: &Entity, expiry: KeyExpiry, description: &KeyDescription) -> String {
+    let expiration = expiry.at_ms.map(format_iso).unwrap_or_default();
+    unless_empty("UserName", &user.name) + &unless_empty("Expiration", &expiration) + &unless_empty("Description", description.text())
+}
+
+fn unless_empty(name: &str, text: &str) -> String {
+    if text.is_empty() { String::new() } else { elements(&[(name, text)]) }
 }
 
 fn of_identity(identity: &Identity) -> String {

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use access::{AccountId, Caller, IamAction, Principal, RequestKey, Values};
 use http::{HeaderMap, StatusCode, header, request};
-use placement::{Directory, Edit, Identity, KeyChange, feature};
+use placement::{Directory, Edit, Identity, KeyChange, SignedApi, feature};
 use runtime::sync::Mutex;
 use runtime::time::{now, timeout_at, wall_ms};
 use s3s::{Body, HttpResponse};
@@ -49,6 +49,7 @@ const PARAMETER_BYTES_MAX: usize = 64 << 10;
 /// Answers the calls of one gateway.
 pub(crate) struct Iam {
     identities: Identities,
+    region: String,
     /// Held during a change. Changes at the same time would only overtake each other, and the operator's.
     turn: Mutex<()>,
 }
@@ -76,8 +77,8 @@ pub(crate) fn is_signed_for(head: &request::Parts) -> bool {
 }
 
 impl Iam {
-    pub fn new(identities: Identities) -> Iam {
-        Iam { identities, turn: Mutex::new(()) }
+    pub fn new(identities: Identities, region: String) -> Iam {
+        Iam { identities, region, turn: Mutex::new(()) }
     }
 
     /// The response to a call that [`is_signed_for`] IAM. `screen` counts it against its account's rate limit.
@@ -136,6 +137,12 @@ impl Iam {
             let identities = placement.identities(deadline).await.map_err(rights_unknown)?;
             return Ok(run(&directory, &mut Edit::default(), &identities)?.0);
         }
+        if received.action == IamAction::GetAccessKeyLastUsed {
+            let access_key = received.parameters.peek("AccessKeyId").unwrap_or_default();
+            let uses = placement.last_key_uses(Some(access_key), deadline).await.map_err(rights_unknown)?;
+            let uses = uses.ok_or_else(|| keys::needs_level_10("GetAccessKeyLastUsed"))?;
+            return Ok(result + &keys::last_use(uses.by_key.get(access_key), &self.region));
+        }
         if !call::is_change(received.action) {
             return Ok(result);
         }
@@ -160,7 +167,7 @@ impl Iam {
     async fn authenticate<'a>(&self, signature: &CallSignature<'a>, headers: &HeaderMap) -> Result<(Signer<'a>, Arc<Caller>), Fault> {
         let (access_key, token) = (signature.access_key, sessions::token_of(headers));
         signature.verify(self.identities.signer(access_key).await?.secret_key())?;
-        let holder = self.identities.caller(access_key, token).await?;
+        let holder = self.identities.caller(access_key, token, SignedApi::Iam).await?;
         let grant = self.identities.sessions().zip(token).and_then(|(sessions, token)| sessions.keys.open(access_key, token));
         Ok((grant.map_or(Signer::Key(access_key), |grant| Signer::Session(Box::new(grant))), holder))
     }

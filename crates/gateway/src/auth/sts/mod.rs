@@ -195,7 +195,8 @@ impl Sts {
         let signature = CallSignature::of("sts", received.head, &received.query, &received.form, received.now_ms)?;
         let signer = self.identities.signer(signature.access_key).await?;
         signature.verify(signer.secret_key())?;
-        let caller = self.identities.caller(signature.access_key, sessions::token_of(&received.head.headers)).await?;
+        let caller =
+            self.identities.caller(signature.access_key, sessions::token_of(&received.head.headers), placement::SignedApi::Sts).await?;
         received.notes.requester.get_or_init(|| caller.principal.arn());
         Ok((signer, caller))
     }

@@ -42,6 +42,7 @@ pub(super) struct ServiceAccount {
     pub status: String,
     pub groups: Option<Vec<String>>,
     pub name: Option<String>,
+    pub description: Option<String>,
     claims: Value,
     session_policy: Value,
     expiration: Option<String>,

@@ -12,7 +12,7 @@ use crate::operator::{Error, ExistingKeys, Operator, RequestedOwner};
 use access::{AccountId, Kind, Policy};
 use placement::accounts::KeyOwner;
 use placement::iam::{Attachment, Entity, EntityKind, KeyExpiry, Profile};
-use placement::{Directory, Edit, feature};
+use placement::{Directory, Edit, KeyDescription, feature};
 use runtime::time::now;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -187,8 +187,10 @@ impl IamImport<'_> {
             self.create_holder(EntityKind::User, name, &attachments, &inline).await?;
         }
         self.create_key(keys, expiry_ms).await?;
+        let is_described = self.describe_key(name, account.description.as_deref().unwrap_or_default()).await?;
+        let omission = if is_described { "" } else { ", without its description" };
         let owner = if policy.is_some() { "a user of its own".to_owned() } else { format!("a key of {parent}") };
-        let remark = format!(" as {owner}{}", suspension.unwrap_or_default());
+        let remark = format!(" as {owner}{}{omission}", suspension.unwrap_or_default());
         Ok(ImportedItem { remark, losses: policy.unwrap_or_default().losses, access_key: Some(name.to_owned()), ..ImportedItem::default() })
     }
 
@@ -273,6 +275,21 @@ impl IamImport<'_> {
             Ok(())
         };
         Ok(self.operator.placement().edit(now() + REPLY_TIMEOUT, create).await?)
+    }
+
+    /// A description that the key has here stays. Returns false if `text` is too long, or the level too low: neither keeps a key out.
+    async fn describe_key(&self, access_key: &str, text: &str) -> Result<bool, Error> {
+        if text.is_empty() {
+            return Ok(true);
+        }
+        let Ok(description) = KeyDescription::new(&text.replace(char::is_control, " ")) else { return Ok(false) };
+        let placement = self.operator.placement();
+        let directory = placement.directory_now(now() + REPLY_TIMEOUT).await?;
+        let has_level = directory.level() >= feature::KEY_DESCRIPTIONS;
+        if has_level && directory.get::<KeyDescription>(access_key).is_none() {
+            placement.describe_key(access_key, &description, now() + REPLY_TIMEOUT).await?;
+        }
+        Ok(has_level)
     }
 
     async fn create_key(&self, keys: ExistingKeys, expiry_ms: Option<u64>) -> Result<(), Error> {

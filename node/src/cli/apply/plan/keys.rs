@@ -8,9 +8,9 @@ use crate::cli::apply::declaration::{DeclaredKey, in_account};
 use crate::cli::apply::declared_keys;
 use crate::cli::apply::inputs::require;
 use crate::cli::apply::step::Step;
-use placement::Identity;
 use placement::accounts::KeyOwner;
 use placement::imported_keys::GENERATION;
+use placement::{Identity, KeyDescription};
 
 const AT_START: &str = "and a start does not undo that. Take it out of the file, or give it a new secret there and run `keepstone apply`";
 const DIFFERS: &str = "it exists with another secret key or owner. Declare a new access key, or run `keepstone access-key remove` and then \
@@ -42,12 +42,20 @@ impl<'a> Plan<'a> {
         let holder = key.user.as_ref().map_or("the root".to_owned(), |user| format!("user {user}"));
         let again = if was_removed { " AGAIN, after its removal" } else { "" };
         self.steps.push((format!("create key {name} for {holder}{}{again}", in_account(key.account.as_deref())), Step::CreateKey(key)));
+        self.describe_key(key, &KeyDescription::default());
         Ok(())
+    }
+
+    fn describe_key(&mut self, key: &'a DeclaredKey, present: &KeyDescription) {
+        if let Some(text) = key.description.as_deref().filter(|text| *text != present.text()) {
+            self.steps.push((format!("describe key {} as {text:?}", key.access_key), Step::DescribeKey(key, text)));
+        }
     }
 
     fn compare_key(&mut self, key: &'a DeclaredKey, identity: &Identity) -> Result<(), Failure> {
         let name = &key.access_key;
         let expiry = self.directory.key_expiry(name);
+        let mut description = KeyDescription::of(&self.directory, name);
         if identity.generation == GENERATION {
             require(self.operator.is_imported(&self.directory, name, &key.secret_key), DIFFERS)?;
         } else if self.operator.secret_keys().of(identity) != key.secret_key {
@@ -56,7 +64,9 @@ impl<'a> Plan<'a> {
             require(declared_keys::is_noted(&self.directory, name) && identity.enabled && expiry.at_ms.is_none(), DIFFERS)?;
             self.steps.push((format!("remove key {name}, which was ROTATED"), Step::RemoveKey(key)));
             self.steps.push((format!("create key {name} AGAIN, with the declared secret"), Step::CreateKey(key)));
+            description = KeyDescription::default();
         }
+        self.describe_key(key, &description);
         if !identity.enabled || expiry.has_passed(runtime::time::wall_ms()) {
             self.remarks.push(format!("key {name} is disabled or has expired, and stays so: see `keepstone access-key list`"));
         }

@@ -50,6 +50,9 @@ const WALK: &str = "
     CreateAccessKey UserName=walker Expiration=2200-01-01T00:00:00Z > <Expiration>2200-01-01T00:00:00Z<
     UpdateAccessKey UserName=walker AccessKeyId=$KEY Status=Inactive >
     ListAccessKeys UserName=walker > <AccessKeyId>$KEY</AccessKeyId><Status>Inactive<
+    UpdateAccessKey UserName=walker AccessKeyId=$KEY Description=a<b >
+    ListAccessKeys UserName=walker > <Description>a&lt;b<
+    GetAccessKeyLastUsed AccessKeyId=$KEY > <UserName>walker</UserName><AccessKeyLastUsed><ServiceName>N/A<
     DeleteAccessKey UserName=walker AccessKeyId=$KEY >
     ListOpenIDConnectProviders > <Arn>$OWN:oidc-provider/cluster.test<
     GetOpenIDConnectProvider OpenIDConnectProviderArn=$OWN:oidc-provider/cluster.test > <ClientIDList><member>keepstone<
@@ -138,7 +141,7 @@ async fn another_account_sees_nothing(other: &Person, line: &str, owner: Account
         other.does(&format!("Delete{kind} {subject}")).await;
     } else if parameters.starts_with("PolicyArn=") || parameters.starts_with("OpenID") {
         other.fails(line, 403, "AccessDenied").await;
-    } else if parameters.contains("Name=") {
+    } else if parameters.contains("Name=") || parameters.starts_with("AccessKeyId=") {
         other.fails(line, 404, "NoSuchEntity").await;
     } else {
         let answer = other.does(line).await;
