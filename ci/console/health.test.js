@@ -13,7 +13,7 @@ task("a killed drive turns red, and heals", link, async (tab) => {
   await s3("PUT", "kept");
   await s3("PUT", "kept", { key: "one" }, body);
   await tab.see("All is well: all objects can be read");
-  await tab.see("6 folders share one disk, and only 2 folders may be lost");
+  await tab.see("6 folders share one disk, and the store can lose 2 folders");
   await keepstone("backup", "copy");
   await tab.see(/Metadata copy: .* old/, tab.region("Copies"));
   await tab.see("3 MiB", tab.region("Stored"));
@@ -37,7 +37,7 @@ task("a killed drive turns red, and heals", link, async (tab) => {
   await tab.press("Close");
   await tab.follow("Overview");
   await tab.see(/Degraded.*: all objects can be read/);
-  await tab.see("only 1 folder may be lost");
+  await tab.see("the store can lose 1 folder");
   const items = tab.page.getByRole("article");
   await items.nth(1).waitFor({ state: "detached" });
   await tab.see("Reads and writes go on", items);

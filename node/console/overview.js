@@ -19,7 +19,7 @@ export function overview() {
   const health = polled(async () => {
     const status = await get("status");
     const warnings = status.summary.warnings.map((line) => notice("warn", paragraph(sentence(line))));
-    const figures = div("figures", ...space(status), nodes(status));
+    const figures = div("columns", ...space(status), nodes(status));
     const notices = status.summary.notices.map((line) => paragraph(sentence(line)));
     return [verdict(status), ...warnings, figures, ...notices, copies(status), versions(status)];
   });

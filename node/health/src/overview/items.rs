@@ -38,6 +38,7 @@ const EFFECTS: &[(Codes, &str)] = &[
     (&["metadata-current", "partition-answers"], "requests that need this metadata fail"),
     (&["permissions-confirmed"], "most access keys are refused"),
     (&["objects-readable", "keys-usable"], "reads of these objects fail"),
+    (&["transit-keys-usable"], "requests for objects under this key fail"),
     (&["mirror-takes-writes", "store-writable"], "writes are refused"),
     (&["class-writable"], "writes to that class are refused"),
     (&["restore-reached-all", "replicas-agree", "copy-not-ahead", "metadata-trusted"], "acknowledged writes may be missing"),

@@ -10,6 +10,8 @@ use placement::feature;
 
 /// The critical checks that concern only writes.
 const OF_WRITES: [&str; 3] = ["mirror-takes-writes", "store-writable", "class-writable"];
+/// The checks that fail if objects are intact, but cannot be decrypted.
+const OF_KEYS: [&str; 2] = ["keys-usable", "transit-keys-usable"];
 /// The lesser checks that fail if metadata may have been lost.
 const OF_LOST_METADATA: [&str; 2] = ["recovery-confirmed", "orphans-few"];
 /// While one of these finds something, a slot that was counted may not serve all its shards.
@@ -45,7 +47,8 @@ impl Readability {
         let Ok(root) = &seen.root else {
             return if seen.older_command().is_some() { Readability::Unasked } else { Readability::NotAll };
         };
-        if seen.lost().0 > 0 || root.volumes.dead() > 0 || !seen.silent.is_empty() {
+        let lacks_key = checks.iter().any(|judged| OF_KEYS.contains(&judged.check.code) && judged.result() == CheckResult::Failed);
+        if lacks_key || seen.lost().0 > 0 || root.volumes.dead() > 0 || !seen.silent.is_empty() {
             return Readability::NotAll;
         }
         let decisive = checks.iter().filter(|judged| match judged.check.severity {
@@ -88,7 +91,7 @@ mod tests {
 
     #[test]
     fn the_lists_name_checks_that_exist() {
-        for code in [&OF_WRITES[..], &OF_LOST_METADATA, &OF_SHARDS, &OF_EVIDENCE].concat() {
+        for code in [&OF_WRITES[..], &OF_KEYS, &OF_LOST_METADATA, &OF_SHARDS, &OF_EVIDENCE].concat() {
             assert!(crate::overview::check_codes().contains(&code), "{code}");
         }
     }

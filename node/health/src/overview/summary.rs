@@ -71,7 +71,7 @@ impl Overview {
             survival.losses.drives = disks.max(survival.losses.nodes);
             if survival.losses.drives == 0 {
                 let spare = count(folders as u64, "folder");
-                return Some(format!("none against a disk failure: {most} folders share one disk, and {bound}only {spare} may be lost"));
+                return Some(format!("none against a disk failure: {most} folders share one disk, and {bound}the store can lose {spare}"));
             }
             remarks += " (folders that share a disk count as one drive)";
         }
