@@ -9,21 +9,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::blank;
 use crate::tree::Tree;
 
-/// (source folder, the modules of a circle, why it is tolerated). A row must match a circle exactly, so none can grow unnoticed.
-type Exception = (&'static str, &'static str, &'static str);
-
-const EXCEPTIONS: [Exception; 4] = [
-    (
-        "jepsen-like/src",
-        "check::listing check::model check::model::bucket check::model::upload check::model::version \
-         check::model::version::listed_order check::register",
-        "a listing is a read of each key that it covers, and is judged by the writes to those keys",
-    ),
-    ("jepsen-like/src", "workload::listing workload::worker", "the worker calls the listing steps, which take its `Work`"),
-    ("jepsen-like/src", "workload::tags workload::versions", "tags are steps of the versions workload"),
-    ("jepsen-like/src", "plan::again plan::draw", "follow-up faults are drawn with the same functions as the others"),
-];
-
 /// The longest chain of re-exports that is followed. It also ends the search for a name that seems to import itself.
 const REEXPORTS_MAX: usize = 8;
 
@@ -40,13 +25,8 @@ struct Modules(BTreeMap<String, Module>);
 /// Module -> a module that it uses -> the paths by which it does.
 type Graph<'a> = BTreeMap<&'a str, BTreeMap<&'a str, BTreeSet<&'a str>>>;
 
-/// The refused circles of all crates, and the exceptions that match none.
+/// The refused circles of all crates.
 pub fn check(tree: &Tree) -> Vec<String> {
-    check_with(tree, &EXCEPTIONS)
-}
-
-fn check_with(tree: &Tree, exceptions: &[Exception]) -> Vec<String> {
-    let mut stale = exceptions.to_vec();
     let mut wrong = Vec::new();
     for (root, _) in tree.files().filter(|(path, _)| path.ends_with("/src/lib.rs") || path.ends_with("/src/main.rs")) {
         let (folder, _) = root.rsplit_once('/').expect("the filter asks for a slash");
@@ -55,13 +35,9 @@ fn check_with(tree: &Tree, exceptions: &[Exception]) -> Vec<String> {
         let graph = modules.graph();
         for circle in refused(&graph, graph.keys().copied().collect()) {
             let names = circle.iter().map(|name| name.trim_start_matches("crate::")).collect::<Vec<_>>().join(" ");
-            match stale.iter().position(|(place, excused, _)| *place == folder && *excused == names) {
-                Some(row) => _ = stale.remove(row),
-                None => wrong.push(format!("{folder}: an import circle: {names}{}", modules.example(&graph, &circle))),
-            }
+            wrong.push(format!("{folder}: an import circle: {names}{}", modules.example(&graph, &circle)));
         }
     }
-    wrong.extend(stale.iter().map(|(folder, names, _)| format!("ci/src/circles.rs: {folder} has no circle \"{names}\": update its row")));
     wrong
 }
 
@@ -186,14 +162,14 @@ mod tests {
     }
 
     fn circles(code: &[(&str, &str)]) -> Vec<String> {
-        let wrong = check_with(&tree(code), &[]);
+        let wrong = check(&tree(code));
         wrong.iter().filter_map(|text| text.lines().next()).map(|line| line.replace("x/src: an import circle: ", "")).collect()
     }
 
     #[test]
     fn a_circle_is_shown_with_its_imports() {
         assert_eq!(
-            check_with(&tree(&[("a", "use crate::{b::B, f};"), ("b", "fn b() { super::a::run::<u8>() }")]), &[]),
+            check(&tree(&[("a", "use crate::{b::B, f};"), ("b", "fn b() { super::a::run::<u8>() }")])),
             ["x/src: an import circle: a b\n    x/src/a.rs uses x/src/b.rs: crate::b::B\n    x/src/b.rs uses x/src/a.rs: super::a::run"]
         );
     }
@@ -220,13 +196,5 @@ mod tests {
         }
         assert!(circles(&[("f/p", "use crate::a::A;"), ("a", "use crate::f::F;"), ("f/mod", "use other::{p::P, Q};")]).is_empty());
         assert!(circles(&[("lib", "#[cfg(test)] mod s; #[cfg(test)] mod t;"), ("s", "use crate::t;"), ("t", "use crate::s;")]).is_empty());
-    }
-
-    #[test]
-    fn an_exception_covers_exactly_its_circle() {
-        let wrong = |code: &[(&str, &str)]| check_with(&tree(code), &[("x/src", "a b", "")]).len();
-        assert_eq!(wrong(&[("a", "use crate::b;"), ("b", "use crate::a;")]), 0);
-        assert_eq!(wrong(&[("a", "use crate::b;")]), 1, "stale");
-        assert_eq!(wrong(&[("a", "use crate::b;"), ("b", "use crate::f;"), ("f/mod", "use crate::a;")]), 2, "grown");
     }
 }

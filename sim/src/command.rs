@@ -11,7 +11,7 @@ use crate::leaks::{self, Leak};
 use crate::once::{self, Options};
 use crate::processes::Source;
 use crate::which::RunSelector;
-use crate::{availability, bugs, diff, durability, explain, inventory, lists, report, scaling, scenarios, shrink, strike, sweep};
+use crate::{availability, bugs, diff, durability, explain, inventory, lists, report, scaling, scenarios, shrink, sweep};
 
 /// Run Keepstone's own node code in a simulated cluster, under a seed.
 #[derive(Parser)]
@@ -40,7 +40,7 @@ enum Command {
     /// Print the life of one key, blob or Raft group in a run
     Explain(explain::Arguments),
     /// Repeat a run with a power cut, a torn write or a delay at its rarest waypoints
-    Strike(strike::Arguments),
+    Strike(sweep::strike::Arguments),
     /// Draw a run as one HTML file
     Report(report::Arguments),
     /// Fail drives until volumes are lost, and compare the losses with a Markov model
@@ -124,7 +124,7 @@ pub fn main() -> ExitCode {
         Command::Shrink(arguments) => shrink::run(&arguments),
         Command::Diff(arguments) => diff::run(&arguments),
         Command::Explain(arguments) => explain::run(arguments),
-        Command::Strike(arguments) => strike::run(&arguments),
+        Command::Strike(arguments) => sweep::strike::run(&arguments),
         Command::Report(arguments) => report::run(&arguments),
         Command::Durability(arguments) => durability::run(&arguments),
         Command::Scaling(arguments) => scaling::run(&arguments),

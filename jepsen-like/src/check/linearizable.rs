@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::register::{Registers, Step, plainly_wrong, registers};
-use super::{Verdict, Violation, by_revision, by_search, by_zones, listing};
+use super::{Verdict, Violation, by_revision, by_search, by_zones, range};
 use crate::history::History;
 
 /// Steps of one key up to which the search runs although a faster method has decided.
@@ -15,7 +15,7 @@ pub type Verdicts = BTreeMap<(String, String), Verdict>;
 /// Check every key of `history` by revision, by zones and by search. A key that no method can decide is reported, and
 /// one on which two methods disagree.
 pub fn linearizable(history: &History) -> Vec<Violation> {
-    let (ranges, _) = listing::ranges(history);
+    let (ranges, _) = range::ranges(history);
     let registers = registers(history, &ranges);
     let mut violations = plainly_wrong(history, &registers);
     for ((_, key), steps) in &registers {
@@ -42,7 +42,7 @@ pub fn linearizable_by_revision(history: &History) -> Verdicts {
 }
 
 fn by(history: &History, judge: fn(&[Step<'_>]) -> Verdict) -> Verdicts {
-    let (ranges, _) = listing::ranges(history);
+    let (ranges, _) = range::ranges(history);
     let registers: Registers<'_> = registers(history, &ranges);
     registers.iter().map(|((bucket, key), steps)| (((*bucket).to_owned(), (*key).to_owned()), judge(steps))).collect()
 }

@@ -7,6 +7,7 @@ mod by_zones;
 mod linearizable;
 mod listing;
 pub mod model;
+mod range;
 mod read_back;
 mod register;
 mod search;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Violation;
-use super::model::version::versioned;
+use super::register::versioned;
 use super::register::{Effect, Step, registers};
 use crate::history::{Action, History, ObservedObject, Operation};
 

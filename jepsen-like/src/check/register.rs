@@ -14,8 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Violation;
-use super::listing::{Cover, Range};
-use super::model::version::versioned;
+use super::range::{Cover, Range};
 use crate::history::{Action, History, ObservedObject, Operation, Outcome, Refusal, Source, Value};
 
 /// What a write asks of the version that it replaces.
@@ -121,6 +120,12 @@ impl Step<'_> {
 
 /// The steps of each (bucket, key), in the order in which they began.
 pub(super) type Registers<'a> = BTreeMap<(&'a str, &'a str), Vec<Step<'a>>>;
+
+/// Buckets whose versioning a client sets: no register explains their keys, and the model of versions alone judges them.
+pub(super) fn versioned(history: &History) -> BTreeSet<&str> {
+    let sets = |operation: &&Operation| matches!(operation.action, Action::SetVersioning(_));
+    history.operations.iter().filter(sets).map(|operation| operation.bucket.as_str()).collect()
+}
 
 /// All steps of a history; `ranges` are those of its listings.
 pub(super) fn registers<'a>(history: &'a History, ranges: &[Range<'a>]) -> Registers<'a> {

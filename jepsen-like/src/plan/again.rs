@@ -1,8 +1,7 @@
 //! Follow-up faults: they strike a returning node before it has started, synced what it read, or caught up. Until that sync, recovered
 //! state may be only in the page cache.
 
-use super::draw::{micros, pick};
-use super::{Aim, DriveAddress, Moment, PlannedFault, Shape};
+use super::{Aim, DriveAddress, Moment, PlannedFault, Shape, micros, pick};
 use crate::scenario::{Fault, Strikes};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;

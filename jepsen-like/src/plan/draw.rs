@@ -7,7 +7,7 @@
 
 use super::again;
 use super::budget::Budget;
-use super::{Aim, DriveAddress, Error, Moment, PlannedFault, Shape};
+use super::{Aim, DriveAddress, Error, Moment, PlannedFault, Shape, micros, pick};
 use crate::scenario::{self, Fault, Hardware, Nemesis, Scenario, Side, Strikes, Target, Unit, When};
 use rand::Rng;
 use rand::seq::SliceRandom;
@@ -210,19 +210,4 @@ fn drives(fault: Fault, count: usize, shape: &Shape, random: &mut ChaCha12Rng) -
         chosen.extend(pick(1, &elsewhere, random));
     }
     chosen
-}
-
-/// At most `count` different ones, in order.
-pub(super) fn pick<T: Copy + Ord>(count: usize, among: &[T], random: &mut ChaCha12Rng) -> Vec<T> {
-    let mut left = among.to_vec();
-    let mut picked = Vec::new();
-    while picked.len() < count && !left.is_empty() {
-        picked.push(left.swap_remove(random.random_range(0..left.len())));
-    }
-    picked.sort_unstable();
-    picked
-}
-
-pub(super) fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).expect("a scenario is shorter than a life")
 }

@@ -17,9 +17,12 @@ pub use shape::{DriveAddress, Shape, node_names, sides};
 
 use crate::scenario::{Scenario, Target};
 use crate::workload::{self, Step};
+use rand::Rng;
+use rand_chacha::ChaCha12Rng;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
+use std::time::Duration;
 
 /// Version of the JSON.
 const FORMAT_VERSION: u32 = 1;
@@ -156,4 +159,19 @@ impl<Knobs: WorldKnobs> Plan<Knobs> {
 
 fn line(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("a plan is plain data")
+}
+
+/// At most `count` different ones, in order.
+fn pick<T: Copy + Ord>(count: usize, among: &[T], random: &mut ChaCha12Rng) -> Vec<T> {
+    let mut left = among.to_vec();
+    let mut picked = Vec::new();
+    while picked.len() < count && !left.is_empty() {
+        picked.push(left.swap_remove(random.random_range(0..left.len())));
+    }
+    picked.sort_unstable();
+    picked
+}
+
+fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).expect("a scenario is shorter than a life")
 }

@@ -138,6 +138,16 @@ pub(super) fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("")
 }
 
+/// What a refused read says: no such key or version, or a marker.
+pub(super) fn missing(error: &Error) -> Outcome {
+    match (error.status(), error.code()) {
+        (Some(404), Some("NoSuchKey" | "NoSuchVersion")) | (Some(405), Some("MethodNotAllowed")) => {
+            Outcome::Found { seen: ObservedObject::Absent, version: None }
+        }
+        _ => failed(error),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -151,7 +151,7 @@ impl Work {
                 after: After::Start,
                 keys_max: Some(PAGE_KEYS),
             };
-            match listing::list(self, READER, self.client(attempt), bucket, first, 1).await {
+            match listing::list(self.lister(), READER, self.client(attempt), bucket, first, 1).await {
                 Ok(keys) => return Ok(keys),
                 Err(Outcome::Refused(Refusal::NoSuchBucket)) => return Ok(Vec::new()),
                 Err(other) if time::now() >= deadline => return Err(reason(other)),

@@ -1,24 +1,30 @@
 //! Listings, page by page: of the keys of a bucket, where each page is an operation of its own, and of the buckets, where all
 //! pages are one.
 
-use std::sync::atomic::Ordering;
-
 use runtime::time;
 
 use super::answer::{failed, wrong};
 use super::repeats::{is_repeated, pause_before};
 use super::step::BUCKETS_PREFIX;
-use super::worker::Work;
-use crate::history::{self, Action, After, List, ListedKey, Outcome, Page, Reply, VersionAttributes};
+use super::values::Values;
+use crate::history::{self, Action, After, List, ListedKey, Outcome, Page, Recorder, Reply, VersionAttributes};
 use crate::s3::{self, BucketPage, Client};
 
 /// Pages of one listing at most: with small pages of many keys the rest says nothing new.
 const PAGES_MAX: usize = 100;
 
+/// What a listing needs of its run.
+pub(super) struct Lister<'a> {
+    pub recorder: &'a Recorder,
+    pub values: &'a Values,
+    /// Each page loses its last key, to test the checks.
+    pub loses_keys: bool,
+}
+
 /// List `bucket` from `first` on, until the end, or until a page fails, asked for so often. Returns all keys that were shown, and
 /// why it ended too early.
 pub(super) async fn list(
-    work: &Work,
+    lister: Lister<'_>,
     client_name: u32,
     client: &Client,
     bucket: &str,
@@ -29,10 +35,10 @@ pub(super) async fn list(
     let mut list = first;
     let mut failures = 0;
     for _ in 0..PAGES_MAX {
-        let begun = work.recorder.begin(client_name, bucket, "", Action::List(list.clone()));
-        let reply = page(work, client, bucket, &list).await;
+        let begun = lister.recorder.begin(client_name, bucket, "", Action::List(list.clone()));
+        let reply = page(&lister, client, bucket, &list).await;
         let outcome = reply.outcome.clone();
-        work.recorder.end(begun, reply);
+        lister.recorder.end(begun, reply);
         let Outcome::Listed(page) = outcome else {
             failures += 1;
             if failures >= tries || !is_repeated(&outcome) {
@@ -52,7 +58,7 @@ pub(super) async fn list(
     Err(Outcome::NotDone(format!("not ended after {PAGES_MAX} pages")))
 }
 
-async fn page(work: &Work, client: &Client, bucket: &str, list: &List) -> Reply {
+async fn page(lister: &Lister<'_>, client: &Client, bucket: &str, list: &List) -> Reply {
     let (after, token) = match &list.after {
         After::Start => (String::new(), None),
         After::Key(key) => (key.clone(), None),
@@ -68,7 +74,7 @@ async fn page(work: &Work, client: &Client, bucket: &str, list: &List) -> Reply 
         Ok(page) => page,
         Err(error) => return failed(&error).into(),
     };
-    if work.loses_listed_keys.load(Ordering::Relaxed) {
+    if lister.loses_keys {
         page.objects.pop();
     }
     if page.truncated && page.next.is_none() {
@@ -76,7 +82,7 @@ async fn page(work: &Work, client: &Client, bucket: &str, list: &List) -> Reply 
     }
     let (mut keys, mut told) = (Vec::new(), Vec::new());
     for row in page.objects {
-        let Some(named) = work.values.named(&row.etag) else {
+        let Some(named) = lister.values.named(&row.etag) else {
             return wrong(format!("{} is listed with ETag {}, which is of no value that anybody wrote", row.key, row.etag)).into();
         };
         if let Some(value) = named

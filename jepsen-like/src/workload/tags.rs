@@ -1,8 +1,7 @@
 //! Tags by number, so that any mixture of two sets shows: one to three tags, whose values are all that number.
 
-use super::answer::{ask, version, wrong};
+use super::answer::{ask, missing, version, wrong};
 use super::objects::whole_document;
-use super::versions::missing;
 use crate::history::{Outcome, Reply, Value};
 use crate::s3::{Client, Element, Request};
 

@@ -1,7 +1,7 @@
 //! Operations on a bucket whose versioning is set: their replies tell version ids, and versions are read and deleted by
 //! them.
 
-use super::answer::{FailedRequest, ask, failed, head, told, version, wrong};
+use super::answer::{FailedRequest, ask, head, missing, told, version, wrong};
 use super::objects;
 use super::reading::shown;
 use super::step::{KeyAddress, PlannedAction, Step, VersionAction, bucket_name};
@@ -199,16 +199,6 @@ async fn copy(client: &Client, values: &Values, bucket: &str, (from, id): (&str,
             _ => wrong(format!("a copy of version {id} of {from} has ETag {etag}, which is not of {value:?}")),
         }
     })
-}
-
-/// What a refused read says: no such key or version, or a marker.
-pub(super) fn missing(error: &Error) -> Outcome {
-    match (error.status(), error.code()) {
-        (Some(404), Some("NoSuchKey" | "NoSuchVersion")) | (Some(405), Some("MethodNotAllowed")) => {
-            Outcome::Found { seen: ObservedObject::Absent, version: None }
-        }
-        _ => failed(error),
-    }
 }
 
 async fn head_object(client: &Client, values: &Values, bucket: &str, key: &str) -> Reply {

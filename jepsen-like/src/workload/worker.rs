@@ -9,7 +9,7 @@ use runtime::time::{self, Instant};
 
 use super::answer::UNSENT;
 use super::draw::TINY_BYTES;
-use super::listing;
+use super::listing::{self, Lister};
 use super::objects;
 use super::range::Range;
 use super::reading::{self, ReadOptions};
@@ -38,7 +38,7 @@ pub struct Work {
     placed: Mutex<BTreeSet<(String, String, Value)>>,
     /// Workloads that copy objects.
     copying: Mutex<BTreeSet<u32>>,
-    pub(super) loses_listed_keys: AtomicBool,
+    loses_listed_keys: AtomicBool,
 }
 
 impl Work {
@@ -95,6 +95,10 @@ impl Work {
     /// Whether some object of this workload may be a copy.
     pub(super) fn copies(&self, workload: u32) -> bool {
         self.copying.lock().expect("nothing panics under it").contains(&workload)
+    }
+
+    pub(super) fn lister(&self) -> Lister<'_> {
+        Lister { recorder: &self.recorder, values: &self.values, loses_keys: self.loses_listed_keys.load(Ordering::Relaxed) }
     }
 
     /// The gateway that attempt number `number` asks.
@@ -363,7 +367,9 @@ impl Worker {
             keys_max: Some(planned.keys_max),
         };
         // What a page showed, or why it did not, is in the history.
-        let _ = listing::list(&self.work, step.client_name(), client, &bucket_name(step.workload, planned.bucket), first, step.tries).await;
+        let _ =
+            listing::list(self.work.lister(), step.client_name(), client, &bucket_name(step.workload, planned.bucket), first, step.tries)
+                .await;
     }
 
     async fn copy(&mut self, step: &Step, client: &Client, from: KeyAddress, to: KeyAddress) {

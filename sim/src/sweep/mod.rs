@@ -9,6 +9,7 @@ pub mod harness;
 mod order;
 mod rarity;
 mod schedule;
+pub mod strike;
 mod suite;
 mod summary;
 mod vary;

@@ -3,7 +3,7 @@
 
 mod bucket;
 mod upload;
-pub(in crate::check) mod version;
+mod version;
 
 pub use bucket::buckets;
 pub use upload::uploads;

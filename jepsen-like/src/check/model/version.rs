@@ -12,20 +12,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::listed_order::ListedOrder;
 use super::{STATES_MAX, judge};
 use crate::check::Violation;
-use crate::check::register::Condition;
+use crate::check::register::{Condition, versioned};
 use crate::check::search::{self, Machine, SearchResult, Span};
 use crate::history::{Action, History, ListedVersion, ObservedObject, Operation, Outcome, Value};
 
 /// As clients call the null version.
 const NULL: &str = "null";
 
-/// Buckets whose versioning a client sets: no register explains their keys, and this model alone judges them.
-pub(in crate::check) fn versioned(history: &History) -> BTreeSet<&str> {
-    let sets = |operation: &&Operation| matches!(operation.action, Action::SetVersioning(_));
-    history.operations.iter().filter(sets).map(|operation| operation.bucket.as_str()).collect()
-}
-
-/// Check every such bucket of `history`; none had versioning set before it began.
+/// Check every versioned bucket of `history`; none had versioning set before it began.
 pub fn versions(history: &History) -> Vec<Violation> {
     let mut violations = Vec::new();
     for bucket in versioned(history) {
