@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 /// The checks that only some runs arm. A sweep lists them even if no run did.
-pub const CONDITIONAL: &[&str] = &["redundancy-returns", "space-returns", "served-within-promise", "safe-as-said", "well-in-the-end"];
+pub const CONDITIONAL: &[&str] =
+    &["redundancy-returns", "space-returns", "served-within-promise", "safe-as-said", "survives-as-said", "well-in-the-end"];
 
 static ARMED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
 

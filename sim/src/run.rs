@@ -15,7 +15,7 @@ use crate::guarded::Guard;
 use crate::judge::{Judge, judge_latency, take_panics};
 use crate::loads;
 use crate::margin::SimulatedWorld;
-use crate::nemesis::{self, FaultLog};
+use crate::nemesis::{self, FaultLog, Trial};
 use crate::plan::{DriveAddress, LOAD_LIMIT, Phase, Plan, SPLIT_LIMIT};
 use crate::ranking::rank_buckets;
 use crate::snapshots;
@@ -23,11 +23,11 @@ use crate::timeline::Watch;
 use crate::violation::Violation;
 use jepsen_like::history::{History, Recorder};
 use jepsen_like::margin::MarginCheck;
-use jepsen_like::s3::Client;
+use jepsen_like::s3::{Client, Content};
 use jepsen_like::scenario::{Fault, Protection, SlowHardware, SplitSchedule};
 use jepsen_like::workload::{self, Work};
 use rand::Rng;
-use runtime::side::{self, Machine, stream_for};
+use runtime::side::{self, Clock, Machine, stream_for};
 use runtime::task;
 use runtime::time;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +50,8 @@ const CALM_AFTER: Duration = Duration::from_secs(11);
 const LOADS_AFTER: Duration = Duration::from_secs(30);
 /// Time for a split that follows an abandoned one.
 const ANOTHER_TRY_WITHIN: Duration = Duration::from_secs(60);
+/// Of the attended runs that restore no snapshots, so many end with a trial. All of them would cost too much.
+const TRIAL_SHARE: f64 = 0.4;
 /// How often the judge looks at the drives when nothing is acknowledged.
 const WATCH_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -234,10 +236,11 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     let has_losses = has_ending && scenario.beyond_budget();
     if has_losses {
         cluster.set_hardware(SlowHardware::default());
-        report.violations.extend(judge.bears_losses(&clients_machine, plan.seed).await);
+        report.violations.extend(judge.bears_losses(&clients_machine).await);
     }
     let living = judge.living_sizes();
-    let read_back = clients_machine.spawn(async move { work.read_all(SETTLE_MAX).await }).await;
+    let reader = work.clone();
+    let read_back = clients_machine.spawn(async move { reader.read_all(SETTLE_MAX).await }).await;
     report.violations.extend(judge.knows_the_living(&living, &recorder.history(), &read_back));
     let guard = guarding.await;
     report.violations.extend(callers.end().await);
@@ -261,7 +264,7 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     if plan.knobs.runs(Phase::Space) && !has_losses {
         judge.space_returns(&clients_machine, &plan).await;
         if has_ending {
-            report.violations.extend(judge.ends_well(&clients_machine, plan.seed).await);
+            report.violations.extend(judge.ends_well(&clients_machine).await);
         }
     }
     if has_settled {
@@ -291,23 +294,39 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     report.tally.extend(judge.standing().into_iter().map(|(name, count)| (name.to_owned(), count)));
     if report.violations.is_empty() && has_losses {
         let _judging = task::spawn(keep_watch(judge.clone()));
-        report.violations.extend(judge.gives_up_the_lost(&clients_machine, plan.seed).await);
+        report.violations.extend(judge.gives_up_the_lost(&clients_machine).await);
         report.violations.extend(take_panics());
     }
     drop(confirming);
-    if report.violations.is_empty()
-        && early_end.is_none()
-        && plan.knobs.runs(Phase::Repair)
-        && jepsen_like::swarm::restores_snapshots(&scenario, plan.seed)
-    {
+    let goes_on = report.violations.is_empty() && early_end.is_none();
+    let mut random = stream_for(plan.seed, "trial", 0, 0);
+    if goes_on && plan.knobs.runs(Phase::Repair) && jepsen_like::swarm::restores_snapshots(&scenario, plan.seed) {
         is_judged.store(true, Ordering::Relaxed);
         let (cluster, random) = (cluster.clone(), stream_for(plan.seed, "snapshots", 0, 0));
         match clients_machine.spawn(async move { snapshots::restore_together(&cluster, Duration::ZERO, random).await }).await {
             Ok(given_up) => report.tally.extend(given_up.map(|(replicas, _)| ("diverged replicas".to_owned(), replicas))),
             Err(text) => report.violations.push(Violation::new("diverged-set-aside", text)),
         }
-        report.violations.extend(take_panics());
+    } else if goes_on && has_ending && !has_losses && random.random_bool(TRIAL_SHARE) {
+        if random.random_ratio(1, 4) {
+            let _judging = task::spawn(keep_watch(judge.clone()));
+            report.violations.extend(judge.stays_well(&clients_machine, &mut random).await);
+            report.tally.insert("trials of one more fault".to_owned(), 1);
+        } else {
+            is_judged.store(true, Ordering::Relaxed);
+            // The operator runs this release, which cannot restore the rows of the next one.
+            let restores = random.random_ratio(1, 3) && plan.faults.iter().all(|planned| planned.fault != Fault::RollingUpgrade);
+            // A restore refuses a copy from the operator's future.
+            let offset_ms = cluster.slowest_wall_ms().saturating_sub(time::wall_ms()) as i64;
+            clients_machine.set_clock(Clock { offset_ms, ..Clock::default() });
+            let content = Content::repeating(plan.seed, plan.knobs.blob_bytes as u64 + 20_000);
+            match clients_machine.spawn(Trial { cluster: cluster.clone(), work, recorder, content, random }.run(restores)).await {
+                Ok(tried) => report.tally.extend(tried.map(|claim| (claim.to_owned(), 1))),
+                Err(text) => report.violations.push(Violation::new("survives-as-said", text)),
+            }
+        }
     }
+    report.violations.extend(take_panics());
     report.took = time::now().duration_since(began);
     report
 }

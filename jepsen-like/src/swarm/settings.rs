@@ -160,6 +160,10 @@ pub(super) fn workloads(mix: &Mix, random: &mut ChaCha12Rng) -> Vec<String> {
     match if mix.is_wide && random.random() { 0 } else { random.random_range(0..16) } {
         0 => tables.push(table(("overload", 12, "512KiB"), 24, 500, 6)),
         1 if makes_buckets => tables.push(table(("many-buckets", 90, "20KiB"), 3, 600, 40)),
+        // Each object has several blobs, whichever size the knobs draw for those.
+        2 if mix.world == RunsOn::Sim => {
+            tables.push(table(("put-get-delete", 2, "1200KiB"), 1, 20_000, mix.seconds).replace("100..", "1025KiB.."))
+        }
         _ => {}
     }
     // The light load alone seldom makes a partition busy.

@@ -97,7 +97,10 @@ impl RunningChores {
 }
 
 /// Repeats `attempt` until it succeeds, or fails with its last error after `deadline`.
-async fn repeated<T, E: Display, F: Future<Output = Result<T, E>>>(deadline: Instant, mut attempt: impl FnMut() -> F) -> Result<T, String> {
+pub async fn repeated<T, E: Display, F: Future<Output = Result<T, E>>>(
+    deadline: Instant,
+    mut attempt: impl FnMut() -> F,
+) -> Result<T, String> {
     loop {
         let outcome = attempt().await.map_err(|error| error.to_string());
         if outcome.is_ok() || now() >= deadline {

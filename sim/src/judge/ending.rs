@@ -10,6 +10,7 @@ use crate::violation::Violation;
 use jepsen_like::s3::{self, Client};
 use node::LossFinding;
 use protocol::BucketId;
+use rand_chacha::ChaCha12Rng;
 use runtime::side::{Clock, Machine};
 use runtime::time::{Instant, now, sleep, wall_ms};
 use std::collections::BTreeSet;
@@ -24,9 +25,9 @@ const LOOK: Duration = Duration::from_secs(5);
 
 impl Judge {
     /// Goes through the ending, with commands from `machine`. It stops at the first step that fails.
-    pub async fn ends_well(&self, machine: &Machine, seed: u64) -> Vec<Violation> {
+    pub async fn ends_well(&self, machine: &Machine) -> Vec<Violation> {
         self.shorten_delays().await;
-        let (mut audit, mut found) = (StatusAudit::new(self, machine, seed), self.is_whole_by(now() + WITHIN).await);
+        let (mut audit, mut found) = (StatusAudit::new(self, machine), self.is_whole_by(now() + WITHIN).await);
         if found.is_empty() {
             found = self.all_space_returns(machine).await;
         }
@@ -34,7 +35,7 @@ impl Judge {
     }
 
     /// The first part of the ending beyond the budget, while the lost objects exist.
-    pub async fn bears_losses(&self, machine: &Machine, seed: u64) -> Vec<Violation> {
+    pub async fn bears_losses(&self, machine: &Machine) -> Vec<Violation> {
         self.shorten_delays().await;
         let others = || {
             let mut ledger = self.ledger();
@@ -45,11 +46,11 @@ impl Judge {
             Some(violation) => vec![violation],
             None => redundancy::judge(others, now() + WITHIN).await,
         };
-        with_status(found, StatusAudit::new(self, machine, seed)).await
+        with_status(found, StatusAudit::new(self, machine)).await
     }
 
     /// The second part, once the history is judged: the operator deletes what is lost, and the run ends as any other.
-    pub async fn gives_up_the_lost(&self, machine: &Machine, seed: u64) -> Vec<Violation> {
+    pub async fn gives_up_the_lost(&self, machine: &Machine) -> Vec<Violation> {
         let (ledger, buckets) = (self.ledger(), node::inspect::buckets(self.advanced().logs.root().rows()));
         for bucket in buckets {
             let keys = ledger.lost().filter(|line| line.bucket == bucket.id).map(|line| line.key.clone()).collect();
@@ -57,8 +58,21 @@ impl Judge {
                 return vec![Violation::new("serves-after-faults", format!("what is lost in {} cannot be deleted: {error}", bucket.name))];
             }
         }
-        let mut found = self.ends_well(machine, seed).await;
+        let mut found = self.ends_well(machine).await;
         found.append(&mut self.advanced().found);
+        found
+    }
+
+    /// What the ending has reached must last through a power cut of all nodes. Call it once the history is judged.
+    pub async fn stays_well(&self, machine: &Machine, random: &mut ChaCha12Rng) -> Vec<Violation> {
+        self.cluster.members().for_each(|node| self.cluster.cut_power(node, random));
+        self.start_with_short_delays();
+        // No time passes before this look, or repair would hide a shard that the cut has taken.
+        let mut found = self.is_whole_by(now()).await;
+        sleep(LOOK).await;
+        found.extend(self.ends_well(machine).await);
+        found.append(&mut self.advanced().found);
+        found.iter_mut().for_each(|violation| violation.text.insert_str(0, "after one more power cut: "));
         found
     }
 

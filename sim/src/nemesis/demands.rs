@@ -18,6 +18,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+/// Names in a run's tally: the seconds in which a fault impaired something, and those of them in which the drawn request was owed.
+pub const SECONDS_IMPAIRED: &str = "seconds impaired";
+pub const SECONDS_OWED: &str = "seconds impaired with service owed";
 const BUCKET: &str = "demanded";
 /// Each always has the same content, so no lost or late write changes an answer. The first is written only once.
 const OBJECTS: u64 = 5;
@@ -150,19 +153,17 @@ pub(super) async fn demand(world: Arc<World>, scenario: Scenario, seed: u64) {
         };
         let (begun, before) = (now(), world.impaired_since(now()));
         let is_under_faults = world.impaired().is_any();
-        if world.owed(&before) < needs {
-            continue;
-        }
-        let failures = retried(&world, call, begun, &mut random).await.err();
+        let is_sent = world.owed(&before) >= needs;
+        let failures = if is_sent { retried(&world, call, begun, &mut random).await.err() } else { None };
         let impaired = world.impaired_since(begun);
-        if world.owed(&impaired) < needs {
-            continue;
-        }
-        if is_under_faults {
+        let is_owed = is_sent && world.owed(&impaired) >= needs;
+        let seconds = (PAUSE + now().saturating_duration_since(begun)).as_secs_f64().round() as usize;
+        world.add(SECONDS_IMPAIRED, if is_under_faults { seconds } else { 0 });
+        if is_under_faults && is_owed {
             crate::armed::note("served-within-promise");
-            world.count("requests owed under faults");
+            world.add(SECONDS_OWED, seconds);
         }
-        if let Some(failures) = failures {
+        if let Some(failures) = failures.filter(|_| is_owed) {
             let (at, striking) = (begun.saturating_duration_since(world.start), world.standing().striking.clone());
             let text = format!("{call:?} at {at:.1?} fails with only {impaired:?} impaired (from 0), under {striking:?}: {failures:?}");
             return world.violated("served-within-promise", &text);

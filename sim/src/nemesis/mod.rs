@@ -27,8 +27,10 @@ mod second;
 mod spared;
 mod standing;
 mod stray;
+mod trial;
 
 pub use numbered_cut::NumberedCut;
+pub(crate) use trial::Trial;
 
 use crate::chores::Shelf;
 use crate::cluster::Cluster;
@@ -150,8 +152,7 @@ pub(crate) async fn carry_out_with(stage: RunStage<'_>, plan: &Plan, shelf: Arc<
     let strikes: Vec<_> = first.into_iter().map(|planned| task::spawn(strike(world.clone(), planned))).collect();
     passages::begin(scenario.until());
     let attendance = world.is_attended.then(|| {
-        let watching =
-            [task::spawn(watch_status(world.clone(), plan.seed)), task::spawn(demands::demand(world.clone(), scenario.clone(), plan.seed))];
+        let watching = [task::spawn(watch_status(world.clone())), task::spawn(demands::demand(world.clone(), scenario.clone(), plan.seed))];
         let filling = task::spawn(filling::fill(world.clone(), scenario.chores.fill_at, plan.seed));
         (watching, filling, caretaker::Caretaker::start(world.clone(), plan, scenario.chores.drive_deaths))
     });
@@ -177,8 +178,8 @@ pub(crate) async fn carry_out_with(stage: RunStage<'_>, plan: &Plan, shelf: Arc<
 }
 
 /// Never returns.
-async fn watch_status(world: Arc<World>, seed: u64) {
-    let mut audit = StatusAudit::new(&world.judge, &world.clients, seed);
+async fn watch_status(world: Arc<World>) {
+    let mut audit = StatusAudit::new(&world.judge, &world.clients);
     loop {
         let problems = audit.ask().await;
         tracing::debug!(?problems, "status");
@@ -354,7 +355,11 @@ impl World {
     }
 
     fn count(&self, procedure: &str) {
-        *self.done.lock().expect("nothing panics under this lock").procedures.entry(procedure.to_owned()).or_default() += 1;
+        self.add(procedure, 1);
+    }
+
+    fn add(&self, name: &str, amount: usize) {
+        *self.done.lock().expect("nothing panics under this lock").procedures.entry(name.to_owned()).or_default() += amount;
     }
 
     fn damaged(&self, places: &[DriveAddress]) {

@@ -328,7 +328,7 @@ impl World {
 }
 
 /// Removes the files in `raft/` whose names begin with one of `prefixes`.
-fn wipe(drive: &SimDrive, prefixes: &[String]) -> disk::Result<()> {
+pub(super) fn wipe(drive: &SimDrive, prefixes: &[String]) -> disk::Result<()> {
     let Ok(files) = drive.inspect().list("raft") else { return Ok(()) };
     let folder = drive.mount_again();
     match folder.sync_dir("raft") {
@@ -362,7 +362,10 @@ fn entries_of(copy: &Backup) -> Entries {
     copy.manifest().groups.iter().map(|file| (file.group, file.head.applied)).collect()
 }
 
-async fn restore(operator: Operator, opening: impl Future<Output = Result<Backup, ::node::backup::Error>>) -> Result<(), Failure> {
+pub(super) async fn restore(
+    operator: Operator,
+    opening: impl Future<Output = Result<Backup, ::node::backup::Error>>,
+) -> Result<(), Failure> {
     let backup = opening.await?;
     let request = RestoreRequest { backup: Some(&backup), apply: true, ..RestoreRequest::default() };
     operator.restore(request, |line| tracing::info!(line, "restore")).await?;

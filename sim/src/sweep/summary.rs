@@ -13,6 +13,7 @@ use super::Purpose;
 use crate::drill::Drill;
 use crate::exposure::{self, Exposure};
 use crate::inventory;
+use crate::nemesis::demands::{SECONDS_IMPAIRED, SECONDS_OWED};
 use crate::outcome::Outcome;
 use crate::reproduce::Origin;
 
@@ -176,6 +177,13 @@ impl Summary {
         for ((check, within), beyond) in self.armed.iter().zip(self.armed_beyond_budget.values()) {
             println!("    {check:32} {:>5} {:>5}", share(*within, self.within_budget), share(*beyond, self.beyond_budget));
         }
+        let seeds = || self.runs.iter().filter(|finding| finding.purpose == Purpose::Seed);
+        let sum = |name: &str| seeds().filter_map(|finding| finding.outcome.tally.get(name)).sum::<usize>();
+        let impaired = sum(SECONDS_IMPAIRED);
+        println!(
+            "service was owed in {} of the {impaired} seconds in which attended seeds were impaired",
+            share(sum(SECONDS_OWED), impaired)
+        );
     }
 
     fn print_scenarios(&self) {
