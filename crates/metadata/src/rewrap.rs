@@ -72,7 +72,7 @@ pub(crate) fn list(rows: &impl Read, current: &MasterKey, from: &[u8]) -> Result
 }
 
 fn former(row: &[u8], value: &[u8], current: &MasterKey) -> Result<Option<FormerEnvelope>, Error> {
-    let is_former = |master: &MasterKey| master.name == current.name && master != current;
+    let is_former = |master: &MasterKey| master.key_name() == current.key_name() && master != current;
     let Some(envelope) = extra_of(row, value)?.encryption.filter(|envelope| envelope.form.master().is_some_and(is_former)) else {
         return Ok(None);
     };
@@ -123,13 +123,13 @@ mod tests {
     fn a_walk_exchanges_former_generations_of_one_key_once_and_keeps_the_records() {
         let mut memory = MemoryRows::default();
         let version = Version::Object(record("etag", inline("bytes")));
-        let kinds = [None, Some(envelope("a", 1)), Some(envelope("a", 2)), Some(envelope("b", 1))];
+        let kinds = [None, Some(envelope("a", 1)), Some(envelope("a", 2)), Some(envelope("b", 1)), Some(envelope("a:transit:text", 3))];
         for (number, kind) in (0..400).zip(kinds.iter().cycle()) {
             let extra = Extra { encryption: kind.clone().map(Box::new), ..Extra::default() };
             write_with(&mut memory.rows_mut(), &keys::object(BUCKET, "key", Revision(number)), &extra, &version);
         }
         let new = envelope("a", 2);
-        for expected in [100, 0] {
+        for expected in [160, 0] {
             let (mut at, mut exchanged) = (Some(Vec::new()), 0);
             while let Some(from) = at {
                 let page = list(&memory.rows(), new.form.master().unwrap(), &from).unwrap();

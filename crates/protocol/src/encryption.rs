@@ -2,7 +2,7 @@
 //!
 //! Always holds:
 //! - Nothing here is secret: every key is wrapped, that is, encrypted under another key.
-//! - An [`Envelope`] and the store secret, or the customer's key, are enough to decrypt a body. No other row is needed.
+//! - An [`Envelope`] and the store secret, the Transit engine or the customer's key are enough to decrypt a body. No other row is needed.
 //! - The order of fields and variants is a disk format and never changes.
 
 use crate::limits::SHARD_BLOCK_BYTES;
@@ -66,14 +66,37 @@ impl Form {
     }
 }
 
-/// One generation of a key of the key ring, wrapped under the store secret.
+/// One generation of a key of the key ring, wrapped under the store secret or by the Transit engine of Vault.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MasterKey {
+    /// `NAME`, or from level 10 on `NAME:TRANSIT_KEY:CIPHERTEXT`. No key's name has a colon. Read it by [`MasterKey::key_name`].
     pub name: String,
-    /// Of the store secret that unwraps it.
+    /// Of the store secret that unwraps it. Zeros if the Transit engine does.
     pub fingerprint: Fingerprint,
     /// Its salt identifies the generation. A counter could repeat after a group recovery.
     pub wrapped: WrappedKey,
+}
+
+impl MasterKey {
+    /// A generation of the key `name`. The engine's key `transit_key` decrypts `ciphertext` to the key that `wrapped` is under.
+    pub fn of_transit(name: &str, transit_key: &str, ciphertext: &str, wrapped: WrappedKey) -> MasterKey {
+        MasterKey { name: format!("{name}:{transit_key}:{ciphertext}"), fingerprint: Fingerprint([0; 8]), wrapped }
+    }
+
+    /// The name by which clients and the key ring know the key.
+    pub fn key_name(&self) -> &str {
+        self.name.split_once(':').map_or(self.name.as_str(), |(name, _)| name)
+    }
+
+    /// The key of the Transit engine that wraps this generation. `None`: the store secret does.
+    pub fn transit_key(&self) -> Option<&str> {
+        self.transit_fact().map(|(transit_key, _)| transit_key)
+    }
+
+    /// That key, and the ciphertext that it decrypts.
+    pub fn transit_fact(&self) -> Option<(&str, &str)> {
+        self.name.split_once(':')?.1.split_once(':')
+    }
 }
 
 /// A key of 32 bytes, encrypted under a key that is derived with `salt`.

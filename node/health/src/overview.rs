@@ -35,6 +35,7 @@ mod stopping;
 mod summary;
 mod table;
 mod text;
+mod transit_checks;
 mod upgrade;
 mod volume_checks;
 mod voter_checks;
@@ -147,6 +148,8 @@ struct Root {
     declared_lost: Vec<DriveId>,
     /// Encryption keys that may have objects under a lost store secret.
     keys_of_lost_secrets: Vec<String>,
+    /// Encryption keys whose move to the Transit engine, or back, is unfinished.
+    moving_keys: Vec<String>,
     /// The rule of each sign-on, by its name.
     session_names: Vec<(String, gateway::oidc::SessionNames)>,
     /// The number of volumes that wait for a rebuild, by reason.

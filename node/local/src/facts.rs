@@ -4,6 +4,7 @@
 //! looked yet, or cannot, says so inside the value.
 
 use consensus::ReplicaPlace;
+use gateway::encryption::transit::TransitFailure;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, VolumeId};
 use runtime::disk::{Disk, FileSystem};
 use serde::{Deserialize, Serialize};
@@ -102,6 +103,8 @@ pub struct NodeFacts {
     pub waiting_groups: Option<Vec<(GroupId, String)>>,
     /// The highest level that its release knows. Releases without this field know at most level 9.
     pub known_level: Option<u32>,
+    /// The master keys that the Transit engine does not unwrap for it, up to a limit.
+    pub transit_failures: Option<Vec<TransitFailure>>,
     /// The addresses that it uses whatever the map says: `[rpc] peers`.
     pub address_overrides: Option<Vec<(NodeId, String)>>,
 }

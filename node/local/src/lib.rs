@@ -17,5 +17,6 @@ pub mod settings;
 pub mod split_figures;
 pub mod store_folders;
 pub mod table_follower;
+pub mod transit;
 pub mod units;
 pub mod witness;

@@ -10,6 +10,7 @@ pub use asking::{NodeSurvey, ask, start_loss_search, start_scrubs, survey};
 use crate::drives::{DriveTable, times};
 use crate::facts::{DriveBacking, NodeFacts};
 use bytes::Bytes;
+use gateway::encryption::transit::TransitKeys;
 use placement::stand_in::StandIns;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId};
 use runtime::jobs::{JobPace, JobStatus};
@@ -36,6 +37,8 @@ const REASON_CHARS_MAX: usize = 200;
 /// Most unopenable slots, and most damaged ones, that are listed for one drive.
 const UNOPENABLE_MAX: usize = 64;
 const DAMAGED_MAX: usize = 64;
+/// Most master keys that are listed as failing.
+const FAILING_KEYS_MAX: usize = 32;
 /// How often the rebuilt bytes are sampled, and over how many samples the rate is computed.
 const NOTE_EVERY: Duration = Duration::from_secs(10);
 const NOTES: usize = 7;
@@ -245,6 +248,7 @@ pub struct Reporter {
     address_overrides: OnceLock<Vec<(NodeId, String)>>,
     placement: OnceLock<placement::Client>,
     copies: OnceLock<CopySource>,
+    transit_keys: OnceLock<TransitKeys>,
     since: Instant,
     /// How much was rebuilt by when.
     rebuilt: Mutex<VecDeque<(Instant, u64)>>,
@@ -274,6 +278,7 @@ impl Reporter {
             address_overrides: OnceLock::new(),
             placement: OnceLock::new(),
             copies: OnceLock::new(),
+            transit_keys: OnceLock::new(),
             since: time::now(),
             rebuilt: Mutex::default(),
         })
@@ -327,7 +332,10 @@ impl Reporter {
         let backings = self.drive_table.open().into_iter().filter_map(|(drive, disk)| Some((drive.0, DriveBacking::of(&*disk)?)));
         let least_syncs =
             self.drive_table.open().into_iter().filter_map(|(drive, disk)| Some((drive.0, disk.timer()?.least_sync().as_micros() as u64)));
+        let generations = directory.as_ref().map(|directory| directory.transit_generations()).unwrap_or_default();
+        let transit_failures = self.transit_keys.get().map(|keys| keys.failures(&generations)).unwrap_or_default();
         let mut facts = NodeFacts {
+            transit_failures: Some(transit_failures.into_iter().take(FAILING_KEYS_MAX).collect()),
             metadata_copies: Some(BTreeMap::new()),
             copy_failures: Some(Vec::new()),
             uncleared_copies: Some(Vec::new()),
@@ -389,6 +397,11 @@ impl Reporter {
     /// Sets what knows the node's metadata copies and its notes `reached`, once.
     pub fn note_copies(&self, source: CopySource) {
         self.copies.get_or_init(|| source);
+    }
+
+    /// Sets the source of [`NodeFacts::transit_failures`], once.
+    pub fn note_transit_keys(&self, keys: TransitKeys) {
+        self.transit_keys.get_or_init(|| keys);
     }
 
     /// The node's current report.

@@ -35,6 +35,7 @@ mod sign_ons;
 mod targets;
 mod tenants;
 mod tokens;
+mod transit;
 mod users;
 
 pub use accounts::{AccountChange, KeyRights, ListedAccount};

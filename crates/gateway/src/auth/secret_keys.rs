@@ -10,6 +10,7 @@
 //! secret, a key cannot be learned from other keys, rows, logs, snapshots or copies of drives. The label separates this use of the secret
 //! from the authentication between nodes (`runtime::rpc`).
 
+use crate::encryption::transit::TransitKeys;
 use hmac::{Hmac, KeyInit, Mac};
 use placement::Identity;
 use protocol::ClusterId;
@@ -33,6 +34,7 @@ pub struct SecretKeys {
     key: [u8; 32],
     secret: Secret,
     cluster: ClusterId,
+    transit_keys: TransitKeys,
 }
 
 impl fmt::Debug for SecretKeys {
@@ -44,7 +46,17 @@ impl fmt::Debug for SecretKeys {
 impl SecretKeys {
     /// Those of the cluster `cluster` with this store secret.
     pub fn new(secret: &Secret, cluster: ClusterId) -> SecretKeys {
-        SecretKeys { key: mac(&secret.0, &[LABEL, &cluster.0.to_be_bytes()]), secret: secret.clone(), cluster }
+        SecretKeys {
+            key: mac(&secret.0, &[LABEL, &cluster.0.to_be_bytes()]),
+            secret: secret.clone(),
+            cluster,
+            transit_keys: TransitKeys::default(),
+        }
+    }
+
+    /// The master keys that the Transit engine has unwrapped. All clones share them, so a node has one cache.
+    pub fn transit_keys(&self) -> &TransitKeys {
+        &self.transit_keys
     }
 
     pub(crate) fn cluster(&self) -> ClusterId {

@@ -145,7 +145,7 @@ pub fn told(form: &Form, request: &HeaderMap, region: &str) -> HeaderMap {
         Form::S3 { .. } => vec![fixed(METHOD, AES256)],
         Form::Kms { master, bucket_key, .. } => {
             // The key ring belongs to the store, which is shown as its first account.
-            let arn = HeaderValue::try_from(format!("arn:aws:kms:{region}:000000000001:key/{}", master.name)).ok();
+            let arn = HeaderValue::try_from(format!("arn:aws:kms:{region}:000000000001:key/{}", master.key_name())).ok();
             vec![fixed(METHOD, KMS), arn.map(|arn| (KEY_ID, arn)), echo(CONTEXT), fixed(BUCKET_KEY, "true").filter(|_| *bucket_key)]
         }
         Form::Customer => vec![fixed(CUSTOMER[0], AES256), echo(CUSTOMER[2])],

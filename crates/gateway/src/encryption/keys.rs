@@ -1,5 +1,5 @@
-//! The keys of encryption. The store secret wraps master keys. A master key, or a customer's, wraps object keys. An object key gives the
-//! key of a body or part.
+//! The keys of encryption. The store secret or the Transit engine wraps master keys. A master key, or a customer's, wraps object keys.
+//! An object key gives the key of a body or part.
 //!
 //! Always holds:
 //! - Each wrapping has a fresh salt, and so an AES key of its own.
@@ -7,7 +7,6 @@
 //! - Keys have no `Debug`, and are overwritten when dropped.
 
 use super::cipher::{Cipher, Encryptor, NotAuthentic};
-use crate::auth::secret_keys::SecretKeys;
 use protocol::encryption::{Envelope, Fingerprint, Form, MasterKey, Salt, WrappedKey};
 use ring::hmac;
 use zeroize::Zeroizing;
@@ -22,8 +21,28 @@ impl Key {
         Some(Key(Zeroizing::new(bytes.try_into().ok()?)))
     }
 
-    fn random() -> Key {
+    pub(super) fn random() -> Key {
         Key(Zeroizing::new(random()))
+    }
+
+    pub(super) fn bytes(&self) -> &[u8] {
+        &*self.0
+    }
+
+    /// A new, random master key for the key `name`, wrapped under this one.
+    pub(super) fn draw_master(&self, name: &str) -> WrappedKey {
+        self.wrap(&Key::random(), &[MASTER, name.as_bytes()])
+    }
+
+    pub(super) fn unwrap_master(&self, master: &MasterKey) -> Result<Key, Error> {
+        self.unwrap_key(&master.wrapped, &[MASTER, master.key_name().as_bytes()]).map_err(|_| Error::Damaged)
+    }
+
+    /// The object key in `envelope`, which is wrapped under this key. It decrypts, but makes no ETags.
+    pub(super) fn unwrap_object(&self, envelope: &Envelope, name: ObjectName<'_>) -> Result<ObjectKey, Error> {
+        let failure = if envelope.form == Form::Customer { Error::OtherCustomerKey } else { Error::Damaged };
+        let key = self.unwrap_key(&envelope.object_key, &name.fields(&envelope.form)).map_err(|_| failure)?;
+        Ok(ObjectKey { key, etags: EtagKey::default(), part: None })
     }
 
     /// HMAC-SHA256 of `fields`, each behind its length, so that no two lists give the same text.
@@ -91,7 +110,7 @@ pub enum Error {
     Damaged,
 }
 
-/// The key that follows from the store secret and wraps all master keys.
+/// The key that follows from the store secret and wraps master keys.
 #[derive(Clone)]
 pub struct StoreKey {
     key: Key,
@@ -102,9 +121,8 @@ const MASTER: &[u8] = b"keepstone master 1";
 const SEAL: &[u8] = b"keepstone seal 1";
 
 impl StoreKey {
-    /// That of the store secret and cluster behind `secret_keys`.
-    pub fn new(secret_keys: &SecretKeys) -> StoreKey {
-        let key = Key(Zeroizing::new(secret_keys.derive(b"keepstone key ring 1")));
+    pub(super) fn of(derived: [u8; 32]) -> StoreKey {
+        let key = Key(Zeroizing::new(derived));
         let fingerprint = Fingerprint(*key.derive(&[b"keepstone fingerprint 1"]).0.first_chunk().expect("8 of 32 bytes"));
         StoreKey { key, fingerprint }
     }
@@ -116,21 +134,32 @@ impl StoreKey {
 
     /// A new, random generation of the key `name`.
     pub fn draw_master(&self, name: &str) -> MasterKey {
-        let wrapped = self.key.wrap(&Key::random(), &[MASTER, name.as_bytes()]);
+        let wrapped = self.key.draw_master(name);
         MasterKey { name: name.to_owned(), fingerprint: self.fingerprint, wrapped }
     }
 
-    /// The same object key, wrapped under `current`. Fails for a customer's key.
+    /// The same object key, wrapped under `current`. Fails for a customer's key, and for one of the Transit engine.
     pub fn rewrap(&self, envelope: &Envelope, name: ObjectName<'_>, current: &MasterKey) -> Result<Envelope, Error> {
-        let object = self.open(envelope, name, None)?;
+        self.wrap_again(&self.open(envelope, name, None)?, envelope, name, current, None)
+    }
+
+    /// Wraps `object`, the key in `envelope`, under `current`.
+    pub(super) fn wrap_again(
+        &self,
+        object: &ObjectKey,
+        envelope: &Envelope,
+        name: ObjectName<'_>,
+        current: &MasterKey,
+        given: Option<&Key>,
+    ) -> Result<Envelope, Error> {
         let mut form = envelope.form.clone();
         if let Form::S3 { master } | Form::Kms { master, .. } = &mut form {
             master.clone_from(current);
         }
-        let object_key = self.wrapping(&form, None)?.wrap(&object.key, &name.fields(&form));
+        let object_key = self.wrapping(&form, given)?.wrap(&object.key, &name.fields(&form));
         let rewrapped = Envelope { form, object_key };
         // It will replace the only copy of the key.
-        if self.open(&rewrapped, name, None)?.key.0 == object.key.0 { Ok(rewrapped) } else { Err(Error::Damaged) }
+        if self.open(&rewrapped, name, given)?.key.0 == object.key.0 { Ok(rewrapped) } else { Err(Error::Damaged) }
     }
 
     /// Encrypts `text` for a client that brings it back. The salt follows from `fields` and `text`: equal ones give equal bytes on all
@@ -149,29 +178,30 @@ impl StoreKey {
         Ok(key.cipher(&[b"text"], salt).decrypt(0, true, &mut chunk.to_vec())?.to_vec())
     }
 
-    /// A new, random object key. `customer` counts only for that form.
-    pub(crate) fn draw(&self, form: Form, name: ObjectName<'_>, customer: Option<&Key>) -> Result<(Envelope, FreshKey), Error> {
-        let (wrapping, key) = (self.wrapping(&form, customer)?, Key::random());
+    /// A new, random object key. `given` is the customer's key, or a master key that the Transit engine has unwrapped.
+    pub(crate) fn draw(&self, form: Form, name: ObjectName<'_>, given: Option<&Key>) -> Result<(Envelope, FreshKey), Error> {
+        let (wrapping, key) = (self.wrapping(&form, given)?, Key::random());
         let envelope = Envelope { object_key: wrapping.wrap(&key, &name.fields(&form)), form };
         let etags = self.etags(&envelope.form, &wrapping, name);
         Ok((envelope, FreshKey(ObjectKey { key, etags, part: None })))
     }
 
-    /// The object key in `envelope`. Success proves that `customer` is the right key, if the form needs one.
-    pub(crate) fn open(&self, envelope: &Envelope, name: ObjectName<'_>, customer: Option<&Key>) -> Result<ObjectKey, Error> {
-        let wrapping = self.wrapping(&envelope.form, customer)?;
-        let failure = if envelope.form == Form::Customer { Error::OtherCustomerKey } else { Error::Damaged };
-        let key = wrapping.unwrap_key(&envelope.object_key, &name.fields(&envelope.form)).map_err(|_| failure)?;
-        Ok(ObjectKey { key, etags: self.etags(&envelope.form, &wrapping, name), part: None })
+    /// The object key in `envelope`. Success proves that `given` is the right key, if the form needs one.
+    pub(crate) fn open(&self, envelope: &Envelope, name: ObjectName<'_>, given: Option<&Key>) -> Result<ObjectKey, Error> {
+        let wrapping = self.wrapping(&envelope.form, given)?;
+        Ok(ObjectKey { etags: self.etags(&envelope.form, &wrapping, name), ..wrapping.unwrap_object(envelope, name)? })
     }
 
     /// The key that wraps object keys of `form`.
-    fn wrapping(&self, form: &Form, customer: Option<&Key>) -> Result<Key, Error> {
-        let Some(master) = form.master() else { return customer.cloned().ok_or(Error::NoCustomerKey) };
+    fn wrapping(&self, form: &Form, given: Option<&Key>) -> Result<Key, Error> {
+        let Some(master) = form.master() else { return given.cloned().ok_or(Error::NoCustomerKey) };
+        if let Some(unwrapped) = given.filter(|_| master.transit_key().is_some()) {
+            return Ok(unwrapped.clone());
+        }
         if master.fingerprint != self.fingerprint {
             return Err(Error::OtherStoreSecret { needed: master.fingerprint, held: self.fingerprint });
         }
-        self.key.unwrap_key(&master.wrapped, &[MASTER, master.name.as_bytes()]).map_err(|_| Error::Damaged)
+        self.key.unwrap_master(master)
     }
 
     /// ETags depend on neither object key nor generation: the retry of a conditional write is recognised by its ETag (see `repeats`).

@@ -1,8 +1,10 @@
-//! Decrypts whole blobs outside a gateway, with the store secret alone.
+//! Decrypts whole blobs outside a gateway, with the store secret or the Transit engine alone.
 
 use super::cipher::Decryptor;
 use super::keys::{Error, ObjectKey, ObjectName, StoreKey};
+use super::transit::{self, TransitKeys};
 use bytes::Bytes;
+use placement::TransitEngine;
 use protocol::encryption::{Envelope, Salt};
 
 /// The key of one version.
@@ -15,6 +17,17 @@ impl VersionKey {
     /// Fails for a version with a customer's key.
     pub fn open(store: &StoreKey, envelope: &Envelope, name: ObjectName<'_>) -> Result<VersionKey, Error> {
         store.open(envelope, name, None).map(VersionKey)
+    }
+
+    /// For a version whose master key `engine` wraps. It needs no store secret.
+    pub async fn fetch(
+        keys: &TransitKeys,
+        engine: &TransitEngine,
+        envelope: &Envelope,
+        name: ObjectName<'_>,
+    ) -> Result<VersionKey, transit::Error> {
+        let master = envelope.form.master().ok_or(Error::NoCustomerKey)?;
+        Ok(VersionKey(keys.fetch(Some(engine), master).await?.unwrap_object(envelope, name)?))
     }
 
     /// One for each blob of the part `number`, given their stored lengths in order. Number and salt are zero for a body without parts.

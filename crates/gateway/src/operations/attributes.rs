@@ -47,7 +47,7 @@ impl Operations {
         }
         for _ in 0..TRIES {
             let found = self.read_record(&input.bucket, &input.key, named).await?;
-            self.object_key(ObjectName { bucket: &input.bucket, key: &input.key }, &req.headers, &found.extra)?;
+            self.object_key(ObjectName { bucket: &input.bucket, key: &input.key }, &req.headers, &found.extra).await?;
             let parts = if asked.contains(&"ObjectParts") { self.object_parts(&found, &input.key, page).await? } else { Ok(None) };
             let Ok(object_parts) = parts else { continue };
             let record = found.record;

@@ -215,7 +215,7 @@ impl Operations {
         }
         let home = Home::of(bucket.id, &input.key);
         let (encryption, extra) =
-            self.encrypt_part(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &upload.extra, number)?;
+            self.encrypt_part(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &upload.extra, number).await?;
         self.check_quotas(&input.bucket, &input.key, Growth::Part { upload: id, number, bytes: range.end - range.start }).await?;
         let kind = upload.checksum.map_or(digest::DEFAULT, |(kind, _)| kind);
         let (storing, copied_bytes) =
@@ -300,7 +300,7 @@ impl Operations {
             _ => error,
         })?;
         crate::values::class::check_readable(&current.extra)?;
-        let object_key = self.source_key(ObjectName { bucket, key }, headers, &current.extra)?;
+        let object_key = self.source_key(ObjectName { bucket, key }, headers, &current.extra).await?;
         let record = &current.record;
         if with_tags && !record.tags.is_empty() {
             let action = if named.is_some() { Action::GetObjectVersionTagging } else { Action::GetObjectTagging };

@@ -8,6 +8,7 @@ use crate::encryption::blocked;
 use crate::encryption::cipher::Encryptor;
 use crate::encryption::headers::{self, CONTEXT, CUSTOMER, KEY_ID, METHOD, SOURCE_CUSTOMER, Wish};
 use crate::encryption::keys::{Error, EtagKey, ObjectKey, ObjectName};
+use crate::encryption::transit;
 use crate::error::details::invalid_argument;
 use crate::error::{self, SERVER_SIDE_ENCRYPTION};
 use http::HeaderMap;
@@ -42,21 +43,36 @@ impl Operations {
                 (Form::Customer, Some(key))
             }
         };
-        let (envelope, key) = self.store_key.draw(form, name, customer.as_ref()).map_err(of_keys)?;
+        let (envelope, key) = self.master_keys.draw(form, name, customer.as_ref()).await.map_err(of_keys)?;
         extra.encryption = Some(Box::new(envelope));
         let (encryptor, etags) = key.encrypt_body();
         Ok(Encryption { encryptor: Some(encryptor), etags, response_headers: self.encryption_headers(extra, request) })
     }
 
+    /// Wraps the key in `extra` under the current generation, if the Transit engine wraps that or the one which it replaced.
+    ///
+    /// A body may take hours. Meanwhile an operator may retire its generation, and then delete the engine's key. The caller has fixed
+    /// the deadline of its commit before this call, so a retirement need only wait for that long.
+    pub(super) async fn follow_key_ring(&self, name: ObjectName<'_>, extra: &mut Extra) -> S3Result<()> {
+        let Some(envelope) = extra.encryption.as_deref_mut() else { return Ok(()) };
+        let Some(master) = envelope.form.master() else { return Ok(()) };
+        let key = self.cluster.placement.last_directory().and_then(|directory| directory.get::<RingKey>(master.key_name()));
+        if let Some(key) = key.filter(|key| key.current != *master && key.current.transit_key().or(master.transit_key()).is_some()) {
+            let rewrapped = Box::pin(self.master_keys.rewrap(envelope, name, &key.current)).await.map_err(of_keys)?;
+            *envelope = rewrapped;
+        }
+        Ok(())
+    }
+
     /// The encryption of one attempt at the part `number` of an upload, and the extra facts of that part.
-    pub(super) fn encrypt_part(
+    pub(super) async fn encrypt_part(
         &self,
         name: ObjectName<'_>,
         request: &HeaderMap,
         upload: &Extra,
         number: u16,
     ) -> S3Result<(Encryption, Extra)> {
-        let Some(key) = self.upload_key(name, request, upload)? else { return Ok(Default::default()) };
+        let Some(key) = self.upload_key(name, request, upload).await? else { return Ok(Default::default()) };
         if let Some(view) = self.permit.held(name.bucket).filter(|_| headers::has_any(request, &CUSTOMER)) {
             blocked::check_customer_write(view.access.encryption.as_ref())?;
         }
@@ -67,35 +83,35 @@ impl Operations {
     }
 
     /// Refuses a ListParts that could not read the parts. Their checksums would confirm a guess at the content.
-    pub(super) fn check_listing_of_parts(&self, name: ObjectName<'_>, request: &HeaderMap, upload: &Upload) -> S3Result<()> {
+    pub(super) async fn check_listing_of_parts(&self, name: ObjectName<'_>, request: &HeaderMap, upload: &Upload) -> S3Result<()> {
         self.check_reader(&upload.extra)?;
         if upload.checksum.is_some() && upload.extra.encryption.as_ref().is_some_and(|envelope| envelope.form == Form::Customer) {
-            return self.upload_key(name, request, &upload.extra).map(drop);
+            return self.upload_key(name, request, &upload.extra).await.map(drop);
         }
-        self.check_upload_encryption(name, request, &upload.extra)
+        self.check_upload_encryption(name, request, &upload.extra).await
     }
 
     /// For a request that needs no key. What it says about encryption must be true of the upload.
-    pub(super) fn check_upload_encryption(&self, name: ObjectName<'_>, request: &HeaderMap, upload: &Extra) -> S3Result<()> {
+    pub(super) async fn check_upload_encryption(&self, name: ObjectName<'_>, request: &HeaderMap, upload: &Extra) -> S3Result<()> {
         if headers::has_any(request, &CUSTOMER) || headers::has_any(request, &[METHOD, KEY_ID, CONTEXT]) {
-            self.upload_key(name, request, upload)?;
+            self.upload_key(name, request, upload).await?;
         }
         Ok(())
     }
 
     /// The key of a version that the request reads. `None`: it is not encrypted.
-    pub(super) fn object_key(&self, name: ObjectName<'_>, request: &HeaderMap, extra: &Extra) -> S3Result<Option<ObjectKey>> {
+    pub(super) async fn object_key(&self, name: ObjectName<'_>, request: &HeaderMap, extra: &Extra) -> S3Result<Option<ObjectKey>> {
         if let Some(header) = [METHOD, KEY_ID, CONTEXT].into_iter().find(|header| headers::has_any(request, &[header])) {
             return Err(headers::invalid(header, &format!("{header} header is not supported for this operation.")));
         }
         self.check_reader(extra)?;
-        self.stored_key(name, request, CUSTOMER, extra)
+        self.stored_key(name, request, CUSTOMER, extra).await
     }
 
     /// The same for the source of a copy.
-    pub(super) fn source_key(&self, name: ObjectName<'_>, request: &HeaderMap, extra: &Extra) -> S3Result<Option<ObjectKey>> {
+    pub(super) async fn source_key(&self, name: ObjectName<'_>, request: &HeaderMap, extra: &Extra) -> S3Result<Option<ObjectKey>> {
         self.check_reader(extra)?;
-        self.stored_key(name, request, SOURCE_CUSTOMER, extra)
+        self.stored_key(name, request, SOURCE_CUSTOMER, extra).await
     }
 
     /// The headers that say how a version or upload is encrypted.
@@ -104,12 +120,12 @@ impl Operations {
     }
 
     /// Some clients repeat the headers of CreateMultipartUpload with each part.
-    pub(super) fn upload_key(&self, name: ObjectName<'_>, request: &HeaderMap, upload: &Extra) -> S3Result<Option<ObjectKey>> {
+    pub(super) async fn upload_key(&self, name: ObjectName<'_>, request: &HeaderMap, upload: &Extra) -> S3Result<Option<ObjectKey>> {
         let differs = || s3_error!(InvalidRequest, "The provided encryption parameters did not match the ones used originally.");
         let agrees = match (headers::wish(request, None)?, upload.encryption.as_ref().map(|envelope| &envelope.form)) {
             (None | Some(Wish::Customer(_)), _) | (Some(Wish::S3), Some(Form::S3 { .. })) => true,
             (Some(Wish::Kms { name, context, .. }), Some(Form::Kms { master, context: stored, .. })) => {
-                (name == master.name || !headers::has_any(request, &[KEY_ID])) && (context.is_empty() || context == *stored)
+                (name == master.key_name() || !headers::has_any(request, &[KEY_ID])) && (context.is_empty() || context == *stored)
             }
             _ => false,
         };
@@ -117,16 +133,18 @@ impl Operations {
             return Err(differs());
         }
         self.stored_key(name, request, CUSTOMER, upload)
+            .await
             .map_err(|error| if *error.code() == S3ErrorCode::AccessDenied { differs() } else { error })
     }
 
-    fn stored_key(&self, name: ObjectName<'_>, request: &HeaderMap, names: [&str; 3], extra: &Extra) -> S3Result<Option<ObjectKey>> {
+    async fn stored_key(&self, name: ObjectName<'_>, request: &HeaderMap, names: [&str; 3], extra: &Extra) -> S3Result<Option<ObjectKey>> {
         self.check_transport(request, names)?;
         let (customer, envelope) = (headers::customer_key(request, names)?, extra.encryption.as_deref());
         if customer.is_some() && envelope.is_none_or(|envelope| envelope.form != Form::Customer) {
             return Err(s3_error!(InvalidRequest, "The encryption parameters are not applicable to this object."));
         }
-        envelope.map(|envelope| self.store_key.open(envelope, name, customer.as_ref()).map_err(of_keys)).transpose()
+        let Some(envelope) = envelope else { return Ok(None) };
+        self.master_keys.open(envelope, name, customer.as_ref()).await.map(Some).map_err(of_keys)
     }
 
     /// In S3 a reader of SSE-KMS needs a right to the key, which no anonymous caller has. Public policies rely on that.
@@ -168,7 +186,11 @@ impl Operations {
     }
 }
 
-fn of_keys(error: Error) -> S3Error {
+fn of_keys(error: transit::Error) -> S3Error {
+    // The cause names hosts and files, so it goes only to the log and the status.
+    let transit::Error::Key(error) = error else {
+        return s3_error!(ServiceUnavailable, "The key service does not unwrap the object's key. `keepstone status` names the cause.");
+    };
     match error {
         Error::NoCustomerKey => s3_error!(
             InvalidRequest,

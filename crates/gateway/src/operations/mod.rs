@@ -46,6 +46,7 @@ use crate::blobs::write::WritePath;
 use crate::buckets::lifecycle_cache::LifecycleCache;
 use crate::buckets::{Buckets, REPLY_TIMEOUT, reference};
 use crate::encryption::keys::StoreKey;
+use crate::encryption::masters::MasterKeys;
 use crate::error;
 use crate::memory::admission::Admission;
 use crate::permission::Permit;
@@ -110,6 +111,7 @@ pub struct Store {
     quotas: Quotas,
     queries: select::Queries,
     store_key: StoreKey,
+    master_keys: MasterKeys,
     write: Arc<WritePath>,
     read: Arc<ReadPath>,
 }
@@ -128,6 +130,7 @@ impl Operations {
         let inline = settings.inline_bytes_max.min(protocol::limits::COMMAND_BYTES_MAX / 2);
         let write = WritePath::new(cluster.clone(), admission.clone(), volumes, suspects, settings.blob_bytes, inline);
         let store_key = StoreKey::new(&cluster.secret_keys);
+        let master_keys = MasterKeys::of_node(&cluster.secret_keys, &cluster.placement);
         let buckets = Buckets::new(&cluster);
         let Settings { region, day_ms, .. } = settings;
         let store = Store {
@@ -145,6 +148,7 @@ impl Operations {
             copy_jobs: copy_jobs::CopyJobs::default(),
             queries: select::Queries::new(settings.bytes_max),
             store_key,
+            master_keys,
             write: Arc::new(write),
             read,
         };

@@ -96,6 +96,7 @@ impl Operations {
             terms.extra.initiator = self.permit.initiator(&self.bucket_access(&input.bucket, now() + REPLY_TIMEOUT).await?, conditions);
         }
         let deadline = partition_deadline();
+        self.follow_key_ring(ObjectName { bucket: &input.bucket, key: &input.key }, &mut terms.extra).await?;
         let weight = metadata::usage::weight::of(&input.key, &content, tags, &terms.extra);
         let _reserved = self.reserve_quotas(&input.bucket, &input.key, Growth::Upload { weight }, deadline).await?;
         let (metadata, key, content) = (&self.cluster.metadata.with(terms), input.key.as_str(), &content);
@@ -144,7 +145,7 @@ impl Operations {
         let bytes = content_length(input.content_length)?;
         let (bucket, upload) = self.upload(&input.bucket, &input.key, id).await?;
         let (encryption, extra) =
-            self.encrypt_part(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &upload.extra, number)?;
+            self.encrypt_part(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &upload.extra, number).await?;
         let wanted = upload.checksum.map(|(kind, _)| kind);
         let expected = ExpectedDigests::of_request(&headers, input.checksum_algorithm.as_ref(), wanted)?;
         // The object gets a checksum even if the client asked for none.
@@ -188,7 +189,7 @@ impl Operations {
         let mut response_headers = None;
         let checksum = match self.uploaded(&input.bucket, &input.key, id, deadline).await? {
             Some((upload, uploaded)) => {
-                self.check_upload_encryption(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &upload.extra)?;
+                self.check_upload_encryption(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &upload.extra).await?;
                 response_headers = Some(self.encryption_headers(&upload.extra, &headers));
                 conditions = conditions::with_kept(conditions, &upload)?;
                 check_size(input.mpu_object_size, &parts, &uploaded)?;
@@ -338,7 +339,7 @@ impl Operations {
             }
         };
         let owners = self.listed_owners().await?;
-        self.check_listing_of_parts(ObjectName { bucket: &input.bucket, key: &input.key }, &req.headers, &upload)?;
+        self.check_listing_of_parts(ObjectName { bucket: &input.bucket, key: &input.key }, &req.headers, &upload).await?;
         let next = rows.last().map(|part| i32::from(part.number));
         let parts = rows
             .into_iter()

@@ -164,7 +164,8 @@ impl Operations {
     ) -> S3Result<CreatedVersion> {
         // A replicated bucket orders versions by time. One from a clock that runs far ahead would hide later writes.
         self.check_own_time(name, record.modified_ms).await?;
-        let request = WriteTerms { terms: self.with_time_for_default(name, request.terms, commit.deadline).await?, ..request };
+        let mut request = WriteTerms { terms: self.with_time_for_default(name, request.terms, commit.deadline).await?, ..request };
+        self.follow_key_ring(ObjectName { bucket: name, key }, &mut request.terms.extra).await?;
         let weight = weight::of(key, &record.headers, &record.tags, &request.terms.extra);
         // Held until the commit returns, so that this gateway's concurrent writes cannot all claim the same remaining quota.
         let _reserved = self.reserve_quotas(name, key, Growth::Object { bytes: record.bytes, weight }, commit.deadline).await?;
@@ -220,7 +221,7 @@ impl Operations {
             drop(turn);
             crate::values::class::check_readable(&current.extra)?;
             // Before preconditions and range: their errors would reveal the ETag or size to a caller without the SSE-C key.
-            let object_key = self.object_key(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &current.extra)?;
+            let object_key = self.object_key(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &current.extra).await?;
             let encryption_headers = self.encryption_headers(&current.extra, &headers);
             let requested = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
             let restricted = self.restricted_headers(&current, &input.key, named.is_some());
@@ -270,7 +271,7 @@ impl Operations {
         let named = version::named(input.version_id.as_deref())?;
         let current = self.read_record(&input.bucket, &input.key, named).await?;
         // HEAD decrypts nothing, but the headers of an SSE-C object are also only for a caller with its key.
-        self.object_key(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &current.extra)?;
+        self.object_key(ObjectName { bucket: &input.bucket, key: &input.key }, &headers, &current.extra).await?;
         let encryption_headers = self.encryption_headers(&current.extra, &headers);
         let requested = RequestedRange::of(&current, &headers, input.range, input.part_number)?;
         let restricted = self.restricted_headers(&current, &input.key, named.is_some());

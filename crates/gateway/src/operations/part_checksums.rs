@@ -41,7 +41,7 @@ impl Operations {
         let is_named = |row: &metadata::Part| row.number == named.number && row.etag == named.etag && row.checksum.as_ref() == Some(stored);
         let row = rows.into_iter().find(is_named).ok_or_else(differs)?;
         let object_key =
-            self.upload_key(name, request, &upload.extra)?.map(|key| key.of_part(row.number, row.extra.salt.unwrap_or_default()));
+            self.upload_key(name, request, &upload.extra).await?.map(|key| key.of_part(row.number, row.extra.salt.unwrap_or_default()));
         let source = Source { bucket, key: name.key.to_owned(), body: row.body, object_key, reading };
         let unread = || s3_error!(ServiceUnavailable, "Part {} cannot be read to verify its checksum. Please try again.", named.number);
         let mut pieces = Pieces::open(&self.read, source, 0..row.bytes, false, None, None).await.map_err(|_| unread())?;

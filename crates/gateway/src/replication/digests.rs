@@ -9,7 +9,8 @@ use sha2::{Digest, Sha256};
 
 use crate::Cluster;
 use crate::blobs::read::{Error, ReadPath, Source};
-use crate::encryption::keys::{ObjectName, StoreKey};
+use crate::encryption::keys::ObjectName;
+use crate::encryption::masters::MasterKeys;
 use crate::memory::admission::Admission;
 
 const READ_BYTES_MAX: usize = 4 << 20;
@@ -20,21 +21,26 @@ const RECORD_WAIT: Duration = Duration::from_secs(10);
 /// Reads straight from the slots, whatever the storage class. Each call holds about 4 MiB.
 pub struct DigestReader {
     metadata: metadata::Client,
-    store_key: StoreKey,
+    master_keys: MasterKeys,
     path: Arc<ReadPath>,
 }
 
 impl DigestReader {
     /// It checks no permission: `cluster` has the store secret.
     pub fn new(cluster: Cluster) -> DigestReader {
-        let (metadata, store_key) = (cluster.metadata.clone(), StoreKey::new(&cluster.secret_keys));
+        let metadata = cluster.metadata.clone();
+        let master_keys = MasterKeys::new(&cluster.secret_keys, &cluster.placement);
         let admission = Arc::new(Admission::new(16 * READ_BYTES_MAX, READ_BYTES_MAX));
-        DigestReader { metadata, store_key, path: ReadPath::new(cluster, admission, Arc::default()) }
+        DigestReader { metadata, master_keys, path: ReadPath::new(cluster, admission, Arc::default()) }
     }
 
     /// One that reads as the gateway of `path` does.
     pub(crate) fn with_path(cluster: &Cluster, path: Arc<ReadPath>) -> DigestReader {
-        DigestReader { metadata: cluster.metadata.clone(), store_key: StoreKey::new(&cluster.secret_keys), path }
+        DigestReader {
+            metadata: cluster.metadata.clone(),
+            master_keys: MasterKeys::of_node(&cluster.secret_keys, &cluster.placement),
+            path,
+        }
     }
 
     /// The SHA-256 of the bytes that a GET would return. `None` if the version is gone or a marker. The error says why it cannot be read.
@@ -43,8 +49,10 @@ impl DigestReader {
             let found = self.metadata.get_seen(bucket, name.key, Some(id), runtime::time::now() + RECORD_WAIT).await;
             let (found, _) = found.map_err(|error| error.to_string())?;
             let Some(record) = found.version.and_then(Version::record) else { return Ok(None) };
-            let object_key = found.extra.encryption.as_ref().map(|envelope| self.store_key.open(envelope, name, None));
-            let object_key = object_key.transpose().map_err(|error| error.to_string())?;
+            let object_key = match &found.extra.encryption {
+                Some(envelope) => Some(self.master_keys.open(envelope, name, None).await.map_err(|error| error.to_string())?),
+                None => None,
+            };
             let source = Source { bucket: bucket.clone(), key: name.key.to_owned(), body: record.body, object_key, reading: None };
             let (mut cursor, mut hash) = (self.path.cursor(source, 0..record.bytes), Sha256::new());
             loop {

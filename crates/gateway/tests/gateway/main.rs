@@ -23,6 +23,7 @@ mod permissions;
 mod quotas;
 mod slow_clients;
 mod stack;
+mod transit;
 mod unset;
 mod websites;
 mod wide;

@@ -1,7 +1,7 @@
 //! The key ring: the current generation of each master key, and the fingerprint of the store secret. Both are rows of the directory.
 //!
 //! Always holds:
-//! - Every key of the ring is wrapped under the store secret whose fingerprint is recorded.
+//! - Every key of the ring is wrapped under the store secret whose fingerprint is recorded, or by the Transit engine.
 //! - Only writes need the ring. An object carries its own generation, so no change or loss here makes it unreadable.
 
 use super::FINGERPRINT;
@@ -27,7 +27,7 @@ impl Row for RingKey {
 }
 
 impl RingKey {
-    fn after(former: Option<&RingKey>, current: MasterKey) -> RingKey {
+    pub(super) fn after(former: Option<&RingKey>, current: MasterKey) -> RingKey {
         RingKey { current, rotations: former.map_or(0, |former| former.rotations + 1), since_ms: runtime::time::wall_ms() }
     }
 }
@@ -69,7 +69,7 @@ impl Directory {
     }
 }
 
-fn record(directory: &Directory, edit: &mut Edit, held: Fingerprint) -> Result<(), Error> {
+pub(super) fn record(directory: &Directory, edit: &mut Edit, held: Fingerprint) -> Result<(), Error> {
     if directory.fingerprint().is_none() {
         edit.put(FINGERPRINT, &held);
     }
@@ -100,14 +100,20 @@ impl Client {
         self.edit(deadline, create).await
     }
 
-    /// Makes `next` the current generation of its key. Refused if there is no such key.
+    /// Makes `next` the current generation of its key. Refused if there is no such key, or if `next` is wrapped elsewhere than it.
     #[runtime::boxed]
     pub async fn rotate_ring_key(&self, next: &MasterKey, deadline: Instant) -> Result<(), Error> {
         let rotate = |directory: &Directory, edit: &mut Edit| {
-            record(directory, edit, next.fingerprint)?;
-            let former = directory.get::<RingKey>(&next.name).ok_or_else(|| Error::Refused(format!("there is no key {:?}", next.name)))?;
+            if next.transit_key().is_none() {
+                record(directory, edit, next.fingerprint)?;
+            }
+            let name = next.key_name();
+            let former = directory.get::<RingKey>(name).ok_or_else(|| Error::Refused(format!("there is no key {name:?}")))?;
+            if former.current.transit_key() != next.transit_key() {
+                return Err(Error::Refused(format!("key {name} was moved meanwhile, so it is not rotated: try again")));
+            }
             if former.current != *next {
-                edit.put(&next.name, &RingKey::after(Some(&former), next.clone()));
+                edit.put(name, &RingKey::after(Some(&former), next.clone()));
             }
             Ok(())
         };
@@ -126,7 +132,7 @@ impl Client {
         self.edit(deadline, forget).await
     }
 
-    /// Records `held` in the place of `lost`, and rotates every key to a generation that `draw` wraps under the new secret.
+    /// Records `held` in the place of `lost`, and rotates its keys to generations that `draw` wraps under the new secret.
     /// Refused unless `lost` is what is recorded.
     pub async fn adopt_store_secret(
         &self,
@@ -144,8 +150,13 @@ impl Client {
             }
             edit.put(FINGERPRINT, &held);
             for (name, former) in directory.all::<RingKey>() {
-                edit.put(&name, &RingKey::after(Some(&former), draw(&name)));
-                edit.put(&name, &LostSecret(lost));
+                let is_under_secret = former.current.transit_key().is_none();
+                if is_under_secret {
+                    edit.put(&name, &RingKey::after(Some(&former), draw(&name)));
+                }
+                if is_under_secret || directory.moving_keys().contains(&name) {
+                    edit.put(&name, &LostSecret(lost));
+                }
             }
             Ok(())
         };

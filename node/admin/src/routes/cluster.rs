@@ -203,3 +203,25 @@ pub async fn create_key(call: &Call) -> Outcome<Done> {
 pub async fn rotate_key(call: &Call) -> Outcome<Done> {
     done(call.operator().rotate_key(call.text("key"), now() + ANSWER_WAIT).await)
 }
+
+pub const TRANSIT: Schema = Object(&[("address?", Text), ("mount?", Text), ("namespace?", Text), ("token_file?", Text)]);
+
+/// All fields are null unless an engine is set.
+#[derive(Default, Serialize)]
+pub struct TransitAnswer {
+    address: Option<String>,
+    mount: Option<String>,
+    namespace: Option<String>,
+    token_file: Option<String>,
+}
+
+/// No route sets the engine: its caller could make the nodes send any of their files to any host.
+pub async fn get_transit(call: &Call) -> Outcome<TransitAnswer> {
+    let Some(engine) = call.operator().transit_engine(now() + ANSWER_WAIT).await? else { return Ok(TransitAnswer::default()) };
+    Ok(TransitAnswer {
+        address: Some(engine.address),
+        mount: Some(engine.mount),
+        namespace: engine.namespace,
+        token_file: Some(engine.token_file),
+    })
+}

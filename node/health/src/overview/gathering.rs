@@ -176,6 +176,7 @@ impl ClusterView {
             damaged: BTreeMap::new(),
             declared_lost: lost.clone(),
             keys_of_lost_secrets: directory.keys_of_lost_secrets(),
+            moving_keys: directory.moving_keys(),
             session_names: directory.all::<SignOn>().iter().map(|(name, _)| (name.clone(), SessionNames::of(&directory, name))).collect(),
             waits: BTreeMap::new(),
             uncounted: false,

@@ -91,6 +91,11 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[Rows])
         .says("no encryption key has objects under a lost store secret", "delete the objects that `keepstone encryption-key retire` lists")
         .see("../s3/encryption.md#commands"),
+    Check::new("transit-keys-usable", Critical, Whole(Overview::unusable_transit_keys))
+        .needs(&[Nodes])
+        .counts("such cause")
+        .says("no node lacks a master key that the Transit engine wraps", "start or unseal the service, or replace the token")
+        .see("../s3/encryption.md"),
     Check::new("caller-satisfied", Problem, Whole(Overview::callers_troubles))
         .says("the program that asked has added no problem, such as a missing secret file", "follow the advice in the line"),
     Check::new("store-writable", Critical, WithRoot(Overview::refused_writes))
@@ -250,6 +255,16 @@ pub(super) static CHECKS: &[Check] = &[
     Check::new("cluster-time-current", Warning, WithRoot(Overview::hurried_time))
         .says("cluster time is not catching up by over an hour", "set the clocks if they are wrong; otherwise wait")
         .see("clocks.md"),
+    Check::new("transit-keys-renewed", Warning, Whole(Overview::unrenewed_transit_keys))
+        .needs(&[Nodes])
+        .counts("such cause")
+        .says("no node fails to renew a master key that it holds", "start or unseal the service, or replace the token")
+        .see("../s3/encryption.md"),
+    Check::new("key-moves-finished", Warning, WithRoot(Overview::unfinished_key_moves))
+        .needs(&[Rows])
+        .counts("such key")
+        .says("no encryption key is partly moved to the Transit engine, or back", "run `keepstone encryption-key retire`")
+        .see("../s3/encryption.md"),
     Check::new("orphans-small", Warning, Whole(Overview::large_orphans))
         .needs(&[Nodes])
         .counts("such node")

@@ -73,6 +73,7 @@ fn well(nodes: u64) -> Overview {
         damaged: BTreeMap::new(),
         declared_lost: Vec::new(),
         keys_of_lost_secrets: Vec::new(),
+        moving_keys: Vec::new(),
         session_names: vec![("Staff".into(), gateway::oidc::SessionNames::Sub)],
         waits: BTreeMap::new(),
         uncounted: false,

@@ -1,18 +1,20 @@
-//! The operator's commands for the key ring. Keys are drawn and wrapped in this process, so only wrapped ones cross the network.
+//! The operator's commands for the key ring. Keys are drawn and wrapped in this process, so only wrapped ones reach the nodes.
 
 use super::Operator;
 use gateway::encryption::keys::{ObjectName, StoreKey};
+use gateway::encryption::masters::MasterKeys;
+use gateway::encryption::transit;
 use metadata::{Partitions, Rewrap, Walks};
-use placement::{Error, RingKey};
+use placement::{Directory, Error, RingKey};
 use protocol::BucketId;
 use protocol::encryption::{Fingerprint, MasterKey};
-use runtime::time::{Instant, now};
+use runtime::time::{Instant, now, sleep_until};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The longest wait for one step of a walk.
-const STEP_WAIT: Duration = Duration::from_secs(30);
+pub(super) const STEP_WAIT: Duration = Duration::from_secs(30);
 /// Walks after which a retirement gives up, if each found something.
 const WALKS_MAX: usize = 4;
 
@@ -37,7 +39,7 @@ pub struct RetirementWalk {
 }
 
 impl Operator {
-    fn store_key(&self) -> StoreKey {
+    pub(super) fn store_key(&self) -> StoreKey {
         StoreKey::new(&self.secret_keys)
     }
 
@@ -61,10 +63,27 @@ impl Operator {
         Ok(self.placement.create_ring_key(&first, deadline).await? == first)
     }
 
-    /// Begins a new generation of the key `name`.
+    /// Begins a new generation of the key `name`, wrapped where the current one is.
     #[runtime::boxed]
     pub async fn rotate_key(&self, name: &str, deadline: Instant) -> Result<(), Error> {
-        self.placement.rotate_ring_key(&self.store_key().draw_master(name), deadline).await
+        let directory = self.placement.directory_now(deadline).await?;
+        let current = self.current_generation(&directory, name)?;
+        let next = self.draw_generation(&directory, name, current.transit_key()).await?;
+        self.placement.rotate_ring_key(&next, deadline).await
+    }
+
+    /// Refused if there is no such key, or if the operator's store secret is not the store's.
+    fn current_generation(&self, directory: &Directory, name: &str) -> Result<MasterKey, Error> {
+        directory.check_fingerprint(self.store_key().fingerprint())?;
+        let key = directory.get::<RingKey>(name).ok_or_else(|| Error::Refused(format!("there is no key {name:?}")))?;
+        Ok(key.current.clone())
+    }
+
+    /// Wrapped by `transit_key`, or else under the store secret.
+    pub(super) async fn draw_generation(&self, directory: &Directory, name: &str, transit_key: Option<&str>) -> Result<MasterKey, Error> {
+        let Some(transit_key) = transit_key else { return Ok(self.store_key().draw_master(name)) };
+        let engine = directory.transit_engine().ok_or(transit::Error::NoEngine).map_err(refused)?;
+        transit::draw_master(&engine, name, transit_key).await.map_err(refused)
     }
 
     /// Makes the operator's store secret the store's, in the place of the one with the fingerprint `lost`.
@@ -76,9 +95,20 @@ impl Operator {
 
     /// Walks until nothing is under a former generation of the key `name`, and returns how many versions and uploads were rewrapped.
     /// [`Incomplete`](super::Error::Incomplete) if a key cannot be unwrapped, or if every walk finds more.
+    /// A key that the Transit engine wraps, or that is moving, takes at least 30 s and needs every node.
     #[runtime::boxed]
     pub async fn retire_key(&self, name: &str) -> Result<u64, super::Error> {
+        let directory = self.placement.directory_now(now() + STEP_WAIT).await?;
+        let current = self.current_generation(&directory, name)?;
+        let is_transit = current.transit_key().is_some() || directory.moving_keys().iter().any(|moving| moving == name);
         let mut rewrapped = 0;
+        // The operator may delete the engine's former key next. A write that arrived behind the last walk would then be lost.
+        if is_transit {
+            let settled = self.announce_generation(&current).await;
+            // Even if a node is silent, all that is stored can move.
+            rewrapped += self.retire_generations(name).await?.rewrapped;
+            sleep_until(settled?).await;
+        }
         for _ in 0..WALKS_MAX {
             let walk = self.retire_generations(name).await?;
             rewrapped += walk.rewrapped;
@@ -89,6 +119,9 @@ impl Operator {
                 )));
             }
             if walk.found == 0 {
+                if is_transit {
+                    self.placement.finish_key_move(&current, now() + STEP_WAIT).await?;
+                }
                 self.placement.forget_lost_secret(name, self.store_key().fingerprint(), now() + STEP_WAIT).await?;
                 return Ok(rewrapped);
             }
@@ -102,30 +135,31 @@ impl Operator {
     /// Safe to interrupt and to repeat.
     pub async fn retire_generations(&self, name: &str) -> Result<RetirementWalk, Error> {
         let directory = self.placement.directory_now(now() + STEP_WAIT).await?;
-        directory.check_fingerprint(self.store_key().fingerprint())?;
-        let key = directory.get::<RingKey>(name).ok_or_else(|| Error::Refused(format!("there is no key {name:?}")))?;
+        let current = self.current_generation(&directory, name)?;
         // Teaches the client where groups are that have moved.
         self.status(now() + STEP_WAIT).await?;
         let buckets = self.buckets(STEP_WAIT).await?.into_iter().map(|bucket| (bucket.id, bucket.name)).collect();
-        self.rewrap_all(&key.current, &buckets)
-            .await
-            .map_err(|error| Error::Unavailable(format!("a partition failed, so run the command again: {error}")))
+        self.rewrap_all(&current, &buckets).await
     }
 
-    async fn rewrap_all(&self, current: &MasterKey, buckets: &BTreeMap<BucketId, String>) -> Result<RetirementWalk, metadata::Error> {
-        let (walks, store_key, mut walk) = (Walks::new(self.groups.clone()), self.store_key(), RetirementWalk::default());
+    async fn rewrap_all(&self, current: &MasterKey, buckets: &BTreeMap<BucketId, String>) -> Result<RetirementWalk, Error> {
+        let failed = |error: metadata::Error| Error::Unavailable(format!("a partition failed, so run the command again: {error}"));
+        let walks = Walks::new(self.groups.clone());
+        let master_keys = MasterKeys::new(&self.secret_keys, &self.placement);
+        let mut walk = RetirementWalk::default();
         let mut cover = Partitions::new(&walks, &self.founded.partitions).cover_in_turn();
-        while let Some(metadata::Visit { partition, walks, .. }) = cover.next_visit()? {
+        while let Some(metadata::Visit { partition, walks, .. }) = cover.next_visit().map_err(failed)? {
             let mut at = Some(Vec::new());
             while let Some(from) = at {
-                let page = walks.former_envelopes(partition, current.clone(), from, now() + STEP_WAIT).await?;
+                let page = walks.former_envelopes(partition, current.clone(), from, now() + STEP_WAIT).await.map_err(failed)?;
                 let mut changes = Vec::new();
                 for entry in page.entries {
                     walk.found += 1;
                     // A bucket that is newer than this walk is left to the next one.
                     let Some(bucket) = buckets.get(&entry.bucket) else { continue };
-                    match store_key.rewrap(&entry.envelope, ObjectName { bucket, key: &entry.key }, current) {
+                    match master_keys.rewrap(&entry.envelope, ObjectName { bucket, key: &entry.key }, current).await {
                         Ok(new) => changes.push(Rewrap { row: entry.row, old: entry.envelope.object_key, new }),
+                        Err(error) if error.is_outage() => return Err(Error::Refused(format!("{error}. Then run the command again"))),
                         Err(error) => {
                             tracing::warn!(bucket, key = ?entry.key, %error, "a version or upload cannot be decrypted");
                             walk.obstacle.get_or_insert_with(|| format!("{:?} in {bucket}: {error}", entry.key));
@@ -133,11 +167,16 @@ impl Operator {
                     }
                 }
                 if !changes.is_empty() {
-                    walk.rewrapped += u64::from(walks.rewrap(partition, changes, now() + STEP_WAIT).await?);
+                    walk.rewrapped += u64::from(walks.rewrap(partition, changes, now() + STEP_WAIT).await.map_err(failed)?);
                 }
                 at = page.next;
             }
         }
         Ok(walk)
     }
+}
+
+/// Not [`Error::Unavailable`], which would blame the root group.
+pub(super) fn refused(error: transit::Error) -> Error {
+    Error::Refused(error.to_string())
 }

@@ -46,7 +46,7 @@ pub(super) struct OutgoingObject<'a> {
 
 impl<'a> OutgoingObject<'a> {
     /// Unwraps its key. An archived version needs no restore: that only binds clients.
-    pub fn open(
+    pub async fn open(
         sender: &'a LinkSender,
         destination: &'a Destination,
         assignment: &'a Assignment,
@@ -55,7 +55,11 @@ impl<'a> OutgoingObject<'a> {
     ) -> Result<OutgoingObject<'a>, SendFault> {
         destination.check_encryption(&assignment.extra)?;
         let name = ObjectName { bucket: &sender.bucket.name, key };
-        let object_key = assignment.extra.encryption.as_ref().map(|envelope| sender.resources.store_key.open(envelope, name, None));
+        let object_key = match &assignment.extra.encryption {
+            Some(envelope) => Some(sender.resources.master_keys.open(envelope, name, None).await),
+            None => None,
+        };
+        // An absent Transit engine also fails only this task, so that the link goes on with other objects.
         let object_key = object_key.transpose().map_err(|error| SendFault::Version(format!("it cannot be decrypted: {error}")))?;
         let source =
             Source { bucket: reference(&sender.bucket), key: key.to_owned(), body: record.body.clone(), object_key, reading: None };

@@ -71,7 +71,7 @@ fn encryption(form: &Form, options: &RemoteOptions) -> Vec<(&'static str, Option
     let json = serde_json::to_vec(&context.iter().cloned().collect::<BTreeMap<_, _>>()).expect("a map of strings is JSON");
     vec![
         (METHOD, Some(KMS.into())),
-        (KEY_ID, options.kms_key(&master.name).or((master.name != DEFAULT_KEY).then_some(master.name.as_str())).map(str::to_owned)),
+        (KEY_ID, options.kms_key(master.key_name()).or(Some(master.key_name()).filter(|name| *name != DEFAULT_KEY)).map(str::to_owned)),
         (CONTEXT, (!context.is_empty()).then(|| BASE64_STANDARD.encode(json))),
         (BUCKET_KEY, bucket_key.then(|| "true".into())),
     ]

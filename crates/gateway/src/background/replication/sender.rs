@@ -5,7 +5,7 @@ use super::fault::SendFault;
 use super::rate::RateShare;
 use crate::Cluster;
 use crate::blobs::read::ReadPath;
-use crate::encryption::keys::StoreKey;
+use crate::encryption::masters::MasterKeys;
 use crate::memory::admission::Admission;
 use metadata::Walks;
 use metadata::replication::{BATCH_MAX, LinkRef, TaskReport};
@@ -31,16 +31,17 @@ pub(crate) struct Resources {
     pub(super) walks: Walks,
     pub(super) read: Arc<ReadPath>,
     pub(super) admission: Arc<Admission>,
-    pub(super) store_key: StoreKey,
+    pub(super) master_keys: MasterKeys,
     pub(super) transfers: Semaphore,
     pub(super) streams: Semaphore,
 }
 
 impl Resources {
     pub fn new(cluster: Cluster, read: Arc<ReadPath>, admission: Arc<Admission>) -> Arc<Resources> {
-        let (walks, store_key) = (cluster.metadata.walks(), StoreKey::new(&cluster.secret_keys));
+        let walks = cluster.metadata.walks();
+        let master_keys = MasterKeys::of_node(&cluster.secret_keys, &cluster.placement);
         let (transfers, streams) = (Semaphore::new(NODE_TRANSFERS_MAX), Semaphore::new(NODE_STREAMS_MAX));
-        Arc::new(Resources { cluster, walks, read, admission, store_key, transfers, streams })
+        Arc::new(Resources { cluster, walks, read, admission, master_keys, transfers, streams })
     }
 }
 

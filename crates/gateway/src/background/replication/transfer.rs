@@ -213,7 +213,7 @@ impl<'a> TaskTransfer<'a> {
 
     async fn send_object(&mut self, record: &Record) -> Result<Written, SendFault> {
         let TaskTransfer { sender, destination, key, assignment, .. } = *self;
-        let object = OutgoingObject::open(sender, destination, assignment, key, record)?;
+        let object = OutgoingObject::open(sender, destination, assignment, key, record).await?;
         let mut headers = headers::of_object(assignment, record, self.lock, destination.is_plain(), &destination.options)?;
         headers.extend(self.replica_headers());
         if let Body::Parts { upload: local, parts } = &record.body {

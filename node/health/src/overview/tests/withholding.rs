@@ -48,6 +48,9 @@ const FAULTS: &[(&str, Change)] = &[
     ("secret-copied", |seen| seen.facts.entry(NODE).or_default().missing_secret_copies = Some([(VOTER.drive.0, Some(why()))].into())),
     ("secret-copied", |seen| seen.facts.entry(NODE).or_default().missing_secret_copies = Some([(VOTER.drive.0, None)].into())),
     ("keys-usable", |seen| root(seen).keys_of_lost_secrets.push(why())),
+    ("transit-keys-usable", |seen| fail_transit(seen, false)),
+    ("transit-keys-renewed", |seen| fail_transit(seen, true)),
+    ("key-moves-finished", |seen| root(seen).moving_keys.push(why())),
     ("caller-satisfied", |seen| seen.add_trouble(why())),
     ("store-writable", leave_no_target),
     ("node-answers", |seen| root(seen).health.suspected_nodes.push(NodeId(5))),
@@ -150,6 +153,7 @@ const GAPS: &[(&str, Change)] = &[
     }),
     ("rows-decoded", |seen| {
         seen.undecodable.insert(why());
+        seen.root.iter_mut().for_each(|root| root.moving_keys.clear());
         seen.links.iter_mut().flatten().for_each(|link| link.differing_keys = None);
         seen.root.iter_mut().for_each(|root| (root.session_names, root.diverged, root.doubts) = Default::default());
         seen.root.iter_mut().for_each(|root| (root.missed_restores, root.keys_of_lost_secrets, root.backups) = Default::default());
@@ -169,6 +173,11 @@ const GAPS: &[(&str, Change)] = &[
     ("replication-read", |seen| seen.links = None),
     ("replication-read", |seen| link(seen).all_counted = false),
 ];
+
+fn fail_transit(seen: &mut Overview, is_held: bool) {
+    let failures = serde_json::json!([{ "key": "s3", "cause": "why", "is_held": is_held }]);
+    seen.facts.entry(NODE).or_default().transit_failures = serde_json::from_value(failures).unwrap();
+}
 
 fn why() -> String {
     "why".to_owned()

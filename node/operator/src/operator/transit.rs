@@ -1,0 +1,89 @@
+//! The operator's commands for the Transit engine of Vault or OpenBao. This process calls the engine too, with the nodes' token file.
+//!
+//! Always holds:
+//! - A key moves to the engine only after this process, and every node that answers, has had its new generation unwrapped.
+//! - At each step of a move every object is readable: its envelope is exchanged whole, and names what wraps it.
+
+use super::Operator;
+use super::keys::{STEP_WAIT, refused};
+use gateway::encryption::transit::{self, TransitKeys};
+use node_local::transit::{KeyObjections, KeyQuestion, ask};
+use placement::{Error, RingKey, TransitEngine};
+use protocol::encryption::{DEFAULT_KEY, MasterKey};
+use runtime::rpc::flow::{COMMIT_RESERVE, WORK_MAX};
+use runtime::time::{Instant, now};
+
+impl Operator {
+    /// What a front end shows before it moves a key to the engine.
+    pub const TRANSIT_WARNING: &'static str = "If the Transit key is lost or deleted, all objects under this key are lost for good: \
+        neither the store secret nor a backup of this store decrypts them. Back up the service first";
+
+    /// The Transit engine, if one is set.
+    #[runtime::boxed]
+    pub async fn transit_engine(&self, deadline: Instant) -> Result<Option<TransitEngine>, Error> {
+        Ok(self.placement.directory_now(deadline).await?.transit_engine().as_deref().cloned())
+    }
+
+    /// Tells all nodes where the engine is. Refused if the token cannot be read here, or if `engine` unwraps none of the keys that need it.
+    #[runtime::boxed]
+    pub async fn set_transit_engine(&self, engine: &TransitEngine, deadline: Instant) -> Result<(), Error> {
+        transit::check_engine(engine).await.map_err(refused)?;
+        let directory = self.placement.directory_now(deadline).await?;
+        directory.check_fingerprint(self.store_key().fingerprint())?;
+        // One key proves that it is the same engine. Another may have been revoked on purpose.
+        let mut proof = Ok(());
+        for master in directory.transit_generations() {
+            proof = TransitKeys::default().prove(Some(engine), &master).await;
+            if proof.as_ref().err().is_none_or(transit::Error::is_outage) {
+                break;
+            }
+        }
+        proof.map_err(|error| Error::Refused(format!("nothing was changed, because these settings unwrap no key of the ring: {error}")))?;
+        self.placement.set_transit_engine(engine, deadline).await
+    }
+
+    /// Forgets the engine. Refused while it wraps a key, or a move is unfinished.
+    #[runtime::boxed]
+    pub async fn remove_transit_engine(&self, deadline: Instant) -> Result<(), Error> {
+        self.placement.remove_transit_engine(deadline).await
+    }
+
+    /// Has the engine's key `transit_key`, or else the store secret, wrap the key `name`. The default key need not exist yet.
+    /// Then goes on as [`retire_key`](Self::retire_key). Safe to interrupt and to repeat.
+    #[runtime::boxed]
+    pub async fn move_key(&self, name: &str, transit_key: Option<&str>) -> Result<u64, super::Error> {
+        let directory = self.placement.directory_now(now() + STEP_WAIT).await?;
+        let key = directory.get::<RingKey>(name);
+        if key.is_none() && name != DEFAULT_KEY {
+            return Err(super::Error::NotFound(format!("there is no key {name:?}: see `keepstone encryption-key list`")));
+        }
+        if key.is_none_or(|key| key.current.transit_key() != transit_key) {
+            let next = self.draw_generation(&directory, name, transit_key).await?;
+            if transit_key.is_some()
+                && let Some((node, why)) = self.ask_members(&KeyQuestion::Unwraps(next.clone())).await?.refusing.pop_first()
+            {
+                return Err(super::Error::Invalid(format!("key {name} was not moved, because node {node} could not use it: {why}")));
+            }
+            self.placement.begin_key_move(&next, self.store_key().fingerprint(), now() + STEP_WAIT).await?;
+        }
+        self.retire_key(name).await
+    }
+
+    /// Has every node learn `current`. Returns the time by which the commits that began under a former generation have ended.
+    pub(super) async fn announce_generation(&self, current: &MasterKey) -> Result<Instant, super::Error> {
+        let objections = self.ask_members(&KeyQuestion::IsCurrent(current.clone())).await?;
+        match objections.refusing.into_iter().chain(objections.silent).next() {
+            None => Ok(now() + WORK_MAX + COMMIT_RESERVE),
+            Some((node, why)) => Err(super::Error::Incomplete(format!(
+                "node {node} may still write under a former generation ({why}). Keep every Transit key, and run this again once that node \
+                 is back or removed"
+            ))),
+        }
+    }
+
+    async fn ask_members(&self, question: &KeyQuestion) -> Result<KeyObjections, Error> {
+        let map = self.placement.live_map_now(now() + STEP_WAIT).await?;
+        let nodes = Vec::from_iter(map.members().map(|node| node.id));
+        Ok(ask(&self.view.rpc, &nodes, question).await)
+    }
+}
