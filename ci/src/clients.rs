@@ -15,7 +15,7 @@ use crate::workspace;
 /// What a server may have resident, whatever is asked of it. Each core beyond six adds 32 MiB for bodies.
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;
 /// The first is no client, but the lines that `keepstone up` prints for two of them. The last is the Helm chart.
-pub const CLIENTS: [&str; 29] = [
+pub const CLIENTS: [&str; 30] = [
     "snippets",
     "awscli",
     "awscli-iam",
@@ -38,6 +38,7 @@ pub const CLIENTS: [&str; 29] = [
     "minio-judge",
     "minio-move",
     "copies",
+    "vault",
     "s3fs-fuse",
     "opentofu",
     "opentofu-iam",
@@ -91,7 +92,8 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     for client in CLIENTS.into_iter().filter(|client| options.only.iter().any(|only| only == client)) {
         let venv = install(client, &folder)?;
         // These start servers of their own.
-        let schemes = if matches!(client, "copies" | "helm" | "minio-judge" | "minio-move") { &["http"][..] } else { options.schemes };
+        let schemes =
+            if matches!(client, "copies" | "helm" | "minio-judge" | "minio-move" | "vault") { &["http"][..] } else { options.schemes };
         runs.extend(schemes.iter().map(|scheme| (client, *scheme, venv.clone())));
     }
     let _ = std::fs::remove_dir_all(folder.join("server"));
@@ -199,6 +201,7 @@ fn install(client: &str, folder: &Path) -> Result<PathBuf, String> {
         "mc" => conda_environment(&conda_folder(folder, client), &["minio-client"])?,
         "minio-server" | "minio-move" => conda_environment(&conda_folder(folder, client), &["minio-server"])?,
         "minio-judge" => conda_environment(&conda_folder(folder, client), &["minio-server", "minio-client"])?,
+        "vault" => conda_environment(&conda_folder(folder, client), &["vault"])?,
         "copies" => {
             ["radosgw", "ceph-mon", "ceph-osd", "faketime"].into_iter().try_for_each(|program| debian(program).map(drop))?;
             conda_environment(&conda_folder(folder, client), &["minio-server"])?;

@@ -56,6 +56,7 @@ pub mod sign_on;
 pub mod status;
 pub mod token;
 pub mod trace;
+pub mod transit;
 pub mod up;
 pub mod uploads;
 pub mod usage;

@@ -100,6 +100,8 @@ pub enum Drill {
     Load,
     /// Drives and state folders go back to snapshots, or to copies that were made file by file
     Rollback,
+    /// A master key moves to a Transit engine that fails, and back
+    Transit,
 }
 
 impl Drill {
@@ -108,7 +110,7 @@ impl Drill {
         use Drill::*;
         match self {
             S3 | Rights => 1,
-            Replication | ReplicationPlain | ReplicationVerdicts | Clock => 2,
+            Replication | ReplicationPlain | ReplicationVerdicts | Clock | Transit => 2,
             Steps | Flaky | Frozen | Load | Moves | Backup | MetadataCopy | Mirror | Failover | TwoSites | Snapshots | Caches => 3,
             Disaster | Rollback | Group | Costs | Repair | Shapes | Handover => 4,
             Store | Rows | Garbage | Drive | Host | Leader | Gateway => 6,

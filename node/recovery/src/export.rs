@@ -23,6 +23,7 @@ use drives::StoppedDrives;
 use gateway::encryption::keys::StoreKey;
 use gateway::secret_keys::SecretKeys;
 use node_backup::Backup;
+use placement::TransitEngine;
 use protocol::{GroupId, NodeId, ReplicaId};
 use rows::OpenRows;
 use runtime::disk::Disk;
@@ -44,8 +45,10 @@ pub struct ExportRequest {
     pub drives: Vec<Arc<dyn Disk>>,
     /// For temporary files, which the caller removes. It needs room for one partition if that is read from a copy or a backup.
     pub scratch: Arc<dyn Disk>,
-    /// Without it, encrypted objects are skipped and no metadata copy is read.
+    /// Without it, the objects that it encrypts are skipped and no metadata copy is read.
     pub store_secret: Option<Secret>,
+    /// Without it, objects whose master key is in a Transit engine are skipped.
+    pub transit_engine: Option<TransitEngine>,
     /// Also older versions and delete markers.
     pub all_versions: bool,
     /// Only the objects in this metadata replica, even if it has diverged.
@@ -94,6 +97,9 @@ pub struct ExportReport {
     pub only_buckets: BTreeSet<String>,
     /// The prefixes that were asked for; empty for all keys.
     pub only_prefixes: Vec<String>,
+    /// The names of the encryption keys that a Transit engine wraps for some of the versions.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub keys_in_transit: BTreeSet<String>,
     /// The first 1000 things that could not be read. Others may have stood in for them.
     pub remarks: Vec<String>,
 }
@@ -109,6 +115,7 @@ impl ExportRequest {
             drives,
             scratch,
             store_secret: None,
+            transit_engine: None,
             all_versions: false,
             replica: None,
             only_copy: false,
@@ -179,7 +186,7 @@ pub async fn export(request: ExportRequest, destination: &mut dyn Destination, p
     });
     let unmet = request.buckets.iter().filter(|name| !newest.contains_key(*name)).cloned().collect();
     let partitions = sources.partitions();
-    let bodies = BodyQueue::new(shards, key, destination, progress.clone());
+    let bodies = BodyQueue::new(shards, key, request.transit_engine.clone(), destination, progress.clone());
     let mut walk = Walk { request: &request, sources, bodies, names, newest, unmet, progress };
     for (index, group) in partitions.iter().enumerate() {
         walk.partition(*group, &format!("partition {} of {}", index + 1, partitions.len())).await?;

@@ -2,7 +2,7 @@
 
 use crate::cli::list::{ListFlags, Listed};
 use crate::cli::store_flags::StoreFlags;
-use crate::cli::{ANSWER_WAIT, Failure, data_folder, files};
+use crate::cli::{ANSWER_WAIT, Failure, data_folder, files, transit};
 use clap::Subcommand;
 use gateway::gate::signing::format_iso;
 use node::answers::EncryptionKeyRow;
@@ -36,7 +36,14 @@ pub enum EncryptionKeyCommand {
         #[command(flatten)]
         store: StoreFlags,
     },
-    /// Print the store secret, to keep on another machine. It decrypts metadata backups, and all SSE-S3 and SSE-KMS objects
+    /// Move a key and its objects to the Transit engine of Vault or OpenBao, or back. Without --apply it only warns
+    ///
+    /// The objects stay readable, and their data is not rewritten. Safe to interrupt and repeat
+    Move(transit::MoveFlags),
+    /// Set the Transit engine of Vault or OpenBao that keys can move to
+    #[command(subcommand)]
+    Transit(transit::TransitCommand),
+    /// Print the store secret, to keep on another machine. It decrypts metadata backups, and all keys that are not in a Transit engine
     Export {
         #[command(flatten)]
         store: StoreFlags,
@@ -76,6 +83,8 @@ pub async fn run(command: EncryptionKeyCommand) -> Result<(), Failure> {
             let rewrapped = store.connect()?.retire_key(&name).await?;
             outln!("nothing is under a former generation of key {name}; versions and uploads rewrapped: {rewrapped}");
         }
+        EncryptionKeyCommand::Move(flags) => transit::move_key(flags).await?,
+        EncryptionKeyCommand::Transit(command) => transit::run(command).await?,
         EncryptionKeyCommand::Export { store } => export(&store).await?,
         EncryptionKeyCommand::Adopt { lost, store } => {
             store.connect()?.adopt_store_secret(lost, now() + ANSWER_WAIT).await?;
@@ -88,11 +97,11 @@ pub async fn run(command: EncryptionKeyCommand) -> Result<(), Failure> {
 
 impl Listed for EncryptionKeyRow {
     const KEY: &'static str = "encryption_keys";
-    const HEADER: &'static [&'static str] = &["NAME", "GENERATION", "SINCE"];
+    const HEADER: &'static [&'static str] = &["NAME", "GENERATION", "SINCE", "TRANSIT KEY"];
     const NONE: &'static str = "There are no encryption keys yet. That of SSE-S3 is created when it is first needed.";
 
     fn cells(&self) -> Vec<String> {
-        vec![self.name.clone(), (self.rotations + 1).to_string(), format_iso(self.since_ms)]
+        vec![self.name.clone(), (self.rotations + 1).to_string(), format_iso(self.since_ms), self.transit_key.clone().unwrap_or_default()]
     }
 }
 

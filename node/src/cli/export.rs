@@ -5,6 +5,7 @@ mod tree;
 use crate::cli::backup::SourceFlags;
 use crate::cli::data_folder::{self, Identity, layout};
 use crate::cli::node_folders::{NodeFolders, resolved};
+use crate::cli::transit::ExportEngineFlags;
 use crate::cli::{Failure, files, output};
 use node::export::{ExportProgress, ExportReport, ExportRequest, export};
 use node::overview::size;
@@ -63,12 +64,15 @@ pub struct Flags {
     only_backup: bool,
     #[command(flatten)]
     chosen: SourceFlags,
+    #[command(flatten)]
+    transit: ExportEngineFlags,
     /// Print JSON
     #[arg(long)]
     json: bool,
 }
 
 pub async fn run(flags: Flags) -> Result<(), Failure> {
+    let transit_engine = flags.transit.load()?;
     let progress = ExportProgress::default();
     progress.begin("opening the drives".into());
     let printer = runtime::task::spawn(print_progress(progress.clone()));
@@ -86,6 +90,7 @@ pub async fn run(flags: Flags) -> Result<(), Failure> {
     let mut tree = FileTree::open(&flags.to, &progress).map_err(|error| format!("cannot export to {}: {error}", flags.to.display()))?;
     let mut request = ExportRequest::new(drives, tree.scratch());
     (request.store_secret, request.backup, request.all_versions, request.replica) = (store_secret, backup, flags.versions, flags.replica);
+    request.transit_engine = transit_engine;
     request.only_copy = flags.copy;
     request.only_backup = flags.only_backup;
     request.buckets.extend(flags.bucket.iter().cloned());

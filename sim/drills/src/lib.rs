@@ -68,6 +68,7 @@ pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
         Drill::Disaster => check("recovers-what-drives-hold", cluster::disaster::run(seed, random).await),
         Drill::Snapshots => check("diverged-set-aside", cluster::snapshots::run(seed, random).await),
         Drill::Rollback => check("no-silent-rollback", cluster::rollback::run(seed, random).await),
+        Drill::Transit => check("keys-stay-outside", cluster::transit::run(seed, random).await),
         Drill::Caches => check("cached-was-true-lately", placement::caches::run(seed, random).await),
         Drill::Rows => check("partition-as-modelled", rows::run(Focus::Everything, random).await),
         Drill::Drive => check("drive-as-promised", drive::run(seed, random).await),

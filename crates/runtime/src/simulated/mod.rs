@@ -39,6 +39,7 @@ pub use event::{Watcher, elapsed_ns, end_record, event_count, event_hash, record
 pub use fault::{Corruption, FaultMark};
 pub use habits::{Habits, WriteBack};
 pub use hazards::{Hazard, take_hazards};
+pub use hosts::set_token_file;
 pub use ids::repeated;
 pub use interception::{Fate, Interception, intercept};
 pub use interpose::pin_address_space;

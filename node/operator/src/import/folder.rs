@@ -86,6 +86,15 @@ impl FolderImport {
         for doubt in &index.doubts {
             remarks.remark(&format!("The export has warned: {}", doubt.replace(char::is_control, " ")));
         }
+        for name in &index.keys_in_transit {
+            let ring = operator.key_ring(now() + REPLY_TIMEOUT).await?;
+            if !ring.keys.iter().any(|(known, key)| known == name && key.current.transit_key().is_some()) {
+                remarks.remark(&format!(
+                    "WARNING: key {name:?} was in a Transit engine, but here the store secret will decrypt its objects. To prevent that, run \
+                     `keepstone encryption-key move` before the import."
+                ));
+            }
+        }
         remarks.remark("An export has no owners, policies, ACLs or other bucket settings. New buckets are private: set those again.");
         let mut destination = ImportDestination::open(operator, self.node, self.account.as_deref()).await?;
         destination.brings_export = true;

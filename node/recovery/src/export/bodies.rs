@@ -5,8 +5,10 @@ use super::{Destination, ExportProgress, ExportedVersion, OpenRows};
 use bytes::Bytes;
 use gateway::encryption::keys::{ObjectName, StoreKey};
 use gateway::encryption::plain::{BlobKey, VersionKey};
+use gateway::encryption::transit::TransitKeys;
 use metadata::contents::{self, StoredVersion};
-use protocol::encryption::{Envelope, Form, Salt};
+use placement::TransitEngine;
+use protocol::encryption::{Envelope, Form, MasterKey, Salt};
 use protocol::{Body, Home};
 use runtime::task::{self, Task};
 use std::collections::VecDeque;
@@ -19,6 +21,8 @@ const AHEAD_STEPS: usize = 128;
 pub(super) struct BodyQueue<'a> {
     shards: Arc<Shards>,
     key: Option<StoreKey>,
+    engine: Option<TransitEngine>,
+    transit_keys: TransitKeys,
     destination: &'a mut dyn Destination,
     progress: ExportProgress,
     /// Each with the bytes that it holds.
@@ -44,8 +48,24 @@ struct BodyOwner {
 }
 
 impl<'a> BodyQueue<'a> {
-    pub fn new(shards: Arc<Shards>, key: Option<StoreKey>, destination: &'a mut dyn Destination, progress: ExportProgress) -> Self {
-        BodyQueue { shards, key, destination, progress, steps: VecDeque::new(), held_bytes: 0, written: Ok(0) }
+    pub fn new(
+        shards: Arc<Shards>,
+        key: Option<StoreKey>,
+        engine: Option<TransitEngine>,
+        destination: &'a mut dyn Destination,
+        progress: ExportProgress,
+    ) -> Self {
+        BodyQueue {
+            shards,
+            key,
+            engine,
+            transit_keys: TransitKeys::default(),
+            destination,
+            progress,
+            steps: VecDeque::new(),
+            held_bytes: 0,
+            written: Ok(0),
+        }
     }
 
     /// Queues a version, whose parts are in `rows`. Errors are the destination's, here and below.
@@ -56,11 +76,17 @@ impl<'a> BodyQueue<'a> {
         rows: &OpenRows,
         may_have_moved: bool,
     ) -> Result<(), String> {
+        if let Some(master) = stored.extra.encryption.as_deref().and_then(master_in_transit) {
+            self.progress.count(|report| _ = report.keys_in_transit.insert(master.key_name().to_owned()));
+        }
         if self.destination.has(&version)? {
             self.progress.count(|report| report.kept += u64::from(!version.is_delete_marker));
             return Ok(());
         }
-        let key = stored.extra.encryption.as_ref().map(|envelope| self.key_of(&version, envelope)).transpose();
+        let key = match &stored.extra.encryption {
+            Some(envelope) => self.key_of(&version, envelope).await.map(Some),
+            None => Ok(None),
+        };
         let owner = key.map(|key| BodyOwner { home: Home::of(stored.bucket, &stored.key), key, may_have_moved });
         match (owner, stored.version.record().map(|record| record.body)) {
             (_, None) => {}
@@ -87,13 +113,20 @@ impl<'a> BodyQueue<'a> {
         Ok(())
     }
 
-    fn key_of(&self, version: &ExportedVersion, envelope: &Envelope) -> Result<VersionKey, String> {
+    async fn key_of(&mut self, version: &ExportedVersion, envelope: &Envelope) -> Result<VersionKey, String> {
         if envelope.form == Form::Customer {
             return Err("it is encrypted with its client's own key (SSE-C): only a GET with that key can read it".into());
         }
-        let store = self.key.as_ref().ok_or("it is encrypted: add --store-secret-file")?;
         let bucket = version.bucket.as_ref().ok_or("it is encrypted under the name of its bucket, which none of these drives knows")?;
-        VersionKey::open(store, envelope, ObjectName { bucket, key: &version.key }).map_err(|error| error.to_string())
+        let name = ObjectName { bucket, key: &version.key };
+        if master_in_transit(envelope).is_none() {
+            let store = self.key.as_ref().ok_or("it is encrypted: add --store-secret-file")?;
+            return VersionKey::open(store, envelope, name).map_err(|error| error.to_string());
+        }
+        match &self.engine {
+            Some(engine) => VersionKey::fetch(&self.transit_keys, engine, envelope, name).await.map_err(|error| error.to_string()),
+            None => Err("its master key is in a Transit engine: add --transit-url and --transit-token-file".to_owned()),
+        }
     }
 
     async fn push_body(&mut self, owner: &BodyOwner, body: Body, number: u16, salt: Salt) -> Result<(), String> {
@@ -157,6 +190,10 @@ impl<'a> BodyQueue<'a> {
         });
         self.destination.finish(version, outcome)
     }
+}
+
+fn master_in_transit(envelope: &Envelope) -> Option<&MasterKey> {
+    envelope.form.master().filter(|master| master.transit_key().is_some())
 }
 
 fn decrypt(key: Option<BlobKey>, stored: Vec<Bytes>) -> Plain {

@@ -111,7 +111,7 @@ fn kms_headers(form: &Form) -> Vec<(String, String)> {
     let Form::Kms { master, context, bucket_key } = form else { return Vec::new() };
     let json = serde_json::to_vec(&BTreeMap::from_iter(context.iter().cloned())).expect("a map of strings is JSON");
     let all = [
-        ("aws-kms-key-id", (master.name != DEFAULT_KEY).then(|| master.name.clone())),
+        ("aws-kms-key-id", (master.key_name() != DEFAULT_KEY).then(|| master.key_name().to_owned())),
         ("context", (!context.is_empty()).then(|| BASE64_STANDARD.encode(json))),
         ("bucket-key-enabled", bucket_key.then(|| "true".to_owned())),
     ];

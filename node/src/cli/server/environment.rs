@@ -16,7 +16,10 @@ const KEYS: [[&str; 2]; 2] = [["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"], ["MINI
 const KEY_SECRETS: [&str; 2] = ["access_key", "secret_key"];
 /// How the names of variables begin that ask for protection, and what Keepstone has for that.
 const PROTECTIONS: [(&[&str], &str); 5] = [
-    (&["KMS_", "SSE_"], "asks for encryption. Keepstone needs no key server: declare `encryption = true` for each bucket, with --apply"),
+    (
+        &["KMS_", "SSE_"],
+        "asks for encryption. Declare `encryption = true` for each bucket, with --apply. For Vault, see `keepstone encryption-key`",
+    ),
     (&["POLICY_PLUGIN_", "POLICY_OPA_", "IAM_OPA_"], "has another service authorise requests. Use `keepstone policy`"),
     (&["AUDIT_"], "asks for an audit trail. Use the access logs of buckets, and the audit log on stderr"),
     (&["WORM"], "forbids changes of objects. Use Object Lock"),

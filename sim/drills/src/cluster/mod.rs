@@ -19,6 +19,7 @@ pub mod snapshots;
 pub mod steps;
 pub mod store;
 pub mod tables;
+pub mod transit;
 
 use super::{Verdict, demand};
 use jepsen_like::s3::{Client, Content, Error};

@@ -33,6 +33,8 @@ pub(super) struct ExportIndex {
     pub buckets: BTreeMap<String, IndexedBucket>,
     /// The export's own warnings.
     pub doubts: Vec<String>,
+    /// The encryption keys that a Transit engine wrapped in the exported store.
+    pub keys_in_transit: Vec<String>,
     /// Why the listings lack versions.
     pub flaws: Vec<String>,
     /// One run of the command wrote all lines, so the versions of a key are in their true order.
@@ -55,6 +57,8 @@ struct ExportSummary {
     skipped: u64,
     buckets: Vec<String>,
     doubts: Vec<String>,
+    #[serde(default)]
+    keys_in_transit: Vec<String>,
 }
 
 /// The keys of one bucket, in the order of their bytes.
@@ -77,7 +81,14 @@ impl ExportIndex {
     pub async fn scan(folder: &FolderReader) -> io::Result<ExportIndex> {
         let file = folder.file(INDEX).await.map_err(|error| io::Error::other(format!("{INDEX}: {error}")))?;
         let mut lines = LineReader { file: file.clone(), left: 0..file.bytes(), buffer: Bytes::new(), read_bytes: READ_BYTES };
-        let mut index = ExportIndex { file, buckets: BTreeMap::new(), doubts: Vec::new(), flaws: Vec::new(), is_ordered: false };
+        let mut index = ExportIndex {
+            file,
+            buckets: BTreeMap::new(),
+            doubts: Vec::new(),
+            keys_in_transit: Vec::new(),
+            flaws: Vec::new(),
+            is_ordered: false,
+        };
         let mut last_key = String::new();
         let mut objects = 0;
         let mut damaged = 0;
@@ -126,6 +137,7 @@ impl ExportIndex {
         }
         self.is_ordered = summary.kept == 0 && objects == expected;
         self.doubts = summary.doubts;
+        self.keys_in_transit = summary.keys_in_transit;
         for name in summary.buckets {
             if is_plain_name(&name) {
                 self.buckets.entry(name).or_default();
