@@ -293,9 +293,9 @@ impl Client {
                 self.ask_nodes(order.group, nodes, until).await;
             }
         }
-        // The directory is shared, so another request may have learned a newer membership too. Start over with it, without a pause.
+        // The directory is shared, so another request may have learned another membership too. Start over with it, without a pause.
         if let Ok(known) = self.known(order.group)
-            && known.version > order.version
+            && (known.version > order.version || !known.with_vote().eq(&order.voters))
         {
             runtime::probe!("consensus-client-learned-members");
             order.version = known.version;

@@ -230,13 +230,16 @@ impl Switchboard {
         self.statuses().get(&key).map(|(status, _)| status.drive)
     }
 
-    /// The newest configuration and leader of a group that this node knows.
+    /// The newest configuration and leader of a group that this node knows. If the leader runs here, the configuration is its own: a
+    /// higher version in the directory may be of a lost branch.
     pub(crate) fn told(&self, group: GroupId) -> Option<MembersReply> {
-        let members = self.directory.members(group)?;
+        let known = self.directory.members(group)?;
         let status = self.statuses();
         let here = status.range(Key::all_of(group)).filter_map(|(_, (status, _))| status.leader.zip(Some(status.term)));
         let leader = here.max_by_key(|(_, term)| *term).map(|(leader, _)| leader);
-        Some(MembersReply { members, leader })
+        let leading = leader.and_then(|replica| status.get(&Key { group, replica })).filter(|(_, leads)| *leads);
+        let own = leading.and_then(|(status, _)| status.members.clone()).filter(|own| own.recovery_number() == known.recovery_number());
+        Some(MembersReply { members: own.unwrap_or(known), leader })
     }
 
     /// Give Raft's `message`, which node `from` sent, to the driver of `key`, or drop it: Raft sends what matters again.

@@ -1,6 +1,7 @@
 //! Changing the members of a group. Any caller can repeat any step after a crash: steps are idempotent, and progress is read from the
 //! group, never remembered.
 
+use super::directory::MembersReplies;
 use super::{Attempt, Client, Error, STATUS_TIMEOUT};
 use crate::members::{Change, ChangeRefusal, Members};
 use crate::place::ReplicaPlace;
@@ -20,7 +21,7 @@ const STEP: Duration = Duration::from_secs(3);
 /// A group as its nodes know it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupView {
-    /// The newest configuration that any of them applied.
+    /// The configuration of its undisputed leader, or else the newest that any of them applied.
     pub members: Members,
     /// The leader, if one is known.
     pub leader: Option<ReplicaId>,
@@ -35,10 +36,12 @@ impl Client {
         let nodes: BTreeSet<NodeId> = known.all().map(|place| place.node).collect();
         let newest = |told: Vec<MembersReply>| told.into_iter().max_by_key(|told| (told.members.version, told.leader.is_some()));
         let mut told = newest(self.ask_nodes(group, nodes, until).await);
-        if told.as_ref().is_none_or(|told| told.leader.is_none()) {
+        if told.as_ref().is_none_or(|told| told.leader.and_then(|leader| told.members.place(leader)).is_none()) {
             // The group may have moved to other nodes, and those that it left know no more than this one.
             let all = self.ask_all_members(group, deadline.min(time::now() + STATUS_TIMEOUT)).await;
-            told = newest(all.into_iter().chain(told).collect());
+            // The first answer is out if the leader has contradicted it since.
+            let first = told.filter(|told| all.is_empty() || !self.inner.directory.is_refuted(&told.members));
+            told = newest(all.into_iter().chain(first).collect());
         }
         match told {
             Some(MembersReply { members, leader }) => Ok(GroupView { members, leader }),
@@ -71,10 +74,15 @@ impl Client {
         self.ask_nodes(group, nodes, until).await
     }
 
-    /// What `nodes` know of a group; taken in.
+    /// What `nodes` know of a group; taken in. If an undisputed leader answers, only its reply is returned.
     pub(super) async fn ask_nodes(&self, group: GroupId, nodes: BTreeSet<NodeId>, until: Instant) -> Vec<MembersReply> {
-        let asked = nodes.into_iter().map(|node| self.ask_members(group, node, until));
-        futures::future::join_all(asked).await.into_iter().flatten().collect()
+        let before = self.inner.directory.members(group);
+        let asked = nodes.into_iter().map(|node| async move { Some((node, self.ask_members(group, node, until).await?)) });
+        let mut replies: MembersReplies = futures::future::join_all(asked).await.into_iter().flatten().collect();
+        if let Some(leading) = before.and_then(|before| self.inner.directory.follow_leader(&before, &replies)) {
+            replies.retain(|node, _| *node == leading);
+        }
+        replies.into_values().collect()
     }
 
     /// What `node` knows of a group; taken in.
@@ -84,7 +92,7 @@ impl Client {
         if told.members.group != group || !told.members.is_sound() {
             return None;
         }
-        self.learn(group, &told.members);
+        self.inner.directory.learn_from(node, &told);
         Some(told)
     }
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::members::Change;
+use crate::wire::MembersReply;
 use protocol::DriveId;
 
 fn place(id: u64) -> ReplicaPlace {
@@ -44,6 +45,33 @@ fn a_guess_does_not_hide_that_the_version_of_commands_was_raised() {
     let guess = Members { machine: 1, ..raised.clone() };
     [&guess, &raised, &guess].into_iter().for_each(|members| directory.learn(spec.group, members));
     assert_eq!(directory.members(spec.group), Some(raised));
+}
+
+#[test]
+fn only_an_undisputed_leader_takes_back_a_higher_version() {
+    let (spec, mut lost) = joint();
+    lost.take(Change::Leave).unwrap();
+    lost.take(Change::Release).unwrap();
+    let own = Members::founding(&spec);
+    let recovered = Members { version: crate::members::VERSIONS_PER_RECOVERY, ..lost.clone() };
+    let reply = |members: &Members, leader: Option<u64>| MembersReply { members: members.clone(), leader: leader.map(ReplicaId) };
+    // Replica 2 leads, and has left on the lost branch. The rows give the leaders that the other two nodes name.
+    for (known, first, third, expected) in [
+        (&lost, Some(2), None, &own),
+        (&lost, None, None, &lost),
+        (&lost, Some(2), Some(4), &lost),
+        (&recovered, Some(2), None, &recovered),
+    ] {
+        let directory = Directory::of([&spec]);
+        directory.learn(spec.group, known);
+        let replies = [(1, reply(known, first)), (2, reply(&own, Some(2))), (3, reply(known, third))];
+        directory.follow_leader(known, &replies.map(|(id, reply)| (place(id).node, reply)).into());
+        assert_eq!(directory.members(spec.group).as_ref(), Some(expected));
+        directory.learn_from(place(3).node, &reply(known, None));
+        assert_eq!(directory.members(spec.group).as_ref(), Some(expected), "hearsay does not bring it back");
+        directory.learn_from(place(3).node, &reply(known, Some(3)));
+        assert_eq!(directory.members(spec.group).as_ref(), Some(known), "a leader does");
+    }
 }
 
 /// Outside of any simulation: calls take real time, and unit tests have no machine.

@@ -3,7 +3,7 @@
 
 use super::{BUCKET, PATIENCE, Store, on_own_machine};
 use crate::{Verdict, demand, done, same};
-use consensus::ReplicaPlace;
+use consensus::{Change, ReplicaPlace};
 use placement::{Directory, DivergedReplica, Doubt, Edit};
 use protocol::{GroupId, ReplicaId, Scheme};
 use rand::Rng;
@@ -45,11 +45,30 @@ async fn go_through(store: &Store, absence: Duration) -> Verdict {
             // The review does not count the shards in slots that have moved away.
             let is_kept = replicas > 0 && (orphans > 0 || !absence.is_zero());
             demand(is_kept, || format!("{replicas} replicas and {orphans} orphans were left to confirm"))?;
-            return audits_wait(store).await;
+            audits_wait(store).await?;
+            return members_of_a_lost_branch_hide_no_leader(store).await;
         }
         sleep(Duration::from_secs(2)).await;
     }
     Err("the new store does not become well".to_owned())
+}
+
+/// The late machine spreads its configuration before it is found to have diverged. Here all nodes have learned one in which every voter
+/// was exchanged, so it lacks the leader under any seed.
+async fn members_of_a_lost_branch_hide_no_leader(store: &Store) -> Verdict {
+    let cluster = &store.cluster;
+    let group = GroupId(1);
+    let clients = Vec::from_iter(cluster.members().filter_map(|index| Some((index, cluster.node(index)?.host().client()))));
+    let mut lost = done("the known members", clients[0].1.known(group))?;
+    lost.version += 100;
+    lost.last.0 += 100;
+    lost.voters.iter_mut().for_each(|voter| voter.replica.0 += 100);
+    clients.iter().for_each(|(_, client)| client.learn(group, &lost));
+    for (index, client) in clients {
+        let idle_step = async move { client.change(group, Change::Release, now() + Duration::from_secs(20)).await.map(drop) };
+        done("reaching a leader that the lost branch lacks", cluster.machines[index].spawn(idle_step).await)?;
+    }
+    Ok(())
 }
 
 /// Audits look only at sealed volumes, so the orphans may have been in no danger yet. With all volumes sealed, the row of a diverged replica
