@@ -12,7 +12,7 @@ use crate::notes::fence_note::Fences;
 use consensus::restore::merge_fences;
 use placement::recoveries::{ConfirmedRecoveries, RecoveryNumbers};
 use protocol::{DriveId, GroupId, ReplicaId};
-use runtime::disk::{self, Disk};
+use runtime::disk::{self, Disk, FileSystem};
 use runtime::note::{self, Note};
 use runtime::time::timeout;
 use serde::{Deserialize, Serialize};
@@ -182,8 +182,9 @@ fn untraced_drives(follower: &MapFollower) -> Vec<DriveId> {
     open.filter(|(_, disk)| is_state_untraced || is_untraced(disk)).map(|(drive, _)| drive).collect()
 }
 
+/// A tmpfs lies on no disk, so it hides none. A ZFS pool may lie on partitions of any.
 fn is_untraced(disk: &Arc<dyn Disk>) -> bool {
-    disk.backing().is_some_and(|backing| !backing.is_complete)
+    disk.file_system() != Some(FileSystem::Tmpfs) && disk.backing().is_some_and(|backing| !backing.is_complete)
 }
 
 /// `None` if the state folder cannot tell.
@@ -273,6 +274,18 @@ mod tests {
             let mut seen = SeenRecoveries { companions: known.into_iter().map(DriveId).collect(), ..SeenRecoveries::default() };
             seen.suspect_companions(&[DriveId(1), DriveId(2)].into(), vec![DriveId(1)]);
             assert_eq!(seen.companions.contains(&DriveId(1)), is_suspected);
+        }
+    }
+
+    #[test]
+    #[cfg(not(madsim))]
+    fn a_tmpfs_hides_no_disk() {
+        use std::io::Write;
+        let folder = tempfile::tempdir_in("/dev/shm").ok();
+        let opened = folder.as_ref().map(|folder| disk::open_folder(folder.path()).unwrap());
+        match opened.filter(|disk| disk.file_system() == Some(FileSystem::Tmpfs)) {
+            Some(disk) => assert!(!is_untraced(&disk)),
+            None => writeln!(std::io::stderr(), "SKIPPED TEST a_tmpfs_hides_no_disk: /dev/shm is no writable tmpfs").unwrap(),
         }
     }
 
