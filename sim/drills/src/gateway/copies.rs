@@ -44,17 +44,17 @@ pub async fn outlast_timeouts(mut bench: Bench) -> Verdict {
     let copies = SlowCopies { bench: &bench, begun: time::now() };
     let _slow = copies.slow_down(silent_append);
     let cases = [
-        copies.part_is_answered_early().boxed_local(),
-        copies.late_error_is_in_the_body().boxed_local(),
-        copies.plain_copy_is_answered_early().boxed_local(),
-        copies.condition_keeps_its_status().boxed_local(),
-        copies.version_id_is_never_lost("versioned-early", 10_000).boxed_local(),
-        copies.version_id_is_never_lost("versioned-late", 62_000).boxed_local(),
-        copies.latest_retry_takes_over().boxed_local(),
-        copies.commit_waits_for_a_client().boxed_local(),
-        copies.abandoned_job_ends().boxed_local(),
-        copies.retry_copies_a_replaced_source().boxed_local(),
-        copies.retry_keeps_its_encryption().boxed_local(),
+        copies.part_is_answered_early().boxed(),
+        copies.late_error_is_in_the_body().boxed(),
+        copies.plain_copy_is_answered_early().boxed(),
+        copies.condition_keeps_its_status().boxed(),
+        copies.version_id_is_never_lost("versioned-early", 10_000).boxed(),
+        copies.version_id_is_never_lost("versioned-late", 62_000).boxed(),
+        copies.latest_retry_takes_over().boxed(),
+        copies.commit_waits_for_a_client().boxed(),
+        copies.abandoned_job_ends().boxed(),
+        copies.retry_copies_a_replaced_source().boxed(),
+        copies.retry_keeps_its_encryption().boxed(),
     ];
     try_join_all(cases).await.map(drop)
 }
