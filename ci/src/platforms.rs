@@ -96,7 +96,8 @@ fn install(name: &str, folder: &Path) -> Result<(), String> {
     }
     match name {
         "test_image" => {
-            conda(&["nodejs=24"])?;
+            // Debian 12's podman reports a published port without an address, and Rust's Testcontainers ignores such a port.
+            conda(&["nodejs=24", "podman=5"])?;
             let mut build = Command::new("sh");
             build.args(["-ec", BUILD_MODULES]).arg(workspace::root().join("ci/platforms/modules")).current_dir(folder);
             workspace::must("building the Testcontainers modules", &mut build)
