@@ -36,6 +36,8 @@ pub enum KeyQuestion {
     Unwraps(MasterKey),
     /// Whether every commit that the node begins from now on is under it.
     IsCurrent(MasterKey),
+    /// Whether the node has stopped sending the conditional writes that are under the engine's generations before it.
+    HasSettled(MasterKey),
 }
 
 /// The nodes that did not say yes, each with the reason.
@@ -97,6 +99,8 @@ async fn answer(placement: &placement::Client, keys: &TransitKeys, question: Opt
     let directory = placement.directory_now(now() + ROOT_TIMEOUT).await.map_err(|error| error.to_string())?;
     match question {
         KeyQuestion::Unwraps(master) => keys.prove(directory.transit_engine().as_deref(), &master).await.map_err(|error| error.to_string()),
+        KeyQuestion::HasSettled(master) if keys.has_former_commits(&master) => Err("a conditional write is still under way".into()),
+        KeyQuestion::HasSettled(_) => Ok(()),
         KeyQuestion::IsCurrent(master) => {
             // The gateway reads this copy, which the load above has refreshed.
             let known = placement.last_directory().and_then(|directory| directory.get::<RingKey>(master.key_name()));

@@ -52,6 +52,8 @@ struct CachedGeneration {
     master: MasterKey,
     /// Locked during a call.
     calling: runtime::sync::Mutex<()>,
+    /// Each commit that may outlast its deadline holds a clone.
+    commits: Arc<()>,
     state: Mutex<State>,
 }
 
@@ -95,6 +97,20 @@ impl TransitKeys {
         self.generation(master).renew(engine).await
     }
 
+    /// Counts a commit under `master` as under way until the result is dropped. `None` unless the engine wraps `master`.
+    pub(crate) fn begin_commit(&self, master: &MasterKey) -> Option<Arc<()>> {
+        master.transit_key()?;
+        let generation = self.generation(master);
+        generation.state().used = Some(now());
+        Some(generation.commits.clone())
+    }
+
+    /// Whether this process still sends a conditional write that needs the engine, under another generation of the key of `current`.
+    pub fn has_former_commits(&self, current: &MasterKey) -> bool {
+        let is_former = |master: &MasterKey| master.key_name() == current.key_name() && master != current;
+        self.generations().values().any(|generation| generation.has_commits() && is_former(&generation.master))
+    }
+
     /// One round of renewals: of the `current` generations, and of those that were used within [`HOLD_TIME`]. All others are erased.
     pub async fn renew(&self, engine: Option<&TransitEngine>, current: &[MasterKey]) {
         let mut renewals = Vec::new();
@@ -130,7 +146,7 @@ impl TransitKeys {
             if state.key(at).is_none() {
                 state.held = None;
             }
-            current.contains(name) || state.used.is_some_and(|used| at < used + HOLD_TIME)
+            current.contains(name) || generation.has_commits() || state.used.is_some_and(|used| at < used + HOLD_TIME)
         });
         generations.values().filter(|generation| generation.state().is_due(at)).cloned().collect()
     }
@@ -142,7 +158,8 @@ impl TransitKeys {
         }
         // It counts as used, or a sweep could remove it during its first call.
         let state = Mutex::new(State { used: Some(now()), ..State::default() });
-        let generation = Arc::new(CachedGeneration { master: master.clone(), calling: runtime::sync::Mutex::new(()), state });
+        let generation =
+            Arc::new(CachedGeneration { master: master.clone(), calling: runtime::sync::Mutex::new(()), commits: Arc::new(()), state });
         generations.insert(master.name.clone(), generation.clone());
         generation
     }
@@ -153,6 +170,10 @@ impl TransitKeys {
 }
 
 impl CachedGeneration {
+    fn has_commits(&self) -> bool {
+        Arc::strong_count(&self.commits) > 1
+    }
+
     async fn renew(&self, engine: Option<&TransitEngine>) -> Result<(), Error> {
         let _calling = self.calling.lock().await;
         self.call(engine).await.map(drop)
@@ -233,6 +254,19 @@ mod tests {
             }
             assert_eq!(keys.sweep(&current, asked + 2 * HOLD_TIME).len(), 1);
             assert!(keys.sweep(&[], asked + 2 * HOLD_TIME).is_empty() && keys.generations().is_empty());
+        });
+    }
+
+    #[test]
+    fn a_commit_under_a_former_generation_counts_until_it_ends() {
+        block_on(async {
+            let (keys, [former], asked) = holding();
+            let [next, other] = ["s3", "other"].map(|name| MasterKey::of_transit(name, "k", "next", Default::default()));
+            let commit = keys.begin_commit(&former);
+            keys.sweep(&[], asked + 2 * HOLD_TIME);
+            assert_eq!([&former, &next, &other].map(|current| keys.has_former_commits(current)), [false, true, false]);
+            drop(commit);
+            assert!(!keys.has_former_commits(&next));
         });
     }
 

@@ -187,7 +187,11 @@ impl Operations {
             let key = key.to_string();
             let deadline = commit.deadline;
             let commit = commit.clone();
+            // The task sends its command again long after the deadline. Until it ends, the Transit key must not be given up.
+            let master = request.terms.extra.encryption.as_ref().and_then(|envelope| envelope.form.master());
+            let under_way = master.and_then(|master| self.cluster.secret_keys.transit_keys().begin_commit(master));
             let write = async move {
+                let _under_way = under_way;
                 let put = metadata.put(&bucket, &key, record, conditions, retries::wait(commit.deadline));
                 commit.written.send(put, |outcome| outcome.result.as_ref().err()).await
             };

@@ -5,6 +5,7 @@ use gateway::encryption::keys::{ObjectName, StoreKey};
 use gateway::encryption::masters::MasterKeys;
 use gateway::encryption::transit;
 use metadata::{Partitions, Rewrap, Walks};
+use node_local::transit::KeyQuestion;
 use placement::{Directory, Error, RingKey};
 use protocol::BucketId;
 use protocol::encryption::{Fingerprint, MasterKey};
@@ -96,8 +97,15 @@ impl Operator {
     /// Walks until nothing is under a former generation of the key `name`, and returns how many versions and uploads were rewrapped.
     /// [`Incomplete`](super::Error::Incomplete) if a key cannot be unwrapped, or if every walk finds more.
     /// A key that the Transit engine wraps, or that is moving, takes at least 30 s and needs every node.
+    /// Only if the key is moving does it take objects from the engine to the store secret.
     #[runtime::boxed]
     pub async fn retire_key(&self, name: &str) -> Result<u64, super::Error> {
+        self.retire_to_current(name, false).await
+    }
+
+    /// `is_move_back`: the operator has asked to take the key's objects out of the Transit engine.
+    #[runtime::boxed]
+    pub(super) async fn retire_to_current(&self, name: &str, is_move_back: bool) -> Result<u64, super::Error> {
         let directory = self.placement.directory_now(now() + STEP_WAIT).await?;
         let current = self.current_generation(&directory, name)?;
         let is_transit = current.transit_key().is_some() || directory.moving_keys().iter().any(|moving| moving == name);
@@ -106,11 +114,13 @@ impl Operator {
         if is_transit {
             let settled = self.announce_generation(&current).await;
             // Even if a node is silent, all that is stored can move.
-            rewrapped += self.retire_generations(name).await?.rewrapped;
+            rewrapped += self.walk_generations(name, is_move_back).await?.rewrapped;
             sleep_until(settled?).await;
+            // A conditional write outlasts its deadline, and so does any write of a node that is paused.
+            self.require_consent(&KeyQuestion::HasSettled(current.clone())).await?;
         }
         for _ in 0..WALKS_MAX {
-            let walk = self.retire_generations(name).await?;
+            let walk = self.walk_generations(name, is_move_back).await?;
             rewrapped += walk.rewrapped;
             if let Some(obstacle) = walk.obstacle {
                 let left = walk.found - walk.rewrapped;
@@ -134,15 +144,27 @@ impl Operator {
     /// Walks all partitions once, and wraps what is under former generations of the key `name` under the current one.
     /// Safe to interrupt and to repeat.
     pub async fn retire_generations(&self, name: &str) -> Result<RetirementWalk, Error> {
+        self.walk_generations(name, false).await
+    }
+
+    async fn walk_generations(&self, name: &str, is_move_back: bool) -> Result<RetirementWalk, Error> {
         let directory = self.placement.directory_now(now() + STEP_WAIT).await?;
         let current = self.current_generation(&directory, name)?;
         // Teaches the client where groups are that have moved.
         self.status(now() + STEP_WAIT).await?;
         let buckets = self.buckets(STEP_WAIT).await?.into_iter().map(|bucket| (bucket.id, bucket.name)).collect();
-        self.rewrap_all(&current, &buckets).await
+        // A restored root group may have forgotten a move. An object key that was once under the store secret stays exposed.
+        let spares_transit = current.transit_key().is_none() && !is_move_back && !directory.moving_keys().iter().any(|key| key == name);
+        self.rewrap_all(&current, &buckets, spares_transit).await
     }
 
-    async fn rewrap_all(&self, current: &MasterKey, buckets: &BTreeMap<BucketId, String>) -> Result<RetirementWalk, Error> {
+    async fn rewrap_all(
+        &self,
+        current: &MasterKey,
+        buckets: &BTreeMap<BucketId, String>,
+        spares_transit: bool,
+    ) -> Result<RetirementWalk, Error> {
+        let name = current.key_name();
         let failed = |error: metadata::Error| Error::Unavailable(format!("a partition failed, so run the command again: {error}"));
         let walks = Walks::new(self.groups.clone());
         let master_keys = MasterKeys::new(&self.secret_keys, &self.placement);
@@ -153,10 +175,23 @@ impl Operator {
             while let Some(from) = at {
                 let page = walks.former_envelopes(partition, current.clone(), from, now() + STEP_WAIT).await.map_err(failed)?;
                 let mut changes = Vec::new();
+                let mut involves_transit = current.transit_key().is_some();
                 for entry in page.entries {
                     walk.found += 1;
                     // A bucket that is newer than this walk is left to the next one.
                     let Some(bucket) = buckets.get(&entry.bucket) else { continue };
+                    let transit_key = entry.envelope.form.master().and_then(MasterKey::transit_key);
+                    if let Some(transit_key) = transit_key.filter(|_| spares_transit) {
+                        walk.obstacle.get_or_insert_with(|| {
+                            format!(
+                                "{:?} in {bucket}: the Transit engine wraps it, but the store secret wraps new objects. Run `keepstone \
+                                 encryption-key move {name}` with `--to-transit {transit_key}` or with `--to-store-secret`",
+                                entry.key
+                            )
+                        });
+                        continue;
+                    }
+                    involves_transit |= transit_key.is_some();
                     match master_keys.rewrap(&entry.envelope, ObjectName { bucket, key: &entry.key }, current).await {
                         Ok(new) => changes.push(Rewrap { row: entry.row, old: entry.envelope.object_key, new }),
                         Err(error) if error.is_outage() => return Err(Error::Refused(format!("{error}. Then run the command again"))),
@@ -167,7 +202,18 @@ impl Operator {
                     }
                 }
                 if !changes.is_empty() {
-                    walk.rewrapped += u64::from(walks.rewrap(partition, changes, now() + STEP_WAIT).await.map_err(failed)?);
+                    // A walk that a later move has overtaken would undo it. A move waits as long as this deadline before its last walk.
+                    let deadline = now() + STEP_WAIT;
+                    if involves_transit {
+                        let directory = self.placement.directory_now(deadline).await?;
+                        if self.current_generation(&directory, name)? != *current {
+                            return Err(Error::Refused(format!(
+                                "another command gave key {name} a new generation, so this one has stopped: see `keepstone \
+                                 encryption-key list`, and run `keepstone encryption-key retire {name}`"
+                            )));
+                        }
+                    }
+                    walk.rewrapped += u64::from(walks.rewrap(partition, changes, deadline).await.map_err(failed)?);
                 }
                 at = page.next;
             }

@@ -66,17 +66,23 @@ impl Operator {
             }
             self.placement.begin_key_move(&next, self.store_key().fingerprint(), now() + STEP_WAIT).await?;
         }
-        self.retire_key(name).await
+        self.retire_to_current(name, transit_key.is_none()).await
     }
 
-    /// Has every node learn `current`. Returns the time by which the commits that began under a former generation have ended.
+    /// Has every node learn `current`. Returns a time past the deadlines of all commits that began under a former generation.
     pub(super) async fn announce_generation(&self, current: &MasterKey) -> Result<Instant, super::Error> {
-        let objections = self.ask_members(&KeyQuestion::IsCurrent(current.clone())).await?;
+        self.require_consent(&KeyQuestion::IsCurrent(current.clone())).await?;
+        Ok(now() + WORK_MAX + COMMIT_RESERVE)
+    }
+
+    /// Fails unless every node says yes.
+    pub(super) async fn require_consent(&self, question: &KeyQuestion) -> Result<(), super::Error> {
+        let objections = self.ask_members(question).await?;
         match objections.refusing.into_iter().chain(objections.silent).next() {
-            None => Ok(now() + WORK_MAX + COMMIT_RESERVE),
+            None => Ok(()),
             Some((node, why)) => Err(super::Error::Incomplete(format!(
                 "node {node} may still write under a former generation ({why}). Keep every Transit key, and run this again once that node \
-                 is back or removed"
+                 works or is removed"
             ))),
         }
     }

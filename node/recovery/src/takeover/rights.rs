@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const KNOWN_TABLES: &str = "account admin-token backup import-source imported-secret incarnation key-mark key-owner lost-secret \
     missed-restore oidc oidc-token policy quota rate-limit remote remote-options ring role store-secret taken-bucket takeover target \
     trust-binding upload-expiry user account-policy group key-description key-expiry profile \
-    declared-key diverged-replica first-login metadata-copy operator session-names sign-on sign-out";
+    counted-orphans declared-key diverged-replica doubt first-login metadata-copy moving-key operator session-names sign-on sign-out";
 
 impl Planner<'_> {
     /// Decides which account here each of the backup's becomes. Fails if a name in `same_accounts` is not in both clusters.
@@ -104,10 +104,14 @@ impl Planner<'_> {
         self.plan_limits::<RateLimit>("rate limit of account");
         // Objects here are under this cluster's generations, so only the names matter.
         for (name, key) in self.saved.directory.all::<RingKey>() {
-            let is_there = self.here.directory.get::<RingKey>(&name).is_some();
-            let leaves_transit = !is_there && key.current.transit_key().is_some();
-            let caveat = if leaves_transit { " (under the store secret until `keepstone encryption-key move`)" } else { "" };
-            self.offer(format!("encryption key {name}{caveat}"), is_there.then_some(true), Step::EncryptionKey(name));
+            let present = self.here.directory.get::<RingKey>(&name);
+            let is_there = present.is_some();
+            if key.current.transit_key().is_some() && present.is_none_or(|present| present.current.transit_key().is_none()) {
+                self.note(format!(
+                    "a Transit engine wrapped encryption key {name}, but here the store secret does: see `keepstone encryption-key move`"
+                ));
+            }
+            self.offer(format!("encryption key {name}"), is_there.then_some(true), Step::EncryptionKey(name));
         }
     }
 

@@ -222,7 +222,9 @@ impl TransitTrial {
         repeated("the restore", || operator.restore(request(), |line| tracing::info!(line, "restore"))).await?;
         repeated("the confirmation", || confirm(&operator)).await?;
         let settings = Engine::settings();
-        repeated("setting the engine again", || operator.set_transit_engine(&settings, soon())).await
+        repeated("setting the engine again", || operator.set_transit_engine(&settings, soon())).await?;
+        let walk = repeated("a walk after the restore", || operator.retire_generations(self.key_name)).await?;
+        same("what it takes out of the engine, and whether it objects", (walk.rewrapped, walk.obstacle.is_some()), (0, true))
     }
 
     fn encrypted(&self, method: &str, key: &str) -> Request {

@@ -17,9 +17,7 @@ pub enum Error {
     Unreachable(String),
     #[error("the Transit engine is sealed: unseal it")]
     Sealed,
-    #[error(
-        "the Transit engine refuses the token: replace it if it has expired or was revoked, or check its policy and the key's name"
-    )]
+    #[error("the Transit engine refuses the token: replace it if it has expired or was revoked, or check its policy and the key's name")]
     Denied,
     /// The key, its version or the engine's path does not exist, or no longer decrypts.
     #[error("the Transit engine refuses the key {0}: check that it exists, and its min_decryption_version")]
