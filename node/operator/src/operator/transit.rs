@@ -7,11 +7,16 @@
 use super::Operator;
 use super::keys::{STEP_WAIT, refused};
 use gateway::encryption::transit::{self, TransitKeys};
+use metadata::{Partitions, Walks};
 use node_local::transit::{KeyObjections, KeyQuestion, ask};
 use placement::{Error, RingKey, TransitEngine};
-use protocol::encryption::{DEFAULT_KEY, MasterKey};
+use protocol::encryption::{DEFAULT_KEY, Fingerprint, MasterKey, WrappedKey};
 use runtime::rpc::flow::{COMMIT_RESERVE, WORK_MAX};
-use runtime::time::{Instant, now};
+use runtime::time::{Instant, now, timeout};
+use std::time::Duration;
+
+/// The longest search for a forgotten move while clients wait for the confirmation of permissions.
+const SEARCH_WAIT: Duration = Duration::from_secs(3);
 
 impl Operator {
     /// What a front end shows before it moves a key to the engine.
@@ -42,10 +47,65 @@ impl Operator {
         self.placement.set_transit_engine(engine, deadline).await
     }
 
-    /// Forgets the engine. Refused while it wraps a key, or a move is unfinished.
+    /// Forgets the engine. Refused while it wraps a key or an object of one, or a move is unfinished.
+    /// It walks all partitions once for each key, so `deadline` bounds only its first step.
     #[runtime::boxed]
     pub async fn remove_transit_engine(&self, deadline: Instant) -> Result<(), Error> {
-        self.placement.remove_transit_engine(deadline).await
+        let directory = self.placement.directory_now(deadline).await?;
+        let is_known_in_use = !directory.transit_generations().is_empty() || !directory.moving_keys().is_empty();
+        if directory.transit_engine().is_some()
+            && !is_known_in_use
+            && let Some(name) = self.find_forgotten_move().await?
+        {
+            return Err(Error::Refused(format!(
+                "objects of key {name} still need the Transit engine: run `keepstone encryption-key move {name} --to-store-secret` first"
+            )));
+        }
+        self.placement.remove_transit_engine(now() + STEP_WAIT).await
+    }
+
+    /// What to show before permissions are confirmed, since the root group may have forgotten a move to the engine.
+    /// `None` only if a search of a few seconds has ended, and found no sign of that.
+    #[runtime::boxed]
+    pub async fn forgotten_move_warning(&self) -> Option<String> {
+        let finding = match timeout(SEARCH_WAIT, self.find_forgotten_move()).await {
+            Ok(Ok(None)) => return None,
+            Ok(Ok(Some(name))) => format!("objects of key {name} need a Transit engine, but its new objects go under the store secret"),
+            _ => "if a move of a key to Vault or OpenBao was lost, its new objects go under the store secret".to_owned(),
+        };
+        Some(format!("{finding}: repeat `keepstone encryption-key transit set` and `keepstone encryption-key move` before clients write"))
+    }
+
+    /// The first key that the store secret wraps outside a move, although the engine wraps one of its versions or uploads.
+    /// Partitions are asked by a key's name, so a key that the ring lacks is found only if it is the default one.
+    #[runtime::boxed]
+    async fn find_forgotten_move(&self) -> Result<Option<String>, Error> {
+        let directory = self.placement.directory_now(now() + STEP_WAIT).await?;
+        let mut masters = Vec::from_iter(directory.all::<RingKey>().into_iter().map(|(_, key)| key.current.clone()));
+        if directory.get::<RingKey>(DEFAULT_KEY).is_none() {
+            // No object has this generation, so the partitions list all that have its name.
+            masters.push(MasterKey { name: DEFAULT_KEY.to_owned(), fingerprint: Fingerprint([0; 8]), wrapped: WrappedKey::default() });
+        }
+        let moving = directory.moving_keys();
+        masters.retain(|master| master.transit_key().is_none() && !moving.contains(&master.name));
+        // Teaches the client where groups are that have moved.
+        self.learn_groups(now() + STEP_WAIT).await?;
+        let failed = |error: metadata::Error| Error::Unavailable(format!("a partition failed, so run the command again: {error}"));
+        let walks = Walks::new(self.groups.clone());
+        for current in masters {
+            let mut cover = Partitions::new(&walks, &self.founded.partitions).cover_in_turn();
+            while let Some(metadata::Visit { partition, walks, .. }) = cover.next_visit().map_err(failed)? {
+                let mut at = Some(Vec::new());
+                while let Some(from) = at {
+                    let page = walks.former_envelopes(partition, current.clone(), from, now() + STEP_WAIT).await.map_err(failed)?;
+                    if page.entries.iter().any(|entry| entry.envelope.form.master().and_then(MasterKey::transit_key).is_some()) {
+                        return Ok(Some(current.name));
+                    }
+                    at = page.next;
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Has the engine's key `transit_key`, or else the store secret, wrap the key `name`. The default key need not exist yet.

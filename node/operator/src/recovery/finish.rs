@@ -55,6 +55,8 @@ impl Recovery<'_> {
         let (content, public) = self.hash_permissions().await?;
         plan.causes
             .extend((!public.is_empty()).then(|| format!("an ACL or policy grants PUBLIC access to {}", numbered("bucket", &public))));
+        let forgotten_move = self.operator.forgotten_move_warning().await;
+        plan.causes.extend(forgotten_move);
         let review =
             "Read the accounts, keys and policies, and repeat the changes that were lost. Each change gives this plan a new digest.";
         plan.advise(StepKind::Review, review, &["policy confirm"]);

@@ -39,6 +39,7 @@ impl Confirmation {
         let unfinished = operator.unfinished_takeover(now() + ANSWER_WAIT).await?.filter(|_| !self.accept_unfinished).map(|source| {
             format!("the takeover of {source} is not complete: repeat `keepstone backup take-over`, or add --accept-unfinished")
         });
+        let forgotten_move = operator.forgotten_move_warning().await;
         if !self.mode.apply {
             account::print_all(&unconfirmed.accounts);
             user::print_all(&user::without_keys(&operator).await?);
@@ -52,7 +53,7 @@ impl Confirmation {
                 print_bucket(&bucket.name, operator.bucket_permissions(&bucket.name, now() + ANSWER_WAIT).await?);
             }
             print_destinations(&operator).await?;
-            unfinished.iter().for_each(|unfinished| outln!("WARNING: {unfinished}"));
+            unfinished.iter().chain(&forgotten_move).for_each(|warning| outln!("WARNING: {warning}"));
             outln!("nothing was changed; repeat the changes that were lost, and add --apply");
             return Ok(());
         }
@@ -68,6 +69,7 @@ impl Confirmation {
         }
         operator.confirm_permissions(now() + ANSWER_WAIT).await?;
         outln!("the permissions are in force again");
+        forgotten_move.iter().for_each(|warning| errln!("WARNING: {warning}"));
         Ok(())
     }
 }

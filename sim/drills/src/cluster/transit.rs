@@ -220,10 +220,16 @@ impl TransitTrial {
         let operator = self.store.cluster.operator();
         let request = || RestoreRequest { backup: Some(&backup), apply: true, ..RestoreRequest::default() };
         repeated("the restore", || operator.restore(request(), |line| tracing::info!(line, "restore"))).await?;
+        repeated("the warning of the forgotten move", || async {
+            let warning = operator.forgotten_move_warning().await.unwrap_or_default();
+            demand(warning.starts_with("objects of key"), || format!("it is {warning:?}"))
+        })
+        .await?;
         repeated("the confirmation", || confirm(&operator)).await?;
         let settings = Engine::settings();
         repeated("setting the engine again", || operator.set_transit_engine(&settings, soon())).await?;
         let walk = repeated("a walk after the restore", || operator.retire_generations(self.key_name)).await?;
+        same("the removal of an engine that only objects need", operator.remove_transit_engine(soon()).await.ok(), None)?;
         same("what it takes out of the engine, and whether it objects", (walk.rewrapped, walk.obstacle.is_some()), (0, true))
     }
 
