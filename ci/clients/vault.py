@@ -1,7 +1,8 @@
 """Master keys in a real Vault: `keepstone server` on two drives over HTTP, and three nodes over TLS.
 
-Keys move there and back. In between, Vault rotates, is sealed, refuses token and key, and a disk is replaced. A restart makes the nodes forget
-their keys; the drill `transit` waits out the five minutes. It starts all servers itself, so it also runs without `cargo ci clients`.
+Keys move there and back. In between, Vault rotates, is sealed, refuses token and key, objects are replicated, and a disk is replaced.
+A restart makes the nodes forget their keys; the drill `transit` waits out the five minutes.
+It starts all servers itself, so it also runs without `cargo ci clients`.
 """
 
 import argparse
@@ -24,8 +25,9 @@ from typing import Any
 # This folder has a file that is named like the package: it is searched last.
 sys.path.append(sys.path.pop(0))
 
+import boto3
 from botocore.exceptions import ClientError
-from stores import Keepstone, Store, free_port, until
+from stores import ACCESS_KEY, SECRET_KEY, Keepstone, Store, free_port, until
 
 MANUAL = Path(__file__).resolve().parents[2] / "docs/operating/vault.md"
 KEY = "transit/keys/keepstone"
@@ -84,10 +86,11 @@ class TwoDrives(Keepstone):
     store_flags = ("--data", "disk1")
     # The export finds the secret beside the drives.
     secret_flags: tuple[str, ...] = ()
+    server_flags: tuple[str, ...] = ()
 
     def launch(self) -> subprocess.Popen[bytes]:
         flags = ["--address", self.address, "--console-address", "off", "--metrics", "off", "--credentials-file", self.keys]
-        return self.spawn(self.program, "server", "disk1", "disk2", *flags)
+        return self.spawn(self.program, "server", "disk1", "disk2", *flags, *self.server_flags)
 
     def run(self, *arguments: object) -> tuple[int, str]:
         flags = self.secret_flags if arguments[0] == "export" else () if "replace" in arguments else self.store_flags
@@ -106,6 +109,18 @@ class TwoDrives(Keepstone):
         drive.mkdir()
         until("the loss of the drive", lambda: "offline" in self.run("drive", "list")[1])
         self.must("drive", "replace", drive, "--wait", "8m")
+
+
+class Remote(TwoDrives):
+    """Encrypted objects are replicated only over TLS."""
+
+    server_flags = ("--tls",)
+
+    def prepare(self) -> None:
+        self.url = f"https://{self.address}"
+        self.ca_file = self.folder / "disk1/self-signed.crt"
+        keys = {"aws_access_key_id": ACCESS_KEY, "aws_secret_access_key": SECRET_KEY}
+        self.s3 = boto3.client("s3", "us-east-1", endpoint_url=self.url, verify=str(self.ca_file), config=self.s3.meta.config, **keys)
 
 
 class ThreeNodes(TwoDrives):
@@ -156,7 +171,8 @@ def status_of(request: Any, **arguments: object) -> int:
 class Trial:
     """Each step begins where the one before it has ended."""
 
-    STEPS = ("fill", "move", "rotation", "drives_alone", "export_and_import", "sealed", "expired_token", "revoked_key", "replaced_disk", "move_back")
+    STEPS = ("fill", "move", "rotation", "drives_alone", "export_and_import", "sealed", "replication")
+    STEPS += ("expired_token", "revoked_key", "replaced_disk", "move_back")
 
     def __init__(self, vault: Vault, ours: TwoDrives) -> None:
         self.vault = vault
@@ -286,6 +302,53 @@ class Trial:
         self.refused("rotate", "s3")
         self.vault.post("sys/unseal", key=self.vault.unseal_key())
         self.resumes()
+
+    def replication(self) -> None:
+        """Ends with the preview of a takeover."""
+        rule = {"Status": "Enabled", "Priority": 1, "Filter": {}, "Destination": {"Bucket": "arn:aws:s3:::far"}}
+        rule |= {name: {"Status": "Enabled"} for name in ("DeleteMarkerReplication", "ExistingObjectReplication")}
+        with Remote(self.ours.folder.with_name("far"), self.ours.program) as far:
+            until("a key", lambda: far.must("encryption-key", "create", "payroll"))
+            until("a bucket", lambda: far.s3.create_bucket(Bucket="secret"))
+            for s3 in (self.s3, far.s3):
+                s3.put_bucket_versioning(Bucket="secret", VersioningConfiguration={"Status": "Enabled"})
+            issued = far.run("access-key", "create", "--name", "sender", "--policy", "bucket:secret:replica")[1]
+            keys = far.folder / "sender.key"
+            keys.touch(0o600)
+            keys.write_text("".join(re.findall(r"(?:access|secret)_key = .*\n", issued)))
+            far.must("replication", "accept", "secret", "--access-key", "sender")
+            self.ours.must("remote", "add", "far", f"{far.url}/secret", "--credentials-file", keys, "--ca-file", far.ca_file)
+            until("a rule", lambda: self.s3.put_bucket_replication(Bucket="secret", ReplicationConfiguration={"Role": "", "Rules": [rule]}))
+            self.read_all(far.s3)
+
+            # The remote is away, so that these are still queued when the nodes forget their keys.
+            far.stop()
+            self.write("queued")
+            self.vault.post("sys/seal")
+            self.ours.restart()
+            far.start()
+            until("a retry", lambda: self.ours.must("replication", "resume", "secret"))
+            until("failures with their cause", lambda: "is sealed" in self.ours.run("replication", "failed", "secret")[1])
+            assert self.ours.run("replication", "wait", "secret", "--timeout", "2s")[0] != 0, "unsent objects count as replicated"
+            assert {status_of(far.s3.head_object, Key=key) for key in self.objects if "queued" in key} == {404}, "sent without a key"
+            until("a status without losses", lambda: not {"objects-readable", "keys-usable"} & set(self.open_checks()))
+
+            self.vault.post("sys/unseal", key=self.vault.unseal_key())
+            self.resumes()
+            drain = (("resume", "secret"), ("wait", "secret", "--timeout", "20s"))
+            until("an empty queue", lambda: all(self.ours.must("replication", *command) for command in drain))
+            self.read_all(far.s3)
+            self.ours.must("replication", "verify", "secret", "--bytes")
+            self.s3.delete_bucket_replication(Bucket="secret")
+
+            backups = self.ours.folder.with_name("backups")
+            self.ours.must("backup", "create", backups)
+            secret = far.folder / "sender.secret"
+            secret.touch(0o600)
+            command = [self.ours.program, "encryption-key", "export", *self.ours.store_flags]
+            secret.write_bytes(subprocess.check_output(command, cwd=self.ours.folder, env={}, timeout=60))
+            printed = far.run("backup", "take-over", backups, "--store-secret-file", secret)[1]
+            assert "a Transit engine wrapped encryption key payroll" in printed, printed
 
     def expired_token(self) -> None:
         self.vault.issue_token("1s")
