@@ -3,6 +3,8 @@ name: release
 on:
   push:
     tags: ["v*"]
+  # A rehearsal: every job but `publish`.
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -26,23 +28,30 @@ jobs:
           - { name: clients, parts: package clients }
           - { name: platforms, parts: platforms }
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The last release is built from its commit.
           fetch-depth: 0
           persist-credentials: false
       - name: The tag names the version
+        if: github.ref_type == 'tag'
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Make room for the builds and for objects of 5 GiB
-        run: sudo rm -rf /usr/share/dotnet /usr/local/lib/android /usr/local/.ghcup /opt/hostedtoolcache/CodeQL
+        run: |
+          sudo rm -rf /usr/share/{dotnet,swift} /usr/local/{lib/android,.ghcup,share/powershell,julia*} /opt/{az,hostedtoolcache/*}
+          df -h .
+      # A runner is promised only 14 GB. boto3 needs 27 GiB, and would say so only after the builds, for which 8 are allowed here.
+      - name: 35 GiB are free; otherwise this job needs a larger runner
+        if: matrix.name == 'clients'
+        run: test "$(df --output=avail --block-size=1G . | tail -n 1)" -ge 35
       - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends nftables iproute2 nginx dpkg-dev python3-venv
       - run: rustup toolchain install
       - if: matrix.name == 'test'
         run: cargo install --locked cargo-deny@0.22.3
       - if: matrix.name == 'clients' || matrix.name == 'platforms'
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
       # A job that is run again goes on from its earlier attempts, and replays the seeds that failed in them.
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: record-${{ matrix.name }}-*
           path: target/records
@@ -57,12 +66,12 @@ jobs:
       - if: always()
         run: sudo chown -R "$USER" target
       - if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: record-${{ matrix.name }}-${{ github.run_attempt }}
           path: ${{ env.RECORD }}
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: logs-${{ matrix.name }}-${{ github.run_attempt }}
           path: |
@@ -71,7 +80,7 @@ jobs:
             target/chaos
             target/simulation/failures
       - if: matrix.name == 'clients'
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: package
           path: target/package
@@ -84,15 +93,15 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - run: rustup toolchain install
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: record-*
           path: target/records
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: package
           path: target/package
@@ -112,7 +121,7 @@ jobs:
     env:
       ARCH: ${{ matrix.arch }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - name: Make room for the builds
@@ -156,7 +165,7 @@ jobs:
       - name: Kills and released data, on the processor that no part runs on
         if: matrix.arch == 'arm64'
         run: cargo ci test --quick
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: publish-${{ matrix.arch }}
           path: target/publish
@@ -165,6 +174,7 @@ jobs:
   # Runs no code of the repository. The release becomes visible last, so a failed attempt can be repeated.
   publish:
     needs: [verdict, build]
+    if: github.event_name == 'push'
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -175,8 +185,10 @@ jobs:
     env:
       GH_TOKEN: ${{ github.token }}
       GH_REPO: ${{ github.repository }}
+      # GitHub attests for a private repository only with Enterprise Cloud.
+      ATTEST: ${{ !github.event.repository.private || vars.ATTEST == 'true' }}
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: publish-*
           merge-multiple: true
@@ -188,6 +200,11 @@ jobs:
             --notes "Before an upgrade, read $GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/docs/operating/upgrade.md"
           gh release view "$GITHUB_REF_NAME" --json isDraft --jq .isDraft | grep -Fx true
           gh release upload "$GITHUB_REF_NAME" --clobber ./*
+      # Before the images, so that a refusal leaves nothing public.
+      - if: env.ATTEST == 'true'
+        uses: actions/attest-build-provenance@v3
+        with:
+          subject-path: files/*
       # There is no tag `latest`: an upgrade has no way back, so no pull may begin one.
       - name: Push the images
         id: images
@@ -207,20 +224,20 @@ jobs:
             digest=$(docker buildx imagetools inspect "$image" --format '{{json .Manifest}}' | jq --exit-status --raw-output .digest)
             echo "$target=$digest" >>"$GITHUB_OUTPUT"
           done
-      - uses: actions/attest-build-provenance@v3
-        with:
-          subject-path: files/*
-      - uses: actions/attest-build-provenance@v3
+      - if: env.ATTEST == 'true'
+        uses: actions/attest-build-provenance@v3
         with:
           subject-name: ${{ steps.images.outputs.name }}
           subject-digest: ${{ steps.images.outputs.node }}
           push-to-registry: true
-      - uses: actions/attest-build-provenance@v3
+      - if: env.ATTEST == 'true'
+        uses: actions/attest-build-provenance@v3
         with:
           subject-name: ${{ steps.images.outputs.name }}
           subject-digest: ${{ steps.images.outputs.server }}
           push-to-registry: true
-      - uses: actions/attest-build-provenance@v3
+      - if: env.ATTEST == 'true'
+        uses: actions/attest-build-provenance@v3
         with:
           subject-name: ${{ steps.images.outputs.name }}
           subject-digest: ${{ steps.images.outputs.test }}

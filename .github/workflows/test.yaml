@@ -23,13 +23,13 @@ jobs:
       CARGO_INCREMENTAL: "0"
       FULL: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - name: Make room for the builds
         run: sudo rm -rf /usr/share/dotnet /usr/local/lib/android /usr/local/.ghcup /opt/hostedtoolcache/CodeQL
       - run: rustup toolchain install
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           key: cargo-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml', '.github/workflows/test.yaml') }}
           path: |
@@ -46,7 +46,7 @@ jobs:
       - if: env.FULL == 'true'
         run: cargo ci package
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: logs
           path: target/ci/*.log
