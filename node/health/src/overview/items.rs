@@ -1,7 +1,7 @@
 //! Groups the findings of the required checks by cause. One dead drive fails several checks, but is one thing to mend. Pure.
 //!
 //! An *item* is a cause, with the findings that follow from it as its *consequences*. A finding follows from an earlier one about the same
-//! drive, or as [`CONSEQUENCES`] says. Any other is a cause itself.
+//! drive, or as [`CONSEQUENCES`] and [`is_loss_undecided`] say. Any other is a cause itself.
 //!
 //! Always holds: every required check that has found something is in an item. An item's command changes nothing.
 
@@ -67,7 +67,7 @@ pub(super) struct Item {
 pub(super) fn items(seen: &Overview, checks: &[JudgedCheck], readability: Readability) -> Vec<Item> {
     let mut required = Vec::from_iter(checks.iter().filter(|judged| judged.check.severity.is_required()));
     // Causes are placed before what may follow from them.
-    required.sort_by_key(|judged| row_of(judged.check));
+    required.sort_by_key(|judged| (is_loss_undecided(judged.check, judged.result()), row_of(judged.check)));
     let closed = BTreeMap::from_iter(seen.closed());
     let mut groups: Vec<FindingGroup<'_>> = Vec::new();
     for judged in required {
@@ -108,6 +108,9 @@ struct FindingGroup<'a> {
 
 impl FindingGroup<'_> {
     fn explains(&self, seen: &Overview, check: &Check, finding: &Finding) -> bool {
+        if is_loss_undecided(check, finding.result) {
+            return self.has(OUTAGES);
+        }
         if let Some(row) = row_of(check) {
             let is_alike = self.findings[0].0.code == check.code;
             return is_alike || self.has(OUTAGES) || self.has(CONSEQUENCES[row].1);
@@ -171,6 +174,11 @@ impl FindingGroup<'_> {
         let is_drive = matches!(self.findings[0].1.subject, Subject::Drive(_));
         advised.or(Some(if is_drive && !self.has(OUTAGES) { "keepstone drive list" } else { "keepstone status --verbose" }))
     }
+}
+
+/// An outage can start a search for lost objects. The search is its consequence, whereas a loss that it finds has a remedy of its own.
+fn is_loss_undecided(check: &Check, result: CheckResult) -> bool {
+    check.code == "objects-readable" && result == CheckResult::Unknown
 }
 
 /// Its position in [`CONSEQUENCES`].

@@ -38,6 +38,14 @@ fn a_dead_drive_is_one_item_with_one_command() {
 }
 
 #[test]
+fn a_search_for_lost_objects_stands_below_the_dead_drive() {
+    let mut seen = with_dead_drive();
+    seen.losses.as_mut().unwrap().owing.push(GroupId(1));
+    let text = seen.brief_text();
+    assert_eq!(["\n* ", "\n    - objects may be unreadable"].map(|part| text.matches(part).count()), [1, 1], "{text}");
+}
+
+#[test]
 fn objects_are_called_readable_only_on_complete_evidence() {
     let changes: [fn(&mut Overview); 8] = [
         |seen| root(seen).volumes.add(3, 4, 6),
