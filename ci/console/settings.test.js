@@ -212,7 +212,7 @@ task("accounts, policies, keys, users and roles are made, explained and removed"
   await tab.confirm("Create", { Account: "lab", User: "ingest", Policies: "read-only", Description: MARKUP });
   await tab.screenshots("secret");
   const pair = await keyPair(tab);
-  await tab.see("None recorded", tab.row(MARKUP));
+  await tab.see("No use recorded", tab.row(MARKUP));
   await tab.press("Rotate", tab.row(MARKUP));
   await tab.confirm("Rotate");
   assert.notEqual((await keyPair(tab))["Secret key"], pair["Secret key"]);

@@ -41,8 +41,8 @@ export const creation = (ms) => (ms ? `Created ${date(ms)}` : "Created with the 
 
 /** @param {Identity} key */
 function lastUse({ last_used_ms, last_use_known }) {
-  if (last_used_ms) return `${date(last_used_ms)}${last_use_known ? "" : " or later"}`;
-  return small(last_use_known ? "None recorded" : "Unknown");
+  if (last_used_ms) return `Used ${date(last_used_ms)}${last_use_known ? "" : " or later"}`;
+  return small(last_use_known ? "No use recorded" : "Last use unknown");
 }
 
 /** @param {HTMLInputElement} box */
