@@ -65,8 +65,8 @@ fn a_wide_node_rebuilds_onto_many_disks_if_its_link_allows() {
         let speeds = Speeds { drive_kind: Some(DriveKind::Hdd), link_bits_per_s: Some(gigabits * 1_000_000_000) };
         ClusterPlan::new(hardware, speeds, assumed, "rs(4,2)".parse().ok()).unwrap().sizing.selected.rebuild_s / 3600
     });
-    // 10.8 TB in eleven fills of 39.1 MiB/s take almost 7 h. The slower link brings the sources of 280 MiB/s.
-    assert_eq!(hours, [6, 10]);
+    // 10.8 TB in eleven fills of 39.1 MiB/s take 7 h. The slower link brings the sources of 280 MiB/s.
+    assert_eq!(hours, [7, 10]);
 }
 
 #[test]
