@@ -71,75 +71,86 @@ fn every_duration_takes_a_unit_and_only_those_that_were_seconds_take_none() {
     assert!(!is_taken("node invite --expires 8d") && !is_taken("uploads --abort-after 36h"));
 }
 
-#[test]
-fn buckets_and_users_are_made_by_the_rules_of_s3_and_every_list_has_json() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
-    let (up, commands) = (Up::start(&data), Commands(&data));
-    commands.ok("account create shop");
-    commands.ok("bucket create photos --account shop --versioning");
-    commands.ok("bucket create vault --object-lock");
-    for (line, why) in [
-        ("bucket create photos", "exists already"),
-        ("bucket create No_Name", "3 to 63"),
-        ("bucket create name-s3alias", "not valid"),
-        ("bucket set vault --versioning suspended", "Object Lock"),
-        ("bucket remove missing", "no bucket"),
-        ("class set STANDARD rs(8,4) --dry-run", "or choose another scheme"),
-        ("bucket show missing", "no such bucket"),
-        ("user create bob --policy readonly", "no policy"),
-    ] {
-        commands.fails(line, why);
+mod slow {
+    use super::*;
+
+    #[test]
+    fn buckets_and_users_are_made_by_the_rules_of_s3_and_every_list_has_json() {
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path().join("data");
+        let (up, commands) = (Up::start(&data), Commands(&data));
+        commands.ok("account create shop");
+        commands.ok("bucket create photos --account shop --versioning");
+        commands.ok("bucket create vault --object-lock");
+        for (line, why) in [
+            ("bucket create photos", "exists already"),
+            ("bucket create No_Name", "3 to 63"),
+            ("bucket create name-s3alias", "not valid"),
+            ("bucket set vault --versioning suspended", "Object Lock"),
+            ("bucket remove missing", "no bucket"),
+            ("class set STANDARD rs(8,4) --dry-run", "or choose another scheme"),
+            ("bucket show missing", "no such bucket"),
+            ("user create bob --policy readonly", "no policy"),
+        ] {
+            commands.fails(line, why);
+        }
+
+        commands.ok("user create bob --account shop --policy full");
+        commands.fails("user create bob --account shop", "other policies");
+        assert!(commands.run("policy attach read-only --user bob --account shop").stderr.contains("bob still has full"));
+        let keys = json(&commands, "access-key create --user bob --account shop");
+        let bob =
+            up.client().with_credentials(Credentials::new(keys["access_key"].as_str().unwrap(), keys["secret_key"].as_str().unwrap()));
+        becomes(&bob, &Request::object("PUT", "photos", "a").source("x"), 200);
+        commands.fails("bucket remove photos", "not empty");
+        let shown = json(&commands, "bucket show photos");
+        assert_eq!(
+            [&shown["account_name"], &shown["versioning"], &shown["usage"]["objects"]],
+            [&json!("shop"), &json!("enabled"), &json!(1)]
+        );
+        assert_eq!(json(&commands, "bucket list --account shop")["buckets"].as_array().map(Vec::len), Some(1));
+
+        let listed = commands.run("access-key list");
+        assert!(listed.stderr.starts_with("ACCESS KEY ") && listed.stdout.lines().count() == 1, "{listed:?}");
+        assert!(commands.rows("access-key list")[0].contains("enabled shop bob full, read-only"));
+        commands.ok(&format!("access-key describe {} gallery", keys["access_key"].as_str().unwrap()));
+        commands.fails("access-key describe KSAAAAAAAAAAAAAAAA gallery", "no such access key");
+        commands.fails(&format!("access-key create --description {}", "x".repeat(257)), "at most 256 bytes");
+        let key = &json(&commands, "access-key list")["access_keys"][0];
+        assert_eq!(
+            [&key["description"], &key["last_used_service"], &key["last_use_known"]],
+            [&json!("gallery"), &json!("s3"), &json!(true)]
+        );
+        commands.ok("quota set --account shop --buckets 1");
+        commands.ok("rate-limit set --account shop --read 100M");
+        for (command, key, count) in [
+            ("access-key list", "access_keys", 1),
+            ("account list", "accounts", 2),
+            ("user list", "users", 1),
+            ("quota list", "quotas", 1),
+            ("rate-limit list", "rate_limits", 1),
+            ("policy list", "policies", 0),
+            ("role list", "roles", 0),
+            ("oidc list", "providers", 0),
+            ("webhook list", "webhooks", 0),
+            ("encryption-key list", "encryption_keys", 0),
+            ("metadata-group status", "groups", 5),
+        ] {
+            assert_eq!(json(&commands, command)[key].as_array().map(Vec::len), Some(count), "{command}");
+        }
+        assert_eq!(json(&commands, "settings")["scheme"], "rs(4,2)");
+        commands.ok("bucket remove vault");
+        becomes(&up.client(), &Request::bucket("HEAD", "vault"), 404);
+
+        let page = include_str!("../../../docs/reference/status.md");
+        let status: Value = serde_json::from_str(&commands.run("status --json").stdout).unwrap();
+        for key in status.as_object().unwrap().keys() {
+            assert!(page.contains(&format!("`{key}`")), "docs/reference/status.md lacks the key {key}");
+        }
+
+        // The last use was only in memory so far.
+        up.stop();
+        let _up = Up::start(&data);
+        assert_eq!(&json(&commands, "access-key list")["access_keys"][0], key);
     }
-
-    commands.ok("user create bob --account shop --policy full");
-    commands.fails("user create bob --account shop", "other policies");
-    assert!(commands.run("policy attach read-only --user bob --account shop").stderr.contains("bob still has full"));
-    let keys = json(&commands, "access-key create --user bob --account shop");
-    let bob = up.client().with_credentials(Credentials::new(keys["access_key"].as_str().unwrap(), keys["secret_key"].as_str().unwrap()));
-    becomes(&bob, &Request::object("PUT", "photos", "a").source("x"), 200);
-    commands.fails("bucket remove photos", "not empty");
-    let shown = json(&commands, "bucket show photos");
-    assert_eq!([&shown["account_name"], &shown["versioning"], &shown["usage"]["objects"]], [&json!("shop"), &json!("enabled"), &json!(1)]);
-    assert_eq!(json(&commands, "bucket list --account shop")["buckets"].as_array().map(Vec::len), Some(1));
-
-    let listed = commands.run("access-key list");
-    assert!(listed.stderr.starts_with("ACCESS KEY ") && listed.stdout.lines().count() == 1, "{listed:?}");
-    assert!(commands.rows("access-key list")[0].contains("enabled shop bob full, read-only"));
-    commands.ok(&format!("access-key describe {} gallery", keys["access_key"].as_str().unwrap()));
-    commands.fails("access-key describe KSAAAAAAAAAAAAAAAA gallery", "no such access key");
-    commands.fails(&format!("access-key create --description {}", "x".repeat(257)), "at most 256 bytes");
-    let key = &json(&commands, "access-key list")["access_keys"][0];
-    assert_eq!([&key["description"], &key["last_used_service"], &key["last_use_known"]], [&json!("gallery"), &json!("s3"), &json!(true)]);
-    commands.ok("quota set --account shop --buckets 1");
-    commands.ok("rate-limit set --account shop --read 100M");
-    for (command, key, count) in [
-        ("access-key list", "access_keys", 1),
-        ("account list", "accounts", 2),
-        ("user list", "users", 1),
-        ("quota list", "quotas", 1),
-        ("rate-limit list", "rate_limits", 1),
-        ("policy list", "policies", 0),
-        ("role list", "roles", 0),
-        ("oidc list", "providers", 0),
-        ("webhook list", "webhooks", 0),
-        ("encryption-key list", "encryption_keys", 0),
-        ("metadata-group status", "groups", 5),
-    ] {
-        assert_eq!(json(&commands, command)[key].as_array().map(Vec::len), Some(count), "{command}");
-    }
-    assert_eq!(json(&commands, "settings")["scheme"], "rs(4,2)");
-    commands.ok("bucket remove vault");
-    becomes(&up.client(), &Request::bucket("HEAD", "vault"), 404);
-
-    let page = include_str!("../../../docs/reference/status.md");
-    let status: Value = serde_json::from_str(&commands.run("status --json").stdout).unwrap();
-    for key in status.as_object().unwrap().keys() {
-        assert!(page.contains(&format!("`{key}`")), "docs/reference/status.md lacks the key {key}");
-    }
-
-    // The last use was only in memory so far.
-    up.stop();
-    let _up = Up::start(&data);
-    assert_eq!(&json(&commands, "access-key list")["access_keys"][0], key);
 }

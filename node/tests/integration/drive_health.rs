@@ -84,25 +84,6 @@ fn damage_in_one_slot_has_the_whole_drive_repaired_before_all_is_well() {
     assert!(ask(&data, &["scrub"]).success);
 }
 
-#[test]
-fn a_restart_does_not_hide_objects_that_rot_has_destroyed() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
-    let up = filled(&data);
-    folders(&data)[..3].iter().for_each(|drive| rot(drive));
-    assert!(!ask(&data, &["scrub"]).success);
-    until(|| status_of(&data, &[]), |said| said.stdout.contains("except for the parts of lost objects"));
-    let list = || ask(&data, &["lost-objects", "list"]);
-    let is_final = |said: &CommandOutput| !said.stdout.contains("NOT CHECKED");
-    let before = until(list, is_final);
-    assert!(before.stdout.starts_with("lost bucket"), "{before:?}");
-    up.kill();
-    let _up = Up::start(&data);
-    let status = status_of(&data, &[]);
-    assert!(!status.success, "{status:?}");
-    assert_eq!(until(list, is_final).stdout, before.stdout);
-}
-
 mod slow {
     use super::*;
     use crate::jobs::until_overview;
@@ -209,6 +190,25 @@ mod slow {
 #include <unistd.h>
 static void hang(const char *path) {
     while (strstr(path, getenv("FOLDER")) && !access(getenv("TRIGGER"), F_OK)) usleep(50000);
+
+#[test]
+fn a_restart_does_not_hide_objects_that_rot_has_destroyed() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let up = filled(&data);
+    folders(&data)[..3].iter().for_each(|drive| rot(drive));
+    assert!(!ask(&data, &["scrub"]).success);
+    until(|| status_of(&data, &[]), |said| said.stdout.contains("except for the parts of lost objects"));
+    let list = || ask(&data, &["lost-objects", "list"]);
+    let is_final = |said: &CommandOutput| !said.stdout.contains("NOT CHECKED");
+    let before = until(list, is_final);
+    assert!(before.stdout.starts_with("lost bucket"), "{before:?}");
+    up.kill();
+    let _up = Up::start(&data);
+    let status = status_of(&data, &[]);
+    assert!(!status.success, "{status:?}");
+    assert_eq!(until(list, is_final).stdout, before.stdout);
+}
 }
 int open64(const char *path, int flags, int mode) {
     hang(path);

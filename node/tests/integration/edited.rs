@@ -83,77 +83,6 @@ fn node_file(data: &Path, node: u16, cluster_file: &str) {
     fs::write(data.join(format!("node-{node}.toml")), text).unwrap();
 }
 
-#[test]
-fn edited_files_found_nothing_and_keep_no_node_from_starting() {
-    let folder = tempfile::tempdir().unwrap();
-    let zones = Zones::new(folder.path());
-    zones.script(&["up"]);
-    let clients = zones.clients();
-    block_on(write(&clients[0]));
-    let cluster_file = zones.data.join("cluster.toml");
-    let edited = EditedCluster { file: fs::read_to_string(&cluster_file).unwrap(), zones };
-    let zones = &edited.zones;
-    let rpc_port = zones.rpc_port;
-    // The same file with ports on which no node listens.
-    let silent_port = ports::reserve();
-    let unreachable = |file: &str| {
-        (1..=9).fold(file.to_owned(), |file, node| file.replace(&format!(":{}\"", rpc_port + node), &format!(":{}\"", silent_port + node)))
-    };
-
-    // Nodes that are written into the file, made and started.
-    let larger = format!("{}{}", edited.file, nodes(7..=9, rpc_port));
-    fs::write(&cluster_file, &larger).unwrap();
-    node_file(&zones.data, 7, "cluster.toml");
-    let said = zones.try_keepstone(7, &["bootstrap"]);
-    assert!(!said.success && said.stderr.contains("the cluster is already running") && said.stderr.contains("without node 7"), "{said:?}");
-    assert!(!zones.data.join("node-7").exists(), "nothing was made");
-    // Made where no other node could be asked, it is refused when it starts.
-    fs::write(zones.data.join("lonely.toml"), unreachable(&larger)).unwrap();
-    node_file(&zones.data, 7, "lonely.toml");
-    zones.keepstone(7, &["bootstrap"]);
-    node_file(&zones.data, 7, "cluster.toml");
-    let said = zones.try_keepstone(7, &["node"]);
-    assert!(!said.success && said.stderr.contains("bootstrapped without node 7"), "{said:?}");
-    edited.restart();
-
-    // Everything else that a file says of the cluster.
-    let changed = edited.file.replace("drives = 2", "drives = 3").replace("partitions = 4", "partitions = 7");
-    // With a scheme that is none, and a node that was copied and kept its id.
-    let changed = changed.replace("zone = \"c\"", "zone = \"a\"").replace("rs(4,2)", "rs42");
-    fs::write(&cluster_file, format!("{changed}{}", nodes(4..=4, silent_port))).unwrap();
-    let node_two = fs::read_to_string(zones.data.join("node-2.toml")).unwrap();
-    let reordered = node_two.replace("\"node-2/drive-1\", \"node-2/drive-2\"", "\"node-2/drive-2\", \"node-2/drive-1\"");
-    assert_ne!(node_two, reordered);
-    fs::write(zones.data.join("node-2.toml"), reordered).unwrap();
-    edited.restart();
-    let status = zones.group(4, &["status"]);
-    assert_eq!(status.matches("partition ").count(), 4, "{status}");
-    assert!(!status.contains("takes its place") && !status.contains("NO LEADER"), "{status}");
-
-    // A file without half of the nodes, this node's own among them.
-    let fewer = edited.file.split("\n[[node]]\n").take(3).collect::<Vec<_>>().join("\n[[node]]\n");
-    fs::write(&cluster_file, fewer).unwrap();
-    edited.restart();
-    fs::write(&cluster_file, &edited.file).unwrap();
-    edited.restart();
-
-    // A machine that is renewed does not come back as if it had never voted.
-    zones.kill(1);
-    let said = zones.try_keepstone(1, &["bootstrap"]);
-    assert!(!said.success && said.stderr.contains("are intact, it needs no bootstrap"), "{said:?}");
-    fs::remove_dir_all(zones.data.join("node-1")).unwrap();
-    let said = zones.try_keepstone(1, &["bootstrap"]);
-    assert!(!said.success && said.stderr.contains("what they held is missing"), "{said:?}");
-    fs::write(zones.data.join("lonely.toml"), unreachable(&edited.file)).unwrap();
-    let own = fs::read_to_string(zones.data.join("node-1.toml")).unwrap();
-    fs::write(zones.data.join("node-1.toml"), own.replace("cluster.toml", "lonely.toml")).unwrap();
-    zones.keepstone(1, &["bootstrap"]);
-    fs::write(zones.data.join("node-1.toml"), own).unwrap();
-    let said = zones.try_keepstone(1, &["node"]);
-    assert!(!said.success && said.stderr.contains("what they held is missing"), "{said:?}");
-    block_on(read_all(&clients[1]));
-}
-
 /// A power cut in the midst of the founding leaves drives formatted, and the note on some of them.
 #[test]
 fn a_founding_that_was_cut_off_is_completed() {
@@ -177,4 +106,83 @@ fn a_founding_that_was_cut_off_is_completed() {
     block_on(read_all(&zones.clients()[5]));
     let status = zones.group(1, &["status"]);
     assert!(!status.contains("NO LEADER") && !status.contains("takes its place"), "{status}");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn edited_files_found_nothing_and_keep_no_node_from_starting() {
+        let folder = tempfile::tempdir().unwrap();
+        let zones = Zones::new(folder.path());
+        zones.script(&["up"]);
+        let clients = zones.clients();
+        block_on(write(&clients[0]));
+        let cluster_file = zones.data.join("cluster.toml");
+        let edited = EditedCluster { file: fs::read_to_string(&cluster_file).unwrap(), zones };
+        let zones = &edited.zones;
+        let rpc_port = zones.rpc_port;
+        // The same file with ports on which no node listens.
+        let silent_port = ports::reserve();
+        let unreachable = |file: &str| {
+            (1..=9)
+                .fold(file.to_owned(), |file, node| file.replace(&format!(":{}\"", rpc_port + node), &format!(":{}\"", silent_port + node)))
+        };
+
+        // Nodes that are written into the file, made and started.
+        let larger = format!("{}{}", edited.file, nodes(7..=9, rpc_port));
+        fs::write(&cluster_file, &larger).unwrap();
+        node_file(&zones.data, 7, "cluster.toml");
+        let said = zones.try_keepstone(7, &["bootstrap"]);
+        assert!(
+            !said.success && said.stderr.contains("the cluster is already running") && said.stderr.contains("without node 7"),
+            "{said:?}"
+        );
+        assert!(!zones.data.join("node-7").exists(), "nothing was made");
+        // Made where no other node could be asked, it is refused when it starts.
+        fs::write(zones.data.join("lonely.toml"), unreachable(&larger)).unwrap();
+        node_file(&zones.data, 7, "lonely.toml");
+        zones.keepstone(7, &["bootstrap"]);
+        node_file(&zones.data, 7, "cluster.toml");
+        let said = zones.try_keepstone(7, &["node"]);
+        assert!(!said.success && said.stderr.contains("bootstrapped without node 7"), "{said:?}");
+        edited.restart();
+
+        // Everything else that a file says of the cluster.
+        let changed = edited.file.replace("drives = 2", "drives = 3").replace("partitions = 4", "partitions = 7");
+        // With a scheme that is none, and a node that was copied and kept its id.
+        let changed = changed.replace("zone = \"c\"", "zone = \"a\"").replace("rs(4,2)", "rs42");
+        fs::write(&cluster_file, format!("{changed}{}", nodes(4..=4, silent_port))).unwrap();
+        let node_two = fs::read_to_string(zones.data.join("node-2.toml")).unwrap();
+        let reordered = node_two.replace("\"node-2/drive-1\", \"node-2/drive-2\"", "\"node-2/drive-2\", \"node-2/drive-1\"");
+        assert_ne!(node_two, reordered);
+        fs::write(zones.data.join("node-2.toml"), reordered).unwrap();
+        edited.restart();
+        let status = zones.group(4, &["status"]);
+        assert_eq!(status.matches("partition ").count(), 4, "{status}");
+        assert!(!status.contains("takes its place") && !status.contains("NO LEADER"), "{status}");
+
+        // A file without half of the nodes, this node's own among them.
+        let fewer = edited.file.split("\n[[node]]\n").take(3).collect::<Vec<_>>().join("\n[[node]]\n");
+        fs::write(&cluster_file, fewer).unwrap();
+        edited.restart();
+        fs::write(&cluster_file, &edited.file).unwrap();
+        edited.restart();
+
+        // A machine that is renewed does not come back as if it had never voted.
+        zones.kill(1);
+        let said = zones.try_keepstone(1, &["bootstrap"]);
+        assert!(!said.success && said.stderr.contains("are intact, it needs no bootstrap"), "{said:?}");
+        fs::remove_dir_all(zones.data.join("node-1")).unwrap();
+        let said = zones.try_keepstone(1, &["bootstrap"]);
+        assert!(!said.success && said.stderr.contains("what they held is missing"), "{said:?}");
+        fs::write(zones.data.join("lonely.toml"), unreachable(&edited.file)).unwrap();
+        let own = fs::read_to_string(zones.data.join("node-1.toml")).unwrap();
+        fs::write(zones.data.join("node-1.toml"), own.replace("cluster.toml", "lonely.toml")).unwrap();
+        zones.keepstone(1, &["bootstrap"]);
+        fs::write(zones.data.join("node-1.toml"), own).unwrap();
+        let said = zones.try_keepstone(1, &["node"]);
+        assert!(!said.success && said.stderr.contains("what they held is missing"), "{said:?}");
+        block_on(read_all(&clients[1]));
+    }
 }

@@ -115,73 +115,6 @@ fn each_command_and_each_of_its_paths_is_classified() {
 }
 
 #[test]
-fn a_token_gets_the_output_and_the_exit_code_that_the_secret_gets() {
-    let store = Store::start();
-    let admin = store.admin();
-    let view = store.ok(&admin, "token create watcher --scope view");
-    let account = store.ok(&admin, "account create shop").split('"').nth(1).unwrap().to_owned();
-    let trust = json!({ "Statement": { "Effect": "Allow", "Principal": { "AWS": account }, "Action": "sts:AssumeRole" } });
-    store.write("trust.json", &trust.to_string());
-    store.write("keys.csv", "access_key,secret_key\nIMPORTEDKEY1,a-secret-key-from-another-store\n");
-    let hook = TcpListener::bind("127.0.0.1:0").unwrap();
-    let keys: Value = serde_json::from_str(&store.ok(&admin, "access-key create --account shop --user ann --json")).unwrap();
-    let key = keys["access_key"].as_str().unwrap();
-    store.ok(&admin, "bucket create photos --account shop --versioning");
-    store.ok(&admin, "access-key import keys.csv --policy read-only");
-    store.ok(&admin, "encryption-key create files");
-
-    let repeatable = [
-        "policy put reader policy.json",
-        "role put reader trust.json --policy reader",
-        &format!("webhook add hook http://{}/ --token-file hook --replace", hook.local_addr().unwrap()),
-        "access-key import keys.csv --policy read-only",
-        "policy attach reader --user ann --account shop",
-        "quota set --account shop --bytes 1G",
-        "rate-limit set --account shop --requests 500",
-        "uploads --abort-after 3d",
-        "balance pause --dry-run --json",
-        "backup release --all --json",
-    ];
-    let failing = ["account create shop", "policy put reader hook", "drive drain 7", "bucket remove none", "replication wait photos"];
-    for (line, code) in repeatable.iter().map(|line| (line, 0)).chain(failing.iter().map(|line| (line, 1))) {
-        let remote = printed(&mut store.remote(&admin, line));
-        assert!(remote.0 == Some(code) && remote == store.by_secret(line), "{line}: {remote:?}, not {:?}", store.by_secret(line));
-        let (status, body) = store.post(&view, line);
-        assert!(status == 403 && body.contains("needs the scope admin"), "{line}: {body}");
-    }
-    let reading = "settings, usage, uploads --json, class list --json, bucket list, bucket show photos --json, bucket show none, identity list, \
-        account list --json, user list, token list, policy get reader, policy list, role get reader, role list --json, oidc list, quota list, \
-        limit list --json, key list, webhook list, backup list --json, remote list, replication status --json, node ok-to-stop 1 --json";
-    let question = |action: &str| format!("policy test --as {key} --action {action} --resource arn:aws:s3:::photos/a --with aws:Referer=a");
-    for line in reading.split(", ").chain([question("s3:GetObject").as_str(), question("s3:Unheard").as_str()]) {
-        // A figure may change between the two.
-        eventually(|| {
-            let (remote, local) = (printed(&mut store.remote(&view, line)), store.by_secret(line));
-            assert!(!remote.2.contains("scope") || remote == local, "{line}: {remote:?}");
-            if remote == local { Ok(()) } else { Err(format!("{line}: {remote:?}, not {local:?}")) }
-        });
-    }
-    // Their figures never rest.
-    for (token, line) in [(&view, "status"), (&view, "drive list"), (&view, "node list"), (&view, "group status"), (&admin, "scrub")] {
-        let keys = |(_, stdout, stderr): Printed| {
-            Vec::from_iter(serde_json::from_str::<Value>(&stdout).expect(&stderr).as_object().unwrap().keys().cloned())
-        };
-        let line = format!("{line} --json");
-        assert_eq!(keys(printed(&mut store.remote(token, &line))), keys(store.by_secret(&line)), "{line}");
-    }
-
-    store.audits("token laptop", "keepstone account create shop", "done");
-    store.audits("token laptop", "keepstone account create shop", "failed");
-    store.audits("token laptop", &format!("gave {key}"), "done");
-    store.audits("token laptop", "s3:GetObject", "begun");
-    store.audits("token watcher", "keepstone uploads --abort-after 3d", "failed with 403");
-    let (log, secret_key) = (store.log(), keys["secret_key"].as_str().unwrap());
-    for hidden in [admin.as_str(), view.as_str(), secret_key, "from-another-store", "Referer", HOOK_SECRET] {
-        assert!(!log.contains(hidden), "{hidden}");
-    }
-}
-
-#[test]
 fn the_node_itself_refuses_what_would_give_a_token_more_and_all_lesser_callers() {
     let store = Store::start();
     let admin = store.admin();
@@ -358,5 +291,73 @@ mod slow {
         eventually(|| has_printed("the token is unknown or has ended"));
         assert_eq!(second.wait().code(), Some(1));
         store.audits("token second", "keepstone trace", "interrupted");
+    }
+
+    #[test]
+    fn a_token_gets_the_output_and_the_exit_code_that_the_secret_gets() {
+        let store = Store::start();
+        let admin = store.admin();
+        let view = store.ok(&admin, "token create watcher --scope view");
+        let account = store.ok(&admin, "account create shop").split('"').nth(1).unwrap().to_owned();
+        let trust = json!({ "Statement": { "Effect": "Allow", "Principal": { "AWS": account }, "Action": "sts:AssumeRole" } });
+        store.write("trust.json", &trust.to_string());
+        store.write("keys.csv", "access_key,secret_key\nIMPORTEDKEY1,a-secret-key-from-another-store\n");
+        let hook = TcpListener::bind("127.0.0.1:0").unwrap();
+        let keys: Value = serde_json::from_str(&store.ok(&admin, "access-key create --account shop --user ann --json")).unwrap();
+        let key = keys["access_key"].as_str().unwrap();
+        store.ok(&admin, "bucket create photos --account shop --versioning");
+        store.ok(&admin, "access-key import keys.csv --policy read-only");
+        store.ok(&admin, "encryption-key create files");
+
+        let repeatable = [
+            "policy put reader policy.json",
+            "role put reader trust.json --policy reader",
+            &format!("webhook add hook http://{}/ --token-file hook --replace", hook.local_addr().unwrap()),
+            "access-key import keys.csv --policy read-only",
+            "policy attach reader --user ann --account shop",
+            "quota set --account shop --bytes 1G",
+            "rate-limit set --account shop --requests 500",
+            "uploads --abort-after 3d",
+            "balance pause --dry-run --json",
+            "backup release --all --json",
+        ];
+        let failing = ["account create shop", "policy put reader hook", "drive drain 7", "bucket remove none", "replication wait photos"];
+        for (line, code) in repeatable.iter().map(|line| (line, 0)).chain(failing.iter().map(|line| (line, 1))) {
+            let remote = printed(&mut store.remote(&admin, line));
+            assert!(remote.0 == Some(code) && remote == store.by_secret(line), "{line}: {remote:?}, not {:?}", store.by_secret(line));
+            let (status, body) = store.post(&view, line);
+            assert!(status == 403 && body.contains("needs the scope admin"), "{line}: {body}");
+        }
+        let reading = "settings, usage, uploads --json, class list --json, bucket list, bucket show photos --json, bucket show none, identity list, \
+        account list --json, user list, token list, policy get reader, policy list, role get reader, role list --json, oidc list, quota list, \
+        limit list --json, key list, webhook list, backup list --json, remote list, replication status --json, node ok-to-stop 1 --json";
+        let question =
+            |action: &str| format!("policy test --as {key} --action {action} --resource arn:aws:s3:::photos/a --with aws:Referer=a");
+        for line in reading.split(", ").chain([question("s3:GetObject").as_str(), question("s3:Unheard").as_str()]) {
+            // A figure may change between the two.
+            eventually(|| {
+                let (remote, local) = (printed(&mut store.remote(&view, line)), store.by_secret(line));
+                assert!(!remote.2.contains("scope") || remote == local, "{line}: {remote:?}");
+                if remote == local { Ok(()) } else { Err(format!("{line}: {remote:?}, not {local:?}")) }
+            });
+        }
+        // Their figures never rest.
+        for (token, line) in [(&view, "status"), (&view, "drive list"), (&view, "node list"), (&view, "group status"), (&admin, "scrub")] {
+            let keys = |(_, stdout, stderr): Printed| {
+                Vec::from_iter(serde_json::from_str::<Value>(&stdout).expect(&stderr).as_object().unwrap().keys().cloned())
+            };
+            let line = format!("{line} --json");
+            assert_eq!(keys(printed(&mut store.remote(token, &line))), keys(store.by_secret(&line)), "{line}");
+        }
+
+        store.audits("token laptop", "keepstone account create shop", "done");
+        store.audits("token laptop", "keepstone account create shop", "failed");
+        store.audits("token laptop", &format!("gave {key}"), "done");
+        store.audits("token laptop", "s3:GetObject", "begun");
+        store.audits("token watcher", "keepstone uploads --abort-after 3d", "failed with 403");
+        let (log, secret_key) = (store.log(), keys["secret_key"].as_str().unwrap());
+        for hidden in [admin.as_str(), view.as_str(), secret_key, "from-another-store", "Referer", HOOK_SECRET] {
+            assert!(!log.contains(hidden), "{hidden}");
+        }
     }
 }

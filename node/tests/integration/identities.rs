@@ -67,69 +67,6 @@ pub fn holding(folder: &Path, secret: &str) -> Vec<String> {
 }
 
 #[test]
-fn identities_come_and_go_at_every_gateway_and_no_file_has_their_secrets() {
-    let folder = tempfile::tempdir().unwrap();
-    let zones = Zones::new(folder.path());
-    zones.script(&["up"]);
-    let clients = zones.clients();
-    block_on(async { clients[0].create_bucket(BUCKET).await.unwrap() });
-    await_newest_commands(&clients[0]);
-    let identity = |node: u16, arguments: &[&str]| zones.keepstone(node, &[&["identity"], arguments].concat());
-
-    let made = identity(2, &["create", "--name", "nightly backup"]);
-    assert!(made.stderr.contains("may read, write and delete everything"), "{made:?}");
-    let first = printed(&made.stdout);
-    let other = printed(&identity(3, &["create"]).stdout);
-    assert!(first.access_key != other.access_key && first.secret_key != other.secret_key);
-    let listed = identity(5, &["list"]).stdout;
-    assert!(listed.contains(&first.access_key) && listed.contains("nightly backup"), "{listed}");
-    assert!(!listed.contains(&first.secret_key), "{listed}");
-
-    block_on(async {
-        // Other gateways than the one whose configuration made it; the first use of such an identity waits for nothing.
-        let fifth = clients[4].with_credentials(first.clone());
-        assert_eq!(answers(&fifth).await, ["served"; 4]);
-        until(&clients, &first, "served").await;
-        until(&clients, &other, "served").await;
-        until(&clients, &Credentials::new(&*first.access_key, &*other.secret_key), "403 SignatureDoesNotMatch").await;
-        until(&clients, &Credentials::new("KSNOBODYNOBODYNOBO", &*first.secret_key), "403 InvalidAccessKeyId").await;
-    });
-
-    let second = printed(&identity(1, &["rotate", &first.access_key]).stdout);
-    assert!(second.access_key == first.access_key && second.secret_key != first.secret_key);
-    block_on(async {
-        until(&clients, &second, "served").await;
-        until(&clients, &first, "403 SignatureDoesNotMatch").await;
-    });
-    identity(6, &["disable", &first.access_key]);
-    assert!(identity(6, &["list"]).stdout.contains("disabled"));
-    let took = block_on(until(&clients, &second, "403 InvalidAccessKeyId"));
-    assert!(took < Duration::from_secs(10), "gateways that are told know sooner than by age: {took:?}");
-    identity(4, &["enable", &first.access_key]);
-    block_on(until(&clients, &second, "served"));
-    identity(2, &["remove", &first.access_key]);
-    block_on(async {
-        until(&clients, &second, "403 InvalidAccessKeyId").await;
-        until(&clients, &other, "served").await;
-    });
-    assert!(!identity(2, &["list"]).stdout.contains(&first.access_key));
-    let gone = zones.try_keepstone(2, &["identity", "rotate", &first.access_key]);
-    assert!(!gone.success && gone.stderr.contains("no such access key"), "{gone:?}");
-
-    // The one in the node's file is not the cluster's to end.
-    let own = std::fs::read_to_string(zones.data.join("credentials.toml")).unwrap();
-    let own = own.split('"').nth(1).unwrap();
-    let refused = zones.try_keepstone(2, &["identity", "remove", own]);
-    assert!(!refused.success && refused.stderr.contains("credentials.toml"), "{refused:?}");
-    block_on(async { clients[3].head_bucket(BUCKET).await.unwrap() });
-
-    zones.script(&["down"]);
-    for secret in [&first.secret_key, &second.secret_key, &other.secret_key] {
-        assert_eq!(holding(&zones.data, secret), [""; 0]);
-    }
-}
-
-#[test]
 fn a_node_whose_file_names_another_region_says_so_and_serves_the_founded_one() {
     let folder = tempfile::tempdir().unwrap();
     let zones = Zones::new(folder.path());
@@ -154,4 +91,71 @@ fn a_node_whose_file_names_another_region_says_so_and_serves_the_founded_one() {
         assert!(!String::from_utf8_lossy(&location).contains("eu-1"), "{location:?}");
     });
     zones.script(&["down"]);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn identities_come_and_go_at_every_gateway_and_no_file_has_their_secrets() {
+        let folder = tempfile::tempdir().unwrap();
+        let zones = Zones::new(folder.path());
+        zones.script(&["up"]);
+        let clients = zones.clients();
+        block_on(async { clients[0].create_bucket(BUCKET).await.unwrap() });
+        await_newest_commands(&clients[0]);
+        let identity = |node: u16, arguments: &[&str]| zones.keepstone(node, &[&["identity"], arguments].concat());
+
+        let made = identity(2, &["create", "--name", "nightly backup"]);
+        assert!(made.stderr.contains("may read, write and delete everything"), "{made:?}");
+        let first = printed(&made.stdout);
+        let other = printed(&identity(3, &["create"]).stdout);
+        assert!(first.access_key != other.access_key && first.secret_key != other.secret_key);
+        let listed = identity(5, &["list"]).stdout;
+        assert!(listed.contains(&first.access_key) && listed.contains("nightly backup"), "{listed}");
+        assert!(!listed.contains(&first.secret_key), "{listed}");
+
+        block_on(async {
+            // Other gateways than the one whose configuration made it; the first use of such an identity waits for nothing.
+            let fifth = clients[4].with_credentials(first.clone());
+            assert_eq!(answers(&fifth).await, ["served"; 4]);
+            until(&clients, &first, "served").await;
+            until(&clients, &other, "served").await;
+            until(&clients, &Credentials::new(&*first.access_key, &*other.secret_key), "403 SignatureDoesNotMatch").await;
+            until(&clients, &Credentials::new("KSNOBODYNOBODYNOBO", &*first.secret_key), "403 InvalidAccessKeyId").await;
+        });
+
+        let second = printed(&identity(1, &["rotate", &first.access_key]).stdout);
+        assert!(second.access_key == first.access_key && second.secret_key != first.secret_key);
+        block_on(async {
+            until(&clients, &second, "served").await;
+            until(&clients, &first, "403 SignatureDoesNotMatch").await;
+        });
+        identity(6, &["disable", &first.access_key]);
+        assert!(identity(6, &["list"]).stdout.contains("disabled"));
+        let took = block_on(until(&clients, &second, "403 InvalidAccessKeyId"));
+        assert!(took < Duration::from_secs(10), "gateways that are told know sooner than by age: {took:?}");
+        identity(4, &["enable", &first.access_key]);
+        block_on(until(&clients, &second, "served"));
+        identity(2, &["remove", &first.access_key]);
+        block_on(async {
+            until(&clients, &second, "403 InvalidAccessKeyId").await;
+            until(&clients, &other, "served").await;
+        });
+        assert!(!identity(2, &["list"]).stdout.contains(&first.access_key));
+        let gone = zones.try_keepstone(2, &["identity", "rotate", &first.access_key]);
+        assert!(!gone.success && gone.stderr.contains("no such access key"), "{gone:?}");
+
+        // The one in the node's file is not the cluster's to end.
+        let own = std::fs::read_to_string(zones.data.join("credentials.toml")).unwrap();
+        let own = own.split('"').nth(1).unwrap();
+        let refused = zones.try_keepstone(2, &["identity", "remove", own]);
+        assert!(!refused.success && refused.stderr.contains("credentials.toml"), "{refused:?}");
+        block_on(async { clients[3].head_bucket(BUCKET).await.unwrap() });
+
+        zones.script(&["down"]);
+        for secret in [&first.secret_key, &second.secret_key, &other.secret_key] {
+            assert_eq!(holding(&zones.data, secret), [""; 0]);
+        }
+    }
 }
