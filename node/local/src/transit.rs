@@ -15,7 +15,7 @@ use runtime::task::{Task, spawn};
 use runtime::time::now;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 const SERVICE: u8 = 16;
@@ -50,7 +50,9 @@ pub struct KeyObjections {
 
 /// Answers questions, and renews `keys` until the task is dropped.
 pub fn start(rpc: &Rpc, placement: placement::Client, keys: TransitKeys) -> Task<()> {
-    register(rpc, placement.clone(), keys.clone());
+    let placement = Arc::new(placement);
+    // The client owns the endpoint that keeps the service. A circle would keep the drives locked after the node has stopped.
+    register(rpc, Arc::downgrade(&placement), keys.clone());
     spawn(rpc.jobs().job("renew-keys").repeat(JobPace::every(ROUND_EVERY).at_once(), async move |(): &mut ()| {
         if let Some(directory) = placement.last_directory() {
             keys.renew(directory.transit_engine().as_deref(), &directory.transit_generations()).await;
@@ -82,7 +84,7 @@ pub async fn ask(rpc: &Rpc, nodes: &[NodeId], question: &KeyQuestion) -> KeyObje
     objections
 }
 
-fn register(rpc: &Rpc, placement: placement::Client, keys: TransitKeys) {
+fn register(rpc: &Rpc, placement: Weak<placement::Client>, keys: TransitKeys) {
     rpc.register(
         SERVICE,
         Arc::new(move |request: Request| {
@@ -94,8 +96,9 @@ fn register(rpc: &Rpc, placement: placement::Client, keys: TransitKeys) {
     );
 }
 
-async fn answer(placement: &placement::Client, keys: &TransitKeys, question: Option<KeyQuestion>) -> Result<(), String> {
+async fn answer(placement: &Weak<placement::Client>, keys: &TransitKeys, question: Option<KeyQuestion>) -> Result<(), String> {
     let question = question.ok_or("its release does not know the question")?;
+    let placement = placement.upgrade().ok_or("it is stopping")?;
     let directory = placement.directory_now(now() + ROOT_TIMEOUT).await.map_err(|error| error.to_string())?;
     match question {
         KeyQuestion::Unwraps(master) => keys.prove(directory.transit_engine().as_deref(), &master).await.map_err(|error| error.to_string()),
