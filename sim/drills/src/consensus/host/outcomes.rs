@@ -222,7 +222,8 @@ fn moved(version: u64) -> Members {
     Members { version, voters: vec![place(3, NODES - 1)], ..founding() }
 }
 
-/// Each node says something else. The newest sound configuration counts, and other nodes are asked if the known ones name no leader.
+/// Each node says something else. The leader's own configuration counts, or else the newest sound one. Other nodes are asked if the known
+/// ones name no leader.
 async fn members_are_told(stage: &Stage, random: &mut ChaCha12Rng) -> Verdict {
     let (mut script, mut sound) = (Script::of(vec![Step::Reply]), Vec::new());
     for (node, told) in script.told.iter_mut().enumerate() {
@@ -237,7 +238,8 @@ async fn members_are_told(stage: &Stage, random: &mut ChaCha12Rng) -> Verdict {
         *told = Some((members, leader));
     }
     let newest = |nodes: usize| sound.iter().filter(|(node, _)| *node < nodes).map(|(_, told)| *told).max();
-    let expected = newest(3).filter(|(_, leader)| leader.is_some()).or(newest(NODES));
+    let of_leader = sound.iter().find(|(node, (_, leader))| *node == NODES - 1 && leader.is_some()).map(|(_, told)| *told);
+    let expected = newest(3).filter(|(_, leader)| leader.is_some()).or(of_leader).or(newest(NODES));
     let client = begin(stage, script).await;
     let view = client.members(GROUP, time::now() + WAIT).await.ok().map(|view| (view.members, view.leader));
     same(&format!("the members, of {sound:?}"), view, expected.map(|(version, leader)| (moved(version), leader)))?;
