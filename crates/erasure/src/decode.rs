@@ -1,5 +1,14 @@
-//! Decodes a blob from its shards, and rebuilds lost shards. Inputs are never copied into the codec's containers. Data shards that are
-//! present are returned as slices.
+//! Decodes a blob from its shards, and rebuilds lost shards.
+//!
+//! A blob is cut into *stripes* of k blocks. Data shard i holds block i of each stripe, unchanged. So with all data shards at hand,
+//! decoding only puts their blocks back in order. A missing shard is a linear combination of any k others. With k = 1, each shard is a
+//! copy of the blob.
+//!
+//! Only lengths are checked here. A damaged shard decodes to wrong bytes without an error, so the caller must verify checksums.
+//!
+//! Always holds:
+//! - The first k shards that are present are used, so parity is used only in place of missing data.
+//! - Inputs are read in place, and never copied into the codec's containers.
 
 use crate::code::Row;
 use crate::combine::combine;
@@ -7,15 +16,24 @@ use crate::stripe::{BLOCK_BYTES, Stripes, shard_bytes, stripe_count};
 use crate::{Code, Error};
 use bytes::{Bytes, BytesMut};
 
-/// The blob from any k whole shards (`None`: missing).
+/// Decode a blob of `blob_bytes` from any k whole shards. `shards` has one entry for each slot, `None` if its shard is missing.
+///
+/// # Errors
+/// [`Error::Length`] if a shard's length does not fit the blob. Otherwise [`Error::TooFew`] if fewer than k are present.
+///
+/// # Panics
+/// If `code` has no data shard or too many shards, or if `shards.len()` is not `code.total()`.
 pub fn decode(code: Code, blob_bytes: usize, shards: &[Option<Bytes>]) -> Result<Bytes, Error> {
     decode_stripes(code, blob_bytes, Stripes::all(code, blob_bytes), shards)
 }
 
-/// The bytes of `stripes` from the same blocks of any k shards (`None`: missing), in order; the caller cuts the
-/// ends of its range off.
+/// Decode `stripes` of a blob of `blob_bytes` into one buffer, without padding. The caller cuts it to the range that it wants.
+/// `blocks` has one entry for each slot: that shard's blocks of these stripes, or `None`.
+///
+/// Fails and panics as [`decode`] does. It also panics if `stripes` reach beyond the blob.
 pub fn decode_stripes(code: Code, blob_bytes: usize, stripes: Stripes, blocks: &[Option<Bytes>]) -> Result<Bytes, Error> {
     let mut pieces = decode_pieces(code, blob_bytes, stripes, blocks)?;
+    // A single piece is contiguous already, which saves the copy.
     if pieces.len() == 1 {
         return Ok(pieces.swap_remove(0));
     }
@@ -24,36 +42,38 @@ pub fn decode_stripes(code: Code, blob_bytes: usize, stripes: Stripes, blocks: &
     Ok(joined.freeze())
 }
 
-/// As [`decode_stripes`], but the bytes as pieces that follow one another: nothing is copied unless a data shard is
-/// missing.
+/// Like [`decode_stripes`], with the same errors and panics, but returns consecutive pieces, none of them empty.
+/// Data shards that are present are sliced, not copied, so a piece keeps its shard's whole buffer alive.
 pub fn decode_pieces(code: Code, blob_bytes: usize, stripes: Stripes, blocks: &[Option<Bytes>]) -> Result<Vec<Bytes>, Error> {
     code.check();
-    let end = stripes.first as usize + stripes.count as usize;
-    assert!(end <= stripe_count(code, blob_bytes), "{stripes:?} lie in a blob of {blob_bytes} bytes");
-    let range = stripes.in_shard(code, blob_bytes);
-    let present = check(code, range.len(), blocks)?;
-    if range.is_empty() {
+    let stripes_end = stripes.first as usize + stripes.count as usize;
+    assert!(stripes_end <= stripe_count(code, blob_bytes), "{stripes:?} lie in a blob of {blob_bytes} bytes");
+    let shard_range = stripes.in_shard(code, blob_bytes);
+    let present = select_inputs(code, shard_range.len(), blocks)?;
+    if shard_range.is_empty() {
         return Ok(Vec::new());
     }
     if code.data == 1 {
         return Ok(vec![blocks[present[0]].clone().expect("present")]);
     }
+    // Missing parity is not computed: it holds none of the blob's bytes.
     let lost: Vec<usize> = (0..code.data).filter(|&index| blocks[index].is_none()).collect();
     let mut restored = restore(code, &present, &lost, blocks).into_iter();
     let data: Vec<Bytes> =
         blocks[..code.data].iter().map(|block| block.clone().unwrap_or_else(|| restored.next().expect("one for each lost"))).collect();
 
-    let mut left = stripes.in_blob(code, blob_bytes).len();
+    // Take one block from each data shard in turn, which is their order in the blob.
+    let mut remaining_bytes = stripes.in_blob(code, blob_bytes).len();
     let mut pieces = Vec::with_capacity(code.data * stripes.count as usize);
     let mut start = 0;
-    while start < range.len() {
-        let block_end = (start + BLOCK_BYTES).min(range.len());
+    while start < shard_range.len() {
+        let block_end = (start + BLOCK_BYTES).min(shard_range.len());
         for shard in &data {
             // The last blocks of the last stripe may be padding.
-            let wanted = left.min(block_end - start);
-            left -= wanted;
-            if wanted > 0 {
-                pieces.push(shard.slice(start..start + wanted));
+            let piece_bytes = remaining_bytes.min(block_end - start);
+            remaining_bytes -= piece_bytes;
+            if piece_bytes > 0 {
+                pieces.push(shard.slice(start..start + piece_bytes));
             }
         }
         start = block_end;
@@ -61,10 +81,12 @@ pub fn decode_pieces(code: Code, blob_bytes: usize, stripes: Stripes, blocks: &[
     Ok(pieces)
 }
 
-/// The shards that are `None`, in slot order, from any k whole shards.
+/// Compute the shards that are `None`, data or parity, from any k whole shards. Returns only those, in slot order.
+///
+/// Takes the arguments of [`decode`], and fails and panics as it does.
 pub fn rebuild(code: Code, blob_bytes: usize, shards: &[Option<Bytes>]) -> Result<Vec<Bytes>, Error> {
     code.check();
-    let present = check(code, shard_bytes(code, blob_bytes), shards)?;
+    let present = select_inputs(code, shard_bytes(code, blob_bytes), shards)?;
     let lost: Vec<usize> = (0..code.total()).filter(|&index| shards[index].is_none()).collect();
     if code.data == 1 {
         return Ok(lost.iter().map(|_| shards[present[0]].clone().expect("present")).collect());
@@ -72,18 +94,18 @@ pub fn rebuild(code: Code, blob_bytes: usize, shards: &[Option<Bytes>]) -> Resul
     Ok(restore(code, &present, &lost, shards))
 }
 
-/// The shard at `index`, which is missing, from any k whole shards.
+/// Like [`rebuild`], for only the missing shard at `index`, which must be below `code.total()`.
 pub fn rebuild_one(code: Code, blob_bytes: usize, shards: &[Option<Bytes>], index: usize) -> Result<Bytes, Error> {
     code.check();
-    let present = check(code, shard_bytes(code, blob_bytes), shards)?;
+    let present = select_inputs(code, shard_bytes(code, blob_bytes), shards)?;
     if code.data == 1 {
         return Ok(shards[present[0]].clone().expect("present"));
     }
     Ok(restore(code, &present, &[index], shards).swap_remove(0))
 }
 
-/// Check all lengths, and return the first k shards that are present.
-fn check(code: Code, expected: usize, shards: &[Option<Bytes>]) -> Result<Vec<usize>, Error> {
+/// Check that each shard has the `expected` length in bytes. Returns the indexes of the first k that are present.
+fn select_inputs(code: Code, expected: usize, shards: &[Option<Bytes>]) -> Result<Vec<usize>, Error> {
     assert_eq!(shards.len(), code.total(), "one place for each shard of {code:?}");
     for (index, shard) in shards.iter().enumerate() {
         if let Some(shard) = shard
@@ -96,22 +118,25 @@ fn check(code: Code, expected: usize, shards: &[Option<Bytes>]) -> Result<Vec<us
     if present.len() < code.data {
         return Err(Error::TooFew { have: present.len(), need: code.data });
     }
+    // Data shards have the lowest indexes, so this drops only parity.
     present.truncate(code.data);
     Ok(present)
 }
 
-/// The shards `lost` from the shards `present`, block by block so that the working set stays in the cache.
+/// Compute the shards at the indexes `lost`, in that order, from the k at the indexes `present`.
 fn restore(code: Code, present: &[usize], lost: &[usize], shards: &[Option<Bytes>]) -> Vec<Bytes> {
     if lost.is_empty() {
         return Vec::new();
     }
     let inputs: Vec<&Bytes> = present.iter().map(|&index| shards[index].as_ref().expect("present")).collect();
-    let bytes = inputs[0].len();
+    let input_bytes = inputs[0].len();
+    // One row of coefficients for each lost shard.
     let rows: Vec<Row> = code.rows(present, lost);
-    let mut outputs = vec![BytesMut::zeroed(bytes); lost.len()];
+    let mut outputs = vec![BytesMut::zeroed(input_bytes); lost.len()];
     let mut start = 0;
-    while start < bytes {
-        let end = (start + BLOCK_BYTES).min(bytes);
+    // Block by block, so that the inputs stay in the processor's cache for all outputs.
+    while start < input_bytes {
+        let end = (start + BLOCK_BYTES).min(input_bytes);
         let blocks: Vec<&[u8]> = inputs.iter().map(|input| &input[start..end]).collect();
         for (row, output) in rows.iter().zip(&mut outputs) {
             combine(row, &blocks, &mut output[start..end]);

@@ -1,8 +1,18 @@
-//! Client of the placement service: cached map, buckets and volumes, and heartbeats.
+//! Client of the placement service: the cluster map, buckets, volumes and heartbeats.
 //!
-//! Bucket commands go straight to the root group, with a session. Volume requests go to the leader's [`Service`](crate::Service). Caches
-//! are bounded, and [`Client::watch`] keeps them fresh. While the root is unreachable, stale entries are served. That is safe, because
-//! every action based on them is fenced. Identities and permissions are the exception: they expire.
+//! Most S3 requests need a bucket and a volume's layout. Both are rows of the root group, which would attempt_deadline the whole cluster if every
+//! request asked it. The client therefore caches them, and [`Client::watch`] keeps the caches fresh. A *stale* entry is one that is due to
+//! be fetched again. It is still served while the root group is unreachable. That is safe, because every action based on it is fenced:
+//! slots refuse writes under an old epoch, and partitions refuse a bucket that they do not hold open.
+//!
+//! Commands and queries go straight to the root group. Requests for a writable volume, and *reports* of failed slots and nodes, go to
+//! the leader's [`Service`](crate::Service). A bucket is created or deleted in several steps, under an *attempt*: a number that fences
+//! all earlier attempts at that bucket (I11).
+//!
+//! Always holds:
+//! - The caches and the queue of reports are bounded.
+//! - A command that the client retries is applied at most once. Only a writer id may be allocated and never used.
+//! - Cached identities and permissions expire, because nothing fences their use.
 
 pub(crate) mod account_edits;
 mod backups;
@@ -58,28 +68,36 @@ pub use roster::IDENTITY_AGE_MAX;
 
 /// Age at which a cached entry is fetched again, unless the watch covers it.
 const AGE_MAX: Duration = Duration::from_secs(5);
+/// Most buckets in the cache.
 const BUCKETS_MAX: usize = 32_768;
+/// Most layouts in the cache.
 const VOLUMES_MAX: usize = 65_536;
-/// How long the open volumes of the last answer are used, round robin.
-const HANDED_AGE_MAX: Duration = Duration::from_secs(1);
-/// The same, if the root does not answer within [`PATIENCE`].
-const HANDED_STALE_MAX: Duration = Duration::from_secs(60);
-/// The wait for the root where a stale entry would do.
-const PATIENCE: Duration = Duration::from_millis(500);
-/// Reports on their way to the leader.
+/// How long the open volumes that the leader last offered are used, round robin.
+const OFFER_AGE_MAX: Duration = Duration::from_secs(1);
+/// The same, if the root does not answer within [`REFRESH_TIMEOUT`].
+const STALE_OFFER_AGE_MAX: Duration = Duration::from_secs(60);
+/// How long to wait for the root group if a stale entry can be served instead.
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
+/// Most reports that wait to be sent to the leader. Further ones are dropped.
 const REPORTS_MAX: usize = 64;
 /// Shortest interval between two reports about the same node or volume.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
-/// The longest that a report is worth sending.
+/// How long the delivery of one report may take.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
 /// How often a node looks at its drives' health between heartbeats.
-const PULSE: Duration = Duration::from_millis(250);
+const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The longest wait for a writer id before another is asked for.
-const ATTEMPT: Duration = Duration::from_secs(2);
-/// Between two attempts at the root group.
-const PAUSE: Duration = Duration::from_millis(50);
+const OPEN_WRITER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause before a request to the root group is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// Talks to the root group and caches its answers. Cheap to clone.
+/// Talks to the root group and caches its answers. Clones are cheap, and share the caches.
+///
+/// # Errors
+/// A `deadline` bounds the whole call, with its retries. Besides the errors that it names, a call to the root group can fail with:
+/// - [`Error::Unavailable`] or [`Error::Busy`]: the request was not carried out.
+/// - [`Error::Unknown`]: a command may have been applied, or may yet be.
+/// - [`Error::Malformed`]: one side did not understand the other.
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -93,26 +111,34 @@ struct Inner {
     sessions: Sessions,
     caches: Mutex<Caches>,
     loads: identities::Loads,
+    /// Locked while the directory is loaded, so that concurrent callers share one load.
     loading: runtime::sync::Mutex<mirror::Loading>,
+    /// The cluster's level as last seen. It may lag.
     level: AtomicU32,
     key_uses: Arc<key_uses::UnwrittenUses>,
+    /// When each of this node's requests to defer deletions began.
     deferrals: Mutex<Vec<std::sync::Weak<Instant>>>,
     maps: runtime::sync::watch::Sender<Option<Arc<crate::LiveMap>>>,
     tables: runtime::sync::watch::Sender<Option<Arc<crate::PartitionTable>>>,
     reports: Sender<LeaderRequest>,
+    /// Sends the queued `reports`. It ends when this handle is dropped.
     _reporter: Task<()>,
 }
 
 impl Client {
-    /// `groups` knows where the root replicas are, or were at bootstrap.
+    /// A client with empty caches. `groups` knows where the root replicas are, or were at bootstrap.
+    /// It spawns the task that sends reports, so it must be called within the runtime.
     pub fn new(rpc: Rpc, groups: consensus::Client) -> Client {
         let leader = Arc::new(LeaderClient::new(rpc, groups.clone()));
         let (reports, queue) = channel(REPORTS_MAX);
         let _reporter = leader.rpc().jobs().job("send-reports").spawn_vital(send_reports(leader.clone(), queue));
         let sessions = Sessions::default();
-        let (caches, loads) = (Mutex::new(Caches::new()), identities::Loads::default());
-        let (loading, level) = (runtime::sync::Mutex::default(), AtomicU32::new(1));
-        let (maps, tables) = (runtime::sync::watch::channel(None).0, runtime::sync::watch::channel(None).0);
+        let caches = Mutex::new(Caches::new());
+        let loads = identities::Loads::default();
+        let loading = runtime::sync::Mutex::default();
+        let level = AtomicU32::new(1);
+        let maps = runtime::sync::watch::channel(None).0;
+        let tables = runtime::sync::watch::channel(None).0;
         let deferrals = Mutex::default();
         let key_uses = Arc::default();
         let inner =
@@ -130,14 +156,14 @@ impl Client {
         self.inner.leader.rpc().stands_aside()
     }
 
-    /// A writer id for this start of a gateway. Retries until `deadline`; an id whose reply is lost is burned.
+    /// Allocate a writer id for this start of a gateway. Retries until `deadline`. An id whose reply is lost is never used.
     #[runtime::boxed]
     pub async fn open_writer(&self, deadline: Instant) -> Result<WriterId, Error> {
         loop {
             let command = Bytes::from(wire::encode(&Command::OpenWriter));
             // Without a session an attempt goes to a single replica. That one may be dead, so keep the wait short.
-            let limit = deadline.min(now() + ATTEMPT);
-            let answer = self.inner.groups.propose(ROOT, None, command, limit).await.map_err(error_of);
+            let attempt_deadline = deadline.min(now() + OPEN_WRITER_TIMEOUT);
+            let answer = self.inner.groups.propose(ROOT, None, command, attempt_deadline).await.map_err(error_of);
             let error = match answer.and_then(|answer| decoded(&answer)) {
                 Ok((_, Reply::Writer(writer))) => {
                     runtime::probe::never_twice("writer", &[writer.0]);
@@ -154,21 +180,22 @@ impl Client {
     /// Send heartbeats of `pulse` every [`protocol::limits::HEARTBEAT`] until the task is dropped; at once when a
     /// drive closes or opens. `pulse` is called a few times a second for each root node and must not block.
     pub fn heartbeat(&self, pulse: impl Fn() -> Heartbeat + Send + Sync + 'static) -> Task<()> {
-        let (leader, pulse) = (self.inner.leader.clone(), Arc::new(pulse));
+        let leader = self.inner.leader.clone();
+        let pulse = Arc::new(pulse);
         let job = self.job("heartbeats");
-        // Each root node has a rhythm of its own: one that does not answer delays no other.
-        let round = async move |hearts: &mut BTreeMap<NodeId, Task<()>>| {
+        // Each root node gets its own task, so that one that does not answer delays no other.
+        let round = async move |senders: &mut BTreeMap<NodeId, Task<()>>| {
             let nodes = leader.root_nodes();
-            hearts.retain(|node, heart| nodes.contains(node) && !heart.is_finished());
+            senders.retain(|node, sender| nodes.contains(node) && !sender.is_finished());
             for node in nodes {
-                hearts.entry(node).or_insert_with(|| job.spawn_part(send_heartbeats(leader.rpc().clone(), node, pulse.clone())));
+                senders.entry(node).or_insert_with(|| job.spawn_part(send_heartbeats(leader.rpc().clone(), node, pulse.clone())));
             }
             Ok(())
         };
         runtime::task::spawn(self.job("heartbeats").repeat(JobPace::every(limits::HEARTBEAT).at_once(), round))
     }
 
-    /// The cluster map [for shards](crate::LiveMap::for_shards), at most a few seconds old.
+    /// The cluster map [for shards](crate::LiveMap::for_shards). It is at most a few seconds old, unless the root group is unreachable.
     #[runtime::boxed]
     pub async fn map(&self, deadline: Instant) -> Result<Arc<ClusterMap>, Error> {
         let stale = match self.caches().map() {
@@ -178,16 +205,19 @@ impl Client {
         };
         let fetched = self.fetch_map(refresh_deadline(stale.is_some(), deadline)).await.map(|(_, map)| map);
         let map = or_stale(fetched, stale)?;
+        // Reset the age of a stale map too. Otherwise every caller would wait for an unreachable root.
         self.caches().touch_map();
         Ok(map)
     }
 
-    /// The stored bootstrap, regardless of the current configuration files. Waits until the cluster is bootstrapped.
+    /// The stored bootstrap, regardless of the current configuration files. Waits until the cluster is bootstrapped, and fails with
+    /// [`Error::Unavailable`] if it is not by `deadline`.
     #[runtime::boxed]
     pub async fn founding(&self, deadline: Instant) -> Result<Bootstrap, Error> {
         self.founded(deadline).await.map(|(_, bootstrap)| bootstrap)
     }
 
+    /// The same, with the revision at which it was read.
     async fn founded(&self, deadline: Instant) -> Result<(u64, Bootstrap), Error> {
         loop {
             match self.query(Query::Bootstrap, deadline).await? {
@@ -208,24 +238,29 @@ impl Client {
         }
     }
 
-    /// Begin or go on with the creation of `name`: state Creating under a new attempt. Fails with
-    /// [`Error::BucketExists`] if it is live or being deleted.
+    /// Begin or resume the creation of `name`. Returns the bucket in state Creating, under a new attempt. `created_ms` is in
+    /// milliseconds since 1970.
+    ///
+    /// [`Error::BucketExists`] if it is live or being deleted. [`Error::TooManyBuckets`] if the cluster is at its limit.
     pub async fn begin_create_bucket(&self, name: &str, owner: &str, created_ms: u64, deadline: Instant) -> Result<Bucket, Error> {
-        let (name, owner) = (name.to_string(), owner.to_string());
+        let name = name.to_string();
+        let owner = owner.to_string();
         let begun = self.bucket_command(Command::BeginCreateBucket { name, owner, created_ms }, deadline).await?;
         runtime::probe::never_twice("bucket attempt", &[begun.attempt]);
         Ok(begun)
     }
 
-    /// Every partition opened it under `attempt`: make it live.
+    /// Make the bucket live, after each of its partitions has opened it under `attempt`.
+    /// [`Error::StaleAttempt`] if another attempt has begun.
     #[runtime::boxed]
     pub async fn finish_create_bucket(&self, name: &str, attempt: u64, deadline: Instant) -> Result<(), Error> {
         self.done(name, Command::FinishCreateBucket { name: name.to_string(), attempt }, deadline).await
     }
 
-    /// Begin a deletion under a new attempt: state Deleting.
+    /// Begin a deletion. Returns the bucket in state Deleting, under a new attempt. [`Error::NoSuchBucket`] if it does not exist.
     #[runtime::boxed]
     pub async fn begin_delete_bucket(&self, name: &str, deadline: Instant) -> Result<Bucket, Error> {
+        // Marked twice, because a concurrent lookup may cache the live bucket again while the command runs.
         self.mark_bucket_stale(name);
         let begun = self.bucket_command(Command::BeginDeleteBucket { name: name.to_string() }, deadline).await;
         self.mark_bucket_stale(name);
@@ -235,8 +270,10 @@ impl Client {
         begun
     }
 
-    /// Every partition is closed and empty under `attempt`: remove the bucket (`removed`), or it is not empty and
-    /// was reopened everywhere: make it live again.
+    /// End the deletion begun under `attempt`. [`Error::StaleAttempt`] if another attempt has begun.
+    ///
+    /// - With `removed`, the bucket is removed. The caller has closed it in each partition, and found it empty.
+    /// - Otherwise it becomes live again. The caller has reopened it in each partition.
     #[runtime::boxed]
     pub async fn finish_delete_bucket(&self, name: &str, attempt: u64, removed: bool, deadline: Instant) -> Result<(), Error> {
         self.done(name, Command::FinishDeleteBucket { name: name.to_string(), attempt, removed }, deadline).await
@@ -272,15 +309,17 @@ impl Client {
         begun
     }
 
-    /// Every partition has the setting under `attempt`: it is the bucket's.
+    /// Record the new versioning, after each of the bucket's partitions has stored it under `attempt`.
+    /// [`Error::StaleAttempt`] if another attempt has begun.
     #[runtime::boxed]
     pub async fn finish_set_versioning(&self, name: &str, attempt: u64, deadline: Instant) -> Result<(), Error> {
         self.done(name, Command::FinishSetVersioning { name: name.to_string(), attempt }, deadline).await
     }
 
-    /// The bucket, possibly cached (partitions refuse incarnations that they do not hold open); absence and
-    /// states other than Live are always asked of the root, linearizably. One in state Creating does not exist yet:
-    /// [`Error::NoSuchBucket`]. One in state Deleting is returned as such.
+    /// The bucket of this name. A live one may come from the cache, as partitions refuse a bucket that they do not hold open.
+    /// Absence and all other states are read from the root group, linearizably.
+    ///
+    /// [`Error::NoSuchBucket`] if it is absent or still in state Creating. One in state Deleting is returned.
     #[runtime::boxed]
     pub async fn bucket(&self, name: &str, deadline: Instant) -> Result<Arc<Bucket>, Error> {
         let stale = match self.caches().bucket(name) {
@@ -291,12 +330,13 @@ impl Client {
         self.fetch_bucket(name, stale, deadline).await
     }
 
-    /// The bucket as the root has it now, linearizably: for answers that no partition would refuse if they were stale.
+    /// Like [`bucket`](Self::bucket), but always read linearizably. For answers that no partition would refuse if they were stale.
     #[runtime::boxed]
     pub async fn bucket_now(&self, name: &str, deadline: Instant) -> Result<Arc<Bucket>, Error> {
         self.fetch_bucket(name, None, deadline).await
     }
 
+    /// Read the bucket and update the cache. Returns `stale`, if given, while the root group is unreachable.
     async fn fetch_bucket(&self, name: &str, stale: Option<Arc<Bucket>>, deadline: Instant) -> Result<Arc<Bucket>, Error> {
         let fetched = match self.query(Query::Bucket { name: name.to_string() }, refresh_deadline(stale.is_some(), deadline)).await {
             Ok((_, Reply::Bucket(Bucket { state: BucketState::Creating, .. }))) => Err(Error::NoSuchBucket),
@@ -364,22 +404,23 @@ impl Client {
         self.offered_volume(&[], Some(Error::Busy), deadline).await
     }
 
-    async fn offered_volume(&self, avoid: &[DriveId], enough: Option<Error>, deadline: Instant) -> Result<Arc<Volume>, Error> {
-        if let Some(volume) = self.caches().handed.take(avoid, HANDED_AGE_MAX) {
+    /// A volume from the leader's last offer, or else from a new one. If the leader answers `final_error`, it is not asked again.
+    async fn offered_volume(&self, avoid: &[DriveId], final_error: Option<Error>, deadline: Instant) -> Result<Arc<Volume>, Error> {
+        if let Some(volume) = self.caches().handed.take(avoid, OFFER_AGE_MAX) {
             return Ok(volume);
         }
-        let spare = self.caches().handed.take(avoid, HANDED_STALE_MAX);
+        let stale = self.caches().handed.take(avoid, STALE_OFFER_AGE_MAX);
         let answer = self
             .inner
             .leader
-            .ask_unless(&LeaderRequest::Volumes { avoid: avoid.to_vec() }, enough, refresh_deadline(spare.is_some(), deadline))
+            .ask_unless(&LeaderRequest::Volumes { avoid: avoid.to_vec() }, final_error, refresh_deadline(stale.is_some(), deadline))
             .await;
         let volumes = match answer {
             Ok(LeaderReply::Volumes(volumes)) => Ok(volumes.into_iter().map(Arc::new).collect::<Vec<_>>()),
             Ok(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
             Err(error) => Err(error),
         };
-        let volumes = or_stale(volumes, spare.map(|volume| vec![volume]))?;
+        let volumes = or_stale(volumes, stale.map(|volume| vec![volume]))?;
         let first = volumes.first().cloned().ok_or_else(|| Error::Malformed("no volume in the answer".into()))?;
         let mut caches = self.caches();
         volumes.iter().for_each(|volume| caches.keep_offered(volume));
@@ -390,7 +431,8 @@ impl Client {
         Ok(first)
     }
 
-    /// Every slot of the volume exists durably: it may open. [`Error::Refused`] if it was sealed meanwhile: take another.
+    /// Open a new volume, after the caller has created all its slots durably.
+    /// [`Error::Refused`] if it was sealed meanwhile: the caller takes another.
     #[runtime::boxed]
     pub async fn volume_built(&self, volume: VolumeId, deadline: Instant) -> Result<Arc<Volume>, Error> {
         match self.inner.leader.ask(&LeaderRequest::Built { volume }, deadline).await? {
@@ -408,7 +450,8 @@ impl Client {
         }
     }
 
-    /// The layout of a volume, possibly cached.
+    /// The layout of a volume, usually from the cache. Its slots may have moved since: if they fail, the caller tries
+    /// [`refresh_volume`](Self::refresh_volume). [`Error::NoSuchVolume`] if the root group is asked and does not have it.
     #[runtime::boxed]
     pub async fn volume(&self, volume: VolumeId, deadline: Instant) -> Result<Arc<Volume>, Error> {
         let stale = match self.caches().volume(volume) {
@@ -428,7 +471,7 @@ impl Client {
         self.caches().last_known(known.id).is_some_and(|last| is_later(last, known))
     }
 
-    /// Fetch the layout again, whatever is cached.
+    /// Like [`volume`](Self::volume), but always read linearizably. It fails if the root group is unreachable, whatever is cached.
     #[runtime::boxed]
     pub async fn refresh_volume(&self, volume: VolumeId, deadline: Instant) -> Result<Arc<Volume>, Error> {
         self.caches().doubt_volume(volume);
@@ -446,8 +489,8 @@ impl Client {
     pub fn report_slot_at(&self, volume: VolumeId, epoch: Option<Epoch>, slot: SlotIndex, reason: &str) {
         let mut caches = self.caches();
         caches.doubt_volume(volume);
-        let ask = LeaderRequest::Slot { volume, epoch, slot, reason: reason.to_string() };
-        self.report(&mut caches, (None, Some(volume)), ask);
+        let request = LeaderRequest::Slot { volume, epoch, slot, reason: reason.to_string() };
+        self.report(&mut caches, (None, Some(volume)), request);
     }
 
     /// Seal the volume and raise its epoch, if it is still at `epoch`. Returns the resulting volume. Its slots accept writes until they are
@@ -460,9 +503,10 @@ impl Client {
         }
     }
 
-    /// A node could not be reached: counts at once as a suspicion until its next heartbeat.
+    /// Report that a node could not be reached. The root leader then suspects it until its next heartbeat. The caller does not wait.
     pub fn report_unreachable(&self, node: NodeId) {
         let mut caches = self.caches();
+        // A write needs all slots, so stop using these volumes without waiting for the leader.
         caches.handed.volumes.retain(|volume| volume.slots.iter().all(|slot| slot.node != node));
         self.report(&mut caches, (Some(node), None), LeaderRequest::Unreachable { node });
     }
@@ -481,18 +525,19 @@ impl Client {
         match self.inner.leader.ask(&LeaderRequest::Reachability, deadline).await {
             Ok(LeaderReply::Reachability(found)) => Ok(found),
             Ok(other) => Err(Error::Malformed(format!("unexpected answer {other:?}"))),
+            // Only below that level can the leader be too old to know the request.
             Err(Error::Malformed(_)) if self.level() < feature::REACHABILITY => Ok(crate::Reachability::default()),
             Err(error) => Err(error),
         }
     }
 
-    /// Hand a report to the reporter, unless the same was handed over just now or too many wait.
-    fn report(&self, caches: &mut Caches, what: (Option<NodeId>, Option<VolumeId>), ask: LeaderRequest) {
-        if caches.was_reported(what) {
+    /// Queue a report, unless one about the same `subject` was queued within [`REPORT_EVERY`], or the queue is full.
+    fn report(&self, caches: &mut Caches, subject: (Option<NodeId>, Option<VolumeId>), request: LeaderRequest) {
+        if caches.was_reported(subject) {
             return;
         }
-        match self.inner.reports.try_send(ask) {
-            Ok(()) => caches.note_reported(what),
+        match self.inner.reports.try_send(request) {
+            Ok(()) => caches.note_reported(subject),
             Err(_) => runtime::probe!("placement: a report was dropped"),
         }
     }
@@ -511,6 +556,7 @@ impl Client {
         volume
     }
 
+    /// Propose a command that replies with a bucket.
     async fn bucket_command(&self, command: Command, deadline: Instant) -> Result<Bucket, Error> {
         match self.command(command, deadline).await? {
             (_, Reply::Bucket(bucket)) => Ok(bucket),
@@ -518,8 +564,10 @@ impl Client {
         }
     }
 
+    /// Propose a command on the bucket `name` that replies with [`Reply::Done`].
     async fn done(&self, name: &str, command: Command, deadline: Instant) -> Result<(), Error> {
         let reply = self.command(command, deadline).await;
+        // Also after an error: the command may have been applied.
         self.mark_bucket_stale(name);
         match reply? {
             (_, Reply::Done) => Ok(()),
@@ -530,6 +578,7 @@ impl Client {
     /// Propose with a session, so that a retry is applied once and a late duplicate never. What was certainly not
     /// applied is proposed again, as another command, until `deadline`.
     async fn command(&self, command: Command, deadline: Instant) -> Result<(u64, Reply), Error> {
+        // A bound client names the id too, so that its command cannot change a later bucket of the same name.
         let command = match self.bound.filter(|_| command.named_bucket().is_some() && self.level() >= 2) {
             Some(id) => Command::InBucket { id, command: wire::encode(&command) },
             None => command,
@@ -542,6 +591,7 @@ impl Client {
         self.propose(command.encode().into(), deadline).await
     }
 
+    /// Propose an encoded command. Returns the revision of its answer, and the reply.
     async fn propose<R: serde::de::DeserializeOwned>(&self, bytes: Bytes, deadline: Instant) -> Result<(u64, R), Error> {
         loop {
             let turn = self.inner.sessions.begin(async || self.open_writer(deadline).await).await?;
@@ -549,6 +599,7 @@ impl Client {
             drop(turn);
             match answer.and_then(|answer| applied(&answer)) {
                 Ok((revision, reply)) => {
+                    // Views of buckets from before this revision could hide the caller's own change.
                     self.caches().views.raise_floor(revision);
                     return Ok((revision, reply));
                 }
@@ -557,6 +608,7 @@ impl Client {
                     let error = Error::Unavailable(crate::error::WRITES_PAUSED.into());
                     return pause(deadline, error.clone()).await.and(Err(error));
                 }
+                // These were certainly not applied. After an unknown outcome, a new proposal could apply the command twice.
                 Err(error @ (Error::Unavailable(_) | Error::Busy)) => pause(deadline, error).await?,
                 Err(error) => return Err(error),
             }
@@ -571,6 +623,7 @@ impl Client {
 
     /// A query that came with level 2. No reply means that an older release answered, so the cluster was at level 1 at that revision.
     async fn query_if_known(&self, query: Query, deadline: Instant) -> Result<(u64, Option<Reply>), Error> {
+        // Read before the query: the level may rise while an older release's answer is on its way.
         let may_be_older = self.level() < 2;
         match self.answer(query, deadline).await? {
             Answer { revision, result: Err(Error::Malformed(_)) } if may_be_older => Ok((revision, None)),
@@ -587,6 +640,7 @@ impl Client {
         decoded(&self.read(query.encode().into(), deadline).await?)
     }
 
+    /// Send an encoded query. It changes nothing, so every failure is retried until `deadline`.
     async fn read(&self, bytes: Bytes, deadline: Instant) -> Result<Bytes, Error> {
         loop {
             match self.inner.groups.read(ROOT, bytes.clone(), deadline).await {
@@ -619,16 +673,16 @@ fn or_stale<T>(fetched: Result<T, Error>, stale: Option<T>) -> Result<T, Error> 
 }
 
 /// Until when to wait for the root: not long, if a stale entry would do.
-fn refresh_deadline(stale: bool, deadline: Instant) -> Instant {
-    if stale { deadline.min(now() + PATIENCE) } else { deadline }
+fn refresh_deadline(has_stale: bool, deadline: Instant) -> Instant {
+    if has_stale { deadline.min(now() + REFRESH_TIMEOUT) } else { deadline }
 }
 
 /// Wait a little before the next attempt, or fail with `error` if there is no time for one.
 async fn pause(deadline: Instant, error: Error) -> Result<(), Error> {
-    if now() + PAUSE >= deadline {
+    if now() + RETRY_PAUSE >= deadline {
         return Err(error);
     }
-    sleep(PAUSE).await;
+    sleep(RETRY_PAUSE).await;
     Ok(())
 }
 
@@ -641,13 +695,17 @@ async fn send_reports(leader: Arc<LeaderClient>, mut queue: Receiver<LeaderReque
     }
 }
 
+/// Send heartbeats to one root node: at each interval, and as soon as a drive closes or opens.
 async fn send_heartbeats(rpc: Rpc, to: NodeId, pulse: Arc<impl Fn() -> Heartbeat + Send + Sync>) {
+    // When the last delivered heartbeat was sent, and which drives it reported as closed.
     let mut last: Option<(Instant, Vec<bool>)> = None;
     loop {
         let heartbeat = pulse();
         let closed: Vec<bool> = heartbeat.drives.iter().map(|drive| drive.closed.is_some()).collect();
-        let due = last.as_ref().is_none_or(|(sent, said)| *said != closed || now().saturating_duration_since(*sent) >= limits::HEARTBEAT);
-        if due {
+        let is_due = last
+            .as_ref()
+            .is_none_or(|(sent, sent_closed)| *sent_closed != closed || now().saturating_duration_since(*sent) >= limits::HEARTBEAT);
+        if is_due {
             let sent = now();
             let meta = Bytes::from(wire::encode(&heartbeat));
             let deadline = sent + limits::HEARTBEAT;
@@ -657,6 +715,6 @@ async fn send_heartbeats(rpc: Rpc, to: NodeId, pulse: Arc<impl Fn() -> Heartbeat
                 Err(error) => tracing::debug!(%to, %error, "a heartbeat was lost"),
             }
         }
-        sleep(PULSE).await;
+        sleep(HEALTH_POLL_INTERVAL).await;
     }
 }

@@ -5,7 +5,7 @@
 
 use super::dated::{Dated, DatedCache};
 use super::roster::Roster;
-use super::{AGE_MAX, BUCKETS_MAX, PATIENCE, REPORT_EVERY, REPORTS_MAX, VOLUMES_MAX};
+use super::{AGE_MAX, BUCKETS_MAX, REFRESH_TIMEOUT, REPORT_EVERY, REPORTS_MAX, VOLUMES_MAX};
 use crate::client::cache::{Cache, CacheLookup};
 use crate::messages::relocation::{Relocation, RemovedVolumes};
 use crate::partitions::{FollowedTable, RememberedTable};
@@ -21,7 +21,7 @@ use std::time::Duration;
 /// A watch that is silent for this long is no longer live. Longer than the leader holds an idle request.
 const LIVE: Duration = Duration::from_secs(13);
 /// The wait for a root that the watch hears from, where older permissions would have to do otherwise.
-const PATIENCE_LIVE: Duration = Duration::from_secs(2);
+const LIVE_REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 /// No writer keeps an offered volume for longer.
 const OFFERED_AGE_MAX: Duration = Duration::from_secs(120);
 const OFFERED_MAX: usize = 4096;
@@ -273,7 +273,7 @@ impl Caches {
 
     /// Until when to wait for a view or the directory, if an older one is cached.
     pub fn refresh_deadline(&self, deadline: Instant) -> Instant {
-        deadline.min(now() + if self.is_live(now()) { PATIENCE_LIVE } else { PATIENCE })
+        deadline.min(now() + if self.is_live(now()) { LIVE_REFRESH_TIMEOUT } else { REFRESH_TIMEOUT })
     }
 
     pub fn volume(&self, volume: VolumeId) -> CacheLookup<Arc<Volume>> {

@@ -1,6 +1,6 @@
 //! Client calls for S3 identities: an operator's changes, and a gateway's lookups.
 
-use super::{Client, PAUSE, refresh_deadline};
+use super::{Client, RETRY_PAUSE, refresh_deadline};
 use crate::Error;
 use crate::client::cache::CacheLookup;
 use crate::commands::{Command, Query, Reply, applied_somehow, unexpected};
@@ -120,7 +120,7 @@ impl Client {
             return result.clone();
         }
         let asked = now();
-        if asked + PAUSE >= limit {
+        if asked + RETRY_PAUSE >= limit {
             return Err(Error::Busy);
         }
         let result = self.list_identities(limit).await.map(|(revision, identities)| {

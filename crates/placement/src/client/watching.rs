@@ -2,7 +2,7 @@
 //!
 //! Only the freshness of the caches depends on it. While it fails, entries expire by age.
 
-use super::{Client, Inner, PAUSE};
+use super::{Client, Inner, RETRY_PAUSE};
 use crate::soft_state::changes::{Change, ChangeBatch};
 use crate::{Bucket, Group};
 use protocol::Volume;
@@ -48,7 +48,7 @@ impl Drop for WatchGuard {
 async fn watch(inner: Arc<Inner>) {
     let client = Client { inner: inner.clone(), bound: None };
     let WatchGuard(inner) = &WatchGuard(inner);
-    let mut backoff = Backoff::new(PAUSE, PAUSE_MAX);
+    let mut backoff = Backoff::new(RETRY_PAUSE, PAUSE_MAX);
     loop {
         let (since, asked) = (inner.caches().revision(), now());
         match inner.leader.watch(since).await {
