@@ -59,7 +59,7 @@ pub enum Distrust {
     /// It ends without a confirmation, and is no failure of the job.
     #[error("deletions wait while a node compares its drives with the metadata, or writes are paused")]
     Deferred,
-    #[error("a metadata group was recovered or restored: run `keepstone metadata-group confirm` first")]
+    #[error("a metadata group was recovered or restored: first confirm that with `keepstone recover --finish`")]
     Recovered,
     #[error("a metadata replica has diverged, or a copy is ahead: see `keepstone recover`, and confirm the loss first")]
     Diverged,
@@ -69,7 +69,7 @@ pub enum Distrust {
     Doubted(Doubt),
     #[error("a partition has answered from an earlier state, and may have lost references: see `keepstone recover`")]
     WentBack,
-    #[error("too many blobs are unreferenced: see `keepstone metadata-group confirm`")]
+    #[error("too many blobs are unreferenced: see `keepstone recover`, and confirm the loss first")]
     ManyOrphans,
     /// The root group could not be asked.
     #[error(transparent)]

@@ -124,7 +124,7 @@ impl Losses {
 
     pub(crate) fn hold_orphans(&self, orphans: u64) {
         if std::mem::replace(&mut self.state().held_orphans, orphans) == 0 && orphans > 0 {
-            tracing::warn!(orphans, "the audit found too many orphan blobs, and deletes none: see `keepstone metadata-group confirm`");
+            tracing::warn!(orphans, "the audit found too many orphan blobs, and deletes none: see `keepstone recover`");
         }
     }
 

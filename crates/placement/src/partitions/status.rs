@@ -82,7 +82,7 @@ pub enum SplitObstacle {
     Unpruned,
     #[error("it is still counting the usage of its old rows")]
     UnseededUsage,
-    #[error("its restore is not confirmed. Run `keepstone metadata-group confirm`")]
+    #[error("its restore is not confirmed. Run `keepstone recover --finish`")]
     UnconfirmedRestore,
     #[error("it was recovered, and has not got its key range yet")]
     AwaitsRange,
@@ -118,7 +118,7 @@ pub enum SplitWait {
     Level,
     #[error("the cluster has {partitions} partitions, and its partition table has room for no more")]
     Limit { partitions: u32 },
-    #[error("a group was recovered. Run `keepstone metadata-group confirm`")]
+    #[error("a group was recovered. Confirm that with `keepstone recover --finish`")]
     Recovery,
     #[error("its voters are changing, or too many drives are away. Bring them back, or replace them")]
     Repair,

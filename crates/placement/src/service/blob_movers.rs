@@ -77,7 +77,7 @@ impl State {
             let fits = |unusable: &BTreeMap<_, _>| choose_scheme(map, scheme, unusable) == Ok(SchemeChoice { scheme, at_risk: false });
             let away: BTreeMap<_, _> = self.unusable(map).into_iter().filter(|(drive, _)| !avoid.contains(drive)).collect();
             let why = if is_recovered {
-                "a group was recovered, so the old copies would not be freed. Run `keepstone metadata-group confirm`".to_owned()
+                "a group was recovered, so the old copies would not be freed. Confirm that with `keepstone recover --finish`".to_owned()
             } else if !fits(&away) {
                 format!("too few drives of {name} are online for {scheme}. Bring them back, or replace them")
             } else if !fits(&away.into_iter().chain(avoid.iter().map(|drive| (*drive, Exclusion::Avoided))).collect()) {
