@@ -29,11 +29,8 @@ pub(super) fn plan(found: &Findings) -> RecoveryPlan {
                     them, save what is left of them, and then upload them again or delete them.";
         plan.advise(StepKind::Review, text, &["lost-objects list", "lost-objects salvage DIR"]);
     } else if plan.steps.is_empty() {
-        plan.advise(
-            StepKind::Watch,
-            "This command has no step for that. Follow any advice above, and watch the store's own repairs.",
-            &["status"],
-        );
+        // This also ends a successful `--apply`, while the rebuild runs.
+        plan.advise(StepKind::Watch, "Follow any advice above, and watch the store's own repairs until all is well.", &["status"]);
     }
     plan
 }
@@ -101,7 +98,8 @@ fn choose(found: &Findings) -> RecoveryPlan {
 /// The plan if no node answers, and no drive was named.
 pub fn plan_without_nodes() -> RecoveryPlan {
     let mut plan = RecoveryPlan { causes: vec!["no node of the store answers".to_owned()], finds_no_node: true, ..RecoveryPlan::default() };
-    let start = "Mount all disks that you can, and start the nodes as usual: they run even without metadata. Then ask again.";
+    let start = "Mount all disks that you can, and start the nodes as usual: they run even without metadata. Then ask again, \
+                 also to replace a drive that is gone for good.";
     plan.advise(StepKind::BringBack, start, &["recover"]);
     plan.advise(StepKind::RecoverStopped, "If they cannot start, name the folders of all drives that are left.", &["recover DIR..."]);
     plan
@@ -230,7 +228,11 @@ fn replace_or_give_up(found: &Findings, plan: &mut RecoveryPlan) {
     let is_prepared = |drive: DriveId, node| found.pairs.iter().any(|pair| pair.1 == drive) || (node == found.node && is_requested(found));
     let waiting = Vec::from_iter(found.away.iter().filter(|away| !is_prepared(away.drive.id, away.drive.node)).map(|away| &away.drive));
     if !waiting.is_empty() {
-        let text = format!("If a disk is dead, mount an empty one in its place, and ask again on that machine: {}.", listed(&waiting));
+        let text = format!(
+            "If a drive is gone for good, replace it: mount an empty disk in its place, or create its folder anew if it had no disk of \
+             its own. Then ask again on that machine: {}.",
+            listed(&waiting)
+        );
         plan.advise(StepKind::SwapDisk, text, &["recover"]);
     }
     match (is_requested(found), found.node_runs()) {
@@ -320,6 +322,19 @@ mod tests {
                 "{plan}"
             );
         }
+    }
+
+    #[test]
+    fn the_plan_for_a_missing_folder_says_how_to_replace_it() {
+        let plan = planned(|found| found.pairs.clear());
+        assert!(plan.steps[1].kind == SwapDisk && plan.steps[1].text.contains("create its folder anew"), "{plan}");
+    }
+
+    #[test]
+    fn a_replacement_reads_as_a_success_while_its_rebuild_runs() {
+        let left = RecoveryPlan { done: vec![Replace], ..plan(&Findings::new(ClusterId(5), NodeId(1))) };
+        let text = left.to_string();
+        assert!(text.starts_with("Done: ") && text.contains("1. Follow any advice above"), "{text}");
     }
 
     #[test]

@@ -94,6 +94,7 @@ impl StepKind {
     fn outcome(self) -> Option<&'static str> {
         Some(match self {
             StepKind::FailOver => "the store goes on from one drive",
+            StepKind::Replace => "the empty folders are handed to their node, to rebuild the data there",
             StepKind::GiveUp => "the drives are given up",
             StepKind::Restore => "the metadata is restored",
             StepKind::SetAddress => "the new addresses are recorded",
