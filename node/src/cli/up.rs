@@ -6,6 +6,7 @@ mod tls_flags;
 mod website_flags;
 
 pub use banner::warnings;
+pub use key_flags::HiddenSecret;
 
 use crate::cli::admin_flags::{AdminFlags, NEEDS_TLS};
 use crate::cli::apply::{self, Declaration, DeclaredBucket};
@@ -394,12 +395,11 @@ impl Store {
         let differences = apply::at_start(&self.data, self.declaration, &credentials.access_key, first_start, &node).await?;
         // Programs read the keys from what is printed; but a journal or a container's log keeps them, and others read it.
         let is_kept = std::env::var_os("KEEPSTONE_HIDE_SECRET_KEY").is_some() || files::prints_to_journal();
-        let hidden = is_kept.then(|| "(in credentials.toml of the data folder, or as given)".to_string());
+        let hidden = is_kept.then(|| HiddenSecret::in_file("credentials.toml of the data folder, or as given"));
         let console = match !is_kept && (placeholder.is_none() || output::is_terminal()) {
             true => admin.link(AdminScope::Admin, &author::name()),
             false => admin.url(),
         };
-        let shown = Credentials { secret_key: placeholder.or(hidden).unwrap_or(credentials.secret_key), ..credentials };
         let data_folders = match found.is_spread() {
             true => found.drives.iter().filter_map(|drive| drive.parent()).collect(),
             false => vec![self.data.as_path()],
@@ -410,8 +410,9 @@ impl Store {
             is_brief: output::is_terminal(),
             data_folders: &data_folders,
             leniency: &self.flags.leniency,
+            hidden_secret: placeholder.as_ref().or(hidden.as_ref()),
         };
-        let banner = banner(&self.data, &endpoint, &shown, &bootstrap, &node, console, &circumstances);
+        let banner = banner(&self.data, &endpoint, &credentials, &bootstrap, &node, console, &circumstances);
         Ok(RunningCluster {
             status_file: self.flags.status_file,
             stop: self.flags.stop,
@@ -426,7 +427,7 @@ impl Store {
     }
 
     /// As [`KeyFlags::credentials`]. Release 0.3.0 kept generated keys only beside `drive-1`, so they may be away with it.
-    fn credentials(&self, found: &StoreFolders, keys_folder: &Path) -> Result<(Credentials, Option<String>), Failure> {
+    fn credentials(&self, found: &StoreFolders, keys_folder: &Path) -> Result<(Credentials, Option<HiddenSecret>), Failure> {
         if self.flags.keys.known.is_none() && found.has_stand_in_home() && !files::exists(&keys_folder.join(CREDENTIALS)) {
             tracing::warn!(
                 "no folder that works has {CREDENTIALS}, so the root gets NEW keys. To keep the former ones, give them at the start, or copy \

@@ -3,6 +3,7 @@
 //! Always holds: each one is used, or named as ignored, or stops the start. No message quotes a key, or an ignored value.
 
 use crate::cli::apply::{DeclaredBucket, PublicRight};
+use crate::cli::up::HiddenSecret;
 use crate::cli::{files, variables};
 use node::config::Credentials;
 use runtime::text::is_blank;
@@ -61,8 +62,8 @@ impl Environment {
         Ok(())
     }
 
-    /// The root's keys, and the text to print in place of the secret key.
-    pub fn take_keys(&mut self) -> Result<Option<(Credentials, Option<String>)>, String> {
+    /// The root's keys, and what to print in place of the secret key.
+    pub fn take_keys(&mut self) -> Result<Option<(Credentials, Option<HiddenSecret>)>, String> {
         for [user, password] in KEYS {
             let credentials = match (self.take_key(user)?, self.take_key(password)?) {
                 (Some(access_key), Some(secret_key)) => Credentials { access_key, secret_key },
@@ -71,7 +72,7 @@ impl Environment {
             };
             return match credentials.fault() {
                 Some((_, rule)) => Err(format!("{user} and {password}: {rule}")),
-                None => Ok(Some((credentials, Some(format!("(in {password})"))))),
+                None => Ok(Some((credentials, Some(HiddenSecret::in_variable(password))))),
             };
         }
         let [access, secret] = KEY_SECRETS.map(|name| Path::new(files::MOUNTED_SECRETS).join(name));
@@ -82,7 +83,7 @@ impl Environment {
         let credentials = Credentials { access_key: read(&access)?, secret_key: read(&secret)? };
         match credentials.fault() {
             Some((name, rule)) => Err(format!("{}/{name}: {rule}", files::MOUNTED_SECRETS)),
-            None => Ok(Some((credentials, Some(format!("(in {})", secret.display()))))),
+            None => Ok(Some((credentials, Some(HiddenSecret::in_file(secret.display()))))),
         }
     }
 

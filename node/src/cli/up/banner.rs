@@ -2,6 +2,7 @@
 //!
 //! A terminal gets half the lines. Programs read the full form from a pipe.
 
+use super::key_flags::HiddenSecret;
 use crate::cli::first_login;
 use crate::cli::leniency::Leniency;
 use node::Node;
@@ -38,6 +39,8 @@ pub struct Circumstances<'a> {
     /// The folders that hold the founding drives.
     pub data_folders: &'a [&'a Path],
     pub leniency: &'a Leniency,
+    /// `None`: the secret key is printed.
+    pub hidden_secret: Option<&'a HiddenSecret>,
 }
 
 /// The whole text, for the store in the folder `data`.
@@ -48,10 +51,11 @@ pub fn banner(
     bootstrap: &placement::Bootstrap,
     node: &Node,
     console: Option<String>,
-    &Circumstances { is_new, is_on_one_disk, is_brief, data_folders, leniency }: &Circumstances<'_>,
+    &Circumstances { is_new, is_on_one_disk, is_brief, data_folders, leniency, hidden_secret }: &Circumstances<'_>,
 ) -> String {
     let operator = first_login::describe(&data.join(first_login::FILE));
-    let Credentials { access_key: access, secret_key: secret } = credentials;
+    let access = &credentials.access_key;
+    let secret = hidden_secret.map_or_else(|| credentials.secret_key.clone(), |hidden| format!("(in {})", hidden.place));
     let region = &bootstrap.region;
     let data = listed(data_folders);
     let impaired = node.refused().len() + node.without_replicas().len();
@@ -116,7 +120,7 @@ pub fn banner(
     for drive in node.without_replicas() {
         let _ = writeln!(text, "  WITHOUT METADATA      {}: {}; its objects' shards are served", drive.label, drive.reason);
     }
-    let snippets = snippets(endpoint, credentials, region, is_brief);
+    let snippets = snippets(endpoint, credentials, hidden_secret, region, is_brief);
     let _ = match is_brief {
         true => write!(text, "Ctrl-C stops it, and the data stays. To try it, paste this into another shell:\n{snippets}"),
         false => write!(text, "\n{snippets}\nCtrl-C stops it; the data stays in {data}.\n"),
@@ -139,17 +143,25 @@ pub fn warnings(banner: &str) -> String {
 }
 
 /// Lines to paste into a shell and into Python, one after the other: without indentation, each with a bucket of its own, and with nothing
-/// that has to be there already. With `is_brief`, only those for a shell.
-fn snippets(endpoint: &Endpoint<'_>, credentials: &Credentials, region: &str, is_brief: bool) -> String {
+/// that has to be there already but the variable of a `hidden` secret key. With `is_brief`, only those for a shell.
+fn snippets(endpoint: &Endpoint<'_>, credentials: &Credentials, hidden: Option<&HiddenSecret>, region: &str, is_brief: bool) -> String {
     let Credentials { access_key, secret_key } = credentials;
     let url = endpoint.local_url();
     let escaped = |text: &str| (text.replace('\'', r"'\''"), text.replace('\\', r"\\").replace('\'', r"\'"));
-    let (for_shell, for_python) = escaped(secret_key);
+    let (for_shell, for_python) = match hidden.map(|hidden| hidden.variable) {
+        // A shell that lacks the variable says so, where an empty key would fail later with a misleading error.
+        Some(variable) => (format!("\"${{{variable}:?set it to the secret key}}\""), format!("os.environ['{variable}']")),
+        None => {
+            let (shell, python) = escaped(secret_key);
+            (format!("'{shell}'"), format!("'{python}'"))
+        }
+    };
+    let modules = if hidden.is_some() { "os, boto3" } else { "boto3" };
     let trusted = endpoint.self_signed.map(|file| escaped(&file.to_string_lossy()));
     let (bundle, verify) =
         trusted.map(|(shell, python)| (format!(" AWS_CA_BUNDLE='{shell}'"), format!(", verify='{python}'"))).unwrap_or_default();
     let exports = format!(
-        "export AWS_ACCESS_KEY_ID='{access_key}' AWS_SECRET_ACCESS_KEY='{for_shell}'\n\
+        "export AWS_ACCESS_KEY_ID='{access_key}' AWS_SECRET_ACCESS_KEY={for_shell}\n\
          export AWS_DEFAULT_REGION={region} AWS_ENDPOINT_URL={url}{bundle}"
     );
     if is_brief {
@@ -163,8 +175,8 @@ fn snippets(endpoint: &Endpoint<'_>, credentials: &Credentials, region: &str, is
          aws s3 ls s3://photos\n\
          \n\
          boto3:\n\
-         import boto3\n\
-         s3 = boto3.client('s3', endpoint_url='{url}'{verify}, region_name='{region}', aws_access_key_id='{access_key}', aws_secret_access_key='{for_python}')\n\
+         import {modules}\n\
+         s3 = boto3.client('s3', endpoint_url='{url}'{verify}, region_name='{region}', aws_access_key_id='{access_key}', aws_secret_access_key={for_python})\n\
          s3.create_bucket(Bucket='letters')\n\
          s3.put_object(Bucket='letters', Key='hello', Body=b'world')\n\
          print(s3.get_object(Bucket='letters', Key='hello')['Body'].read())\n"
@@ -190,15 +202,18 @@ mod tests {
     fn pasted_lines_carry_any_secret_to_where_clients_can_connect() {
         let credentials = Credentials { access_key: "a-b_c".into(), secret_key: r"it's\n".into() };
         let plain = Endpoint { scheme: "http", address: "0.0.0.0:9000".parse().unwrap(), self_signed: None, websites: None };
-        let text = snippets(&plain, &credentials, "us-east-1", false);
+        let text = snippets(&plain, &credentials, None, "us-east-1", false);
         assert!(text.contains(r"AWS_SECRET_ACCESS_KEY='it'\''s\n'"), "{text}");
         assert!(text.contains(r"aws_secret_access_key='it\'s\\n'"), "{text}");
         assert!(!text.contains("0.0.0.0") && text.contains("http://127.0.0.1:9000"), "{text}");
         assert!(text.lines().all(|line| !line.starts_with(' ')), "{text}");
-        let brief = snippets(&plain, &credentials, "us-east-1", true);
+        let brief = snippets(&plain, &credentials, None, "us-east-1", true);
         assert!(brief.lines().count() == 3 && brief.lines().take(2).eq(text.lines().skip(1).take(2)), "{brief}");
-        let text =
-            snippets(&Endpoint { scheme: "https", self_signed: Some(Path::new("/jo's/c")), ..plain }, &credentials, "us-east-1", false);
+        let text = snippets(&plain, &credentials, Some(&HiddenSecret::in_variable("PASSWORD")), "us-east-1", false);
+        assert!(text.contains("AWS_SECRET_ACCESS_KEY=\"${PASSWORD:?set it to the secret key}\"\n"), "{text}");
+        assert!(text.contains("import os, boto3\n") && text.contains("aws_secret_access_key=os.environ['PASSWORD'])"), "{text}");
+        let secure = Endpoint { scheme: "https", self_signed: Some(Path::new("/jo's/c")), ..plain };
+        let text = snippets(&secure, &credentials, None, "us-east-1", false);
         assert!(text.contains(r"=https://127.0.0.1:9000 AWS_CA_BUNDLE='/jo'\''s/c'") && text.contains(r"verify='/jo\'s/c'"), "{text}");
     }
 }

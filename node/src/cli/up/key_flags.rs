@@ -25,9 +25,29 @@ pub struct KeyFlags {
     /// Read both keys from this private TOML file, which sets `access_key` and `secret_key`
     #[arg(long, conflicts_with_all = ["access_key", "secret_key"], value_name = "FILE")]
     credentials_file: Option<PathBuf>,
-    /// Keys that were read already, and the text to print in place of the secret key.
+    /// Keys that were read already, and what to print in place of the secret key.
     #[arg(skip)]
-    pub known: Option<(Credentials, Option<String>)>,
+    pub known: Option<(Credentials, Option<HiddenSecret>)>,
+}
+
+/// What is printed in place of a secret key that must stay out of the output.
+#[derive(Clone)]
+pub struct HiddenSecret {
+    /// Where the key is, for people.
+    pub place: String,
+    /// The environment variable from which pasted lines read it.
+    pub variable: &'static str,
+}
+
+impl HiddenSecret {
+    pub fn in_variable(variable: &'static str) -> HiddenSecret {
+        HiddenSecret { place: variable.to_owned(), variable }
+    }
+
+    /// The file may be in a container, so pasted lines do not read it. They ask for a variable.
+    pub fn in_file(place: impl std::fmt::Display) -> HiddenSecret {
+        HiddenSecret { place: place.to_string(), variable: SECRET_KEY }
+    }
 }
 
 /// The keys cannot be used.
@@ -42,13 +62,13 @@ pub enum Error {
 }
 
 impl KeyFlags {
-    /// The keys, and a text to print in place of a secret key that was given privately. Makes keys in `data` if there are no others.
-    pub fn credentials(&self, data: &Path) -> Result<(Credentials, Option<String>), Error> {
+    /// The keys, and what to print in place of a secret key that was given privately. Makes keys in `data` if there are no others.
+    pub fn credentials(&self, data: &Path) -> Result<(Credentials, Option<HiddenSecret>), Error> {
         self.given()?.map_or_else(|| Ok((read_or_make(&data.join(CREDENTIALS))?, None)), Ok)
     }
 
     /// The same, without a look at the data folder. `None`: no keys were given.
-    pub fn given(&self) -> Result<Option<(Credentials, Option<String>)>, Error> {
+    pub fn given(&self) -> Result<Option<(Credentials, Option<HiddenSecret>)>, Error> {
         if self.known.is_some() {
             return Ok(self.known.clone());
         }
@@ -56,13 +76,14 @@ impl KeyFlags {
             return Ok(Some((checked(Credentials { access_key, secret_key }).map_err(Error::Flag)?, None)));
         }
         if let Some(file) = &self.credentials_file {
-            return Ok(Some((read(file)?, Some(format!("(in {})", file.display())))));
+            return Ok(Some((read(file)?, Some(HiddenSecret::in_file(file.display())))));
         }
         // A value that comes from a file often ends in a line feed.
         let variable = |name| std::env::var_os(name).map(|value| value.to_string_lossy().trim_matches(runtime::text::is_blank).to_owned());
         match (variable(ACCESS_KEY), variable(SECRET_KEY)) {
             (Some(access_key), Some(secret_key)) => {
-                Ok(Some((checked(Credentials { access_key, secret_key }).map_err(Error::Environment)?, Some(format!("(in {SECRET_KEY})")))))
+                let credentials = checked(Credentials { access_key, secret_key }).map_err(Error::Environment)?;
+                Ok(Some((credentials, Some(HiddenSecret::in_variable(SECRET_KEY)))))
             }
             (None, None) => Ok(None),
             _ => Err(Error::Environment("set both, or neither")),
