@@ -175,6 +175,9 @@ fn run(arguments: &Run) -> Result<ExitCode, String> {
         return Ok(ExitCode::SUCCESS);
     }
     if arguments.plan {
+        if plan.faults.is_empty() {
+            println!("  this seed draws no faults");
+        }
         once::print_faults(&plan);
         return Ok(ExitCode::SUCCESS);
     }
