@@ -1,6 +1,6 @@
 //! Client of the placement service: the cluster map, buckets, volumes and heartbeats.
 //!
-//! Most S3 requests need a bucket and a volume's layout. Both are rows of the root group, which would attempt_deadline the whole cluster if every
+//! Most S3 requests need a bucket and a volume's layout. Both are rows of the root group, which would be a bottleneck if every
 //! request asked it. The client therefore caches them, and [`Client::watch`] keeps the caches fresh. A *stale* entry is one that is due to
 //! be fetched again. It is still served while the root group is unreachable. That is safe, because every action based on it is fenced:
 //! slots refuse writes under an old epoch, and partitions refuse a bucket that they do not hold open.
@@ -599,7 +599,7 @@ impl Client {
             drop(turn);
             match answer.and_then(|answer| applied(&answer)) {
                 Ok((revision, reply)) => {
-                    // Views of buckets from before this revision could hide the caller's own change.
+                    // A bucket view that is still on its way may predate this command.
                     self.caches().views.raise_floor(revision);
                     return Ok((revision, reply));
                 }
@@ -702,9 +702,8 @@ async fn send_heartbeats(rpc: Rpc, to: NodeId, pulse: Arc<impl Fn() -> Heartbeat
     loop {
         let heartbeat = pulse();
         let closed: Vec<bool> = heartbeat.drives.iter().map(|drive| drive.closed.is_some()).collect();
-        let is_due = last
-            .as_ref()
-            .is_none_or(|(sent, sent_closed)| *sent_closed != closed || now().saturating_duration_since(*sent) >= limits::HEARTBEAT);
+        let is_due =
+            last.as_ref().is_none_or(|(sent, reported)| *reported != closed || now().saturating_duration_since(*sent) >= limits::HEARTBEAT);
         if is_due {
             let sent = now();
             let meta = Bytes::from(wire::encode(&heartbeat));
