@@ -71,6 +71,7 @@ struct Inner {
 /// retried command is applied once and a late duplicate never.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Session {
+    /// The writer, and its number for this command. Every retry must carry the same.
     pub id: CommandId,
     /// No command of this writer below it will be retried.
     pub lowest_unfinished: u64,
@@ -161,14 +162,20 @@ impl Client {
         self.inner.directory.introduce(spec);
     }
 
-    /// The one value of type `T` that all clients share which share their knowledge of groups: clones, and those of one host. A layer
-    /// above keeps its own knowledge of groups there. It must not hold a client, or neither is ever dropped.
+    /// The value of type `T` that is shared by this client's clones and all clients of the same host. A layer above keeps its own knowledge
+    /// of groups there. The value must not hold a client, or neither is ever dropped.
     pub fn annex<T: std::any::Any + Default + Send + Sync>(&self) -> Arc<T> {
         self.inner.directory.annex()
     }
 
     /// Propose `command` and return the state machine's reply. With a session it is retried over leader changes
     /// until `deadline`; without one it is sent once more only if it certainly was not taken. A leader that works is waited for.
+    ///
+    /// # Errors
+    /// - [`Error::Unknown`]: the command may have been applied, or may yet be. The same holds if the future is dropped.
+    /// - [`Error::Unavailable`], [`Error::Busy`]: this call has not applied it, and never will. A command over [`COMMAND_BYTES_MAX`] gets
+    ///   the former.
+    /// - [`Error::TooOld`]: the session has moved past the command, and its reply is no longer kept.
     #[runtime::boxed]
     pub async fn propose(&self, group: GroupId, session: Option<Session>, command: Bytes, deadline: Instant) -> Result<Bytes, Error> {
         if command.len() > COMMAND_BYTES_MAX {

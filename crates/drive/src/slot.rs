@@ -1,6 +1,12 @@
-//! The asynchronous interface of a slot, with group commit. One task writes all queued appends with one sync, while new ones queue.
+//! The asynchronous interface of a *slot*: the file on one drive that holds one shard of each blob of a volume.
 //!
-//! Invariants:
+//! An append is acknowledged only after a sync, and one sync for each append would limit a slot to the drive's rate of syncs. So writes use
+//! *group commit*: one task, the *committer*, writes a batch of queued operations with one sync, while new ones queue for the next batch.
+//! Reads bypass the queue.
+//!
+//! Queued shards hold memory, and a slow drive must not take all of the node's. So appends and reads first pass the drive's *admission*.
+//!
+//! Always holds:
 //! - At most one commit per slot is running.
 //! - Queued appends are bounded in bytes and in number.
 //! - An operation whose caller gave up is dropped before it starts, never in the middle.
@@ -37,22 +43,22 @@ const QUEUED_BYTES_MAX: usize = 96 << 20;
 const ACCEPTED_BYTES_MAX: usize = QUEUED_BYTES_MAX / 2;
 /// Most bytes that one drive reads at once.
 const READING_BYTES_MAX: usize = 64 << 20;
-/// Every request counts for this much at least, which bounds their number as well.
-const GRAIN_BYTES: usize = 4 << 10;
+/// Bytes for which one permit of a semaphore stands. Every request takes at least one, which bounds their number as well.
+const PERMIT_BYTES: usize = 4 << 10;
 
 /// Admission of one drive, shared by its slots.
 pub(crate) struct Admission {
     queued: Arc<Semaphore>,
     reading: Arc<Semaphore>,
     accepted: Arc<Semaphore>,
-    /// One step of background work at a time: two would take the head from each other.
+    /// One step of background work at a time: two would make a hard disk seek between them.
     streaming: Arc<Semaphore>,
     pub allows_large_slots: Arc<AtomicBool>,
 }
 
 impl Admission {
     pub(crate) fn new() -> Arc<Admission> {
-        let semaphore = |bytes: usize| Arc::new(Semaphore::new(bytes / GRAIN_BYTES));
+        let semaphore = |bytes: usize| Arc::new(Semaphore::new(bytes / PERMIT_BYTES));
         Arc::new(Admission {
             queued: semaphore(QUEUED_BYTES_MAX),
             reading: semaphore(READING_BYTES_MAX),
@@ -64,7 +70,9 @@ impl Admission {
 
     /// Room for an append, unless the drive is too far behind.
     async fn admit(&self, bytes: usize) -> Option<AppendPermit> {
+        // Beyond the hard limit, refuse at once: the gateway can send the blob to another volume.
         let queued = self.queued.clone().try_acquire_many_owned(permit_count(bytes)).ok()?;
+        // Between the two limits, wait briefly. That absorbs a burst, while a hung drive keeps only the smaller amount.
         let accepted = match self.accepted.clone().try_acquire_many_owned(permit_count(bytes)) {
             Ok(accepted) => accepted,
             Err(_) => {
@@ -74,21 +82,22 @@ impl Admission {
         Some([queued, accepted])
     }
 
-    /// Wait for the turn of a step of background work. One that struggles with bad sectors holds up no rescue of the drive's data.
+    /// Wait for the turn of a step of background work. `None` after [`STALLED_AFTER`]: the step then runs without a turn, so that a read
+    /// that hangs on bad sectors cannot block the rescue of the other data.
     pub(crate) async fn stream(&self) -> Option<OwnedSemaphorePermit> {
         timeout(STALLED_AFTER, self.streaming.clone().acquire_owned()).await.ok()?.ok()
     }
 
     pub(crate) fn held_bytes(&self) -> usize {
         let free = self.queued.available_permits() + self.reading.available_permits();
-        QUEUED_BYTES_MAX + READING_BYTES_MAX - free * GRAIN_BYTES
+        QUEUED_BYTES_MAX + READING_BYTES_MAX - free * PERMIT_BYTES
     }
 }
 
 type AppendPermit = [OwnedSemaphorePermit; 2];
 
 fn permit_count(bytes: usize) -> u32 {
-    u32::try_from(bytes / GRAIN_BYTES + 1).expect("no request has 4 KiB * 4 Gi")
+    u32::try_from(bytes / PERMIT_BYTES + 1).expect("no request has 4 KiB * 4 Gi")
 }
 
 /// One slot of one drive.
@@ -106,7 +115,7 @@ struct Queue {
     waiting: VecDeque<QueuedOperation>,
     /// Runs while something waits, and no longer.
     committer: Option<Task<()>>,
-    committing: bool,
+    is_committing: bool,
 }
 
 struct QueuedOperation {
@@ -122,30 +131,38 @@ impl Slot {
         Arc::new(Slot { disk, file: Arc::new(file), admission, queue: Mutex::default(), is_stray: AtomicBool::default() })
     }
 
-    /// Append one shard; returns when it is durable. The same shard again succeeds, other content under its id is
-    /// refused, and so is any epoch but the slot's. [`Refusal::Busy`] if too much waits for the drive.
+    /// Append one shard, and return when it is durable. Appending the same shard again succeeds. If the future is dropped, the shard may
+    /// still be written.
+    ///
+    /// # Errors
+    /// - [`Refusal::Sealed`] if the slot is fenced, or else [`Refusal::StaleEpoch`] if `epoch` is not the slot's.
+    /// - [`Refusal::Invalid`] if `bytes` do not match `header`, or the blob was deleted, or is here with other content.
+    /// - [`Refusal::Busy`] if too many bytes wait for the drive, and [`Refusal::Full`] if the slot or the drive has no room.
+    /// - [`Refusal::Closed`] if the drive has failed.
     pub async fn append(self: &Arc<Slot>, blob: BlobId, epoch: Epoch, header: ShardHeader, bytes: Bytes) -> WriteResult {
         let Some(permit) = self.admission.admit(bytes.len()).await else {
             runtime::probe!("drive busy");
             return Err(Refusal::Busy);
         };
-        self.perform(Some(permit), Operation::Append { blob, epoch, header, bytes }).await
+        self.submit(Some(permit), Operation::Append { blob, epoch, header, bytes }).await
     }
 
-    /// End appends in flight and take no more; durable when this returns.
+    /// Seal the slot at `epoch`: appends queued earlier finish first, and later ones are refused. Durable on return, and idempotent.
+    /// [`Refusal::StaleEpoch`] if the slot is at a later epoch.
     pub async fn fence(self: &Arc<Slot>, epoch: Epoch) -> WriteResult {
         // Takes no permit: the appends that a fence must stop cannot make it fail as busy.
-        self.perform(None, Operation::Fence { epoch }).await
+        self.submit(None, Operation::Fence { epoch }).await
     }
 
-    /// Take shards again under `epoch`; durable when this returns.
+    /// Take shards again under `epoch`. Durable on return, and idempotent. [`Refusal::StaleEpoch`] if the slot is at a later epoch, or is
+    /// sealed at this one.
     pub async fn reopen(self: &Arc<Slot>, epoch: Epoch) -> WriteResult {
-        self.perform(None, Operation::Reopen { epoch }).await
+        self.submit(None, Operation::Reopen { epoch }).await
     }
 
     /// Delete these blobs permanently, whether or not they have shards here. Later appends of them are refused. Durable on return.
     pub async fn delete(self: &Arc<Slot>, blobs: Vec<BlobId>) -> WriteResult {
-        self.perform(None, Operation::Bury { blobs }).await
+        self.submit(None, Operation::Bury { blobs }).await
     }
 
     /// Write the slot's index if it is due. Writers wait meanwhile.
@@ -161,7 +178,7 @@ impl Slot {
     }
 
     pub(crate) async fn write_index(self: &Arc<Slot>) {
-        match self.perform(None, Operation::Index).await {
+        match self.submit(None, Operation::Index).await {
             // Without space it waits until there is some.
             Ok(()) | Err(Refusal::Full) => {}
             // It is tried again, and the next start can do without.
@@ -181,7 +198,7 @@ impl Slot {
         }
         loop {
             let begun = now();
-            match self.perform(None, Operation::GiveBack).await {
+            match self.submit(None, Operation::GiveBack).await {
                 Ok(()) if self.file.is_giving_back() => {}
                 Ok(()) => return,
                 Err(refusal) => {
@@ -193,7 +210,12 @@ impl Slot {
         }
     }
 
-    /// Blocks of a shard, each verified. Waits while too much is being read from the drive.
+    /// Blocks `first .. first + count` of a shard, each verified. A block has up to [`SHARD_BLOCK_BYTES`]. Waits while too much is being
+    /// read from the drive.
+    ///
+    /// # Errors
+    /// [`Refusal::NotFound`] if the shard is absent or deleted, [`Refusal::Corrupt`] if it is damaged or may have been lost, and
+    /// [`Refusal::Invalid`] if it has fewer blocks.
     pub async fn read(&self, blob: BlobId, first: u32, count: u32) -> Result<Blocks, Refusal> {
         self.read_for(Verifier::Drive, blob, first, count).await
     }
@@ -218,9 +240,10 @@ impl Slot {
         count: u32,
         job: impl FnOnce(&SlotFile) -> Result<T, Refusal> + Send + 'static,
     ) -> Result<T, Refusal> {
+        // `count` is not validated yet. Without the cap, a request for more permits than exist would wait for ever.
         let bytes = (count as usize).saturating_mul(SHARD_BLOCK_BYTES).min(READING_BYTES_MAX / 2);
         let permit = self.admission.reading.clone().acquire_many_owned(permit_count(bytes)).await.expect("never closed");
-        self.open()?;
+        self.check_open()?;
         let file = self.file.clone();
         // The job holds the permit even if the caller gives up. This bounds the drive's queue.
         let read = move || {
@@ -233,13 +256,13 @@ impl Slot {
     /// A page of at most [`LIST_PAGE_MAX`] shards after `after`. Only while the slot is fenced at `epoch`: then no shard
     /// can be added between two pages.
     pub async fn list(&self, epoch: Epoch, after: Option<BlobId>) -> Result<Page, Refusal> {
-        let page = self.ask(move |file| file.list(after, runtime::shrinkable("shard-page", LIST_PAGE_MAX, 7))).await?;
+        let page = self.run_read(move |file| file.list(after, runtime::shrinkable("shard-page", LIST_PAGE_MAX, 7))).await?;
         self.check_fence(epoch).map(|()| page)
     }
 
     /// As [`list`](Self::list), but of up to [`IDS_PAGE_MAX`] shards, and without reading a record.
     pub async fn positions(&self, epoch: Epoch, after: Option<BlobId>) -> Result<Positions, Refusal> {
-        let page = self.ask(move |file| file.positions(after, runtime::shrinkable("shard-page", IDS_PAGE_MAX, 7))).await?;
+        let page = self.run_read(move |file| file.positions(after, runtime::shrinkable("shard-page", IDS_PAGE_MAX, 7))).await?;
         self.check_fence(epoch).map(|()| page)
     }
 
@@ -253,12 +276,12 @@ impl Slot {
         turn: impl Fn() -> F,
     ) -> Result<Page, Refusal> {
         let reading = if prefetch { Reading::Record } else { Reading::Header };
-        let mut left = self.ask(move |file| file.locate(blobs)).await?;
+        let mut unread = self.run_read(move |file| file.locate(blobs)).await?;
         let mut page = Page { shards: Vec::new(), intact: self.file.is_whole(), next: None };
-        while !left.is_empty() {
+        while !unread.is_empty() {
             let (_turn, bytes) = turn().await;
-            let step = reading.take_step(&mut left, bytes);
-            let read = self.stream(move |file| file.read_headers(&step, reading)).await?;
+            let step = reading.take_step(&mut unread, bytes);
+            let read = self.run_background_read(move |file| file.read_headers(&step, reading)).await?;
             page.shards.extend(read.shards);
             page.intact &= read.intact;
         }
@@ -274,23 +297,24 @@ impl Slot {
         bytes_max: usize,
         turn: impl Fn() -> F,
     ) -> Result<ShardBatch, Refusal> {
-        let mut left = self.ask(move |file| file.locate(blobs)).await?;
+        let mut unread = self.run_read(move |file| file.locate(blobs)).await?;
         let mut room = bytes_max;
-        left.retain(|(_, entry)| {
+        unread.retain(|(_, entry)| {
             let has_room = room > 0;
             room = room.saturating_sub(entry.shard_bytes as usize);
             has_room
         });
         let mut batch = ShardBatch::default();
-        while !left.is_empty() {
+        while !unread.is_empty() {
             let _turn = turn().await;
-            let step = Reading::Record.take_step(&mut left, STEP_BYTES_MAX);
-            batch = self.ask(move |file| file.read_into(&step, &mut batch).map(|()| batch)).await?;
+            let step = Reading::Record.take_step(&mut unread, STEP_BYTES_MAX);
+            batch = self.run_read(move |file| file.read_into(&step, &mut batch).map(|()| batch)).await?;
         }
         Ok(batch)
     }
 
-    /// Follows the reading of a list. Epochs never repeat, so the slot was fenced the whole time.
+    /// Fails unless the slot is fenced at `epoch`. Call it after reading a list: epochs never repeat, so a slot that was fenced at `epoch`
+    /// before the read was fenced throughout.
     fn check_fence(&self, epoch: Epoch) -> Result<(), Refusal> {
         match self.fence_state() {
             (slot, true) if slot == epoch => Ok(()),
@@ -305,17 +329,17 @@ impl Slot {
 
     /// At most [`IDS_PAGE_MAX`] blobs after `after` of which it has shards, in order; also of a slot that takes shards meanwhile.
     pub async fn ids(&self, after: Option<BlobId>) -> Result<Vec<BlobId>, Refusal> {
-        self.ask(move |file| file.ids(after, runtime::shrinkable("id-page", IDS_PAGE_MAX, 7))).await
+        self.run_read(move |file| file.ids(after, runtime::shrinkable("id-page", IDS_PAGE_MAX, 7))).await
     }
 
     /// Which of `blobs` are neither here, nor deleted, nor beyond repair.
     pub async fn lacks(&self, blobs: Vec<BlobId>) -> Result<Vec<BlobId>, Refusal> {
-        self.ask(move |file| file.lacks(blobs)).await
+        self.run_read(move |file| file.lacks(blobs)).await
     }
 
     /// Which of `blobs` have no shard here, including deleted ones.
     pub async fn without(&self, blobs: Vec<BlobId>) -> Result<Vec<BlobId>, Refusal> {
-        self.ask(move |file| file.without(blobs)).await
+        self.run_read(move |file| file.without(blobs)).await
     }
 
     /// Record that these blobs are missing, although they are referenced and other slots have them. The slot then needs a rebuild.
@@ -325,7 +349,7 @@ impl Slot {
 
     /// Record that no rebuild can supply the shards of `blobs`, until they are deleted or the node restarts.
     pub(crate) async fn note_beyond_repair(&self, blobs: BTreeSet<BlobId>) -> WriteResult {
-        self.ask(move |file| file.note_beyond_repair(&blobs)).await
+        self.run_read(move |file| file.note_beyond_repair(&blobs)).await
     }
 
     /// The first blob after `after` whose shard a rebuild in place had to leave damaged or absent. Does no I/O.
@@ -340,18 +364,18 @@ impl Slot {
 
     /// The record of `blob` with all its damage; `None` without an intact header. Each block is a job: a bad sector takes seconds.
     pub(crate) async fn read_damaged(&self, blob: BlobId) -> Result<Option<(Shard, Bytes)>, Refusal> {
-        let Some((entry, shard)) = self.ask(move |file| file.read_record_header(blob)).await? else { return Ok(None) };
+        let Some((entry, shard)) = self.run_read(move |file| file.read_record_header(blob)).await? else { return Ok(None) };
         let mut bytes = Vec::with_capacity(shard.bytes());
         for index in 0..shard.block_checksums.len() {
             let shard = shard.clone();
-            bytes.extend_from_slice(&self.ask(move |file| file.read_raw_block(entry, &shard, index)).await?);
+            bytes.extend_from_slice(&self.run_read(move |file| file.read_raw_block(entry, &shard, index)).await?);
         }
         Ok(Some((shard, bytes.into())))
     }
 
     /// Whether `blob` has a record here whose header can be read.
     pub(crate) async fn has_header(&self, blob: BlobId) -> Result<bool, Refusal> {
-        self.ask(move |file| Ok(file.read_record_header(blob)?.is_some())).await
+        self.run_read(move |file| Ok(file.read_record_header(blob)?.is_some())).await
     }
 
     /// Record whether this is a stray slot: one that the layout places on another drive. Writers cannot use it.
@@ -364,10 +388,12 @@ impl Slot {
         self.is_stray.load(Ordering::Relaxed)
     }
 
+    /// Its volume, generation and index.
     pub fn address(&self) -> SlotAddress {
         self.file.address()
     }
 
+    /// The erasure scheme of its volume.
     pub fn scheme(&self) -> Scheme {
         self.file.scheme()
     }
@@ -422,7 +448,7 @@ impl Slot {
     /// last step, and after one that fails or is dropped, `sweep` is at the beginning.
     pub async fn scrub_on(&self, sweep: &mut Sweep, bytes: usize) -> Result<ScrubStep, Refusal> {
         let mut taken = std::mem::take(sweep);
-        let (step, advanced) = self.stream(move |file| Ok((file.scrub(&mut taken, bytes)?, taken))).await?;
+        let (step, advanced) = self.run_background_read(move |file| Ok((file.scrub(&mut taken, bytes)?, taken))).await?;
         *sweep = advanced;
         Ok(step)
     }
@@ -438,34 +464,39 @@ impl Slot {
     }
 
     /// Read from the file on a thread of the drive.
-    async fn ask<T: Send + 'static>(&self, job: impl FnOnce(&SlotFile) -> Result<T, Refusal> + Send + 'static) -> Result<T, Refusal> {
-        self.open()?;
+    async fn run_read<T: Send + 'static>(&self, job: impl FnOnce(&SlotFile) -> Result<T, Refusal> + Send + 'static) -> Result<T, Refusal> {
+        self.check_open()?;
         let file = self.file.clone();
         disk::run_if_awaited(&self.disk, move || job(&file)).await
     }
 
-    /// [`ask`](Self::ask) for a step of background reading.
-    async fn stream<T: Send + 'static>(&self, job: impl FnOnce(&SlotFile) -> Result<T, Refusal> + Send + 'static) -> Result<T, Refusal> {
+    /// [`run_read`](Self::run_read) for a step of background reading.
+    async fn run_background_read<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&SlotFile) -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<T, Refusal> {
         let _streaming = self.admission.stream().await;
-        self.ask(job).await
+        self.run_read(job).await
     }
 
     /// Check that the drive is open.
-    fn open(&self) -> Result<(), Refusal> {
+    fn check_open(&self) -> Result<(), Refusal> {
         match self.disk.closed() {
             None => Ok(()),
             Some(reason) => Err(Refusal::Closed { detail: format!("{}: {reason}", self.disk.label()) }),
         }
     }
 
-    async fn perform(self: &Arc<Slot>, permit: Option<AppendPermit>, operation: Operation) -> WriteResult {
-        self.open()?;
+    /// Queue `operation`, start the committer if none runs, and wait for the outcome.
+    async fn submit(self: &Arc<Slot>, permit: Option<AppendPermit>, operation: Operation) -> WriteResult {
+        self.check_open()?;
         let (answer, outcome) = oneshot::channel();
         {
             let mut queue = self.queue();
             queue.waiting.push_back(QueuedOperation { operation, answer, permit });
-            if !queue.committing {
-                queue.committing = true;
+            // The committer clears this flag under the same lock, so it cannot end and leave this operation behind.
+            if !queue.is_committing {
+                queue.is_committing = true;
                 queue.committer = Some(runtime::task::spawn(commit_all(self.clone())));
             }
         }
@@ -483,20 +514,21 @@ impl Slot {
                 Operation::Append { bytes, .. } => bytes.len(),
                 Operation::Fence { .. } | Operation::Reopen { .. } | Operation::Bury { .. } | Operation::Index | Operation::GiveBack => 0,
             };
+            // The first operation is taken whatever its size, or an oversized one would block the queue.
             if !batch.is_empty()
                 && (batch.len() == runtime::shrinkable("group-commit", COMMIT_OPERATIONS_MAX, 2) || bytes + size > COMMIT_BYTES_MAX)
             {
                 break;
             }
             let next = queue.waiting.pop_front().expect("looked at above");
-            // Its caller gave up, and nothing has been done for it yet.
+            // Skip an operation whose caller gave up: nothing has been done for it yet.
             if !next.answer.is_closed() {
                 bytes += size;
                 batch.push(next);
             }
         }
         if batch.is_empty() {
-            queue.committing = false;
+            queue.is_committing = false;
             return None;
         }
         Some(batch)
@@ -509,7 +541,7 @@ impl Slot {
 
 /// Commit batch after batch until nothing waits.
 async fn commit_all(slot: Arc<Slot>) {
-    let ended = CommitterGuard(&slot);
+    let guard = CommitterGuard(&slot);
     // Before each batch, the tasks that are ready get to queue their appends for the same sync.
     runtime::task::yield_now().await;
     while let Some(batch) = slot.take_batch() {
@@ -519,13 +551,15 @@ async fn commit_all(slot: Arc<Slot>) {
             operations.push(operation);
             waiting.push((answer, permit));
         }
-        let (file, former_end) = (slot.file.clone(), slot.file.end());
+        let file = slot.file.clone();
+        let former_end = slot.file.end();
         let outcomes = disk::run(&slot.disk, move || file.write(operations)).await;
         for ((answer, permit), outcome) in waiting.into_iter().zip(outcomes) {
             drop(permit);
             // The caller may be gone. The shard is durable anyway.
             let _ = answer.send(outcome);
         }
+        // The index only speeds up the next start, so the callers get their answers first.
         if slot.file.has_outgrown_index(former_end) {
             let file = slot.file.clone();
             // After a failure the background task tries again, and reports.
@@ -535,7 +569,8 @@ async fn commit_all(slot: Arc<Slot>) {
             runtime::task::yield_now().await;
         }
     }
-    std::mem::forget(ended);
+    // `take_batch` has cleared the flag, so another committer may run already. The guard would fail its operations.
+    std::mem::forget(guard);
 }
 
 /// Fails the queued operations if the committer panics or is killed, so that their callers do not wait for ever.
@@ -545,7 +580,7 @@ impl Drop for CommitterGuard<'_> {
     fn drop(&mut self) {
         let waiting = {
             let mut queue = self.0.queue();
-            queue.committing = false;
+            queue.is_committing = false;
             std::mem::take(&mut queue.waiting)
         };
         drop(waiting);

@@ -1,6 +1,12 @@
-//! A slot: one append-only file of records. Synchronous, with one writer at a time. Readers never wait for the writer.
+//! A slot's file: an append-only log of records. Synchronous, with one writer at a time. Readers never wait for the writer.
 //!
-//! Invariants:
+//! After a crash, recovery must tell a torn write, which was never acknowledged and can be dropped, from damage to acknowledged data. So
+//! the header and each record carry a *horizon*: the offset up to which the file was synced when they were written.
+//!
+//! A gateway with an outdated layout must not add shards that a rebuild would miss. So the header holds an *epoch*, and a *fence* seals the
+//! slot against appends. The *catalog* maps each blob to its record. A *fill* builds a new file for a slot that is rebuilt or moved.
+//!
+//! Always holds:
 //! - Bytes below `end` never change, except those of deleted shards.
 //! - A shard is in the catalog only after its record was synced, unless the file is being filled and so is not served.
 //! - No horizon, in a record or in the header, lies beyond what was synced.
@@ -105,24 +111,14 @@ struct State {
 /// What a writer asks for.
 #[derive(Clone, Debug)]
 pub enum Operation {
-    Append {
-        blob: BlobId,
-        epoch: Epoch,
-        header: ShardHeader,
-        bytes: Bytes,
-    },
+    /// Store the shard `bytes` of `blob`, if the slot is open at `epoch`.
+    Append { blob: BlobId, epoch: Epoch, header: ShardHeader, bytes: Bytes },
     /// Take no more shards, under this epoch.
-    Fence {
-        epoch: Epoch,
-    },
+    Fence { epoch: Epoch },
     /// Take shards again under this epoch, greater than the present one.
-    Reopen {
-        epoch: Epoch,
-    },
+    Reopen { epoch: Epoch },
     /// Delete these blobs. Deletion is permanent, so it needs no epoch.
-    Bury {
-        blobs: Vec<BlobId>,
-    },
+    Bury { blobs: Vec<BlobId> },
     /// Rewrite the index, so that the next start can skip all records written so far.
     Index,
     /// Reclaim some runs of deleted shards.
@@ -145,15 +141,18 @@ pub enum Verifier {
 /// Blocks of a shard as they were read.
 #[derive(Clone, Debug)]
 pub struct Blocks {
+    /// What the writer stored with the shard.
     pub header: ShardHeader,
-    /// Of the blocks that were asked for.
+    /// One for each block that was asked for.
     pub checksums: Vec<u32>,
+    /// Those blocks, one after another.
     pub bytes: Bytes,
 }
 
 /// What a slot holds, for comparing it with the others of its volume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Digest {
+    /// The number of shards, without deleted ones.
     pub shards: u64,
     /// Equal for two slots that hold shards of the same blobs.
     pub hash: u64,
@@ -164,6 +163,7 @@ pub struct Digest {
 /// A page of a slot's list.
 #[derive(Clone, Debug)]
 pub struct Page {
+    /// The blob and header of each shard.
     pub shards: Vec<(BlobId, ShardHeader)>,
     /// Nothing is known to be missing: only then does an absence count.
     pub intact: bool,
@@ -175,8 +175,11 @@ pub struct Page {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Positions {
+    /// Each blob, and its record's byte offsets in the file.
     pub records: Vec<(BlobId, std::ops::Range<u64>)>,
+    /// See [`Page::intact`].
     pub intact: bool,
+    /// See [`Page::next`].
     pub next: Option<BlobId>,
 }
 
@@ -193,7 +196,8 @@ pub fn file_name(at: SlotAddress) -> String {
 }
 
 impl SlotFile {
-    /// A new slot: file and directory are durable when this returns. The folder `slots` exists.
+    /// Create an empty slot that is open at `epoch`. File and directory are durable on return. The folder `slots` must exist.
+    /// [`Refusal::Invalid`] if `scheme` is invalid or has no such slot.
     pub fn create(disk: &Arc<dyn Disk>, at: SlotAddress, epoch: Epoch, scheme: Scheme) -> Result<SlotFile, Refusal> {
         // Write under a temporary name first, so that a file with the final name always has its headers.
         let file = SlotFile::begin(disk, at, epoch, scheme, false, "new")?;
@@ -216,6 +220,7 @@ impl SlotFile {
         let frame = Frame { salt: runtime::entropy::u64(), at, scheme };
         let name = file_name(at);
         let unfinished = format!("{name}.{suffix}");
+        // An earlier attempt may have left its file behind.
         match disk.remove(&unfinished) {
             Ok(()) | Err(disk::Error::NotFound { .. }) => {}
             Err(error) => return Err(error.into()),
@@ -225,6 +230,7 @@ impl SlotFile {
         let version = slot_header::FIRST_VERSION;
         let mut header = SlotHeader { version, sequence: 0, salt: frame.salt, address: at, scheme, epoch, sealed, durable: RECORDS_START };
         slot_header::write(&*file, &header)?;
+        // Successive sequence numbers go to alternate copies of the header. Write both, or recovery would take one for damaged.
         header.sequence = 1;
         slot_header::write(&*file, &header)?;
         file.set_len(RECORDS_START)?;
@@ -241,9 +247,13 @@ impl SlotFile {
         state: State,
     ) -> Result<SlotFile, E> {
         let drive_bytes = disk.space()?.total;
-        let (disk, limit) = (disk.clone(), runtime::shrinkable("slot-bytes", slot_bytes(drive_bytes), 4 << 20));
-        let (writing, walking, state) = (Mutex::default(), Mutex::default(), Mutex::new(state));
-        let (may_be_large, close) = Default::default();
+        let disk = disk.clone();
+        let limit = runtime::shrinkable("slot-bytes", slot_bytes(drive_bytes), 4 << 20);
+        let writing = Mutex::default();
+        let walking = Mutex::default();
+        let state = Mutex::new(state);
+        let may_be_large = Arc::default();
+        let close = size::DeferredClose::default();
         Ok(SlotFile { disk, file, name, frame, limit, may_be_large, drive_bytes, catalog, writing, walking, state, close })
     }
 
@@ -289,6 +299,7 @@ impl SlotFile {
             runtime::probe!("slot header copy lost");
             tracing::warn!(drive = disk.label(), slot = name, "a copy of the slot's header was damaged; the slot is sealed");
             header.sealed = true;
+            // Sync each copy before the next is written, so that a crash cannot tear both.
             for _ in COPY_OFFSETS {
                 header.sequence += 1;
                 slot_header::write(&*file, &header)?;
@@ -310,7 +321,7 @@ impl SlotFile {
         let round = Round::after(recovered.deleted.len() as u64);
         let state = State { end: recovered.end, damage: recovered.damage, round, ..State::of(&header) };
         let slot = SlotFile::new::<Error>(disk, file, name, frame, recovered.catalog, state)?;
-        // A crash may have come between a tombstone and this.
+        // A crash may have come after a tombstone was written and before its hole was punched.
         for entry in &recovered.deleted {
             slot.reclaim(entry);
         }
@@ -318,10 +329,12 @@ impl SlotFile {
         Ok(slot)
     }
 
+    /// Its volume, generation and index.
     pub fn address(&self) -> SlotAddress {
         self.frame.at
     }
 
+    /// The erasure scheme of its volume.
     pub fn scheme(&self) -> Scheme {
         self.frame.scheme
     }
@@ -359,8 +372,8 @@ impl SlotFile {
         Digest { shards: totals.shards, hash: totals.digest, intact: !self.may_be_damaged() }
     }
 
-    /// Do what is asked in this order, with one sync for all shards between two changes of the epoch. Returns one
-    /// outcome for each.
+    /// Perform `operations` in order, and return one outcome for each. Consecutive appends share one sync. Blocks until all have ended. All
+    /// get [`Refusal::Busy`] if another file has replaced this one.
     pub fn write(&self, operations: Vec<Operation>) -> Vec<WriteResult> {
         let _writing = self.writing.lock().expect("a panic here ends the process");
         if self.state().is_replaced {
@@ -369,6 +382,8 @@ impl SlotFile {
         let mut outcomes: Vec<WriteResult> = Vec::with_capacity(operations.len());
         let mut batch = Batch::new(self.end(), self.present_limit());
         for operation in operations {
+            // An append's `Ok` is provisional until `flush`. Every other operation flushes first, so that it covers the appends before it:
+            // a shard must not appear behind a fence or its own tombstone.
             let outcome = match operation {
                 Operation::Append { blob, epoch, header, bytes } => self.admit(&mut batch, outcomes.len(), blob, epoch, header, bytes),
                 Operation::Fence { epoch } => {
@@ -382,6 +397,7 @@ impl SlotFile {
                 Operation::Bury { blobs } => {
                     self.flush(&mut batch, &mut outcomes);
                     let deleted = self.delete(&blobs);
+                    // Tombstones have moved the end of the file.
                     batch = Batch::new(self.end(), self.present_limit());
                     deleted
                 }
@@ -422,7 +438,7 @@ impl SlotFile {
     fn enter(&self, batch: &mut Batch, position: usize, shard: Shard, bytes: Bytes) -> WriteResult {
         let Shard { address, epoch, header, .. } = shard;
         let blob = address.blob;
-        let other = || Refusal::Invalid { detail: format!("{blob:?} is here already with other content") };
+        let conflict = || Refusal::Invalid { detail: format!("{blob:?} is here already with other content") };
         match self.find(&blob)? {
             Some(BlobState::Dead) => {
                 runtime::probe!("append of a deleted blob refused");
@@ -430,14 +446,15 @@ impl SlotFile {
             }
             Some(BlobState::Living(entry)) => {
                 // A retry. Verify the stored shard before acknowledging: it may have rotted since.
-                let there = self.read(blob, 0, record::block_count(entry.shard_bytes as usize) as u32)?;
-                return if there.header == header { Ok(()) } else { Err(other()) };
+                let stored = self.read(blob, 0, record::block_count(entry.shard_bytes as usize) as u32)?;
+                return if stored.header == header { Ok(()) } else { Err(conflict()) };
             }
             None => {}
         }
+        // A retry can meet its original in the same batch, before the catalog has it. Both then wait for the one record.
         if let Some(first) = batch.records.iter().find(|queued| queued.shard.address.blob == blob) {
             if first.shard.header != header {
-                return Err(other());
+                return Err(conflict());
             }
             batch.waiting.push(position);
             return Ok(());
@@ -461,6 +478,7 @@ impl SlotFile {
         batch.finish_gathering(end);
         match self.write_batch(&batch) {
             Ok(()) => {
+                // Readers find shards through the catalog, so they cannot see one whose write may still fail.
                 for queued in &batch.records {
                     self.catalog.insert(queued.shard.address.blob, queued.entry);
                 }
@@ -469,6 +487,7 @@ impl SlotFile {
                 state.unsynced_from = batch.unsynced_from;
             }
             Err(error) => {
+                // The end of the file has not moved, so the next batch starts where this one did.
                 *next = Batch::new(batch.start, self.present_limit());
                 self.undo(batch.start, &error);
                 let refusal = Refusal::of_closing(error);
@@ -481,6 +500,7 @@ impl SlotFile {
 
     fn write_batch(&self, batch: &Batch) -> disk::Result<()> {
         let space = self.disk.space()?;
+        // Shards must leave a reserve free: metadata and deletions need space on a full drive too.
         if (batch.room)(space.free, space.total) < batch.end - batch.start {
             return Err(disk::Error::Full { drive: self.disk.label().to_string() });
         }
@@ -490,6 +510,7 @@ impl SlotFile {
         }
         self.trim_preallocation(batch.end, space.free)?;
         blocking_waypoint("drive-shards-written");
+        // A fill syncs several pieces at once. That is safe because its file is not served yet.
         if batch.unsynced_from.is_some() { Ok(()) } else { self.file.sync() }
     }
 
@@ -548,16 +569,23 @@ impl SlotFile {
             }),
         };
         if let Err(error) = written {
+            // The drive may now hold either epoch, and a second sync could report success for data that the kernel has dropped.
             self.disk.close(&format!("writing the header of {} failed: {error}", self.name));
             return Err(Refusal::of_closing(error));
         }
         blocking_waypoint("drive-fence-durable");
         let mut state = self.state();
-        (state.epoch, state.sealed, state.sequence) = (epoch, sealed, header.sequence);
+        state.epoch = epoch;
+        state.sealed = sealed;
+        state.sequence = header.sequence;
         Ok(())
     }
 
     /// Read and verify blocks `first .. first + count` of a shard. With no blocks, as for an empty shard, only the header is read.
+    ///
+    /// # Errors
+    /// [`Refusal::NotFound`] if the shard is absent or deleted, [`Refusal::Corrupt`] if it is damaged or may have been lost, and
+    /// [`Refusal::Invalid`] if it has fewer blocks.
     pub fn read(&self, blob: BlobId, first: u32, count: u32) -> Result<Blocks, Refusal> {
         self.read_for(Verifier::Drive, blob, first, count)
     }
@@ -614,6 +642,7 @@ impl SlotFile {
     pub fn list(&self, after: Option<BlobId>, limit: usize) -> Result<Page, Refusal> {
         let mut entries = self.page(after, limit)?;
         let next = entries.last().filter(|_| entries.len() == limit).map(|(blob, _)| *blob);
+        // Read the headers in the order of the file, to save seeks.
         entries.sort_unstable_by_key(|(_, entry)| entry.offset);
         Ok(Page { next, ..self.read_headers(&entries, Reading::Header)? })
     }
@@ -724,15 +753,17 @@ impl Batch {
         }
     }
 
+    /// Lay out the record of `shard` at the end of the batch. [`Refusal::Full`] if the file would exceed its limit.
     fn push(&mut self, frame: &Frame, shard: Shard, bytes: Bytes) -> Result<(), Refusal> {
         assert_eq!(bytes.len(), shard.bytes(), "`record::check` compared the shard with its header");
+        // The horizon excludes the batch's own records: until their sync they may reach the drive in any order.
         let record = Record { offset: self.end, durable: self.unsynced_from.unwrap_or(self.start), content: Content::Shard(shard) };
         let end = self.end + record.total_bytes();
         if end > self.limit {
             return Err(Refusal::Full);
         }
         self.gathered.extend_from_slice(&record.encode(frame));
-        let filling = bytes.len().next_multiple_of(SECTOR_BYTES) - bytes.len();
+        let padding_bytes = bytes.len().next_multiple_of(SECTOR_BYTES) - bytes.len();
         // A piece without a sync goes past the cache, so that it takes the drive's time now and not in one long sync.
         let gathered_bytes_max = if self.unsynced_from.is_some() { UNCACHED_BYTES_MIN } else { GATHERED_BYTES_MAX };
         if bytes.len() <= gathered_bytes_max {
@@ -742,7 +773,7 @@ impl Batch {
             self.finish_gathering(offset);
             self.writes.push(Write { offset, is_uncached: bytes.len() >= UNCACHED_BYTES_MIN, bytes });
         }
-        self.gathered.put_bytes(0, filling);
+        self.gathered.put_bytes(0, padding_bytes);
         let entry = recovery::entry(&record);
         let Content::Shard(shard) = record.content else { unreachable!("made above") };
         self.records.push(BatchedShard { shard, entry });

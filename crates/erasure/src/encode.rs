@@ -1,16 +1,27 @@
-//! Encodes a blob into shards. A shard that is a contiguous part of the blob shares its memory: in replicated and single-stripe blobs.
+//! Encodes a blob into the data and parity shards of a Reed-Solomon code.
+//!
+//! A read of a short range should not need whole shards. So a blob is cut into *stripes*, and each is encoded on its own. A stripe has one
+//! *block* for each shard: its data blocks are consecutive bytes of the blob, and its parity blocks are computed from them. Shard i is
+//! block i of every stripe.
+//!
+//! Always holds: all shards of a blob have the same length, and their bytes do not depend on the pieces in which the blob arrived.
 
 use crate::Code;
 use crate::combine::combine;
 use crate::stripe::{BLOCK_BYTES, block_bytes, shard_bytes, stripe_count};
 use bytes::Bytes;
 
-/// The n shards of `blob`, in slot order. Copies share the blob's memory, and so do the data shards of a blob of
-/// one stripe where a shard lies within one piece.
+/// The shards of `blob`, in slot order: data, then parity. `blob` is given as consecutive pieces of any length, and may be empty.
+///
+/// A shard shares the blob's memory if it lies within one piece, and is either a copy or an unpadded data shard of a single stripe.
+///
+/// # Panics
+/// If `code` has no data shard, or more shards than a code may have.
 pub fn encode(code: Code, blob: &[Bytes]) -> Vec<Bytes> {
     code.check();
     let blob_bytes = blob.iter().map(Bytes::len).sum();
-    let mut pieces = Pieces { pieces: blob, at: 0 };
+    let mut pieces = Pieces { pieces: blob, offset: 0 };
+    // With one data shard the code is replication, and there is no parity to compute.
     if code.data == 1 {
         return vec![pieces.take(blob_bytes); code.total()];
     }
@@ -21,51 +32,54 @@ pub fn encode(code: Code, blob: &[Bytes]) -> Vec<Bytes> {
     }
 }
 
+/// Each data shard is one contiguous part of the blob, so most need no copy.
 fn one_stripe(code: Code, blob_bytes: usize, mut pieces: Pieces<'_>) -> Vec<Bytes> {
-    let block = block_bytes(code, blob_bytes, 0);
-    let mut left = blob_bytes;
+    let block_length = block_bytes(code, blob_bytes, 0);
+    let mut remaining_bytes = blob_bytes;
     let mut shards = Vec::with_capacity(code.total());
     for _ in 0..code.data {
-        let taken = left.min(block);
-        left -= taken;
-        if taken == block {
-            shards.push(pieces.take(block));
+        let data_bytes = remaining_bytes.min(block_length);
+        remaining_bytes -= data_bytes;
+        if data_bytes == block_length {
+            shards.push(pieces.take(block_length));
         } else {
-            let mut padded = Vec::with_capacity(block);
-            pieces.append_to(&mut padded, taken);
-            padded.resize(block, 0);
+            // The blob ends before this block does. Parity needs blocks of equal length, so zeros fill the rest.
+            let mut padded = Vec::with_capacity(block_length);
+            pieces.append_to(&mut padded, data_bytes);
+            padded.resize(block_length, 0);
             shards.push(padded.into());
         }
     }
     if code.parity > 0 {
         let data: Vec<&[u8]> = shards.iter().map(Bytes::as_ref).collect();
-        let mut parity = vec![vec![0; block]; code.parity];
+        let mut parity = vec![vec![0; block_length]; code.parity];
         code.matrices().parity.iter().zip(&mut parity).for_each(|(row, parity)| combine(row, &data, parity));
         shards.extend(parity.into_iter().map(Bytes::from));
     }
     shards
 }
 
+/// The blocks of a data shard lie apart in the blob, so they are copied together.
 fn many_stripes(code: Code, blob_bytes: usize, stripes: usize, mut pieces: Pieces<'_>) -> Vec<Bytes> {
     let shard_bytes = shard_bytes(code, blob_bytes);
     let matrices = (code.parity > 0).then(|| code.matrices());
     let mut shards: Vec<Vec<u8>> = (0..code.total()).map(|_| Vec::with_capacity(shard_bytes)).collect();
-    let mut left = blob_bytes;
+    let mut remaining_bytes = blob_bytes;
     for stripe in 0..stripes {
         let start = stripe * BLOCK_BYTES;
-        let block = block_bytes(code, blob_bytes, stripe);
+        let block_length = block_bytes(code, blob_bytes, stripe);
         let (data, parity) = shards.split_at_mut(code.data);
         for shard in data.iter_mut() {
-            let taken = left.min(block);
-            left -= taken;
-            pieces.append_to(shard, taken);
-            shard.resize(start + block, 0);
+            let data_bytes = remaining_bytes.min(block_length);
+            remaining_bytes -= data_bytes;
+            pieces.append_to(shard, data_bytes);
+            shard.resize(start + block_length, 0);
         }
-        // Straight after the copy, while the stripe is in the cache.
+        // Compute parity straight after the copy, while the stripe is still in the processor's cache.
         if let Some(matrices) = &matrices {
             let data: Vec<&[u8]> = data.iter().map(|shard| &shard[start..]).collect();
             for (row, shard) in matrices.parity.iter().zip(parity) {
-                shard.resize(start + block, 0);
+                shard.resize(start + block_length, 0);
                 combine(row, &data, &mut shard[start..]);
             }
         }
@@ -77,7 +91,7 @@ fn many_stripes(code: Code, blob_bytes: usize, stripes: usize, mut pieces: Piece
 struct Pieces<'a> {
     pieces: &'a [Bytes],
     /// Bytes of the first piece that were taken.
-    at: usize,
+    offset: usize,
 }
 
 impl Pieces<'_> {
@@ -85,9 +99,9 @@ impl Pieces<'_> {
     fn take(&mut self, bytes: usize) -> Bytes {
         self.skip_empty();
         match self.pieces.first() {
-            Some(piece) if piece.len() - self.at >= bytes => {
-                let taken = piece.slice(self.at..self.at + bytes);
-                self.at += bytes;
+            Some(piece) if piece.len() - self.offset >= bytes => {
+                let taken = piece.slice(self.offset..self.offset + bytes);
+                self.offset += bytes;
                 taken
             }
             _ => {
@@ -101,20 +115,20 @@ impl Pieces<'_> {
     fn append_to(&mut self, target: &mut Vec<u8>, mut bytes: usize) {
         while bytes > 0 {
             self.skip_empty();
-            let piece = &self.pieces.first().expect("the lengths of the pieces were added up")[self.at..];
+            let piece = &self.pieces.first().expect("the lengths of the pieces were added up")[self.offset..];
             let count = piece.len().min(bytes);
             target.extend_from_slice(&piece[..count]);
-            self.at += count;
+            self.offset += count;
             bytes -= count;
         }
     }
 
     fn skip_empty(&mut self) {
         while let Some(piece) = self.pieces.first()
-            && piece.len() == self.at
+            && piece.len() == self.offset
         {
             self.pieces = &self.pieces[1..];
-            self.at = 0;
+            self.offset = 0;
         }
     }
 }

@@ -281,7 +281,8 @@ impl Edge {
             }
         }
         // Close the S3 port before draining, so that new clients fail at once and can try another node.
-        drop((listener, waiting));
+        drop(listener);
+        drop(waiting);
         while connections.next().await.is_some() {}
         self.stop.advance(StopPhase::Closed);
     }

@@ -1,5 +1,12 @@
 //! The typed client of partitions. It chooses the partition, keeps the session and merges listings.
 //!
+//! A bucket's keys are spread over several Raft groups. A key's hash picks a *lineage*: a founding partition with all that have split from
+//! it. Within the lineage, the key's range picks the *owner*. So a request for one key goes to one partition, while a listing or a change
+//! of the bucket spans the lineages. Such a change carries an *attempt*, a rising number from the root group, so that a delayed command
+//! cannot undo a newer one.
+//!
+//! A reply can be lost, and the command is then sent again. Its number in the writer's *session* lets the partition apply it only once.
+//!
 //! Always holds: each command has its own number, and is never sent again once its future has finished or been dropped. The outcome of a
 //! write is uncertain only after [`Error::Unknown`] or a dropped future.
 
@@ -52,7 +59,7 @@ const ASK_WAIT: Duration = Duration::from_secs(2);
 pub struct Client {
     router: Router,
     counters: Arc<WriterCounters>,
-    /// What its commands bring. `None`: the default.
+    /// The terms that its commands carry. `None`: the default.
     terms: Option<Arc<Terms>>,
     naming: Naming,
     drops_part_bodies: bool,
@@ -78,12 +85,14 @@ impl From<Instant> for Wait {
 /// not answer.
 #[derive(Clone, Debug)]
 pub struct CommandOutcome<T> {
+    /// The partition's reply, or why there is none. After [`Error::Unknown`] the command may have been applied.
     pub result: Result<T, Error>,
+    /// The command's place in the order of its partition.
     pub revision: Option<Revision>,
 }
 
 impl<T> CommandOutcome<T> {
-    /// There was no answer.
+    /// The outcome of a command that no partition answered. It has no revision.
     pub fn without_answer(error: Error) -> CommandOutcome<T> {
         CommandOutcome { result: Err(error), revision: None }
     }
@@ -105,8 +114,8 @@ impl Client {
         crate::Walks::with_router(self.router.clone())
     }
 
-    /// `writer` was given by the root group to this start of this gateway. Call it once for each writer id, and clone
-    /// the client: of two that count their commands apart, one would be refused.
+    /// A client for `writer`, the id that the root group gave to this start of this gateway. Call it once for each writer id, and clone the
+    /// client: two clients would number their commands independently, and one would be refused.
     pub fn new(groups: consensus::Client, writer: WriterId) -> Client {
         let base = runtime::time::wall_ms().wrapping_mul(NUMBERS_PER_MS);
         let counters = Arc::new(WriterCounters { writer, sessions: Sessions::new(writer, base), uploads: AtomicU64::new(0) });
@@ -176,6 +185,7 @@ impl Client {
     #[runtime::boxed]
     pub async fn discard_uploads(&self, bucket: &BucketRef, attempt: u64, deadline: Instant) -> Result<(), Error> {
         let discard = |max| move |_| Command::DiscardUploads { bucket: bucket.id, attempt, max };
+        // The first round discards nothing. If a partition refuses the command, no other has lost an upload yet.
         let mut done: Vec<bool> = self.everywhere(bucket, deadline, discard(0)).await?;
         while !done.iter().all(|done| *done) {
             done = self.everywhere(bucket, deadline, discard(u32::MAX)).await?;
@@ -209,6 +219,13 @@ impl Client {
 
     /// Commit a record, and queue what it replaces as garbage. The partition sets the record's `revision` and `null`. Every blob must be
     /// new: written for this commit and referenced by no other.
+    ///
+    /// # Errors
+    /// - [`Error::Precondition`], [`Error::NoSuchKey`]: `conditions` do not hold.
+    /// - [`Error::Closed`], [`Error::NotOpen`]: the bucket is being deleted, or `bucket` is stale.
+    /// - [`Error::Settled`]: a blob was [fenced](Client::settle), and must be written anew.
+    /// - [`Error::Unknown`]: the record may be committed, now or later, so the caller must not delete its blobs. Any other error means that
+    ///   this call has committed nothing.
     pub async fn put(
         &self,
         bucket: &BucketRef,
@@ -237,7 +254,7 @@ impl Client {
         self.command_seen(owner, &command, wait.into()).await
     }
 
-    /// The current object, linearizable.
+    /// The current object, read linearizably. `None` if the key has no version, or its newest is a delete marker.
     #[runtime::boxed]
     pub async fn get(&self, bucket: &BucketRef, key: &str, deadline: Instant) -> Result<Option<Record>, Error> {
         Ok(self.get_seen(bucket, key, None, deadline).await?.0.version.and_then(Version::record))
@@ -256,6 +273,7 @@ impl Client {
         let owner = owner_of(bucket, key)?;
         let get = |version| Query::Get { bucket: bucket.id, key: key.to_string(), version };
         let older = match (self.ask_seen(owner, &get(version), deadline).await, version) {
+            // A replica of an older release cannot decode this kind of version id. Ask again in a form that it knows.
             (Err(error), Some(id)) if error.reason() == Some(Reason::UnknownQuery) => ranks::for_older_release(id)?,
             (found, _) => return found,
         };
@@ -284,8 +302,8 @@ impl Client {
         let owner = owner_of(bucket, key)?;
         let mut parts: Vec<Part> = Vec::new();
         loop {
-            let (first, left) = rest(&parts, first_number, max);
-            let page: Page<Part> = self.asked(owner, Query::CompletedParts { upload, first_number: first, max: left }, deadline).await?;
+            let (first, wanted) = remaining_parts(&parts, first_number, max);
+            let page: Page<Part> = self.asked(owner, Query::CompletedParts { upload, first_number: first, max: wanted }, deadline).await?;
             parts.extend(self.kept_of(page.entries));
             if !page.truncated || parts.len() >= max as usize {
                 return Ok(parts);
@@ -346,7 +364,7 @@ impl Client {
         self.ask(partition.into(), &Query::Named { asked }, deadline).await
     }
 
-    /// Next steps of a partition's garbage queue, oldest entries first, behind `after`; at most `max`. None: the end.
+    /// At most `max` next steps of a partition's garbage queue, oldest entries first, behind `after`. Empty at the end.
     #[runtime::boxed]
     pub async fn garbage(&self, partition: GroupId, after: Option<GarbageId>, max: u32, deadline: Instant) -> Result<Vec<Garbage>, Error> {
         self.ask(partition.into(), &Query::Garbage { after, max }, deadline).await
@@ -386,6 +404,7 @@ impl Client {
         check_partitions(bucket)?;
         let commands: Vec<Command> = (0..of).map(|index| command(Share { index, of })).collect();
         let send = |visit: Visit| {
+            // A split divides a range of keys, not the hashes. So all partitions of a lineage get the same share.
             let index = bucket.partitions.iter().position(|lineage| *lineage == visit.lineage).expect("only its lineages are visited");
             self.command_in(visit, &commands[index], deadline)
         };
@@ -465,6 +484,7 @@ fn check_partitions(bucket: &BucketRef) -> Result<(), Error> {
     if bucket.partitions.is_empty() { Err(Error::Malformed("a bucket without partitions".into())) } else { Ok(()) }
 }
 
+/// The entries of a page for which a caller asks `max`.
 fn capped(max: u32) -> usize {
     (max as usize).min(protocol::limits::LIST_KEYS_MAX)
 }
@@ -478,7 +498,7 @@ fn enough(deadline: Instant) -> impl Fn() -> bool {
 }
 
 /// Where to go on behind `parts`, and how many are still wanted.
-fn rest(parts: &[Part], first: u16, max: u32) -> (u16, u32) {
+fn remaining_parts(parts: &[Part], first: u16, max: u32) -> (u16, u32) {
     let first = parts.last().map_or(first, |last| last.number.saturating_add(1));
     (first, max.saturating_sub(u32::try_from(parts.len()).unwrap_or(u32::MAX)))
 }

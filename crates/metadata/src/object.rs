@@ -1,4 +1,11 @@
-//! Objects: put, delete, get, and their conditions.
+//! Puts, deletes and gets an object's versions in a partition's rows.
+//!
+//! Gateways take no lock on a key, so only the order of the partition's log can decide between concurrent writers. Each write is therefore
+//! one command, which checks its conditions and changes the rows. A refusal rolls nothing back, so the checks come before the first change.
+//!
+//! A *version* is an object's record or a *delete marker*, which hides older versions. Unless versioning is enabled, a write makes the
+//! key's *null version* and replaces the former one. A version's `Extra` holds what its record has no field for, such as lock and
+//! encryption.
 //!
 //! Always holds:
 //! - **Conditions are atomic.** The command that they guard evaluates them, on the current object. A delete marker counts as no object.
@@ -20,6 +27,8 @@ use crate::{
 };
 
 /// Commit `record` as the key's newest version.
+///
+/// Fails if the bucket takes no writes, the record is malformed, a condition does not hold, or a blob may no longer be referenced.
 pub(crate) fn put(
     rows: &mut RowsMut<'_>,
     bucket: BucketId,
@@ -36,11 +45,14 @@ pub(crate) fn put(
     protection::check_new(&protection, &terms.extra)?;
     let (newest_extra, newest) = versions::chosen(rows, bucket, key, None)?.unzip();
     check_preconditions(conditions, newest.as_ref().and_then(object))?;
+    // The audit may have fenced this writer and deleted its blobs as orphans. A record must not reference them then.
     blob::check_new(rows, blobs_of(&record.body))?;
     let extra = protection::with_default(&protection, terms.extra, terms.time)?;
 
+    // The checks have passed, and the rows change from here on. The revision orders this write, whatever the clock of its gateway says.
     let revision = next_revision(rows)?;
     let replaced = newest.as_ref().and_then(object).is_some();
+    // Record the references in the same command, so that the audit never sees the blobs of a record as unreferenced.
     blob::name(rows, Home::of(bucket, key), blobs_of(&record.body));
     let modified_ms = versions::time_behind(rows, newest.as_ref(), record.modified_ms);
     let version = Version::Object(Record { revision, null: is_null(&row), modified_ms, ..record });
@@ -64,6 +76,7 @@ pub(crate) fn delete(
 ) -> Result<AppliedWrite, Error> {
     let mut row = bucket::writable(rows, bucket, key)?;
     let (extra, found) = versions::chosen(rows, bucket, key, deletion.version)?.unzip();
+    // Below command version 2 the conditions applied to the named version. Old log entries must replay with that result.
     if deletion.version.is_none() || rows.version() < VERSION_2 {
         check_preconditions(&deletion.conditions, found.as_ref().and_then(object))?;
     } else if found.is_some() {
@@ -87,13 +100,16 @@ pub(crate) fn delete(
         bucket::store(rows, bucket, &row);
         return Ok(AppliedWrite { revision, replaced, version: Some(extra.version_id(&marker)), marker: true });
     }
+    // As in S3, deleting what does not exist succeeds.
     let Some((extra, old)) = extra.zip(found) else {
         return Ok(AppliedWrite { revision: rows.counters()?.revision, replaced: false, version: deletion.version, marker: false });
     };
+    // Object lock forbids only the removal of a version, so it does not stop the marker above.
     extra.lock.check_removal(terms.time, terms.bypass)?;
     protection::check_removal(rows, bucket)?;
     let revision = next_revision(rows)?;
-    let (marker, version) = (object(&old).is_none(), deletion.version.map(|_| extra.version_id(&old)));
+    let marker = object(&old).is_none();
+    let version = deletion.version.map(|_| extra.version_id(&old));
     versions::remove(rows, bucket, key, &mut row, (extra, old), revision)?;
     bucket::store(rows, bucket, &row);
     Ok(AppliedWrite { revision, replaced: true, version, marker })
@@ -103,7 +119,8 @@ pub(crate) fn delete(
 pub(crate) fn get(rows: &impl Read, bucket: BucketId, key: &str, version: Option<VersionId>) -> Result<FoundVersion, Error> {
     let row = bucket::readable(rows, bucket)?;
     let (extra, version) = versions::chosen(rows, bucket, key, version)?.unzip();
-    let (mut extra, versioned) = (extra.unwrap_or_default(), row.versioning != Versioning::Unversioned);
+    let mut extra = extra.unwrap_or_default();
+    let versioned = row.versioning != Versioning::Unversioned;
     if let Some(version) = version.as_ref().filter(|_| versioned) {
         extra = naming::completed(rows, bucket, key, version, extra)?;
         extra.replication_status = crate::replication::status_of(rows, bucket, key, &extra, version)?;
@@ -125,22 +142,23 @@ pub(crate) fn object(version: &Version) -> Option<&Record> {
     }
 }
 
-/// Whether the conditions hold for the current version.
+/// Check `If-Match`, then `If-None-Match`, against the current object. Fails with [`Error::Precondition`], or as in S3 with
+/// [`Error::NoSuchKey`] if `If-Match` finds no object.
 pub(crate) fn check_preconditions(conditions: &Preconditions, current: Option<&Record>) -> Result<(), Error> {
-    let names = |etags: &Etags, record: &Record| match etags {
+    let matches_etag = |etags: &Etags, record: &Record| match etags {
         Etags::Any => true,
         Etags::Of(etags) => etags.contains(&record.etag),
     };
     match (&conditions.if_match, current) {
         (Some(_), None) => return Err(Error::NoSuchKey),
-        (Some(etags), Some(record)) if !names(etags, record) => {
+        (Some(etags), Some(record)) if !matches_etag(etags, record) => {
             probe!("if-match-failed");
             return Err(Error::Precondition);
         }
         _ => {}
     }
     match (&conditions.if_none_match, current) {
-        (Some(etags), Some(record)) if names(etags, record) => {
+        (Some(etags), Some(record)) if matches_etag(etags, record) => {
             probe!("if-none-match-failed");
             Err(Error::Precondition)
         }
@@ -148,15 +166,15 @@ pub(crate) fn check_preconditions(conditions: &Preconditions, current: Option<&R
     }
 }
 
-/// A body that an uploader may bring: inline or blobs, that hold `bytes` of plain text together.
+/// Check that `body` is inline or blobs, and holds `bytes` of plain text, at most 5 GiB. Otherwise [`Error::Malformed`].
 pub(crate) fn check_body(body: &Body, bytes: u64, is_encrypted: bool) -> Result<(), Error> {
-    let held = match body {
+    let stored_bytes = match body {
         Body::Inline(inline) => inline.0.len() as u64,
         Body::Blobs(blobs) => blobs.iter().map(|blob| u64::from(blob.bytes)).sum(),
         Body::Parts { .. } => return Err(malformed("parts become a version by completing their upload")),
     };
-    let expected = if is_encrypted { protocol::encryption::encrypted_bytes(bytes) } else { bytes };
-    if held != expected {
+    let expected_bytes = if is_encrypted { protocol::encryption::encrypted_bytes(bytes) } else { bytes };
+    if stored_bytes != expected_bytes {
         return Err(malformed("the body has another length than its record says"));
     }
     if bytes > protocol::limits::PUT_BYTES_MAX {

@@ -1,4 +1,9 @@
-//! The state machine of one partition. It routes each command and query to the file that implements it.
+//! The state machine of one *partition*: a Raft group that holds the records of some keys. It routes each command and query to the file
+//! that implements it.
+//!
+//! Two things are settled before a request is served. Replicas may run different releases, so a command counts only if the group's *command
+//! version* includes it. And a split may have moved the key elsewhere, so a partition that takes part in one checks its range first. Its
+//! requests and replies travel in an *envelope*, whose *head* tells a client with a stale route where to go.
 //!
 //! Always holds:
 //! - The same commands produce the same rows on every replica.
@@ -59,18 +64,22 @@ impl StateMachine for Partition {
         // The text is fixed: replies are part of what replicas must agree on.
         let Some((head, encoded)) = envelope::open::<RequestHead>(request) else { return unknown(rows) };
         // A command of a later version gets the same reply as from replicas whose release lacks it.
-        let known = commands::decode_named(encoded).filter(|(_, command)| command.version(encoded) <= rows.version().max(1));
-        let (state, known) = match (SplitState::find(rows), known) {
+        let decoded = commands::decode_named(encoded).filter(|(_, command)| command.version(encoded) <= rows.version().max(1));
+        let (state, decoded) = match (SplitState::find(rows), decoded) {
             (Err(error), _) => return applied::<()>(rows, Err(error)),
+            // Without split state there is no range to check. A split's own commands skip the check, as they must reach a frozen or
+            // inactive partition.
             (Ok(None), Some((prefix, command))) | (_, Some((prefix, command @ Command::Split(_)))) if head.is_none() => {
                 return Partition::apply_command(rows, prefix, command);
             }
             (Ok(None), None) if head.is_none() => return apply_partition_command(rows, encoded),
+            // An envelope without split state: the client knows of a split that these rows do not.
             (Ok(None), _) => return unknown(rows),
-            (Ok(Some(state)), known) => (state, known),
+            (Ok(Some(state)), decoded) => (state, decoded),
         };
-        enveloped(admission::of_command(&state, head.as_ref(), known.as_ref().map(|(_, command)| command)), || {
-            let Some((prefix, mut command)) = known else { return apply_partition_command(rows, encoded) };
+        enveloped(admission::of_command(&state, head.as_ref(), decoded.as_ref().map(|(_, command)| command)), || {
+            let Some((prefix, mut command)) = decoded else { return apply_partition_command(rows, encoded) };
+            // Rows of keys that were handed over stay here until they are pruned, and the command must not change them.
             match admission::confine(&state.ownership.range, &mut command) {
                 Ok(()) => Partition::apply_command(rows, prefix, command),
                 Err(error) => applied::<()>(rows, Err(error)),
@@ -98,20 +107,21 @@ impl StateMachine for Partition {
     fn query(&self, rows: &Rows<'_>, request: &[u8]) -> Vec<u8> {
         let unknown = || answered::<()>(rows, Err(malformed(UNKNOWN_QUERY)));
         let Some((head, encoded)) = envelope::open::<RequestHead>(request) else { return unknown() };
-        let serve = |state: Option<&SplitState>, known| match (known, partition_messages::decode(encoded)) {
+        let serve = |state: Option<&SplitState>, decoded| match (decoded, partition_messages::decode(encoded)) {
             (Some(query), _) => Partition::answer(&OwnedRows::new(rows, state), query),
             (None, Some(query)) => answered(rows, partition_requests::answer(&OwnedRows::new(rows, state), query)),
             (None, None) => unknown(),
         };
-        let (state, known) = match (SplitState::find(rows), wire::decode::<Query>(encoded).ok()) {
+        // The same cases as in `apply`.
+        let (state, decoded) = match (SplitState::find(rows), wire::decode::<Query>(encoded).ok()) {
             (Err(error), _) => return answered::<()>(rows, Err(error)),
-            (Ok(state @ None), known) | (Ok(state), known @ Some(Query::Split(_))) if head.is_none() => {
-                return serve(state.as_ref(), known);
+            (Ok(state @ None), decoded) | (Ok(state), decoded @ Some(Query::Split(_))) if head.is_none() => {
+                return serve(state.as_ref(), decoded);
             }
             (Ok(None), _) => return unknown(),
-            (Ok(Some(state)), known) => (state, known),
+            (Ok(Some(state)), decoded) => (state, decoded),
         };
-        enveloped(admission::of_query(&state, head.as_ref(), known.as_ref()), || serve(Some(&state), known))
+        enveloped(admission::of_query(&state, head.as_ref(), decoded.as_ref()), || serve(Some(&state), decoded))
     }
 }
 
@@ -121,10 +131,12 @@ impl Partition {
         if let Err(error) = guard::check(rows, &terms, &command) {
             return applied::<()>(rows, Err(error));
         }
+        // This replica is a version that bucket replication brings from another store, not a member of the Raft group.
         if let Some(replica) = &terms.replica {
             return apply_replica(rows, replica, &terms, naming.foreign_id.as_deref(), command);
         }
-        let (origin, is_keyed) = (terms.origin.take(), naming.is_keyed);
+        let origin = terms.origin.take();
+        let is_keyed = naming.is_keyed;
         match command {
             Command::OpenBucket { bucket, attempt, share } => {
                 let is_new = rows.get(&crate::keys::bucket(bucket)).is_none();
@@ -157,6 +169,7 @@ impl Partition {
             }
             Command::Put { bucket, key, record, conditions } => {
                 let put = |rows: &mut RowsMut<'_>| object::put(rows, bucket, &key, record, &conditions, terms, is_keyed);
+                // The notification is queued by the same command, so a crash cannot keep the object and lose its event.
                 let result = events::noting(rows, (bucket, &key, origin.as_deref()), put, |_| (EventKind::Put, None));
                 applied(rows, result)
             }
@@ -384,9 +397,10 @@ fn enveloped(admission: Admission, serve: impl FnOnce() -> Vec<u8>) -> Vec<u8> {
     }
 }
 
+/// Apply a request that is no [`Command`]: a [`PartitionCommand`], or else an unknown one.
 fn apply_partition_command(rows: &mut RowsMut<'_>, encoded: &[u8]) -> Vec<u8> {
-    let known = partition_messages::decode::<PartitionCommand>(encoded).filter(|command| command.version() <= rows.version());
-    let Some(command) = known else { return unknown(rows) };
+    let decoded = partition_messages::decode::<PartitionCommand>(encoded).filter(|command| command.version() <= rows.version());
+    let Some(command) = decoded else { return unknown(rows) };
     let result = partition_requests::apply(rows, command);
     applied(rows, result)
 }
@@ -453,6 +467,7 @@ fn answer_replication(rows: &OwnedRows<'_, Rows<'_>>, query: ReplicationQuery) -
     }
 }
 
+/// Apply a write that bucket replication brings from another store.
 fn apply_replica(rows: &mut RowsMut<'_>, replica: &Replica, terms: &Terms, foreign_id: Option<&str>, command: Command) -> Vec<u8> {
     let knows_keyed_ids = rows.version() >= VERSION_6;
     match command {
@@ -478,11 +493,14 @@ fn apply_replica(rows: &mut RowsMut<'_>, replica: &Replica, terms: &Terms, forei
     }
 }
 
+/// The reply to a command that this release, or the group's command version, lacks.
 fn unknown(rows: &RowsMut<'_>) -> Vec<u8> {
     applied::<()>(rows, Err(malformed(UNKNOWN_COMMAND)))
 }
 
+/// Encode a command's reply with the current revision. Panics if the command met an unreadable row.
 fn applied<T: Serialize>(rows: &RowsMut<'_>, result: Result<T, Error>) -> Vec<u8> {
+    // Other replicas may have applied the command, so a refusal from this one would be false.
     if let Err(Error::Unavailable(why)) = &result {
         panic!("a command met a row that this replica cannot read: {why}");
     }
@@ -490,6 +508,7 @@ fn applied<T: Serialize>(rows: &RowsMut<'_>, result: Result<T, Error>) -> Vec<u8
     wire::encode(&Reply { revision, result })
 }
 
+/// Encode a query's reply with the current revision. A query changes nothing, so an unreadable row is only an error.
 fn answered<T: Serialize>(rows: &impl Read, result: Result<T, Error>) -> Vec<u8> {
     wire::encode(&reply(rows, result))
 }

@@ -59,9 +59,13 @@ const DELETE_ATTEMPTS: u32 = 5;
 
 /// Audits each volume whose first responding slot is on this node.
 pub struct Auditor {
+    /// The node that it runs on.
     pub node: NodeId,
+    /// Reads volumes and permissions from the root group.
     pub placement: placement::Client,
+    /// Lists slots, and deletes shards.
     pub storage: storage::Client,
+    /// Asks partitions for references, and raises their floors.
     pub walks: Walks,
     /// The founding partitions of the cluster.
     pub partitions: Vec<GroupId>,
@@ -164,15 +168,15 @@ impl Auditor {
         loop {
             // Very many orphans suggest lost metadata rather than failed uploads. Only then is the root group asked for an operator's
             // permission, and no answer counts as no permission.
-            let mut held = limit.exceeded(&CountedOrphans::default(), 0);
-            if held.is_some() {
+            let mut excess = limit.exceeded(&CountedOrphans::default(), 0);
+            if excess.is_some() {
                 let counted = self.counted_orphans().await;
-                held = limit.exceeded(&counted, self.permitted_orphans().await.unwrap_or(0));
+                excess = limit.exceeded(&counted, self.permitted_orphans().await.unwrap_or(0));
             }
-            losses.hold_orphans(if let Some(Excess::Blobs(blobs)) = held { blobs } else { 0 });
-            losses.keep_orphan_bytes(if let Some(Excess::Bytes(bytes)) = held { bytes } else { 0 });
+            losses.hold_orphans(if let Some(Excess::Blobs(blobs)) = excess { blobs } else { 0 });
+            losses.keep_orphan_bytes(if let Some(Excess::Bytes(bytes)) = excess { bytes } else { 0 });
             let due: Vec<VolumeId> =
-                candidates.iter().filter(|(_, found)| held.is_none() && since(found.since) >= self.after).map(|(id, _)| *id).collect();
+                candidates.iter().filter(|(_, found)| excess.is_none() && since(found.since) >= self.after).map(|(id, _)| *id).collect();
             for id in due {
                 let Some(OrphanCandidates { attempts_left, blobs, .. }) = candidates.remove(&id) else { continue };
                 if let Err(error) = self.delete_shards(id, &blobs).await {

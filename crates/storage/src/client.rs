@@ -1,5 +1,10 @@
-//! Client of storage nodes.
-//! Invariant: bytes that it returns were verified on this node, against checksums that cover their address. Only
+//! The client of storage nodes: appends, reads and deletes shards, and creates, fences and lists the slots that hold them.
+//!
+//! A call names its slot twice: the *place* is the node and drive to ask, and the *address* is the volume, generation and index. The client
+//! does not retry, since only its caller knows whether another slot or volume would serve. After [`Error::Unknown`] a call may have taken
+//! effect, or may yet do so.
+//!
+//! Always holds: bytes that it returns were verified on this node, against checksums that cover their address. Only
 //! [`Client::leaving_verification`] and [`Client::read_unverified_batch`] go without that promise.
 
 use crate::messages::{
@@ -21,7 +26,7 @@ use std::time::Duration;
 /// Most shards that a slot can hold: each takes a header of a sector at least. A longer slot holds fewer.
 const LISTED_MAX: usize = (protocol::limits::SLOT_BYTES_MAX / 512) as usize;
 /// The longest that a patient client waits for a drive that works.
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Talks to slots; cheap to clone.
 #[derive(Clone)]
@@ -36,6 +41,7 @@ pub struct Client {
 /// Blocks of one shard, each verified against its checksum on this node unless the client leaves that to its caller.
 #[derive(Clone, Debug)]
 pub struct Blocks {
+    /// What the writer stored with the shard.
     pub header: ShardHeader,
     /// The blocks asked for, one after another.
     pub bytes: Bytes,
@@ -44,12 +50,14 @@ pub struct Blocks {
 /// What a fenced slot holds.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct List {
+    /// Its shards, without deleted ones.
     pub shards: Vec<ListedShard>,
     /// False if the slot is damaged. Then a shard that is not listed may still have been stored.
     pub intact: bool,
 }
 
 impl Client {
+    /// A client for foreground requests, which verifies what it reads and gives up at the deadline.
     pub fn new(rpc: Rpc) -> Client {
         Client { rpc, append: messages::APPEND, read: messages::READ, verifies: true, is_patient: false }
     }
@@ -59,7 +67,7 @@ impl Client {
         &self.rpc
     }
 
-    /// A client whose appends and reads no [`Pace`](crate::Pace) takes for those of clients. The caller paces them. Needs level 5.
+    /// A client whose appends and reads do not count as foreground load in a [`Pace`](crate::Pace). The caller paces them. Needs level 5.
     pub fn in_background(&self) -> Client {
         Client { append: messages::BACKGROUND_APPEND, read: messages::BACKGROUND_READ, ..self.clone() }
     }
@@ -92,6 +100,12 @@ impl Client {
     }
 
     /// Append one shard under `epoch`; returns when its bytes are durable. Appending the same shard again succeeds.
+    ///
+    /// # Errors
+    /// - [`Error::StaleEpoch`], [`Error::Sealed`]: the slot is not open at `epoch`.
+    /// - [`Error::Full`], [`Error::Busy`], [`Error::NotReady`], [`Error::Drive`], [`Error::Unreachable`]: try another volume.
+    /// - [`Error::Invalid`]: `bytes` do not match `header`, or the blob was deleted, or is there with other content.
+    /// - [`Error::Unknown`]: the shard may be stored, but must not be counted as durable.
     #[runtime::boxed]
     pub async fn append(
         &self,
@@ -108,6 +122,9 @@ impl Client {
     }
 
     /// Read blocks `first .. first + count` of a shard, under any epoch. Verified on the drive's node, and again after a network.
+    ///
+    /// A block has up to [`SHARD_BLOCK_BYTES`]. Fails with [`Error::NotFound`] if the slot or shard is absent, [`Error::Corrupt`] if it is
+    /// damaged, and [`Error::Invalid`] if it has fewer blocks.
     #[runtime::boxed]
     pub async fn read(&self, place: SlotPlace, shard: ShardAddress, first: u32, count: u32, deadline: Instant) -> Result<Blocks, Error> {
         self.read_by(self.read, false, place, shard, first, count, deadline).await.map(|(blocks, _)| blocks)
@@ -155,6 +172,7 @@ impl Client {
         deadline: Instant,
     ) -> Result<(Blocks, Option<Duration>), Error> {
         let message = Read { drive: place.drive, shard, first, count };
+        // Flags travel in the body, so that the message keeps the encoding that older builds know.
         let body = match (self.verifies, wants_time) {
             (true, false) => Vec::new(),
             (true, true) => vec![Bytes::from_static(&[messages::WANTS_TIME])],
@@ -166,7 +184,7 @@ impl Client {
         if checksums.len() != count as usize || reply.body.len() > count as usize * SHARD_BLOCK_BYTES {
             return Err(Error::Corrupt { detail: format!("{} blocks came, {count} were asked for", checksums.len()) });
         }
-        // The own node hands over the very memory that it has just verified.
+        // A local read crosses no network: it returns the very memory that the drive has just verified.
         if self.verifies && place.node != self.rpc.node() {
             drive::verify_blocks(&shard, first, &checksums, &reply.body)?;
         }
@@ -189,7 +207,8 @@ impl Client {
         messages::decode_batch(&reply.meta, reply.body)
     }
 
-    /// Raise the slot's epoch durably, end appends in flight, and return its list.
+    /// Seal the slot durably at `epoch`, and return its list. No append succeeds afterwards until it is reopened. All pages share
+    /// `deadline`. [`Error::StaleEpoch`] if the slot is at a later epoch.
     #[runtime::boxed]
     pub async fn fence(&self, place: SlotPlace, at: SlotAddress, epoch: Epoch, deadline: Instant) -> Result<List, Error> {
         let mut list = List { shards: Vec::new(), intact: true };
@@ -201,6 +220,7 @@ impl Client {
             if next.is_none() {
                 return Ok(list);
             }
+            // A faulty peer must not keep this loop running, or grow the list without limit.
             if next <= after || list.shards.len() > LISTED_MAX {
                 return Err(Error::Invalid { detail: "the pages of a slot's list do not go on".to_string() });
             }
@@ -238,8 +258,8 @@ impl Client {
         messages::decode_reply(&reply.meta)
     }
 
-    /// The lines for at most [`messages::SOUGHT_MAX`] blobs from the list of a slot that is fenced at `epoch`. With `prefetch`, its node
-    /// reads their shards into its cache. An older build answers [`Error::Invalid`].
+    /// The list entries of at most [`messages::SOUGHT_MAX`] blobs, from a slot that is fenced at `epoch`. With `prefetch`, its node reads
+    /// their shards into its cache. An older build answers [`Error::Invalid`].
     #[runtime::boxed]
     pub async fn headers(
         &self,
@@ -287,8 +307,10 @@ impl Client {
         let message = SlotQuery { drive: place.drive, at, after };
         let reply = self.call(place, Class::Control, messages::IDS, Epoch(0), &message, Vec::new(), deadline).await?;
         let ids: Vec<BlobId> = messages::decode_reply(&reply.meta)?;
-        let (goes_on, in_order) = (ids.first().copied() > after || ids.is_empty(), ids.is_sorted_by(|one, next| one < next));
-        if !goes_on || !in_order || ids.len() > drive::IDS_PAGE_MAX {
+        // Callers continue after the last id. A page that does not advance in order would make them loop or skip blobs.
+        let advances = ids.first().copied() > after || ids.is_empty();
+        let is_sorted = ids.is_sorted_by(|one, next| one < next);
+        if !advances || !is_sorted || ids.len() > drive::IDS_PAGE_MAX {
             return Err(Error::Invalid { detail: "the pages of a slot's blobs do not go on".to_string() });
         }
         Ok(ids)
@@ -363,8 +385,8 @@ impl Client {
         body: Vec<Bytes>,
         deadline: Instant,
     ) -> Result<ReceivedReply, Error> {
-        let ceiling = if self.is_patient { deadline.max(now() + PATIENCE) } else { deadline };
-        let call = self.rpc.call(node, class, method, epoch.0, messages::encode(message), body, ceiling);
+        let call_deadline = if self.is_patient { deadline.max(now() + PATIENT_TIMEOUT) } else { deadline };
+        let call = self.rpc.call(node, class, method, epoch.0, messages::encode(message), body, call_deadline);
         if !self.is_patient {
             return Ok(call.await?);
         }

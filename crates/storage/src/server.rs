@@ -1,7 +1,12 @@
-//! Serves the slots of this node's drives. A drive is served as soon as its slots are listed. A request for an unread slot makes that slot
-//! be recovered first.
+//! Serves the slots of this node's drives over RPC.
 //!
-//! Invariants:
+//! Recovering every slot file after a start can take long. So a drive is served as soon as its slots are listed, and they are recovered in
+//! the background. A request for a slot that is still *unread* has that slot recovered first.
+//!
+//! A drive may fail, hang or be unmounted while the others work. So a request stops waiting when its drive stalls, and a background task
+//! closes drives whose path no longer leads to the folder that was opened.
+//!
+//! Always holds:
 //! - A closed, refused or unknown drive answers [`Error::Drive`] with its name.
 //! - No work begins after the caller's deadline.
 //! - Blocks are verified on this node before they are sent, unless the caller verifies their whole blob or shard.
@@ -28,7 +33,7 @@ use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
 /// How often a drive's path is compared with what is open.
-const VERIFY_EVERY: Duration = Duration::from_secs(1);
+const VERIFY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The slots of this node's drives, served over RPC (service 1). Dropping it ends the watch over the drives' paths.
 pub struct Server {
@@ -64,13 +69,17 @@ enum DriveEntry {
 /// State of one drive, for status pages and heartbeats.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct DriveStatus {
+    /// Its id in the cluster map.
     pub drive: DriveId,
+    /// Its name in messages.
     pub label: String,
     /// Why it is closed, if it is.
     pub closed: Option<String>,
+    /// The number of slots. This and the counts below are 0 once a closed drive has been released.
     pub slots: u64,
+    /// The number of shards in the slots that have been read.
     pub shards: u64,
-    /// Of shards, without headers.
+    /// Bytes of those shards, without headers.
     pub bytes: u64,
     /// Damaged ranges that recovery found, and slots that cannot be used.
     pub damage: u64,
@@ -88,10 +97,12 @@ impl Server {
             full_scrubs: Arc::default(),
             allows_large_slots: false.into(),
             jobs: rpc.jobs().clone(),
+            // A placeholder: `add_drive` needs a server, and the watch starts once the drives are added.
             _watch: task::spawn(std::future::ready(())),
         };
         let opened = futures::future::join_all(drives.into_iter().map(|(drive, disk)| {
-            let (server, label) = (&server, disk.label().to_string());
+            let server = &server;
+            let label = disk.label().to_string();
             async move { (drive, label, server.add_drive(drive, disk).await) }
         }))
         .await;
@@ -102,12 +113,15 @@ impl Server {
                 failed.push((drive, error));
             }
         }
-        let (served, turns) = (server.drives.clone(), pace.clone());
+        // Register only now, or an early request would be told that its drive is not mounted.
+        let served_drives = server.drives.clone();
+        let node_pace = pace.clone();
         rpc.register(
             messages::SERVICE,
             Arc::new(move |request| {
-                let (served, turns) = (served.clone(), turns.clone());
-                async move { served.serve(request, &turns).await }.boxed()
+                let served_drives = served_drives.clone();
+                let node_pace = node_pace.clone();
+                async move { served_drives.serve(request, &node_pace).await }.boxed()
             }),
         );
         let watch = task::spawn(watch(server.drives.clone(), server.jobs.job("check-folders")));
@@ -128,6 +142,7 @@ impl Server {
             futures::future::join3(drive.clone().recover_slots(), drive.clone().keep_indexes(), drive.expire_partial_files()).map(drop)
         }));
         let former = self.drives.write().insert(id, DriveEntry::Open { drive, pace: DrivePace::default(), _reading });
+        // Read the flag after the insertion: a concurrent `allow_large_slots` then either sees this drive, or is seen here.
         if self.allows_large_slots.load(Ordering::SeqCst) {
             self.allow_large_slots();
         }
@@ -151,7 +166,8 @@ impl Server {
         }
     }
 
-    /// Begin to fill the slot at this address of a drive of this node with about so many bytes, see [`drive::Filling`].
+    /// Begin to fill the slot `at` on `drive` with about `bytes`; see [`drive::Filling`]. [`Error::Drive`] unless the drive is open on this
+    /// node.
     pub async fn begin_filling(
         &self,
         drive: DriveId,
@@ -221,7 +237,7 @@ impl Server {
         &self.full_scrubs
     }
 
-    /// All drives.
+    /// The state of every drive, including closed and refused ones, in order of id.
     pub fn status(&self) -> Vec<DriveStatus> {
         self.drives.status()
     }
@@ -243,7 +259,7 @@ async fn watch(drives: Arc<Drives>, job: Job) {
         }
         Ok(())
     };
-    job.repeat(JobPace::every(VERIFY_EVERY), round).await;
+    job.repeat(JobPace::every(VERIFY_INTERVAL), round).await;
 }
 
 async fn verify(drives: Arc<Drives>, id: DriveId, drive: Arc<Drive>) {
@@ -252,7 +268,7 @@ async fn verify(drives: Arc<Drives>, id: DriveId, drive: Arc<Drive>) {
         // Its outcome shows in `closed`.
         let _ = disk::run(drive.disk(), move || disk.verify()).await;
     }
-    drives.let_go_if_closed(id, &drive);
+    drives.release_if_closed(id, &drive);
 }
 
 impl Drives {
@@ -304,13 +320,13 @@ impl Drives {
     async fn create_slot(&self, request: &Request) -> Result<(), Error> {
         let CreateSlot { drive, at, scheme } = decode_request(&request.meta)?;
         let drive = self.drive(drive)?;
-        within(request, drive.disk(), drive.create_slot(at, Epoch(request.epoch), scheme)).await
+        run_until_deadline(request, drive.disk(), drive.create_slot(at, Epoch(request.epoch), scheme)).await
     }
 
     async fn append(&self, request: &Request) -> Result<(), Error> {
         let Append { drive, shard, header } = decode_request(&request.meta)?;
         let slot = self.slot(request, drive, shard.at, READY_WAIT).await?;
-        within(request, slot.disk(), slot.append(shard.blob, Epoch(request.epoch), header, request.body.clone())).await
+        run_until_deadline(request, slot.disk(), slot.append(shard.blob, Epoch(request.epoch), header, request.body.clone())).await
     }
 
     /// The meta and the body of the reply.
@@ -320,10 +336,12 @@ impl Drives {
         let verifier = if has_flag(messages::CALLER_VERIFIES) { Verifier::Caller } else { Verifier::Drive };
         let read = match self.slot(request, drive, shard.at, READY_WAIT).await {
             Ok(slot) if has_flag(messages::WANTS_TIME) => {
-                let timed = within(request, slot.disk(), slot.read_timed(verifier, shard.blob, first, count)).await;
+                let timed = run_until_deadline(request, slot.disk(), slot.read_timed(verifier, shard.blob, first, count)).await;
                 timed.map(|(blocks, blocked)| (blocks, Some(u32::try_from(blocked.as_micros()).unwrap_or(u32::MAX))))
             }
-            Ok(slot) => within(request, slot.disk(), slot.read_for(verifier, shard.blob, first, count)).await.map(|blocks| (blocks, None)),
+            Ok(slot) => run_until_deadline(request, slot.disk(), slot.read_for(verifier, shard.blob, first, count))
+                .await
+                .map(|blocks| (blocks, None)),
             Err(error) => Err(error),
         };
         // A rebuild also asks for blobs that were never complete. Other callers have a record that references the blob.
@@ -343,16 +361,17 @@ impl Drives {
         let Fence { drive, at, after } = decode_request(&request.meta)?;
         let slot = self.slot(request, drive, at, Duration::MAX).await?;
         let epoch = Epoch(request.epoch);
-        within(request, slot.disk(), slot.fence(epoch)).await?;
-        within(request, slot.disk(), slot.list(epoch, after)).await.map(Page::from)
+        run_until_deadline(request, slot.disk(), slot.fence(epoch)).await?;
+        // List only behind the fence, so that no shard can be acknowledged that the list lacks.
+        run_until_deadline(request, slot.disk(), slot.list(epoch, after)).await.map(Page::from)
     }
 
     async fn positions(&self, request: &Request) -> Result<Positions, Error> {
         let Fence { drive, at, after } = decode_request(&request.meta)?;
         let slot = self.slot(request, drive, at, Duration::MAX).await?;
         let epoch = Epoch(request.epoch);
-        within(request, slot.disk(), slot.fence(epoch)).await?;
-        let drive::Positions { records, intact, next, .. } = within(request, slot.disk(), slot.positions(epoch, after)).await?;
+        run_until_deadline(request, slot.disk(), slot.fence(epoch)).await?;
+        let drive::Positions { records, intact, next, .. } = run_until_deadline(request, slot.disk(), slot.positions(epoch, after)).await?;
         Ok(Positions { records, intact, next })
     }
 
@@ -361,9 +380,10 @@ impl Drives {
         if blobs.len() > messages::SOUGHT_MAX {
             return Err(Error::Invalid { detail: format!("{} blobs, at most {}", blobs.len(), messages::SOUGHT_MAX) });
         }
-        let (slot, blobs) = (self.slot(request, drive, at, Duration::MAX).await?, blobs.into_iter().collect());
+        let slot = self.slot(request, drive, at, Duration::MAX).await?;
+        let blobs = blobs.into_iter().collect();
         let turn = || self.fill_turn(drive, pace);
-        within(request, slot.disk(), slot.headers(Epoch(request.epoch), blobs, prefetch, turn)).await.map(Page::from)
+        run_until_deadline(request, slot.disk(), slot.headers(Epoch(request.epoch), blobs, prefetch, turn)).await.map(Page::from)
     }
 
     async fn read_batch(&self, request: &Request, pace: &Pace) -> Result<drive::ShardBatch, Error> {
@@ -373,7 +393,7 @@ impl Drives {
         }
         let slot = self.slot(request, drive, at, READY_WAIT).await?;
         let turn = || self.fill_turn(drive, pace);
-        within(request, slot.disk(), slot.read_batch(blobs.into_iter().collect(), messages::BATCH_BYTES_MAX, turn)).await
+        run_until_deadline(request, slot.disk(), slot.read_batch(blobs.into_iter().collect(), messages::BATCH_BYTES_MAX, turn)).await
     }
 
     async fn fill_turn(&self, id: DriveId, node_pace: &Pace) -> (DriveTurn, usize) {
@@ -391,7 +411,7 @@ impl Drives {
             return Err(Error::Invalid { detail: format!("{} blobs, at most {}", blobs.len(), messages::DELETED_MAX) });
         }
         let slot = self.slot(request, drive, at, Duration::MAX).await?;
-        within(request, slot.disk(), slot.delete(blobs)).await
+        run_until_deadline(request, slot.disk(), slot.delete(blobs)).await
     }
 
     /// The caller knows the volume's layout, so a slot that is not here may be lost.
@@ -417,7 +437,7 @@ impl Drives {
     async fn ids(&self, request: &Request) -> Result<Vec<BlobId>, Error> {
         let SlotQuery { drive, at, after } = decode_request(&request.meta)?;
         let slot = self.slot(request, drive, at, Duration::MAX).await?;
-        within(request, slot.disk(), slot.ids(after)).await
+        run_until_deadline(request, slot.disk(), slot.ids(after)).await
     }
 
     async fn held(&self, request: &Request) -> Result<PresenceReply, Error> {
@@ -426,9 +446,10 @@ impl Drives {
             return Err(Error::Invalid { detail: format!("{} blobs, at most {}", blobs.len(), messages::SOUGHT_MAX) });
         }
         let slot = self.slot(request, drive, at, Duration::MAX).await?;
-        let absent = within(request, slot.disk(), slot.without(blobs)).await?;
+        let absent = run_until_deadline(request, slot.disk(), slot.without(blobs)).await?;
         if must_be {
-            let lacking = within(request, slot.disk(), slot.lacks(absent.clone())).await?;
+            // An absent shard may have been deleted, or be beyond repair. Only the others call for a rebuild.
+            let lacking = run_until_deadline(request, slot.disk(), slot.lacks(absent.clone())).await?;
             slot.note_lacking(&lacking);
         }
         Ok(PresenceReply { absent, intact: slot.digest().intact })
@@ -437,6 +458,7 @@ impl Drives {
     fn summaries(&self, request: &Request) -> Result<Vec<messages::SlotSummary>, Error> {
         let (drive, after): (DriveId, Option<SlotAddress>) = decode_request(&request.meta)?;
         let drive = self.drive(drive)?;
+        // The caller would take a slot that a partial list omits for absent.
         if drive.usage().unread > 0 {
             return Err(Error::NotReady { detail: format!("{}: its slots are being read", drive.disk().label()) });
         }
@@ -453,18 +475,20 @@ impl Drives {
     async fn reopen(&self, request: &Request) -> Result<(), Error> {
         let Reopen { drive, at } = decode_request(&request.meta)?;
         let slot = self.slot(request, drive, at, Duration::MAX).await?;
-        within(request, slot.disk(), slot.reopen(Epoch(request.epoch))).await
+        run_until_deadline(request, slot.disk(), slot.reopen(Epoch(request.epoch))).await
     }
 
     fn status(&self) -> Vec<DriveStatus> {
         let state = |(&drive, known): (&DriveId, &DriveEntry)| match known {
             DriveEntry::Open { drive: open, .. } => {
                 let drive::DriveUsage { slots, unread: _, shards, bytes, damage } = open.usage();
-                let (label, closed) = (open.disk().label().to_string(), open.disk().closed());
+                let label = open.disk().label().to_string();
+                let closed = open.disk().closed();
                 DriveStatus { drive, label, closed, slots, shards, bytes, damage }
             }
             DriveEntry::Gone { label, reason } => {
-                let (label, closed) = (label.clone(), Some(reason.clone()));
+                let label = label.clone();
+                let closed = Some(reason.clone());
                 DriveStatus { drive, label, closed, slots: 0, shards: 0, bytes: 0, damage: 0 }
             }
         };
@@ -480,10 +504,11 @@ impl Drives {
     }
 
     /// Its files and its lock are released with the last request that still uses it.
-    fn let_go_if_closed(&self, id: DriveId, drive: &Arc<Drive>) {
+    fn release_if_closed(&self, id: DriveId, drive: &Arc<Drive>) {
         let Some(reason) = drive.disk().closed() else { return };
         let label = drive.disk().label().to_string();
         let mut drives = self.write();
+        // The drive may have been added again during its check. That newer entry must stay.
         if drives.get(&id).is_some_and(|known| matches!(known, DriveEntry::Open { drive: present, .. } if Arc::ptr_eq(present, drive))) {
             tracing::error!(drive = label, reason, "drive closed; its shards are unavailable. Check or replace the drive");
             drives.insert(id, DriveEntry::Gone { label, reason });
@@ -498,8 +523,8 @@ impl Drives {
             Err(drive::Refusal::NotReady { .. }) => {}
             known => return Ok(known?),
         }
-        let left = request.deadline.saturating_duration_since(time::now());
-        match time::timeout(left.min(wait), disk::unless_stalled(drive.disk(), drive.recovered_slot(at)).boxed()).await {
+        let time_left = request.deadline.saturating_duration_since(time::now());
+        match time::timeout(time_left.min(wait), disk::unless_stalled(drive.disk(), drive.recovered_slot(at)).boxed()).await {
             Ok(Some(slot)) => Ok(slot?),
             Ok(None) => Err(stalled(drive.disk())),
             Err(_) => {
@@ -531,7 +556,12 @@ impl Drives {
 }
 
 /// Do `work` until the request's deadline, or until `disk` has stalled. What has begun may still be done later: its outcome is unknown.
-async fn within<T>(request: &Request, disk: &Arc<dyn Disk>, work: impl Future<Output = Result<T, drive::Refusal>>) -> Result<T, Error> {
+async fn run_until_deadline<T>(
+    request: &Request,
+    disk: &Arc<dyn Disk>,
+    work: impl Future<Output = Result<T, drive::Refusal>>,
+) -> Result<T, Error> {
+    // Nothing has begun, so this is a definite refusal and not an unknown outcome.
     if request.deadline <= time::now() {
         return Err(Error::Busy);
     }

@@ -1,4 +1,14 @@
 //! The order that durability rests on, kept in this file alone: **persist, send, apply, acknowledge**.
+//!
+//! A vote or a confirmation of an entry is a promise. A replica that sends one and forgets it in a crash can cause two leaders in a term,
+//! or the loss of a committed entry. The Raft library does no I/O: it hands out a *ready*, with state to persist, messages to send and
+//! committed entries to apply. The driver gathers the readies of all replicas on its drive into a *batch* that one sync serves, and holds
+//! their messages back until then. I/O runs in *jobs*, so the driver itself never waits for the drive.
+//!
+//! Always holds:
+//! - A vote or a confirmation leaves only after the state that it promises is durable.
+//! - A proposer gets a command's result only after its entry was committed and applied.
+//! - A snapshot's state is durable before the log that it replaces is reset.
 
 use super::{Driver, FinishedJob, offering};
 use crate::log::{Hard, Key, Start};
@@ -23,6 +33,8 @@ pub(super) const LONG_JOBS_MAX: usize = 2;
 pub(super) const FREEZES_MAX: usize = 1;
 
 impl Driver {
+    /// Take the readies of one replica: add their state to the batch, queue their committed entries, and send the messages that need no
+    /// sync.
     pub(super) fn ready(&mut self, key: Key) {
         let mut messages = Vec::new();
         let Some(replica) = self.replicas.get_mut(&key) else { return };
@@ -33,12 +45,12 @@ impl Driver {
                 replica.proposals.forget();
                 replica.offers.offered.clear();
             }
-            let sync = ready.must_sync();
+            let must_sync = ready.must_sync();
             let number = ready.number();
             let hard = ready.hs().map(|hard| Hard { term: hard.term, vote: hard.vote, commit: hard.commit });
             // A leader need not wait for its own drive before the others hear of an entry; all else does.
             messages.extend(ready.take_messages());
-            let persisted = ready.take_persisted_messages();
+            let messages_after_sync = ready.take_persisted_messages();
             for state in ready.take_read_states() {
                 replica.reads.confirm(&state.request_ctx, state.index);
             }
@@ -49,10 +61,12 @@ impl Driver {
             let store = replica.raw.mut_store();
             if let Some(hard) = hard {
                 if (hard.term, hard.vote) != (store.hard.term, store.hard.vote) {
-                    (self.batch.votes, replica.log_wait.voted_in) = (true, number);
+                    self.batch.votes = true;
+                    replica.log_wait.voted_in = number;
                 }
                 store.hard = hard;
             }
+            // The entries that follow a snapshot stay out of the batch until `start_switch` has made the snapshot durable.
             if !ready.snapshot().is_empty() {
                 let metadata = ready.snapshot().get_metadata();
                 let start = Start { index: metadata.index, term: metadata.term };
@@ -65,7 +79,7 @@ impl Driver {
                 replica.raw.advance_append_async(ready);
                 replica.backlog = Backlog::default();
                 replica.incoming.switching =
-                    Some(SnapshotSwitch { number, start, hard, entries, messages: persisted, fetched: Some(fetched) });
+                    Some(SnapshotSwitch { number, start, hard, entries, messages: messages_after_sync, fetched: Some(fetched) });
                 break;
             }
             store.append(&entries);
@@ -75,20 +89,23 @@ impl Driver {
                 record.hard = hard.or(record.hard);
                 self.batch.append(key, entries);
             }
-            self.batch.urgent |= sync;
-            if !sync && replica.waiting.is_empty() {
+            // A new commit index alone can be learned again after a crash, so it waits for a batch that is written anyway.
+            self.batch.urgent |= must_sync;
+            if !must_sync && replica.waiting.is_empty() {
                 // Nothing new to persist, and nothing before it under way: it may go at once.
                 replica.raw.on_persist_ready(number);
-                messages.extend(persisted);
+                messages.extend(messages_after_sync);
             } else {
-                let before = replica.waiting.back().map_or(0, |waiting| waiting.batch);
-                let batch = if sync { self.batch.number } else { before };
-                replica.waiting.push_back(PendingReady { number, batch, messages: persisted, snapshot: None });
+                // Reporting a ready as persisted covers all earlier ones. So even one that needs no sync waits for its predecessor.
+                let previous_batch = replica.waiting.back().map_or(0, |waiting| waiting.batch);
+                let batch = if must_sync { self.batch.number } else { previous_batch };
+                replica.waiting.push_back(PendingReady { number, batch, messages: messages_after_sync, snapshot: None });
             }
         }
         if replica.incoming.switching.is_none() {
             replica.raw.mut_store().nothing_comes();
         }
+        // A sole voter leads before its term is durable. After a crash it could write other entries in the same term.
         if replica.may_repeat_its_term() {
             messages.clear();
         }
@@ -99,13 +116,14 @@ impl Driver {
     /// Persist: write the gathered batch with one write and one sync. Meanwhile the next batch is gathered. If a replica has records that
     /// wait for room (`room`), its later records wait too.
     pub(super) fn write_batch(&mut self) {
-        let again = self.held.is_due();
-        if !(self.batch.urgent || again) {
+        let retries_held = self.held.is_due();
+        if !(self.batch.urgent || retries_held) {
             return;
         }
+        // A running write owns the log, so batches become durable one at a time and in order.
         let Some(mut log) = self.log.take() else { return };
-        let mut records = if again { self.held.take() } else { Vec::new() };
-        let waits = |key: &Key| !again && self.held.has(*key);
+        let mut records = if retries_held { self.held.take() } else { Vec::new() };
+        let waits = |key: &Key| !retries_held && self.held.has(*key);
         records.extend(self.batch.forward.extract_if(.., |record| !waits(&record.key)));
         records.extend(self.batch.records.extract_if(.., |key, _| !waits(key)).map(|(_, record)| record));
         self.batch.bytes = 0;
@@ -119,8 +137,8 @@ impl Driver {
                 waypoint("consensus-before-vote").await;
             }
             let done = disk::run_in(&disk, Lane::Log, move || {
-                let looked = if again { log.look_for_room() } else { Ok(()) };
-                let result = looked.and_then(|()| log.write_what_fits(records));
+                let room_check = if retries_held { log.look_for_room() } else { Ok(()) };
+                let result = room_check.and_then(|()| log.write_what_fits(records));
                 FinishedJob::Logged { log, batch, result }
             })
             .await;
@@ -135,6 +153,7 @@ impl Driver {
         let waiting = self.replicas.iter().filter(|(_, replica)| !replica.waiting.is_empty());
         let keys: Vec<Key> = waiting.map(|(key, _)| *key).collect();
         for key in keys {
+            // This differs between replicas: on a full drive, some records of a batch may be held back.
             let durable = self.durable_of(key);
             let Some(replica) = self.replicas.get_mut(&key) else { continue };
             let mut messages = Vec::new();
@@ -159,8 +178,8 @@ impl Driver {
         if self.replicas.get(&key).is_some_and(|replica| replica.compaction.is_running) {
             return;
         }
-        let free = self.replicas.get_mut(&key).filter(|replica| !replica.is_state_busy() && replica.incoming.switching.is_none());
-        match free.and_then(|replica| replica.ending.take()) {
+        let idle = self.replicas.get_mut(&key).filter(|replica| !replica.is_state_busy() && replica.incoming.switching.is_none());
+        match idle.and_then(|replica| replica.ending.take()) {
             Some(Ending::Conversion(conversion)) => return self.start_conversion(key, conversion),
             Some(Ending::Abandonment) => return self.start_examination(key),
             None => {}
@@ -234,16 +253,17 @@ impl Driver {
         let disk = self.disk.clone();
         replica.job = true;
         let entries = replica.backlog.take(runtime::shrinkable("apply-job", APPLY_JOB_BYTES, 1 << 10));
-        let (state, machine) = (replica.state.clone(), replica.machine.clone());
+        let state = replica.state.clone();
+        let machine = replica.machine.clone();
         let origin = Arc::downgrade(&state);
-        let leads = replica.leads();
+        let is_leader = replica.leads();
         self.jobs.push(Box::pin(async move {
             let apply = move || state.read_timer().during(|| catching(|| state.apply(machine.as_ref(), &entries)));
             let (result, read_wait) = disk::run_metadata(&disk, apply).await;
-            if leads {
+            if is_leader {
                 waypoint("consensus-leader-before-answer").await;
             }
-            for (change, _) in result.iter().flat_map(|applied| &applied.changes).filter(|_| leads) {
+            for (change, _) in result.iter().flat_map(|applied| &applied.changes).filter(|_| is_leader) {
                 match change {
                     Change::Exchange { .. } | Change::Enter(_) | Change::Dismiss { .. } => waypoint("consensus-leader-entered-joint").await,
                     Change::Leave => waypoint("consensus-leader-left-joint").await,
@@ -263,7 +283,7 @@ impl Driver {
         let Some(replica) = self.replicas.get_mut(&key) else { return };
         replica.job = false;
         // Raft follows a change before it hears that its entry was applied; behind a snapshot it is further already.
-        let gone = replica.incoming.switching.is_none() && replica.follow(applied.changes);
+        let is_removed = replica.incoming.switching.is_none() && replica.follow(applied.changes);
         replica.applied = applied.meta.applied;
         replica.raw.mut_store().applied_to(replica.applied);
         replica.checkpoint.applied_bytes += applied.bytes;
@@ -275,7 +295,7 @@ impl Driver {
         replica.raw.advance_apply_to(applied.meta.applied);
         replica.proposals.answer_applied(applied.answers, applied.meta.applied);
         self.dirty.insert(key);
-        if gone {
+        if is_removed {
             return self.remove(key, None);
         }
         let Some(&(index, hash)) = applied.meta.marks.last() else { return };

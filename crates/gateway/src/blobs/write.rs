@@ -1,5 +1,9 @@
 //! The write path: a body becomes blobs. A blob is *safe* once it is durable on all n slots of one volume.
 //!
+//! A body may have gigabytes, and many arrive at once. So it is cut into *blobs* of a few MiB, and the next is read while earlier ones are
+//! sent. Each is *admitted* first: it reserves its memory from the gateway's budget. Under pressure blobs shrink, and a slow client's blob
+//! ends early. A small body gets no blob, and is stored *inline* in its record.
+//!
 //! Always holds (I2):
 //! - A record references a blob only after every slot of one volume has confirmed that its shard is durable.
 //! - A blob's memory is admitted before its bytes are read, and held until it is safe. [`BEGINNING_BYTES`] are admitted first, the rest
@@ -76,18 +80,21 @@ pub struct WritePath {
     laggards: Laggards,
     hedges: Budget,
     hashing_threads: Arc<HashingThreads>,
-    /// The code met last in each class. The dearest decides the size of admissions.
+    /// The code last used in each class. Memory is admitted before a volume is picked, so the code with the most overhead decides.
     codes: Mutex<BTreeMap<ClassName, Code>>,
 }
 
 /// A body whose bytes are safe, or lie inline and can be committed.
 pub struct StoredBody {
+    /// What the record holds: the inline bytes, or references to the blobs.
     pub body: Body,
     /// Bytes of plain text.
     pub bytes: u64,
+    /// The ETag and checksum of the plain text.
     pub digested: VerifiedDigests,
+    /// The commit's deadline, and the blobs that become orphans without it.
     pub commit: Commit,
-    /// The work for an inline body is its commit.
+    /// For an inline body, the tenant's turn. It is held through the commit, which is all the work that such a body causes.
     _turn: Option<Turn>,
 }
 
@@ -100,6 +107,7 @@ pub enum Error {
     /// It was not admitted in time, or its slots worked and did not finish.
     #[error("memory, links or drives are overloaded")]
     Busy,
+    /// No volume could be had, or the store is full.
     #[error(transparent)]
     Volumes(volumes::Error),
     /// No volume had all its slots working.
@@ -111,6 +119,8 @@ impl WritePath {
     /// Memory that a gateway must have for the beginning of an upload: 3/2 as with rs(4,2), and more for copies.
     pub const BEGINNING_MEMORY: usize = BEGINNING_BYTES * 3 / 2 + BLOB_OVERHEAD;
 
+    /// A write path that cuts bodies into blobs of `blob_bytes`, clamped to between 1 byte and 32 MiB. Objects of up to `inline_bytes_max`
+    /// go into their record. It runs a task that deletes orphan blobs, until it is dropped.
     pub fn new(
         cluster: Cluster,
         admission: Arc<Admission>,
@@ -138,7 +148,7 @@ impl WritePath {
         }
     }
 
-    /// Memory that one blob of a body of `bytes` needs until it is safe.
+    /// Bytes of memory that one blob of a body of `bytes` needs until it is safe.
     pub fn blob_memory(&self, bytes: u64) -> usize {
         let blob = usize::try_from(bytes).unwrap_or(usize::MAX).min(self.blob_bytes);
         self.codes().values().map(|code| blob.saturating_mul(code.total()) / code.data).fold(0, usize::max) + BLOB_OVERHEAD
@@ -163,7 +173,9 @@ impl WritePath {
         self.blob_memory(bytes as u64).max(3 * bytes)
     }
 
-    /// Make the bytes of `incoming` safe. On success nothing but the commit is left to do.
+    /// Read and verify all of `incoming`, and make it safe in volumes of `class`. Each shard carries `home`, by which the audit finds its
+    /// record. On success only the commit is left to do. After an error, or if the future is dropped, the blobs written so far are queued
+    /// for deletion.
     pub async fn store(&self, home: Home, class: ClassName, incoming: &mut IncomingBody, memory: Memory) -> Result<StoredBody, Error> {
         self.store_beyond(self.inline_bytes_max as u64, home, class, incoming, memory).await
     }
@@ -195,6 +207,7 @@ impl WritePath {
                 return writer.finish(blob).await;
             }
             writer.send(blob).await?;
+            // A fast client's bytes are always ready, so without this its upload could keep other tasks from running.
             runtime::task::yield_now().await;
         }
     }
@@ -217,6 +230,7 @@ impl WritePath {
         let digested = incoming.verify().await.map_err(Error::Body)?;
         let _turn = Tenant::turn(tenant.as_deref(), "commit", 0).await;
         let ready = now();
+        // An inline body needs no volume, but on a full store it would take the space that deletions need.
         self.volumes[&ClassName::Standard].writable(ready + STALL_MAX - TICK).await.map_err(Error::Volumes)?;
         let body = Body::Inline(protocol::record::run::Bytes(whole.into()));
         let commit = Commit { deadline: ready + WORK_MAX, written: self.orphans.body() };
@@ -238,8 +252,8 @@ impl WritePath {
     fn upload(&self, memory: Memory, share: Share, bytes: usize, incoming: &IncomingBody) -> Arc<Upload> {
         let upload = Arc::new(Upload::new(share, bytes, incoming.arrival()));
         if memory == Memory::PerBlob {
-            let entered: Arc<dyn Transfer> = upload.clone();
-            self.admission.transfers().enter(Arc::downgrade(&entered));
+            let transfer: Arc<dyn Transfer> = upload.clone();
+            self.admission.transfers().enter(Arc::downgrade(&transfer));
         }
         upload
     }
@@ -253,27 +267,29 @@ impl WritePath {
         pipeline: &mut Pipeline<'_>,
         first_deadline: Option<Instant>,
     ) -> Result<(usize, AdmittedMemory), Error> {
-        let full = self.next_size(remaining);
-        let cost = self.blob_memory(full as u64);
+        let full_bytes = self.next_size(remaining);
+        let memory_bytes = self.blob_memory(full_bytes as u64);
+        // Wait for this body's own blobs, not for the budget: bodies that hold memory while they wait for more could deadlock.
         while pipeline.is_sending() {
             // A further blob of a body leaves room for the first of another.
             if memory == Memory::PerBlob
-                && let Some(admitted) = admission.try_write(cost, cost)
+                && let Some(admitted) = admission.try_write(memory_bytes, memory_bytes)
             {
-                return Ok((full, admitted));
+                return Ok((full_bytes, admitted));
             }
             pipeline.await_oldest().await?;
         }
         let deadline = admission_deadline(first_deadline);
         let admitting = async {
             if memory == Memory::Copy {
-                return Some((full, admission.copy(self.copy_memory(full), deadline).await.ok()?));
+                return Some((full_bytes, admission.copy(self.copy_memory(full_bytes), deadline).await.ok()?));
             }
-            if let Some(admitted) = admission.try_write(cost, 0) {
-                return Some((full, admitted));
+            if let Some(admitted) = admission.try_write(memory_bytes, 0) {
+                return Some((full_bytes, admitted));
             }
+            // Memory is short. A smaller blob is admitted sooner, and lets more uploads proceed.
             runtime::probe!("blob-shrunk-under-pressure");
-            let size = full.min((self.blob_bytes / 4).max(BLOB_BYTES_LEAST));
+            let size = full_bytes.min((self.blob_bytes / 4).max(BLOB_BYTES_LEAST));
             Some((size, admission.write(self.blob_memory(size as u64), deadline).await.ok()?))
         };
         admission.unless_stopping(first_deadline.is_some(), admitting).await.ok_or(Error::Busy)
@@ -308,6 +324,7 @@ async fn fill(
                 () = upload.asked() => None,
             }
         };
+        // Earlier blobs make progress only while the pipeline is polled. `None` means that waiting requests have asked for this memory.
         match pipeline.alongside(next).await? {
             Some(appended) => {
                 appended.map_err(Error::Body)?;

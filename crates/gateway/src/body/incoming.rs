@@ -1,4 +1,10 @@
-//! The incoming body of a PUT. It is counted and hashed, and trusted only once its length and digests match what was announced.
+//! The body of a PUT or a copy on its way into blobs. It is counted, hashed and, if asked, encrypted.
+//!
+//! A body may be far larger than memory, so its first blobs are stored before its digests can be compared. The write path *takes* bytes
+//! with `append_to`, and closes each blob with `end_blob`. After the last it calls `end` and `verify`, and may commit a record only if both
+//! succeed.
+//!
+//! Always holds: each byte that is taken enters the digests once, in order, and as plain text.
 
 use super::buffer::{BlobBuffer, BlobBytes};
 use super::digest::{Digests, ExpectedDigests, VerifiedDigests};
@@ -22,23 +28,23 @@ pub struct IncomingBody {
     trailing: Option<TrailingHeaders>,
     /// `None` once they were verified.
     digests: Option<Box<Digests>>,
-    /// If there is one, `digests` lack the MD5. It gets the very pieces of the blobs, unless those are encrypted.
+    /// The MD5, if other threads compute it in place of `digests`. It shares the pieces of the blobs, unless those are encrypted.
     md5: Option<OffloadedMd5>,
-    /// Then it gets a copy of each chunk's plain text, which is gathered here.
+    /// For an encrypted body, the copy of the plain text that `md5` gets next.
     plain: Vec<u8>,
     /// Received and counted, not yet hashed and taken.
     pending: Bytes,
     /// Bytes that are yet to come.
-    awaited: u64,
-    /// Whether `awaited` is only an upper bound. Such a stream has no empty pieces.
+    awaited_bytes: u64,
+    /// Whether `awaited_bytes` is only an upper bound. Such a stream has no empty pieces.
     may_end_early: bool,
     arrival: Arc<Arrival>,
     /// Whether arriving bytes are counted here, because no earlier layer counts them.
-    counts: bool,
+    tracks_arrival: bool,
     /// Bytes that were taken, before any encryption.
     taken: u64,
     encryptor: Option<Encryptor>,
-    /// Whose allowance it spends.
+    /// The tenant whose rate limit and share it counts against.
     pub(crate) tenant: Option<Arc<Tenant>>,
 }
 
@@ -53,11 +59,12 @@ impl IncomingBody {
         facts: Option<&RequestFacts>,
     ) -> IncomingBody {
         let stream = match body {
-            Some(body) => body.map_err(|error| of_body(&error)).boxed(),
+            Some(body) => body.map_err(|error| to_s3_error(&error)).boxed(),
             None => futures::stream::empty().boxed(),
         };
         let arrival = facts.map(|facts| facts.body.arrival()).unwrap_or_default();
-        let (digests, pending) = (Some(Box::new(Digests::new(expected))), Bytes::new());
+        let digests = Some(Box::new(Digests::new(expected)));
+        let pending = Bytes::new();
         let may_end_early = facts.is_some_and(|facts| matches!(facts.framing, Framing::Form { .. }));
         IncomingBody {
             stream: stream.peekable(),
@@ -67,9 +74,9 @@ impl IncomingBody {
             md5: None,
             plain: Vec::new(),
             pending,
-            awaited: bytes,
+            awaited_bytes: bytes,
             arrival,
-            counts: facts.is_none(),
+            tracks_arrival: facts.is_none(),
             tenant: facts.and_then(|facts| facts.connection.tenant()),
             taken: 0,
             encryptor: None,
@@ -78,7 +85,8 @@ impl IncomingBody {
 
     /// Exactly `bytes` read from elsewhere in the cluster.
     pub fn of_copy(stream: BoxStream<'static, S3Result<Bytes>>, bytes: u64, expected: ExpectedDigests) -> IncomingBody {
-        let (digests, pending) = (Some(Box::new(Digests::new(expected))), Bytes::new());
+        let digests = Some(Box::new(Digests::new(expected)));
+        let pending = Bytes::new();
         IncomingBody {
             stream: stream.peekable(),
             may_end_early: false,
@@ -87,9 +95,9 @@ impl IncomingBody {
             md5: None,
             plain: Vec::new(),
             pending,
-            awaited: bytes,
+            awaited_bytes: bytes,
             arrival: Arc::default(),
-            counts: false,
+            tracks_arrival: false,
             tenant: None,
             taken: 0,
             encryptor: None,
@@ -101,7 +109,7 @@ impl IncomingBody {
         IncomingBody { encryptor, ..self }
     }
 
-    /// Compute the MD5 on other threads, if the body is long.
+    /// Compute the MD5 on other threads, if the body is long. Panics if bytes were taken already.
     pub fn offload_hashing(&mut self, threads: &Arc<HashingThreads>) {
         assert_eq!(self.taken, 0, "one MD5 covers all bytes");
         self.md5 = threads.begin(self.remaining());
@@ -124,7 +132,7 @@ impl IncomingBody {
 
     /// Bytes that have not been taken yet. For the file of a form it is an upper bound, but 0 as soon as the last byte was taken.
     pub fn remaining(&self) -> u64 {
-        self.awaited + self.pending.len() as u64
+        self.awaited_bytes + self.pending.len() as u64
     }
 
     /// Bytes that were taken so far, and how many they are in blobs once the body has ended.
@@ -143,8 +151,10 @@ impl IncomingBody {
         if self.encryptor.is_none() || is_last { offered } else { chunks_per_blob(offered) * CHUNK_BYTES }
     }
 
-    /// Adds the next bytes to `blob`, which is to have `size`. Can be cancelled without loss.
+    /// Add the next bytes to `blob`, which must have fewer than its final `size` in bytes. Can be cancelled without loss. Fails with
+    /// `IncompleteBody` if the length is not as announced, or with the error of the stream.
     pub async fn append_to(&mut self, blob: &mut BlobBuffer, size: usize) -> S3Result<()> {
+        // A busy tenant yields the processor to others. The delay is ours, so it does not count against the client's pace.
         if let Some(tenant) = self.tenant.as_ref().filter(|tenant| self.pending.is_empty() && tenant.is_busy() && tenant.has_company()) {
             self.arrival.excuse(tenant.let_others_run()).await;
         }
@@ -152,14 +162,15 @@ impl IncomingBody {
             md5.flush().await;
         }
         let piece_bytes = self.md5.as_ref().map_or(usize::MAX, OffloadedMd5::piece_bytes);
-        let lacking = size - blob.bytes();
+        let missing_bytes = size - blob.bytes();
         let room = match &self.encryptor {
             Some(encryptor) => encryptor.room().min(piece_bytes - self.plain.len()),
-            None => lacking.min(piece_bytes - blob.open.len()),
+            None => missing_bytes.min(piece_bytes - blob.open.len()),
         };
         let bytes = self.next(room).await?;
+        // Nothing below may await: a cancellation would lose the bytes that were just taken.
         self.note_taken(&bytes);
-        let ends = self.remaining() == 0;
+        let is_last = self.remaining() == 0;
         let Some(encryptor) = &mut self.encryptor else {
             blob.open.reserve_exact(room);
             blob.open.extend_from_slice(&bytes);
@@ -168,12 +179,12 @@ impl IncomingBody {
             }
             return Ok(());
         };
-        blob.open.reserve_exact(lacking);
-        encryptor.append(&mut blob.open, &bytes, ends);
+        blob.open.reserve_exact(missing_bytes);
+        encryptor.append(&mut blob.open, &bytes, is_last);
         if let Some(md5) = &mut self.md5 {
             self.plain.reserve_exact(room);
             self.plain.extend_from_slice(&bytes);
-            if bytes.len() == room || ends {
+            if bytes.len() == room || is_last {
                 md5.push(std::mem::take(&mut self.plain).into());
             }
         }
@@ -214,7 +225,7 @@ impl IncomingBody {
 
     /// The next bytes, at least one and at most `max`, while any remain. Can be cancelled without loss.
     async fn next(&mut self, max: usize) -> S3Result<Bytes> {
-        while self.pending.is_empty() && self.awaited > 0 {
+        while self.pending.is_empty() && self.awaited_bytes > 0 {
             let Some(bytes) = self.stream.next().await.transpose()? else {
                 return Err(s3_error!(
                     IncompleteBody,
@@ -223,13 +234,14 @@ impl IncomingBody {
             };
             self.accept(bytes)?;
         }
+        // Look ahead, so that `remaining` is 0 along with the last bytes. The encryptor must know which chunk is the last.
         if self.may_end_early && Pin::new(&mut self.stream).peek().await.is_none() {
-            self.awaited = 0;
+            self.awaited_bytes = 0;
         }
         Ok(self.pending.split_to(self.pending.len().min(max)))
     }
 
-    /// All bytes were taken: the body must end here, with the signatures that it promised.
+    /// Read the stream to its end. Fails if more bytes follow, or a signature is wrong. Panics unless all announced bytes were taken.
     pub async fn end(&mut self) -> S3Result<()> {
         assert_eq!(self.remaining(), 0, "a body is finished only after all its bytes were taken");
         // Signatures of the last chunk and of the whole body are verified where the stream ends.
@@ -240,6 +252,8 @@ impl IncomingBody {
     }
 
     /// Compare the digests with the headers and trailers. The last blob and the body must have [ended](Self::end).
+    ///
+    /// Fails with `BadDigest` on a mismatch, and with `InternalError` if it is called twice.
     pub async fn verify(&mut self) -> S3Result<VerifiedDigests> {
         let trailers = self.trailing.as_ref().and_then(TrailingHeaders::take);
         let mut digests = self.digests.take().ok_or_else(|| s3_error!(InternalError, "a body ended twice"))?;
@@ -251,14 +265,14 @@ impl IncomingBody {
 
     fn accept(&mut self, bytes: Bytes) -> S3Result<()> {
         let count = bytes.len() as u64;
-        if count > self.awaited {
+        if count > self.awaited_bytes {
             return Err(s3_error!(
                 IncompleteBody,
                 "The body is longer than the Content-Length or x-amz-decoded-content-length header says"
             ));
         }
-        self.awaited -= count;
-        if self.counts {
+        self.awaited_bytes -= count;
+        if self.tracks_arrival {
             self.arrival.progress(bytes.len());
         }
         assert!(self.pending.is_empty(), "more is read only after all pending bytes were taken: they would be lost");
@@ -268,15 +282,15 @@ impl IncomingBody {
 }
 
 /// The error of a body that broke off or failed verification. `body/mod.rs` has already classified it as an [`S3Error`].
-fn of_body(error: &StdError) -> S3Error {
+fn to_s3_error(error: &StdError) -> S3Error {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error.as_ref());
     while let Some(error) = cause {
-        if let Some(own) = error.downcast_ref::<S3Error>() {
-            let mut copy = S3Error::new(own.code().clone());
-            if let Some(message) = own.message() {
+        if let Some(classified) = error.downcast_ref::<S3Error>() {
+            let mut copy = S3Error::new(classified.code().clone());
+            if let Some(message) = classified.message() {
                 copy.set_message(message.to_string());
             }
-            if let Some(status) = own.status_code() {
+            if let Some(status) = classified.status_code() {
                 copy.set_status_code(status);
             }
             return copy;
@@ -294,8 +308,8 @@ mod tests {
 
     #[test]
     fn what_is_said_of_a_body_is_kept() {
-        let own: StdError = Box::new(s3_error!(EntityTooLarge, "more than 5 GiB"));
-        assert_eq!(of_body(&own).code(), &S3ErrorCode::EntityTooLarge);
-        assert_eq!(of_body(&"connection reset".into()).code(), &S3ErrorCode::IncompleteBody);
+        let classified: StdError = Box::new(s3_error!(EntityTooLarge, "more than 5 GiB"));
+        assert_eq!(to_s3_error(&classified).code(), &S3ErrorCode::EntityTooLarge);
+        assert_eq!(to_s3_error(&"connection reset".into()).code(), &S3ErrorCode::IncompleteBody);
     }
 }

@@ -1,5 +1,7 @@
-//! Request bodies. [`GuardedBody`] checks the raw body before s3s decodes it. [`DecodedBody`] checks the result before the operation reads
-//! it.
+//! Request bodies, checked before and after the library s3s decodes them.
+//!
+//! A client may stall, stop early, or announce a chunk that would fill the memory. [`GuardedBody`] checks the raw body for that. A wrong
+//! signature or hash shows only at the end of a body, so [`DecodedBody`] keeps the last bytes from the operation until then.
 //!
 //! Always holds: a reader that reaches the end has read exactly the announced bytes, verified as the request announced. Any failure is
 //! recorded in the request's [`BodyWatch`] and becomes the response.
@@ -140,7 +142,7 @@ pub struct GuardedBody<B> {
     watch: Arc<BodyWatch>,
     chunks: Option<ChunkWatch>,
     room: ChunkRoom,
-    held: Option<OwnedSemaphorePermit>,
+    chunk_permit: Option<OwnedSemaphorePermit>,
     /// Bytes to pass on next. The data of unsigned chunks is framed again.
     ready: VecDeque<Bytes>,
     patience: Patience,
@@ -151,7 +153,8 @@ where
     B: Body<Data = Bytes> + Unpin,
     B::Error: fmt::Display,
 {
-    /// `idle` is how long the body may give next to nothing.
+    /// Guard `inner`, and record its progress and any failure in `watch`. It fails with `RequestTimeout` if less than 1 KiB arrives while
+    /// its reader waits for `idle`, and with `SlowDown` if a signed chunk over 1 MiB does not fit into `room`.
     pub fn new(inner: B, framing: &Framing, watch: Arc<BodyWatch>, room: ChunkRoom, idle: Duration) -> GuardedBody<B> {
         if inner.is_end_stream() {
             watch.lock().read_whole = true;
@@ -161,14 +164,14 @@ where
             Framing::Chunked { length, signed, trailer } => Some(ChunkWatch::new(*length, *signed, trailer.clone())),
         };
         let patience = Patience::new(idle, BODY_BYTES_MIN);
-        GuardedBody { inner: Some(inner), watch, chunks, room, held: None, ready: VecDeque::new(), patience }
+        GuardedBody { inner: Some(inner), watch, chunks, room, chunk_permit: None, ready: VecDeque::new(), patience }
     }
 
-    /// Nothing more is read; the failure is the verdict.
+    /// Record the failure for the response, stop reading, and release what is buffered.
     fn fail(&mut self, code: S3ErrorCode, message: &str) -> BodyError {
         self.watch.fail(code, message);
         self.inner = None;
-        self.held = None;
+        self.chunk_permit = None;
         self.ready.clear();
         BodyError(message.to_owned())
     }
@@ -180,36 +183,40 @@ where
             ready.push_back(bytes);
             return Ok(());
         };
-        let (before, is_signed) = (chunks.chunk_bytes(), chunks.is_signed());
-        let mut small = BytesMut::new();
-        let judged = chunks.feed(&bytes, |data| {
+        let previous_chunk_bytes = chunks.chunk_bytes();
+        let is_signed = chunks.is_signed();
+        // s3s buffers each chunk whole. Unsigned data is therefore framed anew as it arrives, whatever size the client gave its chunks.
+        let mut gathered = BytesMut::new();
+        let framing_check = chunks.feed(&bytes, |data| {
             if is_signed {
-                // Goes on as it is.
+                // A signature covers the whole chunk, so it is passed on below with its own framing.
             } else if data.len() < SLICE_BYTES_MIN {
-                small.extend_from_slice(&bytes[data]);
+                gathered.extend_from_slice(&bytes[data]);
             } else {
-                push_chunk(ready, small.split().freeze());
+                push_chunk(ready, gathered.split().freeze());
                 push_chunk(ready, bytes.slice(data));
             }
         });
-        push_chunk(ready, small.freeze());
-        let (now, chunk_bytes) = (chunks.chunk_bytes(), bytes.len().saturating_sub(chunks.trailer_bytes()));
-        if let Err((code, message)) = judged {
+        push_chunk(ready, gathered.freeze());
+        let current_chunk_bytes = chunks.chunk_bytes();
+        let bytes_before_trailers = bytes.len().saturating_sub(chunks.trailer_bytes());
+        if let Err((code, message)) = framing_check {
             return Err(self.fail(code, message));
         }
         if !is_signed {
             return Ok(());
         }
-        self.ready.extend((chunk_bytes > 0).then(|| bytes.slice(..chunk_bytes)));
-        if now == before {
+        // Trailers are held back until the body has ended and they are checked.
+        self.ready.extend((bytes_before_trailers > 0).then(|| bytes.slice(..bytes_before_trailers)));
+        if current_chunk_bytes == previous_chunk_bytes {
             return Ok(());
         }
-        // s3s asked for more than the last chunk: that one is with the operation.
-        self.held = None;
-        if now > CHUNK_BYTES_FREE {
-            let bytes = u32::try_from(now).expect("at most 16 MiB");
+        // The previous chunk has ended and goes to the operation, so its reservation can serve the next.
+        self.chunk_permit = None;
+        if current_chunk_bytes > CHUNK_BYTES_FREE {
+            let bytes = u32::try_from(current_chunk_bytes).expect("at most 16 MiB");
             match self.room.0.clone().try_acquire_many_owned(bytes) {
-                Ok(permit) => self.held = Some(permit),
+                Ok(permit) => self.chunk_permit = Some(permit),
                 Err(_) => return Err(self.fail(S3ErrorCode::SlowDown, "Too many large chunks at once. Use smaller ones or slow down.")),
             }
         }
@@ -217,7 +224,7 @@ where
     }
 }
 
-/// A chunk of its own.
+/// Queue `data` as one unsigned chunk. Empty data is skipped, as an empty chunk would end the body.
 fn push_chunk(ready: &mut VecDeque<Bytes>, data: Bytes) {
     if !data.is_empty() {
         ready.extend([Bytes::from(format!("{:x}\r\n", data.len())), data, Bytes::from_static(b"\r\n")]);
@@ -266,6 +273,7 @@ where
                 }
                 Poll::Ready(None) => {
                     this.watch.lock().read_whole = true;
+                    // HTTP may end cleanly while the aws-chunked framing inside it is incomplete.
                     if let Some(Err((code, message))) = this.chunks.as_mut().map(ChunkWatch::finish) {
                         return Poll::Ready(Some(Err(this.fail(code, message))));
                     }
@@ -297,16 +305,17 @@ where
 pub struct DecodedBody {
     inner: StreamingBlob,
     watch: Arc<BodyWatch>,
-    /// Bytes that must still come from below.
-    left: u64,
-    /// The last bytes, until the end below is verified.
+    /// Bytes that `inner` has yet to deliver.
+    remaining_bytes: u64,
+    /// The last bytes, until `inner` has ended without an error.
     last: Option<Bytes>,
     ended: bool,
 }
 
 impl DecodedBody {
+    /// A body of exactly `length` decoded bytes. Any other length fails with `IncompleteBody`. Failures are also recorded in `watch`.
     pub fn new(inner: StreamingBlob, length: u64, watch: Arc<BodyWatch>) -> DecodedBody {
-        DecodedBody { inner, watch, left: length, last: None, ended: false }
+        DecodedBody { inner, watch, remaining_bytes: length, last: None, ended: false }
     }
 
     fn fail(&mut self, code: S3ErrorCode, message: &str) -> StdError {
@@ -314,8 +323,8 @@ impl DecodedBody {
         self.ended = true;
         self.last = None;
         // What went wrong first says more than what followed from it.
-        let verdict = self.watch.failure().unwrap_or_else(|| Refusal::new(code, message));
-        Box::new(S3Error::with_message(verdict.code, verdict.message))
+        let failure = self.watch.failure().unwrap_or_else(|| Refusal::new(code, message));
+        Box::new(S3Error::with_message(failure.code, failure.message))
     }
 }
 
@@ -332,20 +341,21 @@ impl Stream for DecodedBody {
                 Some(Ok(bytes)) if bytes.is_empty() => {}
                 Some(Ok(bytes)) => {
                     let length = bytes.len() as u64;
-                    if length > this.left {
+                    if length > this.remaining_bytes {
                         return Poll::Ready(Some(Err(this.fail(S3ErrorCode::IncompleteBody, "The body is longer than announced."))));
                     }
-                    this.left -= length;
-                    if this.left > 0 {
+                    this.remaining_bytes -= length;
+                    if this.remaining_bytes > 0 {
                         return Poll::Ready(Some(Ok(bytes)));
                     }
+                    // Poll once more before these are returned: s3s may report a mismatch only at the end of its stream.
                     this.last = Some(bytes);
                 }
                 Some(Err(error)) => {
                     let (code, message) = classify(&error.to_string());
                     return Poll::Ready(Some(Err(this.fail(code, message))));
                 }
-                None if this.left > 0 => {
+                None if this.remaining_bytes > 0 => {
                     return Poll::Ready(Some(Err(this.fail(S3ErrorCode::IncompleteBody, "The body is shorter than announced."))));
                 }
                 None => {
@@ -359,8 +369,8 @@ impl Stream for DecodedBody {
 
 impl ByteStream for DecodedBody {
     fn remaining_length(&self) -> RemainingLength {
-        let left = self.left + self.last.as_ref().map_or(0, |bytes| bytes.len() as u64);
-        usize::try_from(left).map_or_else(|_| RemainingLength::unknown(), RemainingLength::new_exact)
+        let remaining_bytes = self.remaining_bytes + self.last.as_ref().map_or(0, |bytes| bytes.len() as u64);
+        usize::try_from(remaining_bytes).map_or_else(|_| RemainingLength::unknown(), RemainingLength::new_exact)
     }
 }
 

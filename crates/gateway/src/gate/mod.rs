@@ -1,5 +1,11 @@
 //! The gate: identifies a request's operation or refuses it, before s3s sees the request and before its body is read.
 //!
+//! A store that ignores what it does not implement can do harm: a PUT with an unknown subresource would overwrite the object. So each
+//! operation has a *row* in a table, which lists its parameters and headers, and the gate checks the request against it.
+//!
+//! The library s3s reads some values differently from S3, but a signed value cannot change before s3s has verified it. The gate therefore
+//! collects such changes in a *restatement*, which `http/dispatch.rs` applies afterwards.
+//!
 //! Always holds: a header or parameter to which S3 gives a meaning for the operation is honoured, or the request is refused. The rest is
 //! ignored, as in S3, but must still be signed. See `meaning.rs` and `parameter.rs`, and `minio.rs` for MinIO's extensions.
 
@@ -54,22 +60,29 @@ const URI_BYTES_MAX: usize = 16 << 10;
 const HEADER_BYTES_MAX: usize = 32 << 10;
 
 /// Parameters whose value is a number.
-const NUMBERS: [&str; 5] = ["max-buckets", "max-keys", "max-parts", "max-uploads", "part-number-marker"];
+const NUMERIC_PARAMETERS: [&str; 5] = ["max-buckets", "max-keys", "max-parts", "max-uploads", "part-number-marker"];
 
 /// The rules of one gateway.
 #[derive(Clone, Debug)]
 pub struct Gate {
+    /// Resolves access keys to their secrets and callers.
     pub identities: Identities,
+    /// The region that signatures are expected to name.
     pub region: String,
+    /// Tells whether a request's `Host` names a bucket.
     pub hosts: Hosts,
+    /// Whether URLs that are presigned with signature version 2 are accepted.
     pub presigned_v2: bool,
 }
 
 /// A request that passed the gate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AdmittedRequest {
+    /// The S3 operation that it asks for.
     pub operation: Operation,
+    /// How its body is encoded, and the length that it announces.
     pub framing: Framing,
+    /// How it is signed. Passing the gate does not verify the signature.
     pub mechanism: Mechanism,
     /// The service, bucket or object that it addresses.
     pub path: Arc<S3Path>,
@@ -86,6 +99,9 @@ pub struct AdmittedRequest {
 impl Gate {
     /// Check a request at `now_ms` by our clock. Moves headers out of a presigned query into `head`. Also normalises the signature,
     /// non-UTF-8 values and repeated parameters, so that s3s sees what was signed. An anonymous request loses its ignored headers.
+    ///
+    /// `now_ms` counts from the Unix epoch. A refusal is the S3 error for the client, and `head` may be partly changed then. Path and query
+    /// may have 16 KiB together, and the headers 32 KiB.
     pub fn admit(&self, head: &mut request::Parts, now_ms: u64) -> Result<AdmittedRequest, Refusal> {
         self.admit_with(head, now_ms, false)
     }
@@ -93,29 +109,31 @@ impl Gate {
     /// With `any_region`, the signature may be for a region other than ours.
     pub(crate) fn admit_with(&self, head: &mut request::Parts, now_ms: u64, any_region: bool) -> Result<AdmittedRequest, Refusal> {
         check_head(head)?;
-        let mut came = take_signed_texts(&mut head.headers);
+        let mut original_values = take_signed_texts(&mut head.headers);
         let query = Query::parse(head.uri.query())?;
         let mechanism = find_mechanism(&head.headers, &query, self.presigned_v2)?;
         check_form_type(head, &query, mechanism)?;
         let target = read_target(&self.hosts, &head.uri, &head.headers)?;
         minio::check_query(&head.method, Level::of(&target.path), &query, mechanism)?;
 
-        let is_source = |name: &str| carried::is_presigned_header(mechanism, name) && name.eq_ignore_ascii_case("x-amz-copy-source");
-        let copies = head.headers.contains_key("x-amz-copy-source") || query.iter().any(|(name, _)| is_source(name));
-        let is_apart = |name: &str| mechanism.is_parameter(name) || carried::is_presigned_header(mechanism, name);
+        // Find the operation. A copy differs from an upload only by one header, which a presigned URL may carry in its query.
+        let is_copy_source = |name: &str| carried::is_presigned_header(mechanism, name) && name.eq_ignore_ascii_case("x-amz-copy-source");
+        let copies = head.headers.contains_key("x-amz-copy-source") || query.iter().any(|(name, _)| is_copy_source(name));
+        let is_signature_or_header = |name: &str| mechanism.is_parameter(name) || carried::is_presigned_header(mechanism, name);
         let mut restated = Restatement::default();
-        let mut asked = Cow::Borrowed(&query);
+        let mut effective_query = Cow::Borrowed(&query);
+        // s3s does not know these reads. Each runs as another read of the same bucket or version, whose answer is replaced.
         if let Some(absent) = AbsentConfiguration::of(&head.method, Level::of(&target.path), &query).filter(|_| !control::is_call(head)) {
             let (own, other) = absent.selectors();
-            asked.to_mut().rename(own, other);
+            effective_query.to_mut().rename(own, other);
             restated.read_absent(absent);
         }
         let (row, target) = if control::is_call(head) {
             control::read_call(head)?
         } else {
-            (find_row(&head.method, Level::of(&target.path), &asked, copies, is_apart)?, target)
+            (find_row(&head.method, Level::of(&target.path), &effective_query, copies, is_signature_or_header)?, target)
         };
-        check_parameters(row, &asked, mechanism, &mut restated)?;
+        check_parameters(row, &effective_query, mechanism, &mut restated)?;
         if mechanism == Mechanism::QueryV2 && !row.presigned_v2 {
             return Err(Refusal::new(
                 S3ErrorCode::InvalidRequest,
@@ -123,10 +141,12 @@ impl Gate {
             ));
         }
 
+        // Check the signature's form, scope and date. `carried` are headers from the query that take effect, and `idle` those that do not.
         let CarriedHeaders { meant: carried, idle } = CarriedHeaders::read(row, mechanism, &query, &head.headers)?;
         let mut has_odd_region = false;
-        let mut check = |head: &request::Parts, headers: &HeaderMap| {
-            let (raw_path, host_bucket) = (head.uri.path(), target.host_bucket.as_deref());
+        let mut check_signing = |head: &request::Parts, headers: &HeaderMap| {
+            let raw_path = head.uri.path();
+            let host_bucket = target.host_bucket.as_deref();
             let signed = SignedRequest { method: &head.method, raw_path, host_bucket, headers, query: &query };
             let guessed = SignatureCoverage::of(mechanism, headers, &query).guessed_region(row.operation, any_region);
             // Signatures of chunks build on that of the head, so it cannot be replaced. Their client is told our region.
@@ -135,48 +155,53 @@ impl Gate {
             signing::check(mechanism, &signed, guessed.unwrap_or(&self.region), now_ms)
         };
         // Version 4 signs the query, and lists the headers that were sent. Version 2 signs what the query carries as headers.
-        let mut claim = if mechanism == Mechanism::QueryV2 { None } else { check(head, &head.headers)? };
+        let mut claim = if mechanism == Mechanism::QueryV2 { None } else { check_signing(head, &head.headers)? };
         if !carried.is_empty() {
             for name in carried.keys() {
-                came.remove(name);
+                original_values.remove(name);
             }
             head.headers.extend(carried);
+            // Check again, or the query would be a way around the limits on headers.
             check_head(head)?;
             check_form_type(head, &query, mechanism)?;
         }
         if mechanism == Mechanism::QueryV2 {
-            claim = check(head, &head.headers)?;
+            claim = check_signing(head, &head.headers)?;
         }
+        // A version 2 signature does not list its headers. It may or may not cover the idle ones, so keep a claim for each case.
         let mut with_idle = None;
         if !idle.is_empty() {
             idle.keys().for_each(|name| restated.header(name, None));
             let mut all = head.headers.clone();
             all.extend(idle.clone());
-            with_idle = check(head, &all)?.map(|claim| Box::new((claim, idle)));
+            with_idle = check_signing(head, &all)?.map(|claim| Box::new((claim, idle)));
         }
+        // Proxies drop some headers that the client has signed. s3s needs them back to verify the signature.
         let dropped = SignatureCoverage::of(mechanism, &head.headers, &query).dropped_headers(&head.headers);
         let is_signed_as_empty = dropped.contains_key(header::CONTENT_LENGTH);
         if is_signed_as_empty && !head.headers.contains_key(header::TRANSFER_ENCODING) {
             head.headers.insert(header::CONTENT_LENGTH, HeaderValue::from(0));
         }
-        let meant = hide_ignored(row, mechanism, &mut head.headers, &mut restated);
-        check_headers(row, &meant, &mut restated)?;
-        minio::check_headers(row, &meant)?;
-        if let Some(source) = self.hosts.source_of_url(&meant).filter(|_| row.copies) {
+        // Check the headers. Those that S3 ignores for this operation are hidden first, so that their values cause no refusal.
+        let effective_headers = hide_ignored(row, mechanism, &mut head.headers, &mut restated);
+        check_headers(row, &effective_headers, &mut restated)?;
+        minio::check_headers(row, &effective_headers)?;
+        if let Some(source) = self.hosts.source_of_url(&effective_headers).filter(|_| row.copies) {
             restated.header(&HeaderName::from_static("x-amz-copy-source"), Some(source));
         }
-        restated.keep_conditions(&meant);
+        restated.keep_conditions(&effective_headers);
         if row.metadata {
-            restated.keep_texts(&meant, &came);
+            restated.keep_texts(&effective_headers, &original_values);
         }
-        if has_useless_range(row, &meant) {
+        if has_useless_range(row, &effective_headers) {
             restated.header(&header::RANGE, None);
         }
-        let framing = match read_framing(&meant, row.operation, row.content, mechanism)? {
+        let framing = match read_framing(&effective_headers, row.operation, row.content, mechanism)? {
             Framing::Form { .. } if is_signed_as_empty => Framing::Form { length_max: 0 },
             framing => framing,
         };
         head.headers.extend(dropped);
+        // `Form` stands for any body whose length has only an upper bound, such as one in HTTP chunks.
         let is_unsized = matches!(framing, Framing::Form { .. });
         restated.drops_body = row.content == Content::Nothing && (is_unsized || framing.length() > 0);
         if has_form_type(head) {
@@ -197,7 +222,8 @@ impl Gate {
         if let Some(query) = head.uri.query().and_then(query::in_signed_order) {
             head.uri = with_query(&head.uri, &query)?;
         }
-        let (path, restated) = (Arc::new(target.path), Arc::new(restated));
+        let path = Arc::new(target.path);
+        let restated = Arc::new(restated);
         Ok(AdmittedRequest { operation: row.operation, framing, mechanism, path, restated, claim, with_idle, has_odd_region })
     }
 
@@ -207,11 +233,12 @@ impl Gate {
         check_head(head)?;
         let row = find_row(&Method::PUT, Level::Object, &Query::default(), false, |_| false)?;
         let mut restated = Restatement::default();
-        let meant = hide_ignored(row, mechanism, &mut head.headers, &mut restated);
-        check_headers(row, &meant, &mut restated)?;
-        restated.keep_conditions(&meant);
-        restated.keep_texts(&meant, &HeaderMap::new());
-        let (framing, restated) = (Framing::Form { length_max }, Arc::new(restated));
+        let effective_headers = hide_ignored(row, mechanism, &mut head.headers, &mut restated);
+        check_headers(row, &effective_headers, &mut restated)?;
+        restated.keep_conditions(&effective_headers);
+        restated.keep_texts(&effective_headers, &HeaderMap::new());
+        let framing = Framing::Form { length_max };
+        let restated = Arc::new(restated);
         Ok(AdmittedRequest {
             operation: row.operation,
             framing,
@@ -224,7 +251,8 @@ impl Gate {
         })
     }
 
-    /// Verify the signature of what was admitted, if it is of version 2.
+    /// Verify the signature of `admitted` if it is of version 2, and refuse an unknown key or a mismatch. Any other request passes
+    /// unverified: s3s verifies version 4.
     pub async fn verify(&self, admitted: &AdmittedRequest) -> Result<(), Refusal> {
         self.verified_headers(admitted).await.map(drop)
     }
@@ -260,13 +288,13 @@ fn with_query(uri: &Uri, query: &str) -> Result<Uri, Refusal> {
 
 /// Replace non-UTF-8 values by the form that the client signed. Returns the originals.
 fn take_signed_texts(headers: &mut HeaderMap) -> HeaderMap {
-    let mut came = HeaderMap::new();
+    let mut original_values = HeaderMap::new();
     for (name, value) in headers.iter_mut() {
         if let Some(signed) = text::signed(value) {
-            came.append(name, std::mem::replace(value, signed));
+            original_values.append(name, std::mem::replace(value, signed));
         }
     }
-    came
+    original_values
 }
 
 /// Checks that apply whatever the sender.
@@ -307,6 +335,7 @@ fn misplaced_form() -> Refusal {
     Refusal::new(S3ErrorCode::NotImplemented, "A form is implemented only as POST to a bucket, without a subresource.")
 }
 
+/// Refuse query parameters that are unsupported or invalid, and note in `restated` those that s3s would misread.
 fn check_parameters(row: &Row, query: &Query, mechanism: Mechanism, restated: &mut Restatement) -> Result<(), Refusal> {
     for (name, value) in query.iter() {
         if name == "partNumber" && value.parse::<i32>().is_err() {
@@ -329,8 +358,8 @@ fn check_parameters(row: &Row, query: &Query, mechanism: Mechanism, restated: &m
         restated.answer(name, value)?;
         match rule.spelling(value) {
             // s3s takes a number that is not there for a wrong one.
-            _ if value.is_empty() && NUMBERS.contains(&name) => restated.parameter(name, None),
-            _ if value.parse::<i32>().is_err() && NUMBERS.contains(&name) => {
+            _ if value.is_empty() && NUMERIC_PARAMETERS.contains(&name) => restated.parameter(name, None),
+            _ if value.parse::<i32>().is_err() && NUMERIC_PARAMETERS.contains(&name) => {
                 let message = format!("Provided {name} not an integer or within integer range");
                 return Err(invalid_argument(name, value, message));
             }
@@ -383,14 +412,15 @@ fn hide_ignored<'a>(row: &Row, mechanism: Mechanism, headers: &'a mut HeaderMap,
         }
         return Cow::Borrowed(headers);
     }
-    let mut meant = Cow::Borrowed(&*headers);
+    let mut effective_headers = Cow::Borrowed(&*headers);
     for name in ignored {
         restated.header(&name, None);
-        meant.to_mut().remove(name);
+        effective_headers.to_mut().remove(name);
     }
-    meant
+    effective_headers
 }
 
+/// Refuse headers that are unsupported, invalid or too large, and note in `restated` those that s3s would misread.
 fn check_headers(row: &Row, headers: &HeaderMap, restated: &mut Restatement) -> Result<(), Refusal> {
     let mut metadata_bytes = 0;
     for name in headers.keys() {

@@ -53,9 +53,10 @@ use crate::permission::Screen;
 use crate::tenants::Tenants;
 use crate::values::text;
 
-/// s3s, set up.
+/// The s3s service, with the hooks that screen and rewrite its requests.
 pub struct Dispatch {
     service: S3Service,
+    /// Identifies callers and gives their requests permits.
     pub screen: Arc<Screen>,
 }
 
@@ -67,14 +68,17 @@ struct VerifiedMark;
 #[derive(Clone)]
 struct SecondPass(Arc<Mutex<Option<HttpRequest>>>);
 
-/// A body in HTTP chunks. s3s demands a length, so it verifies the signature over an empty body, and [`change`] verifies this one's hash.
+/// A body in HTTP chunks. s3s demands a length, so it verifies the signature over an empty body, and [`rewrite_request`] verifies this
+/// one's hash.
 #[derive(Clone)]
 struct UnsizedBody(Arc<Mutex<Body>>);
 
 impl Dispatch {
+    /// A service that calls `operations`. It takes keys and host names from `gate`, so that both read a request alike.
     pub fn new(operations: impl S3, gate: &Gate, tenants: Tenants) -> Dispatch {
         let mut config = S3Config::default();
         config.xml_max_body_size = XML_BYTES_MAX;
+        // s3s would buffer a form before it authenticates the sender. The gateway reads forms itself, so s3s gets no room for one.
         config.post_object_max_file_size = 0;
         config.form_max_field_size = 0;
         config.form_max_fields_size = 0;
@@ -92,22 +96,23 @@ impl Dispatch {
         Dispatch { service: builder.build(), screen }
     }
 
-    /// Serve an admitted request, which carries its [`RequestFacts`].
+    /// Serve an admitted request, which must carry its [`RequestFacts`]. Every failure becomes an S3 error response.
     pub async fn call(&self, mut request: HttpRequest) -> HttpResponse {
         if request.extensions().get::<RequestFacts>().is_some_and(is_unsized) {
             let body = std::mem::take(request.body_mut());
             request.extensions_mut().insert(UnsizedBody(Arc::new(Mutex::new(body))));
         }
-        let asked = request.extensions().get::<RequestFacts>().map(|facts| RequestEcho::of(&request, facts));
-        let mut response = self.pass(request).await;
+        let echo = request.extensions().get::<RequestFacts>().map(|facts| RequestEcho::of(&request, facts));
+        let mut response = self.run_s3s(request).await;
         if let Some(second) = response.extensions_mut().remove::<SecondPass>() {
             let request = second.0.lock().expect("no holder panics").take().expect("the first pass left it here, once");
             let document = request.body().bytes();
-            response = self.pass(request).await;
+            response = self.run_s3s(request).await;
             if let Some(document) = document.filter(|_| response.status().is_client_error()) {
                 diagnosis::explain(&mut response, &document);
             }
         }
+        // What the output types of s3s cannot express, an operation leaves in the extensions. It is added to the response here.
         if let Some(blocked) = response.extensions_mut().remove::<BlockedType>()
             && let Some(document) = response.body().bytes()
         {
@@ -122,8 +127,8 @@ impl Dispatch {
         {
             *response.body_mut() = Body::from(interleave(&document, &order));
         }
-        if let Some(asked) = asked {
-            asked.complete(&mut response);
+        if let Some(echo) = echo {
+            echo.complete(&mut response);
         }
         if let Some(listed) = response.extensions_mut().remove::<ListedMetadata>()
             && let Some(document) = response.body().bytes()
@@ -133,7 +138,7 @@ impl Dispatch {
         response
     }
 
-    async fn pass(&self, request: HttpRequest) -> HttpResponse {
+    async fn run_s3s(&self, request: HttpRequest) -> HttpResponse {
         match self.service.call(request).await {
             Ok(response) => response,
             Err(error) => {
@@ -145,7 +150,7 @@ impl Dispatch {
 }
 
 /// Fill in the headers that are stored with an object and were hidden from s3s.
-macro_rules! texts {
+macro_rules! restore_stored_headers {
     ($request:ident) => {{
         let restated = facts(&$request.extensions).restated.clone();
         let kept = |name: HeaderName| restated.kept().get(name).map(text::kept);
@@ -174,21 +179,24 @@ impl S3Access for AccessHook {
         let admitted =
             cx.extensions_mut().get::<RequestFacts>().map(|facts| (control::served_as(facts.operation).name(), facts.path.clone()));
         let found = cx.s3_op().name();
+        // Permissions are checked for the gate's operation and path. If s3s ran another, it would run unchecked.
         if !admitted.as_ref().is_some_and(|(name, path)| *name == found && **path == *cx.s3_path()) {
             tracing::error!(?admitted, found, "gate and s3s disagree about a request");
             return Err(S3Error::with_message(S3ErrorCode::NotImplemented, "The request is ambiguous."));
         }
+        // The first pass has screened this request and removed its signature.
         if cx.extensions_mut().get::<VerifiedMark>().is_some() {
             return Ok(());
         }
         let signer = cx.credentials().map(|credentials| credentials.access_key.clone());
-        let (uri, headers) = (cx.uri().clone(), cx.headers().clone());
+        let uri = cx.uri().clone();
+        let headers = cx.headers().clone();
         self.0.pass(signer.as_deref(), &uri, headers, cx.extensions_mut()).await
     }
 
     async fn put_object(&self, request: &mut S3Request<PutObjectInput>) -> S3Result<()> {
         restore(request);
-        texts!(request);
+        restore_stored_headers!(request);
         if let Some(FormMetadata(metadata)) = request.extensions.remove() {
             request.input.metadata.get_or_insert_with(Metadata::default).extend(metadata);
         }
@@ -208,13 +216,13 @@ impl S3Access for AccessHook {
 
     async fn create_multipart_upload(&self, request: &mut S3Request<CreateMultipartUploadInput>) -> S3Result<()> {
         restore(request);
-        texts!(request);
+        restore_stored_headers!(request);
         Ok(())
     }
 
     async fn copy_object(&self, request: &mut S3Request<CopyObjectInput>) -> S3Result<()> {
         restore(request);
-        texts!(request);
+        restore_stored_headers!(request);
         Ok(())
     }
 
@@ -303,22 +311,24 @@ impl S3Route for RewriteRoute {
     }
 
     async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
-        let second = change(&self.0, request).await?;
+        let second = rewrite_request(&self.0, request).await?;
         let mut response = S3Response::new(Body::empty());
         response.extensions.insert(SecondPass(Arc::new(Mutex::new(Some(second)))));
         Ok(response)
     }
 }
 
-async fn change(screen: &Screen, request: S3Request<Body>) -> S3Result<HttpRequest> {
+/// Turn a verified and screened request into that of the second pass: its document is read and checked, and its signature removed.
+async fn rewrite_request(screen: &Screen, request: S3Request<Body>) -> S3Result<HttpRequest> {
     let S3Request { input: mut body, method, uri, mut headers, mut extensions, trailing_headers, credentials, .. } = request;
     let facts = facts(&extensions).clone();
     let mut supplement = Supplement::of_head(facts.operation, &uri, &headers);
-    if let Some(UnsizedBody(held)) = extensions.remove() {
-        let held = std::mem::take(&mut *held.lock().expect("no holder panics"));
-        let verified = unsigned::verified(&mut headers, &facts.framing, held, facts.body.clone());
+    if let Some(UnsizedBody(unsized_body)) = extensions.remove() {
+        let unsized_body = std::mem::take(&mut *unsized_body.lock().expect("no holder panics"));
+        let verified = unsigned::verified(&mut headers, &facts.framing, unsized_body, facts.body.clone());
         body = verified.map_err(|refusal| S3Error::with_message(refusal.code, refusal.message))?;
     }
+    // The operation takes no body. It is still read to its end, where its hash is verified.
     if facts.restated.drops_body {
         read_document(&mut body, &facts).await?;
         headers.remove(header::CONTENT_LENGTH);
@@ -331,6 +341,7 @@ async fn change(screen: &Screen, request: S3Request<Body>) -> S3Result<HttpReque
         }
         let trailers = trailing_headers.as_ref().and_then(TrailingHeaders::take).unwrap_or_default();
         facts.restated.restate(&mut headers);
+        // The digests cover the client's bytes, so verify them before the document is normalised. A policy is JSON, and stays as it is.
         verify_document(&document, facts.operation, &facts.framing, &headers, &trailers)?;
         let mut document =
             if facts.operation == Operation::PutBucketPolicy { document } else { normal_form::restate(&document, facts.operation)? };
@@ -338,10 +349,12 @@ async fn change(screen: &Screen, request: S3Request<Body>) -> S3Result<HttpReque
         headers.insert(header::CONTENT_LENGTH, HeaderValue::from(document.len()));
         body = Body::from(document);
     }
+    // The client decides how long its body takes, and its key or rights may have been revoked meanwhile.
     if let Some(credentials) = credentials.filter(|_| facts.content == Content::Xml || facts.restated.drops_body) {
         screen.pass_again(&credentials, &uri, headers.clone(), &mut extensions).await?;
     }
     facts.restated.restate(&mut headers);
+    // The signature no longer matches the changed request. `VerifiedMark` takes its place.
     headers.remove(header::AUTHORIZATION);
     if facts.content == Content::Bytes {
         // The body is decoded; what was announced of it is still to be compared.
@@ -375,6 +388,7 @@ fn without_signature(uri: Uri, facts: &RequestFacts) -> S3Result<Uri> {
     path_and_query.parse::<Uri>().map_err(invalid)
 }
 
+/// Read a whole body of at most [`XML_BYTES_MAX`]. Fails if it breaks off, or has another length than announced.
 async fn read_document(body: &mut Body, facts: &RequestFacts) -> S3Result<Bytes> {
     let mut document = BytesMut::new();
     while let Some(piece) = body.next().await {
@@ -402,7 +416,7 @@ async fn read_document(body: &mut Body, facts: &RequestFacts) -> S3Result<Bytes>
 fn verify_document(document: &Bytes, operation: Operation, framing: &Framing, headers: &HeaderMap, trailers: &HeaderMap) -> S3Result<()> {
     let payload = headers.get("x-amz-content-sha256").map(HeaderValue::as_bytes).unwrap_or_default();
     // A hash of the payload, or signed chunks, were verified on the way here.
-    let mut verified = payload.len() == 64 || matches!(framing, Framing::Chunked { signed: true, .. });
+    let mut is_verified = payload.len() == 64 || matches!(framing, Framing::Chunked { signed: true, .. });
     if let Some(given) = headers.get("content-md5") {
         let given = BASE64.decode(given.as_bytes()).ok().filter(|digest| digest.len() == 16);
         let given = given.ok_or_else(|| S3Error::with_message(S3ErrorCode::InvalidDigest, "The Content-MD5 you specified was invalid."))?;
@@ -410,7 +424,7 @@ fn verify_document(document: &Bytes, operation: Operation, framing: &Framing, he
         if !bool::from(calculated.as_slice().ct_eq(&given)) {
             return Err(digest::bad_md5(&given, &calculated));
         }
-        verified = true;
+        is_verified = true;
     }
     // On CompleteMultipartUpload the checksums are those of the object.
     if operation != Operation::CompleteMultipartUpload {
@@ -423,11 +437,11 @@ fn verify_document(document: &Bytes, operation: Operation, framing: &Framing, he
                 if BASE64.encode(given) != checksum(algorithm, document) {
                     return Err(bad_digest(algorithm));
                 }
-                verified = true;
+                is_verified = true;
             }
         }
         // A byte that was damaged on the way would delete what it should not.
-        if !verified && matches!(operation, Operation::DeleteObjects | Operation::PutBucketLifecycleConfiguration) {
+        if !is_verified && matches!(operation, Operation::DeleteObjects | Operation::PutBucketLifecycleConfiguration) {
             return Err(S3Error::with_message(
                 S3ErrorCode::InvalidRequest,
                 "Missing required header for this request: Content-MD5 OR x-amz-checksum-*",

@@ -1,4 +1,8 @@
-//! The first look at a request whose signature was verified, or which has none.
+//! The screen: the first permission check of a request whose signature was verified, or which has none.
+//!
+//! A refused request should cost little, but some permissions depend on an object that only the operation reads. So the screen does what is
+//! possible before the body is read: it identifies the caller, applies rate limits, and refuses what the bucket or account already rules
+//! out. The request then carries a *permit*, with which its operation makes the remaining checks.
 //!
 //! Always holds: anonymous requests protect no connection from eviction, and what they all can make the gateway hold or ask is bounded.
 
@@ -43,6 +47,7 @@ pub(crate) struct Screen {
 }
 
 impl Screen {
+    /// A screen with the identities and region of `gate`, which charges requests to `tenants`.
     pub fn new(gate: &Gate, tenants: Tenants) -> Screen {
         Screen {
             identities: gate.identities.clone(),
@@ -54,6 +59,9 @@ impl Screen {
     }
 
     /// Put an `Arc<Permit>` into `extensions`, or refuse. `signer` is the access key that s3s verified.
+    ///
+    /// Refuses with `AccessDenied` without permission, `SlowDown` at a limit, and `ServiceUnavailable` while writes are paused. Invalid
+    /// tokens and failed look-ups have their own errors. Panics unless `extensions` has the [`RequestFacts`].
     pub async fn pass(&self, signer: Option<&str>, uri: &Uri, headers: HeaderMap, extensions: &mut Extensions) -> S3Result<()> {
         let mut facts = extensions.get::<RequestFacts>().expect("the edge gives them to every request").clone();
         let form = extensions.get::<FormSigner>();
@@ -62,7 +70,8 @@ impl Screen {
         let waives_policy = token.is_some() && extensions.get::<PolicyWaiver>().is_some();
         let caller = match signer.or_else(|| form?.access_key.as_deref()) {
             Some(access_key) => {
-                // A temporary secret key still signs after its session has ended.
+                // Protect the connection from eviction during the look-up, but not for a temporary key: that still signs after its session
+                // has ended.
                 if !self.identities.is_temporary(access_key) {
                     facts.connection.keep();
                 }
@@ -78,26 +87,32 @@ impl Screen {
                     && self.identities.is_of_command(access_key, token).await?
                 {
                     // Without a version, policies would take it for a client of a proxy, which may use an older one.
-                    (facts.is_secure, facts.tls_version) = (true, Some("1.3"));
+                    facts.is_secure = true;
+                    facts.tls_version = Some("1.3");
                 }
                 caller
             }
             None if token.is_some() => return Err(stray_token()),
             None if form.is_some() || facts.mechanism == Mechanism::Anonymous => Arc::new(Caller::anonymous()),
+            // The gate saw a signature that s3s has not verified.
             None => return Err(error::access_denied()),
         };
         let connection = facts.connection.clone();
+        // Charge before the bucket is fetched, so that the rate limit also covers requests that are refused.
         if let Some(account) = caller.account() {
             self.charge(&connection, Payer::Signer(account)).await?;
         }
-        let (operation, path, is_anonymous) = (facts.operation, facts.path.clone(), caller.account().is_none());
+        let operation = facts.operation;
+        let path = facts.path.clone();
+        let is_anonymous = caller.account().is_none();
         let head = Head::new(facts, uri, headers, &self.region);
-        let overrides = head.query.iter().any(|(name, _)| name.starts_with("response-"));
-        if is_anonymous && overrides && matches!(operation, Operation::GetObject | Operation::HeadObject) {
+        let has_response_overrides = head.query.iter().any(|(name, _)| name.starts_with("response-"));
+        if is_anonymous && has_response_overrides && matches!(operation, Operation::GetObject | Operation::HeadObject) {
             // Else anybody could have a public file served as a web page of this host.
             return Err(s3_error!(InvalidRequest, "Request specific response headers cannot be used for anonymous GET requests."));
         }
-        let has_valid_owners = check_expected_owners(&head);
+        // The permit takes `head`, so check now. The result counts only for a request to a bucket.
+        let owners_check = check_expected_owners(&head);
         let placement = self.identities.placement();
         if !operation.only_reads() && placement.is_some_and(placement::Client::are_writes_paused) {
             // The metadata would refuse it too, but only after its body was stored.
@@ -109,9 +124,10 @@ impl Screen {
         }
         let sender = ReplicaSender::of(&head, signer)?;
         let permit = Permit::of_request(caller, head, placement.cloned(), waives_policy).with_sender(sender);
+        // A bucket that is yet to be created has no policy, so CreateBucket is judged by the account.
         match (path.get_bucket_name().filter(|_| operation != Operation::CreateBucket), placement) {
             (Some(name), Some(placement)) => {
-                has_valid_owners?;
+                owners_check?;
                 let mut view = self.fetch(placement, name, is_anonymous).await?;
                 if permit.sender().is_some_and(|sender| !sender.is_accepted(&view)) {
                     // The key may have been accepted a moment ago.
@@ -122,6 +138,7 @@ impl Screen {
                 }
                 let owner = view.owner();
                 permit.screen_bucket(view).await?;
+                // Only the bucket tells which account an anonymous caller visits. Visitors are counted apart from the owner's requests.
                 if is_anonymous {
                     self.charge(&connection, Payer::VisitorOf(owner)).await?;
                 }
@@ -133,6 +150,7 @@ impl Screen {
         if let Some(facts) = permit.facts().filter(|facts| is_anonymous && facts.content != Content::Bytes) {
             let bytes = u32::try_from(facts.framing.length()).expect("the gate bounds documents");
             let room = self.anonymous_documents.clone().try_acquire_many_owned(bytes).map_err(|_| error::slow_down())?;
+            // The reservation lasts as long as the request.
             extensions.insert(Arc::new(room));
         }
         extensions.insert(Arc::new(permit));
@@ -169,8 +187,9 @@ impl Screen {
 
     /// Replace the permit once the document was read. A client can draw that out for hours, and its key or rights may end meanwhile.
     pub async fn pass_again(&self, signer: &Credentials, uri: &Uri, headers: HeaderMap, extensions: &mut Extensions) -> S3Result<()> {
-        let present = self.identities.get_secret_key(&signer.access_key).await?;
-        if !bool::from(present.ct_eq(&signer.secret_key)) {
+        // The signature proved the secret of that time. The access key may have been given another since.
+        let current_secret = self.identities.get_secret_key(&signer.access_key).await?;
+        if !bool::from(current_secret.ct_eq(&signer.secret_key)) {
             return Err(error::access_denied());
         }
         self.pass(Some(&signer.access_key), uri, headers, extensions).await
@@ -183,7 +202,8 @@ impl Screen {
         placement.bucket_view(name, deadline).await.map_err(error::of_placement)
     }
 
-    /// What a look-up for a caller that is not authenticated must hold. `None`: the bucket is cached.
+    /// The permit that an unauthenticated caller's look-up of bucket `name` must hold. `None` if the bucket is cached, and `SlowDown` if no
+    /// permit is free within `wait`.
     pub async fn anonymous_turn(&self, placement: &placement::Client, name: &str, wait: Duration) -> S3Result<Option<SemaphorePermit<'_>>> {
         if placement.cached_bucket(name).is_some() {
             return Ok(None);
