@@ -11,6 +11,7 @@ mod indexing;
 pub mod inspect;
 pub mod metrics;
 mod partial;
+mod prefetch_credit;
 mod read_error;
 mod record;
 mod recovery;

@@ -11,6 +11,7 @@
 //! - Queued appends are bounded in bytes and in number.
 //! - An operation whose caller gave up is dropped before it starts, never in the middle.
 
+use crate::prefetch_credit::PrefetchCredit;
 use crate::record::Shard;
 use crate::slot_file::{
     Blocks, Digest, Operation, Page, Positions, Reading, STEP_BYTES_MAX, ScrubStep, ShardBatch, SlotFile, Sweep, Verifier, WriteResult,
@@ -108,6 +109,7 @@ pub struct Slot {
     queue: Mutex<Queue>,
     /// The volume's layout is known to place this slot on another drive.
     is_stray: AtomicBool,
+    prefetched: PrefetchCredit,
 }
 
 #[derive(Default)]
@@ -128,7 +130,8 @@ struct QueuedOperation {
 impl Slot {
     pub(crate) fn new(disk: Arc<dyn Disk>, file: SlotFile, admission: Arc<Admission>) -> Arc<Slot> {
         let file = file.large_if(admission.allows_large_slots.clone());
-        Arc::new(Slot { disk, file: Arc::new(file), admission, queue: Mutex::default(), is_stray: AtomicBool::default() })
+        let prefetched = PrefetchCredit::default();
+        Arc::new(Slot { disk, file: Arc::new(file), admission, queue: Mutex::default(), is_stray: AtomicBool::default(), prefetched })
     }
 
     /// Append one shard, and return when it is durable. Appending the same shard again succeeds. If the future is dropped, the shard may
@@ -281,6 +284,9 @@ impl Slot {
         while !unread.is_empty() {
             let (_turn, bytes) = turn().await;
             let step = reading.take_step(&mut unread, bytes);
+            if prefetch {
+                self.prefetched.add(&step);
+            }
             let read = self.run_background_read(move |file| file.read_headers(&step, reading)).await?;
             page.shards.extend(read.shards);
             page.intact &= read.intact;
@@ -290,7 +296,7 @@ impl Slot {
     }
 
     /// The shards of `blobs` in the order of the file, until they have `bytes_max` or more. Absent and unreadable ones are left out.
-    /// Awaits `turn` before each step, and holds its result during the step.
+    /// Awaits `turn` before each step that no prefetch by [`headers`](Self::headers) covers, and holds its result during the step.
     pub async fn read_batch<F: Future>(
         &self,
         blobs: BTreeSet<BlobId>,
@@ -306,8 +312,8 @@ impl Slot {
         });
         let mut batch = ShardBatch::default();
         while !unread.is_empty() {
-            let _turn = turn().await;
             let step = Reading::Record.take_step(&mut unread, STEP_BYTES_MAX);
+            let _turn = if self.prefetched.spend(&step) { None } else { Some(turn().await) };
             batch = self.run_read(move |file| file.read_into(&step, &mut batch).map(|()| batch)).await?;
         }
         Ok(batch)

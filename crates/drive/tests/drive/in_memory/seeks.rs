@@ -7,6 +7,7 @@ use protocol::layout::SlotAddress;
 use protocol::{BlobId, Epoch, Generation, Scheme, SlotIndex, VolumeId, WriterId};
 use runtime::process::block_on;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 const AT: SlotAddress = SlotAddress { volume: VolumeId(7), generation: Generation(1), slot: SlotIndex(0) };
 const SHARDS: u64 = 96;
@@ -104,6 +105,23 @@ fn headers_are_those_of_the_list_and_need_its_fence() {
         for epoch in [2, 3] {
             assert_eq!(headers(epoch).await.unwrap_err(), Refusal::StaleEpoch { slot: Epoch(3) });
             assert_eq!(slot.positions(Epoch(epoch), None).await.unwrap_err(), Refusal::StaleEpoch { slot: Epoch(3) });
+        }
+    });
+}
+
+#[test]
+fn a_batch_takes_a_turn_unless_a_prefetch_took_one_for_it() {
+    block_on(async {
+        let (_disk, _drive, slot) = written().await;
+        for (prefetch, expected) in [(false, 2), (true, 1)] {
+            slot.headers(Epoch(2), (0..8).map(blob).collect(), prefetch, || std::future::ready(((), STEP_BYTES))).await.unwrap();
+            let turns = AtomicUsize::new(0);
+            for _ in 0..2 {
+                let turn = || std::future::ready(turns.fetch_add(1, Ordering::Relaxed));
+                let batch = slot.read_batch((0..8).map(blob).collect(), STEP_BYTES, turn).await.unwrap();
+                assert_eq!(batch.lengths.len(), 8);
+            }
+            assert_eq!(turns.load(Ordering::Relaxed), expected);
         }
     });
 }
