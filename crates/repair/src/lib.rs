@@ -5,6 +5,7 @@ mod bucket_naming;
 mod bulk_limit;
 mod collecting;
 mod compat;
+mod drive_loads;
 mod expiry;
 mod forgotten_volumes;
 mod inventory;

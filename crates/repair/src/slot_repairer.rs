@@ -25,6 +25,7 @@ mod shard;
 mod suspects;
 mod vacuum;
 
+use crate::drive_loads::DriveLoads;
 use crate::losses::Losses;
 use chunk_budget::ChunkBudget;
 use fill_error::FillError;
@@ -71,6 +72,7 @@ pub struct SlotRepairer {
     /// The age of the oldest object read in progress at this node's gateway.
     reading: Box<dyn Fn() -> Duration + Send + Sync>,
     chunks: ChunkBudget,
+    loads: DriveLoads,
     /// What a batch asks of each source at present.
     batch_bytes: AtomicUsize,
     filled_bytes: AtomicU64,
@@ -105,6 +107,7 @@ impl SlotRepairer {
             knows_partitions: AtomicBool::new(false),
             reading: Box::new(reading),
             chunks: ChunkBudget::of_process(),
+            loads: DriveLoads::default(),
             batch_bytes: AtomicUsize::new(batch::BATCH_BYTES_MIN),
             filled_bytes: AtomicU64::new(0),
             progress: Mutex::default(),

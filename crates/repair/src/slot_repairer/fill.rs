@@ -36,6 +36,7 @@ impl SlotRepairer {
     pub(crate) async fn fill(&self, work: &Work) -> Result<(), FillError> {
         let Plan::Move { slot, to, .. } = work.plan;
         let _admitted = self.chunks.admit_fill().await;
+        let _writing = self.loads.add(vec![to.drive]);
         let volume = self.placement.refresh_volume(work.volume, now() + ANSWER_WAIT).await.map_err(stuck)?;
         if volume.state != VolumeState::Sealed || volume.epoch != work.epoch {
             return Err(FillError::Over);
@@ -53,6 +54,7 @@ impl SlotRepairer {
         }
         let at = SlotAddress { volume: volume.id, generation: volume.generation, slot };
         let mut filling = self.begin_file(&volume, at, to, &sources).await?;
+        let reading = sources.prefer_idle(&self.loads, slot, needed);
         sources.expect_reuse(filling.written_bytes());
         runtime::probe::waypoint("repair-filling-begun").await;
         let (mut missing, mut later) = (MissingBlobs::default(), Vec::new());
@@ -76,6 +78,7 @@ impl SlotRepairer {
                 return Err(stuck(format!("{} blobs of it cannot be read now", later.len())));
             }
         }
+        drop(reading);
         pipeline.flush(&mut filling).await?;
         let urgency = match sources.are_complete() {
             true if !saves && sources.has_whole_list(slot) => Urgency::Move,

@@ -7,6 +7,7 @@
 //! Always holds: a slot's list counts as ended only if the slot gave all of its catalog, and answered for every batch.
 
 use super::{PAGE_WAIT, Source, Sources};
+use crate::drive_loads::{DriveLoads, FillLoad};
 use futures::future::join_all;
 use protocol::{BlobId, SlotIndex, SlotPlace, Volume};
 use runtime::task::{Task, spawn};
@@ -60,6 +61,16 @@ impl Sources {
         }
         sources.file_order = Some(FileOrder { slot, data: volume.scheme.data(), reused_bytes: 0, window: VecDeque::new(), ahead: None });
         sources
+    }
+
+    /// Read from the slots of the layout whose drives have the fewest fills, and count this fill on them. Call it before the first blob.
+    pub fn prefer_idle<'a>(&mut self, loads: &'a DriveLoads, slot: SlotIndex, data: usize) -> FillLoad<'a> {
+        let has_asked = self.file_order.as_ref().is_some_and(|order| order.ahead.is_some());
+        assert!(!has_asked, "the pages of a batch are matched to their sources by position");
+        // Stray slots stay behind the layout.
+        let in_layout = self.layout().count();
+        loads.sort(&mut self.all[..in_layout], |source| source.place.drive);
+        loads.add(self.likely_read(slot, data).into_iter().map(|nth| self.all[nth].place.drive).collect())
     }
 
     /// Have no shards prefetched for the first `bytes` of the slot.
