@@ -8,6 +8,7 @@ use crate::study::text;
 use erasure::Code;
 use futures::future::try_join_all;
 use jepsen_like::s3::Content;
+use placement::MapEdit;
 use placement::commands::{Answer, Command, Reply};
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
 use protocol::{BlobId, BucketId, ClusterMap, Home, ROOT, Scheme, SlotIndex, SlotPlace, Volume, VolumeId, WriterId, wire};
@@ -46,6 +47,8 @@ impl Victim {
         let (line, groups) = cluster.root_clients()();
         let placement = placement::Client::new(line.clone(), groups.clone());
         let storage = storage::Client::new(line);
+        // The victim is by far the fullest drive. Balance would take slots off it, whose bytes would still count as rebuilt.
+        placement.edit_map(None, MapEdit::PauseBalance(true), soon()).await.map_err(text)?;
         let mut volumes = Vec::new();
         for batch in layouts.chunks(8) {
             let mut writes = Vec::new();
@@ -61,6 +64,11 @@ impl Victim {
     /// Fails the drive, declares it lost, and waits until no layout names it.
     pub async fn rebuild(&self, cluster: &Cluster) -> Result<(), String> {
         let drive = Victim::place(&cluster.bootstrap.map).drive;
+        for volume in &self.volumes {
+            if self.placement.volume_and_work(volume.id, soon()).await.map_err(text)?.0.slots != volume.slots {
+                return Err(format!("a slot of volume {} moved before the drive failed, so the rate would be wrong", volume.id));
+            }
+        }
         let begun = time::now();
         cluster.machines.last().and_then(|machine| machine.drives().last()).expect("a cluster has drives").fail_for_good("it failed");
         self.placement.lose_drive(drive, soon()).await.map_err(text)?;
