@@ -6,7 +6,7 @@ use serde::Serialize;
 const HARD_DISK_BYTES_MIN: u64 = 2_000_000_000_000;
 /// A rebuild onto one hard disk beside light clients: its rate with large shards, and what each shard costs besides.
 /// See `docs/operating/sizing.md`.
-const HARD_DISK_BYTES_PER_S: f64 = (40 << 20) as f64;
+const HARD_DISK_BYTES_PER_S: f64 = (30 << 20) as f64;
 const HARD_DISK_SHARD_S: f64 = 0.000_15;
 /// Records lie in scattered pages of 4 KiB, and each costs a seek of 8 ms.
 const HARD_DISK_RECORD_BYTES_PER_S: f64 = 4096.0 / 0.008;

@@ -48,9 +48,9 @@ fn hard_disks_and_slow_links_lengthen_a_rebuild_and_cost_nines() {
         let speeds = Speeds { drive_kind: Some(kind), link_bits_per_s: Some(bits) };
         ClusterPlan::new(hardware, speeds, assumed, "rs(4,2)".parse().ok()).unwrap().sizing.selected
     };
-    // 11.4 TB at 170 and at 39.1 MiB/s. One machine needs no link.
+    // 11.4 TB at 170 and at 29.5 MiB/s. One machine needs no link.
     let [ssd, hdd] = [DriveKind::Ssd, DriveKind::Hdd].map(|kind| plan(machines(1, 1, 6, 12 * TB), kind, 1_000_000));
-    assert_eq!((ssd.rebuild_s / 3600, hdd.rebuild_s / 3600), (17, 77));
+    assert_eq!((ssd.rebuild_s / 3600, hdd.rebuild_s / 3600), (17, 102));
     assert!(hdd.data_nines < ssd.data_nines && hdd.metadata_nines < ssd.metadata_nines);
     // Four times those bytes at 11.75 MB/s.
     let linked = plan(machines(3, 1, 2, 12 * TB), DriveKind::Hdd, 100_000_000);
@@ -65,8 +65,8 @@ fn a_wide_node_rebuilds_onto_many_disks_if_its_link_allows() {
         let speeds = Speeds { drive_kind: Some(DriveKind::Hdd), link_bits_per_s: Some(gigabits * 1_000_000_000) };
         ClusterPlan::new(hardware, speeds, assumed, "rs(4,2)".parse().ok()).unwrap().sizing.selected.rebuild_s / 3600
     });
-    // 10.8 TB in eleven fills of 39.1 MiB/s take 7 h. The slower link brings the sources of 280 MiB/s.
-    assert_eq!(hours, [7, 10]);
+    // 10.8 TB in eleven fills of 29.5 MiB/s take 9 h. The slower link brings the sources of 280 MiB/s.
+    assert_eq!(hours, [9, 10]);
 }
 
 #[test]
