@@ -154,16 +154,6 @@ mod tests {
     }
 
     #[test]
-    fn a_page_of_many_operations_stays_below_five_megabytes_and_names_no_other_file() {
-        let page = page(&timeline(200_000), "cargo sim run smoke --seed 1");
-        assert!(page.len() < 5_000_000, "{}", page.len());
-        for outside in ["http://", "https://", "src=", "href=", "@import", "url("] {
-            assert!(!page.contains(outside), "{outside}");
-        }
-        assert_eq!(page.matches("</script>").count(), 1);
-    }
-
-    #[test]
     fn a_violation_points_to_the_operations_of_its_key() {
         let shown = shown(&timeline(80), "");
         assert_eq!(shown["checks"][0]["found"][0][2], json!([3]));
@@ -192,5 +182,19 @@ mod tests {
         assert_eq!(names.named_in("key-12: lost"), BTreeSet::from([1]));
         assert_eq!(names.named_in("(key-1) and key-12"), BTreeSet::from([0, 1]));
         assert_eq!(names.named_in("a PUT of work-0/a/b/1 was lost"), BTreeSet::from([2]));
+    }
+
+    mod slow {
+        use super::*;
+
+        #[test]
+        fn a_page_of_many_operations_stays_below_five_megabytes_and_names_no_other_file() {
+            let page = page(&timeline(200_000), "cargo sim run smoke --seed 1");
+            assert!(page.len() < 5_000_000, "{}", page.len());
+            for outside in ["http://", "https://", "src=", "href=", "@import", "url("] {
+                assert!(!page.contains(outside), "{outside}");
+            }
+            assert_eq!(page.matches("</script>").count(), 1);
+        }
     }
 }

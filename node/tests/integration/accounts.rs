@@ -99,145 +99,151 @@ fn a_read_write_key_of_one_bucket_works_on_its_objects_and_on_nothing_else() {
     }
 }
 
-#[test]
-fn what_an_operator_grants_and_withdraws_is_obeyed_and_outlasts_a_kill() {
-    let folder = tempfile::tempdir().unwrap();
-    let (data, file) = (folder.path().join("data"), folder.path().join("policy.json"));
-    let (up, commands) = (Up::start(&data), Commands(&data));
-    commands.ok("account create shop");
-    let root = printed(&commands.ok("identity create --account shop --root"));
-    let reader = printed(&commands.ok("identity create --account shop --user backup --policy read-only"));
-    let second = printed(&commands.ok("identity create --account shop --user backup"));
-    let [as_root, as_reader, as_second] = [&root, &reader, &second].map(|keys| up.client().with_credentials(keys.clone()));
-    let (put, get) = (Request::object("PUT", "orders", "secret").source("x".to_string()), Request::object("GET", "orders", "secret"));
-    becomes(&as_root, &Request::bucket("PUT", "orders"), 200);
-    becomes(&as_root, &put, 200);
-    for client in [&as_reader, &as_second] {
-        becomes(client, &get, 200);
-        becomes(client, &put, 403);
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_user_outlives_its_keys_and_holds_up_no_removal() {
+        let folder = tempfile::tempdir().unwrap();
+        let (data, file) = (folder.path().join("data"), folder.path().join("policy.json"));
+        let (_up, commands) = (Up::start(&data), Commands(&data));
+        let key = |flags: &str| printed(&commands.ok(&format!("identity create --account shop {flags}"))).access_key;
+        let come_and_go = |flags: &str| commands.ok(&format!("identity remove {}", key(flags)));
+        let lists = |row: &str| assert!(commands.rows("user list").iter().any(|listed| listed.ends_with(row)), "{row}");
+        commands.ok("account create shop");
+        for (name, text) in [("denies", NO_SECRETS), ("allows", &NO_SECRETS.replace("Deny", "Allow"))] {
+            std::fs::write(&file, text).unwrap();
+            commands.ok(&format!("policy put {name} {}", file.display()));
+        }
+        come_and_go("--policy read-only");
+        assert_eq!(commands.ok("user list"), "");
+        come_and_go("--user backup --policy read-only");
+        come_and_go("--user backup");
+        lists("shop backup read-only -");
+        come_and_go("--user backup --policy full --policy allows --policy denies");
+        commands.ok("policy remove allows");
+        lists("shop backup denies, full -");
+        commands.ok("policy remove denies");
+
+        let moved = key("--user backup");
+        commands.fails("user remove backup --account shop", &format!("access-key remove {moved}"));
+        let restricted = commands.run(&format!("identity restrict {moved} --user other --policy read-only"));
+        assert!(restricted.stderr.contains(&format!("end-sessions {moved}")));
+        lists("shop backup - -");
+        commands.ok("user remove backup --account shop");
+        commands.fails("user remove backup --account shop", "no user");
+        std::fs::write(&file, r#"{"Statement": {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": "123456789012"}}}"#)
+            .unwrap();
+        commands.fails(&format!("role put job {} --policy full", file.display()), "123456789012:root does not exist");
+        commands.ok(&format!("identity remove {moved}"));
+        commands.ok("account remove shop");
+        assert_eq!(commands.ok("user list"), "");
     }
-    becomes(&up.client(), &get, 403);
 
-    std::fs::write(&file, NO_SECRETS).unwrap();
-    commands.ok(&format!("policy put no-secrets {}", file.display()));
-    assert_eq!(commands.ok("policy get no-secrets").trim_end(), NO_SECRETS);
-    commands.ok("policy attach no-secrets --account shop --user backup");
-    becomes(&as_reader, &get, 403);
-    let test = |key: &str| format!("policy test --as {key} --action s3:GetObject --resource arn:aws:s3:::orders/secret");
-    commands.fails(&test(&reader.access_key), "NoSecrets");
-    commands.fails(&test("anonymous"), "denied");
-    assert!(commands.ok(&format!("{} --with aws:SourceIp=10.1.2.3", test(&reader.access_key))).contains("read-only"));
-    let no_deletion = NO_SECRETS.replace("GetObject", "DeleteObject");
-    std::fs::write(&file, format!("\u{feff}{no_deletion:9000}")).unwrap();
-    commands.ok(&format!("policy put no-deletion {}", file.display()));
-    assert!(commands.ok("policy get no-deletion").len() < no_deletion.len());
-    commands.ok("policy attach no-deletion --account shop --user backup");
-    commands.fails(&test(&reader.access_key).replace("GetObject", "DeleteObjectVersion"), "no-deletion");
-    commands.ok("policy detach no-deletion --account shop --user backup");
-    commands.ok("policy remove no-deletion");
-    commands.fails(&test("anonymous").replace("GetObject", "HeadBucket"), "use s3:ListBucket");
-    commands.fails("policy remove no-secrets", "detach it first");
-    commands.fails(&format!("identity restrict {} --policy full", second.access_key), "has another key");
-    commands.ok(&format!("identity restrict {} --policy read-only", root.access_key));
-    becomes(&as_root, &put, 403);
-
-    up.kill();
-    let up = Up::start(&data);
-    let [as_root, as_reader] = [&root, &reader].map(|keys| up.client().with_credentials(keys.clone()));
-    becomes(&as_root, &get, 200);
-    becomes(&as_root, &put, 403);
-    becomes(&as_reader, &get, 403);
-    std::fs::write(&file, NO_SECRETS.replace("/secret", "/other")).unwrap();
-    commands.ok(&format!("policy put no-secrets {}", file.display()));
-    becomes(&as_reader, &get, 200);
-    commands.ok("policy detach read-only --account shop --user backup");
-    becomes(&as_reader, &get, 403);
-
-    commands.fails("account remove shop", "has the access key");
-    for keys in [&root, &reader, &second] {
-        commands.ok(&format!("identity remove {}", keys.access_key));
+    #[test]
+    fn mistakes_and_races_of_operators_change_nothing() {
+        let folder = tempfile::tempdir().unwrap();
+        let (data, file) = (folder.path().join("data"), folder.path().join("policy.json"));
+        let (_up, commands) = (Up::start(&data), Commands(&data));
+        let made = std::thread::scope(|scope| {
+            let racing = [(); 4].map(|()| scope.spawn(|| commands.run("account create shop --email shop@example.com").success));
+            racing.map(|thread| thread.join().unwrap())
+        });
+        assert_eq!(made.iter().filter(|made| **made).count(), 1);
+        assert!(commands.run("status").stdout.contains(&format!("\nlevel {}\n", placement::level::LEVEL)));
+        let before = commands.ok("account list");
+        for (line, why) in [
+            ("account create keepstone", "exists"),
+            ("account create other --email SHOP@example.com", "has this email"),
+            ("account create a/b", "a name has"),
+            ("account create 000000000007", "cannot be a number"),
+            ("account rename shop keepstone", "exists"),
+            ("account remove 000000000001", "first account"),
+            ("identity create --account nobody", "no account"),
+            ("identity create --policy readonly", "no policy"),
+            ("identity create --policy bucket:*", "no policy"),
+            ("identity create --user ann --name \u{7}", "control characters"),
+            ("identity restrict KSNOBODYNOBODYNOBO --policy full", "no such access key"),
+            ("policy attach full --user ann", "no user"),
+            ("policy confirm --apply --close orders", "nothing to confirm"),
+        ] {
+            commands.fails(line, why);
+        }
+        for (name, text, why) in
+            [("full", NO_SECRETS, "ready-made"), ("cut", &NO_SECRETS[..50], "refused"), ("long", &"x".repeat(7000), "6144 bytes")]
+        {
+            std::fs::write(&file, text).unwrap();
+            commands.fails(&format!("policy put {name} {}", file.display()), why);
+        }
+        assert_eq!([commands.ok("account list"), commands.ok("identity list"), commands.ok("policy list")], [before.as_str(), "", ""]);
+        commands.ok("account rename shop store");
+        assert!(
+            commands.ok("account set store --new-buckets ObjectWriter").contains("store <shop@example.com>  new buckets: ObjectWriter")
+        );
+        commands.ok("account remove store");
+        assert_eq!(commands.ok("account list").lines().count(), 1);
     }
-    commands.fails("account remove shop", "owns the bucket orders");
-    commands.ok("policy remove no-secrets");
-    assert!(folders(&data).iter().any(|drive| drive.join("level-3").exists()));
-}
 
-#[test]
-fn a_user_outlives_its_keys_and_holds_up_no_removal() {
-    let folder = tempfile::tempdir().unwrap();
-    let (data, file) = (folder.path().join("data"), folder.path().join("policy.json"));
-    let (_up, commands) = (Up::start(&data), Commands(&data));
-    let key = |flags: &str| printed(&commands.ok(&format!("identity create --account shop {flags}"))).access_key;
-    let come_and_go = |flags: &str| commands.ok(&format!("identity remove {}", key(flags)));
-    let lists = |row: &str| assert!(commands.rows("user list").iter().any(|listed| listed.ends_with(row)), "{row}");
-    commands.ok("account create shop");
-    for (name, text) in [("denies", NO_SECRETS), ("allows", &NO_SECRETS.replace("Deny", "Allow"))] {
-        std::fs::write(&file, text).unwrap();
-        commands.ok(&format!("policy put {name} {}", file.display()));
-    }
-    come_and_go("--policy read-only");
-    assert_eq!(commands.ok("user list"), "");
-    come_and_go("--user backup --policy read-only");
-    come_and_go("--user backup");
-    lists("shop backup read-only -");
-    come_and_go("--user backup --policy full --policy allows --policy denies");
-    commands.ok("policy remove allows");
-    lists("shop backup denies, full -");
-    commands.ok("policy remove denies");
+    #[test]
+    fn what_an_operator_grants_and_withdraws_is_obeyed_and_outlasts_a_kill() {
+        let folder = tempfile::tempdir().unwrap();
+        let (data, file) = (folder.path().join("data"), folder.path().join("policy.json"));
+        let (up, commands) = (Up::start(&data), Commands(&data));
+        commands.ok("account create shop");
+        let root = printed(&commands.ok("identity create --account shop --root"));
+        let reader = printed(&commands.ok("identity create --account shop --user backup --policy read-only"));
+        let second = printed(&commands.ok("identity create --account shop --user backup"));
+        let [as_root, as_reader, as_second] = [&root, &reader, &second].map(|keys| up.client().with_credentials(keys.clone()));
+        let (put, get) = (Request::object("PUT", "orders", "secret").source("x".to_string()), Request::object("GET", "orders", "secret"));
+        becomes(&as_root, &Request::bucket("PUT", "orders"), 200);
+        becomes(&as_root, &put, 200);
+        for client in [&as_reader, &as_second] {
+            becomes(client, &get, 200);
+            becomes(client, &put, 403);
+        }
+        becomes(&up.client(), &get, 403);
 
-    let moved = key("--user backup");
-    commands.fails("user remove backup --account shop", &format!("access-key remove {moved}"));
-    let restricted = commands.run(&format!("identity restrict {moved} --user other --policy read-only"));
-    assert!(restricted.stderr.contains(&format!("end-sessions {moved}")));
-    lists("shop backup - -");
-    commands.ok("user remove backup --account shop");
-    commands.fails("user remove backup --account shop", "no user");
-    std::fs::write(&file, r#"{"Statement": {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": "123456789012"}}}"#)
-        .unwrap();
-    commands.fails(&format!("role put job {} --policy full", file.display()), "123456789012:root does not exist");
-    commands.ok(&format!("identity remove {moved}"));
-    commands.ok("account remove shop");
-    assert_eq!(commands.ok("user list"), "");
-}
+        std::fs::write(&file, NO_SECRETS).unwrap();
+        commands.ok(&format!("policy put no-secrets {}", file.display()));
+        assert_eq!(commands.ok("policy get no-secrets").trim_end(), NO_SECRETS);
+        commands.ok("policy attach no-secrets --account shop --user backup");
+        becomes(&as_reader, &get, 403);
+        let test = |key: &str| format!("policy test --as {key} --action s3:GetObject --resource arn:aws:s3:::orders/secret");
+        commands.fails(&test(&reader.access_key), "NoSecrets");
+        commands.fails(&test("anonymous"), "denied");
+        assert!(commands.ok(&format!("{} --with aws:SourceIp=10.1.2.3", test(&reader.access_key))).contains("read-only"));
+        let no_deletion = NO_SECRETS.replace("GetObject", "DeleteObject");
+        std::fs::write(&file, format!("\u{feff}{no_deletion:9000}")).unwrap();
+        commands.ok(&format!("policy put no-deletion {}", file.display()));
+        assert!(commands.ok("policy get no-deletion").len() < no_deletion.len());
+        commands.ok("policy attach no-deletion --account shop --user backup");
+        commands.fails(&test(&reader.access_key).replace("GetObject", "DeleteObjectVersion"), "no-deletion");
+        commands.ok("policy detach no-deletion --account shop --user backup");
+        commands.ok("policy remove no-deletion");
+        commands.fails(&test("anonymous").replace("GetObject", "HeadBucket"), "use s3:ListBucket");
+        commands.fails("policy remove no-secrets", "detach it first");
+        commands.fails(&format!("identity restrict {} --policy full", second.access_key), "has another key");
+        commands.ok(&format!("identity restrict {} --policy read-only", root.access_key));
+        becomes(&as_root, &put, 403);
 
-#[test]
-fn mistakes_and_races_of_operators_change_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let (data, file) = (folder.path().join("data"), folder.path().join("policy.json"));
-    let (_up, commands) = (Up::start(&data), Commands(&data));
-    let made = std::thread::scope(|scope| {
-        let racing = [(); 4].map(|()| scope.spawn(|| commands.run("account create shop --email shop@example.com").success));
-        racing.map(|thread| thread.join().unwrap())
-    });
-    assert_eq!(made.iter().filter(|made| **made).count(), 1);
-    assert!(commands.run("status").stdout.contains(&format!("\nlevel {}\n", placement::level::LEVEL)));
-    let before = commands.ok("account list");
-    for (line, why) in [
-        ("account create keepstone", "exists"),
-        ("account create other --email SHOP@example.com", "has this email"),
-        ("account create a/b", "a name has"),
-        ("account create 000000000007", "cannot be a number"),
-        ("account rename shop keepstone", "exists"),
-        ("account remove 000000000001", "first account"),
-        ("identity create --account nobody", "no account"),
-        ("identity create --policy readonly", "no policy"),
-        ("identity create --policy bucket:*", "no policy"),
-        ("identity create --user ann --name \u{7}", "control characters"),
-        ("identity restrict KSNOBODYNOBODYNOBO --policy full", "no such access key"),
-        ("policy attach full --user ann", "no user"),
-        ("policy confirm --apply --close orders", "nothing to confirm"),
-    ] {
-        commands.fails(line, why);
+        up.kill();
+        let up = Up::start(&data);
+        let [as_root, as_reader] = [&root, &reader].map(|keys| up.client().with_credentials(keys.clone()));
+        becomes(&as_root, &get, 200);
+        becomes(&as_root, &put, 403);
+        becomes(&as_reader, &get, 403);
+        std::fs::write(&file, NO_SECRETS.replace("/secret", "/other")).unwrap();
+        commands.ok(&format!("policy put no-secrets {}", file.display()));
+        becomes(&as_reader, &get, 200);
+        commands.ok("policy detach read-only --account shop --user backup");
+        becomes(&as_reader, &get, 403);
+
+        commands.fails("account remove shop", "has the access key");
+        for keys in [&root, &reader, &second] {
+            commands.ok(&format!("identity remove {}", keys.access_key));
+        }
+        commands.fails("account remove shop", "owns the bucket orders");
+        commands.ok("policy remove no-secrets");
+        assert!(folders(&data).iter().any(|drive| drive.join("level-3").exists()));
     }
-    for (name, text, why) in
-        [("full", NO_SECRETS, "ready-made"), ("cut", &NO_SECRETS[..50], "refused"), ("long", &"x".repeat(7000), "6144 bytes")]
-    {
-        std::fs::write(&file, text).unwrap();
-        commands.fails(&format!("policy put {name} {}", file.display()), why);
-    }
-    assert_eq!([commands.ok("account list"), commands.ok("identity list"), commands.ok("policy list")], [before.as_str(), "", ""]);
-    commands.ok("account rename shop store");
-    assert!(commands.ok("account set store --new-buckets ObjectWriter").contains("store <shop@example.com>  new buckets: ObjectWriter"));
-    commands.ok("account remove store");
-    assert_eq!(commands.ok("account list").lines().count(), 1);
 }

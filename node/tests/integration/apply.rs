@@ -119,40 +119,6 @@ fn the_first_client_of_a_start_finds_all_that_is_declared() {
 }
 
 #[test]
-fn a_later_start_serves_despite_differences_and_revives_no_key() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    let deny = r#"{"Statement": [{"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::office"}]}"#;
-    let keys = ["gone", "app"].map(|name| format!("[[key]]\naccess_key='{name}'\nuser='app'\nsecret_key_variable='APP_SECRET'\n")).concat();
-    let start = |more: &str| {
-        let text = format!("[[user]]\nname='app'\npolicies=['full']\n{keys}[[bucket]]\nname='office'\nencryption=true\npolicy='{deny}'\n");
-        fs::write(folder.join("store.toml"), text + more).unwrap();
-        server(folder, "keepstone-data --apply store.toml", &[("APP_SECRET", SECRET)])
-    };
-    let up = start("").unwrap();
-    for line in ["access-key remove gone", "access-key rotate app"] {
-        assert!(run(folder, line, &[]).0, "{line}");
-    }
-    up.kill();
-
-    let up = start("tags.team='a'\nversioning=true").unwrap();
-    assert!(up.printed.contains("set tagging of bucket office") && !up.printed.contains("Access Denied"), "{}", up.printed);
-    assert!(!is_accepted(&up, "gone") && !is_accepted(&up, "app"));
-    let (is_well, status) = run(folder, "status", &[]);
-    assert!(!is_well && status.contains("key gone: it was removed") && status.contains("key app: it was rotated"), "{status}");
-    let (succeeded, printed) = run(folder, "apply store.toml", &[]);
-    assert!(succeeded && printed.contains("made 3 changes"), "{printed}");
-    eventually(|| {
-        let (_, status) = run(folder, "status", &[]);
-        if !status.contains("not applied") && is_accepted(&up, "gone") && is_accepted(&up, "app") { Ok(()) } else { Err(status) }
-    });
-    up.kill();
-
-    let printed = start("object_lock=true\naccount='other'\n[[account]]\nname='other'").err().unwrap();
-    assert!(printed.contains("belongs to account") && printed.contains("has stopped"), "{printed}");
-}
-
-#[test]
 fn events_reach_the_webhooks_of_the_file_and_of_minios_variables() {
     let declared = Webhook::start(200);
     let minios = Webhook::start(200);
@@ -187,4 +153,44 @@ fn events_reach_the_webhooks_of_the_file_and_of_minios_variables() {
 
 fn is_accepted(up: &Up, access_key: &str) -> bool {
     block_on(async { Client::new(up.address, Credentials::new(access_key, SECRET), "us-east-1").list_buckets().await.is_ok() })
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_later_start_serves_despite_differences_and_revives_no_key() {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        let deny = r#"{"Statement": [{"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::office"}]}"#;
+        let keys =
+            ["gone", "app"].map(|name| format!("[[key]]\naccess_key='{name}'\nuser='app'\nsecret_key_variable='APP_SECRET'\n")).concat();
+        let start = |more: &str| {
+            let text =
+                format!("[[user]]\nname='app'\npolicies=['full']\n{keys}[[bucket]]\nname='office'\nencryption=true\npolicy='{deny}'\n");
+            fs::write(folder.join("store.toml"), text + more).unwrap();
+            server(folder, "keepstone-data --apply store.toml", &[("APP_SECRET", SECRET)])
+        };
+        let up = start("").unwrap();
+        for line in ["access-key remove gone", "access-key rotate app"] {
+            assert!(run(folder, line, &[]).0, "{line}");
+        }
+        up.kill();
+
+        let up = start("tags.team='a'\nversioning=true").unwrap();
+        assert!(up.printed.contains("set tagging of bucket office") && !up.printed.contains("Access Denied"), "{}", up.printed);
+        assert!(!is_accepted(&up, "gone") && !is_accepted(&up, "app"));
+        let (is_well, status) = run(folder, "status", &[]);
+        assert!(!is_well && status.contains("key gone: it was removed") && status.contains("key app: it was rotated"), "{status}");
+        let (succeeded, printed) = run(folder, "apply store.toml", &[]);
+        assert!(succeeded && printed.contains("made 3 changes"), "{printed}");
+        eventually(|| {
+            let (_, status) = run(folder, "status", &[]);
+            if !status.contains("not applied") && is_accepted(&up, "gone") && is_accepted(&up, "app") { Ok(()) } else { Err(status) }
+        });
+        up.kill();
+
+        let printed = start("object_lock=true\naccount='other'\n[[account]]\nname='other'").err().unwrap();
+        assert!(printed.contains("belongs to account") && printed.contains("has stopped"), "{printed}");
+    }
 }

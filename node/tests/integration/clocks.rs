@@ -65,16 +65,20 @@ fn a_first_clock_that_was_ahead_voids_no_lock_and_no_invitation() {
     assert_acceptance_mends(&machines, "days ahead of the clocks");
 }
 
-#[test]
-fn a_first_clock_that_was_behind_stops_default_retentions_only_until_it_is_accepted() {
-    let machines = founded_off_by(-40);
-    machines.until("a1", "keepstone status", "all is well");
-    create_vault(&machines.client("a1"));
-    let dated = put().header("x-amz-object-lock-mode", "COMPLIANCE");
-    for lasts_ms in [5000, DAY_MS] {
-        let put = dated.clone().header("x-amz-object-lock-retain-until-date", iso_date(wall_ms() + lasts_ms));
-        assert_stays_locked(&machines.client("a1"), &put);
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_first_clock_that_was_behind_stops_default_retentions_only_until_it_is_accepted() {
+        let machines = founded_off_by(-40);
+        machines.until("a1", "keepstone status", "all is well");
+        create_vault(&machines.client("a1"));
+        let dated = put().header("x-amz-object-lock-mode", "COMPLIANCE");
+        for lasts_ms in [5000, DAY_MS] {
+            let put = dated.clone().header("x-amz-object-lock-retain-until-date", iso_date(wall_ms() + lasts_ms));
+            assert_stays_locked(&machines.client("a1"), &put);
+        }
+        machines.until("a1", "keepstone clock accept", "end in this gap: 1 COMPLIANCE, 0 GOVERNANCE");
+        assert_acceptance_mends(&machines, "days behind the clocks");
     }
-    machines.until("a1", "keepstone clock accept", "end in this gap: 1 COMPLIANCE, 0 GOVERNANCE");
-    assert_acceptance_mends(&machines, "days behind the clocks");
 }

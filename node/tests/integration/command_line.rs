@@ -48,29 +48,6 @@ fn every_preview_takes_dry_run_but_never_beside_a_flag_that_acts() {
     }
 }
 
-#[test]
-fn every_duration_takes_a_unit_and_only_those_that_were_seconds_take_none() {
-    let folder = tempfile::tempdir().unwrap();
-    // No store runs there, so a command line that is understood fails later.
-    let is_taken = |line: &str| Commands(folder.path()).run(line).stderr.contains("no `keepstone up` runs");
-    for (flag, takes_bare) in [
-        ("drive drain 1 --wait", true),
-        ("node remove 1 --wait", true),
-        ("drive add folder --wait", true),
-        ("class set STANDARD --wait", true),
-        ("metadata-group replace --drive 1 --wait", true),
-        ("node invite --expires", false),
-        ("uploads --abort-after", false),
-        ("backup create folder --hold", false),
-        ("replication wait photos --timeout", false),
-    ] {
-        let taken = ["2d", "48h", "2", "2 d", "2w", "99999999999999999999d"].map(|value| is_taken(&format!("{flag} {value}")));
-        assert_eq!(taken, [true, true, takes_bare, false, false, false], "{flag}");
-    }
-    assert!(is_taken("node invite --minutes 5") && is_taken("uploads --abort-after-days 2") && is_taken("drive drain 1 --wait 0"));
-    assert!(!is_taken("node invite --expires 8d") && !is_taken("uploads --abort-after 36h"));
-}
-
 mod slow {
     use super::*;
 
@@ -152,5 +129,28 @@ mod slow {
         up.stop();
         let _up = Up::start(&data);
         assert_eq!(&json(&commands, "access-key list")["access_keys"][0], key);
+    }
+
+    #[test]
+    fn every_duration_takes_a_unit_and_only_those_that_were_seconds_take_none() {
+        let folder = tempfile::tempdir().unwrap();
+        // No store runs there, so a command line that is understood fails later.
+        let is_taken = |line: &str| Commands(folder.path()).run(line).stderr.contains("no `keepstone up` runs");
+        for (flag, takes_bare) in [
+            ("drive drain 1 --wait", true),
+            ("node remove 1 --wait", true),
+            ("drive add folder --wait", true),
+            ("class set STANDARD --wait", true),
+            ("metadata-group replace --drive 1 --wait", true),
+            ("node invite --expires", false),
+            ("uploads --abort-after", false),
+            ("backup create folder --hold", false),
+            ("replication wait photos --timeout", false),
+        ] {
+            let taken = ["2d", "48h", "2", "2 d", "2w", "99999999999999999999d"].map(|value| is_taken(&format!("{flag} {value}")));
+            assert_eq!(taken, [true, true, takes_bare, false, false, false], "{flag}");
+        }
+        assert!(is_taken("node invite --minutes 5") && is_taken("uploads --abort-after-days 2") && is_taken("drive drain 1 --wait 0"));
+        assert!(!is_taken("node invite --expires 8d") && !is_taken("uploads --abort-after 36h"));
     }
 }

@@ -42,48 +42,6 @@ fn rot(drive: &Path) {
     }
 }
 
-#[test]
-fn a_scrub_names_the_rotten_drive_and_the_figures_count_inline_objects() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
-    let _up = filled(&data);
-    assert_eq!(json(&data, &["status"])["objects"], serde_json::json!({ "count": 25, "bytes": 4_800_100, "all_counted": true }));
-    assert!(ask(&data, &["scrub", "--drive", "7"]).stderr.contains("there is no drive 7"));
-    assert!(ask(&data, &["scrub"]).success);
-    for drive in json(&data, &["drive", "list"])["drives"].as_array().unwrap() {
-        assert!(drive["errors"] == 0 && drive["sync_us"].is_u64() && drive["scrub"]["ended_ms"].is_u64(), "{drive}");
-        assert!(drive["metadata_bytes"].as_u64() > Some(0), "{drive}");
-    }
-    rot(&folders(&data)[1]);
-    let found = ask(&data, &["scrub"]);
-    let damaged: Vec<&str> = found.stdout.lines().filter(|line| line.ends_with("DAMAGED")).collect();
-    assert!(!found.success && damaged.len() == 1 && damaged[0].starts_with("drive 65537"), "{found:?}");
-    until(|| status_of(&data, &[]), |said| said.success);
-    assert!(ask(&data, &["scrub", "--drive", "65537"]).success);
-}
-
-#[test]
-fn damage_in_one_slot_has_the_whole_drive_repaired_before_all_is_well() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
-    let up = filled(&data);
-    // A read meets the rot in a data slot, and never that in a parity slot.
-    let is_first_data_slot =
-        |slot: fs::DirEntry| slot.path().to_string_lossy().ends_with("-00.slot") && slot.metadata().unwrap().len() > 50_000;
-    let at = folders(&data).iter().position(|drive| fs::read_dir(drive.join("slots")).unwrap().flatten().any(is_first_data_slot)).unwrap();
-    rot(&folders(&data)[at]);
-    block_on(async {
-        for number in 0..24 {
-            up.client().get("bucket", &number.to_string()).await.unwrap();
-        }
-    });
-    let read_bytes =
-        |said: &CommandOutput| serde_json::from_str::<Value>(&said.stdout).unwrap()["drives"][at]["scrub"]["read_bytes"].as_u64();
-    until(|| ask(&data, &["drive", "list", "--json"]), |said| read_bytes(said) >= Some(24 * 50_000));
-    until(|| status_of(&data, &[]), |said| said.success);
-    assert!(ask(&data, &["scrub"]).success);
-}
-
 mod slow {
     use super::*;
     use crate::jobs::until_overview;
@@ -208,6 +166,48 @@ fn a_restart_does_not_hide_objects_that_rot_has_destroyed() {
     let status = status_of(&data, &[]);
     assert!(!status.success, "{status:?}");
     assert_eq!(until(list, is_final).stdout, before.stdout);
+
+    #[test]
+    fn a_scrub_names_the_rotten_drive_and_the_figures_count_inline_objects() {
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path().join("data");
+        let _up = filled(&data);
+        assert_eq!(json(&data, &["status"])["objects"], serde_json::json!({ "count": 25, "bytes": 4_800_100, "all_counted": true }));
+        assert!(ask(&data, &["scrub", "--drive", "7"]).stderr.contains("there is no drive 7"));
+        assert!(ask(&data, &["scrub"]).success);
+        for drive in json(&data, &["drive", "list"])["drives"].as_array().unwrap() {
+            assert!(drive["errors"] == 0 && drive["sync_us"].is_u64() && drive["scrub"]["ended_ms"].is_u64(), "{drive}");
+            assert!(drive["metadata_bytes"].as_u64() > Some(0), "{drive}");
+        }
+        rot(&folders(&data)[1]);
+        let found = ask(&data, &["scrub"]);
+        let damaged: Vec<&str> = found.stdout.lines().filter(|line| line.ends_with("DAMAGED")).collect();
+        assert!(!found.success && damaged.len() == 1 && damaged[0].starts_with("drive 65537"), "{found:?}");
+        until(|| status_of(&data, &[]), |said| said.success);
+        assert!(ask(&data, &["scrub", "--drive", "65537"]).success);
+    }
+
+    #[test]
+    fn damage_in_one_slot_has_the_whole_drive_repaired_before_all_is_well() {
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path().join("data");
+        let up = filled(&data);
+        // A read meets the rot in a data slot, and never that in a parity slot.
+        let is_first_data_slot =
+            |slot: fs::DirEntry| slot.path().to_string_lossy().ends_with("-00.slot") && slot.metadata().unwrap().len() > 50_000;
+        let at = folders(&data).iter().position(|drive| fs::read_dir(drive.join("slots")).unwrap().flatten().any(is_first_data_slot)).unwrap();
+        rot(&folders(&data)[at]);
+        block_on(async {
+            for number in 0..24 {
+                up.client().get("bucket", &number.to_string()).await.unwrap();
+            }
+        });
+        let read_bytes =
+            |said: &CommandOutput| serde_json::from_str::<Value>(&said.stdout).unwrap()["drives"][at]["scrub"]["read_bytes"].as_u64();
+        until(|| ask(&data, &["drive", "list", "--json"]), |said| read_bytes(said) >= Some(24 * 50_000));
+        until(|| status_of(&data, &[]), |said| said.success);
+        assert!(ask(&data, &["scrub"]).success);
+    }
 }
 }
 int open64(const char *path, int flags, int mode) {

@@ -83,31 +83,6 @@ fn node_file(data: &Path, node: u16, cluster_file: &str) {
     fs::write(data.join(format!("node-{node}.toml")), text).unwrap();
 }
 
-/// A power cut in the midst of the founding leaves drives formatted, and the note on some of them.
-#[test]
-fn a_founding_that_was_cut_off_is_completed() {
-    let folder = tempfile::tempdir().unwrap();
-    let zones = Zones::new(folder.path());
-    zones.script(&["up"]);
-    zones.down();
-    for node in 1..=6 {
-        for drive in ["drive-1", "drive-2"] {
-            let drive_folder = zones.data.join(format!("node-{node}/{drive}"));
-            fs::remove_dir_all(drive_folder.join("raft")).unwrap();
-            fs::remove_file(drive_folder.join("replicas-created")).unwrap();
-            if node > 2 || drive == "drive-2" {
-                fs::remove_file(drive_folder.join("founding")).unwrap();
-            }
-        }
-    }
-    (1..=6).for_each(|node| zones.start(node));
-    (1..=6).for_each(|node| zones.serves(node));
-    block_on(write(&zones.clients()[0]));
-    block_on(read_all(&zones.clients()[5]));
-    let status = zones.group(1, &["status"]);
-    assert!(!status.contains("NO LEADER") && !status.contains("takes its place"), "{status}");
-}
-
 mod slow {
     use super::*;
 
@@ -184,5 +159,30 @@ mod slow {
         let said = zones.try_keepstone(1, &["node"]);
         assert!(!said.success && said.stderr.contains("what they held is missing"), "{said:?}");
         block_on(read_all(&clients[1]));
+    }
+
+    /// A power cut in the midst of the founding leaves drives formatted, and the note on some of them.
+    #[test]
+    fn a_founding_that_was_cut_off_is_completed() {
+        let folder = tempfile::tempdir().unwrap();
+        let zones = Zones::new(folder.path());
+        zones.script(&["up"]);
+        zones.down();
+        for node in 1..=6 {
+            for drive in ["drive-1", "drive-2"] {
+                let drive_folder = zones.data.join(format!("node-{node}/{drive}"));
+                fs::remove_dir_all(drive_folder.join("raft")).unwrap();
+                fs::remove_file(drive_folder.join("replicas-created")).unwrap();
+                if node > 2 || drive == "drive-2" {
+                    fs::remove_file(drive_folder.join("founding")).unwrap();
+                }
+            }
+        }
+        (1..=6).for_each(|node| zones.start(node));
+        (1..=6).for_each(|node| zones.serves(node));
+        block_on(write(&zones.clients()[0]));
+        block_on(read_all(&zones.clients()[5]));
+        let status = zones.group(1, &["status"]);
+        assert!(!status.contains("NO LEADER") && !status.contains("takes its place"), "{status}");
     }
 }

@@ -114,83 +114,6 @@ fn each_command_and_each_of_its_paths_is_classified() {
     assert!(commands.len() > 100 && undecided.is_empty(), "{undecided:#?}");
 }
 
-#[test]
-fn the_node_itself_refuses_what_would_give_a_token_more_and_all_lesser_callers() {
-    let store = Store::start();
-    let admin = store.admin();
-    let secret_file = store.machines.path("a1", "etc/keepstone/credentials.toml").display().to_string();
-    for (line, why) in [
-        ("key export", "a secret of the cluster"),
-        ("node invite", "a secret of the cluster"),
-        ("backup schedule --to far --store-secret-file hook", "a secret of the cluster"),
-        ("oidc put https://localhost:1 --audience a --token-file hook", "read one of their files"),
-        ("console", "outlast the token"),
-        ("operator create ann --scope admin", "an operator's login"),
-        ("operator reset admin", "an operator's login"),
-        ("sign-on put a --issuer i --client-id c --console-url http://localhost --admin-claim sub=me", "an operator's login"),
-        ("sign-on put a --issuer i --client-id c --console-url http://localhost --view-claim sub=me", "an operator's login"),
-        ("drive add folder", "a drive of a node"),
-        ("backup create folder", "writes files"),
-        ("objects salvage folder", "writes files"),
-        ("backup list --credentials-file hook", "a path on the node"),
-        ("import http://localhost:1", "copies the objects"),
-        ("drive failover", "recover"),
-        ("group restore", "recover"),
-        ("group confirm --apply", "recover"),
-        ("group replace --drive 7", "recover"),
-        ("policy confirm", "recover"),
-        ("key adopt --lost 0011223344556677", "recover"),
-        ("backup take-over folder --store-secret-file hook", "recover"),
-        ("node remove 7 --lost --accept-data-loss", "give up data"),
-        ("secret", "only on the machine"),
-        ("manual folder", "only on the machine"),
-        ("health", "only on the machine"),
-        ("backup list folder", "only on the machine"),
-        ("group inspect folder", "only on the machine"),
-        ("drive replace folder", "only on the machine"),
-    ] {
-        fails(store.remote(&admin, line).args(["--endpoint", &store.url]), why);
-        let (status, body) = store.post(&admin, line);
-        assert!(status == 403 && body.contains(why), "{line}: {body}");
-    }
-    store.audits("token laptop", "keepstone key export", "failed with 403");
-    // A variable spares the commands that need no store, and yields to a flag. Nothing else turns to a local store.
-    assert_eq!(store.ok(&admin, "secret").len(), 64);
-    assert_eq!(printed(store.remote("wrong", "key export").arg("--config").arg(store.config())).0, Some(0));
-    fails(store.remote(&admin, "key export").env("KEEPSTONE_CONFIG", store.config()), "Run it on a node");
-    fails(store.remote(&admin, "status --data folder").args(["--endpoint", &store.url]), "only one of them");
-
-    for line in [format!("status --config {}", store.config().display()), "status --data folder".to_owned()] {
-        assert_eq!(store.post(&admin, &line).0, 403, "{line}");
-    }
-    for line in [format!("policy put reader {secret_file}"), format!("access-key import {secret_file}")] {
-        assert!(store.post(&admin, &line).1.contains("the client has not sent it"), "{line}");
-    }
-    assert!(store.post(&admin, "status --unheard-of").1.contains("does not know this command line"));
-
-    let issuer =
-        crate::roles::publish(|own, _, _| Some(json!({ "issuer": own, "authorization_endpoint": own, "token_endpoint": own }).to_string()));
-    store.write("keys.json", crate::roles::KEYS);
-    let provider = format!("oidc put {issuer} --audience console --keys-file keys.json");
-    store.ok(&admin, &provider);
-    let sign_on =
-        format!("keepstone sign-on put staff --issuer {issuer} --client-id console --console-url {} --admin-claim a=b", store.url);
-    store.machines.until("a1", &sign_on, "");
-    fails(&mut store.remote(&admin, &provider), "takes operators from this provider");
-
-    let keys: Value = serde_json::from_str(&store.ok(&admin, "access-key create --root --json")).unwrap();
-    let user = Port { address: store.url.replace("http://", ""), token: String::new() }.obtain("POST session", keys.clone()).token;
-    let view = store.ok(&admin, "token create watcher --scope view");
-    for (token, status) in [("", 401), ("wrong", 401), (keys["secret_key"].as_str().unwrap(), 401), (user.as_str(), 403)] {
-        assert_eq!(store.post(token, "status").0, status, "{token}");
-    }
-    for line in ["trace", "objects lost", "replication failed photos", "token create more --scope admin"] {
-        fails(&mut store.remote(&view, line), "needs the scope admin");
-    }
-    fails(&mut store.remote("wrong", "status"), "does not know the token");
-    fails(&mut store.remote("", "status"), "needs a token");
-}
-
 /// A server that gives one request this answer, with its first line in place of `REQUEST`.
 fn answering(answer: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -238,29 +161,6 @@ fn a_wrong_endpoint_is_explained_and_gets_no_token_by_accident() {
     let done = answering("HTTP/1.1 200 OK\r\ncontent-type: application/x-ndjson\r\n\r\n{\"stdout\":\"well\"}\n\"done\"\n".to_owned());
     assert_eq!(printed(status(&exposed(done)).arg("--allow-http")), (Some(0), "well".to_owned(), String::new()));
     fails(&mut status(&format!("http://127.0.0.1:{}", crate::ports::reserve())), "Start the node");
-}
-
-#[test]
-fn a_private_certificate_and_a_token_in_a_file_reach_an_up() {
-    let folder = tempfile::tempdir().unwrap();
-    let (data, port) = (folder.path().join("data"), crate::ports::reserve());
-    let flags = ["--access-key", ACCESS_KEY, "--secret-key", crate::server::SECRET_KEY, "--tls", "--admin", &format!("0.0.0.0:{port}")];
-    let up = Up::try_start_with(&data, &flags, &[]).unwrap();
-    let token = folder.path().join("token");
-    fs::write(&token, up.printed.split("#token=").nth(1).unwrap().split_whitespace().next().unwrap()).unwrap();
-    let list = |port: u16, is_trusted: bool| {
-        let mut command = keepstone();
-        command.args(["--endpoint", &format!("https://localhost:{port}"), "access-key", "list", "--admin-token-file"]).arg(&token);
-        command.envs(is_trusted.then(|| ("KEEPSTONE_ADMIN_CA_FILE", data.join("self-signed.crt"))));
-        command
-    };
-    fs::set_permissions(&token, fs::Permissions::from_mode(0o606)).unwrap();
-    fails(&mut list(port, true), "chmod 600");
-    fs::set_permissions(&token, fs::Permissions::from_mode(0o600)).unwrap();
-    fails(&mut list(port, false), "--admin-ca-file");
-    fails(&mut list(up.address.port(), true), "is an S3 port");
-    let (code, _, stderr) = printed(&mut list(port, true));
-    assert!(code == Some(0) && stderr.contains(ACCESS_KEY), "{stderr}");
 }
 
 mod slow {
@@ -359,5 +259,106 @@ mod slow {
         for hidden in [admin.as_str(), view.as_str(), secret_key, "from-another-store", "Referer", HOOK_SECRET] {
             assert!(!log.contains(hidden), "{hidden}");
         }
+    }
+
+    #[test]
+    fn a_private_certificate_and_a_token_in_a_file_reach_an_up() {
+        let folder = tempfile::tempdir().unwrap();
+        let (data, port) = (folder.path().join("data"), crate::ports::reserve());
+        let flags = ["--access-key", ACCESS_KEY, "--secret-key", crate::server::SECRET_KEY, "--tls", "--admin", &format!("0.0.0.0:{port}")];
+        let up = Up::try_start_with(&data, &flags, &[]).unwrap();
+        let token = folder.path().join("token");
+        fs::write(&token, up.printed.split("#token=").nth(1).unwrap().split_whitespace().next().unwrap()).unwrap();
+        let list = |port: u16, is_trusted: bool| {
+            let mut command = keepstone();
+            command.args(["--endpoint", &format!("https://localhost:{port}"), "access-key", "list", "--admin-token-file"]).arg(&token);
+            command.envs(is_trusted.then(|| ("KEEPSTONE_ADMIN_CA_FILE", data.join("self-signed.crt"))));
+            command
+        };
+        fs::set_permissions(&token, fs::Permissions::from_mode(0o606)).unwrap();
+        fails(&mut list(port, true), "chmod 600");
+        fs::set_permissions(&token, fs::Permissions::from_mode(0o600)).unwrap();
+        fails(&mut list(port, false), "--admin-ca-file");
+        fails(&mut list(up.address.port(), true), "is an S3 port");
+        let (code, _, stderr) = printed(&mut list(port, true));
+        assert!(code == Some(0) && stderr.contains(ACCESS_KEY), "{stderr}");
+    }
+
+    #[test]
+    fn the_node_itself_refuses_what_would_give_a_token_more_and_all_lesser_callers() {
+        let store = Store::start();
+        let admin = store.admin();
+        let secret_file = store.machines.path("a1", "etc/keepstone/credentials.toml").display().to_string();
+        for (line, why) in [
+            ("key export", "a secret of the cluster"),
+            ("node invite", "a secret of the cluster"),
+            ("backup schedule --to far --store-secret-file hook", "a secret of the cluster"),
+            ("oidc put https://localhost:1 --audience a --token-file hook", "read one of their files"),
+            ("console", "outlast the token"),
+            ("operator create ann --scope admin", "an operator's login"),
+            ("operator reset admin", "an operator's login"),
+            ("sign-on put a --issuer i --client-id c --console-url http://localhost --admin-claim sub=me", "an operator's login"),
+            ("sign-on put a --issuer i --client-id c --console-url http://localhost --view-claim sub=me", "an operator's login"),
+            ("drive add folder", "a drive of a node"),
+            ("backup create folder", "writes files"),
+            ("objects salvage folder", "writes files"),
+            ("backup list --credentials-file hook", "a path on the node"),
+            ("import http://localhost:1", "copies the objects"),
+            ("drive failover", "recover"),
+            ("group restore", "recover"),
+            ("group confirm --apply", "recover"),
+            ("group replace --drive 7", "recover"),
+            ("policy confirm", "recover"),
+            ("key adopt --lost 0011223344556677", "recover"),
+            ("backup take-over folder --store-secret-file hook", "recover"),
+            ("node remove 7 --lost --accept-data-loss", "give up data"),
+            ("secret", "only on the machine"),
+            ("manual folder", "only on the machine"),
+            ("health", "only on the machine"),
+            ("backup list folder", "only on the machine"),
+            ("group inspect folder", "only on the machine"),
+            ("drive replace folder", "only on the machine"),
+        ] {
+            fails(store.remote(&admin, line).args(["--endpoint", &store.url]), why);
+            let (status, body) = store.post(&admin, line);
+            assert!(status == 403 && body.contains(why), "{line}: {body}");
+        }
+        store.audits("token laptop", "keepstone key export", "failed with 403");
+        // A variable spares the commands that need no store, and yields to a flag. Nothing else turns to a local store.
+        assert_eq!(store.ok(&admin, "secret").len(), 64);
+        assert_eq!(printed(store.remote("wrong", "key export").arg("--config").arg(store.config())).0, Some(0));
+        fails(store.remote(&admin, "key export").env("KEEPSTONE_CONFIG", store.config()), "Run it on a node");
+        fails(store.remote(&admin, "status --data folder").args(["--endpoint", &store.url]), "only one of them");
+
+        for line in [format!("status --config {}", store.config().display()), "status --data folder".to_owned()] {
+            assert_eq!(store.post(&admin, &line).0, 403, "{line}");
+        }
+        for line in [format!("policy put reader {secret_file}"), format!("access-key import {secret_file}")] {
+            assert!(store.post(&admin, &line).1.contains("the client has not sent it"), "{line}");
+        }
+        assert!(store.post(&admin, "status --unheard-of").1.contains("does not know this command line"));
+
+        let issuer = crate::roles::publish(|own, _, _| {
+            Some(json!({ "issuer": own, "authorization_endpoint": own, "token_endpoint": own }).to_string())
+        });
+        store.write("keys.json", crate::roles::KEYS);
+        let provider = format!("oidc put {issuer} --audience console --keys-file keys.json");
+        store.ok(&admin, &provider);
+        let sign_on =
+            format!("keepstone sign-on put staff --issuer {issuer} --client-id console --console-url {} --admin-claim a=b", store.url);
+        store.machines.until("a1", &sign_on, "");
+        fails(&mut store.remote(&admin, &provider), "takes operators from this provider");
+
+        let keys: Value = serde_json::from_str(&store.ok(&admin, "access-key create --root --json")).unwrap();
+        let user = Port { address: store.url.replace("http://", ""), token: String::new() }.obtain("POST session", keys.clone()).token;
+        let view = store.ok(&admin, "token create watcher --scope view");
+        for (token, status) in [("", 401), ("wrong", 401), (keys["secret_key"].as_str().unwrap(), 401), (user.as_str(), 403)] {
+            assert_eq!(store.post(token, "status").0, status, "{token}");
+        }
+        for line in ["trace", "objects lost", "replication failed photos", "token create more --scope admin"] {
+            fails(&mut store.remote(&view, line), "needs the scope admin");
+        }
+        fails(&mut store.remote("wrong", "status"), "does not know the token");
+        fails(&mut store.remote("", "status"), "needs a token");
     }
 }

@@ -127,38 +127,6 @@ fn events_reach_their_target_in_order_through_failures_and_a_kill() {
     until_metric(&up, "events_discarded_total", |discarded| discarded == 1.0);
 }
 
-#[test]
-fn events_of_different_keys_are_posted_side_by_side_and_a_refused_one_is_not_overtaken() {
-    const KEYS: usize = 100;
-    let [under_way, most, posts] = [(); 3].map(|()| Arc::new(AtomicUsize::new(0)));
-    let most_seen = most.clone();
-    let slow = Webhook::start_with(200, move |_, status| {
-        most.fetch_max(under_way.fetch_add(1, SeqCst) + 1, SeqCst);
-        std::thread::sleep(Duration::from_millis(100));
-        under_way.fetch_sub(1, SeqCst);
-        if [0, 40, 150].contains(&posts.fetch_add(1, SeqCst)) { 503 } else { status }
-    });
-    let folder = tempfile::tempdir().unwrap();
-    let (up, dead) = (Up::start(folder.path()), Webhook::start(503));
-    done(folder.path(), &["target", "add", "hook", &dead.url]);
-    block_on(async {
-        let client = &up.client();
-        client.create_bucket("bucket").await.unwrap();
-        ok(client, notify(&rule("hook", &["ObjectCreated:*"], "")).header("x-amz-skip-destination-validation", "true")).await;
-        for key in 0..KEYS {
-            futures::future::join_all((0..3).map(|_| ok(client, object("PUT", &key.to_string()).source("x")))).await;
-        }
-    });
-    done(folder.path(), &["target", "add", "hook", &slow.url, "--replace"]);
-    let mut last = BTreeMap::new();
-    for record in records(&slow, 3 * KEYS) {
-        let [key, sequencer] = ["key", "sequencer"].map(|name| record["s3"]["object"][name].to_string());
-        assert!(last.insert(key, sequencer.clone()) < Some(sequencer), "{record}");
-    }
-    until_metric(&up, "events_waiting", |waiting| waiting == 0.0);
-    assert!((9..=64).contains(&most_seen.load(SeqCst)), "{most_seen:?} posts at once from four partitions");
-}
-
 async fn configure(client: &Client, live: &Webhook, foreign_arn: &str) {
     let get = || Request::bucket("GET", "bucket").query("notification", "");
     let untested = |rules: &str| notify(rules).header("x-amz-skip-destination-validation", "true");
@@ -350,5 +318,37 @@ mod slow {
             }
             node.shut_down().await;
         });
+    }
+
+    #[test]
+    fn events_of_different_keys_are_posted_side_by_side_and_a_refused_one_is_not_overtaken() {
+        const KEYS: usize = 100;
+        let [under_way, most, posts] = [(); 3].map(|()| Arc::new(AtomicUsize::new(0)));
+        let most_seen = most.clone();
+        let slow = Webhook::start_with(200, move |_, status| {
+            most.fetch_max(under_way.fetch_add(1, SeqCst) + 1, SeqCst);
+            std::thread::sleep(Duration::from_millis(100));
+            under_way.fetch_sub(1, SeqCst);
+            if [0, 40, 150].contains(&posts.fetch_add(1, SeqCst)) { 503 } else { status }
+        });
+        let folder = tempfile::tempdir().unwrap();
+        let (up, dead) = (Up::start(folder.path()), Webhook::start(503));
+        done(folder.path(), &["target", "add", "hook", &dead.url]);
+        block_on(async {
+            let client = &up.client();
+            client.create_bucket("bucket").await.unwrap();
+            ok(client, notify(&rule("hook", &["ObjectCreated:*"], "")).header("x-amz-skip-destination-validation", "true")).await;
+            for key in 0..KEYS {
+                futures::future::join_all((0..3).map(|_| ok(client, object("PUT", &key.to_string()).source("x")))).await;
+            }
+        });
+        done(folder.path(), &["target", "add", "hook", &slow.url, "--replace"]);
+        let mut last = BTreeMap::new();
+        for record in records(&slow, 3 * KEYS) {
+            let [key, sequencer] = ["key", "sequencer"].map(|name| record["s3"]["object"][name].to_string());
+            assert!(last.insert(key, sequencer.clone()) < Some(sequencer), "{record}");
+        }
+        until_metric(&up, "events_waiting", |waiting| waiting == 0.0);
+        assert!((9..=64).contains(&most_seen.load(SeqCst)), "{most_seen:?} posts at once from four partitions");
     }
 }

@@ -27,44 +27,6 @@ fn credentials() -> String {
 }
 
 #[test]
-fn what_an_editor_adds_changes_no_file_and_its_group_may_read_a_secret() {
-    let editors: [fn(&str) -> Vec<u8>; 3] = [
-        |text| format!("\u{feff}{}\u{1a}", text.replace('\n', &format!(" \r\n\r\n{}", "\t".repeat(5000)))).into(),
-        |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        |text| text.replace('\n', "\u{200b}\r\u{a0}").into(),
-    ];
-    let pem = Pem::self_signed(&["localhost".to_owned()], 0..4_000_000_000_000).unwrap();
-    let (id, secret) = ("0a".repeat(16), said(&["secret"]).stdout);
-    for editor in editors {
-        let folder = tempfile::tempdir().unwrap();
-        let save = |name: &str, text: &str| write(folder.path(), name, editor(text), 0o440);
-        save("cluster.toml", &format!("id = '{id}'\nsecret = '{}'\nregion = 'us-east-1'\n", secret.trim()));
-        let (keys, chain, key) = (save("keys", &credentials()), save("chain", &pem.chain), save("key", &pem.key));
-        let flags = ["--credentials-file", &keys, "--tls-certificate", &chain, "--tls-key", &key];
-        let up = Up::try_start_with(folder.path(), &flags, &KEYS[..1]).unwrap();
-        assert!(up.printed.contains(ACCESS_KEY) && !up.printed.contains(SECRET_KEY), "{}", up.printed);
-
-        let left = fs::read_to_string(folder.path().join("rpc-address")).unwrap();
-        let node = format!("[[node]]\nid = 1\nzone = 'here'\naddress = '{}'\ndrives = 6\n", left.split(' ').next().unwrap());
-        save("secret", &secret);
-        save("cluster", &format!("id = '{id}'\nsecret_file = 'secret'\nscheme = 'rs(4,2)'\n{node}"));
-        let config = save("node", "cluster_file = 'cluster'\nnode = 1\ndrives = []\n[s3]\nlisten = '0'\ncredentials_file = 'keys'\n");
-        let done = |arguments: &[&str]| {
-            let output = said(&[arguments, &["--config", &config]].concat());
-            assert!(output.success, "{output:?}");
-            output.stdout
-        };
-        assert_eq!(done(&["key", "export"]), secret);
-        let url = Webhook::start(200).url.replace("http", "https");
-        done(&["target", "add", "hook", &url, "--token-file", &save("token", "token\n"), "--ca-file", &chain]);
-        let resource = "arn:aws:s3:::b/\\\"#\u{a0}";
-        let statement = format!(r#"{{"Effect": "Allow", "Action": "s3:GetObject", "Resource": "{resource}"}}"#);
-        done(&["policy", "put", "edited", &save("policy", &format!("{{\n\"Statement\":\n{statement}}}\n"))]);
-        assert!(done(&["policy", "get", "edited"]).contains(resource));
-    }
-}
-
-#[test]
 fn unusable_keys_are_refused_by_their_place_and_never_shown() {
     let folder = tempfile::tempdir().unwrap();
     let refusal = |variables: &[(&str, &str)]| Up::try_start_with(folder.path(), &[], variables).err().unwrap();
@@ -113,4 +75,46 @@ fn up_serves_a_domain_behind_a_proxy_with_keys_from_the_environment() {
     let _up = Up::try_start_with(folder.path(), &["--tls", "--domains", "s3.test:9000"], &KEYS).unwrap();
     let [chain, key] = ["self-signed.crt", "self-signed.key"].map(|name| fs::read_to_string(folder.path().join(name)).unwrap());
     assert!(Certificate::parse(&Pem { chain, key }).unwrap().covers("files.s3.test"));
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn what_an_editor_adds_changes_no_file_and_its_group_may_read_a_secret() {
+        let editors: [fn(&str) -> Vec<u8>; 3] = [
+            |text| format!("\u{feff}{}\u{1a}", text.replace('\n', &format!(" \r\n\r\n{}", "\t".repeat(5000)))).into(),
+            |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            |text| text.replace('\n', "\u{200b}\r\u{a0}").into(),
+        ];
+        let pem = Pem::self_signed(&["localhost".to_owned()], 0..4_000_000_000_000).unwrap();
+        let (id, secret) = ("0a".repeat(16), said(&["secret"]).stdout);
+        for editor in editors {
+            let folder = tempfile::tempdir().unwrap();
+            let save = |name: &str, text: &str| write(folder.path(), name, editor(text), 0o440);
+            save("cluster.toml", &format!("id = '{id}'\nsecret = '{}'\nregion = 'us-east-1'\n", secret.trim()));
+            let (keys, chain, key) = (save("keys", &credentials()), save("chain", &pem.chain), save("key", &pem.key));
+            let flags = ["--credentials-file", &keys, "--tls-certificate", &chain, "--tls-key", &key];
+            let up = Up::try_start_with(folder.path(), &flags, &KEYS[..1]).unwrap();
+            assert!(up.printed.contains(ACCESS_KEY) && !up.printed.contains(SECRET_KEY), "{}", up.printed);
+
+            let left = fs::read_to_string(folder.path().join("rpc-address")).unwrap();
+            let node = format!("[[node]]\nid = 1\nzone = 'here'\naddress = '{}'\ndrives = 6\n", left.split(' ').next().unwrap());
+            save("secret", &secret);
+            save("cluster", &format!("id = '{id}'\nsecret_file = 'secret'\nscheme = 'rs(4,2)'\n{node}"));
+            let config = save("node", "cluster_file = 'cluster'\nnode = 1\ndrives = []\n[s3]\nlisten = '0'\ncredentials_file = 'keys'\n");
+            let done = |arguments: &[&str]| {
+                let output = said(&[arguments, &["--config", &config]].concat());
+                assert!(output.success, "{output:?}");
+                output.stdout
+            };
+            assert_eq!(done(&["key", "export"]), secret);
+            let url = Webhook::start(200).url.replace("http", "https");
+            done(&["target", "add", "hook", &url, "--token-file", &save("token", "token\n"), "--ca-file", &chain]);
+            let resource = "arn:aws:s3:::b/\\\"#\u{a0}";
+            let statement = format!(r#"{{"Effect": "Allow", "Action": "s3:GetObject", "Resource": "{resource}"}}"#);
+            done(&["policy", "put", "edited", &save("policy", &format!("{{\n\"Statement\":\n{statement}}}\n"))]);
+            assert!(done(&["policy", "get", "edited"]).contains(resource));
+        }
+    }
 }

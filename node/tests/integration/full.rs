@@ -145,41 +145,45 @@ fn remove_spares(data: &Path) {
     }
 }
 
-#[test]
-fn a_full_store_starts_reads_and_deletes_and_writes_again_when_there_is_space() {
-    let Some(mut mount) = Mount::new(SIZE) else { return };
-    let mut up = Up::start(&mount.data());
-    assert!(up.printed.contains("unsupported file system: tmpfs"), "{}", up.printed);
-    let mut next = block_on(async {
-        let client = up.client();
-        client.create_bucket(BUCKET).await.unwrap();
-        for number in 0..40 {
-            client.put(BUCKET, &format!("object-{number:02}"), content(number)).await.unwrap();
-        }
-        mount.fill();
-        let next = reads_and_deletes(&client, 0).await;
-        mount.free();
-        writes(&client).await;
-        next
-    });
-    for spares in [true, false] {
-        mount.fill();
-        up.kill();
-        if !spares {
-            remove_spares(&mount.data());
-        }
-        for _ in 0..8 {
-            up = Up::start(&mount.data());
-            up.kill();
-        }
-        up = Up::start(&mount.data());
-        next = block_on(async {
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_full_store_starts_reads_and_deletes_and_writes_again_when_there_is_space() {
+        let Some(mut mount) = Mount::new(SIZE) else { return };
+        let mut up = Up::start(&mount.data());
+        assert!(up.printed.contains("unsupported file system: tmpfs"), "{}", up.printed);
+        let mut next = block_on(async {
             let client = up.client();
-            let next = reads_and_deletes(&client, next).await;
+            client.create_bucket(BUCKET).await.unwrap();
+            for number in 0..40 {
+                client.put(BUCKET, &format!("object-{number:02}"), content(number)).await.unwrap();
+            }
+            mount.fill();
+            let next = reads_and_deletes(&client, 0).await;
             mount.free();
             writes(&client).await;
             next
         });
+        for spares in [true, false] {
+            mount.fill();
+            up.kill();
+            if !spares {
+                remove_spares(&mount.data());
+            }
+            for _ in 0..8 {
+                up = Up::start(&mount.data());
+                up.kill();
+            }
+            up = Up::start(&mount.data());
+            next = block_on(async {
+                let client = up.client();
+                let next = reads_and_deletes(&client, next).await;
+                mount.free();
+                writes(&client).await;
+                next
+            });
+        }
+        up.stop();
     }
-    up.stop();
 }

@@ -66,33 +66,6 @@ pub fn holding(folder: &Path, secret: &str) -> Vec<String> {
     String::from_utf8(found.stdout).unwrap().lines().map(str::to_owned).collect()
 }
 
-#[test]
-fn a_node_whose_file_names_another_region_says_so_and_serves_the_founded_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let zones = Zones::new(folder.path());
-    zones.script(&["up"]);
-    let shared = zones.keepstone(4, &["settings"]);
-    assert!(shared.stdout.contains("region = \"us-east-1\"\nscheme = \"rs(4,2)\"\nbest_effort = true\npartitions = 4\n"), "{shared:?}");
-    assert_eq!(shared.stderr, "");
-    zones.script(&["kill-zone", "c"]);
-    let path = zones.data.join("cluster.toml");
-    let file = std::fs::read_to_string(&path).unwrap();
-    std::fs::write(&path, file.replace("region = \"us-east-1\"", "region = \"eu-1\"")).unwrap();
-    zones.script(&["start-zone", "c"]);
-    let said = std::fs::read_to_string(zones.data.join("node-6.log")).unwrap();
-    assert!(said.contains("the cluster's file says region eu-1: the cluster keeps its original region, us-east-1"), "{said}");
-    let differs = zones.keepstone(6, &["settings"]);
-    assert!(differs.stdout.contains("region = \"us-east-1\""), "{differs:?}");
-    assert!(differs.stderr.contains("the stored region is us-east-1, the configuration says eu-1"), "{differs:?}");
-    block_on(async {
-        let clients = zones.clients();
-        clients[5].create_bucket("regions").await.unwrap();
-        let (_, location) = clients[5].call_whole(&Request::bucket("GET", "regions").query("location", "")).await.unwrap();
-        assert!(!String::from_utf8_lossy(&location).contains("eu-1"), "{location:?}");
-    });
-    zones.script(&["down"]);
-}
-
 mod slow {
     use super::*;
 
@@ -157,5 +130,32 @@ mod slow {
         for secret in [&first.secret_key, &second.secret_key, &other.secret_key] {
             assert_eq!(holding(&zones.data, secret), [""; 0]);
         }
+    }
+
+    #[test]
+    fn a_node_whose_file_names_another_region_says_so_and_serves_the_founded_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let zones = Zones::new(folder.path());
+        zones.script(&["up"]);
+        let shared = zones.keepstone(4, &["settings"]);
+        assert!(shared.stdout.contains("region = \"us-east-1\"\nscheme = \"rs(4,2)\"\nbest_effort = true\npartitions = 4\n"), "{shared:?}");
+        assert_eq!(shared.stderr, "");
+        zones.script(&["kill-zone", "c"]);
+        let path = zones.data.join("cluster.toml");
+        let file = std::fs::read_to_string(&path).unwrap();
+        std::fs::write(&path, file.replace("region = \"us-east-1\"", "region = \"eu-1\"")).unwrap();
+        zones.script(&["start-zone", "c"]);
+        let said = std::fs::read_to_string(zones.data.join("node-6.log")).unwrap();
+        assert!(said.contains("the cluster's file says region eu-1: the cluster keeps its original region, us-east-1"), "{said}");
+        let differs = zones.keepstone(6, &["settings"]);
+        assert!(differs.stdout.contains("region = \"us-east-1\""), "{differs:?}");
+        assert!(differs.stderr.contains("the stored region is us-east-1, the configuration says eu-1"), "{differs:?}");
+        block_on(async {
+            let clients = zones.clients();
+            clients[5].create_bucket("regions").await.unwrap();
+            let (_, location) = clients[5].call_whole(&Request::bucket("GET", "regions").query("location", "")).await.unwrap();
+            assert!(!String::from_utf8_lossy(&location).contains("eu-1"), "{location:?}");
+        });
+        zones.script(&["down"]);
     }
 }

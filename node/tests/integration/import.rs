@@ -92,64 +92,6 @@ fn setting(name: &str) -> Request {
 }
 
 #[test]
-fn an_import_keeps_versions_and_finishes_only_once_both_sides_serve_the_same() {
-    let (old, new) = (Site::start(), Site::start());
-    crate::accounts::await_newest_commands(&old.up.client());
-    old.change(Request::bucket("PUT", BUCKET));
-    let key = "a//../b +%?\u{1}ü";
-    let mut ids = vec![old.change(put(key, 1))];
-    old.set("", "versioning", "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>");
-    old.set("", "object-lock", "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>");
-    old.set("", "lifecycle", EXPIRY);
-    let described = put(key, 2).header("content-encoding", "gzip").header("x-amz-meta-a", "b").header("x-amz-tagging", "a%20b=c%2B");
-    ids.push(old.change(described.header("x-amz-server-side-encryption", "aws:kms")));
-    let marker = old.change(object("DELETE", key));
-    block_on(async {
-        let (client, mut parts) = (old.up.client(), Vec::new());
-        let upload = client.create_upload(BUCKET, "parts").await.unwrap();
-        for (number, bytes) in [(2, (5 << 20) + 1), (7, 10)] {
-            let part = object("PUT", "parts").query("uploadId", &upload).query("partNumber", number.to_string());
-            let (headers, _) = client.call_whole(&part.source(Content::new(3, bytes))).await.unwrap();
-            parts.push((number, headers["etag"].to_str().unwrap().to_owned()));
-        }
-        client.complete_upload(BUCKET, "parts", &upload, &parts).await.unwrap();
-    });
-
-    new.import(&old, "--dry-run", 0, "would copy 4 versions");
-    assert_eq!(new.ask(&setting("versioning")), Err(Some(404)));
-    new.import(&old, "--verify", 0, "4 compared");
-    new.import(&new, "", 1, "leads to this cluster");
-    for id in ids {
-        new.serves_like(&old, object("GET", key).query("versionId", &id).header("x-amz-checksum-mode", "ENABLED"));
-        new.serves_like(&old, object("GET", key).query("versionId", id).query("tagging", ""));
-    }
-    new.serves_like(&old, object("GET", "parts").query("partNumber", "2"));
-    assert_eq!(new.ask(&object("GET", key)), Err(Some(404)));
-
-    old.change(object("DELETE", key).query("versionId", marker));
-    old.set("parts", "legal-hold", "<LegalHold><Status>ON</Status></LegalHold>");
-    old.set(key, "tagging", "<Tagging><TagSet/></Tagging>");
-    new.import(&old, "--finish", 1, "its current version here is not the source's");
-    assert_eq!(new.ask(&setting("lifecycle")), Err(Some(404)));
-    let report: serde_json::Value = serde_json::from_str(&new.import(&old, "--finish --delete --json", 0, "")).unwrap();
-    assert!(report["buckets"][0]["finished"] == true && report["findings"][0]["key"] == key, "{report}");
-    for request in [object("GET", key), object("GET", "parts"), setting("lifecycle")] {
-        new.serves_like(&old, request);
-    }
-
-    new.import(&old, "--finish --delete --verify", 0, "3 compared");
-    let newer = new.change(put("parts", 4));
-    new.import(&old, "--finish", 1, "\"parts\": a client has written or deleted it here");
-    new.import(&old, "--verify --accept written-here", 0, "accepted as written-here");
-    new.change(object("DELETE", "parts").query("versionId", newer));
-    new.change(object("DELETE", key).query("versionId", "null"));
-    new.import(&old, "--finish", 1, "version null: it is missing here");
-    new.import(&old, "", 1, "another pass would bring deleted keys back");
-    new.import(&old, "--verify", 1, "version null: it is missing here");
-    assert_eq!(new.run("identity list", 0, ""), "");
-}
-
-#[test]
 fn an_import_replaces_and_deletes_only_its_own_objects() {
     let (old, new) = (Site::start(), Site::start());
     old.change(Request::bucket("PUT", BUCKET));
@@ -176,29 +118,6 @@ fn an_import_replaces_and_deletes_only_its_own_objects() {
     old.set("", "lifecycle", EXPIRY);
     new.import(&old, "--bucket moved --finish", 1, "would also apply to the objects that clients have written here");
     new.import(&old, "--bucket moved --finish --force", 1, "its import is finished");
-}
-
-#[test]
-fn a_bucket_or_account_of_another_store_is_not_taken_for_its_namesake() {
-    let (old, second, new) = (Site::start(), Site::start(), Site::start());
-    for (site, seed) in [(&old, 1), (&second, 2)] {
-        site.change(Request::bucket("PUT", BUCKET));
-        site.change(put("key", seed));
-    }
-    new.import(&old, "", 0, "copied 1 version");
-    new.import(&second, "--same-source --dry-run", 0, "would copy 1 version");
-    new.import(&second, "--delete", 1, "give --same-source");
-    new.serves_like(&old, object("GET", "key"));
-    new.import(&second, "--same-source", 0, "copied 1 version");
-    new.import(&old, "--dry-run", 1, "give --same-source");
-
-    new.change(object("DELETE", "key"));
-    new.change(Request::bucket("DELETE", BUCKET));
-    new.run("account create other", 0, "");
-    crate::accounts::await_newest_commands(&old.up.client());
-    old.set("", "policy", &PUBLIC.replace(r#""*""#, r#"{"AWS":"000000000001"}"#));
-    new.import(&old, "--bucket moved --account other --finish", 1, "it names account 000000000001");
-    assert_eq!(new.ask(&object("GET", "key")), Err(Some(403)));
 }
 
 /// MinIO 2025-01-20 wrote the zip. Its group `team` may do all but `payroll/*`, and has `ann` and the disabled `bob`.
@@ -249,4 +168,89 @@ fn imported_keys_sign_with_the_stated_rights_until_they_are_rotated() {
     assert!(refusals.contains("line 4 is left out: a user of this name exists"), "{refusals}");
     site.up.stop();
     assert_eq!(holding(&site.folder.path().join("data"), SECRET), [""; 0]);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_bucket_or_account_of_another_store_is_not_taken_for_its_namesake() {
+        let (old, second, new) = (Site::start(), Site::start(), Site::start());
+        for (site, seed) in [(&old, 1), (&second, 2)] {
+            site.change(Request::bucket("PUT", BUCKET));
+            site.change(put("key", seed));
+        }
+        new.import(&old, "", 0, "copied 1 version");
+        new.import(&second, "--same-source --dry-run", 0, "would copy 1 version");
+        new.import(&second, "--delete", 1, "give --same-source");
+        new.serves_like(&old, object("GET", "key"));
+        new.import(&second, "--same-source", 0, "copied 1 version");
+        new.import(&old, "--dry-run", 1, "give --same-source");
+
+        new.change(object("DELETE", "key"));
+        new.change(Request::bucket("DELETE", BUCKET));
+        new.run("account create other", 0, "");
+        crate::accounts::await_newest_commands(&old.up.client());
+        old.set("", "policy", &PUBLIC.replace(r#""*""#, r#"{"AWS":"000000000001"}"#));
+        new.import(&old, "--bucket moved --account other --finish", 1, "it names account 000000000001");
+        assert_eq!(new.ask(&object("GET", "key")), Err(Some(403)));
+    }
+
+    #[test]
+    fn an_import_keeps_versions_and_finishes_only_once_both_sides_serve_the_same() {
+        let (old, new) = (Site::start(), Site::start());
+        crate::accounts::await_newest_commands(&old.up.client());
+        old.change(Request::bucket("PUT", BUCKET));
+        let key = "a//../b +%?\u{1}ü";
+        let mut ids = vec![old.change(put(key, 1))];
+        old.set("", "versioning", "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>");
+        old.set("", "object-lock", "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>");
+        old.set("", "lifecycle", EXPIRY);
+        let described = put(key, 2).header("content-encoding", "gzip").header("x-amz-meta-a", "b").header("x-amz-tagging", "a%20b=c%2B");
+        ids.push(old.change(described.header("x-amz-server-side-encryption", "aws:kms")));
+        let marker = old.change(object("DELETE", key));
+        block_on(async {
+            let (client, mut parts) = (old.up.client(), Vec::new());
+            let upload = client.create_upload(BUCKET, "parts").await.unwrap();
+            for (number, bytes) in [(2, (5 << 20) + 1), (7, 10)] {
+                let part = object("PUT", "parts").query("uploadId", &upload).query("partNumber", number.to_string());
+                let (headers, _) = client.call_whole(&part.source(Content::new(3, bytes))).await.unwrap();
+                parts.push((number, headers["etag"].to_str().unwrap().to_owned()));
+            }
+            client.complete_upload(BUCKET, "parts", &upload, &parts).await.unwrap();
+        });
+
+        new.import(&old, "--dry-run", 0, "would copy 4 versions");
+        assert_eq!(new.ask(&setting("versioning")), Err(Some(404)));
+        new.import(&old, "--verify", 0, "4 compared");
+        new.import(&new, "", 1, "leads to this cluster");
+        for id in ids {
+            new.serves_like(&old, object("GET", key).query("versionId", &id).header("x-amz-checksum-mode", "ENABLED"));
+            new.serves_like(&old, object("GET", key).query("versionId", id).query("tagging", ""));
+        }
+        new.serves_like(&old, object("GET", "parts").query("partNumber", "2"));
+        assert_eq!(new.ask(&object("GET", key)), Err(Some(404)));
+
+        old.change(object("DELETE", key).query("versionId", marker));
+        old.set("parts", "legal-hold", "<LegalHold><Status>ON</Status></LegalHold>");
+        old.set(key, "tagging", "<Tagging><TagSet/></Tagging>");
+        new.import(&old, "--finish", 1, "its current version here is not the source's");
+        assert_eq!(new.ask(&setting("lifecycle")), Err(Some(404)));
+        let report: serde_json::Value = serde_json::from_str(&new.import(&old, "--finish --delete --json", 0, "")).unwrap();
+        assert!(report["buckets"][0]["finished"] == true && report["findings"][0]["key"] == key, "{report}");
+        for request in [object("GET", key), object("GET", "parts"), setting("lifecycle")] {
+            new.serves_like(&old, request);
+        }
+
+        new.import(&old, "--finish --delete --verify", 0, "3 compared");
+        let newer = new.change(put("parts", 4));
+        new.import(&old, "--finish", 1, "\"parts\": a client has written or deleted it here");
+        new.import(&old, "--verify --accept written-here", 0, "accepted as written-here");
+        new.change(object("DELETE", "parts").query("versionId", newer));
+        new.change(object("DELETE", key).query("versionId", "null"));
+        new.import(&old, "--finish", 1, "version null: it is missing here");
+        new.import(&old, "", 1, "another pass would bring deleted keys back");
+        new.import(&old, "--verify", 1, "version null: it is missing here");
+        assert_eq!(new.run("identity list", 0, ""), "");
+    }
 }

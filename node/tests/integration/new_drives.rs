@@ -62,31 +62,6 @@ fn wait_for_space(data: &Path, bytes: u64) {
     }
 }
 
-#[test]
-fn what_the_first_release_stored_is_made_whole_again_and_gives_its_space_back() {
-    let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/32541a8");
-    let folder = tempfile::tempdir().unwrap();
-    archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
-    let data = folder.path().join("data");
-    let want = ExpectedContent::read(&release.join("want.json"));
-    let up = Up::start(&data);
-    await_newest_commands(&up.client());
-    turn_copies_off(&data);
-    // As many as the parity has, and one more.
-    for lost in folders(&data).iter().take(3) {
-        empty(lost);
-        let told = said(&["drive", "replace", lost.to_str().unwrap(), "--wait", "120"]);
-        assert!(told.success && told.stdout.contains("rebuild is complete"), "{told:?}");
-    }
-    let wrong = block_on(want.check(&up.client()));
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    let taken = on_disk(&data);
-    let deleted = block_on(want.delete_objects(&up.client()));
-    // With parity it was half as much again.
-    wait_for_space(&data, taken - deleted * 7 / 5);
-    up.stop();
-}
-
 /// Waits for a new drive in `folder`.
 fn replacing(folder: &Path) -> Process {
     let mut command = keepstone();
@@ -173,5 +148,30 @@ mod slow {
             std::thread::sleep(Duration::from_secs(1));
         }
         zones.down();
+    }
+
+    #[test]
+    fn what_the_first_release_stored_is_made_whole_again_and_gives_its_space_back() {
+        let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/32541a8");
+        let folder = tempfile::tempdir().unwrap();
+        archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
+        let data = folder.path().join("data");
+        let want = ExpectedContent::read(&release.join("want.json"));
+        let up = Up::start(&data);
+        await_newest_commands(&up.client());
+        turn_copies_off(&data);
+        // As many as the parity has, and one more.
+        for lost in folders(&data).iter().take(3) {
+            empty(lost);
+            let told = said(&["drive", "replace", lost.to_str().unwrap(), "--wait", "120"]);
+            assert!(told.success && told.stdout.contains("rebuild is complete"), "{told:?}");
+        }
+        let wrong = block_on(want.check(&up.client()));
+        assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+        let taken = on_disk(&data);
+        let deleted = block_on(want.delete_objects(&up.client()));
+        // With parity it was half as much again.
+        wait_for_space(&data, taken - deleted * 7 / 5);
+        up.stop();
     }
 }

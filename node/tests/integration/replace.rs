@@ -28,38 +28,43 @@ async fn write(clients: &[Client], stop: &AtomicBool) -> Vec<(String, Content)> 
     written
 }
 
-#[test]
-fn the_replicas_of_a_node_that_died_are_replaced_under_writes() {
-    let folder = tempfile::tempdir().unwrap();
-    let zones = Zones::new(folder.path());
-    zones.script(&["up"]);
-    let mut clients = zones.clients();
-    block_on(async { clients[0].create_bucket(BUCKET).await.unwrap() });
-    let whole = zones.group(2, &["status"]);
-    let on_the_first = |status: &str| status.lines().filter(|line| line.starts_with("  replica") && line.contains(" on node 1, ")).count();
-    let replicas = |status: &str| status.lines().filter(|line| line.starts_with("  replica")).count();
-    assert!(on_the_first(&whole) > 0, "{whole}");
-    zones.kill(1);
-    clients.remove(0);
-    let stop = AtomicBool::new(false);
-    let written = std::thread::scope(|scope| {
-        let writing = scope.spawn(|| block_on(write(&clients, &stop)));
-        // Both of its drives: their numbers are its own, 16 bits up.
-        let told = ["65536", "65537"].map(|drive| zones.try_keepstone(3, &["group", "replace", "--drive", drive, "--wait", "90"]));
-        stop.store(true, Ordering::Relaxed);
-        for told in told {
-            assert!(told.success && format!("{}{}", told.stdout, told.stderr).contains(": 0 replicas left to replace"), "{told:?}");
-        }
-        writing.join().unwrap()
-    });
-    let after = zones.group(2, &["status"]);
-    assert_eq!((on_the_first(&after), replicas(&after)), (0, replicas(&whole)), "{after}");
-    assert_eq!(after.matches("none of its replicas is needed any more").count(), 2, "{after}");
-    assert!(written.len() > 10, "{} objects", written.len());
-    block_on(async {
-        for (key, content) in &written {
-            let reply = clients[0].get_stream(BUCKET, key).await.unwrap_or_else(|error| panic!("GET {key}: {error}"));
-            reply.verify(*content).await.unwrap_or_else(|error| panic!("GET {key}: {error}"));
-        }
-    });
+mod slow {
+    use super::*;
+
+    #[test]
+    fn the_replicas_of_a_node_that_died_are_replaced_under_writes() {
+        let folder = tempfile::tempdir().unwrap();
+        let zones = Zones::new(folder.path());
+        zones.script(&["up"]);
+        let mut clients = zones.clients();
+        block_on(async { clients[0].create_bucket(BUCKET).await.unwrap() });
+        let whole = zones.group(2, &["status"]);
+        let on_the_first =
+            |status: &str| status.lines().filter(|line| line.starts_with("  replica") && line.contains(" on node 1, ")).count();
+        let replicas = |status: &str| status.lines().filter(|line| line.starts_with("  replica")).count();
+        assert!(on_the_first(&whole) > 0, "{whole}");
+        zones.kill(1);
+        clients.remove(0);
+        let stop = AtomicBool::new(false);
+        let written = std::thread::scope(|scope| {
+            let writing = scope.spawn(|| block_on(write(&clients, &stop)));
+            // Both of its drives: their numbers are its own, 16 bits up.
+            let told = ["65536", "65537"].map(|drive| zones.try_keepstone(3, &["group", "replace", "--drive", drive, "--wait", "90"]));
+            stop.store(true, Ordering::Relaxed);
+            for told in told {
+                assert!(told.success && format!("{}{}", told.stdout, told.stderr).contains(": 0 replicas left to replace"), "{told:?}");
+            }
+            writing.join().unwrap()
+        });
+        let after = zones.group(2, &["status"]);
+        assert_eq!((on_the_first(&after), replicas(&after)), (0, replicas(&whole)), "{after}");
+        assert_eq!(after.matches("none of its replicas is needed any more").count(), 2, "{after}");
+        assert!(written.len() > 10, "{} objects", written.len());
+        block_on(async {
+            for (key, content) in &written {
+                let reply = clients[0].get_stream(BUCKET, key).await.unwrap_or_else(|error| panic!("GET {key}: {error}"));
+                reply.verify(*content).await.unwrap_or_else(|error| panic!("GET {key}: {error}"));
+            }
+        });
+    }
 }

@@ -485,49 +485,53 @@ fn only_the_rightly_signed_get_in() {
     });
 }
 
-#[test]
-fn broken_requests_leave_no_trace_and_no_memory() {
-    with_server(|client, pid| async move {
-        let put = |key: &str| Request::object("PUT", "bucket", key).source(Content::new(1, 9 << 20)).timeout(Duration::from_secs(20));
-        let before = resident_kib(pid);
-        for round in 0..20 {
-            let aborted = put("aborted").tamper(Tamper { abort_after: Some(8_500_000 + round), ..Tamper::default() });
-            assert!(client.call_whole(&aborted).await.is_err());
-        }
-        let chunks = Payload::SignedChunks { chunk_bytes: 64 << 10 };
-        let cut = put("cut").payload(chunks.clone()).tamper(Tamper { omit_last_chunk: true, ..Tamper::default() });
-        assert_eq!(status(client.call_whole(&cut).await), 400);
-        let spoiled = put("spoiled").payload(chunks).tamper(Tamper { chunk_signature: Some(100), ..Tamper::default() });
-        assert_eq!(status(client.call_whole(&spoiled).await), 403);
-        // A signed chunk is held until it is verified, so its size has a limit. The gateway drains only 64 MiB of a refused body, and a
-        // client that sends more may get a reset in place of the answer.
-        let huge = put("huge").payload(Payload::SignedChunks { chunk_bytes: (16 << 20) + 1 }).source(Content::new(1, 17 << 20));
-        assert_eq!(status(client.call_whole(&huge).await), 400);
-        let hash = put("hash").tamper(Tamper { payload_hash: Some("00".repeat(32)), ..Tamper::default() });
-        assert_eq!(status(client.call_whole(&hash).await), 400);
-        // Slowly, so that the refusal comes before the client notices that its body is shorter than it claims.
-        let pace = Some((64 << 10, Duration::from_millis(50)));
-        let too_large = Tamper { content_length: Some(Some((5 << 30) + 1)), pace, ..Tamper::default() };
-        let too_large = put("large").payload(Payload::Unsigned).tamper(too_large);
-        assert_eq!(status(client.call_whole(&too_large).await), 400);
-        let form =
-            Request::bucket("POST", "bucket").header("content-type", "multipart/form-data; boundary=x").source(Content::new(1, 1000));
-        assert_eq!(status(client.call_whole(&form).await), 501);
-        let xml = Request::bucket("POST", "bucket").query("delete", "").source(Content::new(1, 3 << 20));
-        assert!(client.call_whole(&xml).await.is_err());
-        let long = "k".repeat(1025);
-        assert_eq!(code(client.put("bucket", &long, Content::new(1, 1)).await), "KeyTooLongError");
-        for key in ["aborted", "cut", "spoiled", "huge", "hash", "large"] {
-            assert_eq!(code(client.get("bucket", key).await), "NoSuchKey", "{key}");
-        }
-        assert!(client.list_all("bucket", "", 1000).await.unwrap().is_empty());
-        let after = resident_kib(pid);
-        assert!(after < before + 150 * 1024, "{before} KiB before, {after} KiB after");
-    });
-}
-
 fn resident_kib(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find(|line| line.starts_with("VmRSS")).unwrap();
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn broken_requests_leave_no_trace_and_no_memory() {
+        with_server(|client, pid| async move {
+            let put = |key: &str| Request::object("PUT", "bucket", key).source(Content::new(1, 9 << 20)).timeout(Duration::from_secs(20));
+            let before = resident_kib(pid);
+            for round in 0..20 {
+                let aborted = put("aborted").tamper(Tamper { abort_after: Some(8_500_000 + round), ..Tamper::default() });
+                assert!(client.call_whole(&aborted).await.is_err());
+            }
+            let chunks = Payload::SignedChunks { chunk_bytes: 64 << 10 };
+            let cut = put("cut").payload(chunks.clone()).tamper(Tamper { omit_last_chunk: true, ..Tamper::default() });
+            assert_eq!(status(client.call_whole(&cut).await), 400);
+            let spoiled = put("spoiled").payload(chunks).tamper(Tamper { chunk_signature: Some(100), ..Tamper::default() });
+            assert_eq!(status(client.call_whole(&spoiled).await), 403);
+            // A signed chunk is held until it is verified, so its size has a limit. The gateway drains only 64 MiB of a refused body, and a
+            // client that sends more may get a reset in place of the answer.
+            let huge = put("huge").payload(Payload::SignedChunks { chunk_bytes: (16 << 20) + 1 }).source(Content::new(1, 17 << 20));
+            assert_eq!(status(client.call_whole(&huge).await), 400);
+            let hash = put("hash").tamper(Tamper { payload_hash: Some("00".repeat(32)), ..Tamper::default() });
+            assert_eq!(status(client.call_whole(&hash).await), 400);
+            // Slowly, so that the refusal comes before the client notices that its body is shorter than it claims.
+            let pace = Some((64 << 10, Duration::from_millis(50)));
+            let too_large = Tamper { content_length: Some(Some((5 << 30) + 1)), pace, ..Tamper::default() };
+            let too_large = put("large").payload(Payload::Unsigned).tamper(too_large);
+            assert_eq!(status(client.call_whole(&too_large).await), 400);
+            let form =
+                Request::bucket("POST", "bucket").header("content-type", "multipart/form-data; boundary=x").source(Content::new(1, 1000));
+            assert_eq!(status(client.call_whole(&form).await), 501);
+            let xml = Request::bucket("POST", "bucket").query("delete", "").source(Content::new(1, 3 << 20));
+            assert!(client.call_whole(&xml).await.is_err());
+            let long = "k".repeat(1025);
+            assert_eq!(code(client.put("bucket", &long, Content::new(1, 1)).await), "KeyTooLongError");
+            for key in ["aborted", "cut", "spoiled", "huge", "hash", "large"] {
+                assert_eq!(code(client.get("bucket", key).await), "NoSuchKey", "{key}");
+            }
+            assert!(client.list_all("bucket", "", 1000).await.unwrap().is_empty());
+            let after = resident_kib(pid);
+            assert!(after < before + 150 * 1024, "{before} KiB before, {after} KiB after");
+        });
+    }
 }

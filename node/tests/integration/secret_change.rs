@@ -38,56 +38,60 @@ fn all_serve(clients: &[Client]) {
     });
 }
 
-#[test]
-fn the_cluster_secret_changes_while_it_serves_and_the_store_secret_never() {
-    let folder = tempfile::tempdir().unwrap();
-    let zones = Zones::new(folder.path());
-    zones.script(&["up"]);
-    await_newest_commands(&zones.clients()[0]);
-    let made = zones.keepstone(1, &["identity", "create"]).stdout;
-    let keys = Credentials::new(made.split('"').nth(1).unwrap(), made.split('"').nth(3).unwrap());
-    let clients = || zones.clients().iter().map(|client| client.with_credentials(keys.clone())).collect::<Vec<_>>();
-    block_on(async {
-        let client = clients().remove(0);
-        client.create_bucket("secrets").await.unwrap();
-        client.with_header("x-amz-server-side-encryption", "AES256").put("secrets", "first", Content::new(1, 70_000)).await.unwrap();
-    });
-    let [old, store, cluster] = ["cluster.secret", "store.secret", "cluster.toml"].map(|name| read(&zones, name));
-    let new = said(&["secret"]).stdout;
+mod slow {
+    use super::*;
 
-    edit(&zones, "cluster.toml", &cluster.replace(STORE_LINE, ""), "would change the store secret");
-    edit(&zones, "cluster.secret", &format!("{old}\n{new}"), "must hold only one");
-    assert!(zones.try_keepstone(1, &["status"]).stderr.contains("store_secret_file"));
-    all_serve(&clients());
+    #[test]
+    fn the_cluster_secret_changes_while_it_serves_and_the_store_secret_never() {
+        let folder = tempfile::tempdir().unwrap();
+        let zones = Zones::new(folder.path());
+        zones.script(&["up"]);
+        await_newest_commands(&zones.clients()[0]);
+        let made = zones.keepstone(1, &["identity", "create"]).stdout;
+        let keys = Credentials::new(made.split('"').nth(1).unwrap(), made.split('"').nth(3).unwrap());
+        let clients = || zones.clients().iter().map(|client| client.with_credentials(keys.clone())).collect::<Vec<_>>();
+        block_on(async {
+            let client = clients().remove(0);
+            client.create_bucket("secrets").await.unwrap();
+            client.with_header("x-amz-server-side-encryption", "AES256").put("secrets", "first", Content::new(1, 70_000)).await.unwrap();
+        });
+        let [old, store, cluster] = ["cluster.secret", "store.secret", "cluster.toml"].map(|name| read(&zones, name));
+        let new = said(&["secret"]).stdout;
 
-    edit(&zones, "cluster.toml", &cluster, APPLIED);
-    for content in [format!("{new}{old}"), new.clone()] {
+        edit(&zones, "cluster.toml", &cluster.replace(STORE_LINE, ""), "would change the store secret");
+        edit(&zones, "cluster.secret", &format!("{old}\n{new}"), "must hold only one");
+        assert!(zones.try_keepstone(1, &["status"]).stderr.contains("store_secret_file"));
         all_serve(&clients());
-        edit(&zones, "cluster.secret", &content, APPLIED);
-    }
-    all_serve(&clients());
 
-    // Files that still have the old secret.
-    fs::copy(zones.data.join("store.secret"), zones.data.join("old.secret")).unwrap();
-    fs::write(zones.data.join("old.secret"), &old).unwrap();
-    fs::write(zones.data.join("old.toml"), cluster.replace("cluster.secret", "old.secret")).unwrap();
-    fs::write(zones.data.join("node-9.toml"), read(&zones, "node-1.toml").replace("cluster.toml", "old.toml")).unwrap();
-    assert!(!zones.try_keepstone(9, &["status"]).success);
-    wait_for(&zones, 1, "another cluster secret", 1);
+        edit(&zones, "cluster.toml", &cluster, APPLIED);
+        for content in [format!("{new}{old}"), new.clone()] {
+            all_serve(&clients());
+            edit(&zones, "cluster.secret", &content, APPLIED);
+        }
+        all_serve(&clients());
 
-    edit(&zones, "store.secret", &new, "would change the store secret");
-    let refused = zones.try_keepstone(1, &["identity", "create"]);
-    assert!(!refused.success && refused.stderr.contains("store secret"), "{refused:?}");
-    zones.script(&["kill-zone", "c"]);
-    zones.start(6);
-    wait_for(&zones, 6, "store secret", 1);
-    assert!(!read(&zones, "node-6.log").contains("serves S3 at"));
-    zones.script(&["kill-zone", "c"]);
-    fs::write(zones.data.join("store.secret"), &store).unwrap();
-    zones.script(&["start-zone", "c"]);
-    all_serve(&clients());
+        // Files that still have the old secret.
+        fs::copy(zones.data.join("store.secret"), zones.data.join("old.secret")).unwrap();
+        fs::write(zones.data.join("old.secret"), &old).unwrap();
+        fs::write(zones.data.join("old.toml"), cluster.replace("cluster.secret", "old.secret")).unwrap();
+        fs::write(zones.data.join("node-9.toml"), read(&zones, "node-1.toml").replace("cluster.toml", "old.toml")).unwrap();
+        assert!(!zones.try_keepstone(9, &["status"]).success);
+        wait_for(&zones, 1, "another cluster secret", 1);
 
-    for log in (1..=6).map(|node| read(&zones, &format!("node-{node}.log"))) {
-        assert!([&old, &new, &store].iter().all(|secret| !log.contains(secret.trim())));
+        edit(&zones, "store.secret", &new, "would change the store secret");
+        let refused = zones.try_keepstone(1, &["identity", "create"]);
+        assert!(!refused.success && refused.stderr.contains("store secret"), "{refused:?}");
+        zones.script(&["kill-zone", "c"]);
+        zones.start(6);
+        wait_for(&zones, 6, "store secret", 1);
+        assert!(!read(&zones, "node-6.log").contains("serves S3 at"));
+        zones.script(&["kill-zone", "c"]);
+        fs::write(zones.data.join("store.secret"), &store).unwrap();
+        zones.script(&["start-zone", "c"]);
+        all_serve(&clients());
+
+        for log in (1..=6).map(|node| read(&zones, &format!("node-{node}.log"))) {
+            assert!([&old, &new, &store].iter().all(|secret| !log.contains(secret.trim())));
+        }
     }
 }

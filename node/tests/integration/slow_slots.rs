@@ -81,37 +81,41 @@ async fn start(data: &Path, gate: &Gate) -> (Node, Client) {
     (node, Client::new(address, Credentials::new(KEYS.0, KEYS.1), "us-east-1"))
 }
 
-#[test]
-fn metadata_is_served_while_slots_are_read_and_objects_as_soon_as_theirs_are() {
-    let folder = tempfile::tempdir().unwrap();
-    (0..6).for_each(|ordinal| std::fs::create_dir(folder.path().join(ordinal.to_string())).unwrap());
-    let (small, large) = (Content::new(1, 100), Content::new(2, 300_000));
-    block_on(async {
-        let gate = Gate::default();
-        gate.open();
-        let (node, client) = start(folder.path(), &gate).await;
-        client.create_bucket("bucket").await.unwrap();
-        client.put("bucket", "small", small).await.unwrap();
-        client.put("bucket", "large", large).await.unwrap();
-        node.shut_down().await;
-    });
-    block_on(async {
-        let gate = Gate::default();
-        // Groups elect their leaders, and S3 is there.
-        let (node, client) = start(folder.path(), &gate).await;
-        assert!(node.storage().unread_slots() >= 6 && node.refused().is_empty());
-        assert_eq!(client.list_buckets().await.unwrap(), ["bucket"]);
-        client.get("bucket", "small").await.unwrap();
-        client.put("bucket", "another", small).await.unwrap();
-        client.get("bucket", "large").await.unwrap_err();
-        assert!(node.storage().unread_slots() >= 6, "nobody waited for them");
-        gate.open();
-        let begun = now();
-        while let Err(error) = client.get("bucket", "large").await {
-            assert!(since(begun) < Duration::from_secs(60), "{error}");
-            sleep(Duration::from_millis(100)).await;
-        }
-        client.put("bucket", "large too", large).await.unwrap();
-        node.shut_down().await;
-    });
+mod slow {
+    use super::*;
+
+    #[test]
+    fn metadata_is_served_while_slots_are_read_and_objects_as_soon_as_theirs_are() {
+        let folder = tempfile::tempdir().unwrap();
+        (0..6).for_each(|ordinal| std::fs::create_dir(folder.path().join(ordinal.to_string())).unwrap());
+        let (small, large) = (Content::new(1, 100), Content::new(2, 300_000));
+        block_on(async {
+            let gate = Gate::default();
+            gate.open();
+            let (node, client) = start(folder.path(), &gate).await;
+            client.create_bucket("bucket").await.unwrap();
+            client.put("bucket", "small", small).await.unwrap();
+            client.put("bucket", "large", large).await.unwrap();
+            node.shut_down().await;
+        });
+        block_on(async {
+            let gate = Gate::default();
+            // Groups elect their leaders, and S3 is there.
+            let (node, client) = start(folder.path(), &gate).await;
+            assert!(node.storage().unread_slots() >= 6 && node.refused().is_empty());
+            assert_eq!(client.list_buckets().await.unwrap(), ["bucket"]);
+            client.get("bucket", "small").await.unwrap();
+            client.put("bucket", "another", small).await.unwrap();
+            client.get("bucket", "large").await.unwrap_err();
+            assert!(node.storage().unread_slots() >= 6, "nobody waited for them");
+            gate.open();
+            let begun = now();
+            while let Err(error) = client.get("bucket", "large").await {
+                assert!(since(begun) < Duration::from_secs(60), "{error}");
+                sleep(Duration::from_millis(100)).await;
+            }
+            client.put("bucket", "large too", large).await.unwrap();
+            node.shut_down().await;
+        });
+    }
 }

@@ -62,36 +62,6 @@ pub fn until_it_says(zones: &Zones, arguments: &[&str], wanted: &str) -> Command
 }
 
 #[test]
-fn reads_and_writes_go_on_without_any_machine_that_is_ok_to_stop() {
-    for (drives, class, stand_in, parity) in
-        [(1, "replicas(3)", "replicas(2)", "1 drive instead of 2"), (2, "rs(3,3)", "rs(2,2)", "2 drives instead of 3")]
-    {
-        let folder = tempfile::tempdir().unwrap();
-        let (zones, printed) = three_machines(folder.path(), drives, &format!("scheme = '{class}'"));
-        assert!(printed.contains("reads and writes survive the loss of any one zone"), "{printed}");
-        let content = |node: u16| Content::new(u64::from(node), 100_000);
-        for (node, next) in [(1, 2), (2, 3), (3, 1)] {
-            assert!(until_it_says(&zones, &["node", "ok-to-stop", &node.to_string()], &format!("stored as {stand_in}")).success);
-            zones.kill(node);
-            block_on(async {
-                let client = &zones.clients()[next - 1];
-                put_with_retries(client, "small", &node.to_string(), content(node)).await.unwrap();
-                for earlier in 1..=node {
-                    client.get_stream("small", &earlier.to_string()).await.unwrap().verify(content(earlier)).await.unwrap();
-                }
-            });
-            assert!(!until_it_says(&zones, &["node", "ok-to-stop", &next.to_string()], "would have no majority").success);
-            if node == 1 {
-                until_it_says(&zones, &["status"], &format!("during outages as {stand_in}, which survives the loss of {parity}"));
-            }
-            zones.start(node);
-            zones.serves(node);
-        }
-        assert!(!until_it_says(&zones, &["status"], "less safe than their class").success);
-    }
-}
-
-#[test]
 fn with_full_parity_only_inline_objects_are_taken_while_a_machine_is_off() {
     let folder = tempfile::tempdir().unwrap();
     let (zones, printed) = three_machines(folder.path(), 1, "scheme = 'replicas(3)'\nstand_ins = 'full-parity'");
@@ -133,4 +103,38 @@ fn the_status_names_a_missing_store_secret() {
     fs::write(&file, format!("store_secret_file = 'gone'\n{}", fs::read_to_string(&file).unwrap())).unwrap();
     assert!(!until_it_says(&zones, &["status"], "gone is missing, so node 1 cannot start again").success);
     assert!(zones.try_keepstone(1, &["key", "export"]).stderr.contains("copy it from another node"));
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn reads_and_writes_go_on_without_any_machine_that_is_ok_to_stop() {
+        for (drives, class, stand_in, parity) in
+            [(1, "replicas(3)", "replicas(2)", "1 drive instead of 2"), (2, "rs(3,3)", "rs(2,2)", "2 drives instead of 3")]
+        {
+            let folder = tempfile::tempdir().unwrap();
+            let (zones, printed) = three_machines(folder.path(), drives, &format!("scheme = '{class}'"));
+            assert!(printed.contains("reads and writes survive the loss of any one zone"), "{printed}");
+            let content = |node: u16| Content::new(u64::from(node), 100_000);
+            for (node, next) in [(1, 2), (2, 3), (3, 1)] {
+                assert!(until_it_says(&zones, &["node", "ok-to-stop", &node.to_string()], &format!("stored as {stand_in}")).success);
+                zones.kill(node);
+                block_on(async {
+                    let client = &zones.clients()[next - 1];
+                    put_with_retries(client, "small", &node.to_string(), content(node)).await.unwrap();
+                    for earlier in 1..=node {
+                        client.get_stream("small", &earlier.to_string()).await.unwrap().verify(content(earlier)).await.unwrap();
+                    }
+                });
+                assert!(!until_it_says(&zones, &["node", "ok-to-stop", &next.to_string()], "would have no majority").success);
+                if node == 1 {
+                    until_it_says(&zones, &["status"], &format!("during outages as {stand_in}, which survives the loss of {parity}"));
+                }
+                zones.start(node);
+                zones.serves(node);
+            }
+            assert!(!until_it_says(&zones, &["status"], "less safe than their class").success);
+        }
+    }
 }

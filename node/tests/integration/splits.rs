@@ -41,64 +41,6 @@ pub fn listed(client: &Client, bucket: &str, token: Option<String>) -> Vec<Strin
     }
 }
 
-#[test]
-fn a_split_keeps_all_keys_and_tokens_and_shows_its_border_only_to_an_admin() {
-    const KEYS: u64 = 64;
-    let mut machines = Machines::new();
-    machines.run("a1", "keepstone init --admin 0 --address a1.example.com:7100 /disks/1 /disks/2");
-    machines.serve("a1", "keepstone node");
-    for scope in ["admin", "view"] {
-        machines.until("a1", &format!("keepstone token create {scope} --scope {scope} > {scope}"), "");
-        machines.run("a1", &format!("chmod 600 {scope}"));
-    }
-    let (admin, client) = (Port::of(&machines.run("a1", "keepstone console")), machines.client("a1"));
-    let remote = |scope: &str, line: &str| format!("keepstone {line} --endpoint http://{} --admin-token-file {scope}", admin.address);
-    let json_of = |line: &str| -> Value {
-        machines.run("a1", &format!("{line} --json > answer"));
-        serde_json::from_slice(&std::fs::read(machines.path("", "answer")).unwrap()).unwrap()
-    };
-    machines.refuses("a1", "keepstone partition split 0", "root group");
-    machines.refuses("a1", "keepstone partition split 99", "no partition 99");
-    for line in ["partition split 1", "partition list --ranges"] {
-        machines.refuses("a1", &remote("view", line), "needs the scope admin");
-    }
-    machines.refuses("a1", "keepstone partition split 4", &SplitObstacle::Indivisible.to_string());
-
-    block_on(client.create_bucket("split")).unwrap();
-    fill(&client, "split", KEYS);
-    let mut keys: Vec<String> = (0..KEYS).map(key).collect();
-    keys.sort();
-    let token = block_on(client.list("split", ListKind::V2, &List { keys_max: Some(5), ..List::default() })).unwrap().next;
-    let first = json_of(&remote("admin", "partition split 1"))["child"].clone();
-    let mut step = json!({ "last_child": null });
-    eventually(|| {
-        step = admin.ok("POST splits", json!({ "partition": 2, "last_child": step["last_child"] }));
-        if step["state"] == "done" { Ok(()) } else { Err(step.to_string()) }
-    });
-    assert_eq!(admin.ok("POST splits", json!({ "partition": 2, "last_child": 0 })), step, "a repeat splits nothing");
-
-    let rows = json_of("keepstone partition list --ranges")["partitions"].as_array().unwrap().clone();
-    let children: Vec<Value> = rows[4..].iter().map(|row| json!([row["partition"], row["parent"], row["above"]["bucket"]])).collect();
-    assert_eq!(children, [json!([first, 1, "split"]), json!([step["child"], 2, "split"])]);
-    let border = rows[4]["above"]["key"].as_str().unwrap();
-    assert!(machines.run("a1", &remote("admin", "partition list --ranges")).contains(&format!("split {border:?}\n")));
-    machines.until("a1", "keepstone status", "6 partitions: the largest has");
-    let lines = ["partition list", "partition list --json", "status --json", "metadata-group status"];
-    let seen = lines.map(|line| machines.attempt("a1", &remote("view", line)).unwrap_or_else(|text| text)).concat();
-    let seen = seen + &admin.get("partitions").to_string();
-    assert!(seen.contains(&format!("partition {first}: replica")) && !seen.contains(&border[..16]), "{seen}");
-
-    let assert_whole = || {
-        assert_read(&client, "split", 0..KEYS);
-        assert_eq!((listed(&client, "split", None), listed(&client, "split", token.clone())), (keys.clone(), keys[5..].to_vec()));
-    };
-    assert_whole();
-    machines.stop("a1", "KILL");
-    machines.serve("a1", "keepstone node");
-    machines.until("a1", "keepstone status", &format!("in {KEYS} objects"));
-    assert_whole();
-}
-
 mod slow {
     use super::*;
     use crate::small_clusters::{three_machines, until_it_says};
@@ -169,5 +111,63 @@ mod slow {
         assert!(keys.is_sorted_by(|one, next| one < next) && keys.iter().all(|key| attempted.contains(key)));
         assert!(acknowledged.iter().all(|number| keys.binary_search(&key(*number)).is_ok()));
         until_it_says(&zones, &["status"], &format!(" in {} objects", keys.len()));
+    }
+
+    #[test]
+    fn a_split_keeps_all_keys_and_tokens_and_shows_its_border_only_to_an_admin() {
+        const KEYS: u64 = 64;
+        let mut machines = Machines::new();
+        machines.run("a1", "keepstone init --admin 0 --address a1.example.com:7100 /disks/1 /disks/2");
+        machines.serve("a1", "keepstone node");
+        for scope in ["admin", "view"] {
+            machines.until("a1", &format!("keepstone token create {scope} --scope {scope} > {scope}"), "");
+            machines.run("a1", &format!("chmod 600 {scope}"));
+        }
+        let (admin, client) = (Port::of(&machines.run("a1", "keepstone console")), machines.client("a1"));
+        let remote = |scope: &str, line: &str| format!("keepstone {line} --endpoint http://{} --admin-token-file {scope}", admin.address);
+        let json_of = |line: &str| -> Value {
+            machines.run("a1", &format!("{line} --json > answer"));
+            serde_json::from_slice(&std::fs::read(machines.path("", "answer")).unwrap()).unwrap()
+        };
+        machines.refuses("a1", "keepstone partition split 0", "root group");
+        machines.refuses("a1", "keepstone partition split 99", "no partition 99");
+        for line in ["partition split 1", "partition list --ranges"] {
+            machines.refuses("a1", &remote("view", line), "needs the scope admin");
+        }
+        machines.refuses("a1", "keepstone partition split 4", &SplitObstacle::Indivisible.to_string());
+
+        block_on(client.create_bucket("split")).unwrap();
+        fill(&client, "split", KEYS);
+        let mut keys: Vec<String> = (0..KEYS).map(key).collect();
+        keys.sort();
+        let token = block_on(client.list("split", ListKind::V2, &List { keys_max: Some(5), ..List::default() })).unwrap().next;
+        let first = json_of(&remote("admin", "partition split 1"))["child"].clone();
+        let mut step = json!({ "last_child": null });
+        eventually(|| {
+            step = admin.ok("POST splits", json!({ "partition": 2, "last_child": step["last_child"] }));
+            if step["state"] == "done" { Ok(()) } else { Err(step.to_string()) }
+        });
+        assert_eq!(admin.ok("POST splits", json!({ "partition": 2, "last_child": 0 })), step, "a repeat splits nothing");
+
+        let rows = json_of("keepstone partition list --ranges")["partitions"].as_array().unwrap().clone();
+        let children: Vec<Value> = rows[4..].iter().map(|row| json!([row["partition"], row["parent"], row["above"]["bucket"]])).collect();
+        assert_eq!(children, [json!([first, 1, "split"]), json!([step["child"], 2, "split"])]);
+        let border = rows[4]["above"]["key"].as_str().unwrap();
+        assert!(machines.run("a1", &remote("admin", "partition list --ranges")).contains(&format!("split {border:?}\n")));
+        machines.until("a1", "keepstone status", "6 partitions: the largest has");
+        let lines = ["partition list", "partition list --json", "status --json", "metadata-group status"];
+        let seen = lines.map(|line| machines.attempt("a1", &remote("view", line)).unwrap_or_else(|text| text)).concat();
+        let seen = seen + &admin.get("partitions").to_string();
+        assert!(seen.contains(&format!("partition {first}: replica")) && !seen.contains(&border[..16]), "{seen}");
+
+        let assert_whole = || {
+            assert_read(&client, "split", 0..KEYS);
+            assert_eq!((listed(&client, "split", None), listed(&client, "split", token.clone())), (keys.clone(), keys[5..].to_vec()));
+        };
+        assert_whole();
+        machines.stop("a1", "KILL");
+        machines.serve("a1", "keepstone node");
+        machines.until("a1", "keepstone status", &format!("in {KEYS} objects"));
+        assert_whole();
     }
 }

@@ -177,47 +177,6 @@ fn health_is_a_yes_or_no_and_takes_no_object_away() {
 }
 
 #[test]
-fn the_store_of_one_machine_says_how_it_is() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
-    let nothing = status_of(&data, &[]);
-    assert!(!nothing.success && nothing.stderr.contains("no `keepstone up` runs on"), "{nothing:?}");
-    let up = Up::start(&data);
-    let client = up.client();
-    block_on(async {
-        client.create_bucket("bucket").await.unwrap();
-        client.put("bucket", "key", Content::new(1, 3_000_000)).await.unwrap();
-    });
-    let well = until(|| status_of(&data, &[]), |said| said.success);
-    assert!(well.stdout.starts_with("all is well\n1 zone, 1 node, 6 drives: "), "{well:?}");
-    assert!(well.stdout.contains(": each survives the loss of 2 more drives\n"), "{well:?}");
-    let json: serde_json::Value = serde_json::from_str(&status_of(&data, &["--json"]).stdout).unwrap();
-    assert_eq!((json["well"].as_bool(), json["nodes"][0]["drives"].as_array().unwrap().len()), (Some(true), 6));
-    assert!(json["stored_bytes"].as_u64().unwrap() >= 4_500_000, "{json}");
-
-    std::fs::rename(&folders(&data)[2], folder.path().join("pulled")).unwrap();
-    let is_told =
-        |said: &CommandOutput| said.stdout.contains("is offline") && said.stdout.contains("each survives the loss of 1 more drive");
-    let broken = until(|| status_of(&data, &[]), is_told);
-    assert!(!broken.success && broken.stdout.starts_with("degraded\n"), "{broken:?}");
-    assert!(broken.stdout.contains("drive-3") && broken.stdout.contains("keepstone drive replace"), "{broken:?}");
-    up.kill();
-    let ended = status_of(&data, &[]);
-    assert!(!ended.success && ended.stdout.contains("does not answer"), "{ended:?}");
-
-    // With four folders missing no S3 is served, and it is said why.
-    for number in [0, 1, 3] {
-        std::fs::rename(&folders(&data)[number], folder.path().join(number.to_string())).unwrap();
-    }
-    let mut starting = keepstone();
-    starting.args(["up", "--listen", "127.0.0.1:0", "--metrics", "off", "--data"]).arg(&data).stdout(Stdio::null()).stderr(Stdio::null());
-    let starting = Process::start(&mut starting);
-    let stuck = until(|| status_of(&data, &[]), |said| said.stdout.matches("is offline").count() >= 4);
-    drop(starting);
-    assert!(!stuck.success && stuck.stdout.contains("no majority") && stuck.stdout.matches("is offline").count() == 4, "{stuck:?}");
-}
-
-#[test]
 fn a_store_serves_where_it_cannot_say_how_to_watch_it() {
     // Another program may have the usual address of the metrics already: it is the same.
     let _other = TcpListener::bind("127.0.0.1:9180");
@@ -234,25 +193,74 @@ fn a_store_serves_where_it_cannot_say_how_to_watch_it() {
     assert!(!status.success && status.stderr.contains("has no address file"), "{status:?}");
 }
 
-#[test]
-fn a_cluster_says_who_is_away_also_without_a_majority() {
-    let folder = tempfile::tempdir().unwrap();
-    let zones = Zones::new(folder.path());
-    zones.script(&["up"]);
-    let status = || zones.try_keepstone(1, &["status"]);
-    let well = until(status, |said| said.success);
-    assert!(well.stdout.starts_with("all is well\n3 zones, 6 nodes, 12 drives: "), "{well:?}");
-    zones.script(&["kill-zone", "c"]);
-    let broken = status();
-    assert!(!broken.success && broken.stdout.contains("zone c: none of its 2 nodes answers"), "{broken:?}");
-    let s3: SocketAddr = zones.clients()[0].endpoint();
-    let metrics = address_of_metrics(&std::fs::read_to_string(zones.data.join("node-1.log")).unwrap());
-    let health = |address| (get(address, "/health/live").0, get(address, "/health/ready").0);
-    assert_eq!([health(s3), health(metrics)], [(200, 200); 2], "a zone may go");
-    zones.script(&["kill-zone", "b"]);
-    std::thread::sleep(Duration::from_secs(1));
-    assert_eq!([health(s3), health(metrics)], [(200, 503); 2], "nothing can be read");
-    let lost = status();
-    assert!(!lost.success && lost.stdout.contains("the metadata has no majority"), "{lost:?}");
-    assert!(lost.stdout.contains("zone b: none") && lost.stdout.contains("zone c: none"), "{lost:?}");
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_cluster_says_who_is_away_also_without_a_majority() {
+        let folder = tempfile::tempdir().unwrap();
+        let zones = Zones::new(folder.path());
+        zones.script(&["up"]);
+        let status = || zones.try_keepstone(1, &["status"]);
+        let well = until(status, |said| said.success);
+        assert!(well.stdout.starts_with("all is well\n3 zones, 6 nodes, 12 drives: "), "{well:?}");
+        zones.script(&["kill-zone", "c"]);
+        let broken = status();
+        assert!(!broken.success && broken.stdout.contains("zone c: none of its 2 nodes answers"), "{broken:?}");
+        let s3: SocketAddr = zones.clients()[0].endpoint();
+        let metrics = address_of_metrics(&std::fs::read_to_string(zones.data.join("node-1.log")).unwrap());
+        let health = |address| (get(address, "/health/live").0, get(address, "/health/ready").0);
+        assert_eq!([health(s3), health(metrics)], [(200, 200); 2], "a zone may go");
+        zones.script(&["kill-zone", "b"]);
+        std::thread::sleep(Duration::from_secs(1));
+        assert_eq!([health(s3), health(metrics)], [(200, 503); 2], "nothing can be read");
+        let lost = status();
+        assert!(!lost.success && lost.stdout.contains("the metadata has no majority"), "{lost:?}");
+        assert!(lost.stdout.contains("zone b: none") && lost.stdout.contains("zone c: none"), "{lost:?}");
+    }
+
+    #[test]
+    fn the_store_of_one_machine_says_how_it_is() {
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path().join("data");
+        let nothing = status_of(&data, &[]);
+        assert!(!nothing.success && nothing.stderr.contains("no `keepstone up` runs on"), "{nothing:?}");
+        let up = Up::start(&data);
+        let client = up.client();
+        block_on(async {
+            client.create_bucket("bucket").await.unwrap();
+            client.put("bucket", "key", Content::new(1, 3_000_000)).await.unwrap();
+        });
+        let well = until(|| status_of(&data, &[]), |said| said.success);
+        assert!(well.stdout.starts_with("all is well\n1 zone, 1 node, 6 drives: "), "{well:?}");
+        assert!(well.stdout.contains(": each survives the loss of 2 more drives\n"), "{well:?}");
+        let json: serde_json::Value = serde_json::from_str(&status_of(&data, &["--json"]).stdout).unwrap();
+        assert_eq!((json["well"].as_bool(), json["nodes"][0]["drives"].as_array().unwrap().len()), (Some(true), 6));
+        assert!(json["stored_bytes"].as_u64().unwrap() >= 4_500_000, "{json}");
+
+        std::fs::rename(&folders(&data)[2], folder.path().join("pulled")).unwrap();
+        let is_told =
+            |said: &CommandOutput| said.stdout.contains("is offline") && said.stdout.contains("each survives the loss of 1 more drive");
+        let broken = until(|| status_of(&data, &[]), is_told);
+        assert!(!broken.success && broken.stdout.starts_with("degraded\n"), "{broken:?}");
+        assert!(broken.stdout.contains("drive-3") && broken.stdout.contains("keepstone drive replace"), "{broken:?}");
+        up.kill();
+        let ended = status_of(&data, &[]);
+        assert!(!ended.success && ended.stdout.contains("does not answer"), "{ended:?}");
+
+        // With four folders missing no S3 is served, and it is said why.
+        for number in [0, 1, 3] {
+            std::fs::rename(&folders(&data)[number], folder.path().join(number.to_string())).unwrap();
+        }
+        let mut starting = keepstone();
+        starting
+            .args(["up", "--listen", "127.0.0.1:0", "--metrics", "off", "--data"])
+            .arg(&data)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null());
+        let starting = Process::start(&mut starting);
+        let stuck = until(|| status_of(&data, &[]), |said| said.stdout.matches("is offline").count() >= 4);
+        drop(starting);
+        assert!(!stuck.success && stuck.stdout.contains("no majority") && stuck.stdout.matches("is offline").count() == 4, "{stuck:?}");
+    }
 }

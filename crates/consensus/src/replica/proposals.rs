@@ -248,26 +248,30 @@ mod tests {
         assert_eq!((answer(retry), proposals.held.len()), (Answer::Reply, 0));
     }
 
-    #[test]
-    fn under_ten_times_the_load_the_log_never_idles_and_every_caller_has_an_answer_in_time() {
-        for per_tick in [1, 10] {
-            let (mut proposals, start, mut callers) = (Proposals::default(), now(), VecDeque::new());
-            for tick in 0..600 {
-                let at = start + Duration::from_millis(100 * tick);
-                callers.extend((0..10 * per_tick).map(|nth| (at + WORK_MAX, send(&mut proposals, tick * 100 + nth, at))));
-                proposals.tick(at);
-                for _ in 0..per_tick {
-                    let oldest = *proposals.by_index.keys().next().expect("the log has work");
-                    apply(&mut proposals, oldest);
+    mod slow {
+        use super::*;
+
+        #[test]
+        fn under_ten_times_the_load_the_log_never_idles_and_every_caller_has_an_answer_in_time() {
+            for per_tick in [1, 10] {
+                let (mut proposals, start, mut callers) = (Proposals::default(), now(), VecDeque::new());
+                for tick in 0..600 {
+                    let at = start + Duration::from_millis(100 * tick);
+                    callers.extend((0..10 * per_tick).map(|nth| (at + WORK_MAX, send(&mut proposals, tick * 100 + nth, at))));
+                    proposals.tick(at);
+                    for _ in 0..per_tick {
+                        let oldest = *proposals.by_index.keys().next().expect("the log has work");
+                        apply(&mut proposals, oldest);
+                    }
+                    while let Some(command) = proposals.release() {
+                        log(&mut proposals, command, at);
+                    }
+                    while let Some((_, caller)) = callers.pop_front_if(|(deadline, _)| *deadline <= at) {
+                        assert!(matches!(answer(caller), Answer::Reply | Answer::Busy));
+                    }
                 }
-                while let Some(command) = proposals.release() {
-                    log(&mut proposals, command, at);
-                }
-                while let Some((_, caller)) = callers.pop_front_if(|(deadline, _)| *deadline <= at) {
-                    assert!(matches!(answer(caller), Answer::Reply | Answer::Busy));
-                }
+                assert!(proposals.by_index.len() as u64 >= PERIOD_TICKS * per_tick, "the window follows the rate");
             }
-            assert!(proposals.by_index.len() as u64 >= PERIOD_TICKS * per_tick, "the window follows the rate");
         }
     }
 }

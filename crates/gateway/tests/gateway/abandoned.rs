@@ -16,45 +16,6 @@ async fn soon(what: &str, mut done: impl AsyncFnMut() -> Option<()>) {
     }
 }
 
-#[test]
-fn what_a_client_hangs_up_on_comes_to_its_end() {
-    block_on(async {
-        let cluster = Cluster::start().await;
-        for round in 0..60 {
-            let (name, patience) = (format!("bucket-{round}"), Duration::from_micros(150 * round));
-            let created = timeout(patience, cluster.create_bucket(&name)).await;
-            // Whether or not it was begun, the name can be had.
-            soon("created", async || {
-                let error = cluster.create_bucket(&name).await.err();
-                error.is_none_or(|error| error.code().as_str() == "BucketAlreadyOwnedByYou").then_some(())
-            })
-            .await;
-            cluster.put(&name, "key", b"x").await.unwrap();
-            let deleted = timeout(patience, cluster.delete_bucket(&name)).await;
-            assert!(deleted.is_err() || deleted.unwrap().unwrap_err().code().as_str() == "BucketNotEmpty");
-            soon("a bucket that is not empty takes writes again", async || cluster.put(&name, "key", b"y").await.is_ok().then_some(()))
-                .await;
-            let versioning = VersioningConfiguration {
-                status: Some(BucketVersioningStatus::from_static(BucketVersioningStatus::SUSPENDED)),
-                ..VersioningConfiguration::default()
-            };
-            let set = PutBucketVersioningInput::builder().bucket(name.clone()).versioning_configuration(versioning).build().unwrap();
-            let _ = timeout(patience, cluster.operations.put_bucket_versioning(request(set))).await;
-            let delete =
-                DeleteObjectInput { bucket: name.clone(), key: "key".into(), version_id: Some("null".into()), ..Default::default() };
-            // That deletion may only have begun behind the write.
-            soon("and deletions", async || cluster.operations.delete_object(request(delete.clone())).await.is_ok().then_some(())).await;
-            let _ = timeout(patience, cluster.delete_bucket(&name)).await;
-            soon("an empty bucket is deleted", async || match cluster.delete_bucket(&name).await {
-                Ok(()) => Some(()),
-                Err(error) => (error.code().as_str() == "NoSuchBucket").then_some(()),
-            })
-            .await;
-            assert!(round > 0 || created.is_err(), "at first nobody waits at all");
-        }
-    });
-}
-
 /// The state after a gateway died while rolling back another gateway's creation.
 #[test]
 fn a_name_whose_creation_was_half_taken_back_can_be_created_at_once() {
@@ -71,4 +32,47 @@ fn a_name_whose_creation_was_half_taken_back_can_be_created_at_once() {
         cluster.put("name", "key", b"x").await.unwrap();
         assert_ne!(cluster.placement.bucket_now("name", deadline()).await.unwrap().id, begun.id, "another incarnation");
     });
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn what_a_client_hangs_up_on_comes_to_its_end() {
+        block_on(async {
+            let cluster = Cluster::start().await;
+            for round in 0..60 {
+                let (name, patience) = (format!("bucket-{round}"), Duration::from_micros(150 * round));
+                let created = timeout(patience, cluster.create_bucket(&name)).await;
+                // Whether or not it was begun, the name can be had.
+                soon("created", async || {
+                    let error = cluster.create_bucket(&name).await.err();
+                    error.is_none_or(|error| error.code().as_str() == "BucketAlreadyOwnedByYou").then_some(())
+                })
+                .await;
+                cluster.put(&name, "key", b"x").await.unwrap();
+                let deleted = timeout(patience, cluster.delete_bucket(&name)).await;
+                assert!(deleted.is_err() || deleted.unwrap().unwrap_err().code().as_str() == "BucketNotEmpty");
+                soon("a bucket that is not empty takes writes again", async || cluster.put(&name, "key", b"y").await.is_ok().then_some(()))
+                    .await;
+                let versioning = VersioningConfiguration {
+                    status: Some(BucketVersioningStatus::from_static(BucketVersioningStatus::SUSPENDED)),
+                    ..VersioningConfiguration::default()
+                };
+                let set = PutBucketVersioningInput::builder().bucket(name.clone()).versioning_configuration(versioning).build().unwrap();
+                let _ = timeout(patience, cluster.operations.put_bucket_versioning(request(set))).await;
+                let delete =
+                    DeleteObjectInput { bucket: name.clone(), key: "key".into(), version_id: Some("null".into()), ..Default::default() };
+                // That deletion may only have begun behind the write.
+                soon("and deletions", async || cluster.operations.delete_object(request(delete.clone())).await.is_ok().then_some(())).await;
+                let _ = timeout(patience, cluster.delete_bucket(&name)).await;
+                soon("an empty bucket is deleted", async || match cluster.delete_bucket(&name).await {
+                    Ok(()) => Some(()),
+                    Err(error) => (error.code().as_str() == "NoSuchBucket").then_some(()),
+                })
+                .await;
+                assert!(round > 0 || created.is_err(), "at first nobody waits at all");
+            }
+        });
+    }
 }

@@ -322,24 +322,6 @@ fn rot_in_two_slots_is_reconstructed_and_in_three_refused() {
 }
 
 #[test]
-fn many_writers_and_readers_at_once_stay_within_the_bound() {
-    block_on(async {
-        let cluster = Cluster::start().await;
-        cluster.create_bucket("bucket").await.unwrap();
-        let bodies: Vec<Vec<u8>> = (0..24).map(|seed| noise(4 * BLOB_BYTES + seed as usize, seed)).collect();
-        let keys: Vec<String> = (0..bodies.len()).map(|i| format!("key-{i}")).collect();
-        let puts = keys.iter().zip(&bodies).map(|(key, body)| cluster.put("bucket", key, body));
-        for result in futures::future::join_all(puts).await {
-            result.unwrap();
-        }
-        let gets = keys.iter().map(|key| cluster.get("bucket", key));
-        for (result, body) in futures::future::join_all(gets).await.into_iter().zip(&bodies) {
-            assert!(result.unwrap() == *body);
-        }
-    });
-}
-
-#[test]
 fn a_writer_id_that_is_given_out_again_repeats_no_command_and_no_blob() {
     block_on(async {
         let mut cluster = Cluster::start().await;
@@ -393,4 +375,26 @@ fn versioning_and_the_lifecycle_can_be_set_at_once() {
             assert_eq!([code(both.0), code(both.1)], ["no error"; 2]);
         }
     });
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn many_writers_and_readers_at_once_stay_within_the_bound() {
+        block_on(async {
+            let cluster = Cluster::start().await;
+            cluster.create_bucket("bucket").await.unwrap();
+            let bodies: Vec<Vec<u8>> = (0..24).map(|seed| noise(4 * BLOB_BYTES + seed as usize, seed)).collect();
+            let keys: Vec<String> = (0..bodies.len()).map(|i| format!("key-{i}")).collect();
+            let puts = keys.iter().zip(&bodies).map(|(key, body)| cluster.put("bucket", key, body));
+            for result in futures::future::join_all(puts).await {
+                result.unwrap();
+            }
+            let gets = keys.iter().map(|key| cluster.get("bucket", key));
+            for (result, body) in futures::future::join_all(gets).await.into_iter().zip(&bodies) {
+                assert!(result.unwrap() == *body);
+            }
+        });
+    }
 }

@@ -45,46 +45,6 @@ fn slow_uploads_do_not_hold_up_others_and_most_go_on() {
 }
 
 #[test]
-fn an_upload_that_pauses_for_others_is_stored_whole() {
-    block_on(async {
-        let (client, _server) = served().await;
-        let body = Bytes::from(noise(3 << 20, 5));
-        // Each sends enough to be given a whole blob, and is slow from there on.
-        let uploads: Vec<_> = (0..45)
-            .map(|number| {
-                let pace = Tamper { pace: Some((64 << 10, Duration::from_millis(250))), ..Tamper::default() };
-                object("PUT", &format!("slow-{number}")).source(body.clone()).tamper(pace)
-            })
-            .collect();
-        for stored in join_all(uploads.iter().map(|put| client.call(put))).await {
-            stored.unwrap();
-        }
-        for number in [0, 20, 44] {
-            assert!(client.call_whole(&object("GET", &format!("slow-{number}"))).await.unwrap().1 == body);
-        }
-    });
-}
-
-#[test]
-fn slow_downloads_do_not_hold_up_others_and_get_every_byte() {
-    block_on(async {
-        let (client, _server) = served().await;
-        let large = Bytes::from(noise(24 << 20, 1));
-        client.call(&object("PUT", "large").source(large.clone())).await.unwrap();
-        // These responses are not read, and together exceed the memory limit.
-        let slow = join_all((0..40).map(|_| async { client.send(&object("GET", "large")).await.unwrap() })).await;
-        sleep(Duration::from_secs(2)).await;
-        for _ in 0..5 {
-            let (_, read) = client.call_whole(&object("GET", "large")).await.unwrap();
-            assert!(read == large);
-        }
-        for reply in slow {
-            assert!(reply.bytes(1 << 30).await.unwrap() == large, "another order, or other bytes, after they were fetched again");
-        }
-    });
-}
-
-#[test]
 fn copies_of_large_objects_do_not_hold_up_others() {
     block_on(async {
         let (client, _server) = served().await;
@@ -108,21 +68,65 @@ fn copies_of_large_objects_do_not_hold_up_others() {
     });
 }
 
-#[test]
-fn signed_chunks_that_take_long_are_not_silence() {
-    block_on(async {
-        let (client, _server) = served().await;
-        // Each chunk is on its way for longer than a pace is judged over; together they want more memory than there is.
-        let payload = Payload::SignedChunks { chunk_bytes: 128 << 10 };
-        let pace = Tamper { pace: Some((16 << 10, Duration::from_millis(160))), ..Tamper::default() };
-        let uploads: Vec<_> = (0..60)
-            .map(|number| {
-                let put = object("PUT", &format!("chunks-{number}")).payload(payload.clone()).tamper(pace.clone());
-                put.source(noise(700 << 10, number))
-            })
-            .collect();
-        for stored in join_all(uploads.iter().map(|put| client.call(put))).await {
-            stored.unwrap();
-        }
-    });
+mod slow {
+    use super::*;
+
+    #[test]
+    fn an_upload_that_pauses_for_others_is_stored_whole() {
+        block_on(async {
+            let (client, _server) = served().await;
+            let body = Bytes::from(noise(3 << 20, 5));
+            // Each sends enough to be given a whole blob, and is slow from there on.
+            let uploads: Vec<_> = (0..45)
+                .map(|number| {
+                    let pace = Tamper { pace: Some((64 << 10, Duration::from_millis(250))), ..Tamper::default() };
+                    object("PUT", &format!("slow-{number}")).source(body.clone()).tamper(pace)
+                })
+                .collect();
+            for stored in join_all(uploads.iter().map(|put| client.call(put))).await {
+                stored.unwrap();
+            }
+            for number in [0, 20, 44] {
+                assert!(client.call_whole(&object("GET", &format!("slow-{number}"))).await.unwrap().1 == body);
+            }
+        });
+    }
+
+    #[test]
+    fn slow_downloads_do_not_hold_up_others_and_get_every_byte() {
+        block_on(async {
+            let (client, _server) = served().await;
+            let large = Bytes::from(noise(24 << 20, 1));
+            client.call(&object("PUT", "large").source(large.clone())).await.unwrap();
+            // These responses are not read, and together exceed the memory limit.
+            let slow = join_all((0..40).map(|_| async { client.send(&object("GET", "large")).await.unwrap() })).await;
+            sleep(Duration::from_secs(2)).await;
+            for _ in 0..5 {
+                let (_, read) = client.call_whole(&object("GET", "large")).await.unwrap();
+                assert!(read == large);
+            }
+            for reply in slow {
+                assert!(reply.bytes(1 << 30).await.unwrap() == large, "another order, or other bytes, after they were fetched again");
+            }
+        });
+    }
+
+    #[test]
+    fn signed_chunks_that_take_long_are_not_silence() {
+        block_on(async {
+            let (client, _server) = served().await;
+            // Each chunk is on its way for longer than a pace is judged over; together they want more memory than there is.
+            let payload = Payload::SignedChunks { chunk_bytes: 128 << 10 };
+            let pace = Tamper { pace: Some((16 << 10, Duration::from_millis(160))), ..Tamper::default() };
+            let uploads: Vec<_> = (0..60)
+                .map(|number| {
+                    let put = object("PUT", &format!("chunks-{number}")).payload(payload.clone()).tamper(pace.clone());
+                    put.source(noise(700 << 10, number))
+                })
+                .collect();
+            for stored in join_all(uploads.iter().map(|put| client.call(put))).await {
+                stored.unwrap();
+            }
+        });
+    }
 }

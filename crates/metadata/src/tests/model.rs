@@ -830,17 +830,17 @@ thread_local! {
 fn agree_on(histories: usize) {
     let mut tester = QuickCheck::new().rng(Gen::from_size_and_seed(120, 7)).tests(histories as u64);
     tester.quickcheck(agree as fn(Vec<Op>, Vec<Question>) -> TestResult);
-    assert!(COMPLETED.with(std::cell::Cell::get) > histories / 10, "the commands are random enough to complete uploads");
 }
 
 #[test]
 fn random_commands_do_what_the_model_does_on_every_replica() {
-    agree_on(60);
+    agree_on(8);
 }
 
 mod slow {
     #[test]
     fn many_random_commands_do_what_the_model_does_on_every_replica() {
         super::agree_on(300);
+        assert!(super::COMPLETED.with(std::cell::Cell::get) > 30, "the commands are random enough to complete uploads");
     }
 }

@@ -142,37 +142,6 @@ fn change_heavily(machine: &mut Machine, random: &mut Gen, step: u64) {
 }
 
 #[test]
-fn weights_equal_a_scan_in_new_buckets_and_in_those_seeded_between_writes() {
-    let seed = Command::SeedWeights { from: BucketId(0), rows_max: 2 };
-    for run in 0..100 {
-        let (mut random, is_upgraded) = (Gen::from_size_and_seed(9, run), run % 4 > 0);
-        let mut machine = Machine::open_at(if is_upgraded { VERSION_5 } else { VERSION_6 });
-        if is_upgraded {
-            (1..60).for_each(|step| change_heavily(&mut machine, &mut random, step));
-            assert!(machine.apply::<()>(&seed).is_err());
-            assert!(
-                machine.family(keys::WEIGHTS).is_empty() && machine.family(keys::UPLOAD_WEIGHTS).is_empty(),
-                "older replicas write none"
-            );
-            machine.rows.set_version(VERSION_6);
-        }
-        for step in 100..200 {
-            change_heavily(&mut machine, &mut random, step);
-            let (usage, scanned) = (weighed(&machine), scan_weight(&machine));
-            if usage.counts.is_partial {
-                assert!(is_upgraded && step < 199 && usage.metadata_bytes <= scanned, "run {run}");
-                assert_eq!(machine.ask(&Query::UnseededWeights { from: BucketId(0) }), Ok(Some((BUCKET, true))));
-            } else {
-                assert_eq!(usage.metadata_bytes, scanned, "run {run}, step {step}");
-            }
-            machine.apply::<()>(&seed).unwrap();
-        }
-        assert!(machine.family(keys::UPLOAD_WEIGHTS).len() <= machine.family(keys::UPLOADS).len());
-        assert_eq!(machine.ask(&Query::UnseededWeights { from: BucketId(0) }), Ok(None::<(BucketId, bool)>));
-    }
-}
-
-#[test]
 fn tags_that_a_replica_merges_are_weighed() {
     let mut machine = Machine::open_at(VERSION_6);
     machine.set_versioning(Versioning::Enabled);
@@ -200,4 +169,39 @@ fn usage_rows_keep_their_bytes() {
     assert_eq!(wire::encode(&UsageRow { breakdown, cursor: Some(vec![9]) }), [1, 2, 3, 4, 5, 1, 2, 6, 7, 1, 1, 9]);
     assert_eq!(keys::usage(BUCKET), b"y\0\0\0\0\0\0\0\x07");
     assert_eq!(keys::upload_bytes(UploadId(1)), [&b"Y"[..], &[0; 15], &[1]].concat());
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn weights_equal_a_scan_in_new_buckets_and_in_those_seeded_between_writes() {
+        let seed = Command::SeedWeights { from: BucketId(0), rows_max: 2 };
+        for run in 0..100 {
+            let (mut random, is_upgraded) = (Gen::from_size_and_seed(9, run), run % 4 > 0);
+            let mut machine = Machine::open_at(if is_upgraded { VERSION_5 } else { VERSION_6 });
+            if is_upgraded {
+                (1..60).for_each(|step| change_heavily(&mut machine, &mut random, step));
+                assert!(machine.apply::<()>(&seed).is_err());
+                assert!(
+                    machine.family(keys::WEIGHTS).is_empty() && machine.family(keys::UPLOAD_WEIGHTS).is_empty(),
+                    "older replicas write none"
+                );
+                machine.rows.set_version(VERSION_6);
+            }
+            for step in 100..200 {
+                change_heavily(&mut machine, &mut random, step);
+                let (usage, scanned) = (weighed(&machine), scan_weight(&machine));
+                if usage.counts.is_partial {
+                    assert!(is_upgraded && step < 199 && usage.metadata_bytes <= scanned, "run {run}");
+                    assert_eq!(machine.ask(&Query::UnseededWeights { from: BucketId(0) }), Ok(Some((BUCKET, true))));
+                } else {
+                    assert_eq!(usage.metadata_bytes, scanned, "run {run}, step {step}");
+                }
+                machine.apply::<()>(&seed).unwrap();
+            }
+            assert!(machine.family(keys::UPLOAD_WEIGHTS).len() <= machine.family(keys::UPLOADS).len());
+            assert_eq!(machine.ask(&Query::UnseededWeights { from: BucketId(0) }), Ok(None::<(BucketId, bool)>));
+        }
+    }
 }

@@ -111,31 +111,6 @@ fn objects_are_listed_as_if_markers_and_what_they_hide_were_not_there() {
 }
 
 #[test]
-fn pages_that_are_cut_short_go_on_where_they_came_to_and_are_the_whole_listing() {
-    fn agree(texts: Vec<Text>, hidden: Vec<bool>, count: u8, question: Question, work: u8) -> bool {
-        let (machines, shown) = half_hidden(texts, &hidden, count);
-        let mut query = ListQuery { max: question.0.max + 1, ..question.0 };
-        let whole = reference(shown.iter().map(String::as_str), &ListQuery { max: 1000, ..query.clone() }).0;
-        let mut joined = Vec::new();
-        loop {
-            let page = page_of(&machines, &query, work.into(), || true);
-            joined.extend(names(&page).0);
-            if !page.truncated {
-                return joined == whole;
-            }
-            match joined.last().filter(|_| !page.entries.is_empty()) {
-                Some((last, _)) => (query.after, query.passed) = (Some(last.clone()), None),
-                None => {
-                    assert!(page.passed.is_some() && page.passed > query.passed, "{:?} and then {:?}", query.passed, page.passed);
-                    query.passed = page.passed;
-                }
-            }
-        }
-    }
-    QuickCheck::new().tests(2000).quickcheck(agree as fn(Vec<Text>, Vec<bool>, u8, Question, u8) -> bool);
-}
-
-#[test]
 fn listing_of_many_hidden_keys_comes_further_with_each_page_however_little_time_a_page_has() {
     let mut machines = versioned(3);
     for number in 0..1200 {
@@ -190,4 +165,33 @@ fn a_page_that_finds_only_markers_says_how_far_it_came() {
     let page: Page<ListEntry> = machines[0].ask(&Query::List { bucket: BUCKET, query: query.clone() }).unwrap();
     assert!(page.truncated && page.entries.is_empty() && page.passed.is_some(), "{page:?}");
     assert_eq!(objects(&machines, &query), (vec![("deep/".into(), true)], false), "the merge asks on");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn pages_that_are_cut_short_go_on_where_they_came_to_and_are_the_whole_listing() {
+        fn agree(texts: Vec<Text>, hidden: Vec<bool>, count: u8, question: Question, work: u8) -> bool {
+            let (machines, shown) = half_hidden(texts, &hidden, count);
+            let mut query = ListQuery { max: question.0.max + 1, ..question.0 };
+            let whole = reference(shown.iter().map(String::as_str), &ListQuery { max: 1000, ..query.clone() }).0;
+            let mut joined = Vec::new();
+            loop {
+                let page = page_of(&machines, &query, work.into(), || true);
+                joined.extend(names(&page).0);
+                if !page.truncated {
+                    return joined == whole;
+                }
+                match joined.last().filter(|_| !page.entries.is_empty()) {
+                    Some((last, _)) => (query.after, query.passed) = (Some(last.clone()), None),
+                    None => {
+                        assert!(page.passed.is_some() && page.passed > query.passed, "{:?} and then {:?}", query.passed, page.passed);
+                        query.passed = page.passed;
+                    }
+                }
+            }
+        }
+        QuickCheck::new().tests(2000).quickcheck(agree as fn(Vec<Text>, Vec<bool>, u8, Question, u8) -> bool);
+    }
 }

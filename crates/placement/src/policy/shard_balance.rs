@@ -162,41 +162,6 @@ mod tests {
     }
 
     #[test]
-    fn new_drives_of_any_size_fill_to_within_a_tenth_and_little_more_than_their_share_moves() {
-        fn property(has_zones: bool, size: u8, salt: u64) {
-            let mut grown = if has_zones { map(3, 1, 6) } else { map(1, 1, 16) };
-            let mut former = grown.clone();
-            let new: BTreeSet<DriveId> = former.nodes.iter_mut().map(|node| node.drives.pop().unwrap().id).collect();
-            grown.nodes.iter_mut().for_each(|node| node.drives.last_mut().unwrap().weight = 50 + u32::from(size % 151));
-            let mut layouts = volumes(&former, 300, salt, &new);
-            settle(&former, &mut layouts);
-            let moved = settle(&grown, &mut layouts) as f64;
-            let all = fills(&grown, &layouts, 0);
-            let mean = all.iter().map(|one| one.shard_bytes).sum::<u64>() as f64 / all.iter().map(|one| one.size).sum::<u64>() as f64;
-            let fair = mean * all.iter().filter(|one| new.contains(&one.place.drive)).map(|one| one.size).sum::<u64>() as f64;
-            assert!(all.iter().all(|one| (0.9..1.1).contains(&(one.fill_with(0.0) / mean))));
-            assert!(moved <= 1.2 * fair, "{moved} bytes moved for a share of {fair}");
-        }
-        QuickCheck::new().tests(30).quickcheck(property as fn(bool, u8, u64));
-    }
-
-    #[test]
-    fn on_any_map_the_balance_ends_and_no_spread_gets_worse() {
-        fn property(salt: u64, count: u8) {
-            let mut map = map(1, 8, 3);
-            for node in &mut map.nodes {
-                let [zone, rack, drives, weight, ..] = mix(salt ^ node.id.0).to_le_bytes();
-                (node.zone, node.rack) = (format!("z{}", zone % 4), format!("r{}", rack % 2));
-                node.drives.truncate(usize::from(drives % 3) + 1);
-                node.drives[0].weight = u32::from(weight) * 4 + 1;
-            }
-            let empty = map.nodes[..2].iter().flat_map(|node| &node.drives).map(|drive| drive.id).collect();
-            settle(&map, &mut volumes(&map, u64::from(count % 64), salt, &empty));
-        }
-        QuickCheck::new().tests(100).quickcheck(property as fn(u64, u8));
-    }
-
-    #[test]
     fn four_volumes_reach_a_seventh_drive_unless_it_lacks_room_or_the_difference_is_trifling() {
         let map = map(1, 1, 7);
         let mut layouts = volumes(&map, 4, 0, &[map.nodes[0].drives[6].id].into());
@@ -206,5 +171,44 @@ mod tests {
             plan(&Domains::of(&map), fills, &mut layouts.clone(), ignored_bytes).len()
         };
         assert_eq!([moves(999, 0), moves(199, 0), moves(999, 400)], [3, 1, 0]);
+    }
+
+    mod slow {
+        use super::*;
+
+        #[test]
+        fn new_drives_of_any_size_fill_to_within_a_tenth_and_little_more_than_their_share_moves() {
+            fn property(has_zones: bool, size: u8, salt: u64) {
+                let mut grown = if has_zones { map(3, 1, 6) } else { map(1, 1, 16) };
+                let mut former = grown.clone();
+                let new: BTreeSet<DriveId> = former.nodes.iter_mut().map(|node| node.drives.pop().unwrap().id).collect();
+                grown.nodes.iter_mut().for_each(|node| node.drives.last_mut().unwrap().weight = 50 + u32::from(size % 151));
+                let mut layouts = volumes(&former, 300, salt, &new);
+                settle(&former, &mut layouts);
+                let moved = settle(&grown, &mut layouts) as f64;
+                let all = fills(&grown, &layouts, 0);
+                let mean = all.iter().map(|one| one.shard_bytes).sum::<u64>() as f64 / all.iter().map(|one| one.size).sum::<u64>() as f64;
+                let fair = mean * all.iter().filter(|one| new.contains(&one.place.drive)).map(|one| one.size).sum::<u64>() as f64;
+                assert!(all.iter().all(|one| (0.9..1.1).contains(&(one.fill_with(0.0) / mean))));
+                assert!(moved <= 1.2 * fair, "{moved} bytes moved for a share of {fair}");
+            }
+            QuickCheck::new().tests(30).quickcheck(property as fn(bool, u8, u64));
+        }
+
+        #[test]
+        fn on_any_map_the_balance_ends_and_no_spread_gets_worse() {
+            fn property(salt: u64, count: u8) {
+                let mut map = map(1, 8, 3);
+                for node in &mut map.nodes {
+                    let [zone, rack, drives, weight, ..] = mix(salt ^ node.id.0).to_le_bytes();
+                    (node.zone, node.rack) = (format!("z{}", zone % 4), format!("r{}", rack % 2));
+                    node.drives.truncate(usize::from(drives % 3) + 1);
+                    node.drives[0].weight = u32::from(weight) * 4 + 1;
+                }
+                let empty = map.nodes[..2].iter().flat_map(|node| &node.drives).map(|drive| drive.id).collect();
+                settle(&map, &mut volumes(&map, u64::from(count % 64), salt, &empty));
+            }
+            QuickCheck::new().tests(100).quickcheck(property as fn(u64, u8));
+        }
     }
 }

@@ -45,24 +45,6 @@ fn edited_sql_is_refused_or_gives_json() {
 }
 
 #[test]
-fn json_is_read_as_serde_reads_it() {
-    fn property(edits: Edits) {
-        let sample = r#"{"a": [1, -0.5e+1, true, {}], "b\n": {"c": null, "é": "\ud83d\ude00 \"\\"}, "d": "\u00e9\t", "e": [[], false]}"#;
-        let text = [b"{\"x\":", &edited(sample.into(), b"{}[]\",:\\ \n\x0c0-.eud\xff", edits)[..], b"}"].concat();
-        let values = |text: &[u8]| serde_json::Deserializer::from_slice(text).into_iter().collect::<Result<Vec<serde_json::Value>, _>>();
-        let expected = values(&text).ok();
-        assert_eq!(run(&json("SELECT * FROM S3Object[*].other"), &text).is_ok(), expected.is_some());
-        let expected = expected.map(|values| values[0]["x"].clone());
-        assert_eq!(
-            run(&json("SELECT * FROM S3Object[*].x"), &text).ok().map(|result| values(result.as_bytes()).unwrap().remove(0)),
-            expected
-        );
-        let _ = run(&json("SELECT x.a[3].z, x.e[0][0], x.d[0] FROM S3Object"), &text);
-    }
-    check(property as fn(_));
-}
-
-#[test]
 fn csv_is_refused_or_read_as_the_library_reads_it() {
     fn property(draws: Vec<u8>) {
         // The library ends a row at any line break, so a file has only one kind.
@@ -136,24 +118,51 @@ fn numbers_and_timestamps_are_read_as_libraries_read_them() {
     check(property as fn(_, _));
 }
 
-#[test]
-fn a_list_of_constants_finds_what_its_comparisons_find() {
-    fn property(draws: Vec<u8>, subject: u8, is_json: bool) {
-        let values =
-            ["1", "1.0", "1e0", "-2", "3", "'1'", "'01'", "'a'", "''", "'true'", "TRUE", "FALSE", "NULL", "`2020T`", "'2020-01-01'"];
-        let (subject, listed) = (pick(&values, subject), draws.iter().take(1 + draws.len() % 6).map(|draw| pick(&values, *draw)));
-        let listed: Vec<&str> = listed.chain(["4"]).collect();
-        let truth = |condition: String| {
-            let sql = format!("SELECT {condition} FROM S3Object");
-            run(&Request { output: csv(ALL, Header::None).output, ..if is_json { json(&sql) } else { csv(&sql, Header::None) } }, "1\n")
-                .ok()
-        };
-        let expected = truth(listed.iter().map(|value| format!("{subject} = {value}")).collect::<Vec<_>>().join(" OR "));
-        // Which of a match and a failure comes first is not fixed.
-        let has_failure = listed.iter().any(|value| truth(format!("{subject} = {value}")).is_none());
-        let found = truth(format!("{subject} IN ({})", listed.join(", ")));
-        assert!(found == expected || (has_failure && matches!(found.as_deref(), None | Some("true\n"))), "{subject} {listed:?}: {found:?}");
-        assert!(!(is_json && has_failure));
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_list_of_constants_finds_what_its_comparisons_find() {
+        fn property(draws: Vec<u8>, subject: u8, is_json: bool) {
+            let values =
+                ["1", "1.0", "1e0", "-2", "3", "'1'", "'01'", "'a'", "''", "'true'", "TRUE", "FALSE", "NULL", "`2020T`", "'2020-01-01'"];
+            let (subject, listed) = (pick(&values, subject), draws.iter().take(1 + draws.len() % 6).map(|draw| pick(&values, *draw)));
+            let listed: Vec<&str> = listed.chain(["4"]).collect();
+            let truth = |condition: String| {
+                let sql = format!("SELECT {condition} FROM S3Object");
+                run(&Request { output: csv(ALL, Header::None).output, ..if is_json { json(&sql) } else { csv(&sql, Header::None) } }, "1\n")
+                    .ok()
+            };
+            let expected = truth(listed.iter().map(|value| format!("{subject} = {value}")).collect::<Vec<_>>().join(" OR "));
+            // Which of a match and a failure comes first is not fixed.
+            let has_failure = listed.iter().any(|value| truth(format!("{subject} = {value}")).is_none());
+            let found = truth(format!("{subject} IN ({})", listed.join(", ")));
+            assert!(
+                found == expected || (has_failure && matches!(found.as_deref(), None | Some("true\n"))),
+                "{subject} {listed:?}: {found:?}"
+            );
+            assert!(!(is_json && has_failure));
+        }
+        check(property as fn(_, _, _));
     }
-    check(property as fn(_, _, _));
+
+    #[test]
+    fn json_is_read_as_serde_reads_it() {
+        fn property(edits: Edits) {
+            let sample =
+                r#"{"a": [1, -0.5e+1, true, {}], "b\n": {"c": null, "é": "\ud83d\ude00 \"\\"}, "d": "\u00e9\t", "e": [[], false]}"#;
+            let text = [b"{\"x\":", &edited(sample.into(), b"{}[]\",:\\ \n\x0c0-.eud\xff", edits)[..], b"}"].concat();
+            let values =
+                |text: &[u8]| serde_json::Deserializer::from_slice(text).into_iter().collect::<Result<Vec<serde_json::Value>, _>>();
+            let expected = values(&text).ok();
+            assert_eq!(run(&json("SELECT * FROM S3Object[*].other"), &text).is_ok(), expected.is_some());
+            let expected = expected.map(|values| values[0]["x"].clone());
+            assert_eq!(
+                run(&json("SELECT * FROM S3Object[*].x"), &text).ok().map(|result| values(result.as_bytes()).unwrap().remove(0)),
+                expected
+            );
+            let _ = run(&json("SELECT x.a[3].z, x.e[0][0], x.d[0] FROM S3Object"), &text);
+        }
+        check(property as fn(_));
+    }
 }

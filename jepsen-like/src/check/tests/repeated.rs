@@ -77,15 +77,6 @@ fn repeated(seed: u64, calls: u64, clients: usize) -> History {
 }
 
 #[test]
-fn repeated_requests_are_explained_and_decided() {
-    for seed in 0..2000 {
-        let history = repeated(seed, 60, 2 + usize::try_from(seed % 4).unwrap());
-        let violations = linearizable(&history);
-        assert!(violations.is_empty(), "seed {seed}: {}\n{}", violations[0], history.to_lines());
-    }
-}
-
-#[test]
 fn a_repeated_condition_must_have_held_at_some_time_since_the_first_try() {
     let mut log = Log::default();
     log.unknown(Action::PutIfAbsent(value(1))).get(Some(1)).done(Action::PutIfAbsent(value(1))).get(Some(1));
@@ -118,4 +109,17 @@ fn a_read_on_condition_is_refused_only_if_the_object_has_changed() {
         verdict(log).len()
     };
     assert_eq!((judge(1), judge(2)), (0, 1));
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn repeated_requests_are_explained_and_decided() {
+        for seed in 0..2000 {
+            let history = repeated(seed, 60, 2 + usize::try_from(seed % 4).unwrap());
+            let violations = linearizable(&history);
+            assert!(violations.is_empty(), "seed {seed}: {}\n{}", violations[0], history.to_lines());
+        }
+    }
 }

@@ -280,15 +280,19 @@ fn copies_and_listings_agree_with_brute_force() {
     }
 }
 
-/// Zones never claim a violation of a good history, and decide most of what few clients do.
-#[test]
-fn long_histories_are_never_said_to_be_violated() {
-    let mut undecided = 0;
-    for seed in 0..1000 {
-        let verdicts = verdicts(&simulated(seed, Work { operations: 500, clients: 4, lost: 100, deletes_if: false }));
-        assert!(!verdicts.iter().any(|verdict| matches!(verdict, Verdict::Violated(_))), "seed {seed}: {verdicts:?}");
-        undecided += usize::from(matches!(verdicts[1], Verdict::Undecided(_)));
+mod slow {
+    use super::*;
+
+    /// Zones never claim a violation of a good history, and decide most of what few clients do.
+    #[test]
+    fn long_histories_are_never_said_to_be_violated() {
+        let mut undecided = 0;
+        for seed in 0..1000 {
+            let verdicts = verdicts(&simulated(seed, Work { operations: 500, clients: 4, lost: 100, deletes_if: false }));
+            assert!(!verdicts.iter().any(|verdict| matches!(verdict, Verdict::Violated(_))), "seed {seed}: {verdicts:?}");
+            undecided += usize::from(matches!(verdicts[1], Verdict::Undecided(_)));
+        }
+        eprintln!("undecided of 1000 by zones: {undecided}");
+        assert!(undecided < 400, "{undecided}");
     }
-    eprintln!("undecided of 1000 by zones: {undecided}");
-    assert!(undecided < 400, "{undecided}");
 }

@@ -605,36 +605,41 @@ fn a_removed_drive_that_still_serves_stops_with_its_node() {
     assert!(without(&overview, &[2]).contains("some objects could not be read"));
 }
 
-#[test]
-fn the_leaders_tally_says_what_all_layouts_say() {
-    use protocol::{Epoch, Generation, SlotPlace, Volume, VolumeState};
-    fn property(salt: u64) {
-        let mut number = salt;
-        let mut draw = |below: usize| {
-            number = number.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            (number >> 33) as usize % below
-        };
-        let mut walked = well(6);
-        (root(&mut walked).volumes, root(&mut walked).layout.volumes) = Default::default();
-        // The last one serves, but has left the map.
-        let all: Vec<DriveId> = (1..=6).flat_map(|node| [node * 10, node * 10 + 1]).chain([99]).map(DriveId).collect();
-        let mut present = Availability { drives: all.iter().copied().filter(|_| draw(10) > 0).collect(), ..Availability::default() };
-        let mut volumes = Vec::new();
-        for id in (1..).map(VolumeId).take(draw(5)) {
-            let (scheme, mut free) = (["rs(4,2)", "rs(2,4)", "replicas(3)"][draw(3)].parse::<Scheme>().unwrap(), all.clone());
-            let slots: Vec<_> = (0..scheme.total()).map(|_| SlotPlace { node: NodeId(0), drive: free.remove(draw(free.len())) }).collect();
-            present.damaged.insert((slots[draw(3)].drive, id, SlotIndex(draw(3) as u8)));
-            present.unopenable.insert((slots[draw(3)].drive, id, SlotIndex(0)));
-            let (state, epoch) = ([VolumeState::Building, VolumeState::Sealed][draw(2)], Epoch(1 + draw(2) as u64));
-            volumes.push(Volume { id, scheme, epoch, generation: Generation(0), state, slots, at_risk: false });
+mod slow {
+    use super::*;
+
+    #[test]
+    fn the_leaders_tally_says_what_all_layouts_say() {
+        use protocol::{Epoch, Generation, SlotPlace, Volume, VolumeState};
+        fn property(salt: u64) {
+            let mut number = salt;
+            let mut draw = |below: usize| {
+                number = number.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+                (number >> 33) as usize % below
+            };
+            let mut walked = well(6);
+            (root(&mut walked).volumes, root(&mut walked).layout.volumes) = Default::default();
+            // The last one serves, but has left the map.
+            let all: Vec<DriveId> = (1..=6).flat_map(|node| [node * 10, node * 10 + 1]).chain([99]).map(DriveId).collect();
+            let mut present = Availability { drives: all.iter().copied().filter(|_| draw(10) > 0).collect(), ..Availability::default() };
+            let mut volumes = Vec::new();
+            for id in (1..).map(VolumeId).take(draw(5)) {
+                let (scheme, mut free) = (["rs(4,2)", "rs(2,4)", "replicas(3)"][draw(3)].parse::<Scheme>().unwrap(), all.clone());
+                let slots: Vec<_> =
+                    (0..scheme.total()).map(|_| SlotPlace { node: NodeId(0), drive: free.remove(draw(free.len())) }).collect();
+                present.damaged.insert((slots[draw(3)].drive, id, SlotIndex(draw(3) as u8)));
+                present.unopenable.insert((slots[draw(3)].drive, id, SlotIndex(0)));
+                let (state, epoch) = ([VolumeState::Building, VolumeState::Sealed][draw(2)], Epoch(1 + draw(2) as u64));
+                volumes.push(Volume { id, scheme, epoch, generation: Generation(0), state, slots, at_risk: false });
+            }
+            let (mut tallied, waits) = (walked.clone(), [(VolumeId(1), "why".to_owned())].into());
+            volumes.iter().for_each(|volume| root(&mut walked).add_volume(volume, &present, &waits));
+            let unreliable = stopping::unreliable_drives(&tallied.map, &tallied.nodes, &tallied.addenda, &[NodeId(2)]);
+            let tally = root(&mut tallied).tally_request(&present, &unreliable, &waits).count(&volumes);
+            root(&mut tallied).add_tally(tally, unreliable, &waits);
+            assert_eq!((tallied.json(), without(&tallied, &[2])), (walked.json(), without(&walked, &[2])));
+            assert!(without(&tallied, &[4]).contains("counted for the stop of other nodes"));
         }
-        let (mut tallied, waits) = (walked.clone(), [(VolumeId(1), "why".to_owned())].into());
-        volumes.iter().for_each(|volume| root(&mut walked).add_volume(volume, &present, &waits));
-        let unreliable = stopping::unreliable_drives(&tallied.map, &tallied.nodes, &tallied.addenda, &[NodeId(2)]);
-        let tally = root(&mut tallied).tally_request(&present, &unreliable, &waits).count(&volumes);
-        root(&mut tallied).add_tally(tally, unreliable, &waits);
-        assert_eq!((tallied.json(), without(&tallied, &[2])), (walked.json(), without(&walked, &[2])));
-        assert!(without(&tallied, &[4]).contains("counted for the stop of other nodes"));
+        (0..500).for_each(property);
     }
-    (0..500).for_each(property);
 }

@@ -141,38 +141,6 @@ fn a_key_that_only_a_second_listing_shows_is_named() {
 }
 
 #[test]
-fn only_a_count_after_a_full_scan_confirms_the_listing_of_minio() {
-    let site = Site::start();
-    // Each answer has a newer time and five more scans, long after the listed write. Only the 17th scan finds the hidden keys.
-    let minio = |status: u16, scanned_keys: u64| {
-        let (scans, time) = (AtomicU64::new(0), |minute: u64| format!("\"2026-01-02T{:02}:{:02}:00.5+02:00\"", minute / 60, minute % 60));
-        let import = start(move |question| match question.path.as_str() {
-            "/minio/admin/v3/metrics" => {
-                let ended = scans.fetch_add(5, Ordering::SeqCst);
-                let (now, ends) = (time(ended), Vec::from_iter((ended.saturating_sub(15)..=ended).map(time)).join(","));
-                (status, String::new(), format!(r#"{{"aggregated":{{"scanner":{{"collected":{now},"cycle_complete_times":[{ends}]}}}}}}"#))
-            }
-            "/minio/admin/v3/datausageinfo" => {
-                let ended = scans.load(Ordering::SeqCst) - 5;
-                let (now, keys) = (time(ended), if ended < 17 { 1 } else { scanned_keys });
-                document(&format!(r#"{{"lastUpdate":{now},"bucketsUsageInfo":{{"moved":{{"objectsCount":{keys}}}}}}}"#))
-            }
-            _ => {
-                let (status, headers, body) = usual(question, &["docs"], true);
-                (status, headers + "server: MinIO\r\n", body)
-            }
-        });
-        import + " --same-source --verify"
-    };
-    site.run(&format!("{} --finish", minio(200, 3)), 1, "MinIO counts 3 keys and lists 1");
-    site.run(&minio(403, 1), 1, "admin:ServerInfo");
-    site.run(&format!("{} --accept uncounted", minio(200, 1)), 0, "hidden keys are not ruled out");
-    let findings = site.run(&format!("{} --finish --count-later", minio(200, 3)), 1, "The writers may switch");
-    assert!(findings.contains("MinIO counts 3 keys") && findings.contains("1 failed; its import is finished"), "{findings}");
-    site.run(&format!("{} --finish", minio(200, 1)), 0, "Waiting for MinIO");
-}
-
-#[test]
 fn the_settings_of_minio_keep_their_meaning_and_every_pass_compares_them() {
     let site = Site::start();
     let import = start(|question| match question {
@@ -279,4 +247,45 @@ fn a_pass_removes_the_keys_of_killed_ones_that_had_not_yet_taken_the_bucket() {
     assert_eq!(site.run("identity list", 0, "").matches("(temporary) moved").count(), 2);
     site.run(&format!("{} --finish", start(|question| usual(question, &["a"], true))), 0, "its import is finished");
     assert_eq!(site.run("identity list", 0, ""), "");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn only_a_count_after_a_full_scan_confirms_the_listing_of_minio() {
+        let site = Site::start();
+        // Each answer has a newer time and five more scans, long after the listed write. Only the 17th scan finds the hidden keys.
+        let minio = |status: u16, scanned_keys: u64| {
+            let (scans, time) =
+                (AtomicU64::new(0), |minute: u64| format!("\"2026-01-02T{:02}:{:02}:00.5+02:00\"", minute / 60, minute % 60));
+            let import = start(move |question| match question.path.as_str() {
+                "/minio/admin/v3/metrics" => {
+                    let ended = scans.fetch_add(5, Ordering::SeqCst);
+                    let (now, ends) = (time(ended), Vec::from_iter((ended.saturating_sub(15)..=ended).map(time)).join(","));
+                    (
+                        status,
+                        String::new(),
+                        format!(r#"{{"aggregated":{{"scanner":{{"collected":{now},"cycle_complete_times":[{ends}]}}}}}}"#),
+                    )
+                }
+                "/minio/admin/v3/datausageinfo" => {
+                    let ended = scans.load(Ordering::SeqCst) - 5;
+                    let (now, keys) = (time(ended), if ended < 17 { 1 } else { scanned_keys });
+                    document(&format!(r#"{{"lastUpdate":{now},"bucketsUsageInfo":{{"moved":{{"objectsCount":{keys}}}}}}}"#))
+                }
+                _ => {
+                    let (status, headers, body) = usual(question, &["docs"], true);
+                    (status, headers + "server: MinIO\r\n", body)
+                }
+            });
+            import + " --same-source --verify"
+        };
+        site.run(&format!("{} --finish", minio(200, 3)), 1, "MinIO counts 3 keys and lists 1");
+        site.run(&minio(403, 1), 1, "admin:ServerInfo");
+        site.run(&format!("{} --accept uncounted", minio(200, 1)), 0, "hidden keys are not ruled out");
+        let findings = site.run(&format!("{} --finish --count-later", minio(200, 3)), 1, "The writers may switch");
+        assert!(findings.contains("MinIO counts 3 keys") && findings.contains("1 failed; its import is finished"), "{findings}");
+        site.run(&format!("{} --finish", minio(200, 1)), 0, "Waiting for MinIO");
+    }
 }

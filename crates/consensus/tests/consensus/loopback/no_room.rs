@@ -94,42 +94,46 @@ async fn all_groups_go_on(cluster: &Cluster, first: u64) -> u64 {
     first + COMMANDS
 }
 
-#[test]
-fn one_full_drive_keeps_no_group_from_taking_commands() {
-    runtime::process::block_on(async {
-        let settings = Settings { checkpoint_bytes: 64 << 10, segment_bytes: 256 << 10, ..quick() };
-        let mut cluster = Cluster::start(3, GROUPS, settings).await;
-        let full = Arc::new(AtomicBool::new(false));
-        let fitted = |disk| intercept::wrap(disk, Arc::new(Tenant(full.clone())));
-        let mut next = all_groups_go_on(&cluster, 1).await;
-        for spares in [true, false] {
-            cluster.kill(1).await;
-            if !spares {
-                // As a drive has none that was written by the first release.
-                for file in std::fs::read_dir(cluster.folders[0].path().join("raft")).unwrap().map(|file| file.unwrap()) {
-                    let name = file.file_name().into_string().unwrap();
-                    if name.starts_with("spare-") || name.starts_with("room-") {
-                        std::fs::remove_file(file.path()).unwrap();
+mod slow {
+    use super::*;
+
+    #[test]
+    fn one_full_drive_keeps_no_group_from_taking_commands() {
+        runtime::process::block_on(async {
+            let settings = Settings { checkpoint_bytes: 64 << 10, segment_bytes: 256 << 10, ..quick() };
+            let mut cluster = Cluster::start(3, GROUPS, settings).await;
+            let full = Arc::new(AtomicBool::new(false));
+            let fitted = |disk| intercept::wrap(disk, Arc::new(Tenant(full.clone())));
+            let mut next = all_groups_go_on(&cluster, 1).await;
+            for spares in [true, false] {
+                cluster.kill(1).await;
+                if !spares {
+                    // As a drive has none that was written by the first release.
+                    for file in std::fs::read_dir(cluster.folders[0].path().join("raft")).unwrap().map(|file| file.unwrap()) {
+                        let name = file.file_name().into_string().unwrap();
+                        if name.starts_with("spare-") || name.starts_with("room-") {
+                            std::fs::remove_file(file.path()).unwrap();
+                        }
+                    }
+                    full.store(true, Ordering::Relaxed);
+                }
+                cluster.open_with(1, Bootstrap::Again, fitted).await;
+                // It fills up while it leads, if it comes to.
+                for group in 1..=GROUPS {
+                    for node in cluster.nodes.values() {
+                        node.host.transfer_leadership(GroupId(group));
                     }
                 }
                 full.store(true, Ordering::Relaxed);
+                next = all_groups_go_on(&cluster, next).await;
+                // Its replicas answer as well as the others do.
+                let client = cluster.nodes[&1].host.client();
+                assert_eq!(list(&client).await, (1..next).collect::<Vec<_>>());
+                full.store(false, Ordering::Relaxed);
+                next = all_groups_go_on(&cluster, next).await;
+                healed(&cluster, 1).await;
             }
-            cluster.open_with(1, Bootstrap::Again, fitted).await;
-            // It fills up while it leads, if it comes to.
-            for group in 1..=GROUPS {
-                for node in cluster.nodes.values() {
-                    node.host.transfer_leadership(GroupId(group));
-                }
-            }
-            full.store(true, Ordering::Relaxed);
-            next = all_groups_go_on(&cluster, next).await;
-            // Its replicas answer as well as the others do.
-            let client = cluster.nodes[&1].host.client();
-            assert_eq!(list(&client).await, (1..next).collect::<Vec<_>>());
-            full.store(false, Ordering::Relaxed);
-            next = all_groups_go_on(&cluster, next).await;
-            healed(&cluster, 1).await;
-        }
-        assert_eq!(list(&cluster.client()).await, (1..next).collect::<Vec<_>>());
-    });
+            assert_eq!(list(&cluster.client()).await, (1..next).collect::<Vec<_>>());
+        });
+    }
 }

@@ -126,46 +126,6 @@ fn whatever_is_done_and_wherever_power_is_lost_the_index_says_what_the_records_s
 }
 
 #[test]
-fn a_damaged_index_never_gives_a_wrong_answer() {
-    let (disk, last) = indexed();
-    let slot = SlotFile::open(&disk.copy().disk(), AT).unwrap();
-    let expected: Vec<_> = (1..=last).map(|counter| read(&slot, counter)).collect();
-    let index = disk.content(&index_name());
-    assert_eq!(index.len(), 5 * BLOCK, "header, three blocks of rows, their borders");
-    let mut damaged: Vec<Vec<u8>> = vec![Vec::new(), vec![0; index.len()], index[..index.len() - 1].to_vec(), index[..BLOCK].to_vec()];
-    // Each kind of field of the header, of a row, and of the borders; ends of blocks.
-    let places = (0..88).step_by(4).chain([511]).chain((BLOCK..BLOCK + 32).step_by(7)).chain([2 * BLOCK - 1, 2 * BLOCK, 4 * BLOCK - 4]);
-    let places = places.chain((4 * BLOCK..4 * BLOCK + 64).step_by(15)).chain([5 * BLOCK - 1]);
-    damaged.extend(places.map(|place| {
-        let mut index = index.clone();
-        index[place] ^= 0x10;
-        index
-    }));
-    // Blocks in each other's place, and one of zeros: writes that went astray or were lost.
-    for (from, to) in [(1, 2), (2, 1), (3, 4), (4, 1)] {
-        let mut index = index.clone();
-        index.copy_within(from * BLOCK..(from + 1) * BLOCK, to * BLOCK);
-        damaged.push(index);
-    }
-    let mut zeros = index.clone();
-    zeros[2 * BLOCK..3 * BLOCK].fill(0);
-    damaged.push(zeros);
-    for (number, index) in damaged.into_iter().enumerate() {
-        let disk = disk.copy();
-        // Once it is there from the start, and once it rots while the slot is open.
-        let open = SlotFile::open(&disk.disk(), AT).unwrap();
-        disk.set_content(&index_name(), index);
-        let started = SlotFile::open(&disk.disk(), AT).unwrap();
-        for slot in [open, started] {
-            let got: Vec<_> = (1..=last).map(|counter| read(&slot, counter)).collect();
-            assert!(got == expected, "damage {number}");
-            assert_eq!((slot.usage().0, slot.damage().count), (297, 0), "damage {number}");
-        }
-        assert_same(&disk, last, &format!("damage {number}"));
-    }
-}
-
-#[test]
 fn only_the_first_lookup_opens_the_index() {
     let (disk, last) = indexed();
     let slot = SlotFile::open(&disk.disk(), AT).unwrap();
@@ -285,4 +245,48 @@ fn a_drive_writes_indexes_after_its_start_and_the_next_one_reads_little() {
         assert_eq!(slot.write(operations), [Ok(()), Ok(())]);
         assert_eq!(slot.usage(), SlotFile::open(&disk.disk(), AT).unwrap().usage());
     });
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_damaged_index_never_gives_a_wrong_answer() {
+        let (disk, last) = indexed();
+        let slot = SlotFile::open(&disk.copy().disk(), AT).unwrap();
+        let expected: Vec<_> = (1..=last).map(|counter| read(&slot, counter)).collect();
+        let index = disk.content(&index_name());
+        assert_eq!(index.len(), 5 * BLOCK, "header, three blocks of rows, their borders");
+        let mut damaged: Vec<Vec<u8>> = vec![Vec::new(), vec![0; index.len()], index[..index.len() - 1].to_vec(), index[..BLOCK].to_vec()];
+        // Each kind of field of the header, of a row, and of the borders; ends of blocks.
+        let places = (0..88).step_by(4).chain([511]).chain((BLOCK..BLOCK + 32).step_by(7)).chain([2 * BLOCK - 1, 2 * BLOCK, 4 * BLOCK - 4]);
+        let places = places.chain((4 * BLOCK..4 * BLOCK + 64).step_by(15)).chain([5 * BLOCK - 1]);
+        damaged.extend(places.map(|place| {
+            let mut index = index.clone();
+            index[place] ^= 0x10;
+            index
+        }));
+        // Blocks in each other's place, and one of zeros: writes that went astray or were lost.
+        for (from, to) in [(1, 2), (2, 1), (3, 4), (4, 1)] {
+            let mut index = index.clone();
+            index.copy_within(from * BLOCK..(from + 1) * BLOCK, to * BLOCK);
+            damaged.push(index);
+        }
+        let mut zeros = index.clone();
+        zeros[2 * BLOCK..3 * BLOCK].fill(0);
+        damaged.push(zeros);
+        for (number, index) in damaged.into_iter().enumerate() {
+            let disk = disk.copy();
+            // Once it is there from the start, and once it rots while the slot is open.
+            let open = SlotFile::open(&disk.disk(), AT).unwrap();
+            disk.set_content(&index_name(), index);
+            let started = SlotFile::open(&disk.disk(), AT).unwrap();
+            for slot in [open, started] {
+                let got: Vec<_> = (1..=last).map(|counter| read(&slot, counter)).collect();
+                assert!(got == expected, "damage {number}");
+                assert_eq!((slot.usage().0, slot.damage().count), (297, 0), "damage {number}");
+            }
+            assert_same(&disk, last, &format!("damage {number}"));
+        }
+    }
 }

@@ -363,8 +363,19 @@ fn a_full_drive_refuses_appends_and_goes_on_when_there_is_space() {
 /// nothing is damaged, nothing wrong is returned, and the next appends work.
 #[test]
 fn power_cuts_and_kills_at_any_moment_lose_nothing_that_was_answered() {
+    cut_and_kill(0..30);
+}
+
+mod slow {
+    #[test]
+    fn many_power_cuts_and_kills_lose_nothing_that_was_answered() {
+        super::cut_and_kill(30..300);
+    }
+}
+
+fn cut_and_kill(seeds: std::ops::Range<u64>) {
     block_on(async {
-        for seed in 0..300 {
+        for seed in seeds {
             let mut draw = Draw(seed);
             let mut disk = MemoryDisk::new();
             let mut answered: BTreeMap<u64, (u64, usize)> = BTreeMap::new();

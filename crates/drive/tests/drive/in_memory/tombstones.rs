@@ -141,76 +141,80 @@ fn space_that_a_crash_kept_goes_back_after_the_next_start() {
     }
 }
 
-#[test]
-fn what_was_answered_holds_through_any_loss_of_power() {
-    fn holds(seed: u64) -> bool {
-        let mut draw = Draw(seed | 1);
-        let mut disk = MemoryDisk::new();
-        drop(SlotFile::create(&disk.disk(), AT, Epoch(1), SCHEME).unwrap());
-        let (mut living, mut dead, mut next) = (BTreeSet::new(), BTreeSet::new(), 1);
-        for _ in 0..4 {
-            if draw.below(3) == 0 {
-                remove_index(&disk);
-            }
-            let slot = SlotFile::open(&disk.disk(), AT).unwrap();
-            disk.cut_after(draw.below(40));
-            // What was asked for and not answered may be or not.
-            let mut unsure: BTreeMap<u64, ()> = BTreeMap::new();
-            for _ in 0..12 {
-                let mut asked = Vec::new();
-                for _ in 0..=draw.below(6) {
-                    let known: Vec<u64> = living.iter().copied().filter(|counter| !unsure.contains_key(counter)).collect();
-                    if draw.below(2) == 0 && !known.is_empty() {
-                        let counter = known[draw.below(known.len() as u64) as usize];
-                        asked.push((counter, true, bury(&[counter])));
-                        unsure.insert(counter, ());
-                    } else {
-                        asked.push((next, false, append(next)));
-                        unsure.insert(next, ());
-                        next += 1;
+mod slow {
+    use super::*;
+
+    #[test]
+    fn what_was_answered_holds_through_any_loss_of_power() {
+        fn holds(seed: u64) -> bool {
+            let mut draw = Draw(seed | 1);
+            let mut disk = MemoryDisk::new();
+            drop(SlotFile::create(&disk.disk(), AT, Epoch(1), SCHEME).unwrap());
+            let (mut living, mut dead, mut next) = (BTreeSet::new(), BTreeSet::new(), 1);
+            for _ in 0..4 {
+                if draw.below(3) == 0 {
+                    remove_index(&disk);
+                }
+                let slot = SlotFile::open(&disk.disk(), AT).unwrap();
+                disk.cut_after(draw.below(40));
+                // What was asked for and not answered may be or not.
+                let mut unsure: BTreeMap<u64, ()> = BTreeMap::new();
+                for _ in 0..12 {
+                    let mut asked = Vec::new();
+                    for _ in 0..=draw.below(6) {
+                        let known: Vec<u64> = living.iter().copied().filter(|counter| !unsure.contains_key(counter)).collect();
+                        if draw.below(2) == 0 && !known.is_empty() {
+                            let counter = known[draw.below(known.len() as u64) as usize];
+                            asked.push((counter, true, bury(&[counter])));
+                            unsure.insert(counter, ());
+                        } else {
+                            asked.push((next, false, append(next)));
+                            unsure.insert(next, ());
+                            next += 1;
+                        }
+                    }
+                    let (what, mut operations): (Vec<_>, Vec<_>) =
+                        asked.into_iter().map(|(counter, buried, operation)| ((counter, buried), operation)).unzip();
+                    if draw.below(3) == 0 {
+                        operations.push(if draw.below(2) == 0 { Operation::Index } else { Operation::GiveBack });
+                    }
+                    for ((counter, buried), outcome) in what.into_iter().zip(slot.write(operations)) {
+                        if outcome.is_ok() {
+                            unsure.remove(&counter);
+                            if buried {
+                                living.remove(&counter);
+                                dead.insert(counter);
+                            } else {
+                                living.insert(counter);
+                            }
+                        }
                     }
                 }
-                let (what, mut operations): (Vec<_>, Vec<_>) =
-                    asked.into_iter().map(|(counter, buried, operation)| ((counter, buried), operation)).unzip();
-                if draw.below(3) == 0 {
-                    operations.push(if draw.below(2) == 0 { Operation::Index } else { Operation::GiveBack });
+                drop(slot);
+                disk = disk.after_power_cut(&mut draw);
+                let slot = SlotFile::open(&disk.disk(), AT).unwrap();
+                assert_eq!(slot.damage().count, 0, "seed {seed}");
+                for counter in living.iter().filter(|counter| !unsure.contains_key(counter)) {
+                    assert_holds(&slot, *counter);
                 }
-                for ((counter, buried), outcome) in what.into_iter().zip(slot.write(operations)) {
-                    if outcome.is_ok() {
-                        unsure.remove(&counter);
-                        if buried {
-                            living.remove(&counter);
-                            dead.insert(counter);
-                        } else {
+                for counter in &dead {
+                    assert_eq!(read(&slot, *counter), Err(Refusal::NotFound), "seed {seed}: {counter} lives again");
+                }
+                for counter in unsure.into_keys() {
+                    match read(&slot, counter) {
+                        Ok(_) => {
+                            assert_holds(&slot, counter);
                             living.insert(counter);
+                        }
+                        Err(refusal) => {
+                            assert_eq!(refusal, Refusal::NotFound, "seed {seed}: {counter}");
+                            living.remove(&counter);
                         }
                     }
                 }
             }
-            drop(slot);
-            disk = disk.after_power_cut(&mut draw);
-            let slot = SlotFile::open(&disk.disk(), AT).unwrap();
-            assert_eq!(slot.damage().count, 0, "seed {seed}");
-            for counter in living.iter().filter(|counter| !unsure.contains_key(counter)) {
-                assert_holds(&slot, *counter);
-            }
-            for counter in &dead {
-                assert_eq!(read(&slot, *counter), Err(Refusal::NotFound), "seed {seed}: {counter} lives again");
-            }
-            for counter in unsure.into_keys() {
-                match read(&slot, counter) {
-                    Ok(_) => {
-                        assert_holds(&slot, counter);
-                        living.insert(counter);
-                    }
-                    Err(refusal) => {
-                        assert_eq!(refusal, Refusal::NotFound, "seed {seed}: {counter}");
-                        living.remove(&counter);
-                    }
-                }
-            }
+            true
         }
-        true
+        quickcheck::QuickCheck::new().tests(300).quickcheck(holds as fn(u64) -> bool);
     }
-    quickcheck::QuickCheck::new().tests(300).quickcheck(holds as fn(u64) -> bool);
 }

@@ -83,52 +83,6 @@ fn steps(account: AccountId) -> Vec<(String, String)> {
     steps
 }
 
-#[test]
-fn every_action_serves_a_root_and_an_iam_admin_and_no_lesser_caller_or_other_account() {
-    block_on(async {
-        let site = Site::start().await;
-        let (account, placement) = (site.ann.account, &site.placement);
-        let walked: BTreeSet<_> =
-            steps(account).iter().map(|(line, _)| IamAction::parse(line.split(' ').next().unwrap()).unwrap()).collect();
-        assert_eq!(Vec::from_iter(walked), IamAction::ALL);
-        site.provider("keepstone", include_str!("../../../oidc/keys.json"), None).await;
-
-        let admin = site.holder_of(account, "admin", "iam-admin").await;
-        let restricted = Person::new(placement, &site.ann.client, "restricted", account, Holder::Root(account)).await;
-        placement.restrict_key(&format!("{:0>20}", "restricted"), None, &["full".to_owned()], later()).await.unwrap();
-        let stored =
-            [r#""Action":"iam:*""#, r#""NotAction":"s3:*""#].map(|action| format!(r#"{{"Effect":"Allow",{action},"Resource":"*"}}"#));
-        site.role("earlier", "full", serde_json::json!({ "AWS": account.to_string() }), serde_json::json!({})).await;
-        let lesser = [
-            site.holder_of(account, "full", "full").await,
-            site.user("stored", &stored).await,
-            restricted,
-            site.ann.session(call(&[("Action", "GetSessionToken")])).await.holder,
-            site.ann.session(call(&[("Action", "AssumeRole")])).await.holder,
-            admin.session(call(&[("Action", "GetSessionToken")])).await.holder,
-            site.ann.session(assume(account, "earlier", &[])).await.holder,
-        ];
-
-        for (caller, lesser) in [(&site.ann, &lesser[..]), (&admin, &[][..])] {
-            let mut key = String::new();
-            for (line, part) in steps(account) {
-                let line = line.replace("$KEY", &key);
-                for other in lesser {
-                    other.fails(&line, 403, "AccessDenied").await;
-                }
-                if !lesser.is_empty() {
-                    another_account_sees_nothing(&site.bob, &line, account).await;
-                }
-                let answer =
-                    caller.gets(iam(&line), if line.contains("LoginProfile") { 404 } else { 200 }, &part.replace("$KEY", &key)).await;
-                if line.starts_with("CreateAccessKey") {
-                    key = between(&answer, "<AccessKeyId>", "<").to_owned();
-                }
-            }
-        }
-    });
-}
-
 /// Its owner makes the same call next, and would notice a change.
 async fn another_account_sees_nothing(other: &Person, line: &str, owner: AccountId) {
     let (action, parameters) = line.split_once(' ').unwrap_or((line, ""));
@@ -146,5 +100,55 @@ async fn another_account_sees_nothing(other: &Person, line: &str, owner: Account
     } else {
         let answer = other.does(line).await;
         assert!(!answer.contains("<member>") && !answer.contains(&owner.to_string()), "{line}: {answer}");
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn every_action_serves_a_root_and_an_iam_admin_and_no_lesser_caller_or_other_account() {
+        block_on(async {
+            let site = Site::start().await;
+            let (account, placement) = (site.ann.account, &site.placement);
+            let walked: BTreeSet<_> =
+                steps(account).iter().map(|(line, _)| IamAction::parse(line.split(' ').next().unwrap()).unwrap()).collect();
+            assert_eq!(Vec::from_iter(walked), IamAction::ALL);
+            site.provider("keepstone", include_str!("../../../oidc/keys.json"), None).await;
+
+            let admin = site.holder_of(account, "admin", "iam-admin").await;
+            let restricted = Person::new(placement, &site.ann.client, "restricted", account, Holder::Root(account)).await;
+            placement.restrict_key(&format!("{:0>20}", "restricted"), None, &["full".to_owned()], later()).await.unwrap();
+            let stored =
+                [r#""Action":"iam:*""#, r#""NotAction":"s3:*""#].map(|action| format!(r#"{{"Effect":"Allow",{action},"Resource":"*"}}"#));
+            site.role("earlier", "full", serde_json::json!({ "AWS": account.to_string() }), serde_json::json!({})).await;
+            let lesser = [
+                site.holder_of(account, "full", "full").await,
+                site.user("stored", &stored).await,
+                restricted,
+                site.ann.session(call(&[("Action", "GetSessionToken")])).await.holder,
+                site.ann.session(call(&[("Action", "AssumeRole")])).await.holder,
+                admin.session(call(&[("Action", "GetSessionToken")])).await.holder,
+                site.ann.session(assume(account, "earlier", &[])).await.holder,
+            ];
+
+            for (caller, lesser) in [(&site.ann, &lesser[..]), (&admin, &[][..])] {
+                let mut key = String::new();
+                for (line, part) in steps(account) {
+                    let line = line.replace("$KEY", &key);
+                    for other in lesser {
+                        other.fails(&line, 403, "AccessDenied").await;
+                    }
+                    if !lesser.is_empty() {
+                        another_account_sees_nothing(&site.bob, &line, account).await;
+                    }
+                    let answer =
+                        caller.gets(iam(&line), if line.contains("LoginProfile") { 404 } else { 200 }, &part.replace("$KEY", &key)).await;
+                    if line.starts_with("CreateAccessKey") {
+                        key = between(&answer, "<AccessKeyId>", "<").to_owned();
+                    }
+                }
+            }
+        });
     }
 }

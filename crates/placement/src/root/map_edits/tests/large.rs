@@ -32,36 +32,6 @@ impl Model {
 }
 
 #[test]
-fn a_delta_leads_from_every_earlier_map_to_the_present_one() {
-    fn property(steps: Vec<(u8, u8)>) {
-        let (mut model, mut earlier) = (at_level_7(), Vec::new());
-        for (kind, which) in steps.into_iter().take(30) {
-            let before = model.live();
-            earlier.push((model.revision(), before.clone()));
-            let (node, drive) = (NodeId(u64::from(which % 3) + 1), *before.drives.keys().cycle().nth(which.into()).unwrap());
-            let (address, drives) = (Some("h:3".to_owned()), vec![DriveFacts { drive, uuid: None, label: "e".into(), bytes: kind.into() }]);
-            let announced = before.edited(&MapEdit::Announce { node, address: address.clone(), drives: drives.clone() });
-            model.apply(match kind % 7 {
-                0 => Command::Announce { node, address, drives },
-                1 => join(None, which.into(), "b", 0),
-                2 => change(MapEdit::Leave { node }),
-                3 => drain(drive, which > 200),
-                4 => remove(drive),
-                5 => Command::LoseDrive { drive },
-                _ => Command::ReplaceDrive { drive },
-            });
-            let after = model.live();
-            assert!(kind % 7 > 0 || after == announced.unwrap_or(before));
-            for (revision, map) in &earlier {
-                assert_eq!(map.updated(model.delta(*revision).unwrap()), after);
-                assert_eq!(map.head == after.head, *map == after);
-            }
-        }
-    }
-    quickcheck::quickcheck(property as fn(Vec<(u8, u8)>));
-}
-
-#[test]
 fn a_reader_that_is_far_behind_or_knows_forgotten_changes_gets_the_whole_map() {
     let mut model = at_level_7();
     let first = model.revision();
@@ -119,4 +89,39 @@ fn the_largest_map_fits_in_a_message_with_the_largest_bootstrap() {
     assert_eq!(founding.check(), Ok(()));
     founding.map.nodes.iter_mut().flat_map(|node| &mut node.drives).for_each(|drive| drive.label = "l".repeat(200));
     assert!(founding.check().unwrap_err().contains("join some nodes later"));
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_delta_leads_from_every_earlier_map_to_the_present_one() {
+        fn property(steps: Vec<(u8, u8)>) {
+            let (mut model, mut earlier) = (at_level_7(), Vec::new());
+            for (kind, which) in steps.into_iter().take(30) {
+                let before = model.live();
+                earlier.push((model.revision(), before.clone()));
+                let (node, drive) = (NodeId(u64::from(which % 3) + 1), *before.drives.keys().cycle().nth(which.into()).unwrap());
+                let (address, drives) =
+                    (Some("h:3".to_owned()), vec![DriveFacts { drive, uuid: None, label: "e".into(), bytes: kind.into() }]);
+                let announced = before.edited(&MapEdit::Announce { node, address: address.clone(), drives: drives.clone() });
+                model.apply(match kind % 7 {
+                    0 => Command::Announce { node, address, drives },
+                    1 => join(None, which.into(), "b", 0),
+                    2 => change(MapEdit::Leave { node }),
+                    3 => drain(drive, which > 200),
+                    4 => remove(drive),
+                    5 => Command::LoseDrive { drive },
+                    _ => Command::ReplaceDrive { drive },
+                });
+                let after = model.live();
+                assert!(kind % 7 > 0 || after == announced.unwrap_or(before));
+                for (revision, map) in &earlier {
+                    assert_eq!(map.updated(model.delta(*revision).unwrap()), after);
+                    assert_eq!(map.head == after.head, *map == after);
+                }
+            }
+        }
+        quickcheck::quickcheck(property as fn(Vec<(u8, u8)>));
+    }
 }
