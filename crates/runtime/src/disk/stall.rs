@@ -12,6 +12,10 @@ use crate::ticks::{STALLED_AFTER, TICK};
 const SEEK: Duration = Duration::from_millis(8);
 /// What it needs for a byte on its inner tracks: 100 MB/s.
 const BYTE_NANOS: u64 = 10;
+/// The most that a drive's own pace explains: 1 MB/s.
+const BYTE_NANOS_MAX: u64 = 1000;
+/// A smaller sync shows the drive's latency, not its pace.
+const PACED_BYTES_MIN: u64 = 1 << 20;
 /// The most time that calls get for their bytes and seeks.
 const ALLOWANCE_MAX: Duration = Duration::from_secs(15);
 
@@ -88,9 +92,47 @@ impl PendingCalls {
     }
 }
 
-/// How long a hard disk may take to read or write so many bytes in a row.
-pub(super) fn transfer_time(bytes: u64) -> Duration {
-    Duration::from_nanos(bytes.saturating_mul(BYTE_NANOS))
+/// The time that a drive needs for a byte. The default is that of a hard disk, and no drive is expected to be faster.
+///
+/// A throttled volume needs over a second for a few shards. If that counted as a stall, gateways would write those blobs again elsewhere,
+/// and so stall the next drives.
+#[derive(Default)]
+pub(super) struct Pace {
+    /// Of the latest large syncs, the newest first.
+    byte_nanos: [u64; 3],
+}
+
+impl Pace {
+    /// The sync of `work` has succeeded after `took`.
+    pub fn learn(&mut self, work: SyncWork, took: Duration) {
+        if work.bytes >= PACED_BYTES_MIN {
+            self.byte_nanos.rotate_right(1);
+            self.byte_nanos[0] = (work.writing + took).saturating_sub(work.seeking).as_nanos() as u64 / work.bytes;
+        }
+    }
+
+    /// How long the drive may take to read or write so many bytes in a row.
+    pub fn transfer_time(&self, bytes: u64) -> Duration {
+        // The median: one sync may have hung, or have found its bytes flushed by another.
+        let mut sorted = self.byte_nanos;
+        sorted.sort_unstable();
+        Duration::from_nanos(bytes.saturating_mul(sorted[1].clamp(BYTE_NANOS, BYTE_NANOS_MAX)))
+    }
+
+    /// How long the sync of `work` may take.
+    pub fn sync_time(&self, work: SyncWork) -> Duration {
+        work.seeking + self.transfer_time(work.bytes)
+    }
+}
+
+/// What one sync makes durable.
+#[derive(Clone, Copy)]
+pub(super) struct SyncWork {
+    bytes: u64,
+    /// What its seeks may take.
+    seeking: Duration,
+    /// What its uncached writes have taken. A drive without a write cache spends its time there.
+    writing: Duration,
 }
 
 /// What was written to a file since its last sync began.
@@ -99,6 +141,7 @@ pub(super) struct UnsyncedWrites {
     end: AtomicU64,
     runs: AtomicU64,
     bytes: AtomicU64,
+    writing_nanos: AtomicU64,
 }
 
 impl UnsyncedWrites {
@@ -109,10 +152,19 @@ impl UnsyncedWrites {
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Forgets them, and returns how long their sync may take. No drive needs longer for a seek than for its usual sync.
-    pub fn take(&self, usual_sync: Option<Duration>) -> Duration {
+    /// An uncached write has succeeded after `took`.
+    pub fn note_time(&self, took: Duration) {
+        self.writing_nanos.fetch_add(took.as_nanos() as u64, Ordering::Relaxed);
+    }
+
+    /// Forgets them, as their sync begins. No drive needs longer for a seek than for its usual sync.
+    pub fn take(&self, usual_sync: Option<Duration>) -> SyncWork {
         let runs = u32::try_from(self.runs.swap(0, Ordering::Relaxed)).unwrap_or(u32::MAX);
-        usual_sync.map_or(SEEK, |usual| usual.min(SEEK)) * runs + transfer_time(self.bytes.swap(0, Ordering::Relaxed))
+        SyncWork {
+            bytes: self.bytes.swap(0, Ordering::Relaxed),
+            seeking: usual_sync.map_or(SEEK, |usual| usual.min(SEEK)) * runs,
+            writing: Duration::from_nanos(self.writing_nanos.swap(0, Ordering::Relaxed)),
+        }
     }
 }
 
@@ -152,11 +204,30 @@ mod tests {
         let writes = UnsyncedWrites::default();
         let allowance = |pages: u64, stride: u64, usual_sync_us| {
             (0..pages).for_each(|page| writes.note(page * stride, 4096));
-            stalled_at(writes.take(Some(Duration::from_micros(usual_sync_us))), |_| {})
+            stalled_at(Pace::default().sync_time(writes.take(Some(Duration::from_micros(usual_sync_us)))), |_| {})
         };
         assert_eq!(allowance(1000, 8192, 30_000), Some(9), "a checkpoint on a hard disk");
         assert_eq!(allowance(9000, 8192, 30_000), Some(16));
         assert_eq!(allowance(1000, 4096, 30_000), Some(1), "appends");
         assert_eq!(allowance(1000, 8192, 200), Some(1), "an SSD");
+    }
+
+    #[test]
+    fn a_steadily_slow_drive_gets_time_for_its_bytes() {
+        // Each earlier sync has its bytes, and the seconds of its write and of itself.
+        let after = |syncs: &[(usize, u64, u64)]| {
+            let mut pace = Pace::default();
+            let writes = UnsyncedWrites::default();
+            for &(bytes, write_s, sync_s) in syncs {
+                writes.note(0, bytes);
+                writes.note_time(Duration::from_secs(write_s));
+                pace.learn(writes.take(None), Duration::from_secs(sync_s));
+            }
+            stalled_at(pace.transfer_time(4_000_000), |_| {})
+        };
+        assert_eq!(after(&[(2_000_000, 0, 1), (2_000_000, 1, 0)]), Some(3));
+        assert_eq!(after(&[(2_000_000, 0, 60)]), Some(1), "one hang");
+        assert_eq!(after(&[(2_000_000, 0, 60); 3]), Some(5), "the slowest pace");
+        assert_eq!(after(&[(4096, 0, 1); 3]), Some(1), "latency");
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Always holds: the age of a call is counted in ticks, never as a difference of two times. So a paused process finds no drive hung.
 
-use super::stall::{PendingCalls, UnsyncedWrites, transfer_time};
+use super::stall::{Pace, PendingCalls, UnsyncedWrites};
 use super::{Backing, Disk, DiskFile, Entry, Error, FileSystem, Lane, Open, Result, Space};
 use crate::ticks::TICK;
 use crate::time::{now, since, sleep};
@@ -57,6 +57,7 @@ pub struct CallTimer(Mutex<State>);
 struct State {
     pending: PendingCalls,
     times: CallTimes,
+    pace: Pace,
     /// The latest syncs, each without the time that the drive's load explains.
     idle_syncs: [Duration; AVERAGED_CALLS as usize],
     label: String,
@@ -123,6 +124,10 @@ impl CallTimer {
     pub(super) fn stall(&self) -> Duration {
         let times = self.times();
         if times.is_hung() { Duration::from_secs(times.pending_s) } else { self.state().pending.stall() }
+    }
+
+    fn transfer_time(&self, bytes: usize) -> Duration {
+        self.state().pace.transfer_time(bytes as u64)
     }
 
     fn track<T>(&self, call: impl FnOnce() -> Result<T>) -> Result<T> {
@@ -266,11 +271,11 @@ struct TimedFile {
 #[warn(clippy::missing_trait_methods, reason = "a default would hide the method of the wrapped file")]
 impl DiskFile for TimedFile {
     fn read_at(&self, offset: u64, target: &mut [u8]) -> Result<()> {
-        self.timer.measure(transfer_time(target.len() as u64), || self.file.read_at(offset, target), record_read)
+        self.timer.measure(self.timer.transfer_time(target.len()), || self.file.read_at(offset, target), record_read)
     }
 
     fn read_new(&self, offset: u64, bytes: usize) -> Result<Bytes> {
-        self.timer.measure(transfer_time(bytes as u64), || self.file.read_new(offset, bytes), record_read)
+        self.timer.measure(self.timer.transfer_time(bytes), || self.file.read_new(offset, bytes), record_read)
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<()> {
@@ -280,7 +285,8 @@ impl DiskFile for TimedFile {
 
     fn write_uncached(&self, offset: u64, bytes: &[u8]) -> Result<()> {
         self.unsynced.note(offset, bytes.len());
-        self.timer.measure(transfer_time(bytes.len() as u64), || self.file.write_uncached(offset, bytes), |_, _| {})
+        let allowance = self.timer.transfer_time(bytes.len());
+        self.timer.measure(allowance, || self.file.write_uncached(offset, bytes), |_, took| self.unsynced.note_time(took))
     }
 
     fn len(&self) -> Result<u64> {
@@ -300,11 +306,14 @@ impl DiskFile for TimedFile {
     }
 
     fn sync(&self) -> Result<()> {
-        let allowance = self.unsynced.take(self.timer.times().sync);
+        let work = self.unsynced.take(self.timer.times().sync);
+        let allowance = self.timer.state().pace.sync_time(work);
         let record = |state: &mut State, took: Duration| {
             record_sync(state, took);
+            state.pace.learn(work, took);
+            // This figure finds a slow drive, so the drive's own pace excuses nothing.
             state.idle_syncs.rotate_right(1);
-            state.idle_syncs[0] = took.saturating_sub(allowance) / (1 + state.pending.count());
+            state.idle_syncs[0] = took.saturating_sub(Pace::default().sync_time(work)) / (1 + state.pending.count());
         };
         self.timer.measure(allowance, || self.file.sync(), record)
     }
