@@ -36,7 +36,7 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
         left = &left - &found?;
     }
     if !left.is_empty() {
-        println!("hunting the rest; record the runs that find them as `found_by` in sim/bugs/");
+        println!("hunting the rest; `cargo sim bugs --only NAME --record` renews a `found_by` in sim/bugs/");
         let only = left.iter().flat_map(|name| ["--only", name]);
         let hunted =
             workspace::run(copy::simulator().args(["bugs", "--scenario", "all", "--strict", "--seeds", HUNT_RUNS_MAX]).args(only))?;

@@ -3,6 +3,7 @@
 
 mod armed;
 mod availability;
+mod bug_table;
 mod bugs;
 mod callers;
 pub mod calm;

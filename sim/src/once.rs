@@ -45,7 +45,7 @@ pub struct Options {
     /// Write what nodes, groups, faults and clients did over time to FILE, as JSON
     #[arg(long, value_name = "FILE")]
     pub timeline: Option<PathBuf>,
-    /// End a scenario or a plan at its first violation, or at the first of CHECK; a drill runs to its end
+    /// End the run at its first violation, or at the first of CHECK
     #[arg(long, value_name = "CHECK", num_args = 0..=1, require_equals = true, conflicts_with = "timeline")]
     #[arg(default_missing_value = fail_fast::ANY_CHECK)]
     pub fail_fast: Option<String>,
@@ -79,9 +79,10 @@ pub fn drill(code: DrillCode, drill: Drill, seed: u64, options: &Options) -> Res
     }
     let started = Instant::now();
     prepare(options)?;
+    let check = options.fail_fast.clone();
     let report = side::run(side::Settings { time_max: TIME_MAX, ..side::Settings::new(seed) }, move || async move {
         heap::begin();
-        let violations = code(drill, seed).await;
+        let violations = fail_fast::until_violation(check, code(drill, seed)).await.unwrap_or_else(|first| first);
         Report { violations, took: Duration::from_nanos(side::elapsed_ns()), ..Report::default() }
     });
     conclude(Source::Drill { drill, seed }, processes::drill_title(drill), seed, report, started, options)

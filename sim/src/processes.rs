@@ -42,6 +42,17 @@ pub struct Run {
 }
 
 impl Source {
+    /// Reads a line of [`Source::arguments`].
+    pub fn parse(line: &str) -> Result<Source, String> {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        match (&words[..], words.last().and_then(|seed| seed.parse::<u64>().ok())) {
+            (["run", scenario, "--seed", _], Some(seed)) => Ok(Source::Seed { scenario: (*scenario).to_owned(), seed }),
+            (["drill", drill, "--seed", _], Some(seed)) => Ok(Source::Drill { drill: Drill::from_str(drill, false)?, seed }),
+            (["replay", "--plan", path], _) => Ok(Source::Plan(PathBuf::from(*path))),
+            _ => Err(format!("`{line}` is no run; write `run SCENARIO --seed N`, `drill NAME --seed N` or `replay --plan FILE`")),
+        }
+    }
+
     /// The command line that runs it, as words.
     pub fn arguments(&self) -> Vec<String> {
         match self {
@@ -98,6 +109,11 @@ pub trait Driver {
     fn fail_fast(&self) -> Option<&str> {
         None
     }
+
+    /// A shorter limit for the wall time of this run, if it has one.
+    fn time_max(&self, _tag: &Self::Tag) -> Option<Duration> {
+        None
+    }
 }
 
 /// Let `driver` run what it wants, `jobs` at once, each for at most `limit` of wall time.
@@ -109,6 +125,7 @@ pub fn drive<D: Driver>(driver: &mut D, jobs: usize, limit: Duration) {
             let Some((tag, run)) = driver.next() else { break };
             let sender = sender.clone();
             let check = driver.fail_fast().map(str::to_owned);
+            let limit = driver.time_max(&tag).map_or(limit, |own| own.min(limit));
             std::thread::spawn(move || {
                 let outcome = run_until(&run, check.as_deref(), limit);
                 // The receiver lives as long as anything is under way.

@@ -138,12 +138,13 @@ pub fn canary_run(canary: Canary) -> Run {
 }
 
 /// The lines of a list, without comments and blank lines.
-fn lines(path: &Path) -> Result<Vec<String>, String> {
+pub fn lines(path: &Path) -> Result<Vec<String>, String> {
     let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
     Ok(text.lines().filter_map(|line| line.split('#').next()).map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect())
 }
 
-fn files(folder: &Path, ending: &str) -> Result<Vec<String>, String> {
+/// The sorted names of the files in `folder` that have this ending, without it.
+pub fn files(folder: &Path, ending: &str) -> Result<Vec<String>, String> {
     let entries = std::fs::read_dir(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
     let mut names: Vec<String> =
         entries.filter_map(|entry| Some(entry.ok()?.path().file_name()?.to_string_lossy().strip_suffix(ending)?.to_string())).collect();

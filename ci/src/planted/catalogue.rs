@@ -14,7 +14,7 @@ pub struct Bug {
     pub path: String,
     /// A check that finds it. `None` if only a test does.
     pub check: Option<String>,
-    /// Arguments of the simulator for a run in which `check` found it.
+    /// Arguments of the simulator for the cheapest run known to find it.
     pub found_by: Option<String>,
     /// At least one.
     pub edits: Vec<Edit>,
@@ -57,6 +57,10 @@ fn parse(path: &str, text: &str) -> Result<Vec<Bug>, String> {
         let switch = format!("planted(\"{name}\")");
         if !edits.iter().any(|edit| edit.replace.contains(&switch)) {
             return Err(format!("{name}: no edit calls runtime::{switch}, so the bug cannot be switched on and off"));
+        }
+        // Only the simulator reads it.
+        if fields.0.remove("cost").is_some_and(|cost| !cost.is_integer()) {
+            return Err(format!("{name}: `cost` must be a number of events"));
         }
         Ok(Bug { name, path: path.to_owned(), check: fields.optional("check")?, found_by: fields.optional("found_by")?, edits })
     })?;

@@ -2,6 +2,9 @@
 //! bugs switched on. Only if that fails does it run without any, and then the bugs are bisected until one fails alone. A failure that
 //! neither half has is reported: it needs several bugs, or it is the product's own, under a timing that the bugs have caused.
 //!
+//! Many bugs break nearly every run, and bisecting them takes about as many runs as there are bugs. So the cheapest drills go first, and
+//! all processors work on the halves of one place. Otherwise each would isolate the same bugs.
+//!
 //! Always holds: a bug is found by a run that reached the code of no other bug that was on, at a place that passes without it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,19 +12,34 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::learned::{Lesson, LessonFile};
+use crate::bug_table::{self, Detection};
 use crate::defects::Defects;
+use crate::drill::Drill;
 use crate::outcome::Outcome;
 use crate::processes::{self, Driver, Run, Source};
 use crate::progress::Progress;
 use crate::sweep::{self, Order, ReachedProbes};
 
-/// So many places are open at once. Each has one run at a time.
-const OPEN_MAX: usize = 64;
+/// So many places are open at once: more than the first seeds of all drills.
+const OPEN_MAX: usize = 160;
+/// The drills that take a few seconds at most, the cheapest first.
+const CHEAP_DRILLS: &[Drill] = {
+    use Drill::*;
+    &[Limits, Volumes, Spread, Claims, Superblock, Root, Fences, Slot, Drive, Garbage, Rows, Leader, Repair, Host, Gateway, Handover, Group]
+};
+/// A run with several bugs is bisected once it takes so many times as long as without them, and so many seconds more.
+const SLOWDOWN_MAX: u64 = 4;
+const SLACK_SECONDS: u64 = 20;
+const VIOLATION_CHARS_MAX: usize = 160;
 
 /// All hunts.
 pub struct Hunt {
     bugs: BTreeMap<String, Bug>,
     order: Order,
+    /// Runs by place, for an order that has none.
+    pub listed: BTreeMap<u64, Source>,
+    /// The check that each bug names. It guides the bisection, and decides nothing.
+    pub checks: BTreeMap<String, String>,
     /// All that take turns.
     scenarios: Vec<String>,
     /// Folder of the varied plans.
@@ -37,13 +55,23 @@ pub struct Hunt {
 /// What is known of a planted bug.
 #[derive(Default)]
 struct Bug {
-    /// The lowest place that found it, and a text with its run and the check.
-    found: Option<(u64, String)>,
+    /// The cheapest place that found it.
+    found: Option<(u64, Source, Detection)>,
+    /// A run that it kept from ending. It is not tried again, as each try could take the whole time limit.
+    hung: Option<Source>,
     /// The rounds that missed it, each with whether it reached the bug's code. Verdicts call a round a seed.
     missed: BTreeMap<u64, bool>,
 }
 
+impl Bug {
+    fn is_settled(&self) -> bool {
+        self.found.is_some() || self.hung.is_some()
+    }
+}
+
 struct OpenPlace {
+    /// Lower ranks run first. Only the first places of an order have one, so that cheap drills starve nothing.
+    rank: usize,
     source: Source,
     scenario: String,
     lesson: Lesson,
@@ -51,10 +79,9 @@ struct OpenPlace {
     waiting: Vec<Vec<String>>,
     /// The first run that failed, until the run without bugs has ended.
     unjudged: Option<(Vec<String>, Outcome)>,
-    passes_without_bugs: bool,
     /// The smallest sets of several bugs that failed, each with the line that reports it.
     failed: Vec<(Vec<String>, String)>,
-    is_running: bool,
+    running: usize,
     /// The order knows what it reached.
     is_told: bool,
 }
@@ -63,25 +90,39 @@ impl Hunt {
     pub fn new(bugs: &[&str], order: Order, scenarios: Vec<String>, varied: PathBuf, learned: LessonFile, wall: Option<Duration>) -> Hunt {
         let bugs = bugs.iter().map(|name| ((*name).to_owned(), Bug::default())).collect();
         let progress = Progress::new("bugs");
-        Hunt { bugs, order, scenarios, varied, open: BTreeMap::new(), learned, wall, unexplained: BTreeSet::new(), progress }
+        Hunt {
+            bugs,
+            order,
+            listed: BTreeMap::new(),
+            checks: BTreeMap::new(),
+            scenarios,
+            varied,
+            open: BTreeMap::new(),
+            learned,
+            wall,
+            unexplained: BTreeSet::new(),
+            progress,
+        }
     }
 
     /// Opens the next place, with what earlier hunts learned of it. `None` if there is none for now.
     fn open_next(&mut self) -> Option<u64> {
-        if self.open.len() >= OPEN_MAX || self.bugs.values().all(|bug| bug.found.is_some()) {
+        if self.open.len() >= OPEN_MAX || self.bugs.values().all(Bug::is_settled) {
             return None;
         }
-        let (place, turn) = self.order.next()?;
-        let source = sweep::source(&turn, &self.scenarios, &self.varied);
+        let (place, source, scenario) = match self.order.next() {
+            Some((place, turn)) => (place, sweep::source(&turn, &self.scenarios, &self.varied), turn.title()),
+            None => self.listed.pop_first().map(|(place, source)| (place, source, String::new()))?,
+        };
         let open = OpenPlace {
+            rank: cheap_rank(&source).filter(|_| place < self.order.places().min(OPEN_MAX as u64)).unwrap_or(usize::MAX),
             lesson: self.learned.take(&source).unwrap_or_default(),
             source,
-            scenario: turn.title(),
+            scenario,
             waiting: vec![self.bugs.keys().cloned().collect()],
             unjudged: None,
-            passes_without_bugs: false,
             failed: Vec::new(),
-            is_running: false,
+            running: 0,
             is_told: false,
         };
         self.open.insert(place, open);
@@ -96,8 +137,11 @@ impl Hunt {
             if let Some(is_reached) = open.lesson.missed.get(name) {
                 *bug.missed.entry(self.order.round_of(place)).or_default() |= is_reached;
             }
-            let found = open.lesson.found.get(name).map(|check| (place, format!("{}: {check}", open.title())));
-            bug.found = bug.found.take().into_iter().chain(found).min();
+            let found = open.lesson.found.get(name).map(|detection| (place, open.source.clone(), detection.clone()));
+            bug.found = bug.found.take().into_iter().chain(found).min_by_key(|(place, _, detection)| (detection.cost, *place));
+            if open.lesson.hung.contains(name) {
+                bug.hung = Some(open.source.clone());
+            }
         }
         self.unexplained.extend(open.lesson.unexplained.iter().cloned());
         if let Some(reached) = open.lesson.reached.as_ref().filter(|_| !open.is_told) {
@@ -106,7 +150,7 @@ impl Hunt {
         }
         self.open.retain(|_, open| {
             open.prune(&self.bugs);
-            open.is_running || open.unjudged.is_some() || !open.waiting.is_empty()
+            open.running > 0 || open.unjudged.is_some() || !open.waiting.is_empty()
         });
     }
 
@@ -115,13 +159,25 @@ impl Hunt {
         (self.bugs.values().filter(|bug| bug.found.is_some()).count(), self.bugs.len())
     }
 
-    /// A line for each bug: those that were found first come first, those that were missed last.
+    /// Writes what was found into the table. Plans are left out, since a hunt's own do not outlast it.
+    pub fn record(&self) -> Result<(), String> {
+        self.bugs.iter().try_for_each(|(name, bug)| match &bug.found {
+            None | Some((_, Source::Plan(_), _)) => Ok(()),
+            Some((_, source, detection)) => bug_table::record(name, source, detection),
+        })
+    }
+
+    /// A text for each bug: those that were found first come first, those that were missed last.
     pub fn verdicts(&self) -> Vec<String> {
         let mut bugs = Vec::from_iter(&self.bugs);
-        bugs.sort_by_key(|(_, bug)| bug.found.as_ref().map_or(u64::MAX, |(place, _)| *place));
-        let verdict = |(name, bug): (&String, &Bug)| match &bug.found {
-            Some((place, how)) => format!("{name} found after {} seeds ({how})", self.order.round_of(*place) + 1),
-            None => {
+        bugs.sort_by_key(|(_, bug)| bug.found.as_ref().map_or(u64::MAX, |(place, ..)| *place));
+        let verdict = |(name, bug): (&String, &Bug)| match (&bug.found, &bug.hung) {
+            (Some((place, source, Detection { cost, check, text })), _) => {
+                let seeds = self.order.round_of(*place) + 1;
+                format!("{name} found after {seeds} seeds ({}: {check})\n    {cost} events; {text}", title(source))
+            }
+            (None, Some(source)) => format!("{name} missed (given up, as this run did not end with it: {})", title(source)),
+            (None, None) => {
                 let reached = bug.missed.values().filter(|is_reached| **is_reached).count();
                 format!("{name} missed ({} seeds; its code was reached in {reached} of them)", bug.missed.len())
             }
@@ -132,58 +188,66 @@ impl Hunt {
 
 impl OpenPlace {
     /// The run with `bugs` has ended.
-    fn tried(&mut self, bugs: Vec<String>, outcome: Outcome) {
+    fn tried(&mut self, bugs: Vec<String>, outcome: Outcome, checks: &BTreeMap<String, String>) {
         if !outcome.failed() {
             self.lesson.reached.get_or_insert_with(|| ReachedProbes::by(&outcome));
             return self.miss(bugs.iter(), &outcome);
         }
-        if !self.passes_without_bugs {
+        let Some((cost, _)) = self.lesson.baseline else {
             self.unjudged = Some((bugs, outcome));
             return;
-        }
+        };
         // A bug whose code was not reached has changed nothing yet. A run that crashed does not say which those are.
         let (suspects, others): (Vec<_>, Vec<_>) = bugs.into_iter().partition(|bug| outcome.hash.is_none() || outcome.places.contains(bug));
-        let check = outcome.checks().pop_first().filter(|check| !processes::INCONCLUSIVE.contains(&check.as_str()));
+        let conclusive = outcome.violations.iter().find(|one| !processes::INCONCLUSIVE.contains(&one.check.as_str()));
+        let of_own_check = |bug: &String| outcome.violations.iter().find(|one| checks.get(bug) == Some(&one.check));
         match &suspects[..] {
             [] => _ = self.lesson.unexplained.insert(self.report("NOT DETERMINISTIC", &others, &outcome)),
             [bug] => {
-                self.lesson.found.extend(check.map(|check| (bug.clone(), check)));
+                if let Some(violation) = of_own_check(bug).or(conclusive) {
+                    let text = violation.text.replace('\n', " ").chars().take(VIOLATION_CHARS_MAX).collect();
+                    self.lesson.found.insert(bug.clone(), Detection { cost, check: violation.check.clone(), text });
+                } else {
+                    self.lesson.hung.insert(bug.clone());
+                }
                 self.waiting.push(others);
             }
             [first, ..] => {
                 let line = self.report("VANISHED IN BISECTION", &suspects, &outcome);
                 self.failed.retain(|(more, _)| !more.contains(first));
-                self.failed.extend(check.map(|_| (suspects.clone(), line)));
-                let (some, rest) = suspects.split_at(suspects.len() / 2);
+                self.failed.extend(conclusive.map(|_| (suspects.clone(), line)));
+                let (likely, unlikely): (Vec<String>, Vec<String>) = suspects.iter().cloned().partition(|bug| of_own_check(bug).is_some());
+                let has_hint = !likely.is_empty() && !unlikely.is_empty();
+                let (some, rest) = if has_hint { (&likely[..], &unlikely[..]) } else { suspects.split_at(suspects.len() / 2) };
                 self.waiting.extend([[rest, &others[..]].concat(), some.to_vec()]);
             }
         }
     }
 
     /// The run without bugs has ended, after one with `bugs` had ended in `failure`.
-    fn judge(&mut self, bugs: Vec<String>, failure: Outcome, plain: &Outcome) {
+    fn judge(&mut self, bugs: Vec<String>, failure: Outcome, plain: &Outcome, checks: &BTreeMap<String, String>) {
         self.lesson.reached.get_or_insert_with(|| ReachedProbes::by(plain));
         if plain.failed() {
             self.lesson.unexplained.insert(self.report("FAILED WITHOUT A BUG", &[], plain));
             return self.miss(bugs.iter(), plain);
         }
-        self.passes_without_bugs = true;
+        self.lesson.baseline = Some((plain.cost(), plain.wall_seconds.ceil() as u64));
         // With only such a bug the run would be the same, event by event.
         self.miss(bugs.iter().filter(|bug| !plain.places.contains(*bug)), plain);
-        self.tried(bugs, failure);
+        self.tried(bugs, failure, checks);
     }
 
     fn miss<'a>(&mut self, bugs: impl Iterator<Item = &'a String>, outcome: &Outcome) {
         self.lesson.missed.extend(bugs.map(|bug| (bug.clone(), outcome.places.contains(bug))));
     }
 
-    /// Forgets the bugs that are found, or missed here. A failure that is left when nothing waits has vanished.
+    /// Forgets the bugs that are settled, or missed here. A failure that is left when nothing waits has vanished.
     fn prune(&mut self, bugs: &BTreeMap<String, Bug>) {
-        let is_found = |bug: &String| bugs[bug].found.is_some() || self.lesson.found.contains_key(bug);
-        self.waiting.iter_mut().for_each(|group| group.retain(|bug| !is_found(bug) && !self.lesson.missed.contains_key(bug)));
+        let is_settled = |bug: &String| bugs[bug].is_settled() || self.lesson.found.contains_key(bug) || self.lesson.hung.contains(bug);
+        self.waiting.iter_mut().for_each(|group| group.retain(|bug| !is_settled(bug) && !self.lesson.missed.contains_key(bug)));
         self.waiting.retain(|group| !group.is_empty());
-        self.failed.retain(|(group, _)| !group.iter().any(is_found));
-        if self.waiting.is_empty() && !self.is_running {
+        self.failed.retain(|(group, _)| !group.iter().any(is_settled));
+        if self.waiting.is_empty() && self.running == 0 {
             self.lesson.unexplained.extend(self.failed.drain(..).map(|(_, line)| line));
         }
     }
@@ -195,14 +259,18 @@ impl OpenPlace {
     fn report(&self, title: &str, bugs: &[String], outcome: &Outcome) -> String {
         format!("{title}: {}\n    again: {}", Vec::from_iter(outcome.checks()).join("; "), self.run(bugs).command())
     }
+}
 
-    fn title(&self) -> String {
-        match &self.source {
-            Source::Seed { seed, scenario } => format!("seed {seed}, scenario {scenario}"),
-            Source::Drill { seed, .. } => format!("seed {seed}, {}", self.scenario),
-            Source::Plan(path) => format!("plan {}, scenario {}", path.display(), self.scenario),
-        }
+fn title(source: &Source) -> String {
+    match source {
+        Source::Seed { seed, scenario } => format!("seed {seed}, scenario {scenario}"),
+        Source::Drill { seed, drill } => format!("seed {seed}, {}", processes::drill_title(*drill)),
+        Source::Plan(path) => format!("plan {}", path.display()),
     }
+}
+
+fn cheap_rank(source: &Source) -> Option<usize> {
+    CHEAP_DRILLS.iter().position(|cheap| matches!(source, Source::Drill { drill, .. } if drill == cheap))
 }
 
 impl Driver for Hunt {
@@ -210,29 +278,26 @@ impl Driver for Hunt {
     type Tag = (u64, Vec<String>);
 
     fn next(&mut self) -> Option<(Self::Tag, Run)> {
-        let is_over = self.wall.is_some_and(|wall| self.progress.elapsed() >= wall);
-        loop {
-            if !is_over && let Some((place, open)) = self.open.iter_mut().find(|(_, open)| !open.is_running) {
-                // Nothing waits beside an unjudged failure, so the run without bugs follows it.
-                let bugs = open.waiting.pop().unwrap_or_default();
-                let run = open.run(&bugs);
-                open.is_running = true;
-                return Some(((*place, bugs), run));
-            }
-            // Also when the time is over, so that all that earlier hunts learned is told.
-            if is_over && self.learned.runs() == 0 {
-                return None;
-            }
-            self.open_next()?;
+        // First of all, so that no run repeats what an earlier hunt learned at a later place.
+        while self.open_next().is_some() {}
+        if self.wall.is_some_and(|wall| self.progress.elapsed() >= wall) {
+            return None;
         }
+        let ready = self.open.iter_mut().filter(|(_, open)| open.running == 0 || !open.waiting.is_empty());
+        let (place, open) = ready.min_by_key(|(_, open)| open.rank)?;
+        // Nothing waits beside an unjudged failure, so the run without bugs follows it.
+        let bugs = open.waiting.pop().unwrap_or_default();
+        let run = open.run(&bugs);
+        open.running += 1;
+        Some(((*place, bugs), run))
     }
 
     fn ended(&mut self, (place, bugs): Self::Tag, outcome: Outcome) {
         let open = self.open.get_mut(&place).expect("open while it runs");
-        open.is_running = false;
+        open.running -= 1;
         match open.unjudged.take() {
-            Some((bugs, failure)) => open.judge(bugs, failure, &outcome),
-            None => open.tried(bugs, outcome),
+            Some((bugs, failure)) => open.judge(bugs, failure, &outcome, &self.checks),
+            None => open.tried(bugs, outcome, &self.checks),
         }
         open.prune(&self.bugs);
         if let Err(error) = self.learned.keep(&open.source, &open.lesson) {
@@ -240,7 +305,7 @@ impl Driver for Hunt {
         }
         self.learn(place);
         let (found, bugs) = self.found();
-        let part = place as f64 / self.order.places().max(1) as f64;
+        let part = place as f64 / self.order.places().max(place + 1 + (self.open.len() + self.listed.len()) as u64) as f64;
         let part = self.wall.map_or(part, |wall| part.max(self.progress.elapsed().as_secs_f64() / wall.as_secs_f64()));
         self.progress.show(part, &format!("{found} of {bugs} found, {} seeds", self.order.round_of(place)));
     }
@@ -248,12 +313,18 @@ impl Driver for Hunt {
     fn fail_fast(&self) -> Option<&str> {
         Some(crate::fail_fast::ANY_CHECK)
     }
+
+    fn time_max(&self, (place, bugs): &Self::Tag) -> Option<Duration> {
+        let open = &self.open[place];
+        let usual_seconds = open.lesson.baseline.map(|(_, seconds)| seconds).or(cheap_rank(&open.source).map(|_| 0))?;
+        // A single bug gets the whole time, so this limit costs no verdict.
+        (bugs.len() > 1).then(|| Duration::from_secs(SLOWDOWN_MAX * usual_seconds + SLACK_SECONDS))
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::drill::Drill;
     use crate::violation::Violation;
 
     fn hunt(bugs: &[&str], places: u64) -> Hunt {
@@ -264,7 +335,7 @@ mod tests {
 
     /// A run that fails `checks` and comes to the places of `bugs`.
     fn outcome(checks: &[&str], bugs: &[&str]) -> Outcome {
-        let violations = checks.iter().map(|check| Violation::new(check, "")).collect();
+        let violations = checks.iter().map(|check| Violation::new(check, "Case")).collect();
         let places = bugs.iter().map(|bug| (*bug).to_owned()).collect();
         Outcome { hash: Some(String::new()), violations, places, ..Outcome::default() }
     }
@@ -301,8 +372,8 @@ mod tests {
                 outcome(if fails { &["lost"] } else { &[] }, &["first", "third", "never"])
             });
             let expected = [
-                "first found after 1 seeds (seed 1, scenario b: lost)",
-                "third found after 3 seeds (seed 3, scenario b: lost)",
+                "first found after 1 seeds (seed 1, scenario b: lost)\n    50000 events; Case",
+                "third found after 3 seeds (seed 3, scenario b: lost)\n    50000 events; Case",
                 "never missed (10 seeds; its code was reached in 10 of them)",
             ];
             assert_eq!((hunt.verdicts(), hunt.found()), (expected.map(str::to_owned).to_vec(), (2, 3)), "{jobs} at once");
@@ -314,12 +385,13 @@ mod tests {
     fn a_verdict_names_the_drill_that_found_the_bug_and_drills_do_not_count_as_seeds() {
         let mut hunt = hunt(&["bug", "never"], 30);
         hunt.order = hunt.order.with_drills();
-        drive(&mut hunt, 2, |run| {
+        let runs = drive(&mut hunt, 2, |run| {
             let fails = run.source == Source::Drill { drill: Drill::Slot, seed: 1 } && run.defects.bugs.iter().any(|bug| bug == "bug");
             outcome(if fails { &["lost"] } else { &[] }, &["bug", "never"])
         });
+        assert_eq!(cheap_rank(&runs[0].source), Some(0));
         let verdicts = hunt.verdicts();
-        assert!(verdicts[0].ends_with(" seeds (seed 1, drill slot: lost)"), "{verdicts:?}");
+        assert!(verdicts[0].ends_with(" seeds (seed 1, drill slot: lost)\n    50000 events; Case"), "{verdicts:?}");
         assert_eq!(verdicts[1], "never missed (30 seeds; its code was reached in 30 of them)");
     }
 
@@ -329,9 +401,12 @@ mod tests {
         let mut hunt = hunt(&bugs, 10);
         let rare = |run: &Run| run.defects.bugs.iter().any(|bug| bug == "f") && seed(run) == ("a", 8);
         let with = drive(&mut hunt, 1, |run| outcome(if rare(run) { &["lost"] } else { &[] }, &bugs));
-        assert_eq!(hunt.verdicts()[0], "f found after 8 seeds (seed 8, scenario a: lost)");
+        assert_eq!(hunt.verdicts()[0], "f found after 8 seeds (seed 8, scenario a: lost)\n    50000 events; Case");
         // All at each place, one run without any, and three times two halves.
         assert_eq!((with.len(), hunt.unexplained.len()), (10 + 1 + 6, 0));
+        let mut hinted = self::hunt(&bugs, 10);
+        hinted.checks.insert("f".to_owned(), "lost".to_owned());
+        assert_eq!(drive(&mut hinted, 1, |run| outcome(if rare(run) { &["lost"] } else { &[] }, &bugs)).len(), 10 + 1 + 2);
         assert!(hunt.verdicts()[1..].iter().all(|verdict| verdict.contains("missed (10 seeds; its code was reached in 10 of them)")));
     }
 
@@ -354,10 +429,11 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_was_not_made_or_took_too_long_finds_nothing() {
+    fn a_run_that_was_not_made_or_took_too_long_finds_nothing_and_is_not_repeated() {
         for check in processes::INCONCLUSIVE {
             let mut hunt = hunt(&["bug"], 4);
-            drive(&mut hunt, 1, |run| if run.defects.bugs.is_empty() { outcome(&[], &["bug"]) } else { outcome(&[check], &["bug"]) });
+            let judge = |run: &Run| if run.defects.bugs.is_empty() { outcome(&[], &["bug"]) } else { outcome(&[check], &["bug"]) };
+            assert_eq!(drive(&mut hunt, 1, judge).len(), 2);
             assert_eq!(hunt.found(), (0, 1), "{check}");
         }
     }

@@ -9,6 +9,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use crate::bug_table::Detection;
 use crate::processes::Source;
 use crate::scenarios;
 use crate::sweep::ReachedProbes;
@@ -56,8 +57,12 @@ fn hex(digest: Sha256) -> String {
 /// What the runs of one seed or plan have shown so far. A later line replaces an earlier one.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Lesson {
-    /// The bugs that it finds, each with a check that fails.
-    pub found: BTreeMap<String, String>,
+    /// The bugs that it finds.
+    pub found: BTreeMap<String, Detection>,
+    /// The bugs with which it came to no end in time.
+    pub hung: BTreeSet<String>,
+    /// The cost in events and the wall seconds of the run without bugs, once that has passed.
+    pub baseline: Option<(u64, u64)>,
     /// The bugs that it does not find, each with whether it reaches their code.
     pub missed: BTreeMap<String, bool>,
     /// A line for each failure that no single bug causes.
@@ -151,7 +156,7 @@ mod tests {
     }
 
     fn lesson(check: &str) -> Lesson {
-        Lesson { found: [("bug".to_owned(), check.to_owned())].into(), ..Lesson::default() }
+        Lesson { unexplained: [check.to_owned()].into(), ..Lesson::default() }
     }
 
     fn scratch(name: &str) -> PathBuf {

@@ -5,13 +5,15 @@
 mod hunt;
 mod learned;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
 
+use crate::processes::Source;
 use crate::sweep::Order;
-use crate::{inventory, processes, reproduce, scenarios};
+use crate::{bug_table, inventory, processes, reproduce, scenarios};
 use hunt::Hunt;
 use learned::{LessonFile, Origin};
 
@@ -35,6 +37,15 @@ pub struct Arguments {
     /// Scenarios in strict turns, as `sweep --strict`
     #[arg(long)]
     strict: bool,
+    /// Hunt only in the runs of FILE, in its order; each line reads like a `found_by`
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "scenario", "from", "strict"])]
+    runs: Option<PathBuf>,
+    /// Ignore which check each bug names; by default the bugs of a failed check are tried first
+    #[arg(long, conflicts_with = "record")]
+    blind: bool,
+    /// Write the run that found each bug, and its cost, into sim/bugs/
+    #[arg(long)]
+    record: bool,
     /// Start no run after this many seconds of wall time; the next hunt resumes there
     #[arg(long, value_name = "SECONDS")]
     wall: Option<u64>,
@@ -64,6 +75,9 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let chosen = scenarios::chosen(&arguments.scenario)?;
     wanted.retain(|name| arguments.only.is_empty() || arguments.only.iter().any(|only| only == name));
 
+    let listed = arguments.runs.as_deref().map(scenarios::lines).transpose()?.unwrap_or_default();
+    let listed = listed.iter().map(|line| Source::parse(line)).collect::<Result<Vec<_>, _>>()?;
+
     let folder = reproduce::root().join(FOLDER);
     let (learned, lost) = LessonFile::open(&folder.join("learned.jsonl"), &Origin::here()?, arguments.forget)?;
     if lost && !arguments.forget {
@@ -75,13 +89,23 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode, String> {
         // Remove obsolete plans, if any.
         let _ = std::fs::remove_dir_all(folder.join("varied"));
     }
-    let order = Order::new(chosen.clone(), vec![arguments.from], arguments.seeds, arguments.strict).with_drills();
+    let order = match arguments.runs {
+        Some(_) => Order::new(Vec::new(), Vec::new(), 0, true),
+        None => Order::new(chosen.clone(), vec![arguments.from], arguments.seeds, arguments.strict).with_drills(),
+    };
     let wall = arguments.wall.map(Duration::from_secs);
     let mut hunt = Hunt::new(&wanted, order, chosen, folder.join("varied"), learned, wall);
+    hunt.listed = (0_u64..).zip(listed).collect();
+    if !arguments.blind {
+        hunt.checks = bug_table::checks()?;
+    }
     processes::drive(&mut hunt, arguments.jobs.unwrap_or_else(processes::jobs_here), Duration::from_secs(arguments.limit));
     hunt.progress.end();
     hunt.unexplained.iter().for_each(|line| println!("{line}"));
     hunt.verdicts().iter().for_each(|verdict| println!("{verdict}"));
+    if arguments.record {
+        hunt.record()?;
+    }
     let (found, bugs) = hunt.found();
     println!("{found} of {bugs} planted bugs found");
     Ok(if found == bugs { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -160,10 +160,18 @@ mod tests {
 
     #[test]
     fn each_run_of_a_suite_is_a_test_with_a_name_of_its_own() {
-        assert_eq!(names(Suite::Quick, "", "", "scenario::").unwrap().len(), scenarios::quick().unwrap().len());
-        assert_eq!(names(Suite::Quick, "", "", "swarm::").unwrap().len(), scenarios::swarm_seeds().unwrap().len());
+        assert!(names(Suite::Quick, "", "", "scenario::").unwrap().len() >= scenarios::quick().unwrap().len());
+        assert!(names(Suite::Quick, "", "", "swarm::").unwrap().len() >= scenarios::swarm_seeds().unwrap().len());
         let all = names(Suite::Full, "", "", "").unwrap();
         assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), all.len());
+    }
+
+    #[test]
+    fn each_change_gets_the_cheap_runs_that_find_planted_bugs() {
+        let listed = scenarios::lines(&scenarios::folder().join("each-change.txt")).unwrap();
+        let due = crate::bug_table::worthwhile_runs().unwrap().into_iter().map(|source| SweepTest::Run(Purpose::Seed, source).name());
+        let missing = Vec::from_iter(due.filter(|name| !listed.iter().any(|line| line == name || name.starts_with(&format!("{line}::")))));
+        assert!(missing.is_empty(), "add to chaos-scenarios/each-change.txt: {missing:?}");
     }
 
     #[test]

@@ -7,13 +7,13 @@ use runtime::side::stream_for;
 use super::schedule::{NextRun, Purpose};
 use crate::drill::{Drill, HANDOVER_OPERATIONS, HANDOVER_VICTIMS};
 use crate::processes::Source;
-use crate::scenarios;
+use crate::{bug_table, scenarios};
 
 const DRILL_SEED: u64 = 1;
 const HANDOVER_SEEDS: u64 = HANDOVER_VICTIMS * HANDOVER_OPERATIONS;
 
-/// Which scenarios run. Both suites also run past failures, the canaries, some seeds of the swarm, each drill, and one seed a
-/// second time.
+/// Which scenarios run. Both suites also run past failures, the canaries, some seeds of the swarm, each drill, the cheap runs that
+/// find planted bugs, and one seed a second time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Suite {
     /// The scenarios in chaos-scenarios/quick.txt
@@ -23,8 +23,15 @@ pub enum Suite {
 }
 
 impl Suite {
-    /// Its runs after the past failures and the canaries. Fails if the list of quick scenarios is wrong.
+    /// Its runs after the past failures and the canaries. Fails if a list of runs is wrong.
     pub fn runs(self, all: &[String]) -> Result<Vec<NextRun>, String> {
+        let listed = self.listed_runs(all)?;
+        let fixed = |source| NextRun::Fixed(if matches!(source, Source::Drill { .. }) { Purpose::Drill } else { Purpose::Seed }, source);
+        let finders: Vec<NextRun> = bug_table::worthwhile_runs()?.into_iter().map(fixed).filter(|run| !listed.contains(run)).collect();
+        Ok([listed, finders].concat())
+    }
+
+    fn listed_runs(self, all: &[String]) -> Result<Vec<NextRun>, String> {
         let quick = scenarios::quick()?;
         let others = all.iter().filter(|name| self == Suite::Full && !quick.contains(name));
         let seeds = quick.iter().chain(others).map(|name| NextRun::Fixed(Purpose::Seed, seeded(name)));
@@ -56,7 +63,7 @@ mod tests {
     #[test]
     fn the_full_suite_has_every_scenario_once_and_all_runs_of_the_quick_one() {
         let all = scenarios::chosen(&[scenarios::ALL.to_owned()]).unwrap();
-        let (quick, full) = (Suite::Quick.runs(&all).unwrap(), Suite::Full.runs(&all).unwrap());
+        let (quick, full) = (Suite::Quick.listed_runs(&all).unwrap(), Suite::Full.listed_runs(&all).unwrap());
         let count = |purpose| full.iter().filter(|run| run.purpose() == purpose).count();
         let seeds = all.len() + scenarios::swarm_seeds().unwrap().len();
         let drills = Drill::value_variants().len() + HANDOVER_SEEDS as usize - 1;
