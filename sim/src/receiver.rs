@@ -49,8 +49,7 @@ impl Receiver {
         let random = stream_for(seed, "receiver", 0, 0);
         let state = State { random, open: BTreeMap::new(), may_hang: false, accepted: Vec::new(), wrong: Vec::new() };
         let receiver = Receiver(Arc::new(Mutex::new(state)));
-        let serving = receiver.clone();
-        Machine::start("receiver", Outsider::Receiver.address(), Vec::new(), move || serving.clone().serve());
+        start_server("receiver", SocketAddr::new(Outsider::Receiver.address(), PORT), receiver.clone(), Receiver::converse);
         receiver
     }
 
@@ -81,27 +80,9 @@ impl Receiver {
         self.state().wrong.first().cloned()
     }
 
-    async fn serve(self) {
-        let listener = TcpListener::bind(SocketAddr::new(Outsider::Receiver.address(), PORT)).await.expect("the machine is its own");
-        let connections = TaskSet::new(CONNECTIONS_MAX);
+    async fn converse(self, mut stream: BufReader<TcpStream>) -> io::Result<()> {
         loop {
-            let Ok((stream, _)) = listener.accept().await else { continue };
-            let receiver = self.clone();
-            connections.spawn(async move { drop(receiver.converse(stream).await) });
-        }
-    }
-
-    async fn converse(&self, stream: TcpStream) -> io::Result<()> {
-        let mut stream = BufReader::new(stream);
-        loop {
-            let mut head = String::new();
-            while !head.ends_with("\r\n\r\n") {
-                if stream.read_line(&mut head).await? == 0 {
-                    return Ok(());
-                }
-            }
-            let mut body = vec![0; header(&head, "content-length").parse().unwrap_or(0)];
-            stream.read_exact(&mut body).await?;
+            let (head, body) = read_request(&mut stream).await?;
             let fate = self.state().decide(&head, String::from_utf8_lossy(&body).into_owned());
             let Fate::Answer { status, after } = fate else { return Ok(()) };
             time::sleep(after).await;
@@ -147,7 +128,38 @@ fn token(path: &str) -> String {
     format!("token-of-{path}")
 }
 
-/// Empty if it is missing.
-fn header<'a>(head: &'a str, name: &str) -> &'a str {
+/// Starts a machine that listens at `address`, and gives each connection to `converse`.
+pub fn start_server<S, F>(name: &str, address: SocketAddr, state: S, converse: fn(S, BufReader<TcpStream>) -> F) -> Machine
+where
+    S: Clone + Send + Sync + 'static,
+    F: Future<Output = io::Result<()>> + Send + 'static,
+{
+    let serve = move |state: S| async move {
+        let listener = TcpListener::bind(address).await.expect("the machine is its own");
+        let connections = TaskSet::new(CONNECTIONS_MAX);
+        loop {
+            let Ok((stream, _)) = listener.accept().await else { continue };
+            let conversation = converse(state.clone(), BufReader::new(stream));
+            connections.spawn(async move { drop(conversation.await) });
+        }
+    };
+    Machine::start(name, address.ip(), Vec::new(), move || serve(state.clone()))
+}
+
+/// The head and the body of the next HTTP request. Fails once the connection has ended.
+pub async fn read_request(stream: &mut BufReader<TcpStream>) -> io::Result<(String, Vec<u8>)> {
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        if stream.read_line(&mut head).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    let mut body = vec![0; header(&head, "content-length").parse().unwrap_or(0)];
+    stream.read_exact(&mut body).await?;
+    Ok((head, body))
+}
+
+/// The value of a header in `head`; empty if it is missing.
+pub fn header<'a>(head: &'a str, name: &str) -> &'a str {
     head.lines().filter_map(|line| line.split_once(": ")).find(|(has, _)| has.eq_ignore_ascii_case(name)).map_or("", |(_, value)| value)
 }

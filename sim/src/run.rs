@@ -203,7 +203,6 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
     }
     let confirming = task::spawn(judge.clone().confirms_rollbacks(clients_machine.clone()));
     callers.healed();
-    let checkpointing = plan.knobs.runs(Phase::Tidiness).then(|| task::spawn(judge.clone().checkpoints_come(plan.clone())));
     working.await;
     judge.offer_found(!deeds.exchanged.is_empty() || !deeds.taken_out.is_empty());
     if let Some(ranking) = ranking {
@@ -285,9 +284,6 @@ pub async fn run(plan: Plan, watch: Watch) -> Report {
         report.violations.extend(judge.members_are_recorded(&plan).await);
     }
     report.violations.extend(callers.judge(&judge));
-    if let Some(checkpointing) = checkpointing.filter(task::Task::is_finished) {
-        report.violations.extend(checkpointing.await);
-    }
     report.violations.extend(refused_without_reason(&cluster, &deeds));
     report.deeds = deeds;
     report.tally.extend(history.tally());

@@ -72,7 +72,7 @@ pub enum Action {
         upload: String,
         parts: Vec<Part>,
         /// With `If-None-Match: *`: all Completes of an upload, or none.
-        #[serde(default, skip_serializing_if = "is_false")]
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         if_absent: bool,
     },
     /// [`Outcome::Done`], [`Refusal::NoSuchUpload`].
@@ -109,10 +109,6 @@ pub enum Action {
     SetTags { version: Option<String>, tags: Option<u64> },
     /// GetObjectTagging: [`Outcome::Tags`], [`Outcome::Found`] as with `SetTags`.
     GetTags(Option<String>),
-}
-
-fn is_false(flag: &bool) -> bool {
-    !flag
 }
 
 /// What a copy reads.

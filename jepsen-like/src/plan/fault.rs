@@ -25,7 +25,7 @@ pub struct PlannedFault {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copied_us: Option<u64>,
     /// Whether it may cost what was acknowledged.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub beyond: bool,
     /// Seed of all that it draws during the run: offsets, files, which sectors a power cut keeps.
     pub draw: u64,
@@ -154,8 +154,4 @@ impl std::fmt::Display for PlannedFault {
 
 fn listed(places: &[DriveAddress]) -> String {
     places.iter().map(DriveAddress::to_string).collect::<Vec<_>>().join(", ")
-}
-
-fn is_false(flag: &bool) -> bool {
-    !flag
 }

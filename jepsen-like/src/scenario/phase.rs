@@ -15,7 +15,7 @@ pub enum Phase {
     Callers,
     /// The wait until what was lost is rebuilt or reported. It runs anyway if a later phase does, as those rely on it.
     Repair,
-    /// The waits for files to go, logs to be cut and members to be recorded.
+    /// The waits for files to go and members to be recorded.
     Tidiness,
     /// Requests to the healed cluster, and the last power cut.
     Calm,

@@ -71,7 +71,7 @@ pub enum PlannedAction {
     GetRange {
         #[serde(rename = "k")]
         at: KeyAddress,
-        #[serde(rename = "e", default, skip_serializing_if = "is_false")]
+        #[serde(rename = "e", default, skip_serializing_if = "std::ops::Not::not")]
         from_end: bool,
         #[serde(rename = "b")]
         bytes: u64,
@@ -266,7 +266,7 @@ pub enum Naming {
 pub struct PlannedList {
     #[serde(rename = "k")]
     pub bucket: u32,
-    #[serde(rename = "v1", default, skip_serializing_if = "is_false")]
+    #[serde(rename = "v1", default, skip_serializing_if = "std::ops::Not::not")]
     pub first_version: bool,
     #[serde(rename = "p", default, skip_serializing_if = "String::is_empty")]
     pub prefix: String,
@@ -277,10 +277,6 @@ pub struct PlannedList {
     pub after: Option<String>,
     #[serde(rename = "m")]
     pub keys_max: u32,
-}
-
-fn is_false(flag: &bool) -> bool {
-    !flag
 }
 
 fn once() -> u8 {

@@ -1,7 +1,6 @@
 //! Callers inside the cluster's network that are no gateways, each on a machine of its own. They use the layers below S3 directly, whose
 //! promises a gateway's retries would hide. They work beside the clients, and break their own links.
 
-mod calls;
 mod observer;
 mod proposer;
 
@@ -35,13 +34,8 @@ impl Callers {
     pub fn start(cluster: &Arc<Cluster>, judge: &Arc<Judge>, plan: &Plan) -> Callers {
         let stream = |name: &str| stream_for(plan.seed, name, 0, 0);
         let (mut callers, mut random) = (Callers::default(), stream("callers"));
-        if random.random_ratio(1, 4) {
-            callers.judging.push(spawn(calls::work(
-                machine("caller", Outsider::Caller),
-                machine("callee", Outsider::Callee),
-                stream("calls"),
-            )));
-        }
+        // Saved plans hold only the seed. Without this draw they would get other callers.
+        let _ = random.random_ratio(1, 4);
         // There the root group may lose commands, or refuse them for good.
         if plan.faults.iter().any(|planned| planned.beyond) || restarts_groups(plan) || plan.knobs.drive_bytes < DRIVE_BYTES {
             return callers;

@@ -63,8 +63,6 @@ pub enum Outsider {
     Operator,
     Receiver,
     Drill,
-    Caller,
-    Callee,
     Proposer,
     Observer,
     Changer,

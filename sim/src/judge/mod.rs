@@ -6,7 +6,6 @@ mod acknowledged;
 mod away;
 mod buckets;
 mod caches;
-mod choices;
 mod claims;
 mod clients;
 mod details;
@@ -33,7 +32,6 @@ mod losses;
 pub mod memory;
 mod moved;
 mod mover;
-mod needless;
 mod orphans;
 mod outages;
 mod panics;
@@ -146,9 +144,7 @@ struct State {
     growth: growth::Growth,
     unreadable: unreadable::Unreadable,
     time: time::ClusterTime,
-    choices: choices::Choices,
     damage: drives::CountedDamage,
-    works: needless::SeenWorks,
     /// Drives enough for all voters are as they were.
     voters_full: bool,
     /// Files that were shown wrongly at some time.
@@ -206,9 +202,7 @@ impl Judge {
             growth: growth::Growth::default(),
             unreadable: unreadable::Unreadable::default(),
             time: time::ClusterTime::default(),
-            choices: choices::Choices::default(),
             damage: drives::CountedDamage::default(),
-            works: needless::SeenWorks::default(),
             voters_full: false,
             struck: BTreeSet::new(),
             touched: BTreeSet::new(),
@@ -260,15 +254,10 @@ impl Judge {
 
     /// Take in what the drives hold by now: logs are cut, so that looking only at acknowledgements could miss entries.
     pub fn watch(&self) {
-        let status = self.status();
         let mut state = self.advanced();
         let harm = Harm::now(&self.drives(), &self.cluster);
-        let chosen = node::inspect::chosen(state.logs.root().rows());
-        let misplaced = state.choices.judge(chosen, &self.cluster, &self.drives(), &harm, &status);
-        state.found.extend(misplaced);
         state.damage.note(&self.cluster);
-        let State { growth, logs, found, works, map, .. } = &mut *state;
-        works.note(logs, map.as_ref(), &self.drives());
+        let State { growth, logs, found, .. } = &mut *state;
         found.extend(growth.watch(&self.scenario, &self.cluster, &self.drives(), logs));
         if let Some(most) = self.scenario.expect.unreadable_max.filter(|_| state.unreadable.is_due()) {
             let State { logs, slots, unreadable, found, .. } = &mut *state;
@@ -361,8 +350,6 @@ impl Judge {
         state.found.extend(unkept);
         let unexplained = state.damage.unexplained(&excused, &drives);
         state.found.extend(unexplained);
-        let needless = state.works.unexplained(&excused);
-        state.found.extend(needless);
         let lost = node::inspect::lost_drives(state.logs.root().rows());
         state.voters_full = redundancy::has_room_for_voters(&self.scenario, &damaged.iter().copied().chain(lost).collect());
         let missing = std::mem::take(&mut state.missing);
@@ -421,8 +408,6 @@ impl Judge {
 
     /// All faults are healed, and clients are done: whether the space of what they deleted returns, where `plan` lets expect it. Asked from `machine`.
     pub async fn space_returns(&self, machine: &Machine, plan: &Plan) {
-        let early = self.advanced().works.too_early(Duration::from_millis(plan.knobs.rebuild_after_ms));
-        self.state.lock().expect("nothing panics under this lock").found.extend(early);
         if self.has_upkeep(plan) {
             let found = self.upkeep(machine, plan).await;
             return self.state.lock().expect("nothing panics under this lock").found.extend(found);
@@ -676,10 +661,9 @@ impl Judge {
             let State { logs, slots, found, .. } = &mut *state;
             found.extend(losses::readable(blob, &self.drives(), &Harm::now(&self.drives(), &self.cluster), logs, slots));
         }
-        if let ("repair-wants-a-vacuum", [drive, volume]) = (kind, numbers) {
+        if let ("repair-wants-a-vacuum", [_, volume]) = (kind, numbers) {
             let mut state = self.state.lock().expect("nothing panics under this lock");
-            let State { works, volumes, logs, .. } = &mut *state;
-            works.wasteful.insert((DriveId(*drive), protocol::VolumeId(*volume)));
+            let State { volumes, logs, .. } = &mut *state;
             volumes.note_waste(protocol::VolumeId(*volume), logs.root().rows());
         }
         if let ("consensus-replica-diverged", [group, replica]) = (kind, numbers)

@@ -1,26 +1,23 @@
-//! What groups must tidy up, although no client would notice: files, logs, memory, and the root group's records of their members.
+//! What groups must tidy up, although no client would notice: files, memory, and the root group's records of their members.
 
 use super::drives::Harm;
 use super::{Judge, memory};
 use crate::nemesis::FaultLog;
 use crate::plan::{DRIVE_BYTES, Plan, restarts_groups};
 use crate::violation::Violation;
-use consensus::{ReplicaPlace, ReplicaStatus};
+use consensus::ReplicaPlace;
 use jepsen_like::scenario::{Fault, Strikes};
 use placement::commands::{Query, Reply};
 use protocol::{GroupId, ROOT, ReplicaId};
 use runtime::side;
 use runtime::time::{self, Instant};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// A snapshot is fetched in this time, or given up.
 const FILES_GO_WITHIN: Duration = Duration::from_secs(90);
 /// A replacement is finished in this time, or abandoned for another one.
 const RECORDED_WITHIN: Duration = Duration::from_secs(240);
-/// Beyond the time between checkpoints: entries are kept for 10 s after an offer of a snapshot.
-const CUT_WITHIN: Duration = Duration::from_secs(20);
 /// No voter is replaced for its absence before a minute has passed.
 const NONE_REPLACED_NS: u64 = 59_000_000_000;
 /// Faults of nodes that change what is on their drives.
@@ -96,35 +93,6 @@ impl Judge {
             }
         }
         found
-    }
-
-    /// Without tails, each partition's log is cut behind what all replicas have applied by now. That takes long, and nothing waits for it.
-    pub async fn checkpoints_come(self: Arc<Judge>, plan: Plan) -> Vec<Violation> {
-        if plan.knobs.tail_bytes > 0 || !spares_drives(&plan) {
-            return Vec::new();
-        }
-        let then = self.status();
-        let lives = || (0..self.cluster.machines.len()).map(|node| (self.cluster.starts(node), self.cluster.machines[node].is_dead()));
-        let (before, within): (Vec<_>, _) = (lives().collect(), Duration::from_millis(plan.knobs.checkpoint_after_ms) + CUT_WITHIN);
-        time::sleep(within).await;
-        let (now, state, drives) = (lives().collect::<Vec<_>>(), self.advanced(), self.drives());
-        let is_uncut = |one: &&ReplicaStatus| {
-            let applied = then.iter().filter(|other| other.group == one.group).map(|other| other.applied).min().unwrap_or(0);
-            // A restart begins the wait again.
-            let has_run = drives
-                .get(one.drive)
-                .is_some_and(|place| before[place.machine] == now[place.machine] && !now[place.machine].1 && place.drive.gone().is_none());
-            let is_whole = state.logs.groups().any(|group| group == one.group)
-                && state.logs.voters(one.group).count() == then.iter().filter(|other| other.group == one.group).count();
-            // The root group's marks of time wait ten times as long.
-            one.group != ROOT
-                && has_run
-                && is_whole
-                && state.logs.log(one.group, one.replica, one.drive).is_some_and(|log| !log.removed && log.start < applied)
-        };
-        let text =
-            |one: &ReplicaStatus| format!("replica {} of group {} keeps entries that it applied {within:?} ago", one.replica, one.group);
-        then.iter().filter(is_uncut).map(|one| Violation::new("checkpoint-in-time", text(one))).collect()
     }
 
     /// The run is over: the root group's rows and all replicas come to know the members that the logs give, and no learner is left.

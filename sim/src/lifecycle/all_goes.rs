@@ -1,7 +1,7 @@
 //! Buckets in which everything expires: few keys that are written all the time, so that young versions hide old ones, and that must be
 //! empty in the end.
 
-use super::{LAG, PAUSE, insist, versioning};
+use super::{PAUSE, become_empty, insist, versioning};
 use crate::violation::Violation;
 use jepsen_like::s3::{Client, Content, Error, Request};
 use runtime::time::{self, Instant};
@@ -17,9 +17,6 @@ const RULES: &str = "<LifecycleConfiguration><Rule><ID>all</ID><Status>Enabled</
     </Rule></LifecycleConfiguration>";
 /// Few, so that young versions hide old ones.
 const KEYS: u64 = 5;
-/// Days that the last version of a key takes to go: one until a marker hides it, one until it goes, one until the marker does,
-/// each up to its end; and a walk after each.
-const DAYS: u32 = 8;
 
 /// Make the buckets, with their rules, until `deadline`.
 pub async fn begin(clients: &[Client], deadline: Instant) -> Result<(), Error> {
@@ -54,34 +51,6 @@ pub async fn work(clients: &[Client], until: Instant) {
 
 /// All of it goes by itself, if no client writes any more.
 pub async fn ends(clients: &[Client], day: Duration) -> Option<Violation> {
-    let within = day * DAYS + LAG * 2;
-    let deadline = time::now() + within;
-    let mut left = String::new();
-    for turn in 0.. {
-        let client = &clients[turn % clients.len()];
-        match standing(client).await {
-            Ok(standing) if standing.is_empty() => return None,
-            Ok(standing) => left = standing,
-            Err(error) => left = format!("unknown: {error}"),
-        }
-        if time::now() >= deadline {
-            break;
-        }
-        time::sleep(day / 8).await;
-    }
-    Some(Violation::new("expires-in-the-end", format!("{} s after the last write there is still {left}", within.as_secs())))
-}
-
-/// What is left, in words.
-async fn standing(client: &Client) -> Result<String, Error> {
-    let mut left = Vec::new();
-    for bucket in BUCKETS {
-        for (setting, rows) in [("versions", &["Version", "DeleteMarker"][..]), ("uploads", &["Upload"][..])] {
-            let root = client.call(&Request::bucket("GET", bucket).query(setting, "")).await?.xml().await?;
-            let of_rows = root.children.iter().filter(|child| rows.contains(&child.name.as_str()));
-            left.extend(of_rows.map(|row| format!("{} {} of {bucket}", row.name, row.text_of("Key"))));
-        }
-    }
-    left.truncate(5);
-    Ok(left.join(", "))
+    let listings = BUCKETS.map(|bucket| ["versions", "uploads"].map(|kind| (bucket, Request::bucket("GET", bucket).query(kind, ""))));
+    become_empty(clients, listings.as_flattened(), day).await
 }

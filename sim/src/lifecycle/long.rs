@@ -1,7 +1,7 @@
 //! A bucket whose lifecycle walk takes several steps. More permanent rows follow the expiring ones than one command scans. So the walk
 //! often pauses mid-bucket, past keys that expire later.
 
-use super::{LAG, PAUSE, insist, versioning};
+use super::{PAUSE, become_empty, insist, versioning};
 use crate::violation::Violation;
 use jepsen_like::s3::{Checksum, Client, Content, Error, Request};
 use runtime::time::{self, Instant};
@@ -22,8 +22,6 @@ const PARTITIONS_MAX: usize = 4;
 const DELETED_AT_ONCE: usize = 400;
 /// Keys that are written all the time.
 const KEYS: u64 = 8;
-/// Days that the last version of a key takes to go, see `all_goes`.
-const DAYS: u32 = 8;
 
 /// Whether there is such a bucket where its keys are spread over so many partitions.
 pub fn is_made(partitions: usize) -> bool {
@@ -60,26 +58,5 @@ pub async fn work(clients: &[Client], until: Instant) {
 
 /// All that expires goes, if no client writes any more.
 pub async fn ends(clients: &[Client], day: Duration) -> Option<Violation> {
-    let within = day * DAYS + LAG * 2;
-    let deadline = time::now() + within;
-    for turn in 0.. {
-        let left = standing(&clients[turn % clients.len()]).await.unwrap_or_else(|error| format!("what nobody can list: {error}"));
-        if left.is_empty() {
-            return None;
-        }
-        if time::now() >= deadline {
-            let text = format!("{} s after the last write there is still {left} of {BUCKET}", within.as_secs());
-            return Some(Violation::new("expires-in-the-end", text));
-        }
-        time::sleep(day / 4).await;
-    }
-    None
-}
-
-/// The first row that is left, in words.
-async fn standing(client: &Client) -> Result<String, Error> {
-    let request = Request::bucket("GET", BUCKET).query("versions", "").query("prefix", EXPIRING);
-    let root = client.call(&request).await?.xml().await?;
-    let mut rows = root.children.iter().filter(|row| matches!(row.name.as_str(), "Version" | "DeleteMarker"));
-    Ok(rows.next().map_or(String::new(), |row| format!("{} {}", row.name, row.text_of("Key"))))
+    become_empty(clients, &[(BUCKET, Request::bucket("GET", BUCKET).query("versions", "").query("prefix", EXPIRING))], day).await
 }

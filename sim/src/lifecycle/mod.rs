@@ -18,6 +18,9 @@ use std::time::Duration;
 const PAUSE: Duration = Duration::from_millis(600);
 /// Cluster time lags by so much, and walks wait for it.
 const LAG: Duration = Duration::from_secs(60);
+/// Days that the last version of a key takes to go: one until a marker hides it, one until it goes, one until the marker does,
+/// each up to its end; and a walk after each.
+const EMPTY_WITHIN_DAYS: u32 = 8;
 
 /// The buckets of one run, and what was done in them.
 #[derive(Clone)]
@@ -70,6 +73,30 @@ impl Lifecycles {
     pub fn tally(&self) -> [(String, usize); 2] {
         self.ruled.tally()
     }
+}
+
+/// Demands that `listings`, each with its bucket, come to show nothing.
+async fn become_empty(clients: &[Client], listings: &[(&str, Request)], day: Duration) -> Option<Violation> {
+    let within = day * EMPTY_WITHIN_DAYS + LAG * 2;
+    let deadline = time::now() + within;
+    for client in clients.iter().cycle() {
+        let left = first_row(client, listings).await.unwrap_or_else(|error| Some(format!("a listing that fails: {error}")))?;
+        if time::now() >= deadline {
+            return Some(Violation::new("expires-in-the-end", format!("{within:?} after the last write there is still {left}")));
+        }
+        time::sleep(day / 8).await;
+    }
+    None
+}
+
+async fn first_row(client: &Client, listings: &[(&str, Request)]) -> Result<Option<String>, Error> {
+    for (bucket, listing) in listings {
+        let root = client.call(listing).await?.xml().await?;
+        if let Some(row) = root.children.iter().find(|row| matches!(row.name.as_str(), "Version" | "DeleteMarker" | "Upload")) {
+            return Ok(Some(format!("{} {} of {bucket}", row.name, row.text_of("Key"))));
+        }
+    }
+    Ok(None)
 }
 
 /// Send `request` through one gateway after another until it is done.

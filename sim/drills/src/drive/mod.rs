@@ -28,21 +28,17 @@ mod tricks;
 mod upkeep;
 
 use crate::Verdict;
+use crate::cluster::on_own_machine;
 use bench::Bench;
 use rand_chacha::ChaCha12Rng;
-use runtime::side::Machine;
 use sim::cluster::Outsider;
 
 pub async fn run(_seed: u64, random: ChaCha12Rng) -> Verdict {
-    let machine = Machine::start("drive-drill", Outsider::DriveDrill.address(), Vec::new(), std::future::pending::<()>);
-    let verdict = machine
-        .spawn(async move {
-            let mut bench = Bench::new(random);
-            trials(&mut bench).await.map_err(|text| format!("{}: {text}", bench.trial))
-        })
-        .await;
-    machine.kill();
-    verdict
+    on_own_machine("drive-drill", Outsider::DriveDrill, async move {
+        let mut bench = Bench::new(random);
+        trials(&mut bench).await.map_err(|text| format!("{}: {text}", bench.trial))
+    })
+    .await
 }
 
 async fn trials(bench: &mut Bench) -> Verdict {

@@ -8,7 +8,7 @@ mod reader;
 mod writer;
 
 use super::drives::Harm;
-use super::{Judge, needless, orphans, queues, slots, strays};
+use super::{Judge, orphans, queues, slots, strays};
 use crate::plan::{DRIVE_BYTES, Plan};
 use crate::violation::Violation;
 use damage::StruckSlot;
@@ -16,6 +16,7 @@ use futures::future::join3;
 use jepsen_like::scenario::{Fault, Redundancy};
 use node::inspect;
 use node::settings::Settings;
+use placement::commands::{Query, Reply};
 use protocol::{BlobId, DriveId, VolumeId, VolumeState};
 use rand::Rng;
 use rand::seq::SliceRandom;
@@ -138,7 +139,8 @@ impl Judge {
         let (state, drives) = (self.advanced(), self.drives());
         let (logs, harm) = (&state.logs, Harm::now(&drives, &self.cluster));
         let volumes = inspect::volumes(logs.root().rows());
-        let mut left: Vec<String> = needless::works(logs).iter().map(|work| format!("volume {} is worked on", work.volume)).collect();
+        let works = if let Ok(Reply::Works(works)) = crate::root::ask(logs.root().rows(), &Query::Works) { works } else { Vec::new() };
+        let mut left: Vec<String> = works.iter().map(|work| format!("volume {} is worked on", work.volume)).collect();
         let living: BTreeSet<BlobId> = logs.living().flat_map(|(.., version)| &version.blobs).map(|blob| blob.blob).collect();
         for StruckSlot { drive, file, .. } in struck.iter().filter(|slot| living.contains(&slot.blob)) {
             let is_there =

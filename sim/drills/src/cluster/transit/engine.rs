@@ -1,12 +1,12 @@
 //! [`Engine`]: a simulated Transit engine with one key, and the agent that writes its tokens. Its refusals are those of Vault 2.0.
 
-use runtime::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use runtime::net::{TcpListener, TcpStream};
-use runtime::side::{self, Machine};
-use runtime::task::TaskSet;
+use runtime::io::{AsyncWriteExt, BufReader};
+use runtime::net::TcpStream;
+use runtime::side;
 use runtime::time::sleep;
 use serde_json::{Value, json};
 use sim::cluster::Outsider;
+use sim::receiver::{header, read_request, start_server};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -17,7 +17,6 @@ pub const TRANSIT_KEY: &str = "keepstone";
 /// All tokens begin with it.
 pub const TOKEN_PREFIX: &str = "hvs.simulated-token-";
 const TOKEN_FILE: &str = "/run/vault/token";
-const CONNECTIONS_MAX: usize = 1024;
 /// Longer than a caller waits.
 const HANG: Duration = Duration::from_secs(20);
 
@@ -67,8 +66,7 @@ impl Engine {
         let engine = Engine::default();
         engine.rotate();
         engine.set_fault(None);
-        let serving = engine.clone();
-        Machine::start("transit-engine", address().ip(), Vec::new(), move || serving.clone().serve());
+        start_server("transit-engine", address(), engine.clone(), Engine::converse);
         engine
     }
 
@@ -99,27 +97,9 @@ impl Engine {
         self.state().texts.values().map(|(_, text)| text.clone()).collect()
     }
 
-    async fn serve(self) {
-        let listener = TcpListener::bind(address()).await.expect("the machine is its own");
-        let connections = TaskSet::new(CONNECTIONS_MAX);
+    async fn converse(self, mut stream: BufReader<TcpStream>) -> io::Result<()> {
         loop {
-            let Ok((stream, _)) = listener.accept().await else { continue };
-            let engine = self.clone();
-            connections.spawn(async move { drop(engine.converse(stream).await) });
-        }
-    }
-
-    async fn converse(&self, stream: TcpStream) -> io::Result<()> {
-        let mut stream = BufReader::new(stream);
-        loop {
-            let mut head = String::new();
-            while !head.ends_with("\r\n\r\n") {
-                if stream.read_line(&mut head).await? == 0 {
-                    return Ok(());
-                }
-            }
-            let mut body = vec![0; header(&head, "content-length: ").parse().unwrap_or(0)];
-            stream.read_exact(&mut body).await?;
+            let (head, body) = read_request(&mut stream).await?;
             let fault = self.state().fault;
             match fault {
                 Some(EngineFault::HangsUp) => return Ok(()),
@@ -147,7 +127,7 @@ impl State {
         if self.fault == Some(EngineFault::Sealed) {
             return Err((503, "Vault is sealed"));
         }
-        if header(head, "x-vault-token: ") != format!("{TOKEN_PREFIX}{}", self.token) {
+        if header(head, "x-vault-token") != format!("{TOKEN_PREFIX}{}", self.token) {
             return Err((403, "2 errors occurred:\n\t* permission denied\n\t* invalid token\n\n"));
         }
         if asks("encrypt") && self.fault != Some(EngineFault::KeyDeleted) {
@@ -166,8 +146,4 @@ impl State {
             Some(_) => Err((400, "ciphertext or signature version is disallowed by policy (too old)")),
         }
     }
-}
-
-fn header<'a>(head: &'a str, prefix: &str) -> &'a str {
-    head.lines().find_map(|line| line.strip_prefix(prefix)).unwrap_or_default()
 }

@@ -21,6 +21,7 @@ mod node;
 mod pressure;
 mod storm;
 
+use crate::cluster::on_own_machine;
 use crate::{Verdict, demand};
 use consensus::{Client, Members, ReplicaPlace, ReplicaStatus, Settings};
 use ledger::Ledger;
@@ -121,16 +122,13 @@ struct GroupDrill {
 }
 
 pub async fn run(random: ChaCha12Rng) -> Verdict {
-    let machine = Machine::start("group-drill", Outsider::GroupDrill.address(), Vec::new(), std::future::pending::<()>);
-    let verdict = machine.spawn(async move {
+    on_own_machine("group-drill", Outsider::GroupDrill, async move {
         let mut drill = GroupDrill::start(random);
         let verdict = drill.trials().await;
         drill.nodes.iter().for_each(|node| node.machine.kill());
         verdict.map_err(|text| format!("{text}; after: {}", drill.story.join("; ")))
-    });
-    let verdict = verdict.await;
-    machine.kill();
-    verdict
+    })
+    .await
 }
 
 impl GroupDrill {
@@ -165,6 +163,7 @@ impl GroupDrill {
             self.tell(format!("{trial:?} at node {}", self.nodes[victim].id));
             let set_aside = || side::probes().get("consensus-diverged-replica-stopped").copied().unwrap_or(0);
             let due = set_aside() + u64::from(trial == Trial::ReplicaErrs);
+            let in_trial = |text: String| format!("{trial:?}: {text}");
             let harm = match trial {
                 Trial::LogRots => self.log_rots(victim).await,
                 Trial::FilesRot => self.files_rot(victim).await,
@@ -184,9 +183,10 @@ impl GroupDrill {
                 Trial::Exchange => self.exchange(group, victim).await,
                 Trial::LearnerLeaves => self.learner_leaves(group).await,
                 Trial::Storm => self.storm().await,
-            }?;
+            }
+            .map_err(in_trial)?;
             self.set_traffic(Traffic::Light);
-            self.settle((harm == Harm::Fatal).then_some(victim)).await?;
+            self.settle((harm == Harm::Fatal).then_some(victim)).await.map_err(in_trial)?;
             demand(set_aside() <= due, || "a replica was set aside as diverged without a reason".to_owned())?;
         }
         drop(writing);

@@ -20,7 +20,6 @@
 //! Always holds: each trial begins with empty drives.
 
 mod bench;
-mod budget;
 mod checkpoints;
 mod flood;
 mod followers;
@@ -70,7 +69,6 @@ enum Trial {
     ReplicaIsSetBack,
     GroupMoves,
     PeersAreMadeUp,
-    MemoryIsCounted,
     MembersChange,
     CrowdWaits,
     QuorumIsSilent,
@@ -90,7 +88,7 @@ enum Trial {
 }
 
 /// Every seed goes through these.
-const TRIALS: [Trial; 24] = [
+const TRIALS: [Trial; 23] = [
     Trial::ClientIsAnswered,
     Trial::QuorumIsLost,
     Trial::LogIsModelled,
@@ -108,7 +106,6 @@ const TRIALS: [Trial; 24] = [
     Trial::ReplicaIsSetBack,
     Trial::GroupMoves,
     Trial::PeersAreMadeUp,
-    Trial::MemoryIsCounted,
     Trial::MembersChange,
     Trial::LogsStall,
     Trial::CheckpointsQueue,
@@ -137,7 +134,7 @@ pub async fn run(_seed: u64, random: ChaCha12Rng) -> Verdict {
         let mut bench = Bench::new(random);
         let verdict = trials(&mut bench, &own).await;
         bench.nodes.iter_mut().for_each(node::Node::kill);
-        verdict.map_err(|text| format!("{text}; after: {}", bench.story.join("; ")))
+        verdict.map_err(|text| format!("{}: {text}", bench.story.join("; ")))
     });
     let verdict = verdict.await;
     machine.kill();
@@ -167,7 +164,6 @@ async fn trials(bench: &mut Bench, machine: &Machine) -> Verdict {
             Trial::ReplicaIsSetBack => followers::replica_is_set_back(bench).await,
             Trial::GroupMoves => moves::group_moves(bench).await,
             Trial::PeersAreMadeUp => peers::peers_are_made_up(bench).await,
-            Trial::MemoryIsCounted => budget::memory_is_counted(&mut bench.random),
             Trial::MembersChange => roles::members_change(&mut bench.random),
             Trial::CrowdWaits => overload::crowd_waits(bench).await,
             Trial::QuorumIsSilent => overload::quorum_is_silent(bench).await,

@@ -1,8 +1,9 @@
 //! As much of HTTP/1.1 as the plain store needs.
 
 use percent_encoding::percent_decode_str;
-use runtime::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
+use runtime::io::BufReader;
 use runtime::net::TcpStream;
+use sim::receiver::{header, read_request};
 use std::collections::BTreeMap;
 use std::io;
 
@@ -12,7 +13,7 @@ pub struct PlainRequest {
     /// Empty for the bucket itself.
     pub key: String,
     pub query: BTreeMap<String, String>,
-    headers: BTreeMap<String, String>,
+    head: String,
     pub body: Vec<u8>,
 }
 
@@ -27,16 +28,8 @@ pub struct PlainAnswer {
 impl PlainRequest {
     /// Fails unless the whole request arrives.
     pub async fn receive(stream: &mut BufReader<TcpStream>) -> io::Result<PlainRequest> {
-        let mut head = String::new();
-        while !head.ends_with("\r\n\r\n") {
-            if stream.read_line(&mut head).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-        }
-        let mut request = PlainRequest::decode_head(&head).ok_or(io::ErrorKind::InvalidData)?;
-        request.body = vec![0; request.header("content-length").parse().unwrap_or(0)];
-        stream.read_exact(&mut request.body).await?;
-        Ok(request)
+        let (head, body) = read_request(stream).await?;
+        Ok(PlainRequest { body, ..PlainRequest::decode_head(&head).ok_or(io::ErrorKind::InvalidData)? })
     }
 
     fn decode_head(head: &str) -> Option<PlainRequest> {
@@ -44,12 +37,11 @@ impl PlainRequest {
         let (method, target) = head.split_once(" HTTP/")?.0.split_once(' ')?;
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let pairs = query.split_terminator('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-        let headers = head.lines().filter_map(|line| line.split_once(": "));
         Some(PlainRequest {
             method: method.to_owned(),
             key: decode(path.splitn(3, '/').nth(2).unwrap_or_default()),
             query: pairs.map(|(name, value)| (decode(name), decode(value))).collect(),
-            headers: headers.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect(),
+            head: head.to_owned(),
             body: Vec::new(),
         })
     }
@@ -60,7 +52,7 @@ impl PlainRequest {
 
     /// Empty if it is missing.
     pub fn header(&self, name: &str) -> &str {
-        self.headers.get(name).map_or("", String::as_str)
+        header(&self.head, name)
     }
 
     /// Empty if it is missing.

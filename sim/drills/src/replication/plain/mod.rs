@@ -12,11 +12,11 @@ use message::{PlainAnswer, PlainRequest};
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::io::{AsyncWriteExt, BufReader};
-use runtime::net::{TcpListener, TcpStream};
+use runtime::net::TcpStream;
 use runtime::side::{Machine, stream_for};
-use runtime::task::TaskSet;
 use runtime::time::sleep;
 use sim::cluster::Outsider;
+use sim::receiver::start_server;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,7 +25,6 @@ use std::time::Duration;
 
 /// It is served, and listed under a prefix, but not in the listing of the whole bucket.
 pub const HIDDEN: &str = "sent/hidden/key";
-const CONNECTIONS_MAX: usize = 4096;
 const LATE_MS_MAX: u64 = 8_000;
 
 pub struct PlainStore {
@@ -53,8 +52,7 @@ impl PlainStore {
     pub fn start(seed: u64) -> PlainStore {
         let random = Mutex::new(stream_for(seed, "plain store", 0, 0));
         let state = Arc::new(State { bucket: Mutex::default(), random, is_faulty: AtomicBool::new(false) });
-        let serving = state.clone();
-        PlainStore { machine: Machine::start("plain-store", address().ip(), Vec::new(), move || serving.clone().serve()), state }
+        PlainStore { machine: start_server("plain-store", address(), state.clone(), State::converse), state }
     }
 
     pub fn set_faulty(&self, is_faulty: bool) {
@@ -76,18 +74,7 @@ pub fn is_damaged_on_the_way(name: &str) -> bool {
 }
 
 impl State {
-    async fn serve(self: Arc<Self>) {
-        let listener = TcpListener::bind(address()).await.expect("the machine is its own");
-        let connections = TaskSet::new(CONNECTIONS_MAX);
-        loop {
-            let Ok((stream, _)) = listener.accept().await else { continue };
-            let state = self.clone();
-            connections.spawn(async move { drop(state.converse(stream).await) });
-        }
-    }
-
-    async fn converse(&self, stream: TcpStream) -> io::Result<()> {
-        let mut stream = BufReader::new(stream);
+    async fn converse(self: Arc<Self>, mut stream: BufReader<TcpStream>) -> io::Result<()> {
         loop {
             let mut request = PlainRequest::receive(&mut stream).await?;
             let fate = self.disturb(&mut request);
