@@ -1,4 +1,4 @@
-//! A build at the lowest priority, beside tests that mostly wait for timers and disks.
+//! A build at the lowest priority, beside steps that leave processors idle: tests wait for timers, and crates for each other.
 //!
 //! Always holds: no result depends on it. The step that needs the build asks cargo again, which waits for this one, builds what is
 //! left, and reports any error.

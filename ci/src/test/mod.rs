@@ -105,7 +105,7 @@ fn choose(all: Vec<Step>, options: &Options) -> Result<Vec<Step>, String> {
     Ok(all.into_iter().skip_while(|step| options.from.as_ref().is_some_and(|from| from != step.name)).filter(is_wanted).collect())
 }
 
-fn run_steps(steps: Vec<Step>, options: &Options) -> Result<ExitCode, String> {
+fn run_steps(mut steps: Vec<Step>, options: &Options) -> Result<ExitCode, String> {
     let logs = logs();
     std::fs::create_dir_all(&logs).map_err(|error| format!("{}: {error}", logs.display()))?;
     let mut journal = if options.tier == Tier::Full { Journal::open(&journal_path(options)?)? } else { Journal::default() };
@@ -114,15 +114,15 @@ fn run_steps(steps: Vec<Step>, options: &Options) -> Result<ExitCode, String> {
     }
     let (count, begun) = (steps.len(), Instant::now());
     let (mut builds, mut total, mut skipped) = (Vec::new(), Counts::default(), Vec::new());
-    let mut steps = (1..).zip(steps).peekable();
-    while let Some((number, step)) = steps.next() {
+    for number in 1..=count {
+        let step = steps.remove(0);
         println!("[{number}/{count}] {}", step.what);
         if let Some(passed) = journal.of(step.name).finished() {
             println!("      ok, {passed} passed in the unfinished run");
             total.passed += passed;
             continue;
         }
-        builds.extend(steps.peek().filter(|(_, next)| next.builds_early).and_then(|(_, next)| EarlyBuild::start(next.build.as_ref()?)));
+        builds.extend(steps::take_early_build(&step, &mut steps).and_then(|next| EarlyBuild::start(next.build.as_ref()?)));
         let (name, log) = (step.name, logs.join(format!("{}.log", step.name)));
         let (succeeded, output, times) = match run_step(step, &log, &mut journal, options)? {
             Outcome::Ran { succeeded, output, times } => (succeeded, output, times),

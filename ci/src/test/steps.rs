@@ -41,8 +41,10 @@ pub struct Step {
     pub needs: Vec<(Command, &'static str)>,
     /// Builds what the actions need.
     pub build: Option<Command>,
-    /// The build starts with the step before, and takes the processor time which that leaves.
+    /// The build may start beside earlier steps, and takes the processor time which they leave. See [`take_early_build`].
     pub builds_early: bool,
+    /// It works in the simulation's folder.
+    pub is_simulated: bool,
     /// Run one after the other while they succeed.
     pub actions: Vec<Action>,
 }
@@ -58,6 +60,14 @@ impl Step {
         let action = |command| -> Action { Box::new(move |log, _| log.run_within(command, limit)) };
         Step { name, what: what.to_owned(), actions: commands.into_iter().map(action).collect(), ..Step::default() }
     }
+}
+
+/// The one of the `later` steps whose build starts beside `current`. No step is returned twice.
+///
+/// The crates form a chain, so one cargo alone leaves processors idle. A second in the same folder would only wait for its lock.
+pub fn take_early_build<'a>(current: &Step, later: &'a mut [Step]) -> Option<&'a Step> {
+    let next = later.iter_mut().find(|step| step.is_simulated != current.is_simulated && step.build.is_some())?;
+    std::mem::take(&mut next.builds_early).then_some(&*next)
 }
 
 /// All steps, as `tier` runs them. `wall` adds a sweep of so many seconds under new seeds.
@@ -87,7 +97,12 @@ pub fn all(tier: Tier, wall: Option<u32>, may_use_nextest: bool) -> Result<Vec<S
             ..Step::new("licences", "licences of the dependencies, against deny.toml", [cargo(&["deny", "check", "licenses"])])
         },
         Step::new("clippy", "clippy, production", [clippy(Flavour::Production)]),
-        Step::new("clippy-sim", "clippy, the crates with code for the simulation", [clippy(Flavour::Simulation)]),
+        Step {
+            build: Some(clippy(Flavour::Simulation)),
+            builds_early: true,
+            is_simulated: true,
+            ..Step::new("clippy-sim", "clippy, the crates with code for the simulation", [clippy(Flavour::Simulation)])
+        },
     ];
     let tests = [
         Step {
@@ -96,7 +111,7 @@ pub fn all(tier: Tier, wall: Option<u32>, may_use_nextest: bool) -> Result<Vec<S
             ..Step::new("advisories", "known faults of the dependencies, against deny.toml", [cargo(&["deny", "check", "advisories"])])
         },
         Step { tier: Tier::Quick, ..tests("tests", Flavour::Production, tier, may_use_nextest) },
-        Step { tier: Tier::Full, builds_early: true, ..tests("tests-sim", Flavour::Simulation, tier.max(Tier::Default), may_use_nextest) },
+        Step { tier: Tier::Full, ..tests("tests-sim", Flavour::Simulation, tier.max(Tier::Default), may_use_nextest) },
         sweep(tier, wall.or(full.then_some(FRESH_SWEEP_SECONDS)).filter(|seconds| *seconds > 0)),
         processes(full),
         Step {
@@ -137,7 +152,8 @@ fn tests(name: &'static str, flavour: Flavour, tier: Tier, may_use_nextest: bool
         (_, Tier::Default) => "tests, production, without the slow ones",
         (_, Tier::Full) => "tests, production",
     };
-    let examples = (tier > Tier::Quick).then(|| with(workspace::tests(flavour, "test"), &["--doc"]));
+    // Rustdoc reads every crate once more, for a handful of examples.
+    let examples = (tier == Tier::Full).then(|| with(workspace::tests(flavour, "test"), &["--doc"]));
     let mut step = Step::within(cases::TIME_MAX, name, what, examples);
     let run: Action = Box::new(move |log, journal| {
         let has_nextest = may_use_nextest && workspace::output(workspace::cargo(flavour).args(["nextest", "--version"])).is_ok();
@@ -149,7 +165,8 @@ fn tests(name: &'static str, flavour: Flavour, tier: Tier, may_use_nextest: bool
         runner.run(&cases::of_crates(flavour, tier)?, log, journal)
     });
     step.actions.insert(0, run);
-    Step { build: Some(with(cases::cargo(flavour, tier, "test"), &["--no-run"])), ..step }
+    let build = with(cases::cargo(flavour, tier, "test"), &["--no-run"]);
+    Step { build: Some(build), builds_early: true, is_simulated: flavour == Flavour::Simulation, ..step }
 }
 
 fn sweep(tier: Tier, wall: Option<u32>) -> Step {
@@ -170,7 +187,7 @@ fn sweep(tier: Tier, wall: Option<u32>) -> Step {
     // Nextest would ask cargo for the simulator before each test.
     let runner = Runner { jobs: parallel::processors(), nextest: None, environment: cases::with_fixed_seeds };
     step.actions.insert(0, Box::new(move |log, journal| runner.run(&cases::of_sweep(tier)?, log, journal)));
-    Step { build: Some(workspace::build_simulator_and_drills()), builds_early: true, ..step }
+    Step { build: Some(workspace::build_simulator_and_drills()), builds_early: true, is_simulated: true, ..step }
 }
 
 fn processes(full: bool) -> Step {
@@ -182,7 +199,7 @@ fn processes(full: bool) -> Step {
         commands.extend([with(chaos::program(), &OPERATOR), scenarios(&["--minutes", "5", "--canary"])]);
     }
     let limit = if full { cases::SLOW_TIME_MAX } else { cases::TIME_MAX };
-    Step { build: Some(chaos::build(true)), ..Step::within(limit, "chaos", &what, commands) }
+    Step { build: Some(chaos::build(true)), builds_early: true, ..Step::within(limit, "chaos", &what, commands) }
 }
 
 /// `command` with more arguments, at the root.
@@ -195,6 +212,18 @@ fn with(mut command: Command, arguments: &[&str]) -> Command {
 mod tests {
     use super::*;
     use crate::tree::Tree;
+
+    #[test]
+    fn each_build_starts_once_beside_a_step_of_the_other_folder() {
+        let mut steps = all(Tier::Default, None, true).unwrap();
+        steps.retain(|step| step.is_lint || step.tier <= Tier::Default);
+        let mut pairs = Vec::new();
+        while !steps.is_empty() {
+            let current = steps.remove(0);
+            pairs.extend(take_early_build(&current, &mut steps).map(|early| (current.name, early.name)));
+        }
+        assert_eq!(pairs, [("fmt", "clippy-sim"), ("clippy-sim", "tests"), ("tests", "sweep"), ("sweep", "chaos")]);
+    }
 
     #[test]
     fn all_code_that_only_the_simulation_has_is_linted() {

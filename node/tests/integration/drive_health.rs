@@ -195,7 +195,8 @@ fn a_restart_does_not_hide_objects_that_rot_has_destroyed() {
         // A read meets the rot in a data slot, and never that in a parity slot.
         let is_first_data_slot =
             |slot: fs::DirEntry| slot.path().to_string_lossy().ends_with("-00.slot") && slot.metadata().unwrap().len() > 50_000;
-        let at = folders(&data).iter().position(|drive| fs::read_dir(drive.join("slots")).unwrap().flatten().any(is_first_data_slot)).unwrap();
+        let at =
+            folders(&data).iter().position(|drive| fs::read_dir(drive.join("slots")).unwrap().flatten().any(is_first_data_slot)).unwrap();
         rot(&folders(&data)[at]);
         block_on(async {
             for number in 0..24 {
