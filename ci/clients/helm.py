@@ -202,7 +202,7 @@ class Release:
 
     def loses_a_volume(self) -> None:
         pod = self.cluster.pods["keepstone-b-0"]
-        backup, files, replacement = documented("sh", "../operating/kubernetes")[-3:]
+        backup, files, question, replacement = documented("sh", "../operating/kubernetes")[-4:]
         self.cluster.shell(backup)
         pod.send(signal.SIGKILL)
         pod.ended(60)
@@ -210,7 +210,11 @@ class Release:
         pod.start(self.cluster.sets[pod.name])
         printed = self.cluster.shell(f"! kubectl exec {pod.name} -c setup -- /setup/init")
         must("the cluster exists" in printed, f"a second cluster was not refused: {printed}")
-        self.cluster.shell(files + replacement)
+        self.cluster.shell(files)
+        # A plan exits with 1. It offers the replacement once the other pods have elected their leaders.
+        until("the plan of a replacement", lambda: "format the empty" in self.cluster.shell(f"! {question}"))
+        [digest] = re.findall(r"--accept (\w+)", self.cluster.shell(f"! {question}"))
+        self.cluster.shell(replacement.replace("DIGEST", digest))
         self.until_well()
         self.serves()
 

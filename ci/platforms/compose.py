@@ -2,12 +2,13 @@
 
 import json
 import os
+import re
 import time
 from pathlib import Path
 
 import engine
 from engine import address, logs, podman
-from story import PACKAGING, SURVIVES_A_ZONE, Ledger, documented, eventually, execute, must, must_say, run, start, step, upgraded
+from story import PACKAGING, SURVIVES_A_ZONE, Ledger, documented, eventually, execute, must, must_say, refused, run, start, step, upgraded
 
 SERVICES = ["node-a", "node-b", "node-c"]
 NODES, FOUND, SINGLE = [f"keepstone-{service}-1" for service in SERVICES], "keepstone-found-1", "keepstone-single-keepstone-1"
@@ -100,7 +101,12 @@ with step("three nodes: two serve beside a lost volume, and the manual's command
     up("node-b", "node-c")
     must_say(logs(FOUND), "Nothing is founded", "node-a has no node.toml")
     ledger.is_served(address(NODES[1]))
-    run("sh", "-ec", documented("containers", "A lost volume").replace("docker compose", "docker-compose"))
+    recipe = documented("containers", "A lost volume").replace("docker compose", "docker-compose")
+    preparation, question, replacement = re.split(r"(?m)^(.* recover)$", recipe)
+    run("sh", "-ec", preparation)
+    eventually(lambda: must_say(refused("sh", "-ec", question), "format the empty"))
+    [digest] = re.findall(r"--accept (\w+)", refused("sh", "-ec", question))
+    run("sh", "-ec", replacement.replace("DIGEST", digest))
     serves(ledger, NODES, SURVIVES_A_ZONE)
     compose("down", "--volumes")
 

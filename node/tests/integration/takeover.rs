@@ -276,11 +276,20 @@ mod slow {
         let mut steps = PAGE.lines().map(str::trim).filter(|line| line.starts_with("keepstone "));
         let mut type_in = |lines: usize| -> String {
             let resolved = |line: &str| if line.contains("take-over") { format!("{line} {RESOLVED}") } else { line.to_owned() };
-            steps.by_ref().take(lines).map(|line| all.0.run("b1", &resolved(line))).inspect(|printed| eprintln!("{printed}")).collect()
+            let mut printed = String::new();
+            for line in steps.by_ref().take(lines) {
+                let digest = printed.rsplit_once("--accept ").and_then(|(_, rest)| rest.lines().next()).unwrap_or_default();
+                let line = resolved(line).replace("DIGEST", digest);
+                // A plan that has carried out no step exits with 1.
+                let answer = if line.ends_with("--finish") { all.0.attempt("b1", &line).unwrap_err() } else { all.0.run("b1", &line) };
+                eprintln!("{answer}");
+                printed += &answer;
+            }
+            printed
         };
         assert!(type_in(2).contains("0 to add"));
         all.0.run("b1", &format!("keepstone identity remove {}", revoked.access_key));
-        assert!(type_in(2).contains("in force again"));
+        assert!(type_in(3).contains("all clients are served again"));
 
         let callers = [
             (&ann, 200),
