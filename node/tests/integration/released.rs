@@ -23,6 +23,9 @@ use runtime::process::block_on;
 use std::path::{Path, PathBuf};
 use want::ExpectedContent;
 
+/// The folders of the release from which users upgrade. The long tests read all others only in `slow`.
+const LAST_RELEASE: [&str; 2] = ["c0f28a3", "level-9"];
+
 /// The folder of each release that has the file `name`. At least one must, so that a wrong name cannot switch a check off.
 fn releases(name: &str) -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
@@ -30,6 +33,13 @@ fn releases(name: &str) -> Vec<PathBuf> {
         std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.join(name).exists()).collect();
     folders.sort();
     assert!(!folders.is_empty(), "no release has {name}");
+    folders
+}
+
+fn of_last_release(name: &str) -> Vec<PathBuf> {
+    let mut folders = releases(name);
+    folders.retain(|folder| LAST_RELEASE.iter().any(|last| folder.ends_with(last)));
+    assert!(!folders.is_empty(), "the last release has no {name}");
     folders
 }
 
@@ -77,7 +87,11 @@ fn nothing_wrong(release: &Path, wrong: &[String]) {
 
 #[test]
 fn what_one_killed_process_stored_is_read_back_and_added_to() {
-    for release in releases("want.json") {
+    read_back_one_process(of_last_release("want.json"));
+}
+
+fn read_back_one_process(folders: Vec<PathBuf>) {
+    for release in folders {
         features::hold_remote(&release);
         let folder = tempfile::tempdir().unwrap();
         archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
@@ -136,7 +150,11 @@ fn what_one_killed_process_stored_is_read_back_and_added_to() {
 
 #[test]
 fn permissions_and_locks_still_hold_and_encrypted_objects_are_read_back() {
-    for release in releases("want-access.json") {
+    check_access(of_last_release("want-access.json"));
+}
+
+fn check_access(folders: Vec<PathBuf>) {
+    for release in folders {
         let folder = tempfile::tempdir().unwrap();
         archive::unpack(&release.join("one-process-killed.tar.zst"), folder.path());
         let want = ExpectedAnswers::read(&release.join("want-access.json"));
@@ -168,17 +186,17 @@ fn a_damaged_store_remembers_what_it_has_lost_and_serves_the_rest() {
 
 #[test]
 fn a_backup_is_restored() {
-    restore_each("backups.tar.zst", "--backup /backups");
+    restore_each(of_last_release("backups.tar.zst"), "--backup /backups");
 }
 
 #[test]
 fn a_metadata_copy_is_restored() {
-    restore_each("metadata-copy.txt", "--copy");
+    restore_each(releases("metadata-copy.txt"), "--copy");
 }
 
-/// Each release that has the file `name` loses its metadata, and gets it back from what the flag `source` names.
-fn restore_each(name: &str, source: &str) {
-    for release in releases(name) {
+/// The store in each of the `folders` loses its metadata, and gets it back from what the flag `source` names.
+fn restore_each(folders: Vec<PathBuf>, source: &str) {
+    for release in folders {
         features::hold_remote(&release);
         let mut machines = crate::machines::Machines::new();
         let unpack = |name| archive::unpack(&release.join(name), &machines.path("a1", ""));
@@ -204,7 +222,11 @@ fn restore_each(name: &str, source: &str) {
 
 #[test]
 fn what_three_zones_stored_is_read_back() {
-    for release in releases("want-zones.json") {
+    read_back_three_zones(of_last_release("want-zones.json"));
+}
+
+fn read_back_three_zones(folders: Vec<PathBuf>) {
+    for release in folders {
         features::hold_remote(&release);
         let folder = tempfile::tempdir().unwrap();
         archive::unpack(&release.join("three-zones-stopped.tar.zst"), folder.path());
@@ -268,7 +290,11 @@ fn assert_root_until_restricted(zones: &Zones, identity: &config::Credentials) {
 
 #[test]
 fn every_command_and_flag_is_still_taken() {
-    for release in releases("help.txt") {
+    check_help(of_last_release("help.txt"));
+}
+
+fn check_help(folders: Vec<PathBuf>) {
+    for release in folders {
         let text = std::fs::read_to_string(release.join("help.txt")).unwrap();
         nothing_wrong(&release, &help::missing(&text, |arguments| crate::three_zones::said(arguments).stdout));
     }
@@ -316,4 +342,38 @@ fn a_machine_joins_what_one_process_stored() {
     machines.run("a1", "rm -r /data/drive-*");
     machines.start("a1", &up);
     machines.logs("a1", "is not founded again");
+}
+
+mod slow {
+    use super::*;
+
+    fn of_other_releases(name: &str) -> Vec<PathBuf> {
+        let last = of_last_release(name);
+        releases(name).into_iter().filter(|folder| !last.contains(folder)).collect()
+    }
+
+    #[test]
+    fn what_one_killed_process_stored_is_read_back_and_added_to() {
+        read_back_one_process(of_other_releases("want.json"));
+    }
+
+    #[test]
+    fn permissions_and_locks_still_hold_and_encrypted_objects_are_read_back() {
+        check_access(of_other_releases("want-access.json"));
+    }
+
+    #[test]
+    fn what_three_zones_stored_is_read_back() {
+        read_back_three_zones(of_other_releases("want-zones.json"));
+    }
+
+    #[test]
+    fn every_command_and_flag_is_still_taken() {
+        check_help(of_other_releases("help.txt"));
+    }
+
+    #[test]
+    fn a_backup_is_restored() {
+        restore_each(of_other_releases("backups.tar.zst"), "--backup /backups");
+    }
 }
