@@ -9,6 +9,7 @@ pub mod harness;
 mod order;
 mod rarity;
 mod schedule;
+mod slice;
 pub mod strike;
 mod suite;
 mod summary;
@@ -35,6 +36,7 @@ pub use order::Order;
 pub use rarity::ReachedProbes;
 pub use schedule::Purpose;
 use schedule::{NextRun, Schedule};
+use slice::Slice;
 use suite::Suite;
 use summary::{Finding, Summary};
 pub use vary::{save, source};
@@ -52,6 +54,9 @@ pub struct Arguments {
     /// Run a fixed suite: past failures, the canaries, and one seed of each drill and of the suite's scenarios
     #[arg(long, conflicts_with_all = ["scenarios", "seeds", "from", "commit", "fresh", "strict", "unguided", "with", "wall"])]
     suite: Option<Suite>,
+    /// Run only the K-th of N slices of an --unguided sweep. Each scenario is in one slice, whatever the seeds
+    #[arg(long, value_name = "K/N", value_parser = Slice::parse, requires = "unguided", conflicts_with_all = ["suite", "wall"])]
+    slice: Option<Slice>,
     #[command(flatten)]
     extent: Extent,
 }
@@ -59,7 +64,7 @@ pub struct Arguments {
 impl Arguments {
     /// A sweep of the swarm.
     pub fn of_the_swarm(extent: Extent) -> Arguments {
-        Arguments { scenarios: vec![jepsen_like::swarm::NAME.to_owned()], suite: None, extent }
+        Arguments { scenarios: vec![jepsen_like::swarm::NAME.to_owned()], suite: None, slice: None, extent }
     }
 }
 
@@ -175,7 +180,7 @@ fn schedule(arguments: &Arguments, chosen: &[String], has_drills: bool) -> Resul
     let order = Order::new(chosen.to_vec(), firsts, each.saturating_mul(chosen.len() as u64), arguments.extent.strict);
     let order = order.requiring(arguments.extent.with.as_deref())?;
     let order = if arguments.extent.unguided { order.unguided() } else { order };
-    Ok(Schedule::new(past, if has_drills { order.with_drills() } else { order }))
+    Ok(Schedule::new(past, if has_drills { order.with_drills() } else { order }).sliced(arguments.slice.unwrap_or(Slice::WHOLE)))
 }
 
 /// Prints the seeds of an unguided sweep of the swarm, each with its features, and runs none.

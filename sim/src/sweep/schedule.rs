@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use clap::ValueEnum;
 
 use super::order::{Order, Turn};
+use super::slice::Slice;
 use crate::canary::Canary;
 use crate::processes::Source;
 
@@ -59,13 +60,19 @@ pub struct Schedule {
     /// These come before the next place, even when the time is over.
     due: VecDeque<NextRun>,
     pub order: Order,
+    slice: Slice,
 }
 
 impl Schedule {
     /// The `past` failures, the canaries, then `order`.
     pub fn new(past: Vec<Source>, order: Order) -> Schedule {
         let past = past.into_iter().map(|source| NextRun::Fixed(Purpose::PastFailure, source));
-        Schedule { due: past.chain(Canary::value_variants().iter().copied().map(NextRun::Canary)).collect(), order }
+        Schedule { due: past.chain(Canary::value_variants().iter().copied().map(NextRun::Canary)).collect(), order, slice: Slice::WHOLE }
+    }
+
+    /// The same with only the places of `slice`. A guided order would wait for the others, so it takes only the whole.
+    pub fn sliced(self, slice: Slice) -> Schedule {
+        Schedule { slice, ..self }
     }
 
     /// The same with `runs` in place of an order.
@@ -77,7 +84,7 @@ impl Schedule {
 
     /// About how many runs there will be in all. Ask before the first one.
     pub fn total(&self) -> u64 {
-        let places = self.order.places();
+        let places = self.order.places() / self.slice.count;
         places.saturating_add(places / COMPARE_EVERY).saturating_add(self.due.len() as u64)
     }
 
@@ -86,7 +93,7 @@ impl Schedule {
         if over || !self.due.is_empty() {
             return self.due.pop_front();
         }
-        let (place, turn) = self.order.next()?;
+        let (place, turn) = std::iter::from_fn(|| self.order.next()).find(|(place, turn)| self.slice.has(*place, turn))?;
         // Each scenario and drill starts at another offset, so that all are compared in time.
         let again = match turn.clone() {
             Turn::Seed { scenario, seed, index } => {
