@@ -86,6 +86,7 @@ Commands:
             all that a release must pass and has not passed on this commit. Named parts run in that order, and again
             after a failure. Several such commands may run side by side
               --list           run nothing; show each part and its result
+              --without PART   leave out a part that this machine cannot run (may be repeated); the result names it
               --minutes N      begin no run after so many minutes
               --record FILE    where the results are kept (default: target/ci/release/record.txt)
   exports CHECKOUT

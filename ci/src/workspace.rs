@@ -32,14 +32,22 @@ pub fn target(flavour: Flavour) -> PathBuf {
 /// The packages that are built together in `flavour`. Features are those of all selected packages together, so another
 /// selection would build most dependencies once more: everything that builds for tests names this one.
 fn selection(flavour: Flavour) -> impl Iterator<Item = String> {
-    let excluded: &[&str] = match flavour {
+    std::iter::once("--workspace".to_owned()).chain(excluded(flavour).iter().map(|name| format!("--exclude={name}")))
+}
+
+/// Whether [`tests`] has the tests of `package`.
+pub fn is_selected(flavour: Flavour, package: &str) -> bool {
+    !excluded(flavour).iter().any(|name| name.strip_suffix('*').map_or(*name == package, |start| package.starts_with(start)))
+}
+
+fn excluded(flavour: Flavour) -> &'static [&'static str] {
+    match flavour {
         Flavour::Production => &["sim", "drills"],
         // Tools, and crates with tests that no simulator could change. What `sim` needs of them is built as its dependency.
         Flavour::Simulation => {
             &["ci", "bench", "chaos", "exports", "keepstone", "node-*", "remote", "protocol", "erasure", "access", "jepsen-like"]
         }
-    };
-    std::iter::once("--workspace".to_owned()).chain(excluded.iter().map(|name| format!("--exclude={name}")))
+    }
 }
 
 /// The verb for [`tests`] that runs them with nextest.

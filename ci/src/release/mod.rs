@@ -1,14 +1,17 @@
 //! `cargo ci release`: runs the [`parts`] that have not passed on this commit, and adds each result to the [`record`].
 //!
 //! Always holds: the exit code is 0 only if all chosen parts have passed on the commit that is checked out, without changes, or on one
-//! that differs from it only in [`pages`] that no test reads. Commands that run side by side with one record repeat no run.
+//! where they have the same [`inputs`]. The last line names each part that was left out.
+//! Commands that run side by side with one record repeat no run.
 
-mod pages;
+mod carry;
+mod changes;
+mod inputs;
+mod packages;
 mod parts;
 mod record;
 mod standing;
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -18,6 +21,7 @@ use std::time::{Duration, Instant, SystemTime};
 use crate::test::failures;
 use crate::test::log::Log;
 use crate::{children, package, workspace};
+use carry::CarryOver;
 use parts::{Kind, Part};
 use record::{CHANGED, Entry, NO_DRAW, Outcome, Record};
 use standing::{Next, Standing};
@@ -30,34 +34,65 @@ const RUN_TIME_MAX: Duration = Duration::from_secs(4 * 3600);
 
 struct Options {
     names: Vec<String>,
+    /// Names of parts that neither run nor count.
+    without: Vec<String>,
     list: bool,
     /// No run begins after it.
     time_max: Duration,
     record: PathBuf,
 }
 
+impl Options {
+    fn leaves_out(&self, part: &Part) -> bool {
+        self.without.iter().any(|name| part.is_named(name))
+    }
+}
+
 pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
-    let (options, all, commit) = (parse(arguments)?, parts::all()?, commit()?);
-    if let Some(unknown) = options.names.iter().find(|name| !all.iter().any(|part| part.is_named(name))) {
+    let options = parse(arguments)?;
+    let all = parts::all()?;
+    if let Some(unknown) = options.names.iter().chain(&options.without).find(|name| !all.iter().any(|part| part.is_named(name))) {
         return Err(format!("no part \"{unknown}\"; `cargo ci release --list` names them"));
     }
     let chosen = choose(&all, &options.names);
+    if chosen.iter().all(|part| options.leaves_out(part)) {
+        return Err("--without leaves no part to judge".to_owned());
+    }
+    let commit = commit()?;
+    let mut carry = CarryOver::to(&commit)?;
     if !options.list {
         if commit.ends_with(CHANGED) && options.names.is_empty() {
             return Err("the working tree has changes, so no result would count: commit them, or name the parts to try".to_owned());
         }
-        run_parts(&chosen, &commit, &options)?;
+        run_parts(&chosen, &commit, &mut carry, &options)?;
     }
-    let record = read_record(&options.record, &commit)?;
-    let mut passed = 0;
+    let mut record = read_record(&options.record)?;
     for part in &chosen {
-        let standing = Standing::of(part, &record.entries, &commit);
-        println!("{:<27}{}", part.name, standing.describe());
-        passed += usize::from(standing.has_passed());
+        let origins = carry.apply(part, &mut record.entries);
+        let origins = if origins.is_empty() { String::new() } else { format!(" (ran on {}, with the same inputs)", origins.join(", ")) };
+        let mark = if options.leaves_out(part) { "LEFT OUT; in the record: " } else { "" };
+        println!("{:<27}{mark}{}{origins}", part.name, Standing::of(part, &record.entries, &commit).describe());
     }
+    let (code, line) = verdict(&chosen, &record.entries, &commit, &options);
+    println!("{line}; the record is {}", options.record.display());
+    Ok(code)
+}
+
+/// The exit code, and the line that explains it.
+fn verdict(chosen: &[&Part], entries: &[Entry], commit: &str, options: &Options) -> (ExitCode, String) {
+    let (left_out, judged): (Vec<&Part>, Vec<&Part>) = chosen.iter().partition(|part| options.leaves_out(part));
+    let passed = judged.iter().filter(|part| Standing::of(part, entries, commit).has_passed()).count();
     let scope = if options.names.is_empty() { "parts" } else { "named parts" };
-    println!("{passed} of {} {scope} have passed on {commit}; the record is {}", chosen.len(), options.record.display());
-    Ok(if passed == chosen.len() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let mut line = format!("{passed} of {} {scope} have passed on {commit}", chosen.len());
+    if !left_out.is_empty() {
+        // A failed installation looks like any other failure, so the reader must judge it.
+        let name = |part: &&Part| match Standing::of(part, entries, commit).has_failed_run() {
+            true => format!("{} (which has FAILED)", part.name),
+            false => part.name.clone(),
+        };
+        line += &format!("; LEFT OUT: {}", left_out.iter().map(name).collect::<Vec<_>>().join(", "));
+    }
+    (if passed == judged.len() { ExitCode::SUCCESS } else { ExitCode::FAILURE }, line)
 }
 
 /// In the order of `names`, and each once. No name stands for all.
@@ -69,11 +104,18 @@ fn choose<'a>(all: &'a [Part], names: &[String]) -> Vec<&'a Part> {
 }
 
 fn parse(arguments: &[String]) -> Result<Options, String> {
-    let mut options = Options { names: Vec::new(), list: false, time_max: Duration::MAX, record: parts::folder().join("record.txt") };
+    let mut options = Options {
+        names: Vec::new(),
+        without: Vec::new(),
+        list: false,
+        time_max: Duration::MAX,
+        record: parts::folder().join("record.txt"),
+    };
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         match argument.as_str() {
             "--list" => options.list = true,
+            "--without" => options.without.push(rest.next().ok_or("--without needs the name of a part")?.clone()),
             "--record" => options.record = rest.next().ok_or("--record needs a file")?.into(),
             "--minutes" => {
                 let minutes: u32 = rest.next().and_then(|minutes| minutes.parse().ok()).ok_or("--minutes needs a whole number")?;
@@ -86,33 +128,28 @@ fn parse(arguments: &[String]) -> Result<Options, String> {
     Ok(options)
 }
 
-/// The record, in which a pass of `package` is unfinished unless its files are here. Results that hold for `commit` bear its name.
-fn read_record(path: &Path, commit: &str) -> Result<Record, String> {
-    let (mut record, sums) = (Record::read(path)?, package::checked_sums().ok());
+/// The record, in which a pass of `package` is unfinished unless its files are here.
+fn read_record(path: &Path) -> Result<Record, String> {
+    let mut record = Record::read(path)?;
+    let sums = package::checked_sums().ok();
     for entry in record.entries.iter_mut().filter(|entry| entry.part == "package" && entry.outcome == Outcome::Passed) {
         if Some(&entry.note) != sums.as_ref() {
             (entry.outcome, entry.note) = (Outcome::Begun, "target/package lacks the files that it made".to_owned());
-        }
-    }
-    let mut holds = BTreeMap::new();
-    for entry in record.entries.iter_mut().filter(|entry| !parts::OF_EACH_COMMIT.contains(&entry.part.as_str())) {
-        let compare = |earlier: &String| pages::differ_only_in_unread_pages(workspace::root(), earlier, commit);
-        if *holds.entry(entry.commit.clone()).or_insert_with_key(compare) {
-            commit.clone_into(&mut entry.commit);
         }
     }
     Ok(record)
 }
 
 /// A part that fails does not stop the others.
-fn run_parts(parts: &[&Part], commit: &str, options: &Options) -> Result<(), String> {
+fn run_parts(parts: &[&Part], commit: &str, carry: &mut CarryOver, options: &Options) -> Result<(), String> {
     let begun = Instant::now();
     // Now: a later build may replace the file, and the system then names it as deleted.
     let ci = std::env::current_exe().map_err(|error| format!("where this program lies: {error}"))?;
     let earlier = Record::read(&options.record)?.entries.len();
-    for part in parts {
+    for part in parts.iter().filter(|part| !options.leaves_out(part)) {
         let _lock = workspace::lock(&parts::folder(), part.lock_name())?;
-        let mut record = read_record(&options.record, commit)?;
+        let mut record = read_record(&options.record)?;
+        carry.apply(part, &mut record.entries);
         // By another command, since this one began.
         let ended = record.entries.iter().skip(earlier).filter(|entry| entry.part == part.name && entry.outcome != Outcome::Begun);
         let mut tried: Vec<String> = ended.map(|entry| entry.draw.clone()).collect();
@@ -212,6 +249,26 @@ mod tests {
         let chosen = choose(&all, &["soak", "test/edges", "test"].map(String::from));
         assert!(chosen.iter().take(4).map(|part| &part.name).eq(["soak", "test/edges", "test/fmt", "test/scripts"]));
         assert_eq!(choose(&all, &[]).len(), all.len());
+    }
+
+    #[test]
+    fn a_part_that_is_left_out_is_named_and_excuses_no_other() {
+        let all = parts::all().unwrap();
+        let words = |line: &str| line.split(' ').map(String::from).collect::<Vec<_>>();
+        let entries =
+            ["soak - passed", "test/advisories - skipped", "swarm 7 failed"].map(|line| Entry::parse(&format!("1 a {line} 1")).unwrap());
+        let judged = |line: &str| {
+            let options = parse(&words(line)).unwrap();
+            verdict(&choose(&all, &options.names), &entries, "a", &options)
+        };
+        let line = "1 of 2 named parts have passed on a; LEFT OUT: test/advisories";
+        assert_eq!(judged("soak test/advisories --without test/advisories"), (ExitCode::SUCCESS, line.into()));
+        assert_eq!(judged("soak test/advisories").0, ExitCode::FAILURE);
+        assert_eq!(judged("--without test/advisories").0, ExitCode::FAILURE);
+        assert!(judged("soak swarm --without swarm").1.ends_with("LEFT OUT: swarm (which has FAILED)"));
+        for line in ["--list --without", "--list --without nothing", "--list soak --without soak"] {
+            assert!(run(&words(line)).is_err(), "{line}");
+        }
     }
 
     #[test]

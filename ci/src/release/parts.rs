@@ -9,13 +9,13 @@ use super::record::{Entry, NO_DRAW};
 use crate::last_release::released;
 use crate::test::{Tier, steps};
 use crate::tree::Tree;
-use crate::workspace;
+use crate::workspace::{self, Flavour};
 use crate::{chaos, clients, platforms, server};
 
-/// These read all pages of the manual, or name their commit.
-pub const OF_EACH_COMMIT: [&str; 2] = ["test/edges", "package"];
-/// Seeds of one slice of the swarm: a good third of its processor hour, so that the last slice exceeds the hour by little.
-const SWARM_SEEDS: &str = "180";
+/// An interruption loses a whole sweep, so that of all scenarios is divided.
+const SCENARIO_SLICES: u8 = 4;
+/// Seeds of one slice of the swarm: about half of its processor hour on a slow machine.
+const SWARM_SEEDS: &str = "60";
 const SWARM_SUMMARY: &str = "swarm.json";
 /// It sends the largest object that one PUT takes. The other clients stop just above what a server may keep in memory.
 const LARGEST_CLIENT: &str = "boto3";
@@ -40,7 +40,10 @@ pub enum Need {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Step(&'static str),
-    Scenarios,
+    /// The tests of this program.
+    OwnTests,
+    /// One slice, from 1.
+    Scenarios(u8),
     Swarm,
     Package,
     Chaos,
@@ -58,7 +61,9 @@ pub fn all() -> Result<Vec<Part>, String> {
     let once = |name: &str, kind| part(name, Need::Runs(1), kind);
     let mut all: Vec<Part> =
         steps::all(Tier::Full, None, true)?.iter().map(|step| once(&format!("test/{}", step.name), Kind::Step(step.name))).collect();
-    all.extend([once("scenarios", Kind::Scenarios), part("swarm", Need::Seconds(3600), Kind::Swarm)]);
+    all.push(once("test/ci", Kind::OwnTests));
+    all.extend((1..=SCENARIO_SLICES).map(|slice| once(&format!("scenarios/slice-{slice}"), Kind::Scenarios(slice))));
+    all.push(part("swarm", Need::Seconds(3600), Kind::Swarm));
     all.extend([once("package", Kind::Package), part("chaos", Need::Seconds(30 * 60), Kind::Chaos), once("soak", Kind::Soak)]);
     all.extend(SEQUENCES.map(|name| once(&format!("operator/{name}"), Kind::Operator(Some(name)))));
     all.push(part("operator/drawn", Need::Runs(3), Kind::Operator(None)));
@@ -93,7 +98,7 @@ impl Part {
     /// The draw of a new run. Chaos takes one of the scenarios that `entries` have least often.
     pub fn draw(&self, seed: u64, entries: &[Entry]) -> Result<String, String> {
         Ok(match self.kind {
-            Kind::Step("tests" | "tests-sim") | Kind::Scenarios | Kind::Swarm | Kind::Operator(None) => seed.to_string(),
+            Kind::Step("tests" | "tests-sim") | Kind::Scenarios(_) | Kind::Swarm | Kind::Operator(None) => seed.to_string(),
             Kind::Chaos => {
                 let mut names = scenarios_on_processes(&Tree::read(workspace::root())?);
                 let first = seed as usize % names.len();
@@ -134,7 +139,12 @@ impl Part {
             Kind::Soak => chaos(&["soak", "--or-skip"])?,
             // `scenarios` and `swarm` take the place of the sweeps that the clock ends.
             Kind::Step(name) => command(ci, &["test", "--full", "--wall", "0", "--only", name]),
-            Kind::Scenarios => sweep(&["all", "--seeds", "1"])?,
+            Kind::OwnTests => {
+                let mut cargo = workspace::cargo(Flavour::Production);
+                cargo.args(["test", "--package", "ci"]);
+                cargo
+            }
+            Kind::Scenarios(slice) => sweep(&["all", "--seeds", "1", "--slice", &format!("{slice}/{SCENARIO_SLICES}")])?,
             Kind::Swarm => sweep(&["swarm", "--seeds", SWARM_SEEDS, "--json", &folder().join(SWARM_SUMMARY).to_string_lossy()])?,
             Kind::Package => on_dist(command(ci, &["package"]))?,
             Kind::Chaos => {

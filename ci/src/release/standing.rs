@@ -52,6 +52,11 @@ impl<'a> Standing<'a> {
         self.owed.is_empty() && self.failures().next().is_none() && self.has_enough()
     }
 
+    /// Whether a run has failed, and has not passed since. A skip is no such failure.
+    pub fn has_failed_run(&self) -> bool {
+        self.ended.iter().chain(&self.owed).any(|entry| entry.outcome == Outcome::Failed)
+    }
+
     /// `None` if nothing is left that may run. A draw in `tried` does not run again, and one that failed on this commit only with `retry`.
     pub fn next(&self, retry: bool, tried: &[String]) -> Option<Next> {
         let mut again = self.owed.iter().copied().chain(self.failures().filter(|_| retry));
