@@ -4,14 +4,12 @@ Argument: the folder in which to make them. `keepstone`, `tar` and `zstd` must b
 """
 
 import json
-import re
 import shutil
-import subprocess
 from pathlib import Path
 
 from botocore.awsrequest import AWSRequest
 
-from store import ENABLED, Store, client, make, pack, private, sign_in, until
+from store import ENABLED, Store, client, help_of, make, pack, private, sign_in, until
 
 # No piece; a remainder; a remainder and an end; a full piece alone, with an end, and with a remainder; two full pieces.
 INLINE_SIZES = (256, 257, 2100, 4069, 4100, 7000, 8192)
@@ -91,14 +89,6 @@ def names(store: Store) -> None:
     file = private("password", "the cafe\u0301 of\u00a0bob ")
     store.run(f"operator reset ann --password-file {file}")
     store.want["passwords"]["ann"] = "the caf\u00e9 of bob"
-
-
-def help_of(*words: str) -> str:
-    """The help of this command, and of all below it."""
-    line = ["keepstone", *words, "--help"]
-    text = subprocess.check_output(line, text=True)
-    below = re.findall(r"(?m)^  ([a-z][a-z-]*)  ", text.split("\nOptions:")[0])
-    return f"$ {' '.join(line)}\n{text}\n" + "".join(help_of(*words, name) for name in below if name != "help")
 
 
 def make_store(folder: Path) -> None:

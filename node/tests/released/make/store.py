@@ -33,9 +33,9 @@ def free_port() -> int:
         return int(server.getsockname()[1])
 
 
-def client(port: int, service: str = "s3") -> Any:
+def client(port: int, service: str = "s3", keys: tuple[str, str] = KEYS) -> Any:
     return boto3.client(
-        service, "us-east-1", endpoint_url=f"http://127.0.0.1:{port}", aws_access_key_id=KEYS[0], aws_secret_access_key=KEYS[1]
+        service, "us-east-1", endpoint_url=f"http://127.0.0.1:{port}", aws_access_key_id=keys[0], aws_secret_access_key=keys[1]
     )
 
 
@@ -155,6 +155,14 @@ def sign_in(store: Store) -> None:
     store.run(f"sign-on put corp --issuer {issuer} {flags}")
     store.expect_report("operator list", "operators", "name", "scope")
     store.expect_report("sign-on list", "sign_ons", "name", "usable", "client_id", "operators", "scope", "claim", "value")
+
+
+def help_of(*words: str) -> str:
+    """The help of this command, and of all below it."""
+    line = ["keepstone", *words, "--help"]
+    text = subprocess.check_output(line, text=True)
+    below = re.findall(r"(?m)^  ([a-z][a-z-]*)  ", text.split("\nOptions:")[0])
+    return f"$ {' '.join(line)}\n{text}\n" + "".join(help_of(*words, name) for name in below if name != "help")
 
 
 def make(folders: dict[str, Callable[[Path], None]]) -> None:
