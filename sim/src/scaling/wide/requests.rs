@@ -8,6 +8,8 @@ use futures::TryStreamExt;
 use futures::stream::FuturesUnordered;
 use jepsen_like::s3::Client;
 use protocol::limits::BLOB_BYTES;
+use runtime::time;
+use std::time::Duration;
 
 const SERVERS: u8 = 1;
 const GBIT: u64 = 100;
@@ -15,12 +17,15 @@ const GBIT: u64 = 100;
 const WARM_UP_BYTES: u64 = 256 << 10;
 /// PUTs of the warm-up for each measured one.
 const WARM_UP_FACTOR: usize = 8;
+/// A new store keeps to four volumes until its root leader has read the stored map, which it does every two seconds.
+const MAP_WAIT: Duration = Duration::from_secs(5);
 
 impl WideNodes {
     /// The throughput of PUT and of GET, with so many `disks` in each node. Fails if a read returns wrong bytes or misses its object.
     pub async fn measure_requests(self, seed: u64, disks: usize) -> Result<Vec<Measurement>, String> {
         let shape = self.shape(SERVERS, disks);
         let cluster = start(seed, shape, 0).await?;
+        time::sleep(MAP_WAIT).await;
         let clients: Vec<Client> = (0..shape.nodes() * disks).map(|_| cluster.client(0)).collect();
         let measured = usize::from(self.rounds) * clients.len();
         self.slow_down(&cluster, GBIT);
