@@ -84,15 +84,17 @@ fn verdict(chosen: &[&Part], entries: &[Entry], commit: &str, options: &Options)
     let passed = judged.iter().filter(|part| Standing::of(part, entries, commit).has_passed()).count();
     let scope = if options.names.is_empty() { "parts" } else { "named parts" };
     let mut line = format!("{passed} of {} {scope} have passed on {commit}", chosen.len());
+    let has_failed = |part: &Part| Standing::of(part, entries, commit).has_failed_run();
+    // A failed installation looks like any other failure, so there the reader must judge. Elsewhere the machine did run the part.
+    let hides_a_failure = left_out.iter().any(|part| has_failed(part) && !matches!(part.kind, Kind::Client(_) | Kind::Platform(_)));
     if !left_out.is_empty() {
-        // A failed installation looks like any other failure, so the reader must judge it.
-        let name = |part: &&Part| match Standing::of(part, entries, commit).has_failed_run() {
+        let name = |part: &&Part| match has_failed(part) {
             true => format!("{} (which has FAILED)", part.name),
             false => part.name.clone(),
         };
         line += &format!("; LEFT OUT: {}", left_out.iter().map(name).collect::<Vec<_>>().join(", "));
     }
-    (if passed == judged.len() { ExitCode::SUCCESS } else { ExitCode::FAILURE }, line)
+    (if passed == judged.len() && !hides_a_failure { ExitCode::SUCCESS } else { ExitCode::FAILURE }, line)
 }
 
 /// In the order of `names`, and each once. No name stands for all.
@@ -266,6 +268,7 @@ mod tests {
         assert_eq!(judged("soak test/advisories").0, ExitCode::FAILURE);
         assert_eq!(judged("--without test/advisories").0, ExitCode::FAILURE);
         assert!(judged("soak swarm --without swarm").1.ends_with("LEFT OUT: swarm (which has FAILED)"));
+        assert_eq!(judged("soak swarm --without swarm").0, ExitCode::FAILURE);
         for line in ["--list --without", "--list --without nothing", "--list soak --without soak"] {
             assert!(run(&words(line)).is_err(), "{line}");
         }
