@@ -139,34 +139,6 @@ mod slow {
         until(|| status_of(&data, &[]), |said| said.success && drives.iter().all(|drive| !drive.join("objects-lost").exists()));
     }
 
-    /// While the file `$TRIGGER` exists, it blocks the opening of `$FOLDER`, and syncs below it.
-    const HANGING_SHIM: &str = r#"#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <unistd.h>
-static void hang(const char *path) {
-    while (strstr(path, getenv("FOLDER")) && !access(getenv("TRIGGER"), F_OK)) usleep(50000);
-
-#[test]
-fn a_restart_does_not_hide_objects_that_rot_has_destroyed() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
-    let up = filled(&data);
-    folders(&data)[..3].iter().for_each(|drive| rot(drive));
-    assert!(!ask(&data, &["scrub"]).success);
-    until(|| status_of(&data, &[]), |said| said.stdout.contains("except for the parts of lost objects"));
-    let list = || ask(&data, &["lost-objects", "list"]);
-    let is_final = |said: &CommandOutput| !said.stdout.contains("NOT CHECKED");
-    let before = until(list, is_final);
-    assert!(before.stdout.starts_with("lost bucket"), "{before:?}");
-    up.kill();
-    let _up = Up::start(&data);
-    let status = status_of(&data, &[]);
-    assert!(!status.success, "{status:?}");
-    assert_eq!(until(list, is_final).stdout, before.stdout);
-
     #[test]
     fn a_scrub_names_the_rotten_drive_and_the_figures_count_inline_objects() {
         let folder = tempfile::tempdir().unwrap();
@@ -209,7 +181,35 @@ fn a_restart_does_not_hide_objects_that_rot_has_destroyed() {
         until(|| status_of(&data, &[]), |said| said.success);
         assert!(ask(&data, &["scrub"]).success);
     }
-}
+
+    #[test]
+    fn a_restart_does_not_hide_objects_that_rot_has_destroyed() {
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path().join("data");
+        let up = filled(&data);
+        folders(&data)[..3].iter().for_each(|drive| rot(drive));
+        assert!(!ask(&data, &["scrub"]).success);
+        until(|| status_of(&data, &[]), |said| said.stdout.contains("except for the parts of lost objects"));
+        let list = || ask(&data, &["lost-objects", "list"]);
+        let is_final = |said: &CommandOutput| !said.stdout.contains("NOT CHECKED");
+        let before = until(list, is_final);
+        assert!(before.stdout.starts_with("lost bucket"), "{before:?}");
+        up.kill();
+        let _up = Up::start(&data);
+        let status = status_of(&data, &[]);
+        assert!(!status.success, "{status:?}");
+        assert_eq!(until(list, is_final).stdout, before.stdout);
+    }
+
+    /// While the file `$TRIGGER` exists, it blocks the opening of `$FOLDER`, and syncs below it.
+    const HANGING_SHIM: &str = r#"#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+static void hang(const char *path) {
+    while (strstr(path, getenv("FOLDER")) && !access(getenv("TRIGGER"), F_OK)) usleep(50000);
 }
 int open64(const char *path, int flags, int mode) {
     hang(path);
