@@ -172,8 +172,7 @@ fn tests(name: &'static str, flavour: Flavour, tier: Tier, may_use_nextest: bool
 fn sweep(tier: Tier, wall: Option<u32>) -> Step {
     let sweep = |arguments: &[&str], json| with(Command::new(workspace::simulator()), &[&["sweep"], arguments, &["--json", json]].concat());
     let full = tier == Tier::Full;
-    let mut what =
-        format!("simulation: {}", if full { "the full suite" } else { "the canaries, a replay, and a third of the quick suite" });
+    let mut what = format!("simulation: {}", if full { "the full suite" } else { "the canaries, a replay, and the runs of each change" });
     let mut commands = Vec::new();
     if let Some(wall) = wall {
         what += &format!("; new seeds for {wall} s");
