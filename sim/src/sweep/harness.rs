@@ -23,7 +23,7 @@ const SEED: &str = "KEEPSTONE_SEED";
 const SEEDS: &str = "KEEPSTONE_SEEDS";
 /// All tests are in memory before the first one runs.
 const SEEDS_MAX: u64 = 10_000;
-/// The seed that the README replays. The suites have no other run of it.
+/// The seed that runs twice. The suites have no other run of it.
 const REPLAYED_SEED: u64 = 7;
 /// Wall time of one run. A new seed of the swarm can take minutes.
 const RUN_TIME_MAX: Duration = Duration::from_secs(1800);
