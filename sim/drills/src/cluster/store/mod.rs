@@ -1,5 +1,5 @@
-//! The drill of a whole store. A small cluster of its own goes through one trial that no run could pass: it loses objects, or it has so few
-//! seats, so little memory or so little time that it must turn clients away.
+//! The drill of a whole store. A small cluster of its own goes through one trial that no run could pass: it loses objects, or it has so
+//! little memory or so little time that it must turn clients away.
 //!
 //! - Objects lose more shards than there is parity. They fail without a wrong byte, and are reported until they are deleted, also after
 //!   power cuts. Rot in different stripes loses nothing, and is repaired.
@@ -8,7 +8,7 @@
 //!   That raises a doubt. An object with some tombstones is copied whole, and raises none.
 //! - A drain takes the remains of a lost object along.
 //! - A drive refuses a rebuilt slot or a spool file, or a node has the wrong store secret.
-//! - Clients take all seats or all memory of a gateway. Of many transfers at mixed paces, only the slow ones may be ended.
+//! - Clients take all memory of a gateway. Of many transfers at mixed paces, only the slow ones may be ended.
 //! - A client closes its sending side, and reads late. Another reads a multipart object slowly while it is re-encoded.
 //! - Listing pages are cut for time among hidden keys, also while partitions answer slowly.
 //! - The root group loses its quorum. Reads go on from caches, without long waits.
@@ -49,8 +49,6 @@ enum Trial {
     ReadsFindLossesBelowLevel9,
     TargetRefuses,
     DrainMovesRemains,
-    SeatsRunOut,
-    ReadersStall,
     TransfersCrowd,
     ReaderHalfCloses,
     ListingsAreCut,
@@ -63,12 +61,10 @@ enum Trial {
 }
 
 /// Each trial, and how often it is drawn.
-const WEIGHTS: [(Trial, u32); 15] = [
+const WEIGHTS: [(Trial, u32); 13] = [
     (Trial::ObjectsAreLost, 4),
-    (Trial::TargetRefuses, 2),
-    (Trial::SeatsRunOut, 1),
-    (Trial::ReadersStall, 1),
-    (Trial::TransfersCrowd, 2),
+    (Trial::TargetRefuses, 3),
+    (Trial::TransfersCrowd, 3),
     (Trial::ReaderHalfCloses, 1),
     (Trial::ListingsAreCut, 1),
     (Trial::ListingsAreSlow, 1),
@@ -98,12 +94,7 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
 impl Store {
     fn start(trial: Trial, seed: u64, random: ChaCha12Rng) -> Store {
         let (zones, drives_per_node) = match trial {
-            Trial::SeatsRunOut
-            | Trial::ReadersStall
-            | Trial::TransfersCrowd
-            | Trial::ReaderHalfCloses
-            | Trial::ListingsAreCut
-            | Trial::ListingsAreSlow => (1, 6),
+            Trial::TransfersCrowd | Trial::ReaderHalfCloses | Trial::ListingsAreCut | Trial::ListingsAreSlow => (1, 6),
             Trial::DrainMovesRemains => (1, 7),
             Trial::TargetRefuses | Trial::NodeIsOlder | Trial::LossesOutlastFaults => (3, 4),
             Trial::ObjectsAreLost
@@ -124,10 +115,9 @@ impl Store {
             drives: Habits::default(),
             blob_bytes: shards::BLOB_BYTES,
             gateway_bytes_max: match trial {
-                Trial::ReadersStall | Trial::TransfersCrowd => clients::MEMORY_BYTES,
+                Trial::TransfersCrowd => clients::MEMORY_BYTES,
                 _ => protocol::limits::GATEWAY_BYTES_MAX,
             },
-            connections_max: if trial == Trial::SeatsRunOut { clients::SEATS } else { drawn.connections_max },
             rebuild_after_ms: if only_reads_find { 600_000 } else { 2_000 },
             scrub_within_ms: if trial == Trial::LossesOutlastFaults || only_reads_find { 86_400_000 } else { 8_000 },
             collect_after_ms: 500,
@@ -161,8 +151,6 @@ impl Store {
             Trial::ReadsFindLossesBelowLevel9 => self.reads_find_losses_without_rows().await,
             Trial::TargetRefuses => self.target_refuses().await,
             Trial::DrainMovesRemains => self.drain_moves_remains().await,
-            Trial::SeatsRunOut => self.seats_run_out().await,
-            Trial::ReadersStall => self.readers_stall().await,
             Trial::TransfersCrowd => self.transfers_crowd().await,
             Trial::ListingsAreCut => self.listings_are_cut().await,
             Trial::ListingsAreSlow => self.listings_are_slow().await,

@@ -35,7 +35,7 @@ impl Ledger {
     }
 
     /// A number that was never proposed.
-    pub fn fresh(&self) -> u64 {
+    fn fresh(&self) -> u64 {
         let mut state = self.state();
         state.proposed += 1;
         state.proposed
@@ -44,7 +44,9 @@ impl Ledger {
     /// Appends a fresh number. A writer has one command under way at a time.
     pub async fn append(&self, writer: Option<u64>, load: Load, wait: Duration) -> Result<u64, Error> {
         let number = self.fresh();
-        let outcome = self.send(writer.map(|writer| session(writer, number, number)), number, load, wait).await;
+        let session =
+            writer.map(|writer| Session { id: CommandId { writer: WriterId(writer), counter: number }, lowest_unfinished: number });
+        let outcome = self.send(session, number, load, wait).await;
         if matches!(outcome, Err(Error::Unavailable { .. } | Error::Busy { .. } | Error::TooOld { .. })) {
             let mut state = self.state();
             state.not_done.insert(number);
@@ -55,8 +57,8 @@ impl Ledger {
         outcome
     }
 
-    /// Proposes `number`, perhaps again, and returns its position. An error says nothing about earlier tries.
-    pub async fn send(&self, session: Option<Session>, number: u64, load: Load, wait: Duration) -> Result<u64, Error> {
+    /// Proposes `number`, and returns its position.
+    async fn send(&self, session: Option<Session>, number: u64, load: Load, wait: Duration) -> Result<u64, Error> {
         let reply = self.client.propose(self.group, session, list::append(number, load), time::now() + wait).await?;
         let position = list::numbers(&reply).next().unwrap_or(u64::MAX);
         let mut state = self.state();
@@ -100,11 +102,6 @@ impl Ledger {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("nothing panics under this lock")
     }
-}
-
-/// The place of the command `counter` in a writer's session.
-pub fn session(writer: u64, counter: u64, lowest_unfinished: u64) -> Session {
-    Session { id: CommandId { writer: WriterId(writer), counter }, lowest_unfinished }
 }
 
 impl State {

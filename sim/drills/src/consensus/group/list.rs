@@ -5,8 +5,6 @@ use consensus::{Rows, RowsMut, StateMachine};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// More than a session keeps for a retry.
-const LONG_REPLY_BYTES: usize = 70 << 10;
 const LENGTH_ROW: &[u8] = b"length";
 const HEAD_BYTES: usize = 9;
 
@@ -17,7 +15,6 @@ pub enum Load {
     Logged(usize),
     /// It carries so many bytes, which the state keeps too.
     Stored(usize),
-    LongReply,
 }
 
 pub struct List {
@@ -28,12 +25,11 @@ pub struct List {
     pub errs: Arc<AtomicBool>,
 }
 
-/// The command that appends `number`. Its reply begins with the number's position in the list.
+/// The command that appends `number`. Its reply is the number's position in the list.
 pub fn append(number: u64, load: Load) -> Bytes {
     let (kind, bytes) = match load {
         Load::Logged(bytes) => (b'l', bytes),
         Load::Stored(bytes) => (b's', bytes),
-        Load::LongReply => (b'r', 0),
     };
     let mut command = vec![kind; HEAD_BYTES + bytes];
     command[1..HEAD_BYTES].copy_from_slice(&number.to_be_bytes());
@@ -76,9 +72,7 @@ impl StateMachine for List {
         if errs && !length.is_multiple_of(2) {
             rows.put(b"error", &position);
         }
-        let mut reply = position.to_vec();
-        reply.resize(if command[0] == b'r' { LONG_REPLY_BYTES } else { position.len() }, 0);
-        reply
+        position.to_vec()
     }
 
     fn after_recovery(&self, _: &mut RowsMut<'_>) {}

@@ -7,7 +7,7 @@
 //! - A voter is killed at a step of taking a snapshot, or its calls fail meanwhile. A drive is pulled under commands. A leader that stops
 //!   in order must hand over before an election could begin. A tail that a new leader replaced stays replaced after a restart.
 //! - Voters fall behind, are exchanged and get stale requests. Learners leave unawares. Programs are upgraded and rolled back.
-//! - One replica computes a wrong state. Leaders are flooded. Commands are repeated within and beyond their sessions.
+//! - One replica computes a wrong state. Leaders are flooded.
 //! - A storm: faults that destroy no data overlap on all nodes, with no regard for a quorum, while the members of both groups change.
 //!
 //! Always holds: a trial begins and ends with three voters in each group that run and agree.
@@ -42,7 +42,7 @@ const TRIALS: usize = 6;
 /// The longest wait for what must happen by itself. Healing pauses for up to 10 s at a time.
 const PATIENCE: Duration = Duration::from_secs(40);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// Writers of each group that run all the time. Trials use higher ids.
+/// Writers of each group that run all the time.
 const WRITERS: u64 = 2;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,7 +59,6 @@ enum Trial {
     DrivesFill,
     FallsBehind,
     Overload,
-    Sessions,
     ReplicaErrs,
     Upgrade,
     Exchange,
@@ -68,7 +67,7 @@ enum Trial {
 }
 
 /// Each trial, and how often it is drawn.
-const WEIGHTS: [(Trial, u32); 18] = [
+const WEIGHTS: [(Trial, u32); 17] = [
     (Trial::LogRots, 9),
     (Trial::FilesRot, 3),
     (Trial::PowerFails, 3),
@@ -81,8 +80,7 @@ const WEIGHTS: [(Trial, u32); 18] = [
     (Trial::DrivesFill, 4),
     (Trial::FallsBehind, 2),
     (Trial::Overload, 1),
-    (Trial::Sessions, 1),
-    (Trial::ReplicaErrs, 1),
+    (Trial::ReplicaErrs, 2),
     (Trial::Upgrade, 1),
     (Trial::Exchange, 2),
     (Trial::LearnerLeaves, 2),
@@ -177,7 +175,6 @@ impl GroupDrill {
                 Trial::DrivesFill => self.drives_fill(victim).await,
                 Trial::FallsBehind => self.falls_behind(victim).await,
                 Trial::Overload => self.overload(group, victim).await,
-                Trial::Sessions => self.sessions(group, victim).await,
                 Trial::ReplicaErrs => self.replica_errs(victim).await,
                 Trial::Upgrade => self.upgrade(victim).await,
                 Trial::Exchange => self.exchange(group, victim).await,

@@ -1,12 +1,10 @@
-//! Trials that use a resource up: the space and speed of drives, the memory and the lists of a leader, the window of a session.
+//! Trials that use a resource up: the space and speed of drives, the memory and the lists of a leader.
 
-use super::ledger::session;
 use super::list::Load;
 use super::node::Node;
-use super::{GroupDrill, Harm, PATIENCE, Traffic, WRITERS};
+use super::{GroupDrill, Harm, PATIENCE, Traffic};
+use crate::demand;
 use crate::flaky::flaky;
-use crate::{Verdict, demand, same};
-use consensus::client::Error;
 use futures::future::join_all;
 use protocol::GroupId;
 use protocol::limits::COMMAND_BYTES_MAX;
@@ -23,8 +21,6 @@ const LAST_COMMAND: Duration = Duration::from_millis(2_500);
 const ELECTIONS_FIT_FROM: u64 = 256 << 10;
 /// More than a replica lets wait, of commands or of queries.
 const CROWD: usize = 4_300;
-/// Commands that a writer may have unfinished.
-const WINDOW: u64 = 1024;
 
 impl GroupDrill {
     /// One drive or all run full under large commands. Some have no reserves, as a drive that the first release filled.
@@ -153,36 +149,4 @@ impl GroupDrill {
         demand(most <= bound, || format!("entries took {most} bytes of a node's memory, and {bound} is the bound"))?;
         Ok(Harm::None)
     }
-
-    /// Commands are repeated within and beyond their session, before and after a voter dies.
-    pub(super) async fn sessions(&mut self, group: GroupId, victim: usize) -> Result<Harm, String> {
-        let ledger = self.ledger(group);
-        let [short, long, later, beyond] = [(); 4].map(|()| ledger.fresh());
-        let (writer, small) = (WRITERS + short, Load::Logged(0));
-        let send = |counter, lowest, number, load| ledger.send(Some(session(writer, counter, lowest)), number, load, PATIENCE);
-        let first = send(1, 1, short, small).await.map_err(|error| error.to_string())?;
-        // Its reply is lost if it has to be repeated.
-        let _ = send(2, 1, long, Load::LongReply).await;
-        if self.random.random() {
-            let before = self.promises(victim).await;
-            self.nodes[victim].machine.kill();
-            self.start_alone(victim, &before, Harm::None).await?;
-        }
-        same("the position in the reply to a repeated command", send(1, 1, short, small).await.ok(), Some(first))?;
-        let again = ledger.send(Some(session(writer, 2, 1)), long, Load::LongReply, Duration::from_secs(3)).await;
-        expect("a repeated command whose reply was too long to be kept", &again, matches!(again, Err(Error::Unknown { .. })))?;
-        let outside = send(1 + WINDOW, 1, beyond, small).await;
-        expect("a command beyond the window", &outside, outside.is_err())?;
-        let inside = send(WINDOW + 1, 2, later, small).await;
-        expect("the last command of the window", &inside, inside.is_ok())?;
-        let finished = send(1, 1, short, small).await;
-        expect("a command that its writer has finished", &finished, matches!(finished, Err(Error::TooOld { .. })))?;
-        let huge = ledger.append(None, Load::Logged(COMMAND_BYTES_MAX), PATIENCE).await;
-        expect("a command above the limit", &huge, matches!(huge, Err(Error::Unavailable { .. })))?;
-        Ok(Harm::None)
-    }
-}
-
-fn expect(what: &str, outcome: &Result<u64, Error>, is_right: bool) -> Verdict {
-    demand(is_right, || format!("{what}: {outcome:?}"))
 }

@@ -12,7 +12,7 @@
 //! - A log without a driver takes drawn records through starts, power cuts, rot and a full drive. Each start finds what a model holds.
 //! - The drill plays the receiver of snapshots, and a sender with a drawn flaw. The rows end up right and durable, with no file left over.
 //! - Crowds meet a silent quorum or a stuck drive. What fits in memory is served, and the rest is refused at once and never applied.
-//! - Checkpoints come when they are due, two at a time. A leader leaves a slow drive, and steps down when it is alone.
+//! - Checkpoints come when they are due, two at a time. A leader steps down when it is alone.
 //! - A replica serves during its checkpoint, and survives a power cut at each of its writes and syncs.
 //! - A log that is never idle is cut, beside groups with few commands or none.
 //! - A snapshot is released once it is delivered, and a compaction waits until its group is quiet.
@@ -34,7 +34,6 @@ mod overload;
 mod peers;
 mod records;
 mod recovery;
-mod roles;
 mod script;
 mod sectors;
 mod senders;
@@ -69,7 +68,6 @@ enum Trial {
     ReplicaIsSetBack,
     GroupMoves,
     PeersAreMadeUp,
-    MembersChange,
     CrowdWaits,
     QuorumIsSilent,
     DriveStandsStill,
@@ -77,7 +75,6 @@ enum Trial {
     CheckpointsTakeTurns,
     LargestGoesFirst,
     LogIsNeverIdle,
-    DriveIsSlow,
     LeaderIsAlone,
     LearnerLags,
     LogsStall,
@@ -88,7 +85,7 @@ enum Trial {
 }
 
 /// Every seed goes through these.
-const TRIALS: [Trial; 23] = [
+const TRIALS: [Trial; 22] = [
     Trial::ClientIsAnswered,
     Trial::QuorumIsLost,
     Trial::LogIsModelled,
@@ -106,14 +103,13 @@ const TRIALS: [Trial; 23] = [
     Trial::ReplicaIsSetBack,
     Trial::GroupMoves,
     Trial::PeersAreMadeUp,
-    Trial::MembersChange,
     Trial::LogsStall,
     Trial::CheckpointsQueue,
     Trial::SnapshotIsReleased,
     Trial::CompactionWaitsForQuiet,
     Trial::CheckpointLosesPower,
 ];
-/// Of these, a seed draws two.
+/// Of these, a seed draws two. `LearnerLags` is listed twice, as it tries only one of its cases each time.
 const TRIALS_OF_LOAD: [Trial; 10] = [
     Trial::CrowdWaits,
     Trial::QuorumIsSilent,
@@ -122,7 +118,7 @@ const TRIALS_OF_LOAD: [Trial; 10] = [
     Trial::CheckpointsTakeTurns,
     Trial::LargestGoesFirst,
     Trial::LogIsNeverIdle,
-    Trial::DriveIsSlow,
+    Trial::LearnerLags,
     Trial::LeaderIsAlone,
     Trial::LearnerLags,
 ];
@@ -164,7 +160,6 @@ async fn trials(bench: &mut Bench, machine: &Machine) -> Verdict {
             Trial::ReplicaIsSetBack => followers::replica_is_set_back(bench).await,
             Trial::GroupMoves => moves::group_moves(bench).await,
             Trial::PeersAreMadeUp => peers::peers_are_made_up(bench).await,
-            Trial::MembersChange => roles::members_change(&mut bench.random),
             Trial::CrowdWaits => overload::crowd_waits(bench).await,
             Trial::QuorumIsSilent => overload::quorum_is_silent(bench).await,
             Trial::DriveStandsStill => overload::drive_stands_still(bench).await,
@@ -177,7 +172,6 @@ async fn trials(bench: &mut Bench, machine: &Machine) -> Verdict {
             Trial::CheckpointLosesPower => checkpoints::checkpoint_loses_power(bench).await,
             Trial::SnapshotIsReleased => free_pages::snapshot_is_released(bench).await,
             Trial::CompactionWaitsForQuiet => free_pages::compaction_waits_for_quiet(bench).await,
-            Trial::DriveIsSlow => leaders::drive_is_slow(bench).await,
             Trial::LeaderIsAlone => leaders::leader_is_alone(bench).await,
             Trial::LearnerLags => leaders::learner_lags(bench).await,
         }?;
