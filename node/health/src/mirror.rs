@@ -37,12 +37,12 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 const ROOT_PROGRESS_EVERY: Duration = Duration::from_secs(600);
 
 const STOPPED: &str = "the metadata is on two drives, and one is out of service, so the store has stopped: bring that drive back, or go \
-                       on without it, losing no metadata, by `keepstone drive failover`";
+                       on without it, losing no metadata, by `keepstone recover --apply`";
 const FAILS_OVER: &str = "one of two drives is out of service, so the store has stopped: bring that drive back, wait a minute for reads to \
-                          resume, or go on now, losing no metadata, by `keepstone drive failover`";
+                          resume, or go on now, losing no metadata, by `keepstone recover --apply`";
 /// What the log and the status say after an automatic failover.
 pub const READS_ONLY: &str = "the store serves only reads until its metadata is on two drives again: bring the missing drive back and \
-                              restart the node, or swap its disk and run `keepstone drive replace FOLDER`. To accept deletions, small \
+                              restart the node, or swap its disk and run `keepstone recover`. To accept deletions, small \
                               writes and changes of access keys on one drive, run `keepstone drive failover`";
 const CHANGES_SIDES: &str = "the store serves reads from an old copy of a drive, and changes to the newer drive by itself: wait. If that \
                              keeps failing, `keepstone drive failover` stays on the old copy, and sets the newer metadata aside";

@@ -27,15 +27,31 @@ impl Tolerance {
         }
         layout.tolerance()
     }
+
+    /// Its line, for a store whose reads are known to survive the loss of any `drives` drives.
+    pub(crate) fn statement(self, drives: usize) -> String {
+        if self.reads == Some(Domain::Drive) && drives > 1 {
+            return format!("reads survive the loss of any {drives} drives; writes survive {}", loss(self.writes));
+        }
+        self.to_string()
+    }
 }
 
 impl fmt::Display for Tolerance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let loss = |domain: Option<Domain>| domain.map_or("no further loss".to_owned(), |domain| format!("the loss of any one {domain}"));
         if self.reads == self.writes {
             return write!(f, "reads and writes survive {}", loss(self.reads));
         }
         write!(f, "reads survive {}; writes survive {}", loss(self.reads), loss(self.writes))
+    }
+}
+
+fn loss(widest: Option<Domain>) -> String {
+    match widest {
+        None => "no further loss".to_owned(),
+        // Only single losses are tried. Beside a count of the drives that may fail, "any one" would read as a limit.
+        Some(Domain::Drive) => "the loss of at least one drive".to_owned(),
+        Some(domain) => format!("the loss of any one {domain}"),
     }
 }
 

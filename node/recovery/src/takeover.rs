@@ -115,7 +115,7 @@ pub async fn run(
     let own = placement.live_map_now(now() + REPLY_TIMEOUT).await?;
     if (own.head.cluster, own.head.mark) == (manifest.map.head.cluster, manifest.map.head.mark) {
         return Err(Error::Refused(
-            "this is the cluster's own backup: `keepstone metadata-group restore` brings back lost metadata".into(),
+            "this is the cluster's own backup: `keepstone recover --backup SOURCE` brings back lost metadata".into(),
         ));
     }
     let (region, theirs) = (placement.founding(now() + REPLY_TIMEOUT).await?.region, &manifest.bootstrap.region);

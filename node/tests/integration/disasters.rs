@@ -157,7 +157,7 @@ mod slow {
         store.plans("a1", "keepstone recover /disks/1 /disks/elsewhere --json", r#""kind":"drive-moved""#);
         store.machines.start("a1", "keepstone node");
         let status = store.plans("a1", "keepstone status", "is offline: the folder is missing");
-        assert!(!status.contains("--drive 65537`"), "that is the retired drive");
+        assert!(!status.contains("drive 65537 "), "that is the retired drive: {status}");
         store.machines.stop("a1", "TERM");
         store.machines.run("a1", "mv /disks/elsewhere /disks/2");
         store.machines.serve("a1", "keepstone node");

@@ -62,9 +62,11 @@ mod slow {
         let pull = |number: usize| fs::rename(&folders(&data)[number], folder.path().join(number.to_string())).unwrap();
         pull(1);
         fs::create_dir(&folders(&data)[1]).unwrap();
-        let status = until(|| status_of(&data, &[]), |said| said.stdout.contains("`keepstone drive replace")).stdout;
-        let advice = status.split('`').find(|part| part.starts_with("keepstone drive replace")).unwrap();
-        assert!(said(&advice.split(' ').skip(1).chain(["--wait", "120"]).collect::<Vec<_>>()).success, "{advice}");
+        until(|| status_of(&data, &[]), |said| said.stdout.contains("swap it and run `keepstone recover`"));
+        let plan = until(|| ask(&data, &["recover"]), |said| said.stdout.contains("format the empty")).stdout;
+        let digest = plan.split_once("--accept ").and_then(|(_, rest)| rest.lines().next()).unwrap();
+        let replaced = ask(&data, &["recover", "--apply", "--accept", digest]);
+        assert!(replaced.success, "{replaced:?}");
         [2, 3, 4, 5].into_iter().for_each(pull);
         // A status may have asked the node before its drives closed, and the root group afterwards.
         let is_current = |said: &CommandOutput| said.stdout.contains("no majority online") && said.stdout.contains("drive 65538 ");

@@ -308,7 +308,7 @@ mod slow {
         store.start("keepstone recover");
         store.machines.until("a1", &store.line("keepstone group restore --empty --apply"), "is restored");
         eventually(|| block_on(store.client().create_bucket("new")).map_err(|error| error.to_string()));
-        assert!(format!("{:?}", block_on(store.client().delete_bucket("new"))).contains("group confirm"));
+        assert!(format!("{:?}", block_on(store.client().delete_bucket("new"))).contains("recover --finish"));
         store.put("new", "key", 2);
 
         store.machines.stop("a1", "KILL");

@@ -245,7 +245,7 @@ mod slow {
         all.0.until("a1", "keepstone backup list", "completed");
         all.0.run("a1", "keepstone backup create /mnt/other");
         all.0.run("a1", "keepstone backup create /mnt/backups");
-        all.0.refuses("a1", TAKE_OVER, "own backup");
+        all.0.refuses("a1", TAKE_OVER, "own backup: `keepstone recover --backup");
         all.0.stop("a1", "KILL");
         fs::rename(all.0.path("a1", "mnt"), all.0.path("b1", "mnt")).unwrap();
 
@@ -269,7 +269,7 @@ mod slow {
         let cat = Request::object("GET", "photos", "cat");
         assert!(all.take_one_step());
         all.0.refuses("b1", "keepstone policy confirm --apply", "is not complete");
-        all.0.refuses("b1", "keepstone status", "policy confirm");
+        all.0.refuses("b1", "keepstone status", "files work: run `keepstone recover --finish`");
         all.0.refuses("b1", &TAKE_OVER.replace("/backups", "/other"), "is not complete");
         assert!((0..60).take_while(|_| all.take_one_step()).count() > 5);
         becomes(&all.client("b1", &dan), &cat, 503);

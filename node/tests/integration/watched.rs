@@ -243,7 +243,7 @@ mod slow {
             |said: &CommandOutput| said.stdout.contains("is offline") && said.stdout.contains("each survives the loss of 1 more drive");
         let broken = until(|| status_of(&data, &[]), is_told);
         assert!(!broken.success && broken.stdout.starts_with("degraded\n"), "{broken:?}");
-        assert!(broken.stdout.contains("drive-3") && broken.stdout.contains("keepstone drive replace"), "{broken:?}");
+        assert!(broken.stdout.contains("drive-3") && broken.stdout.contains("swap it and run `keepstone recover`"), "{broken:?}");
         up.kill();
         let ended = status_of(&data, &[]);
         assert!(!ended.success && ended.stdout.contains("does not answer"), "{ended:?}");

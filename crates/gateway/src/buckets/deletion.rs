@@ -75,7 +75,7 @@ impl Steps {
                 self.reopen(bucket, time::now() + REPLY_TIMEOUT).await?;
                 Err(s3_error!(
                     BucketNotEmpty,
-                    "The bucket may only look empty after a restore. An operator must run `keepstone metadata-group confirm` first"
+                    "The bucket may only look empty after a restore. An operator must run `keepstone recover --finish` first"
                 ))
             }
             // A node runs the previous release, in which uploads prevent the deletion of their bucket.

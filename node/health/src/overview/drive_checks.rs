@@ -56,23 +56,16 @@ impl Overview {
     fn away_drive(&self, drive: DriveId, why: &str) -> String {
         let name = self.name(drive);
         let reason = ClosedReason::decode(why);
+        let replace = "run `keepstone recover` on its machine";
         if reason == Some(ClosedReason::Hangs) {
             return format!(
-                "{name} hangs, so it counts as away until it answers: check its disk and the kernel's log. If the disk is dead, restart the machine with a new one and run {}",
-                self.replace_command(drive)
+                "{name} hangs, so it counts as away until it answers: check its disk and the kernel's log. If the disk is dead, restart the machine with a new one and {replace}"
             );
         }
         // Some reasons end with their own advice for an intact disk.
         let intact =
             if reason == Some(ClosedReason::NeedsRestart) { String::new() } else { format!(" {}.", CauseKind::of_drive(why).remedy()) };
-        format!("{name} is offline: {why}.{intact} If the disk is dead, swap it and run {}", self.replace_command(drive))
-    }
-
-    /// With the drive's folder, if a shell takes that as it is.
-    fn replace_command(&self, drive: DriveId) -> String {
-        let is_plain = |path: &&str| path.contains('/') && path.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter));
-        let folder = self.reported(drive).map(|(_, report)| report.label.as_str()).filter(is_plain).unwrap_or("FOLDER");
-        format!("`keepstone drive replace {folder} --drive {drive}` on its machine")
+        format!("{name} is offline: {why}.{intact} If the disk is dead, swap it and {replace}")
     }
 
     pub(super) fn failing(&self, drive: &DriveReport) -> Option<Finding> {

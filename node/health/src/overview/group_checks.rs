@@ -9,7 +9,7 @@ use node_local::report::{DriveReport, Report, StoppedReplica};
 use protocol::{DriveId, GroupId, NodeId, ROOT};
 use std::collections::BTreeSet;
 
-const CONFIRM: &str = "run `keepstone metadata-group confirm`";
+const CONFIRM: &str = "run `keepstone recover --finish`";
 const RECOVER_LOG: &str = "Start all nodes and run `keepstone recover`. Do not wipe the drive";
 const SEE_GROUPS: &str = "see `keepstone metadata-group status`";
 
@@ -79,7 +79,7 @@ impl Overview {
             Ok(root) if root.groups.lacking == 0 && root.short == 0 => return None,
             _ if !self.mirror_troubles().is_empty() => RECOVER_LOG,
             Ok(_) if self.silent.is_empty() => {
-                "They are replaced within minutes, once any recovery is confirmed. If not, swap the disk and run `keepstone drive replace FOLDER`"
+                "They are replaced within minutes, once any recovery is confirmed. If not, swap the disk and run `keepstone recover` on its machine"
             }
             _ => RECOVER_LOG,
         };
@@ -101,7 +101,9 @@ impl Overview {
     pub(super) fn large_orphans(&self) -> Vec<Finding> {
         let kept = self.facts.iter().filter_map(|(node, facts)| Some((*node, facts.kept_orphan_bytes.filter(|bytes| *bytes > 0)?)));
         let cause = "that no object references, from failed uploads or lost metadata";
-        kept.map(|(node, bytes)| Finding::failed(node, format!("node {node} keeps {} GiB {cause}: {CONFIRM}", bytes >> 30))).collect()
+        // This is only a warning, and `recover` has no step for a store that is well.
+        let advice = "run `keepstone metadata-group confirm`";
+        kept.map(|(node, bytes)| Finding::failed(node, format!("node {node} keeps {} GiB {cause}: {advice}", bytes >> 30))).collect()
     }
 
     pub(super) fn doubts(&self, root: &Root) -> Vec<Finding> {
@@ -128,7 +130,7 @@ impl Overview {
     pub(super) fn unconfirmed_permissions(&self, root: &Root) -> Vec<Finding> {
         Finding::of_cluster(root.standing.unconfirmed.then_some(
             "the root group was recovered, has lost a change of rights or has taken over a backup's settings, so only the keys in the \
-             nodes' credentials files work: run `keepstone policy confirm`",
+             nodes' credentials files work: run `keepstone recover --finish`",
         ))
     }
 

@@ -38,7 +38,7 @@ impl Overview {
                 "If that does not help, save any former contents with `keepstone lost-objects salvage DIR`, then upload the objects again or delete them"
             }
             false => {
-                "Do not delete them while the metadata is offline or waits for `keepstone metadata-group confirm`, which may find their data"
+                "Do not delete them while the metadata is offline or waits for `keepstone recover --finish`, which may find their data"
             }
         };
         // Versions of a key are objects of their own.

@@ -120,7 +120,7 @@ fn an_upgrade_under_way_is_no_trouble_and_unconfirmed_permissions_are() {
     root(&mut overview).obstacle = Some(Obstacle::Older(NodeId(3)));
     assert!(overview.is_well() && overview.to_string().ends_with("node 3 runs an older release\n"), "{overview}");
     root(&mut overview).standing.unconfirmed = true;
-    assert!(!overview.is_well() && overview.to_string().contains("keepstone policy confirm"), "{overview}");
+    assert!(!overview.is_well() && overview.to_string().contains("run `keepstone recover --finish`"), "{overview}");
 }
 
 #[test]
@@ -416,6 +416,20 @@ fn report(overview: &mut Overview, node: u64) -> &mut Report {
 fn without(overview: &Overview, nodes: &[u64]) -> String {
     let nodes: Vec<NodeId> = nodes.iter().copied().map(NodeId).collect();
     overview.ok_to_stop(&nodes).map_or_else(|reasons| reasons.join("; "), |left| left.to_string())
+}
+
+#[test]
+fn one_machine_says_alike_in_both_lines_how_many_drives_reads_can_lose() {
+    let mut seen = well(6);
+    let mut machine = map(1);
+    machine.nodes[0].drives = map(3).nodes.into_iter().flat_map(|node| node.drives).collect();
+    let root = root(&mut seen);
+    root.layout = crate::tolerance::Layout::new(machine, root.layout.class, Some(placement::stand_in::StandIns::Any), BTreeMap::new());
+    root.groups = Spares::default();
+    root.groups.add(5, 3, 5);
+    let lines = "the store survives the loss of any 2 drives\n\
+                 reads survive the loss of any 2 drives; writes survive the loss of at least one drive\n";
+    assert!(seen.to_string().contains(lines), "{seen}");
 }
 
 #[test]

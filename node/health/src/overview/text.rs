@@ -26,8 +26,9 @@ impl fmt::Display for Overview {
             if root.groups.lacking == 0 {
                 writeln!(f, "{}", root.groups.describe("metadata group", "replica"))?;
             }
-            root.survival().iter().try_for_each(|survival| writeln!(f, "{survival}"))?;
-            writeln!(f, "{}", root.layout.tolerance())?;
+            let survival = root.survival();
+            survival.iter().try_for_each(|survival| writeln!(f, "{survival}"))?;
+            writeln!(f, "{}", root.layout.tolerance().statement(survival.map_or(0, |survival| survival.losses.drives)))?;
             traced_shared_disks(&self.nodes, &self.facts).iter().try_for_each(|line| writeln!(f, "{line}"))?;
             self.stand_ins(root, f)?;
             root.classes.notices(root.layout.class).try_for_each(|line| writeln!(f, "{line}"))?;

@@ -123,7 +123,7 @@ impl Overview {
         let all = reported.map(|(group, place)| DivergedReplica::new(*group, *place)).chain(root.diverged.iter().copied());
         // A row takes the place of its node's report.
         let by_name: BTreeMap<String, DivergedReplica> = all.filter(|one| !one.is_copy()).map(|one| (one.name(), one)).collect();
-        let advice = "see `keepstone lost-objects salvage`, then run `keepstone metadata-group confirm`";
+        let advice = "see `keepstone lost-objects salvage`, then run `keepstone recover --finish`";
         by_name.values().filter(|one| !one.is_confirmed).map(|one| Finding::failed(one.group, format!("{one}: {advice}"))).collect()
     }
 }

@@ -68,13 +68,13 @@ impl TakeoverFlags {
         let has = |state| items.iter().any(|item| item.state == state);
         if !request.apply {
             let suspends = has(ItemState::Add) && request.enable.is_empty();
-            let effect = if suspends { ". Then all clients get 503 until `keepstone policy confirm --apply`" } else { "" };
+            let effect = if suspends { ". Then all clients get 503 until you confirm with `keepstone recover --finish`" } else { "" };
             errln!("Nothing was changed; add --apply{effect}.");
             return Ok(());
         }
         errln!("The takeover is complete{}.", if has(ItemState::Conflict) { ", without the conflicting items" } else { "" });
         if operator.unconfirmed_permissions(now() + ANSWER_WAIT).await?.is_some() {
-            errln!("Clients get 503 for now. Repeat what was revoked since the backup, and run `keepstone policy confirm`.");
+            errln!("Clients get 503 for now. Repeat what was revoked since the backup, and run `keepstone recover --finish`.");
         }
         if has(ItemState::Off) {
             errln!(

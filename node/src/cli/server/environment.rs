@@ -65,6 +65,9 @@ impl Environment {
     /// The root's keys, and what to print in place of the secret key.
     pub fn take_keys(&mut self) -> Result<Option<(Credentials, Option<HiddenSecret>)>, String> {
         for [user, password] in KEYS {
+            // Before `take_key` removes the variable. There too, the file wins.
+            let file = self.0.get(&format!("{password}_FILE")).and_then(|file| find_file(file));
+            let hidden = file.map_or_else(|| HiddenSecret::in_variable(password), |file| HiddenSecret::in_file(file.display()));
             let credentials = match (self.take_key(user)?, self.take_key(password)?) {
                 (Some(access_key), Some(secret_key)) => Credentials { access_key, secret_key },
                 (None, None) => continue,
@@ -72,7 +75,7 @@ impl Environment {
             };
             return match credentials.fault() {
                 Some((_, rule)) => Err(format!("{user} and {password}: {rule}")),
-                None => Ok(Some((credentials, Some(HiddenSecret::in_variable(password))))),
+                None => Ok(Some((credentials, Some(hidden)))),
             };
         }
         let [access, secret] = KEY_SECRETS.map(|name| Path::new(files::MOUNTED_SECRETS).join(name));
@@ -169,6 +172,23 @@ fn parse_file(text: &str) -> Result<BTreeMap<String, String>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_secret_key_is_said_to_be_where_it_was_read() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::io::Write::write_all(&mut file.as_file(), b"from-the-file\n").unwrap();
+        let path = file.path().to_str().unwrap();
+        for [user, password] in KEYS {
+            let file_variable = format!("{password}_FILE");
+            for (named, secret, place) in [(path, "from-the-file", path), ("not-mounted", "from-the-variable", password)] {
+                let set = [(user, "admin"), (password, "from-the-variable"), (file_variable.as_str(), named)];
+                let mut environment = Environment(set.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+                let (credentials, hidden) = environment.take_keys().unwrap().unwrap();
+                assert_eq!(credentials.secret_key, secret);
+                assert_eq!(hidden.unwrap().place, place);
+            }
+        }
+    }
 
     #[test]
     fn a_file_of_variables_is_read_literally_and_never_quoted() {

@@ -164,7 +164,7 @@ impl MirrorTrial<'_> {
             has_failed_over = at_once.is_ok();
         }
         if !has_failed_over {
-            let advises = |status: &Overview| status.to_string().contains("by `keepstone drive failover`");
+            let advises = |status: &Overview| status.to_string().contains("by `keepstone recover --apply`");
             self.until_status("the status does not advise the command", advises).await?;
         }
         let mut has_left = failure != DriveFailure::LosesItsLog;
@@ -240,7 +240,7 @@ impl MirrorTrial<'_> {
         let operator = self.store.cluster.operator();
         done("the failover", operator.fail_over(false, |line| tracing::info!(line, "failover")).await)?;
         same("permissions wait", done("asking", operator.unconfirmed_permissions(now() + PATIENCE).await)?.is_some(), false)?;
-        self.until_status("the failover is not confirmed", |status| !status.to_string().contains("group confirm")).await
+        self.until_status("the failover is not confirmed", |status| !status.to_string().contains("run `keepstone recover --finish`")).await
     }
 
     /// The drive returns, or gets a new disk.

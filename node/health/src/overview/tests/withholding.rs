@@ -243,6 +243,16 @@ fn every_check_has_its_own_code_a_remedy_and_a_fault() {
 }
 
 #[test]
+fn an_older_command_is_advised_only_where_recover_has_no_step() {
+    for &(code, fault) in FAULTS {
+        let text = after(&[fault]).to_string();
+        let older = ["group confirm", "group restore", "policy confirm", "drive replace", "drive failover"];
+        let names_one = older.iter().any(|command| text.contains(command));
+        assert_eq!(names_one, ["orphans-small", "mirror-takes-writes"].contains(&code), "{code}: {text}");
+    }
+}
+
+#[test]
 fn a_fault_shows_alike_in_verdict_text_json_metrics_and_ok_to_stop() {
     for &(code, fault) in FAULTS {
         let seen = after(&[fault]);
