@@ -13,6 +13,7 @@ pub const MEMBERS: Method = Method(0x0206);
 pub const CREATE: Method = Method(0x0207);
 pub const TAIL: Method = Method(0x0209);
 pub const PROOF: Method = Method(0x020a);
+pub const MILESTONES: Method = Method(0x0218);
 pub const FETCH: Method = Method(0x0220);
 
 /// The service of the root leader.

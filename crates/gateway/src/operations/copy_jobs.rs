@@ -117,3 +117,23 @@ async fn run(work: BoxFuture<'static, S3Result<CopiedBody>>, first: WaitingTry, 
         };
     }
 }
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_beyond_the_most_jobs_gets_none() {
+        runtime::process::block_on(async {
+            let jobs = CopyJobs::default();
+            let mut headers = ::http::HeaderMap::new();
+            headers.insert("amz-sdk-invocation-id", ::http::HeaderValue::from_static("call"));
+            let _tries = Vec::from_iter((0..=JOBS_MAX).map(|nth| {
+                let call = Call::of_request(&headers, "", protocol::BucketId(1), &nth.to_string(), "").unwrap();
+                jobs.join(call, CopyWork { body: std::future::pending().boxed(), copied_bytes: CopiedBytes::default() })
+            }));
+            assert_eq!(jobs.0.lock().unwrap().len(), JOBS_MAX);
+        });
+    }
+}

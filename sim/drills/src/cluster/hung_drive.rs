@@ -4,7 +4,7 @@
 use super::{Store, until};
 use crate::{Verdict, demand};
 use rand::Rng;
-use runtime::disk::intercept::{Call, Interceptor};
+use runtime::disk::intercept::{Call, CallKind, Interceptor};
 use runtime::side::SimDrive;
 use runtime::time::{now, since, sleep};
 use std::sync::Arc;
@@ -34,6 +34,19 @@ impl Interceptor for Trap {
         }
         // Only the syncs of a simulated drive can hang. One outside the drive's threads closes it, which fails the drill.
         self.drive.set_stuck(true);
+        call.disk.sync_dir("")
+    }
+}
+
+/// Hangs whenever the slots are listed, as every attempt of a start does.
+struct SlowListing(SimDrive);
+
+impl Interceptor for SlowListing {
+    fn before(&self, call: Call<'_>) -> runtime::disk::Result<()> {
+        if call.kind != CallKind::Look || call.name != "slots" {
+            return Ok(());
+        }
+        self.0.set_stuck(true);
         call.disk.sync_dir("")
     }
 }
@@ -70,7 +83,22 @@ impl Store {
             until(|| Ok(self.lacks_for_full_service(index).map(|what| format!("call {nth} has returned, but {what}")))).await?;
             self.reads_as("before-the-hang", content).await?;
         }
-        Ok(())
+        if has_others { Ok(()) } else { self.start_on_a_slow_drive(index, &drive).await }
+    }
+
+    async fn start_on_a_slow_drive(&self, index: usize, drive: &SimDrive) -> Verdict {
+        self.cluster.machines[index].kill();
+        sleep(Duration::from_secs(1)).await;
+        self.cluster.intercept_drive(index, 0, Arc::new(SlowListing(drive.clone())));
+        self.cluster.machines[index].restart();
+        for _ in 0..5 {
+            sleep(START_MAX).await;
+            drive.set_stuck(false);
+            if self.cluster.node(index).is_some() {
+                return Ok(());
+            }
+        }
+        Err(format!("the node never starts if one call to its only drive takes {START_MAX:?}"))
     }
 
     async fn restart_with_trap(&self, index: usize, drive: &SimDrive, nth: u64) -> Arc<Trap> {

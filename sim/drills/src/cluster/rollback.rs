@@ -10,9 +10,10 @@
 //! 4. No version id names two contents.
 //!
 //! An operator then follows `recover`, and the store must be well and take writes. After a power cut, or a whole copy of a stopped store,
-//! it must get there without a command and without a loss.
+//! it must get there without a command and without a loss. On four drives, such a control goes on to try the [`guards`].
 
 mod founding;
+mod guards;
 mod image;
 mod ledger;
 
@@ -165,7 +166,8 @@ impl RollbackTrial<'_> {
         self.judge_well_store().await;
         self.write_versions(0).await;
         let content = self.store.put("after", 20_000).await?;
-        self.store.reads_as("after", content).await
+        self.store.reads_as("after", content).await?;
+        if self.case.is_control() && self.case.layout.drives == 4 { guards::go_through(self.store).await } else { Ok(()) }
     }
 
     /// Leaves all machines off. Returns the time up to which each disk has everything.

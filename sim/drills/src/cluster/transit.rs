@@ -11,6 +11,7 @@ mod engine;
 
 use super::backup::{confirm, repeated, soon, wipe};
 use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine, served};
+use crate::methods::COMMAND;
 use crate::{Verdict, demand, done, same};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use engine::{Engine, EngineFault, FAULTS, TOKEN_PREFIX, TRANSIT_KEY};
@@ -25,7 +26,8 @@ use rand::Rng;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk::Open;
-use runtime::side::{self, Habits, Machine, SimDrive};
+use runtime::rpc::Leg;
+use runtime::side::{self, Fate, Habits, Machine, SimDrive};
 use runtime::time::{now, sleep, sleep_until, timeout};
 use sim::cluster::{Cluster, Outsider, Site};
 use sim::first_buckets::create_buckets;
@@ -210,7 +212,37 @@ impl TransitTrial {
         self.objects.insert("slow".to_owned(), content);
         self.engine.revoke_former_versions();
         self.restart_all().await;
-        same("the objects that the store secret opens after a rotation", self.exported(false).await?, 0)
+        same("the objects that the store secret opens after a rotation", self.exported(false).await?, 0)?;
+        self.retire_beside(self.encrypted("PUT", "late"), Duration::from_secs(15)).await?;
+        // A conditional write is sent again after its deadline.
+        self.retire_beside(self.encrypted("PUT", "later").header("if-none-match", "*"), Duration::from_secs(45)).await
+    }
+
+    /// The commit of `put` leaves its gateway after `delay`, under a former generation. It must not arrive behind the retirement.
+    async fn retire_beside(&self, put: Request, delay: Duration) -> Verdict {
+        let operator = self.store.cluster.operator();
+        let client = self.store.cluster.client(0).with_timeout(PATIENCE);
+        let content = Content::repeating(1, 100);
+        repeated("a write before the delay", || client.put_with(self.encrypted("PUT", "early").source(content))).await?;
+        let held = side::intercept(&self.store.cluster.machines[0], move |method, leg| {
+            if method == COMMAND && matches!(leg, Leg::Request) { Fate::Held(Box::pin(sleep(delay))) } else { Fate::Passes }
+        });
+        let earliest = now() + delay.saturating_sub(READ_WAIT);
+        let releasing = async move {
+            sleep(delay).await;
+            drop(held);
+            sleep(READ_WAIT).await;
+        };
+        let retiring = async {
+            sleep(Duration::from_secs(2)).await;
+            repeated("the rotation", || operator.rotate_key(self.key_name, soon())).await?;
+            repeated("the retirement", || operator.retire_key(self.key_name)).await?;
+            demand(now() >= earliest, || format!("a retirement ends while a commit is held for {delay:?}"))
+        };
+        let (retired, _, ()) = futures::join!(retiring, client.put_with(put.source(content)), releasing);
+        retired?;
+        let walk = repeated("a further walk", || operator.retire_generations(self.key_name)).await?;
+        same(&format!("the versions under a retired generation, with commits {delay:?} late"), walk.found, 0)
     }
 
     /// The backup knows neither the engine nor the generation that the objects are under.

@@ -83,6 +83,23 @@ impl Bench {
         same("whether lost objects are sought", self.keeper.losses().is_seeking(), matches!(ending, FilledWithLoss(_) | FilledInDoubt))
     }
 
+    /// The second of two fills prefers the drives that the first does not read.
+    pub async fn spreads_its_reads(&mut self) -> Verdict {
+        for _ in 0..2 {
+            self.next_volume(1);
+            self.stock_with(1, &self.layout()).await;
+            self.begin_work(HOME);
+        }
+        self.lose_own(true);
+        self.keep(NEVER, NEVER).await;
+        self.hold(Call::Headers).await?;
+        sleep(secs(1)).await;
+        self.release();
+        self.within(30, "both fills end", |bench| bench.state().works.is_empty()).await?;
+        let read = self.others.iter().filter(|(drive, _)| self.state().count_at(Call::Read, drive.0) > 0).count();
+        demand(read > self.k, || format!("two fills read the same {read} drives"))
+    }
+
     /// The slot's drive is silent. Returns it.
     pub fn lose_own(&mut self, is_declared_lost: bool) -> DriveId {
         let (drive, _) = self.own();

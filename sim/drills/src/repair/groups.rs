@@ -24,6 +24,9 @@ const LEFT: u8 = 7;
 const READING: u8 = 8;
 const LAST_COPIES: u8 = 9;
 
+/// How `PartitionQuery::HasSkipped` begins.
+const HAS_SKIPPED: [u8; 2] = [4, 6];
+
 pub const BUCKETS: u64 = 5;
 /// Buckets are listed in pages of so many.
 const BUCKET_PAGE: usize = 2;
@@ -131,6 +134,7 @@ pub async fn serve_group(script: &Script, request: Request) -> Reply {
         (true, true) if wire::decode::<root::Query>(body).is_err() => of_root(Err(Error::Malformed("no such query".to_owned()))),
         (true, true) => of_root(query_root(script, wire::decode(body).expect(sound)).await),
         (true, false) => of_root(command_root(script, wire::decode(body).expect(sound)).await),
+        (false, true) if body.starts_with(&HAS_SKIPPED) => reply(&script.state(), metadata::PartitionReply::HasSkipped(true)),
         (false, true) => query_partition(script, group, wire::decode(body).expect(sound)).await,
         (false, false) => command_partition(script, group, wire::decode(body).expect(sound)).await,
     };

@@ -96,6 +96,10 @@ enum Case {
     UndoneDeletion,
     MoveBack(Queue),
     Trust(Cause),
+    Mount,
+    SkippedRevision,
+    ReusedBlobId,
+    IdleSources,
 }
 
 /// Each case, and how often a run goes through it.
@@ -154,6 +158,8 @@ const CASES: [(Case, usize); 50] = [
 
 /// These come once more, each alone: only then does a warning in the log tell something about them.
 const ALONE: [Case; 2] = [Case::Stray, Case::Rot];
+/// These draw little, and come once at the end.
+const LAST: [Case; 4] = [Case::Mount, Case::SkippedRevision, Case::ReusedBlobId, Case::IdleSources];
 
 pub async fn run(_seed: u64, mut random: ChaCha12Rng) -> Verdict {
     on_own_machine("repair-drill", Outsider::RepairDrill, async move {
@@ -162,7 +168,7 @@ pub async fn run(_seed: u64, mut random: ChaCha12Rng) -> Verdict {
         // Side by side, to stay within `drills::TIME_MAX` of simulated time.
         let together: Vec<_> = CASES.into_iter().flat_map(|(case, times)| std::iter::repeat_n(case, times)).map(&mut start).collect();
         join_all(together).await.into_iter().collect::<Verdict>()?;
-        for case in ALONE {
+        for case in ALONE.into_iter().chain(LAST) {
             start(case).await?;
         }
         Ok(())
@@ -221,6 +227,10 @@ async fn go_through(case: Case, mut bench: Bench) -> Verdict {
         Case::Crowd => bench.meets_a_crowd().await,
         Case::UnconfirmedFill => bench.keeps_what_a_recovery_forgot().await,
         Case::UnconfirmedExpiry => bench.expires_once_confirmed().await,
+        Case::Mount => bench.defers_until_compared().await,
+        Case::SkippedRevision => bench.sees_through_a_jump().await,
+        Case::ReusedBlobId => bench.reports_a_reused_id().await,
+        Case::IdleSources => bench.spreads_its_reads().await,
         Case::Trust(cause) => bench.deletes_only_with_trust(cause).await,
         Case::Removal => bench.removes_a_volume().await,
         Case::BulkAudit => bench.audits_in_bulk_once_confirmed().await,

@@ -182,6 +182,17 @@ impl Bench {
         self.comes_to_report(4 * EIGHTH, &[record], None).await
     }
 
+    /// The shards are whole, but of another blob that got the same id. They are read because their slots count as damaged.
+    pub async fn reports_a_reused_id(&mut self) -> Verdict {
+        let layout = self.layout();
+        let blob = self.put(&layout).await;
+        let record = self.reference(blob);
+        self.state().records.get_mut(&record).expect("it was stored").blobs[0].checksum ^= 1;
+        self.state().damaged.extend(layout.iter().map(|(drive, _)| *drive));
+        self.prove(ROUND, &[record.0]);
+        self.comes_to_report(4 * EIGHTH, &[record], None).await
+    }
+
     /// Damaged slots are counted block by block. A lost object stays lost until its shards were read.
     pub async fn counts_blocks(&mut self) -> Verdict {
         let (layout, shard_bytes) = (self.layout(), self.pick(&[700, SHARD_BLOCK_BYTES + 700]));

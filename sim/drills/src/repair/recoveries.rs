@@ -4,7 +4,7 @@ use super::bench::{Bench, HOME, PARTITIONS, secs};
 use super::fills::Ending::Filled;
 use super::script::Lifecycle;
 use crate::{Verdict, done, same};
-use protocol::BucketId;
+use protocol::{BlobId, BucketId, WriterId};
 use runtime::time::now;
 use std::collections::BTreeSet;
 
@@ -57,6 +57,10 @@ impl Bench {
             orphans.push(blob);
         }
         let deleted = |bench: &Bench| orphans.iter().filter(|blob| bench.state().is_buried(bench.volume, **blob)).count();
+        // A confirmation of as many other orphans does not cover these.
+        let mut counted = placement::CountedOrphans::default();
+        (0..120).for_each(|counter| counted.add(BlobId { writer: WriterId(9), counter }));
+        self.store_row(&counted);
         self.audit(10, 4);
         self.throughout(40, "all orphans stay", |bench| deleted(bench) == 0).await?;
         self.state().deletable.extend(orphans.iter().map(|blob| (*blob, now())));

@@ -2,11 +2,12 @@
 
 use super::bench::{Bench, HOME, NEVER, NODE, PARTITIONS, secs};
 use super::script::{Call, Lifecycle};
-use crate::Verdict;
+use crate::{Verdict, done, same};
 use placement::directory::StoredRow;
+use placement::trust::{Basis, Distrust, Purpose};
 use placement::{DivergedReplica, Doubt, MissedRestoreRow, Row};
 use protocol::{BucketId, ROOT, wire};
-use runtime::time::now;
+use runtime::time::{now, sleep};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -74,8 +75,27 @@ impl Bench {
         verdict.map_err(|text| format!("{text}; gone are garbage, orphan, row, volume, file: {:?}", gone(self)))
     }
 
-    fn store_row<R: Row>(&self, row: &R) {
+    /// A drive that cannot be compared defers deletions, also after the deferral of the start has ended.
+    pub async fn defers_until_compared(&mut self) -> Verdict {
+        self.state().are_groups_silent = true;
+        self.placement.learn_level(placement::feature::SHORT_ROWS);
+        self.keep(NEVER, NEVER).await;
+        sleep(secs(5)).await;
+        let trust = self.placement.trust(Purpose::Unreferenced, Basis::default(), now() + secs(1)).await;
+        same("why deletions wait", trust.err(), Some(Distrust::Deferred))
+    }
+
+    /// A partition goes back, and an election takes it past the revision that it has shown.
+    pub async fn sees_through_a_jump(&self) -> Verdict {
+        for revision in [1 << 40, 1 << 41] {
+            self.state().revision = revision;
+            done("a query", self.walks.named(PARTITIONS[0], Vec::new(), now() + secs(5)).await)?;
+        }
+        same("whether the partition has gone back", self.walks.has_gone_back(&PARTITIONS), true)
+    }
+
+    pub fn store_row<R: Row>(&self, row: &R) {
         let value = wire::decode(&wire::encode(&wire::encode(row))).expect("an encoded row is a list of bytes");
-        self.state().directory = Some([(format!("{}/row", R::TABLE), StoredRow { revision: 1, value })].into());
+        self.state().directory = Some([(format!("{}/last", R::TABLE), StoredRow { revision: 1, value })].into());
     }
 }
