@@ -1,6 +1,6 @@
 //! The drill of a frozen node. Each of three machines freezes in turn, so the root leader does too. Every volume needs all three, and the
 //! first freezes before any volume is built. PUTs on the other two must succeed at their first attempt, whenever they begin.
-//! Afterwards [one drive hangs](super::hung_drive).
+//! Afterwards [one drive hangs](super::hung_drive), there and in a store of one machine.
 
 use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine};
 use crate::Verdict;
@@ -36,7 +36,12 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
             store.hang_a_drive().await
         }
         .await;
-        store.end(scheme, verdict)
+        store.end(scheme, verdict)?;
+
+        let shape = Shape { zones: 1, drives_per_node: 6, scheme: Scheme::ReedSolomon { k: DATA, m: PARITY }, ..shape };
+        store.cluster = Cluster::start_at(Site::Peer, store.random.random(), &shape, &Knobs { partitions: 1, ..Knobs::usual(&shape) });
+        let verdict = store.hang_a_needed_drive().await;
+        store.end("one machine", verdict)
     })
     .await
 }

@@ -1,12 +1,14 @@
 //! One drive hangs: under PUTs, at a stop, and at drawn calls of a start. Its node goes on with its other drive, or waits if it has none.
 //! The drive then joins without a restart.
 
-use super::{Store, until};
-use crate::{Verdict, demand};
+use super::backup::{repeated, soon};
+use super::{BUCKET, Store, until};
+use crate::{Verdict, demand, done};
 use rand::Rng;
 use runtime::disk::intercept::{Call, CallKind, Interceptor};
 use runtime::side::SimDrive;
 use runtime::time::{now, since, sleep};
+use sim::first_buckets::create_buckets;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -99,6 +101,26 @@ impl Store {
             }
         }
         Err(format!("the node never starts if one call to its only drive takes {START_MAX:?}"))
+    }
+
+    /// The store has exactly the drives that its scheme needs, so only a stand-in does without one. That drive then closes.
+    pub(super) async fn hang_a_needed_drive(&mut self) -> Verdict {
+        create_buckets(self.client(), vec![BUCKET.to_owned()], soon()).await?;
+        self.await_level().await?;
+        self.put("before-the-hang", 40_000).await?;
+        let drive = self.cluster.machines[0].drives().last().expect("it has some").clone();
+        drive.set_stuck(true);
+        let hung = now();
+        self.put("during-the-hang", 40_000).await?;
+        demand(since(hung) < PUT_MAX, || format!("a PUT beside a hung drive took {:?}", since(hung)))?;
+        drive.set_gone(Some("it was pulled"));
+        drive.set_stuck(false);
+        let operator = self.cluster.operator();
+        repeated("counting a volume with one spare slot", || async {
+            let status: serde_json::Value = done("the status", serde_json::from_str(&operator.overview(soon()).await.json()))?;
+            demand(status["volumes"]["by_spare"]["1"].as_u64() > Some(0), || status["volumes"].to_string())
+        })
+        .await
     }
 
     async fn restart_with_trap(&self, index: usize, drive: &SimDrive, nth: u64) -> Arc<Trap> {

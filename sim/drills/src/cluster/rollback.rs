@@ -19,7 +19,7 @@ mod ledger;
 
 use super::disaster::operator::SimMachine;
 use super::{Store, on_own_machine};
-use crate::{COPY_AHEAD_PROBE, Verdict, demand};
+use crate::{COPY_AHEAD_PROBE, Verdict, demand, done};
 use founding::{LAYOUTS, Layout};
 use futures::future::try_join_all;
 use ledger::Ledger;
@@ -166,8 +166,30 @@ impl RollbackTrial<'_> {
         self.judge_well_store().await;
         self.write_versions(0).await;
         let content = self.store.put("after", 20_000).await?;
+        if self.case.is_control() && self.case.layout.machines * self.case.layout.drives == 1 {
+            self.outdate_the_state().await?;
+        }
         self.store.reads_as("after", content).await?;
         if self.case.is_control() && self.case.layout.drives == 4 { guards::go_through(self.store).await } else { Ok(()) }
+    }
+
+    /// The only voter's state ends before its log begins. It waits for a state that nobody can send, so `recover` must not wait for it.
+    async fn outdate_the_state(&mut self) -> Verdict {
+        let machine = self.store.cluster.machines[0].clone();
+        self.store.cluster.retune(|settings| {
+            settings.consensus.tail_bytes = 0;
+            settings.consensus.checkpoint_after = Duration::from_secs(1);
+        });
+        machine.restart();
+        sleep(PAUSE * 3).await;
+        let old = machine.drives()[0].copy("a snapshot");
+        // The root group's log grows every 10 s.
+        sleep(PAUSE * 7).await;
+        self.switch_off().await?;
+        done("setting a state back", image::set_root_state_back(&machine.drives()[0], &old))?;
+        machine.restart();
+        sleep(PAUSE).await;
+        self.recover().await
     }
 
     /// Leaves all machines off. Returns the time up to which each disk has everything.

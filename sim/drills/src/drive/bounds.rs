@@ -44,7 +44,7 @@ async fn batches(bench: &mut Bench) -> Verdict {
 }
 
 /// The pieces of a fill share a sync. It precedes all that calls them durable, and their reading back.
-async fn unsynced_fill(bench: &mut Bench) -> Verdict {
+pub async fn unsynced_fill(bench: &mut Bench) -> Verdict {
     let (drive, _) = bench.begin("a fill that syncs seldom").await?;
     let scheme = bench.scheme;
     let resume = || drive.resume_filling(address(8), EPOCH, scheme, || async {});

@@ -52,5 +52,10 @@ async fn trials(bench: &mut Bench) -> Verdict {
     client::run(bench).await?;
     pace::run(bench).await?;
     // It takes up to two minutes of simulated time.
-    if bench.one_in(2) { scrub::run(bench).await } else { Ok(()) }
+    if bench.one_in(2) {
+        scrub::run(bench).await?;
+    }
+    // Last, because the other trials predict the work of ordinary slots.
+    runtime::side::shrink_limits(["large-slot".to_owned()].into());
+    bounds::unsynced_fill(bench).await
 }

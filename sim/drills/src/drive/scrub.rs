@@ -1,7 +1,7 @@
 //! The scrub reads each shard once a round, from the drive itself and evenly. It goes on after a restart, and after an error.
 
 use super::bench::{Bench, DRIVE_BYTES, RECORDS, address, rpc};
-use super::tricks::{Step, StepKind, Trick};
+use super::tricks::{Step, StepKind, Trick, Tricks};
 use crate::{Verdict, demand, done, same};
 use drive::figures::figures;
 use drive::file_name;
@@ -96,7 +96,13 @@ pub async fn run(bench: &mut Bench) -> Verdict {
             sleep(Duration::from_secs(1)).await;
             let _scrub = scrub.unwrap_or_else(|| storage::scrub(server.clone(), round, rounds.clone()));
             sleep(Duration::from_secs(60)).await;
-            same("the shards that are read", distinct(&scrubbed(bench)?), SHARDS)
+            same("the shards that are read", distinct(&scrubbed(bench)?), SHARDS)?;
+            let added = Tricks::new();
+            done("adding a drive", server.add_drive(DriveId(2), added.over(bench.platter.copy("a second drive").mount())).await)?;
+            sleep(Duration::from_secs(1)).await;
+            added.take_steps();
+            sleep(round / 4).await;
+            demand(added.take_steps().iter().any(|step| step.kind == StepKind::Forget), || "an added drive is not read".to_owned())
         }
     }
 }

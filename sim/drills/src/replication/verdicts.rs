@@ -102,7 +102,7 @@ impl History {
             self.finish_import().await?;
             self.restore_queued_tags().await?;
         }
-        Ok(())
+        if self.stage.is_two_way { self.amend_an_erased_version().await } else { Ok(()) }
     }
 
     async fn step(&mut self) -> Finding {
@@ -425,6 +425,21 @@ impl History {
             self.resync(SOURCE).await?;
         }
         Ok(())
+    }
+
+    /// The source deletes a version for good, and the peer then changes its replica. That change must not bring the version back.
+    async fn amend_an_erased_version(&mut self) -> Finding {
+        const KEY: &str = "sent/a-erased";
+        self.put(SOURCE, KEY).await?;
+        let source = &self.stage.sites[SOURCE];
+        let peer = &self.stage.sites[PEER];
+        link::wait_for_queue(source).await?;
+        let id = versions(&inventory::fetch(source, false).await?, KEY)[0].id.clone();
+        let deletion = Request::object("DELETE", BUCKET, KEY).query("versionId", &id);
+        source.ask(&deletion).await?;
+        peer.ask(&deletion.query("tagging", "")).await?;
+        link::wait_for_queue(peer).await?;
+        require("erased-stays-away", !inventory::fetch(source, false).await?.contains_key(KEY), || format!("{KEY} is back at the source"))
     }
 
     /// Resumes the source's link, and waits until each task has ended or failed.

@@ -3,15 +3,18 @@
 //! - An object whose unanswered deletion is undone by a change of sides still has both copies.
 //! - Snapshots of both drives serve under a doubt, which outlasts a restart. One of them alone serves nothing.
 //! - A drive that a restore has given up serves nothing alone, although it has an only voter of each group.
+//! - Neither does a snapshot of the only voters, while the drive that has joined them since is absent.
 
-use super::{DriveFailure, MirrorTrial, PATIENCE, PAUSE, delete, lock};
+use super::{BUCKET, DriveFailure, MirrorTrial, PATIENCE, PAUSE, delete, lock};
+use crate::cluster::backup::{repeated, soon};
 use crate::cluster::disaster::operator::SimMachine;
-use crate::{Verdict, done, same};
+use crate::{Verdict, demand, done, same};
 use futures::future::join_all;
 use node::check::CheckResult;
 use node::overview::Overview;
 use node::recovery::{Recovery, RecoveryPlan, StepKind};
 use node::settings::COLLECT_AFTER;
+use protocol::ROOT;
 use rand::Rng;
 use runtime::side::SimDrive;
 use runtime::time::{now, sleep};
@@ -26,11 +29,19 @@ impl MirrorTrial<'_> {
         for _ in 0..6 {
             keys.push(self.put_new(&client, 20_000).await?);
         }
+        let written = self.store.blobs();
+        // A shard that is not synced yet could go with the crash.
+        sleep(PAUSE).await;
         self.strike(victim, DriveFailure::Hangs).await?;
         join_all(keys.into_iter().map(|key| delete(&client, self.keys, key))).await;
         self.crash().await;
+        let survivor = self.drive(1 - victim);
+        let held = self.store.blobs_on(&survivor);
         self.serves(false).await?;
         sleep(COLLECT_AFTER * 2).await;
+        // Look now: once both drives are back, repair hides that an object had only one copy.
+        let freed = &(&held & &written) - &self.store.blobs_on(&survivor);
+        demand(freed.is_empty(), || format!("the paused mirror has freed {freed:?}"))?;
 
         // The second turn reads the returned objects from the drive that had deleted them.
         for absent in [1 - victim, victim] {
@@ -52,6 +63,9 @@ impl MirrorTrial<'_> {
         self.put_small().await?;
         // The state folder notes the progress every 15 seconds.
         sleep(PAUSE * 10).await;
+        let (_, groups) = self.store.cluster.root_clients()();
+        let noted =
+            repeated("a milestone", || async { groups.check_milestones(ROOT, &[], soon()).await.ok_or("no answer") }).await?.current;
         let newer = self.snapshot_drives();
 
         // The absent drive could have the later writes.
@@ -73,7 +87,12 @@ impl MirrorTrial<'_> {
         self.read_all().await?;
         self.crash().await;
         self.until_status("a restart ends the doubt", is_in_doubt).await?;
-        self.finish().await
+        self.finish().await?;
+
+        // A witness that returns only now must still learn of the loss, although the group has overtaken its term and index.
+        let late = repeated("a comparison", || async { groups.check_milestones(ROOT, &[noted], soon()).await.ok_or("no answer") }).await?;
+        let is_told = late.lost == [noted] || late.current.recovery_number > noted.recovery_number;
+        demand(is_told, || format!("{noted:?} is lost, and the group answers {late:?}"))
     }
 
     /// The store goes on from one drive, and is then restored from the other.
@@ -88,12 +107,21 @@ impl MirrorTrial<'_> {
         *lock(self.keys) = older_keys;
         self.restore().await?;
         self.put_small().await?;
+        let alone = self.drive(1 - given_up).copy("snapshot");
 
         self.strike(1 - given_up, DriveFailure::WhileOff).await?;
         self.stays_stopped("left behind").await?;
         self.absent = None;
         self.crash().await;
-        self.finish().await
+        self.finish().await?;
+
+        // Once the state folder has noted the later writes, only the absent drive keeps them.
+        sleep(PAUSE * 10).await;
+        self.store.cluster.machines[0].kill();
+        self.drive(1 - given_up).bring_back(&alone);
+        self.strike(given_up, DriveFailure::WhileOff).await?;
+        sleep(PAUSE * 10).await;
+        demand(self.store.client().head_bucket(BUCKET).await.is_err(), || "a snapshot of the only voters serves alone".to_owned())
     }
 
     /// Leaves the node stopped.

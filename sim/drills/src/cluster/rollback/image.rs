@@ -56,6 +56,16 @@ fn copy_file(source: &dyn Disk, target: &dyn Disk, name: &str) -> disk::Result<(
     target.sync_dir(folder)
 }
 
+/// Gives the root group's state files on `drive` the contents that they have on `old`. The log stays.
+pub fn set_root_state_back(drive: &SimDrive, old: &SimDrive) -> disk::Result<()> {
+    let disk = drive.mount();
+    for file in old.files().iter().filter(|file| file.name.starts_with("raft/g0-") && file.name.ends_with(".redb")) {
+        disk.open(&file.name, Open::OrNew)?.set_len(0)?;
+        copy_file(&*old.inspect(), &*disk, &file.name)?;
+    }
+    Ok(())
+}
+
 /// Snapshots of all drives, machine by machine.
 pub fn of_drives(store: &Store) -> Vec<SimDrive> {
     store.cluster.machines.iter().flat_map(Machine::drives).map(|drive| drive.copy(&format!("image of {}", drive.label()))).collect()

@@ -3,7 +3,7 @@
 use super::bench::{Bench, GROUP, MOMENT, OTHER, small};
 use super::node::{drive_id, on_drive, place, read_file, set_file, spec};
 use super::table::Command;
-use crate::{Verdict, demand, same};
+use crate::{Verdict, demand, done, same};
 use consensus::client::Error;
 use consensus::inspect::{read_checkpoint, read_row};
 use consensus::{GroupSpec, ReplicaPlace, Settings};
@@ -142,6 +142,10 @@ pub async fn files_are_wrong(bench: &mut Bench) -> Verdict {
         bench.nodes[0].kill();
         drives.iter().zip(&images).for_each(|(drive, image)| drive.bring_back(image));
     }
+    // The process died before it synced the rename of a manifest. The start must not remove the other state on that evidence.
+    set_file(&drives[0], "raft/g1-r1-2.redb", Some(outdated)).await?;
+    set_file(&drives[0], "raft/draft", Some(read_file(&drives[0], MANIFEST)?)).await?;
+    done("a rename", on_drive(&drives[0], |disk| disk.rename("raft/draft", MANIFEST)).await)?;
     // A voter that the first start did not create is never created: it may have voted on another drive.
     let late = GroupId(3);
     bench.program.groups.push(spec(late, 1));

@@ -1,17 +1,21 @@
-//! What drawn commands do not reach in one partition: older command versions, large limits, and years of marks.
+//! What drawn commands do not reach in one partition: older command versions, late replicas, elections, large limits, and years of marks.
 
 use super::draw::Draw;
 use crate::metadata::partition::{MemoryPartition, create_upload, event_rules, kind, put, record};
-use crate::{Verdict, demand, same};
+use crate::{Verdict, demand, done, same};
+use consensus::{Election, ReplicaPlace};
 use metadata::commands::{Command, Query, Reply, encode};
 use metadata::events::{Backlog, QueueSize};
 use metadata::rows::{Ages, Share};
+use metadata::split::{self, Child, FreezeStamp, Median, SplitCommand};
 use metadata::{
-    AppliedWrite, CompletedUpload, Cursor, Error, Etags, FoundVersion, Lookahead, NamedPart, Part, Preconditions, Rewrap, Terms, keys,
+    AppliedWrite, CompletedUpload, Cursor, Error, Etags, ExpiryStep, FoundVersion, Lookahead, NamedPart, Part, Position, Preconditions,
+    Replica, Rewrap, Terms, keys,
 };
-use protocol::lifecycle::{DAY_MS, Rule};
+use protocol::lifecycle::{DAY_MS, Expiration, Rule};
 use protocol::{
-    BlobId, BlobRef, Body, BucketId, Home, Lifecycle, Record, Revision, UploadId, Version, Versioning, VolumeId, WriterId, wire,
+    BlobId, BlobRef, Body, BucketId, DriveId, GroupId, Home, Lifecycle, NodeId, RankedId, Record, ReplicaId, Revision, UploadId, Version,
+    Versioning, VolumeId, WriterId, wire,
 };
 use runtime::side;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +29,8 @@ const HOUR_MS: u64 = DAY_MS / 24;
 pub fn run(draw: &mut Draw) -> Verdict {
     side::shrink_limits(BTreeSet::new());
     older_versions(draw.one(&[1, 2]))?;
+    late_replicas()?;
+    same("the revision of a child's voter that was copied after an election", child_revision(true)?, child_revision(false)?)?;
     unsound(draw)?;
     room_for_events()?;
     match draw.below(6) {
@@ -65,6 +71,52 @@ pub fn complete(numbers: RangeInclusive<u16>) -> Command {
 
 fn set_lifecycle(bucket: BucketId, day_ms: u64, rules: usize) -> Command {
     Command::SetLifecycle { bucket, attempt: 1, lifecycle: Lifecycle { day_ms, rules: vec![Rule::default(); rules] } }
+}
+
+/// Another cluster's write arrives after the expiry of the version below it, and then again with older tags. Neither hides anything.
+fn late_replicas() -> Verdict {
+    let mut partition = opened()?;
+    partition.must::<()>(&Command::SetRanked { bucket: BUCKET, attempt: 1, seed: 1, accepts: true })?;
+    partition.must::<AppliedWrite>(&put(BUCKET, "key", Record { modified_ms: 5, ..record() }))?;
+    // Later writes outrank a removed version. The marker must not.
+    let version = partition.must::<AppliedWrite>(&put(BUCKET, "removed", Record { modified_ms: 100, ..record() }))?.version;
+    let conditions = Preconditions::default();
+    partition.must::<AppliedWrite>(&Command::Delete {
+        bucket: BUCKET,
+        key: "removed".to_owned(),
+        version,
+        conditions,
+        modified_ms: 100,
+    })?;
+    let rules = vec![Rule { enabled: true, expiration: Some(Expiration::At(5)), ..Rule::default() }];
+    partition.must::<()>(&Command::SetLifecycle { bucket: BUCKET, attempt: 1, lifecycle: Lifecycle { day_ms: 1, rules } })?;
+    let from = Cursor { attempt: 1, ..Cursor::default() };
+    let step: ExpiryStep = partition.must(&Command::Expire { bucket: BUCKET, from, at: Vec::new(), now_ms: 200 })?;
+    same("the versions that expire", step.gone.len(), 1)?;
+
+    let id = RankedId { rank: RankedId::rank_at(50), name: RankedId::name_of_hash(7) };
+    let tags = |tagged_ms: u64| vec![("tagged".to_owned(), tagged_ms.to_string())];
+    for tagged_ms in [70, 60] {
+        let replica = Replica { id, modified_ms: 50, tags_rank: RankedId::rank_at(tagged_ms), ..Replica::default() };
+        let terms = Terms { replica: Some(Box::new(replica)), origin: Some(Box::default()), ..Terms::default() };
+        done("a replica", partition.apply::<AppliedWrite>(&terms, &put(BUCKET, "key", Record { tags: tags(tagged_ms), ..record() })))?;
+    }
+    let found: FoundVersion = partition.ask(&Query::Get { bucket: BUCKET, key: "key".to_owned(), version: None })?;
+    same("the tags of a late replica", found.version.and_then(Version::record).map(|record| record.tags), Some(tags(70)))
+}
+
+/// A child's voters are copies from different moments of the freeze. With different revisions, they would name one write differently.
+fn child_revision(has_election: bool) -> Result<Revision, String> {
+    let mut partition = opened()?;
+    let child = Child::new(GroupId(9), vec![ReplicaPlace { replica: ReplicaId(1), node: NodeId(1), drive: DriveId(1) }]);
+    let median = Box::new(Median::uncounted(Position::new(BUCKET, "m")));
+    let hash = partition.must::<FreezeStamp>(&Command::Split(SplitCommand::Freeze { child, median, recovery_number: 0 }))?.hash;
+    if has_election {
+        partition.machine.note_election(&mut partition.rows.rows_mut(), Election::new(0, 0));
+    }
+    done("the conversion", split::convert(&mut partition.rows.rows_mut(), GroupId(9), hash))?;
+    partition.must::<()>(&Command::Split(SplitCommand::Activate { hash }))?;
+    Ok(partition.revision)
 }
 
 /// A group must act as the release of its command version did: one of its replicas may still run that.
