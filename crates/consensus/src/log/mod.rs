@@ -29,10 +29,12 @@ use protocol::DriveId;
 use recovery::{ReplayedLog, Segment, forget_live, note_live, replay};
 use runtime::disk::{self, Disk, DiskFile, Open};
 use runtime::probe::blocking_waypoint;
+use runtime::time;
 use sector::{PAGE_BYTES, SECTOR_BYTES};
 use spares::Spares;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Folder of everything that this crate keeps on a drive.
 pub(crate) const FOLDER: &str = "raft";
@@ -45,6 +47,8 @@ const LIGHT_PARTS: usize = 16;
 const ZEROED_PARTS: u32 = 64;
 /// The zeros are written a page at a time. Linux caches a longer write as one unit, and counts all of it for each later write into it.
 const ZERO_PAGE: [u8; PAGE_BYTES] = [0; PAGE_BYTES];
+/// A step's remaining zeros are left out after this time. The page cache takes a whole step in far less.
+const ZEROING_MAX: Duration = Duration::from_millis(50);
 
 /// What every segment's first batch repeats of a replica.
 #[derive(Clone, Debug, Default)]
@@ -116,7 +120,10 @@ impl ActiveSegment {
         self.written = self.page_end(end + step);
         let (from, to) = (end as usize * SECTOR_BYTES, self.written as usize * SECTOR_BYTES);
         let zero = |at: usize| self.file.write_at(at as u64, &ZERO_PAGE[..ZERO_PAGE.len().min(to - at)]);
-        match (from..to).step_by(ZERO_PAGE.len()).try_for_each(zero) {
+        // Where writes wait for the drive, each page queues behind those of checkpoints, and a step would hold up entries and votes for
+        // seconds. Recovery does not need the zeros: a reserved block reads as zeros too.
+        let begun = time::now();
+        match (from..to).step_by(ZERO_PAGE.len()).take_while(|_| time::since(begun) < ZEROING_MAX).try_for_each(zero) {
             // Some file systems ignore reservations. The batch is whole and must count, so this is no lack of room for it.
             Err(disk::Error::Full { .. }) => {
                 self.written = self.sectors;

@@ -9,6 +9,8 @@ pub(crate) use memory_disk::MemoryDisk;
 use super::spares::SPARES_MAX;
 use super::*;
 use protocol::{GroupId, ReplicaId};
+use runtime::disk::intercept::{Call, Interceptor, wrap};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 const A: Key = Key { group: GroupId(1), replica: ReplicaId(11) };
 const B: Key = Key { group: GroupId(2), replica: ReplicaId(22) };
@@ -73,7 +75,43 @@ fn zeros_are_written_a_page_at_a_time() {
     let disk = Arc::new(MemoryDisk::default());
     let (mut log, _) = Log::open(disk.clone(), DriveId(3), 1 << 20, true, &[A]).unwrap();
     log.write(&[record(A, 1, vec![entry(1, 1, 100)])]).unwrap();
-    assert_eq!(disk.longest_write.load(std::sync::atomic::Ordering::Relaxed), 4096);
+    assert_eq!(disk.longest_write.load(Ordering::Relaxed), 4096);
+}
+
+/// Counts and delays the writes of a page of zeros.
+struct DelayedZeros {
+    delay: Duration,
+    pages: AtomicUsize,
+}
+
+impl Interceptor for DelayedZeros {
+    fn before(&self, call: Call<'_>) -> disk::Result<()> {
+        if call.payload == Some(ZERO_PAGE.as_slice()) {
+            self.pages.fetch_add(1, Ordering::Relaxed);
+            let begun = time::now();
+            while time::since(begun) < self.delay {
+                std::hint::spin_loop();
+            }
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn a_batch_waits_for_no_more_zeros_once_they_are_slow() {
+    let zeroed_pages = |delay: Duration| {
+        let disk = Arc::new(MemoryDisk::default());
+        let zeros = Arc::new(DelayedZeros { delay, pages: AtomicUsize::new(0) });
+        let (mut log, _) = Log::open(wrap(disk.clone(), zeros.clone()), DriveId(3), 1 << 20, true, &[A]).unwrap();
+        for index in 1..=4 {
+            log.write(&[record(A, 1, vec![entry(index, 1, 2000)])]).unwrap();
+        }
+        assert_eq!(indexes(&open(&disk).unwrap().1, A), [1, 2, 3, 4]);
+        zeros.pages.load(Ordering::Relaxed)
+    };
+    assert!(zeroed_pages(ZEROING_MAX) <= 1);
+    // A preemption may spoil a single try.
+    assert!((0..20).any(|_| zeroed_pages(Duration::ZERO) == 4));
 }
 
 #[test]
