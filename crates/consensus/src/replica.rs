@@ -287,7 +287,8 @@ impl Replica {
         self.flush_fanout();
         self.watch_followers();
         let leaves = self.leave_slow_drive(now);
-        self.raw.tick() || leaves || applies
+        let has_ready = !self.tick_vote_wait() && self.raw.tick();
+        has_ready || leaves || applies
     }
 
     /// Stand for election in the place of a candidate below the [floor](crate::floors), so that the group waits for no second timeout.

@@ -1,9 +1,10 @@
 //! A follower whose log is slow still answers heartbeats. Otherwise a long sync on a majority would hold up reads and depose the leader,
-//! and no successor would be faster.
+//! and no successor would be faster. An election also gets more time on slow logs, because it needs two syncs in a row.
 //!
 //! Always holds: an answer leaves early only if its term is durable. It acknowledges no entry.
 
 use super::Replica;
+use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 use runtime::rpc::flow::BACKLOG_MAX;
 use runtime::time::Instant;
@@ -11,6 +12,8 @@ use std::time::Duration;
 
 /// A follower on a drive that stands still falls silent after this. If a majority does, their leader steps down within 2 s more.
 const STALLED_WAIT: Duration = Duration::from_secs(3);
+/// The most ticks that a candidate adds to its timeout. Its own drive may have hung, which says nothing about those of the voters.
+pub(super) const VOTE_TICKS_MAX: usize = 20;
 
 #[derive(Default)]
 pub(crate) struct LogWait {
@@ -18,9 +21,26 @@ pub(crate) struct LogWait {
     pub voted_in: u64,
     /// The number of the oldest waiting ready, and when a tick first saw it as that.
     oldest: Option<(u64, Instant)>,
+    /// The ticks that its own vote took to become durable, less those that it has since waited for other votes.
+    vote_ticks: usize,
 }
 
 impl Replica {
+    /// Count a tick. True if the election timeout must not advance, because votes are being synced.
+    ///
+    /// A candidate's requests leave only when its own vote is durable. If it timed out before, they would depose the leader for an
+    /// election whose answers it ignores. The voters then sync too, so it allows them as long as it needed itself.
+    pub(super) fn tick_vote_wait(&mut self) -> bool {
+        let is_syncing = self.waiting.front().is_some_and(|ready| ready.number <= self.log_wait.voted_in);
+        if is_syncing && self.leader().is_none() {
+            self.log_wait.vote_ticks = VOTE_TICKS_MAX.min(self.log_wait.vote_ticks + 1);
+            return true;
+        }
+        let waits = self.raw.raft.state == StateRole::Candidate && self.log_wait.vote_ticks > 0;
+        self.log_wait.vote_ticks = if waits { self.log_wait.vote_ticks - 1 } else { 0 };
+        waits
+    }
+
     /// Take the answers to heartbeats that wait behind entries. Called at each tick; `is_stalled` says whether the drive stands still.
     pub(crate) fn take_heartbeat_answers(&mut self, now: Instant, is_stalled: impl Fn() -> bool) -> Vec<Message> {
         let Some(number) = self.waiting.front().map(|ready| ready.number) else { return Vec::new() };

@@ -1,6 +1,7 @@
 //! What a replica takes, and when it waits.
 
 use super::handover::{HANDOVER_PAUSE, SLOW_DRIVE};
+use super::slow_log::VOTE_TICKS_MAX;
 use super::*;
 use crate::log::tests::MemoryDisk;
 use crate::members::{Change, MEMBERS_MAX};
@@ -194,6 +195,25 @@ fn a_slow_drive_is_left_as_soon_as_somebody_is_there_to_lead() {
     heard(&mut replica, true);
     replica.tick(now + 2 * SLOW_DRIVE);
     assert!(replica.raw.raft.lead_transferee.is_some(), "nothing was handed over yet, so there is nothing to pause after");
+}
+
+#[test]
+fn a_candidate_waits_for_the_sync_of_its_vote_and_as_long_for_those_of_the_voters() {
+    for (sync_ticks, added_ticks) in [(0, 0), (7, 7), (100, VOTE_TICKS_MAX)] {
+        let mut replica = voter(&[]);
+        replica.raw.raft.become_candidate();
+        replica.log_wait.voted_in = 1;
+        replica.waiting.push_back(PendingReady { number: 1, batch: 1, messages: Vec::new(), snapshot: None });
+        let timeout_ticks = replica.raw.raft.randomized_election_timeout();
+        let now = runtime::time::now();
+        let gives_up = |replica: &mut Replica| {
+            replica.tick(now);
+            replica.raw.raft.state != StateRole::Candidate
+        };
+        assert!(!(0..sync_ticks).any(|_| gives_up(&mut replica)), "its requests have not left yet");
+        replica.waiting.clear();
+        assert_eq!((1..100).find(|_| gives_up(&mut replica)), Some(timeout_ticks + added_ticks));
+    }
 }
 
 #[test]
