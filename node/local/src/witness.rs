@@ -192,7 +192,7 @@ impl WitnessRounds {
         }
         if !self.evidence.note.losses.is_subset(&self.raised) {
             // A deferral lapses, but a proven loss must not. A root group that went back below level 10 can store no doubt.
-            self.deferral = Some(follower.placement.defer_deletions());
+            self.renew_waits(follower);
         }
         let recoveries = follower.host.upgrade().map(|host| host.fences()).unwrap_or_default();
         let table = follower.table();
@@ -206,7 +206,7 @@ impl WitnessRounds {
             self.publish(follower);
         }
         // A root group that was set back again may have lost the rows, so each new note repeats them.
-        let raising = self.raise_doubts(follower, !is_current).await;
+        let raising = self.raise_doubts(follower, None, !is_current).await;
         if !is_current || losses != self.evidence.note.losses {
             self.noted = Some((now(), recoveries, table));
             self.write(follower).await;
@@ -214,6 +214,15 @@ impl WitnessRounds {
         raising?;
         self.note_rights_compared(follower);
         self.retire_doubts(follower).await
+    }
+
+    /// Begins a new hour for all that waits for the losses without a doubt.
+    fn renew_waits(&mut self, follower: &MapFollower) {
+        self.deferral = Some(follower.placement.defer_deletions());
+        let unraised = BTreeSet::from_iter(self.evidence.note.losses.difference(&self.raised).map(|loss| loss.group));
+        // A group's hour begins when it is named anew. Its wait outlasts the omission, so nothing slips in between.
+        follower.placement.set_uncompared_groups(&self.evidence.uncompared - &unraised);
+        self.publish(follower);
     }
 
     fn note_rights_compared(&mut self, follower: &MapFollower) {
@@ -258,7 +267,7 @@ impl WitnessRounds {
         let rights = follower.placement.rights_revision(now() + REPLY_TIMEOUT).await?;
         let (_, root) = ask(follower, ROOT, &self.evidence.note).await;
         let root = root.ok_or_else(|| placement::Error::Unavailable("no voter of the root group compares milestones".into()))?;
-        if root.lost.is_empty() {
+        if root.lost.is_empty() || self.raise_root_doubts(follower, &root, rights).await {
             // S3 need not wait for a silent partition.
             self.note_rights_compared(follower);
         }
@@ -303,9 +312,18 @@ impl WitnessRounds {
         Ok(())
     }
 
-    async fn raise_doubts(&mut self, follower: &MapFollower, repeats: bool) -> Result<(), placement::Error> {
+    /// Whether they are stored. If not, the partitions must still be compared, and the round tries again after that.
+    async fn raise_root_doubts(&mut self, follower: &MapFollower, root: &MilestoneCheck, rights: u64) -> bool {
+        // The loss stays in the question, so a later round asks all partitions too. The same answer adds no second loss.
+        self.evidence.note.compare(ROOT, root, rights);
+        self.publish(follower);
+        // A partition's noted loss awaits its answer: the newer drives may be back.
+        self.raise_doubts(follower, Some(ROOT), false).await.is_ok()
+    }
+
+    async fn raise_doubts(&mut self, follower: &MapFollower, only: Option<GroupId>, repeats: bool) -> Result<(), placement::Error> {
         for loss in self.evidence.note.losses.clone() {
-            if repeats || !self.raised.contains(&loss) {
+            if only.is_none_or(|group| group == loss.group) && (repeats || !self.raised.contains(&loss)) {
                 follower.placement.raise_doubt(doubt_of(follower, &loss), now() + REPLY_TIMEOUT).await?;
                 self.raised.insert(loss);
                 self.publish(follower);

@@ -1,8 +1,8 @@
 //! A well store on one machine loses the removal of an access key: its drives go back, and its state folder is the witness.
 //!
-//! - The key never works again, although the groups answer the witness late.
+//! - The key never works again, although the root group answers the witness late, and the partitions only after the gateway opens.
 //! - The doubt stops backups, replication, re-encoding and deletions in a lock bucket. New volumes pass the drives' removal horizon.
-//! - A loss whose doubt cannot be stored defers deletions for longer than an hour.
+//! - A loss whose doubt cannot be stored defers deletions and backups for longer than an hour.
 
 use super::{PAUSE, image};
 use crate::cluster::backup::{repeated, soon};
@@ -13,10 +13,10 @@ use jepsen_like::s3::{Credentials, Request};
 use node::backup::{self, BackupRequest};
 use node::operator::ClassRequest;
 use placement::trust::{Basis, Distrust, Purpose};
-use placement::{Directory, Edit, MissedRestoreRow};
-use protocol::Scheme;
+use placement::{Directory, Doubt, Edit, MissedRestoreRow};
+use protocol::{ROOT, Scheme};
 use runtime::disk::{self, Open};
-use runtime::rpc::Method;
+use runtime::rpc::{Leg, Method};
 use runtime::side::{self, Fate, Interception, SimDrive};
 use runtime::time::sleep;
 use std::time::Duration;
@@ -49,6 +49,14 @@ pub async fn go_through(store: &mut Store) -> Verdict {
     let ending = async move {
         sleep(PAUSE).await;
         drop(silence);
+        // The root group is asked first, so all later questions are to partitions.
+        let mut has_root_answered = false;
+        let _delay = side::intercept(machine, move |method, leg| {
+            let is_held = method == MILESTONES && has_root_answered;
+            has_root_answered |= method == MILESTONES && leg == Leg::Reply;
+            if is_held { Fate::Held(Box::pin(sleep(PAUSE * 3))) } else { Fate::Passes }
+        });
+        sleep(PAUSE * 2).await;
     };
     let asking = async {
         for _ in 0..80 {
@@ -59,6 +67,8 @@ pub async fn go_through(store: &mut Store) -> Verdict {
     };
     futures::future::join(ending, asking).await.1?;
     doubt_stops_jobs(store, &version).await?;
+    let directory = done("reading the doubts", operator.placement().directory_now(soon()).await)?;
+    same("the doubts of the root group", Doubt::all(&directory).iter().filter(|doubt| doubt.group == ROOT).count(), 1)?;
     // The class has a new scheme, so this needs a new volume.
     repeated("a write beyond the removal horizon", || client.put(BUCKET, "beyond", image::content_of(20_000))).await?;
 
@@ -69,6 +79,10 @@ pub async fn go_through(store: &mut Store) -> Verdict {
     sleep(HOUR).await;
     machine.resume();
     sleep(SETTLED).await;
+    // Only the witness's own node waits for its notes.
+    let placement = store.cluster.node(0).ok_or("the node does not run")?.placement().clone();
+    let why = machine.spawn(async move { placement.trust(Purpose::Backups, Basis::default(), soon()).await.err() }).await;
+    same("what stops backups beside a loss without a doubt", why, Some(Distrust::Deferred))?;
     demand(distrust(store, Purpose::Unreferenced).await.is_some(), || "deletions resume beside a loss without a doubt".to_owned())
 }
 
