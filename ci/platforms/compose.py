@@ -102,11 +102,13 @@ with step("three nodes: two serve beside a lost volume, and the manual's command
     must_say(logs(FOUND), "Nothing is founded", "node-a has no node.toml")
     ledger.is_served(address(NODES[1]))
     recipe = documented("containers", "A lost volume").replace("docker compose", "docker-compose")
-    preparation, question, replacement = re.split(r"(?m)^(.* recover)$", recipe)
+    # Against podman 4, `run --rm` exits with 0 even if its command fails.
+    preparation, question, replacement = re.split(r"(?m)^(.* recover)$", recipe.replace(" --rm", ""))
     run("sh", "-ec", preparation)
     eventually(lambda: must_say(refused("sh", "-ec", question), "format the empty"))
     [digest] = re.findall(r"--accept (\w+)", refused("sh", "-ec", question))
     run("sh", "-ec", replacement.replace("DIGEST", digest))
+    podman("container", "prune", "--force")
     serves(ledger, NODES, SURVIVES_A_ZONE)
     compose("down", "--volumes")
 
