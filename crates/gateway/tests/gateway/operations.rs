@@ -2,8 +2,11 @@
 
 use crate::cluster::{BLOB_BYTES, Cluster, broken, noise, received, request, sent, with_headers};
 use runtime::process::block_on;
+use runtime::rpc::{Reply, Rpc, Secret, Settings};
 use s3s::dto::*;
 use s3s::{S3, S3Result};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 fn code<T>(result: S3Result<T>) -> String {
@@ -374,6 +377,38 @@ fn versioning_and_the_lifecycle_can_be_set_at_once() {
             let both = futures::future::join(s3.put_bucket_versioning(request(set)), s3.delete_bucket_lifecycle(request(delete))).await;
             assert_eq!([code(both.0), code(both.1)], ["no error"; 2]);
         }
+    });
+}
+
+#[test]
+fn a_put_goes_on_after_eight_sealed_volumes() {
+    block_on(async {
+        let mut cluster = Cluster::start().await;
+        cluster.create_bucket("bucket").await.unwrap();
+        // A mock of the node's slots. It refuses the six shards of each of eight volumes, and accepts all else.
+        let slots = Rpc::new(Settings {
+            node: cluster.parts.1.storage.rpc().node(),
+            cluster: protocol::ClusterId(1),
+            secret: Secret(b"secret".as_slice().into()),
+            listen: "127.0.0.1:0".parse().unwrap(),
+            peers: Default::default(),
+        });
+        let appends = AtomicUsize::new(0);
+        let serve: runtime::rpc::Service = Arc::new(move |call| {
+            let is_sealed = call.method == storage::messages::APPEND && appends.fetch_add(1, Ordering::Relaxed) < 8 * 6;
+            let result = if is_sealed { Err(storage::Error::Sealed { slot: protocol::Epoch(call.epoch + 1) }) } else { Ok(()) };
+            Box::pin(async move {
+                if is_sealed {
+                    // Otherwise the waits for new volumes could add up to an outage on a busy machine.
+                    runtime::time::sleep(runtime::rpc::flow::TICK).await;
+                }
+                Reply { meta: protocol::wire::encode(&result).into(), body: Vec::new() }
+            })
+        });
+        slots.register(storage::messages::SERVICE, serve);
+        cluster.parts.1.storage = storage::Client::new(slots);
+        cluster.restart_as_the_same_writer().await;
+        cluster.put("bucket", "key", &noise(20_000, 1)).await.unwrap();
     });
 }
 
