@@ -140,6 +140,8 @@ impl OpenVolumes {
             let is_new_here = self.volumes.insert(volume.id, volume.clone()).is_none();
             // It was reopened.
             self.sealed = self.sealed.saturating_sub(u64::from(is_new_here && volume.epoch > FIRST));
+            // It takes objects before the next refresh, and the status must not call those safe.
+            self.at_risk += u64::from(is_new_here && volume.epoch == FIRST && volume.at_risk);
         }
     }
 
@@ -483,6 +485,20 @@ mod tests {
         let narrow = bench.write(&gone, &[]).unwrap();
         assert!(narrow.at_risk && narrow.scheme == bench.bootstrap.scheme);
         assert!((0..9).all(|_| !bench.write(&BTreeMap::new(), &[]).unwrap().at_risk));
+    }
+
+    #[test]
+    fn a_new_volume_at_risk_is_counted_without_a_refresh_and_only_once() {
+        let mut bench = Bench::new(3, 2, 3);
+        bench.write(&BTreeMap::new(), &[]).unwrap();
+        let mut gone = bench.zone_gone("z1");
+        gone.extend(bench.zone_gone("z2"));
+        let narrow = bench.write(&gone, &[]).unwrap();
+        assert_eq!(bench.volumes.at_risk, 1);
+        bench.volumes.update(3, narrow.clone());
+        bench.volumes.update(4, Volume { state: VolumeState::Sealed, epoch: Epoch(2), ..narrow.clone() });
+        bench.volumes.learn(5, Volume { state: VolumeState::Building, epoch: Epoch(3), ..narrow });
+        assert_eq!(bench.volumes.at_risk, 1);
     }
 
     #[test]
