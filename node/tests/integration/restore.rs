@@ -286,7 +286,7 @@ mod slow {
         store.run("keepstone replication resume source");
         eventually(|| block_on(store.client().list_buckets()).map(drop).map_err(|error| error.to_string()));
         store.put("source", "key", 1);
-        until_status("not confirmed");
+        until_status("keepstone recover --finish");
         assert!(!store.has("copy", "key", 1));
         store.run("keepstone group confirm --apply");
         store.run("keepstone replication wait source --timeout 1m");
