@@ -168,7 +168,7 @@ pub async fn permit(rpc: &Rpc, node: NodeId, file: &Bootstrap) -> Result<(), Str
     let why = match founding.map.node(node) {
         // The drives have not been looked at yet.
         Some(_) => format!("If the drives of this node are intact, it needs no bootstrap. Otherwise, {}", super::lost(node)),
-        None => super::stranger(node),
+        None => format!("However, {}", super::stranger(node)),
     };
     Err(format!("nothing was formatted: {who} that the cluster is already running. {why}"))
 }
