@@ -67,6 +67,10 @@ pub struct Background {
     pub at_once: Budget<'static>,
 }
 
+/// The [`OtherCalls`] of six healthy nodes in ten seconds: 24 for map notes, 6 for reports, and 11 for milestones. Every 15 s each node
+/// checks the root's milestone, and the five voters of both partitions check theirs if the log has grown.
+pub const PERIODIC_CALLS: u64 = 24 + 6 + 11;
+
 /// Of a healthy store.
 pub const IDLE: Background = Background {
     in_ten_seconds: &[
@@ -74,7 +78,7 @@ pub const IDLE: Background = Background {
         (Queries, 88),
         (LeaderCalls, 420),
         (RaftCasts, 1540),
-        (OtherCalls, 30),
+        (OtherCalls, PERIODIC_CALLS),
         (Syncs, 6),
         (DiskOperations, 2700),
     ],

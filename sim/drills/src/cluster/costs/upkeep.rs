@@ -1,6 +1,6 @@
 //! What scrub, audit, comparisons, lifecycles and garbage collection cost, with their rounds shrunk from days to seconds.
 
-use super::meter::{Background, Budget, Meter, Unit::*, waited};
+use super::meter::{Background, Budget, Meter, PERIODIC_CALLS, Unit::*, waited};
 use super::{BUCKET, Store};
 use crate::Verdict;
 use crate::cluster::served;
@@ -24,7 +24,7 @@ const ROUNDS: Background = Background {
         (SlotCalls, 90),
         (LeaderCalls, 480),
         (RaftCasts, 2440),
-        (OtherCalls, 30),
+        (OtherCalls, PERIODIC_CALLS),
         (Syncs, 31),
         (DiskOperations, 2900),
     ],
