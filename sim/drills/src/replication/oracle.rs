@@ -1,6 +1,7 @@
 //! What a client that has read both sides expects `verify` and `wait` to say. Pure, and without the product's states of versions.
 
 use super::inventory::{Inventory, ServedVersion};
+use jepsen_like::s3::iso_date;
 use std::collections::BTreeSet;
 
 /// A bucket's one rule.
@@ -23,6 +24,8 @@ pub struct SeenLink<'a> {
     pub erased_there: &'a BTreeSet<(String, String)>,
     /// Nothing has happened that makes this side forget which versions it deleted.
     pub remembers: bool,
+    /// When this side's bucket was created, in milliseconds since 1970.
+    pub created_ms: u64,
 }
 
 /// What `verify` has to do about a key.
@@ -69,6 +72,11 @@ impl SeenLink<'_> {
         self.rule.markers || !version.is_marker()
     }
 
+    /// In whole seconds. Without its `Z`, a date sorts before all times in its second.
+    fn predates_bucket(&self, version: &ServedVersion) -> bool {
+        version.modified.as_str() < iso_date(self.created_ms).trim_end_matches('Z')
+    }
+
     fn is_copy(&self, version: &ServedVersion, copy: &ServedVersion) -> bool {
         if self.is_plain { copy.name == version.name } else { copy.id == version.id }
     }
@@ -98,6 +106,8 @@ impl SeenLink<'_> {
         match theirs.first() {
             _ if is_same => KeyVerdict::Pass,
             _ if ours.first().is_some_and(|current| !self.is_selected(current)) => KeyVerdict::Either,
+            // A clock that went back makes it look like the only copy of a former bucket's object.
+            Some(latest) if is_erased(latest) && ours.is_empty() && self.predates_bucket(latest) => KeyVerdict::Either,
             Some(latest) if is_erased(latest) && self.remembers && !self.is_plain => KeyVerdict::Pass,
             Some(latest) if is_erased(latest) => KeyVerdict::Either,
             _ => KeyVerdict::Fail,

@@ -60,6 +60,7 @@ struct Verdicts {
     /// The gaps that fail it.
     verify: Result<Vec<Gap>, String>,
     troubles: Vec<String>,
+    bucket_created_ms: u64,
 }
 
 pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Vec<Violation> {
@@ -331,7 +332,7 @@ impl History {
             let summaries = operator.link_summaries(&[link_of(&operator).await?], soon()).await?;
             let troubles = summaries.iter().flat_map(LinkSummary::troubles).collect();
             let wait = if let Some(early) = early { early } else { wait().await };
-            Ok::<_, Error>(Verdicts { wait, verify, troubles })
+            Ok::<_, Error>(Verdicts { wait, verify, troubles, bucket_created_ms: link.bucket.created_ms })
         };
         self.stage.sites[side].operate("`replication wait` or `verify`", ask).await
     }
@@ -365,6 +366,7 @@ impl History {
             erased_here: &self.erased[side],
             erased_there: &self.erased[PEER - side],
             remembers: !self.has_forgotten && !self.stage.is_two_way,
+            created_ms: said.bucket_created_ms,
         };
         let gaps = said.verify.as_ref().map_err(|error| super::site::unserved("`replication verify`", error))?;
         for key in KEYS {
