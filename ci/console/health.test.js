@@ -51,7 +51,8 @@ task("a killed drive turns red, and heals", link, async (tab) => {
   await tab.press("Close");
   await tab.follow("Hardware");
   mkdirSync(drive);
-  await keepstone(...command);
+  const plan = await keepstone(...command).catch((failure) => failure.stdout);
+  await keepstone(...command, "--apply", "--accept", /--accept (\S+)/.exec(plan)?.[1] ?? assert.fail(plan));
   await tab.page.locator(".drive.good").nth(5).waitFor();
   await tab.page.locator(".bad").first().waitFor({ state: "detached" });
   assert.ok((await s3("GET", "kept", { key: "one" })) === body);

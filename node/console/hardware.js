@@ -100,9 +100,8 @@ function details(id, drives, status) {
 const machineOf = (node) => (node?.address && !node.address.endsWith(":0") ? `node ${node.node} (${node.address})` : "its machine");
 
 /** @param {Drive} drive @param {ClusterNode | undefined} node */
-function replacement({ drive, folder, state }, node) {
+function replacement({ folder, state }, node) {
   const place = folder ?? "FOLDER";
-  const quoted = /^[\w./-]+$/.test(place) ? place : `'${place.replaceAll("'", "'\\''")}'`;
   const steps = [
     state === "closed" && "If the disk is only unmounted or its folder was moved, put it back. That needs no rebuild.",
     ["hung", "failing"].includes(state) && "If it does not recover, stop the node, unless the drive is offline by then.",
@@ -111,7 +110,7 @@ function replacement({ drive, folder, state }, node) {
       element("code", {}, literal(place)),
       ", owned by the node's user. If drives are plain folders, an empty folder will do.",
     ],
-    [`On ${machineOf(node)}, run the command below. If the node is stopped, start it then.`],
+    [`On ${machineOf(node)}, run the command below, and accept its plan. If the node is stopped, start it then.`],
     "Watch Repair on this screen. Keep the old disk until all is well.",
   ];
   const list = element(
@@ -119,18 +118,12 @@ function replacement({ drive, folder, state }, node) {
     "tight",
     steps.map((step) => step && element("li", {}, step)),
   );
-  return div(
-    "stack",
-    element("h3", {}, "Replace this drive"),
-    list,
-    copyable("Command", `keepstone drive replace ${quoted} --drive ${drive}`),
-  );
+  return div("stack", element("h3", {}, "Replace this drive"), list, copyable("Command", "keepstone recover"));
 }
 
 /** @param {ClusterNode} node */
 function silence(node) {
-  const advice =
-    "If the machine is dead, restore its configuration and secrets on a new one, and run `keepstone drive replace FOLDER` there for each drive.";
+  const advice = "If the machine is dead, restore its configuration and secrets on a new one, and run `keepstone recover` there.";
   return notice("bad", paragraph(`The node does not answer. Check ${machineOf(node)}, and start it again.`), paragraph(prose(advice)));
 }
 
