@@ -79,7 +79,8 @@ impl RootLeader {
         })?;
         let Some(mut round) = round else { return Ok(()) };
         let left = round.take_all(&self.current_table().await?.table).await;
-        self.state().healing.survey.end_round(round.due, left);
+        let volumes_at_risk = self.state().volumes.at_risk;
+        self.state().healing.survey.end_round(round.due, left, volumes_at_risk);
         Ok(())
     }
 }
@@ -99,10 +100,11 @@ impl Survey {
         table.drives.iter().copied().zip(slots).filter(|(drive, slots)| *slots > 0 && self.gone.contains(drive)).collect()
     }
 
-    fn end_round(&mut self, found: BTreeSet<(usize, VolumeId)>, left: BTreeMap<DriveId, u64>) {
+    fn end_round(&mut self, found: BTreeSet<(usize, VolumeId)>, left: BTreeMap<DriveId, u64>, volumes_at_risk: u64) {
         found.into_iter().for_each(|(spare, volume)| self.queue(spare, volume));
         // A drive that is gone gets no new slots. So a clean result stays clean, except for work that was already in flight.
-        let is_clean = self.due.is_empty() && left.is_empty();
+        // A volume at risk that is still being built is due in a moment.
+        let is_clean = self.due.is_empty() && left.is_empty() && volumes_at_risk == 0;
         self.begins = Some(now() + if is_clean { CLEAN_PAUSE } else { ROUND_PAUSE });
         self.left = Some(left);
     }
@@ -225,14 +227,21 @@ mod tests {
     #[test]
     fn the_last_rebuilt_slot_ends_the_pause_between_scans() {
         let mut survey = Survey { gone: [DriveId(0)].into(), ..Survey::default() };
-        survey.end_round([(1, VolumeId(1)), (1, VolumeId(2))].into(), [(DriveId(0), 2)].into());
+        survey.end_round([(1, VolumeId(1)), (1, VolumeId(2))].into(), [(DriveId(0), 2)].into(), 0);
         for (id, pauses) in [(1, true), (2, false)] {
             survey.take_filled(&sealed_volume(id, [6, 1, 2, 3, 4, 5]));
             assert_eq!(survey.begins.is_some(), pauses, "after volume {id}");
         }
-        survey.end_round(BTreeSet::new(), BTreeMap::new());
+        survey.end_round(BTreeSet::new(), BTreeMap::new(), 0);
         survey.take_filled(&sealed_volume(1, [7, 1, 2, 3, 4, 5]));
         assert!(survey.begins.is_some(), "a move needs no scan once the drive is known to be empty");
+    }
+
+    #[test]
+    fn a_scan_that_misses_a_volume_at_risk_is_soon_repeated() {
+        let mut survey = Survey::default();
+        survey.end_round(BTreeSet::new(), BTreeMap::new(), 1);
+        assert!(survey.begins <= Some(now() + ROUND_PAUSE));
     }
 
     #[test]
