@@ -270,6 +270,10 @@ impl RootLeader {
             (_, Reply::Volume(volume)) => {
                 runtime::probe!("placement: a slot came to another drive");
                 tracing::info!(volume = %volume.id, epoch = %volume.epoch, "a slot was rebuilt");
+                if volume.at_risk {
+                    // The status must count it as soon as it no longer lacks a slot.
+                    self.look_again();
+                }
                 self.state().slot_moves.note_filled(volume.id);
                 let healing = &mut self.state().healing;
                 healing.works.remove(volume.id);

@@ -117,6 +117,10 @@ impl ClusterView {
     async fn root(&self, survey: &mut NodeSurvey, stopping: Option<&[NodeId]>, deadline: Instant) -> Result<(ClusterMap, Root), Error> {
         let mut health = self.placement.health(deadline).await?;
         let live = self.placement.live_map_now(deadline).await?;
+        if live.head.reshaped > 0 {
+            // The map may say that all volumes are checked. Only a later count has all that the check found at risk.
+            health = self.placement.health(deadline).await?;
+        }
         let mut map = self.in_service(&live);
         survey.answers.retain(|node, _| map.node(*node).is_some());
         let joined: Vec<NodeId> = live.members().map(|node| node.id).filter(|node| !survey.answers.contains_key(node)).collect();

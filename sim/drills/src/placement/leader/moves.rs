@@ -170,6 +170,10 @@ async fn carry_out(stage: &mut Stage, drives: &Drives, at_once: bool, is_due: im
             }
             if stage.random.random_ratio(4, 5) {
                 done(stage.client.filled(work, soon()).await)?;
+                if matches!(work.plan, Plan::Move { at_risk: true, .. }) {
+                    let at_risk = stage.volumes().await?.iter().filter(|volume| volume.at_risk).count() as u64;
+                    same("the volumes at risk after a fill", done(stage.client.health(soon()).await)?.volumes_at_risk, at_risk)?;
+                }
             }
         }
     }
