@@ -6,7 +6,7 @@ use crate::{Verdict, demand, done, same};
 use consensus::{Election, ReplicaPlace};
 use metadata::commands::{Command, Query, Reply, encode};
 use metadata::events::{Backlog, QueueSize};
-use metadata::rows::{Ages, Share};
+use metadata::rows::{Ages, Share, decode_with};
 use metadata::split::{self, Child, FreezeStamp, Median, SplitCommand};
 use metadata::{
     AppliedWrite, CompletedUpload, Cursor, Error, Etags, ExpiryStep, FoundVersion, Lookahead, NamedPart, Part, Position, Preconditions,
@@ -101,8 +101,14 @@ fn late_replicas() -> Verdict {
         let terms = Terms { replica: Some(Box::new(replica)), origin: Some(Box::default()), ..Terms::default() };
         done("a replica", partition.apply::<AppliedWrite>(&terms, &put(BUCKET, "key", Record { tags: tags(tagged_ms), ..record() })))?;
     }
-    let found: FoundVersion = partition.ask(&Query::Get { bucket: BUCKET, key: "key".to_owned(), version: None })?;
-    same("the tags of a late replica", found.version.and_then(Version::record).map(|record| record.tags), Some(tags(70)))
+    // The newest version comes first.
+    let versions = keys::versions(BUCKET, "key");
+    let mut newest = None;
+    partition.rows.rows().scan(&versions.start, &versions.end, &mut |row, value| {
+        newest = decode_with::<Version>(row, value).ok();
+        false
+    });
+    same("the tags of a late replica", newest.and_then(|(_, version)| version.record()).map(|record| record.tags), Some(tags(70)))
 }
 
 /// A child's voters are copies from different moments of the freeze. With different revisions, they would name one write differently.
