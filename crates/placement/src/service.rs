@@ -149,7 +149,7 @@ pub(crate) struct State {
     pub liveness: Liveness,
     pub volumes: OpenVolumes,
     choices: BTreeMap<protocol::ClassName, offering::StandingChoice>,
-    refreshed: Option<Instant>,
+    refreshed: preparing::Freshness,
     /// The difference between configuration and state was logged in this term.
     complained: bool,
     /// At the last mark no majority of the clocks agreed.
@@ -339,7 +339,7 @@ impl RootLeader {
 
     /// Refresh the list of unsealed volumes before the next decision.
     pub fn look_again(&self) {
-        self.state().refreshed = None;
+        self.state().refreshed.expire();
     }
 
     /// Seal volumes with a failed slot or a closed drive. Those that fail to be sealed are tried again with the next tick.
@@ -467,7 +467,7 @@ impl RootLeader {
                 state.last_copies = LastCopies::default();
                 (state.vacuum, state.idle_stand_ins, state.blob_movers, state.retiring, state.splits) = Default::default();
                 state.choices.clear();
-                state.refreshed = None;
+                state.refreshed.expire();
                 (state.complained, state.time_held) = (false, false);
             }
         }

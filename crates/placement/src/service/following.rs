@@ -119,7 +119,7 @@ impl RootLeader {
             }
             if known.is_seeded() {
                 // The edit may have sealed volumes.
-                state.refreshed = None;
+                state.refreshed.expire();
             }
             state.founded = Some(Arc::new(cluster));
         }

@@ -15,6 +15,26 @@ use std::time::Duration;
 /// Age at which a request refreshes the list of unsealed volumes.
 const REFRESH: Duration = Duration::from_secs(1);
 
+/// How old the list of unsealed volumes is.
+#[derive(Default)]
+pub(super) struct Freshness {
+    /// When the list was asked for. `None` if it must be read before the next decision.
+    read: Option<Instant>,
+    expired: Option<Instant>,
+}
+
+impl Freshness {
+    /// The stored volumes may have changed in a way that the list does not show.
+    pub(super) fn expire(&mut self) {
+        *self = Freshness { read: None, expired: Some(now()) };
+    }
+
+    /// A reading that was under way at an expiry may lack the change, so it does not count.
+    fn note_reading(&mut self, asked: Instant) {
+        self.read = Some(asked).filter(|asked| self.expired <= Some(*asked));
+    }
+}
+
 impl RootLeader {
     /// Load the stored cluster, and refresh the list of volumes if it is too old.
     pub async fn prepare(&self, deadline: Instant) -> Result<(), Error> {
@@ -26,7 +46,7 @@ impl RootLeader {
         let is_fresh = |refreshed: Option<Instant>| refreshed.is_some_and(|at| begun.saturating_duration_since(at) < age_max);
         let known = || {
             let state = self.state();
-            (state.founded.is_some(), state.followed_in == state.term, state.refreshed)
+            (state.founded.is_some(), state.followed_in == state.term, state.refreshed.read)
         };
         if matches!(known(), (true, true, refreshed) if is_fresh(refreshed)) {
             return Ok(());
@@ -57,7 +77,7 @@ impl RootLeader {
         let mut state = self.state();
         state.volumes.allows_many = allows_many;
         state.volumes.refresh_with_classes(revision, unsealed, classes);
-        state.refreshed = Some(asked);
+        state.refreshed.note_reading(asked);
         Ok(())
     }
 
@@ -93,5 +113,23 @@ impl RootLeader {
         let live = LiveMap::founded(&stored, &[], &[]);
         self.state().founded.get_or_insert_with(|| Arc::new(StoredCluster::new(stored, live)));
         self.read_drives(deadline).await
+    }
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reading_that_began_before_a_change_is_repeated() {
+        let mut freshness = Freshness::default();
+        let earlier = now() - Duration::from_millis(1);
+        freshness.expire();
+        freshness.note_reading(earlier);
+        assert_eq!(freshness.read, None);
+        let later = now();
+        freshness.note_reading(later);
+        assert_eq!(freshness.read, Some(later));
     }
 }

@@ -117,10 +117,6 @@ impl ClusterView {
     async fn root(&self, survey: &mut NodeSurvey, stopping: Option<&[NodeId]>, deadline: Instant) -> Result<(ClusterMap, Root), Error> {
         let mut health = self.placement.health(deadline).await?;
         let live = self.placement.live_map_now(deadline).await?;
-        if live.head.reshaped > 0 {
-            // The map may say that all volumes are checked. Only a later count has all that the check found at risk.
-            health = self.placement.health(deadline).await?;
-        }
         let mut map = self.in_service(&live);
         survey.answers.retain(|node, _| map.node(*node).is_some());
         let joined: Vec<NodeId> = live.members().map(|node| node.id).filter(|node| !survey.answers.contains_key(node)).collect();
@@ -197,6 +193,11 @@ impl ClusterView {
         let unreliable =
             stopping.map(|stopping| stopping::unreliable_drives(&map, nodes, addenda, &[stopping, &root.health.suspected_nodes].concat()));
         root.uncounted = !self.count_volumes(&present, unreliable, &mut root, deadline).await?;
+        // A rebuild or check that has ended meanwhile may have left its volume at risk. Only a later count has that volume.
+        match self.placement.health(deadline).await {
+            Ok(later) => root.health.volumes_at_risk = later.volumes_at_risk,
+            Err(_) => root.uncounted = true,
+        }
         root.forget_rebuilt_drives(&present);
         let partitions = metadata::Partitions::new(&metadata::Walks::new(self.groups.clone()), &self.partitions);
         root.backups = BackupList::fetch_holds(&directory, &self.placement, &self.groups, &partitions, now() + DELETED_WAIT).await.summary;
