@@ -61,8 +61,10 @@ impl MadeUpNode {
         let (listed, reported) = (inner.clone(), inner.clone());
         inner.placement.serve_inventory(move || ready(listed.state().inventory()).boxed());
         let report = move |_| {
-            let meta = serde_json::to_vec(&reported.state().report()).expect("text and numbers").into();
-            ready(rpc::Reply { meta, body: Vec::new() }).boxed()
+            let mut report = serde_json::to_value(reported.state().report()).expect("text and numbers");
+            // A node that does not name its level counts as one of an older release.
+            report["facts"] = serde_json::json!({ "known_level": placement::level::LEVEL });
+            ready(rpc::Reply { meta: report.to_string().into(), body: Vec::new() }).boxed()
         };
         rpc.register(REPORTS, Arc::new(report));
         let no_newer_note = |_| ready(rpc::Reply { body: vec![wire::encode(&[None::<()>; 2]).into()], ..Default::default() }).boxed();
