@@ -25,7 +25,8 @@ impl Drop for EarlyBuild {
 
 fn niced(command: &Command) -> Command {
     let mut nice = Command::new("nice");
-    nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
+    // The step is relative, and this one reaches the lowest priority from any other.
+    nice.args(["-n", "39"]).arg(command.get_program()).args(command.get_args());
     if let Some(folder) = command.get_current_dir() {
         nice.current_dir(folder);
     }
