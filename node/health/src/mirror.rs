@@ -322,9 +322,12 @@ fn newer_drive(host: &consensus::Host, record: &MirrorRecord, note: &MapNote, re
         return None;
     }
     let set_aside = Vec::from_iter(host.diverged_replicas().into_iter().map(|(group, place)| (group, place.replica)));
+    // A failover that was interrupted before its fence has left nobody behind. Its former voters run on, past the end that it noted.
+    let fences = host.fences();
+    let has_gone_on = |group: GroupId| claims.get(&group).is_some_and(|claim| fences.get(&group).is_some_and(|fence| fence > claim));
     let is_newer = |replica: &&ReplicaStatus| {
         // A replica that an earlier pause has set aside is no voter of this mirror.
-        claims.contains_key(&replica.group) && record.is_outrun_by(replica) && !set_aside.contains(&(replica.group, replica.replica))
+        has_gone_on(replica.group) && record.is_outrun_by(replica) && !set_aside.contains(&(replica.group, replica.replica))
     };
     replicas.iter().find(is_newer).map(|replica| replica.drive)
 }
