@@ -25,7 +25,7 @@ use runtime::rpc::{self, Rpc, Secret};
 use runtime::side::{self, Link, stream_for};
 use sim::drill::Drill;
 use sim::{inventory, judge};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Debug, Display};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -33,15 +33,20 @@ use std::time::Duration;
 /// The first wrong answer of a drill.
 type Verdict = Result<(), String>;
 
-/// Carry out `drill` as `seed` draws it, with links and limits of its own. It needs a simulation to itself.
-pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
-    let mut random = stream_for(seed, &format!("drill {drill:?}"), 0, 0);
-    side::set_default_link(Link::calm(Duration::from_micros(100)..Duration::from_micros(if random.random() { 500 } else { 5_000 })));
+/// The limits that have their small value when `drill` begins.
+fn small_limits(drill: Drill, seed: u64) -> BTreeSet<String> {
     let bears_scale = matches!(drill, Drill::Backup | Drill::Mirror);
     let limits = inventory::LIMITS.iter().map(|(name, _)| *name).filter(|name| bears_scale || !sim::plan::SCALE_LIMITS.contains(name));
     let limits = limits.filter(|name| !name.starts_with(sim::plan::SPLIT_LIMIT));
     // A stream for each, so that a new limit changes no other draw.
-    side::shrink_limits(limits.filter(|name| stream_for(seed, name, 0, 0).random()).map(str::to_owned).collect());
+    limits.filter(|name| stream_for(seed, name, 0, 0).random()).map(str::to_owned).collect()
+}
+
+/// Carry out `drill` as `seed` draws it, with links and limits of its own. It needs a simulation to itself.
+pub async fn run(drill: Drill, seed: u64) -> Vec<Violation> {
+    let mut random = stream_for(seed, &format!("drill {drill:?}"), 0, 0);
+    side::set_default_link(Link::calm(Duration::from_micros(100)..Duration::from_micros(if random.random() { 500 } else { 5_000 })));
+    side::shrink_limits(small_limits(drill, seed));
     let found = match drill {
         Drill::Garbage => check("garbage-as-modelled", rows::run(Focus::Garbage, random).await),
         Drill::Fences => check("fences-as-modelled", rows::run(Focus::Fences, random).await),

@@ -9,7 +9,7 @@
 mod endings;
 
 use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine, served, until};
-use crate::{Verdict, demand, done, same};
+use crate::{Verdict, demand, done, same, small_limits};
 use jepsen_like::s3::{Content, Request};
 use node::backup::{self, Backup, BackupRequest};
 use node::operator::{ClassRequest, Hardware, Operator};
@@ -19,9 +19,10 @@ use rand::Rng;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha12Rng;
 use runtime::disk;
-use runtime::side::{Habits, Machine, SimDrive};
+use runtime::side::{Habits, Machine, SimDrive, shrink_limits};
 use runtime::time::{Instant, now, sleep};
 use sim::cluster::{Cluster, Outsider, Site};
+use sim::drill::Drill;
 use sim::first_buckets::create_buckets;
 use sim::plan::{Knobs, Shape};
 use std::collections::BTreeMap;
@@ -96,7 +97,11 @@ impl BackupTrial {
             }
         }
         self.write_all(false).await?;
+        // Under `large-state` the root group may change its leader every few seconds, and each new one defers deletions for 15 s.
+        let limits = small_limits(Drill::Backup, seed);
+        shrink_limits(limits.iter().filter(|name| *name != "large-state").cloned().collect());
         self.space_returns().await?;
+        shrink_limits(limits);
         self.versions.values_mut().for_each(|content| *content = None);
         match seed % 4 {
             0 => self.restore_a_scheduled_backup(seed).await,
