@@ -322,7 +322,7 @@ fn newer_drive(host: &consensus::Host, record: &MirrorRecord, note: &MapNote, re
         return None;
     }
     let set_aside = Vec::from_iter(host.diverged_replicas().into_iter().map(|(group, place)| (group, place.replica)));
-    // A failover that was interrupted before its fence has left nobody behind. Its former voters run on, past the end that it noted.
+    // A failover that was interrupted before its fence has stopped no replica. Its former voters run on, past the end that it noted.
     let fences = host.fences();
     let has_gone_on = |group: GroupId| claims.get(&group).is_some_and(|claim| fences.get(&group).is_some_and(|fence| fence > claim));
     let is_newer = |replica: &&ReplicaStatus| {
