@@ -14,7 +14,7 @@ use node_local::notes::fence_note::Fences;
 use node_local::notes::map_note::MapNote;
 use node_local::notes::mirror_note::{MirrorNote, MirrorRecord};
 use placement::feature;
-use protocol::{DriveId, GroupId, ROOT};
+use protocol::{DriveId, GroupId, ROOT, ReplicaId};
 use runtime::jobs::{Job, JobPace};
 use runtime::note::Reading;
 use runtime::sync::watch;
@@ -111,7 +111,8 @@ impl MirrorWatch {
         let Some((note, host)) = follower.note().zip(follower.host.upgrade()) else { return Ok(()) };
         let (voters, (working, replicas)) = (note.map.head.voters, working_replicas(follower, &host));
         // Before anything that ends the pause: from the first write on, the two drives' histories could only be kept apart.
-        let newer_drive = newer_drive(&host, mirror.record(), &note, &replicas);
+        let set_aside = Vec::from_iter(host.diverged_replicas().into_iter().map(|(group, place)| (group, place.replica)));
+        let newer_drive = newer_drive(mirror.record(), note.map.head.version, &host.fences(), &set_aside, &replicas);
         orders.newer_drive.send_replace(newer_drive);
         if newer_drive.is_some() {
             orders.due.send_replace(Some(note));
@@ -315,19 +316,27 @@ pub fn keeps_note(follower: &MapFollower) -> bool {
 }
 
 /// The drive that has committed more than a paused mirror went on with, if the store may still go on from it.
-fn newer_drive(host: &consensus::Host, record: &MirrorRecord, note: &MapNote, replicas: &[ReplicaStatus]) -> Option<DriveId> {
-    let claims = record.claims(note.map.head.version);
+fn newer_drive(
+    record: &MirrorRecord,
+    map_version: u64,
+    fences: &Fences,
+    set_aside: &[(GroupId, ReplicaId)],
+    replicas: &[ReplicaStatus],
+) -> Option<DriveId> {
+    let claims = record.claims(map_version);
     // No partition changes sides without the root group, which would lack its volumes.
     if record.pause.as_ref()?.started.contains_key(&ROOT) && !claims.contains_key(&ROOT) {
         return None;
     }
-    let set_aside = Vec::from_iter(host.diverged_replicas().into_iter().map(|(group, place)| (group, place.replica)));
-    // A failover that was interrupted before its fence has stopped no replica. Its former voters run on, past the end that it noted.
-    let fences = host.fences();
-    let has_gone_on = |group: GroupId| claims.get(&group).is_some_and(|claim| fences.get(&group).is_some_and(|fence| fence > claim));
+    // A failover that was interrupted before its fence has stopped no replica. Its former voters run on, past the end that it noted,
+    // also if an earlier failover of this pause has raised the fence.
+    let is_left_behind = |replica: &ReplicaStatus| {
+        let Some((claim, fence)) = claims.get(&replica.group).zip(fences.get(&replica.group)) else { return false };
+        fence > claim && replica.members.as_ref().is_none_or(|members| members.recovery_number() < *fence)
+    };
     let is_newer = |replica: &&ReplicaStatus| {
         // A replica that an earlier pause has set aside is no voter of this mirror.
-        has_gone_on(replica.group) && record.is_outrun_by(replica) && !set_aside.contains(&(replica.group, replica.replica))
+        is_left_behind(replica) && record.is_outrun_by(replica) && !set_aside.contains(&(replica.group, replica.replica))
     };
     replicas.iter().find(is_newer).map(|replica| replica.drive)
 }
@@ -409,7 +418,8 @@ mod tests {
     use super::*;
     use consensus::GroupSpec;
     use node_local::notes::failover_notes::Failover;
-    use protocol::{NodeId, ReplicaId};
+    use node_local::notes::mirror_note::WritePause;
+    use protocol::NodeId;
 
     const GROUP: GroupId = GroupId(1);
 
@@ -443,5 +453,22 @@ mod tests {
         let former = vec![ReplicaId(1), ReplicaId(2)];
         let interrupted = Failover { number: 9, source_number: 0, former_fence: 0, former, is_checked: true };
         assert_eq!(advice_for(&stopped, &neither, &Failovers::from([(GROUP, interrupted)])), STOPPED);
+    }
+
+    #[test]
+    fn a_drive_is_newer_only_by_a_replica_that_a_fence_has_stopped() {
+        let pause = WritePause { claims: Fences::from([(GROUP, 0)]), ..WritePause::default() };
+        let mut record = MirrorRecord { pause: Some(pause), ..MirrorRecord::default() };
+        record.leave_behind(GROUP, &[ReplicaId(2)], 10);
+        let newer = |fences: &Fences, members: Option<Members>| {
+            newer_drive(&record, 0, fences, &[], &[ReplicaStatus { committed: 11, members, ..replica(2, false) }])
+        };
+        let founded = replica(2, true).members.unwrap();
+        let recovered = founded.recovered(NodeId(1), DriveId(2), 5, 5).unwrap();
+        let fenced = Fences::from([(GROUP, recovered.recovery_number())]);
+        assert_eq!(newer(&fenced, None), Some(DriveId(2)));
+        assert_eq!(newer(&fenced, Some(founded.clone())), Some(DriveId(2)));
+        assert_eq!(newer(&Fences::new(), Some(founded)), None, "the first failover was interrupted");
+        assert_eq!(newer(&fenced, Some(recovered)), None, "the second failover was interrupted");
     }
 }
