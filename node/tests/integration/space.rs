@@ -60,16 +60,20 @@ impl SmallStore {
 
     /// The most bytes that this folder takes of any drive.
     fn taken_by(&self, folder: &str) -> u64 {
-        let files = |node| fs::read_dir(self.zones.drive(node, 1).join(folder)).unwrap().flatten().flat_map(|file| file.metadata());
-        (1..=3).map(|node| files(node).map(|file| file.blocks() * 512).sum::<u64>()).max().unwrap()
+        self.largest_sum(folder, |file| file.blocks() * 512)
     }
 
-    fn await_shrinking(&self, folder: &str, bytes: u64) {
-        let deadline = Instant::now() + Duration::from_secs(400);
-        while self.taken_by(folder) > bytes {
-            assert!(Instant::now() < deadline, "{folder} takes {} bytes, not {bytes}", self.taken_by(folder));
-            std::thread::sleep(Duration::from_secs(1));
-        }
+    fn largest_sum(&self, folder: &str, size: fn(&fs::Metadata) -> u64) -> u64 {
+        let files = |node| fs::read_dir(self.zones.drive(node, 1).join(folder)).unwrap().flatten().flat_map(|file| file.metadata());
+        (1..=3).map(|node| files(node).map(|file| size(&file)).sum::<u64>()).max().unwrap()
+    }
+}
+
+fn await_shrinking(what: &str, size: impl Fn() -> u64, bytes: u64) {
+    let deadline = Instant::now() + Duration::from_secs(400);
+    while size() > bytes {
+        assert!(Instant::now() < deadline, "{what} is {} bytes, not {bytes}", size());
+        std::thread::sleep(Duration::from_secs(1));
     }
 }
 
@@ -81,7 +85,7 @@ mod slow {
         let Some(store) = SmallStore::start("replicas(3)") else { return };
         let new = store.taken_by("raft");
         store.delete(&store.fill(8000));
-        store.await_shrinking("raft", new + (6 << 20));
+        await_shrinking("the space of the metadata", || store.taken_by("raft"), new + (6 << 20));
         let is_taken = || block_on(store.zones.clients()[0].put("small", "again", Content::new(1, 30 << 20))).is_ok();
         assert!((0..60).inspect(|_| std::thread::sleep(Duration::from_secs(1))).any(|_| is_taken()));
     }
@@ -89,10 +93,14 @@ mod slow {
     #[test]
     fn a_full_store_frees_scattered_small_shards() {
         let Some(store) = SmallStore::start("rs(2,1)") else { return };
-        let (kept, deleted): (Vec<u64>, Vec<u64>) = store.fill(10_000).into_iter().partition(|number| number % 2 == 0);
-        let full = store.taken_by("slots");
+        // With two in five left, a vacuum halves a full slot, so it is due whatever holes have freed.
+        let (kept, deleted): (Vec<u64>, Vec<u64>) = store.fill(10_000).into_iter().partition(|number| matches!(number % 5, 0 | 2));
+        let length = || store.largest_sum("slots", fs::Metadata::len);
+        let (full, full_length) = (store.taken_by("slots"), length());
         store.delete(&deleted);
-        store.await_shrinking("slots", full * 55 / 100);
+        // Only a vacuum shortens a file. Shards that are collected after it may stay, as up to 30% of their slot.
+        await_shrinking("the length of the slots", length, full_length * 85 / 100);
+        await_shrinking("the space of the slots", || store.taken_by("slots"), full * 65 / 100);
         store.verify(&kept, 10_000);
     }
 
