@@ -11,7 +11,9 @@ import s3fs
 from report import ENDPOINT, FILES, LARGE, MIDDLE, bytes_of, compare, fetch, must, size_name, step
 
 BUCKET = "s3fs-bucket"
-fs = s3fs.S3FileSystem(endpoint_url=ENDPOINT, use_listings_cache=False, config_kwargs={"retries": {"total_max_attempts": 1}})
+# Its event loop also computes the checksums of ten parts of 50 MiB, which on a busy machine outlasts its own 5 s for a connection.
+CONFIG = {"retries": {"total_max_attempts": 1}, "connect_timeout": 60}
+fs = s3fs.S3FileSystem(endpoint_url=ENDPOINT, use_listings_cache=False, config_kwargs=CONFIG)
 fs.retries = 1
 
 
