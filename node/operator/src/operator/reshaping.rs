@@ -154,15 +154,16 @@ impl Operator {
     /// Begins or cancels the drain of `hardware`, as [`Operator::change_map`] does. [`Operator::remainder`] shows the progress.
     #[runtime::boxed]
     pub async fn drain(&self, hardware: &Hardware, cancel: bool, dry_run: bool, deadline: Instant) -> Result<MapChange, Error> {
-        let map = self.placement.seeded_map(deadline).await?;
-        let (_, drives) = hardware.parts(&map)?;
-        if cancel
-            && !drives.is_empty()
-            && drives.iter().map(|id| &map.drives[id]).all(|drive| drive.lost || drive.state == Membership::Removed)
-        {
-            return Err(refused(format!("{hardware} was removed or declared lost, which is final")));
-        }
-        self.change_map(&MapEdit::Drain { drives, cancel }, dry_run, deadline).await
+        // A drive may be added or replaced during the checks, so each attempt takes the drives from its own version of the map.
+        let edit_of = |map: &LiveMap| {
+            let (_, drives) = hardware.parts(map)?;
+            let is_gone = |id: &DriveId| map.drives[id].lost || map.drives[id].state == Membership::Removed;
+            if cancel && !drives.is_empty() && drives.iter().all(is_gone) {
+                return Err(refused(format!("{hardware} was removed or declared lost, which is final")));
+            }
+            Ok(MapEdit::Drain { drives, cancel })
+        };
+        self.change_map_by(edit_of, dry_run, deadline).await
     }
 
     /// Groups shrink, and a drain takes waiting drives in, only while all drives that are to be in use work.
