@@ -16,7 +16,7 @@ use crate::sources::{ListedBlob, Sources, reported_copies};
 use metadata::losses::LossCommand;
 use placement::{FillFailure, Plan, Work};
 use protocol::layout::SlotAddress;
-use protocol::{BlobId, SlotIndex, SlotPlace, Volume, VolumeState};
+use protocol::{BlobId, SlotIndex, SlotPlace, Volume, VolumeId, VolumeState};
 use runtime::time::{now, sleep};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -232,7 +232,7 @@ impl SlotRepairer {
         let drive = volume.slots[usize::from(slot.0)].drive;
         if may_lack {
             runtime::probe!("repair: a slot came back without all that its volume had");
-            self.report_gaps(volume, &named, "object data cannot be read or rebuilt; bring the offline drives back").await;
+            report_gaps(volume.id, &named, "until the offline drives are back");
             return Ok(named);
         }
         let lost = self.placement.lost_drives(now() + ANSWER_WAIT).await.map_err(stuck)?;
@@ -248,19 +248,8 @@ impl SlotRepairer {
             return Err(stuck(format!("{} blobs of it are damaged {why}", named.len())));
         }
         runtime::probe!("repair: a rebuilt slot lacks what is lost");
-        self.report_gaps(volume, &named, "object data is lost: more shards are missing than parity can restore").await;
+        report_gaps(volume.id, &named, "because too few of their shards are left");
         Ok(named)
-    }
-
-    /// Log these referenced gaps. Foreign rows may reference what its owner has deleted, so until they are pruned
-    /// only a search can tell a loss. The fill does not wait for it.
-    async fn report_gaps(&self, volume: &Volume, named: &BTreeSet<BlobId>, loss: &str) {
-        let (volume, blobs, first) = (volume.id, named.len(), named.first());
-        if self.partitions().are_pruned(ANSWER_WAIT).await == Ok(true) {
-            tracing::error!(%volume, blobs, ?first, "{loss}");
-        } else {
-            tracing::warn!(%volume, blobs, ?first, "some blobs cannot be rebuilt; `keepstone lost-objects list` shows whether objects need them");
-        }
     }
 
     /// Whether the root leader counts as gone all drives that the move waits for: the silent ones, and the slot's current drive. That one
@@ -298,4 +287,12 @@ impl SlotRepairer {
         }
         Ok(named)
     }
+}
+
+/// Log the gaps that partitions name. They may be half-collected garbage, or belong to foreign rows whose owner has deleted them. So only
+/// the search for lost objects, which the fill requests, reports a loss.
+fn report_gaps(volume: VolumeId, named: &BTreeSet<BlobId>, reason: &str) {
+    let blobs = named.len();
+    let first = named.first();
+    tracing::warn!(%volume, blobs, ?first, "some blobs cannot be rebuilt {reason}; `keepstone lost-objects list` shows whether objects need them");
 }
