@@ -321,6 +321,16 @@ fn the_drives_of_a_dead_node_are_listed_with_their_folders() {
 }
 
 #[test]
+fn without_any_report_it_says_nothing_of_stored_bytes_or_damage() {
+    let mut stopped = well(6);
+    stopped.root = Err("no leader".into());
+    let has_sums = |seen: &Overview| ["stored on the drives", "nothing damaged"].map(|sum| seen.to_string().contains(sum));
+    assert_eq!(has_sums(&stopped), [true, true]);
+    stopped.nodes.values_mut().for_each(|answer| *answer = ReportAnswer::Silent("refused".into()));
+    assert_eq!(has_sums(&stopped), [false, false]);
+}
+
+#[test]
 fn without_a_majority_it_still_says_who_is_away() {
     let mut broken = well(6);
     broken.root = Err("no leader".into());

@@ -40,8 +40,11 @@ impl fmt::Display for Overview {
             writeln!(f, "the store's secret and other files: in {} of {} folders", copies.kept, copies.folders)?;
         }
         self.capacity_line().iter().try_for_each(|line| writeln!(f, "{line}"))?;
-        self.bytes(f)?;
-        self.scrub(f)?;
+        // Sums over no report would read as an empty, undamaged store.
+        if self.reports().next().is_some() {
+            self.bytes(f)?;
+            self.scrub(f)?;
+        }
         self.replication_line().iter().try_for_each(|line| writeln!(f, "{line}"))?;
         let clocks = self.clocks();
         if let (Some(first), Some(last)) = (clocks.values().min(), clocks.values().max())
