@@ -415,7 +415,14 @@ impl Judge {
         // The collector waits an hour for the reads of a silent node.
         let has_silent_node = self.cluster.members().any(|index| self.cluster.has_ended_without_drives(index));
         if queues::is_expected(&self.scenario, plan) && !has_silent_node {
-            let mut found = queues::judge(&self.cluster, self.partitions(), machine, runtime::time::now() + SPACE_WITHIN).await;
+            let await_queues = || queues::judge(&self.cluster, self.partitions(), machine, runtime::time::now() + SPACE_WITHIN);
+            let queued = || queues::entries(&self.advanced().logs);
+            let queued_before = queued();
+            let mut found = await_queues().await;
+            // Re-encoding queues the blobs of stand-in schemes minutes after the clients are done. They have not had their time yet.
+            if !found.is_empty() && queued().is_disjoint(&queued_before) {
+                found = await_queues().await;
+            }
             if found.is_empty() {
                 let left = self.without_record();
                 found = orphans::risen(&left, &self.advanced().logs);

@@ -1,14 +1,17 @@
 //! Checks that the space of all deleted data is reclaimed soon after the last fault.
 
+use super::logs::Logs;
 use super::redundancy;
 use crate::cluster::Cluster;
 use crate::plan::Plan;
 use crate::violation::Violation;
 use consensus::GroupSpec;
 use jepsen_like::scenario::{Fault, Scenario};
+use metadata::keys;
 use protocol::GroupId;
 use runtime::side::Machine;
 use runtime::time::{Instant, now, sleep};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +33,19 @@ pub fn is_expected(scenario: &Scenario, plan: &Plan) -> bool {
 /// Whether all that is deleted in a run of `plan` can be collected, and stays deleted.
 pub fn loses_no_tombstones(plan: &Plan) -> bool {
     plan.faults.iter().all(|planned| !planned.beyond && !LEAVE_GARBAGE.contains(&planned.fault))
+}
+
+/// The partition and row key of each entry that is queued now.
+pub fn entries(logs: &Logs) -> BTreeSet<(GroupId, Vec<u8>)> {
+    let queue = keys::family(keys::GARBAGE);
+    let mut entries = BTreeSet::new();
+    for partition in logs.partitions() {
+        partition.rows().rows().scan(&queue.start, &queue.end, &mut |key, _| {
+            entries.insert((partition.group, key.to_vec()));
+            true
+        });
+    }
+    entries
 }
 
 /// Wait until the queues of `partitions` are empty, until `deadline`; asks as an operator on `machine`.
