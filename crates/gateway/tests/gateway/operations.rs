@@ -382,10 +382,20 @@ fn versioning_and_the_lifecycle_can_be_set_at_once() {
 
 #[test]
 fn a_put_goes_on_after_eight_sealed_volumes() {
-    block_on(async {
+    assert!(put_succeeds_after(8, |epoch| storage::Error::Sealed { slot: protocol::Epoch(epoch.0 + 1) }));
+}
+
+#[test]
+fn a_put_goes_on_after_eight_full_volumes_but_not_without_end() {
+    assert_eq!([8, 10].map(|volumes| put_succeeds_after(volumes, |_| storage::Error::Full)), [true, false]);
+}
+
+/// Whether a PUT succeeds if its first `volumes` answer with the `refusal` for their epoch.
+fn put_succeeds_after(volumes: usize, refusal: fn(protocol::Epoch) -> storage::Error) -> bool {
+    block_on(async move {
         let mut cluster = Cluster::start().await;
         cluster.create_bucket("bucket").await.unwrap();
-        // A mock of the node's slots. It refuses the six shards of each of eight volumes, and accepts all else.
+        // A mock of the node's slots. It refuses the six shards of each of those volumes, and accepts all else.
         let slots = Rpc::new(Settings {
             node: cluster.parts.1.storage.rpc().node(),
             cluster: protocol::ClusterId(1),
@@ -395,10 +405,10 @@ fn a_put_goes_on_after_eight_sealed_volumes() {
         });
         let appends = AtomicUsize::new(0);
         let serve: runtime::rpc::Service = Arc::new(move |call| {
-            let is_sealed = call.method == storage::messages::APPEND && appends.fetch_add(1, Ordering::Relaxed) < 8 * 6;
-            let result = if is_sealed { Err(storage::Error::Sealed { slot: protocol::Epoch(call.epoch + 1) }) } else { Ok(()) };
+            let is_refused = call.method == storage::messages::APPEND && appends.fetch_add(1, Ordering::Relaxed) < volumes * 6;
+            let result = if is_refused { Err(refusal(protocol::Epoch(call.epoch))) } else { Ok(()) };
             Box::pin(async move {
-                if is_sealed {
+                if is_refused {
                     // Otherwise the waits for new volumes could add up to an outage on a busy machine.
                     runtime::time::sleep(runtime::rpc::flow::TICK).await;
                 }
@@ -408,8 +418,8 @@ fn a_put_goes_on_after_eight_sealed_volumes() {
         slots.register(storage::messages::SERVICE, serve);
         cluster.parts.1.storage = storage::Client::new(slots);
         cluster.restart_as_the_same_writer().await;
-        cluster.put("bucket", "key", &noise(20_000, 1)).await.unwrap();
-    });
+        cluster.put("bucket", "key", &noise(20_000, 1)).await.is_ok()
+    })
 }
 
 mod slow {

@@ -25,7 +25,7 @@ impl State {
 
 impl Volumes {
     /// The most volumes of `scheme` that are worth keeping open.
-    pub(super) fn open_max(&self, scheme: Scheme) -> usize {
+    pub(in crate::blobs) fn open_max(&self, scheme: Scheme) -> usize {
         let Some(map) = self.cluster.placement.known_map() else { return OPEN_MAX };
         let class = map.class(map.stored_as(self.class));
         let drives = map.drives.values().filter(|drive| drive.takes_shards() && class.matches(drive));

@@ -43,7 +43,7 @@ use std::time::Duration;
 
 /// An append that is younger than this never counts as lagging, however fast the other slots were.
 const LAG_MIN: Duration = Duration::from_millis(200);
-/// Volumes tried for one blob, not counting sealed ones. A lost drive seals many at once, and each says so without delay.
+/// Volumes tried for one blob, as [`BlobWrite::counted_attempts`] counts them.
 const ATTEMPTS_MAX: usize = 8;
 /// This many attempts fail on a slot that is still loading after a restart, as another volume may be ready. Later ones wait for it.
 const FAIL_FAST_ATTEMPTS: usize = 3;
@@ -150,6 +150,8 @@ struct Attempt {
     failed: bool,
     /// A slot said that the volume is sealed.
     sealed: bool,
+    /// A slot said that it, or its drive, is full.
+    full: bool,
     sent: Instant,
     /// `sent` on the [`OutageClock`], which hardly advances while this process is paused.
     sent_at_age: Duration,
@@ -280,9 +282,19 @@ impl BlobWrite<'_> {
         self.attempts.iter().any(|attempt| !attempt.failed)
     }
 
+    /// The attempts so far, without the refusals that a working store gives in a row.
+    fn counted_attempts(&self) -> usize {
+        // A lost drive seals many volumes at once, and each says so without delay.
+        let unsealed = || self.attempts.iter().filter(|attempt| !attempt.sealed);
+        // Open volumes take blobs in turn, so all may fill together. Any further ones count: the drives themselves may be full.
+        let full = || unsealed().filter(|attempt| attempt.full);
+        let open_max = full().next().map_or(0, |attempt| self.to.volumes.open_max(attempt.volume.scheme));
+        unsealed().count() - full().count().min(open_max)
+    }
+
     /// Start to look for a volume that avoids `failed`. Does nothing while a pick runs, or after [`ATTEMPTS_MAX`] attempts.
     fn pick(&mut self, mut failed: FailedTargets) {
-        if self.picking || self.attempts.iter().filter(|attempt| !attempt.sealed).count() >= ATTEMPTS_MAX {
+        if self.picking || self.counted_attempts() >= ATTEMPTS_MAX {
             return;
         }
         failed.drives.extend(&self.likely_full);
@@ -377,7 +389,18 @@ impl BlobWrite<'_> {
         let done = vec![false; volume.slots.len()];
         let sent = now();
         let sent_at_age = self.clock.age();
-        self.attempts.push(Attempt { volume, blob, done, failed: false, sealed: false, sent, sent_at_age, lag: None, hedged: Vec::new() });
+        self.attempts.push(Attempt {
+            volume,
+            blob,
+            done,
+            failed: false,
+            sealed: false,
+            full: false,
+            sent,
+            sent_at_age,
+            lag: None,
+            hedged: Vec::new(),
+        });
     }
 
     /// A slot refused its shard: the blob goes whole to another volume.
@@ -417,6 +440,7 @@ impl BlobWrite<'_> {
         let is_first_refusal = !self.attempts[attempt].failed;
         self.attempts[attempt].failed = true;
         self.attempts[attempt].sealed |= matches!(error, Sealed { .. });
+        self.attempts[attempt].full |= matches!(error, Full);
         // Several slots of one attempt may refuse, as those of a sealed volume do. One new attempt is enough.
         if is_first_refusal {
             runtime::probe!("blob-sent-to-another-volume");
