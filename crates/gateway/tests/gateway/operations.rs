@@ -418,6 +418,8 @@ fn put_succeeds_after(volumes: usize, refusal: fn(protocol::Epoch) -> storage::E
         slots.register(storage::messages::SERVICE, serve);
         cluster.parts.1.storage = storage::Client::new(slots);
         cluster.restart_as_the_same_writer().await;
+        // The map tells the gateway that its six drives are worth two open volumes.
+        cluster.parts.1.placement.live_map(runtime::time::now() + runtime::rpc::flow::WORK_MAX).await.unwrap();
         cluster.put("bucket", "key", &noise(20_000, 1)).await.is_ok()
     })
 }
