@@ -73,6 +73,11 @@ const LONELY: Background = Background {
     ],
 };
 
+/// In ten seconds of [`STRUCK`] or [`TROUBLED`], if a node is cut off. It adds the queries of [`LONELY`], which reach nobody.
+/// A former root leader comes near that, as each of its jobs asks the voters in turn.
+const BESIDE_A_LONE_NODE: Budget =
+    &[(Queries, 270 + 950), (LeaderCalls, 1300), (RaftCasts, 1540), (OtherCalls, 24), (DiskOperations, 2700)];
+
 /// It strikes a drive that has shards, or its node. The client's gateway is on another node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
@@ -102,6 +107,10 @@ impl Fault {
             DriveHangs | DriveIsSlow => (3_500, 2_500),
             DriveIsFull => (500, 500),
         }
+    }
+
+    fn background(self, usual: Background) -> Background {
+        if self == NodeIsCutOff { Background { in_ten_seconds: BESIDE_A_LONE_NODE, ..usual } } else { usual }
     }
 }
 
@@ -149,14 +158,14 @@ impl Store {
             number += 1;
             time::sleep(WORK_EVERY).await;
         }
-        meter.demand(&self.cluster, "while the fault is new", number, WRITE_AND_READ, STRUCK)?;
+        meter.demand(&self.cluster, "while the fault is new", number, WRITE_AND_READ, fault.background(STRUCK))?;
         let (meter, begun) = (Meter::read(&self.cluster), time::now());
         for number in 0..OBJECTS {
             write(client, &format!("later-{number}")).await?;
             read(client, number).await?;
         }
         waited(&format!("{OBJECTS} writes and reads once the fault is known"), begun, if fault == DriveIsSlow { 4_000 } else { 450 })?;
-        meter.demand(&self.cluster, "once the fault is known", OBJECTS, WRITE_AND_READ, TROUBLED)
+        meter.demand(&self.cluster, "once the fault is known", OBJECTS, WRITE_AND_READ, fault.background(TROUBLED))
     }
 
     /// Without a quorum, requests get 503 in time. Their retries and all background work keep their pauses.
