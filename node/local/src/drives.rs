@@ -6,6 +6,7 @@
 
 pub mod addition;
 pub mod drive_watch;
+mod intake;
 pub mod lost_logs;
 pub mod old_copies;
 mod rebuild_end;
@@ -30,7 +31,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 
 /// Written durably after a drive's first replicas exist; before it, missing replicas may be created.
-const REPLICAS_CREATED: Note<()> = Note::mark("replicas-created");
+const REPLICAS_CREATED: Note<()> = Note::mark(REPLICAS_CREATED_FILE);
+/// The last file that a new drive gets before its node uses it.
+pub const REPLICAS_CREATED_FILE: &str = "replicas-created";
 
 /// What heartbeats and reports give as the reason why a hung drive is closed. Unlike other closed drives, it comes back by itself.
 pub const HANGS: &str = "it hangs";

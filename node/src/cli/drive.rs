@@ -7,6 +7,7 @@ use crate::cli::waiting::RequestWatch;
 use crate::cli::{data_folder, duration, files};
 use clap::Subcommand;
 use node::replacement::{LEFT, LOST, REFUSED, is_begun, print};
+use node_local::drives::REPLICAS_CREATED_FILE;
 use protocol::DriveId;
 use runtime::time::{now, sleep};
 use std::fs;
@@ -20,6 +21,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A node that has begun a replacement waits 10 s for the root group, and then formats the folder.
 const BEGUN_WAIT: Duration = Duration::from_secs(15);
 const CONTINUES: &str = "the drive is replaced, but the rebuild is not complete; it continues in the background";
+/// What [`awaits_use`] means for a command that has waited long enough.
+pub const AWAITS_USE: &str = "the drive is formatted and in the map, but its node does not use it yet. If its file system is full, free space there; the node's log shows other causes";
 /// Created by the file system; it does not count as content.
 const LOST_AND_FOUND: &str = "lost+found";
 
@@ -131,6 +134,11 @@ pub fn has_superblock(folder: &Path) -> bool {
     folder.join("superblock-a").exists() || folder.join("superblock-b").exists()
 }
 
+/// Whether a node has formatted `folder`, but does not use it yet, as when its file system is full.
+pub fn awaits_use(folder: &Path) -> bool {
+    has_superblock(folder) && !folder.join(REPLICAS_CREATED_FILE).exists()
+}
+
 async fn wait_for(folder: &Path, device: u64, wait: Duration) -> Result<(), String> {
     let begun = now();
     let (mut silent, mut watch, mut progress) = (true, RequestWatch::new(folder, node_of(folder).as_ref()), Progress::default());
@@ -141,7 +149,7 @@ async fn wait_for(folder: &Path, device: u64, wait: Duration) -> Result<(), Stri
         {
             return Err(format!("{}: {}", folder.display(), why.trim()));
         }
-        if answer.is_none() {
+        if answer.is_none() && !awaits_use(folder) {
             let left = left_to_rebuild(folder, device)?;
             if std::mem::take(&mut silent) {
                 outln!("{}: the drive is replaced", folder.display());
@@ -174,6 +182,7 @@ async fn withdraw(folder: &Path) -> String {
         sleep(POLL_INTERVAL).await;
     }
     let what = match &text {
+        _ if awaits_use(folder) => AWAITS_USE,
         _ if has_superblock(folder) => return CONTINUES.to_owned(),
         Err(error) => return format!("{}. The state of the request is unknown: see `keepstone status`", told(&request, error)),
         Ok(text) if is_begun(text) => {

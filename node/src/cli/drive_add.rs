@@ -1,5 +1,6 @@
 //! `keepstone drive add`: writes a request into an empty folder, lists the folder for the node, and waits until the node has added it.
 
+use crate::cli::drive::{AWAITS_USE, awaits_use, read_note};
 use crate::cli::node_folders::{NodeFolders, check_owner, name_apart, resolved};
 use crate::cli::output::json;
 use crate::cli::reshape::state_word;
@@ -98,7 +99,11 @@ impl Add {
         if is_drive {
             let drive = map.drives_of(folders.node).find(|drive| resolved(drive.label.as_ref()) == resolved(&folder));
             let used = || format!("{} holds a drive already. If that was removed, empty the folder first", folder.display());
-            self.report(&map, drive.ok_or_else(used)?, "was added before", false);
+            let drive = drive.ok_or_else(used)?;
+            if !self.dry_run && awaits_use(&folder) {
+                self.wait_for(&folder, &folders).await?;
+            }
+            self.report(&map, drive, "was added before", false);
             return Ok(());
         }
         let path = folder.join(drive::REQUEST);
@@ -131,14 +136,19 @@ impl Add {
 
     async fn wait_for(&self, folder: &Path, folders: &NodeFolders) -> Result<(), String> {
         let (begun, request, mut watch) = (now(), &folder.join(drive::REQUEST), RequestWatch::new(folder, Some(folders)));
-        while let Some(text) = crate::cli::drive::read_note(request)? {
-            if let Some(why) = text.strip_prefix(REFUSED) {
-                return Err(why.trim().to_owned());
+        loop {
+            match read_note(request)?.as_deref().map(|text| text.strip_prefix(REFUSED)) {
+                Some(Some(why)) => return Err(why.trim().to_owned()),
+                None if !awaits_use(folder) => return Ok(()),
+                _ => {}
             }
             if let Some(line) = watch.news() {
                 errln!("{line}");
             }
             if since(begun) >= self.wait {
+                if awaits_use(folder) {
+                    return Err(format!("{}: {AWAITS_USE}", folder.display()));
+                }
                 let (node, request) = (folders.node, request.display());
                 return Err(format!(
                     "node {node} has not added the drive yet. The request stays valid for a day. To cancel, delete {request}"
@@ -146,7 +156,6 @@ impl Add {
             }
             sleep(POLL_INTERVAL).await;
         }
-        Ok(())
     }
 
     fn report(&self, map: &LiveMap, drive: &MapDrive, what: &str, changed: bool) {

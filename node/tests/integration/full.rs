@@ -1,6 +1,7 @@
 //! The real binary on a small file system that another writer keeps full: it starts, reads and deletes, and takes writes again when there is space.
 
 use crate::server::{Up, folders};
+use crate::three_zones::said;
 use jepsen_like::s3::{Client, Content};
 use runtime::process::block_on;
 use std::fs::{self, OpenOptions};
@@ -42,6 +43,13 @@ impl Mount {
         let line = format!("SKIPPED TEST {}: cannot mount a tmpfs, which needs root\n", std::thread::current().name().unwrap());
         std::io::stderr().write_all(line.as_bytes()).unwrap();
         None
+    }
+
+    /// Beyond `count` files and folders, creating one fails as on a full disk.
+    fn allow_files(&self, count: u32) {
+        assert!(
+            Command::new("mount").args(["-o", &format!("remount,nr_inodes={count}")]).arg(self.folder.path()).status().unwrap().success()
+        );
     }
 
     fn data(&self) -> PathBuf {
@@ -184,6 +192,31 @@ mod slow {
                 next
             });
         }
+        up.stop();
+    }
+
+    #[test]
+    fn drive_add_waits_at_each_file_that_finds_no_space_until_the_drive_is_in_use() {
+        let Some(mount) = Mount::new(SIZE) else { return };
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path().join("data");
+        let up = Up::start(&data);
+        let (data, drive) = (data.to_str().unwrap(), mount.folder.path().to_str().unwrap());
+        // The root, the request and the lock.
+        mount.allow_files(3);
+        let added = std::thread::scope(|scope| {
+            let adding = scope.spawn(|| said(&["drive", "add", drive, "--data", data, "--wait", "120"]));
+            for count in (4..).take_while(|_| !adding.is_finished()) {
+                // The node tries once a second.
+                std::thread::sleep(Duration::from_millis(1500));
+                mount.allow_files(count);
+            }
+            adding.join().unwrap()
+        });
+        assert!(added.success && added.stderr.contains("as soon as its file system has space"), "{added:?}");
+        assert!(mount.folder.path().join("replicas-created").exists(), "the command ended before the drive was in use");
+        mount.allow_files(10_000);
+        crate::watched::until(|| said(&["status", "--data", data]), |said| said.success && said.stdout.contains("7 drives"));
         up.stop();
     }
 }

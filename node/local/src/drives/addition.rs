@@ -3,6 +3,7 @@
 //! Always holds: a request's uuid gives the same drive id however often it is carried out. The request is durably gone before the drive
 //! stores anything, so an id that has held data is never given to an empty folder.
 
+use crate::drives::intake::Intake;
 use crate::map_follower::MapFollower;
 use crate::notes::founding_note;
 use crate::notes::map_note::{MAP, MapNote};
@@ -15,6 +16,8 @@ use runtime::time::{now, wall_ms};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
+
+pub use crate::drives::intake::finish;
 
 /// A damaged request is not carried out.
 pub(crate) const REQUEST_NOTE: Note<String> = Note::plain(REQUEST);
@@ -70,16 +73,13 @@ pub async fn requested(disk: &Arc<dyn Disk>) -> Option<AdditionRequest> {
     .await
 }
 
-/// Removes the request from a formatted drive, durably. Blocks.
-pub fn finish(disk: &Arc<dyn Disk>) -> disk::Result<()> {
-    match disk.remove(REQUEST) {
-        Err(disk::Error::NotFound { .. }) => Ok(()),
-        removed => removed.and_then(|()| disk.sync_dir("")),
-    }
+async fn is_formatted_as(disk: &Arc<dyn Disk>, id: DriveId) -> bool {
+    let looked = disk.clone();
+    matches!(disk::run(disk, move || drive::inspect(&looked)).await, Ok(Inspection::Formatted(identity)) if identity.drive == id)
 }
 
 /// Enters the folder at position `place` into the map, and formats it. After any error but `Refused` the request is tried again.
-pub(crate) async fn add(follower: &MapFollower, place: usize, disk: &Arc<dyn Disk>, request: &AdditionRequest) -> Result<DriveId, Error> {
+pub(crate) async fn add(follower: &MapFollower, place: usize, disk: &Arc<dyn Disk>, request: &AdditionRequest) -> Result<Intake, Error> {
     let (node, label, open) = (follower.rpc.node(), disk.label(), follower.drive_table.drives());
     let map = follower.placement.live_map_now(now() + ANSWER_WAIT).await?;
     if !follower.adopt(&map).await {
@@ -102,7 +102,8 @@ pub(crate) async fn add(follower: &MapFollower, place: usize, disk: &Arc<dyn Dis
     let id = added.ok_or_else(|| Error::Refused("this request was used before: run `keepstone drive add` again".to_owned()))?.id;
     follower.adopt(&map).await;
     runtime::probe::waypoint("new-drive-mapped").await;
-    let (formatted, note) = (disk.clone(), MapNote { founding: follower.founding.clone(), map: LiveMap::clone(&map) });
+    let map_note = Arc::new(MapNote { founding: follower.founding.clone(), map: LiveMap::clone(&map) });
+    let (formatted, note) = (disk.clone(), map_note.clone());
     let made = disk::run(disk, move || -> Result<(), drive::Error> {
         founding_note::keep(&formatted, &note.founding)?;
         drive::format(&formatted, note.map.head.cluster, id)?;
@@ -111,10 +112,13 @@ pub(crate) async fn add(follower: &MapFollower, place: usize, disk: &Arc<dyn Dis
         Ok(finish(&formatted)?)
     });
     match made.await {
-        Ok(()) => Ok(id),
+        Ok(()) => Ok(Intake::new(id, disk.clone())),
         // A refusal would overwrite the request, and leave a drive in the map that no folder holds.
         Err(error @ drive::Error::Disk(disk::Error::Full { .. })) if requested(disk).await.is_some() => {
             Err(Error::Unavailable(error.to_string()))
+        }
+        Err(drive::Error::Disk(disk::Error::Full { .. })) if is_formatted_as(disk, id).await => {
+            Ok(Intake::before_note(id, disk.clone(), map_note))
         }
         Err(error) => {
             Err(Error::Refused(format!("{error}. It is in the map as drive {id}: empty it, and run `keepstone drive replace {label}`")))

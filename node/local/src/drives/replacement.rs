@@ -14,16 +14,17 @@
 //! removed without the [mark](is_begun) has no effect. After step 3 the node goes on, with or without the request.
 
 use crate::drives::addition::{self, AdditionRequest};
+use crate::drives::intake::{DriveUsers, Intake, IntakeFailure};
 use crate::drives::rebuild_end::RebuildEnd;
 use crate::drives::spare_watch::SpareWatch;
-use crate::drives::{DriveFolder, DriveTable, OpenFolder, mark_replicas_created, times};
+use crate::drives::{DriveFolder, DriveTable, OpenFolder, times};
 use crate::map_follower::MapFollower;
 use crate::notes::founding_note;
 use crate::notes::text_notes::{PROGRESS, REPLACES};
 use crate::notes::waiting_note::{Causes, WaitingNote, unusable};
 use crate::report;
 use drive::{Inspection, REQUEST};
-use placement::{Bootstrap, NewDrive};
+use placement::{Bootstrap, Membership, NewDrive};
 use protocol::{DriveId, NodeId};
 use runtime::disk::{self, Disk, Open};
 use runtime::note::{self, Note, Reading};
@@ -100,6 +101,9 @@ struct Rebuilds {
     ended: BTreeMap<Vec<DriveId>, RebuildEnd>,
 }
 
+/// New drives that wait for space, each with its cause, by their folders' positions.
+type FullDrives = BTreeMap<usize, (Intake, String)>;
+
 /// Replaces and adds drives while the node runs.
 pub struct DriveReplacer {
     pub node: NodeId,
@@ -125,12 +129,17 @@ impl DriveReplacer {
     async fn serve_requests(&self) {
         let mut waiting = WaitingNote::new(self.follower.local.state.clone());
         let mut rebuilds = Rebuilds::default();
+        let mut full = FullDrives::new();
         loop {
             sleep(POLL_INTERVAL).await;
             self.say_what_is_left(&mut rebuilds).await;
             let (mut asked, mut causes) = (Vec::new(), Causes::new());
             self.drive_table.extend_places(self.follower.local.folder_count.as_ref().map_or(0, |count| count()));
             for place in self.drive_table.empty_places() {
+                if let Some((intake, _)) = full.remove(&place) {
+                    self.resume(place, intake, &mut full).await;
+                    continue;
+                }
                 let disk = match (self.open)(place) {
                     Ok(disk) => disk,
                     Err(refused) => {
@@ -141,12 +150,15 @@ impl DriveReplacer {
                 if let Some(request) = request(place, &disk).await {
                     asked.push((disk, request));
                 } else if let Some(request) = addition::requested(&disk).await {
-                    causes.extend(self.add(place, &disk, &request).await.map(|why| (place, why)));
+                    causes.extend(self.add(place, &disk, &request, &mut full).await.map(|why| (place, why)));
                 } else {
                     causes.extend(unreadable_request(&disk).await.map(|why| (place, why)));
                 }
             }
-            let taken = self.drive_table.drives();
+            causes.extend(full.iter().map(|(place, (_, why))| (*place, why.clone())));
+            // A drive that waits for space is not missing, so no request may replace it.
+            let mut taken = self.drive_table.drives();
+            taken.extend(full.values().map(|(intake, _)| intake.id));
             let replaced = replace(self.node, &self.founding, &self.placement, &taken, asked, &mut causes).await;
             if self.follower.note().is_some_and(|note| note.map.head.voters == 2) {
                 let stopped = causes.values_mut().filter(|why| why.starts_with(NO_ROOT_GROUP));
@@ -154,26 +166,26 @@ impl DriveReplacer {
             }
             waiting.tell(causes).await;
             for (place, disk, new) in replaced {
-                if let Err(error) = self.take_in(place, &disk, new).await {
-                    tracing::error!(drive = disk.label(), error, "a new drive cannot be used yet: restart this node");
-                    continue;
+                if self.take_in(place, Intake::new(new, disk.clone()), &mut full).await {
+                    runtime::probe!("node: a new drive took the place of a lost one");
+                    tracing::warn!(drive = disk.label(), id = %new, "a new drive replaced a lost one; the rebuild begins");
                 }
-                runtime::probe!("node: a new drive took the place of a lost one");
-                tracing::warn!(drive = disk.label(), id = %new, "a new drive replaced a lost one; the rebuild begins");
             }
         }
     }
 
     /// Returns the cause if the request must wait.
-    async fn add(&self, place: usize, disk: &Arc<dyn Disk>, request: &AdditionRequest) -> Option<String> {
+    async fn add(&self, place: usize, disk: &Arc<dyn Disk>, request: &AdditionRequest, full: &mut FullDrives) -> Option<String> {
         if self.rpc.stands_aside() {
             return Some(MAY_BE_A_CLONE.to_owned());
         }
         match addition::add(&self.follower, place, disk, request).await {
-            Ok(new) => match self.take_in(place, disk, new).await {
-                Ok(()) => tracing::info!(drive = disk.label(), id = %new, "a drive was added"),
-                Err(error) => tracing::error!(drive = disk.label(), error, "a new drive cannot be used yet: restart this node"),
-            },
+            Ok(intake) => {
+                let id = intake.id;
+                if self.take_in(place, intake, full).await {
+                    tracing::info!(drive = disk.label(), %id, "a drive was added");
+                }
+            }
             Err(placement::Error::Refused(why)) => {
                 tracing::error!(drive = disk.label(), why, "the drive was not added");
                 let _ = REQUEST_TEXT.keep(disk, format!("{REFUSED}{why}\n")).await;
@@ -183,21 +195,36 @@ impl DriveReplacer {
         None
     }
 
-    /// Use a new drive from now on.
-    async fn take_in(&self, place: usize, disk: &Arc<dyn Disk>, new: DriveId) -> Result<(), String> {
-        let (opened, cluster) = (disk.clone(), self.founding.map.cluster);
-        disk::run(disk, move || drive::mount(&opened, cluster, new)).await.map_err(|error| error.to_string())?;
-        // Before the drive takes shards: it may be the next to be left alone.
-        self.drive_table.keep_secret(new, disk).await;
-        self.storage.add_drive(new, disk.clone()).await.map_err(|error| error.to_string())?;
-        let without_replicas = self.host.add_drive(new, disk.clone()).await.map_err(|error| error.to_string());
-        if without_replicas.is_ok() {
-            runtime::probe::waypoint("new-drive-log-created").await;
-            let marked = disk.clone();
-            disk::run(disk, move || mark_replicas_created(&marked)).await.map_err(|error| error.to_string())?;
+    /// Goes on with a drive that was full, unless it has left the map meanwhile.
+    async fn resume(&self, place: usize, intake: Intake, full: &mut FullDrives) {
+        let (id, disk) = (intake.id, intake.disk.clone());
+        if self.follower.note().is_some_and(|note| note.map.drives.get(&id).is_some_and(|drive| drive.state == Membership::Removed)) {
+            return disk.close(super::REMOVED);
         }
-        self.drive_table.put(place, new, disk.clone(), without_replicas.is_err());
-        without_replicas
+        // Emptying the folder frees space too. No file may then be written into it, or it would take no further request.
+        let verified = disk.clone();
+        if let Err(error) = disk::run(&disk, move || verified.verify()).await {
+            tracing::error!(drive = disk.label(), %id, %error, "a new drive that waited for space is gone: run `keepstone drive replace`");
+        } else if self.take_in(place, intake, full).await {
+            tracing::info!(drive = disk.label(), %id, "a new drive has space again, and is in use");
+        }
+    }
+
+    /// Returns whether the new drive is in use from now on. If it lacks space, it joins `full`.
+    async fn take_in(&self, place: usize, mut intake: Intake, full: &mut FullDrives) -> bool {
+        let cluster = self.founding.map.cluster;
+        match intake.advance(place, DriveUsers { cluster, drive_table: &self.drive_table, storage: &self.storage, host: &self.host }).await
+        {
+            Ok(()) => return true,
+            Err(IntakeFailure::Full(error)) if intake.disk.closed().is_none() => {
+                full.insert(place, (intake, format!("{error}. The node uses the drive as soon as its file system has space")));
+            }
+            // A sync that finds no space closes the drive.
+            Err(IntakeFailure::Full(error) | IntakeFailure::Lasting(error)) => {
+                tracing::error!(drive = intake.disk.label(), error, "a new drive cannot be used yet: restart this node");
+            }
+        }
+        false
     }
 
     /// Updates [`LEFT`] on each new drive whose rebuild is not complete.
