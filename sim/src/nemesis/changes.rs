@@ -161,8 +161,7 @@ impl Administrator {
     async fn await_drive(&self, place: DriveAddress, request: &AdditionRequest) -> Result<(), String> {
         loop {
             let drive = self.world.drive(place);
-            let status = self.world.cluster.node(place.node).map(|node| node.storage().status()).unwrap_or_default();
-            if status.iter().any(|status| Some(status.drive) == id_of(drive) && (status.closed.is_none() || drive.has_failed())) {
+            if self.world.cluster.node(place.node).is_some_and(|node| is_in_use(&node, drive)) {
                 return Ok(());
             }
             let refusal = answer(drive).filter(|text| *text != request.encode());
@@ -277,6 +276,14 @@ impl Administrator {
         let drives = self.world.machine(node).drives();
         drives.iter().any(SimDrive::has_failed) && drives.iter().all(|drive| drive.has_failed() || id_of(drive).is_none())
     }
+}
+
+/// Whether `node` has taken in all of `drive`: it serves its shards, has opened its Raft log, and reports it. Of a drive that has failed
+/// since, only the first is asked.
+fn is_in_use(node: &::node::Node, drive: &SimDrive) -> bool {
+    let Some(status) = node.storage().status().into_iter().find(|status| Some(status.drive) == id_of(drive)) else { return false };
+    let is_reported = || node.report().drives.iter().any(|report| report.drive == status.drive.0 && report.closed.is_none());
+    drive.has_failed() || (status.closed.is_none() && node.host().has_log(status.drive) && is_reported())
 }
 
 impl World {
