@@ -58,9 +58,22 @@ const TROUBLED: Background = Background {
         (Warnings, 4),
     ],
 };
+/// The queries in ten seconds of one caller that waits for a group without a leader. It asks all five voters in each round, and the
+/// client pauses 250 ms between rounds. A call lasts about five seconds, and its first, shorter pauses add three rounds.
+const QUERIES_OF_A_WAIT: u64 = 5 * (10_000 / 250 + 2 * 3);
+/// Two requests, and the jobs of any node that query the root group: those for the mover's permit, abandoned buckets, the note `reached`
+/// and removed slots.
+const WAITS_OF_A_LONE_NODE: u64 = 2 + 4;
 /// Of a node without peers, while two requests wait.
 const LONELY: Background = Background {
-    in_ten_seconds: &[(Queries, 950), (LeaderCalls, 1550), (RaftCasts, 150), (OtherCalls, 49), (DiskOperations, 500), (Warnings, 9)],
+    in_ten_seconds: &[
+        (Queries, WAITS_OF_A_LONE_NODE * QUERIES_OF_A_WAIT),
+        (LeaderCalls, 1550),
+        (RaftCasts, 150),
+        (OtherCalls, 49),
+        (DiskOperations, 500),
+        (Warnings, 9),
+    ],
     at_once: &[
         (Queries, 300),
         (Appends, 60),
@@ -73,8 +86,8 @@ const LONELY: Background = Background {
     ],
 };
 
-/// In ten seconds of [`STRUCK`] or [`TROUBLED`], if a node is cut off. It adds the queries of [`LONELY`], which reach nobody.
-/// A former root leader comes near that, as each of its jobs asks the voters in turn.
+/// In ten seconds of [`STRUCK`] or [`TROUBLED`], if a node is cut off. Its jobs add queries that reach nobody: about four times
+/// [`QUERIES_OF_A_WAIT`] if it led the root group.
 const BESIDE_A_LONE_NODE: Budget =
     &[(Queries, 270 + 950), (LeaderCalls, 1300), (RaftCasts, 1540), (OtherCalls, 24), (DiskOperations, 2700)];
 
