@@ -6,6 +6,7 @@ use crate::released::archive;
 use crate::released::want::ExpectedContent;
 use crate::server::{Up, folders, keepstone, remove_drive};
 use crate::three_zones::{Zones, said};
+use crate::watched::turn_copies_off;
 use jepsen_like::s3::{Client, Content};
 use runtime::process::block_on;
 use std::fs;
@@ -46,11 +47,6 @@ fn on_disk(data: &Path) -> u64 {
 fn empty(folder: &Path) {
     remove_drive(folder);
     fs::create_dir(folder).unwrap();
-}
-
-/// Deleted data would wait for the next metadata copy, which a busy machine puts off for many minutes.
-fn turn_copies_off(data: &Path) {
-    crate::watched::until(|| said(&["backup", "copy", "--off", "--data", data.to_str().unwrap()]), |said| said.success);
 }
 
 /// Until the slot files of `data` take no more than `bytes` of their disks.

@@ -29,6 +29,11 @@ pub fn until(ask: impl Fn() -> CommandOutput, is_so: impl Fn(&CommandOutput) -> 
     }
 }
 
+/// Deleted and moved bytes would stay on their drives until the next metadata copy, which a busy machine puts off for many minutes.
+pub fn turn_copies_off(data: &Path) {
+    until(|| said(&["backup", "copy", "--off", "--data", data.to_str().unwrap()]), |said| said.success);
+}
+
 /// What comes back for these bytes: the status, and all behind the head. 0 if the connection is closed without an answer.
 fn exchange(address: SocketAddr, request: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).unwrap();
