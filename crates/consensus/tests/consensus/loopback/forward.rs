@@ -55,7 +55,12 @@ fn what_many_groups_cannot_commit_is_written_forward_piece_by_piece() {
         while first.exists() {
             proposed += 1;
             assert!(proposed <= 100, "the first segment stays");
-            client.propose(LIVING, None, largest(proposed), within(60)).await.unwrap();
+            // Entries stay in memory until a checkpoint, and the group refuses more while a slow disk puts that off.
+            let give_up = within(60);
+            while let Err(error) = client.propose(LIVING, None, largest(proposed), give_up).await {
+                assert!(matches!(error, Error::Busy { .. }) && time::now() < give_up, "command {proposed}: {error}");
+                time::sleep(Duration::from_millis(50)).await;
+            }
         }
         assert!(cluster.nodes[&1].host.status().iter().all(|one| one.trouble.is_none()));
         // All is there that was, after a start as well, and is committed as soon as it can be.
