@@ -58,6 +58,12 @@ impl Drive {
         self.server.change(|model| model.end(condition));
     }
 
+    /// Whether it is pulled, or refuses all writes.
+    pub fn has_failed(&self) -> bool {
+        let failures = [Condition::Gone, Condition::ReadOnly, Condition::WritesFail];
+        self.server.change(|model| failures.into_iter().any(|failure| model.is(failure)))
+    }
+
     /// Whether a sync is waiting. To cut the power in the middle of writes: begin [`Condition::Stuck`], wait for this, kill, cut, end.
     pub fn holds_a_sync(&self) -> bool {
         self.server.holds_a_sync()

@@ -141,16 +141,17 @@ fn replace(strike: &Strike, place: DriveAddress, random: &mut ChaCha12Rng) -> Re
         Ok(())
     })?;
     let folder = strike.cluster.drive_folder(place);
-    command(strike, place.node, &["drive", "replace", &folder.to_string_lossy()], "new-drive-taken")
+    // Another fault may take the new drive away for good, and no node can use it then.
+    command(strike, place.node, &["drive", "replace", &folder.to_string_lossy()], "new-drive-taken", || drive.has_failed())
 }
 
 fn declare_lost(strike: &Strike, place: DriveAddress) -> Result<()> {
     let number = strike.cluster.drive_id(place).ok_or("the drive is not in use")?;
-    command(strike, place.node, &["group", "replace", "--config", "node.toml", "--drive", &number.to_string()], "drive-given-up")
+    command(strike, place.node, &["group", "replace", "--config", "node.toml", "--drive", &number.to_string()], "drive-given-up", || false)
 }
 
-/// Repeat a command until it succeeds. If it never does, that violates `check`.
-fn command(strike: &Strike, node: usize, arguments: &[&str], check: &str) -> Result<()> {
+/// Repeat a command until it succeeds, or `cannot_succeed` any more. If neither happens, that violates `check`.
+fn command(strike: &Strike, node: usize, arguments: &[&str], check: &str, cannot_succeed: impl Fn() -> bool) -> Result<()> {
     let (begun, mut is_retry) = (Instant::now(), false);
     loop {
         strike.nemesis.holds.revive(node)?;
@@ -159,7 +160,7 @@ fn command(strike: &Strike, node: usize, arguments: &[&str], check: &str) -> Res
         strike.tell(text.clone());
         // A folder is not empty if the node took it during an attempt that a power cut broke off.
         let is_occupied = text.contains("is not empty");
-        if printed.succeeded || (is_occupied && is_retry) {
+        if printed.succeeded || (is_occupied && is_retry) || cannot_succeed() {
             return Ok(());
         }
         if is_occupied || begun.elapsed() >= PATIENCE {
