@@ -71,11 +71,14 @@ pub struct Background {
 /// checks the root's milestone, and the five voters of both partitions check theirs if the log has grown.
 pub const PERIODIC_CALLS: u64 = 24 + 6 + 11;
 
+/// The [`Queries`] of a healthy store's periodic jobs in ten seconds.
+const PERIODIC_QUERIES: u64 = 88;
+
 /// Of a healthy store.
 pub const IDLE: Background = Background {
     in_ten_seconds: &[
         (Commands, 1),
-        (Queries, 88),
+        (Queries, PERIODIC_QUERIES),
         (LeaderCalls, 420),
         (RaftCasts, 1540),
         (OtherCalls, PERIODIC_CALLS),
@@ -132,7 +135,10 @@ impl Meter {
         let mut excesses = Vec::new();
         for unit in UNITS {
             let of = |budget: Budget| budget.iter().find(|(listed, _)| *listed == unit).map_or(0, |(_, most)| *most);
-            let most = requests * of(each) + ms * of(background.in_ten_seconds) / 10_000 + of(background.at_once) + copies * of(COPY);
+            let upkeep = ms * of(background.in_ten_seconds) / 10_000 + of(background.at_once);
+            // Jobs query in rounds, not at an even rate, and their rounds can meet in any short measurement.
+            let upkeep = if unit == Queries { upkeep.max(PERIODIC_QUERIES) } else { upkeep };
+            let most = requests * of(each) + upkeep + copies * of(COPY);
             let most = if unit == IdentityCalls { cluster.machines.len() as u64 * (ms / 1000 + 30) } else { most };
             let used = later.counts[unit as usize] - self.counts[unit as usize];
             if used > most {
