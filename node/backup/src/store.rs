@@ -112,10 +112,13 @@ impl Store {
 
     /// Deletes these backups, each manifest before its segments.
     pub(crate) async fn delete(&self, cluster: ClusterId, numbers: &BTreeSet<u64>) -> Result<(), Error> {
-        for name in self.list().await? {
-            if name.cluster == cluster && numbers.contains(&name.id.0) {
-                self.medium.remove(name.to_string()).await.map_err(|error| self.failed("delete", name, &error))?;
+        let names = self.list().await?.into_iter().filter(|name| name.cluster == cluster && numbers.contains(&name.id.0));
+        for (index, name) in Vec::from_iter(names).into_iter().enumerate() {
+            if index == 0 {
+                // A killed process may have named a newer backup without a sync, and a power cut must not take both.
+                self.medium.sync_names().await.map_err(|error| self.failed("delete", name, &error))?;
             }
+            self.medium.remove(name.to_string()).await.map_err(|error| self.failed("delete", name, &error))?;
         }
         Ok(())
     }
@@ -205,6 +208,14 @@ impl Medium {
                 let key = format!("{prefix}{name}");
                 retried(|| async { bucket.get_object(&key, None, HeaderMap::new()).await?.bytes(FILE_BYTES_MAX).await }).await
             }
+        }
+    }
+
+    async fn sync_names(&self) -> Result<(), Failure> {
+        let folder = self.folder();
+        match self {
+            Medium::Folder(disk) | Medium::Drive(disk, ..) => Ok(on(disk, move |disk| disk.sync_dir(folder)).await?),
+            Medium::ReadOnly(..) | Medium::Node(..) | Medium::Bucket(..) => Ok(()),
         }
     }
 
