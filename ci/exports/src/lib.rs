@@ -6,5 +6,5 @@
 
 #[rustfmt::skip]
 #[allow(warnings, clippy::all, reason = "it cannot be edited for lints")]
-#[path = "released/c0f28a3c.rs"]
+#[path = "released/fb6b55ab.rs"]
 mod released;

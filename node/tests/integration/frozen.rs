@@ -20,9 +20,9 @@ fn a_program_of_an_earlier_release_runs_unchanged() {
 
 #[test]
 fn the_program_that_uses_all_exports_of_a_release_is_unedited() {
-    let checksum = hex::encode(Sha256::digest(include_bytes!("../../../ci/exports/src/released/c0f28a3c.rs")));
+    let checksum = hex::encode(Sha256::digest(include_bytes!("../../../ci/exports/src/released/fb6b55ab.rs")));
     assert_eq!(
-        checksum, "2d07b259ccb978e040afd167d272f35ab97c1466d93f2fd2b7827bd2f5996eeb",
+        checksum, "a0d445e42100889faebeb7d00d4abf3c171d0684954c3d35b9a407fac36940e1",
         "the program was edited: mend the library instead"
     );
 }

@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 use want::ExpectedContent;
 
 /// The folders of the release from which users upgrade. The long tests read all others only in `slow`.
-const LAST_RELEASE: [&str; 2] = ["c0f28a3", "level-9"];
+const LAST_RELEASE: [&str; 2] = ["fb6b55a", "level-10"];
 
 /// The folder of each release that has the file `name`. At least one must, so that a wrong name cannot switch a check off.
 fn releases(name: &str) -> Vec<PathBuf> {

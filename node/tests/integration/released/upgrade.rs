@@ -24,7 +24,7 @@ mod slow {
     const FOUNDERS: [&str; 3] = ["a1", "b1", "c1"];
     /// More nodes than a group has voters.
     const SIX: [&str; 6] = ["a1", "b1", "c1", "a2", "b2", "c2"];
-    /// Today's binary, holding the level of the last release.
+    /// Today's binary, holding the level of release 0.3.0.
     const HELD: &str = "env KEEPSTONE_HOLD_LEVEL=9 keepstone";
     const MAY_GO_BACK: &str = "going back to a release of level 9 is possible while the level is held";
     /// Several tries of the root leader to raise the level.
@@ -163,15 +163,16 @@ mod slow {
         binary
     }
 
-    /// The same, if its level can be held.
-    fn binary_to_go_back_to(what: &str) -> Option<String> {
+    /// The same and its level, if a cluster can go back to it: it has today's level, or level 9, which can be held.
+    fn binary_to_go_back_to(what: &str) -> Option<(String, u64)> {
         let binary = earlier_binary(what)?;
         let version = std::process::Command::new(&binary).arg("--version").output().unwrap().stdout;
-        let can_be_held = String::from_utf8_lossy(&version).contains("level 9)");
-        if !can_be_held {
-            _ = writeln!(std::io::stderr(), "SKIPPED TEST rolling upgrade of {what}: {BINARY_VARIABLE} names no binary of level 9");
+        let has_level = |level: &u64| String::from_utf8_lossy(&version).contains(&format!("level {level})"));
+        let level = [9, 10].into_iter().find(has_level);
+        if level.is_none() {
+            _ = writeln!(std::io::stderr(), "SKIPPED TEST rolling upgrade of {what}: {BINARY_VARIABLE} names no binary of level 9 or 10");
         }
-        can_be_held.then_some(binary)
+        Some((binary, level?))
     }
 
     fn start_load(machines: &Machines) -> Arc<Mutex<Ledger>> {
@@ -247,8 +248,9 @@ mod slow {
     }
 
     #[test]
-    fn six_nodes_go_back_from_a_rolling_upgrade_that_one_of_them_holds() {
-        let Some(old) = binary_to_go_back_to("six nodes") else { return };
+    fn six_nodes_go_back_from_a_rolling_upgrade() {
+        let Some((old, old_level)) = binary_to_go_back_to("six nodes") else { return };
+        let must_hold = old_level == 9;
         let mut machines = found(&old, &SIX, 1, "replicas(3)");
         let ledger = start_load(&machines);
         let restart = |machines: &mut Machines, id: usize, binary: &str| {
@@ -262,21 +264,25 @@ mod slow {
         std::fs::write(machines.path("a1", "etc/keepstone/store.toml"), DECLARATION.replace("URL", &webhook.url)).unwrap();
         let apply = format!("env APP_SECRET=a-long-enough-secret keepstone apply /etc/keepstone/store.toml {CONFIG}");
         machines.until("a1", "keepstone status", "all is well");
-        machines.refuses("a1", &apply, "upgrade one first");
-        restart(&mut machines, 6, HELD);
+        if must_hold {
+            machines.refuses("a1", &apply, "upgrade one first");
+        }
+        restart(&mut machines, 6, if must_hold { HELD } else { "keepstone" });
         // The refusal has made none of them, and the one new node is found.
         machines.until("a1", &format!("{apply} --dry-run"), "this makes 4 changes");
         machines.run("a1", &apply);
         (1..=5).for_each(|id| restart(&mut machines, id, "keepstone"));
         machines.run("a1", "keepstone partition split 1 --wait 3m");
 
-        // No running node has the variable now.
-        machines.until("a1", "keepstone node ok-to-stop 6", "ok to stop");
-        machines.stop("c2", "KILL");
-        std::thread::sleep(SEVERAL_TRIES);
-        machines.serve("c2", &format!("{HELD} node"));
-        for line in ["KEEPSTONE_HOLD_LEVEL holds it on node 6", MAY_GO_BACK, "stopping deletions"] {
-            machines.until("a1", "keepstone status", line);
+        if must_hold {
+            // While node 6 is down, no running node has the variable.
+            machines.until("a1", "keepstone node ok-to-stop 6", "ok to stop");
+            machines.stop("c2", "KILL");
+            std::thread::sleep(SEVERAL_TRIES);
+            machines.serve("c2", &format!("{HELD} node"));
+            for line in ["KEEPSTONE_HOLD_LEVEL holds it on node 6", MAY_GO_BACK, "stopping deletions"] {
+                machines.until("a1", "keepstone status", line);
+            }
         }
 
         (1..=6).for_each(|id| restart(&mut machines, id, &old));
@@ -289,13 +295,15 @@ mod slow {
     }
 
     #[test]
-    fn one_node_goes_back_from_a_held_rolling_upgrade_even_after_a_restore() {
-        let Some(old) = binary_to_go_back_to("one node") else { return };
+    fn one_node_goes_back_from_a_rolling_upgrade_even_after_a_restore() {
+        let Some((old, old_level)) = binary_to_go_back_to("one node") else { return };
         let highest = format!("\nlevel {}\n", placement::level::LEVEL);
-        let earlier = (old.as_str(), "\nlevel 9\n");
-        let held = (HELD, MAY_GO_BACK);
-        // The second store is founded under the hold, and loses its metadata.
-        for (lives, is_restored) in [(vec![earlier, held, earlier, ("keepstone", highest.as_str())], false), (vec![held, earlier], true)] {
+        let old_status = format!("\nlevel {old_level}\n");
+        let earlier = (old.as_str(), old_status.as_str());
+        let upgraded = ("keepstone", highest.as_str());
+        let trial = if old_level == 9 { (HELD, MAY_GO_BACK) } else { upgraded };
+        // The second store is founded by today's binary, and loses its metadata.
+        for (lives, is_restored) in [(vec![earlier, trial, earlier, upgraded], false), (vec![trial, earlier], true)] {
             let mut machines = Machines::new();
             let port = machines.port("a1") + 1;
             let ledger = Mutex::<Ledger>::default();
@@ -315,7 +323,7 @@ mod slow {
                     ledger.lock().unwrap().acknowledged.push(number);
                 }
                 assert_kept(&client, &ledger);
-                if binary == HELD {
+                if binary == trial.0 {
                     machines.until("a1", "keepstone backup copy --data /data", "");
                     machines.run("a1", "keepstone backup create /backups --data /data");
                     machines.run("a1", "keepstone encryption-key export --data /data > store-secret");
@@ -323,6 +331,7 @@ mod slow {
                     machines.run("a1", &format!("{old} backup verify /backups --store-secret-file store-secret"));
                     if is_restored {
                         lose_metadata_and_restore(&mut machines, &up);
+                        machines.until("a1", "keepstone status --data /data", status);
                     }
                 }
                 machines.stop("a1", "KILL");
@@ -330,7 +339,7 @@ mod slow {
         }
     }
 
-    /// `up` starts the held store of `a1`, which has a backup.
+    /// `up` starts the store of `a1`, which has a backup.
     fn lose_metadata_and_restore(machines: &mut Machines, up: &str) {
         machines.stop("a1", "KILL");
         machines.run("a1", "rm -r /data/drive-*/raft");
@@ -339,7 +348,6 @@ mod slow {
         machines.run("a1", "keepstone group restore --backup /backups --data /data --apply");
         machines.until("a1", "keepstone policy confirm --data /data --apply", "");
         machines.until("a1", "keepstone group confirm --data /data --apply", "");
-        machines.until("a1", "keepstone status --data /data", MAY_GO_BACK);
     }
 
     /// Starts today's binary on what `release` stored, and splits these `partitions`. `check` must pass before, after, and after a kill.
