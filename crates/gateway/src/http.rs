@@ -546,8 +546,8 @@ impl Edge {
             return Ok((upload.admitted, upload.file, Some(upload.success)));
         }
         let admitted = self.gate.admit_with(head, time::wall_ms(), self.options.any_region)?;
-        if admitted.has_odd_region {
-            Box::pin(self.gate.replace_odd_region(head, &admitted)).await?;
+        if admitted.may_need_resigning {
+            Box::pin(self.gate.resign(head, &admitted)).await?;
         }
         // A signature may cover headers that the request lacks. s3s verifies it again, and needs them for that.
         head.headers.extend(self.gate.verified_headers(&admitted).await?);

@@ -70,9 +70,9 @@ impl Fields {
         self.0.keys().map(String::as_str)
     }
 
-    /// The user metadata, without the prefix of its names.
+    /// The user metadata, without the prefix of its names. As in a header, ASCII white space around a value is no part of it.
     pub fn metadata(&self) -> Vec<(String, String)> {
-        self.0.iter().filter_map(|(name, value)| Some((name.strip_prefix(METADATA)?.to_owned(), value.trim().to_owned()))).collect()
+        self.0.iter().filter_map(|(name, value)| Some((name.strip_prefix(METADATA)?.to_owned(), value.trim_ascii().to_owned()))).collect()
     }
 
     /// The headers of the PUT that asks for the same, except for [`Fields::metadata`]. The gate still has to check them.

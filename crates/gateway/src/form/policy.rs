@@ -1,7 +1,10 @@
 //! The policy of a form: until when it may be sent, and what its fields and the length of its file may be.
 //!
-//! Always holds: a form passes only if every condition holds and every field has one. What is not understood refuses the form.
+//! Always holds:
+//! - A form passes only if every condition holds and every field has one. What is not understood refuses the form.
+//! - The work grows with the sum of conditions and fields, not with their product: an anonymous form can bring a policy too.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use base64::Engine;
@@ -49,12 +52,13 @@ pub fn judge(policy: &str, fields: &Fields, now_ms: u64) -> Result<RangeInclusiv
         return Err(denied("Policy expired."));
     }
     let (mut least, mut most) = (0, u64::MAX);
+    let start_of_types = common_start(fields.get("content-type").unwrap_or_default());
     for condition in &conditions {
-        let lengths = condition.lengths(fields).ok_or_else(|| condition.failed())?;
+        let lengths = condition.lengths(fields, start_of_types).ok_or_else(|| condition.failed())?;
         (least, most) = (least.max(*lengths.start()), most.min(*lengths.end()));
     }
-    let covered: Vec<String> = conditions.iter().filter_map(Condition::field).collect();
-    let is_extra = |name: &&str| !FREE.contains(name) && !name.starts_with("x-ignore-") && !covered.iter().any(|other| other == name);
+    let covered: BTreeSet<String> = conditions.iter().filter_map(Condition::field).collect();
+    let is_extra = |name: &&str| !FREE.contains(name) && !name.starts_with("x-ignore-") && !covered.contains(*name);
     match fields.names().find(is_extra) {
         Some(name) => Err(denied(&format!("Extra input fields: {name}"))),
         None => Ok(least..=most),
@@ -92,17 +96,15 @@ impl Condition {
     }
 
     /// The lengths of the file for which it holds. `None`: it fails. A field that was not sent is empty.
-    fn lengths(&self, fields: &Fields) -> Option<RangeInclusive<u64>> {
+    fn lengths(&self, fields: &Fields, start_of_types: &[u8]) -> Option<RangeInclusive<u64>> {
         let Condition(operator, first, second) = self;
         let value = |name: &str| fields.get(name).unwrap_or_default();
         let holds = match (operator, self.field().as_deref()) {
             (Operator::LengthRange, _) => return Some(first.parse().ok()?..=second.parse().ok()?),
             (Operator::Equals, Some("content-length")) => return second.parse().ok().map(|bytes| bytes..=bytes),
             (Operator::Equals, Some(name)) => value(name) == second,
-            // Browsers obey the last type of a list.
-            (Operator::StartsWith, Some(name @ "content-type")) if !second.is_empty() => {
-                value(name).split(',').all(|one| one.trim_start().starts_with(second))
-            }
+            // Browsers obey the last type of a list, so the condition must hold for each.
+            (Operator::StartsWith, Some("content-type")) => start_of_types.starts_with(second.as_bytes()),
             (Operator::StartsWith, Some(name)) => value(name).starts_with(second),
             (_, None) => false,
         };
@@ -120,6 +122,13 @@ impl Condition {
         let second = if is_secret { "..." } else { second };
         denied(&format!("Policy Condition failed: [\"{operator}\", {}, {}]", json!(first), json!(second)))
     }
+}
+
+/// The longest text with which every entry of a comma-separated `list` begins.
+fn common_start(list: &str) -> &[u8] {
+    let entries = list.split(',').map(|entry| entry.trim_start().as_bytes());
+    let common = entries.reduce(|start, entry| &start[..start.iter().zip(entry).take_while(|(one, other)| one == other).count()]);
+    common.unwrap_or_default()
 }
 
 /// Plain JSON of what S3's manual also uses: the escapes `\$` and `\v`, and a comma behind the last element.

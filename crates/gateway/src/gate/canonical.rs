@@ -10,6 +10,7 @@ use percent_encoding::{AsciiSet, percent_decode_str, utf8_percent_encode};
 use sha2::{Digest, Sha256};
 
 use super::coverage::DROPPED;
+use super::folding::Folding;
 use super::query::{Query, SIGNED};
 use super::signing::{ALGORITHM, Fields, Mechanism, redacted, signing_date};
 
@@ -20,11 +21,17 @@ pub(crate) struct SignedHead {
     method: Method,
     uri: Uri,
     headers: HeaderMap,
+    folding: Folding,
 }
 
 impl SignedHead {
+    /// As s3s verifies it.
     pub fn of(head: &request::Parts) -> SignedHead {
-        SignedHead { method: head.method.clone(), uri: head.uri.clone(), headers: head.headers.clone() }
+        SignedHead::folded(head, Folding::Unicode)
+    }
+
+    pub fn folded(head: &request::Parts, folding: Folding) -> SignedHead {
+        SignedHead { method: head.method.clone(), uri: head.uri.clone(), headers: head.headers.clone(), folding }
     }
 
     /// `None` if a header is named twice: a stranger could otherwise make the text many times as long as the request.
@@ -70,7 +77,7 @@ impl SignedHead {
         let (mut lines, mut seen) = (String::new(), BTreeSet::new());
         for name in signed_headers.split(';') {
             seen.insert(name.to_ascii_lowercase()).then_some(())?;
-            let tidied = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).split_whitespace().collect::<Vec<_>>().join(" ");
+            let tidied = |value: &HeaderValue| self.folding.apply(&String::from_utf8_lossy(value.as_bytes()));
             let value = match DROPPED.into_iter().find(|(dropped, _)| *dropped == name && !self.headers.contains_key(name)) {
                 Some((_, usual)) => usual.to_owned(),
                 None => self.headers.get_all(name).iter().map(tidied).collect::<Vec<_>>().join(","),

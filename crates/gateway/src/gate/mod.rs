@@ -15,15 +15,16 @@ mod carried;
 pub(crate) mod control;
 pub(crate) mod coverage;
 mod encryption;
+pub(crate) mod folding;
 pub mod framing;
 mod meaning;
 mod minio;
-mod odd_region;
 pub mod operation;
 pub(crate) mod parameter;
 pub mod permitted;
 pub mod query;
 pub mod refusal;
+mod resigning;
 pub mod restated;
 pub mod signing;
 pub mod target;
@@ -43,6 +44,7 @@ use crate::values::text;
 use absent::AbsentConfiguration;
 use carried::CarriedHeaders;
 use coverage::SignatureCoverage;
+use folding::Folding;
 use framing::{Framing, read_framing};
 use meaning::Meaning;
 use operation::{Content, Level, Operation, Row, find_row};
@@ -92,8 +94,8 @@ pub struct AdmittedRequest {
     claim: Option<PresignedClaim>,
     /// The same signature, if it also covers these headers of the query, which have no effect.
     with_idle: Option<Box<(PresignedClaim, HeaderMap)>>,
-    /// s3s can verify it only after [`Gate::replace_odd_region`].
-    pub(crate) has_odd_region: bool,
+    /// s3s may refuse its signature although it is valid, unless [`Gate::resign`] has seen it first.
+    pub(crate) may_need_resigning: bool,
 }
 
 impl Gate {
@@ -222,9 +224,12 @@ impl Gate {
         if let Some(query) = head.uri.query().and_then(query::in_signed_order) {
             head.uri = with_query(&head.uri, &query)?;
         }
+        let is_version_4 = matches!(mechanism, Mechanism::HeaderV4 | Mechanism::QueryV4);
+        let has_disputed_space = is_version_4 && !has_signed_chunks(&head.headers) && Folding::candidates(&head.headers).len() > 1;
+        let may_need_resigning = has_odd_region || has_disputed_space;
         let path = Arc::new(target.path);
         let restated = Arc::new(restated);
-        Ok(AdmittedRequest { operation: row.operation, framing, mechanism, path, restated, claim, with_idle, has_odd_region })
+        Ok(AdmittedRequest { operation: row.operation, framing, mechanism, path, restated, claim, with_idle, may_need_resigning })
     }
 
     /// Check the PutObject that a verified form became. Its file has at most `length_max` bytes.
@@ -247,7 +252,7 @@ impl Gate {
             restated,
             claim: None,
             with_idle: None,
-            has_odd_region: false,
+            may_need_resigning: false,
         })
     }
 

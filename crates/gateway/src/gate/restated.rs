@@ -104,10 +104,14 @@ impl Restatement {
         }
         for name in headers.keys().filter(|name| name.as_str().starts_with("x-amz-meta-")) {
             let values = headers.get_all(name);
-            // s3s would decode it, or refuse what it cannot decode.
-            let is_encoded = |value: &HeaderValue| value.as_bytes().starts_with(b"=?") && value.as_bytes().ends_with(b"?=");
-            if values.iter().count() > 1 || values.iter().any(is_encoded) {
-                self.kept.insert(name, joined(values.iter()));
+            // s3s trims all white space of Unicode from a value. It then decodes what looks like an encoded word, and panics on `=?=`.
+            let is_left_alone = |value: &HeaderValue| {
+                std::str::from_utf8(value.as_bytes()).is_ok_and(|text| text.trim() == text && !text.starts_with("=?"))
+            };
+            if values.iter().count() > 1 || !values.iter().all(is_left_alone) {
+                // A query can carry blanks around a value. They are no part of it, since HTTP drops them from every header.
+                let value = HeaderValue::from_bytes(joined(values.iter()).as_bytes().trim_ascii()).expect("a part of a value");
+                self.kept.insert(name, value);
             }
         }
     }
@@ -131,7 +135,7 @@ impl Restatement {
                 }
                 _ => continue,
             };
-            if !is_understood || headers.get_all(name).iter().count() > 1 {
+            if !is_understood || headers.get_all(name).iter().nth(1).is_some() {
                 self.kept.append(name, value.clone());
             }
         }

@@ -1,10 +1,12 @@
 //! Authentication rules of S3 that s3s does not check:
-//! - The request uses one mechanism only, and signs every `x-amz-*` header.
+//! - The request uses one mechanism only, signs every `x-amz-*` header, and names no signed header twice.
 //! - Service and region are ours.
 //! - By our clock, the date is within 15 minutes, and a link lasts at most seven days.
 //!
 //! s3s then verifies the version 4 signatures of request, chunks and trailers, and the payload's hash.
 //! Always holds: this file only refuses. A request that passes here must still pass s3s.
+
+use std::collections::BTreeSet;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -204,6 +206,9 @@ fn check_header_v4(request: &SignedRequest<'_>, region: &str, now_ms: u64) -> Re
         return Err(malformed("the date of the Credential is not that of x-amz-date"));
     }
     check_window(&date, date_ms, now_ms)?;
+    if has_repeated_name(signed_headers) {
+        return Err(malformed("SignedHeaders must name each header only once"));
+    }
     check_signed_headers(request.headers, signed_headers)
 }
 
@@ -284,6 +289,9 @@ fn check_query_v4(request: &SignedRequest<'_>, region: &str, now_ms: u64) -> Res
         return Err(malformed("X-Amz-Expires must be from 1 to 604800 seconds, a week."));
     }
     let signed_headers = parameter("X-Amz-SignedHeaders")?;
+    if has_repeated_name(signed_headers) {
+        return Err(malformed("X-Amz-SignedHeaders must name each header only once."));
+    }
     parameter("X-Amz-Signature")?;
 
     if date_ms > now_ms.saturating_add(WINDOW_MS) {
@@ -373,11 +381,18 @@ pub fn unknown_access_key(access_key: &str) -> Refusal {
 /// has no effect.
 const FREE: [&str; 2] = ["x-amz-content-sha256", "x-amz-user-agent"];
 
+/// s3s copies a header's value once for each mention of its name, before it knows whether the signature is valid. A request of 48 KB
+/// could so take 240 MB.
+fn has_repeated_name(signed: &str) -> bool {
+    let mut seen = BTreeSet::new();
+    !signed.split(';').all(|name| seen.insert(name))
+}
+
 /// Host and every other `x-amz-*` header must be signed, or what is not could have been added on the way.
 pub(crate) fn check_signed_headers(headers: &HeaderMap, signed: &str) -> Result<(), Refusal> {
-    let is_signed = |name: &str| signed.split(';').any(|other| other == name);
+    let signed: BTreeSet<&str> = signed.split(';').collect();
     let must_be_signed = |name: &str| name == "host" || (name.starts_with("x-amz-") && !FREE.contains(&name));
-    match headers.keys().map(HeaderName::as_str).find(|name| must_be_signed(name) && !is_signed(name)) {
+    match headers.keys().map(HeaderName::as_str).find(|name| must_be_signed(name) && !signed.contains(name)) {
         None => Ok(()),
         Some(name) => Err(Refusal::new(S3ErrorCode::AccessDenied, "There were headers present in the request which were not signed")
             .detail("HeadersNotSigned", name)),
@@ -503,6 +518,7 @@ mod tests {
             (good, "host;x-amz-date", "20130230T000000Z", NOW_MS, Err(AccessDenied)),
             (good, "host;x-amz-date", "20130525T000000Z", NOW_MS, Err(AuthorizationHeaderMalformed)),
             (good, "host", "20130524T000000Z", NOW_MS, Err(AccessDenied)),
+            (good, "host;x-amz-date;host", "20130524T000000Z", NOW_MS, Err(AuthorizationHeaderMalformed)),
             (good, "x-amz-date", "20130524T000000Z", NOW_MS, Err(AccessDenied)),
             ("20130524/eu-west-1/s3", "host;x-amz-date", "20130524T000000Z", NOW_MS, Err(AuthorizationHeaderMalformed)),
             ("20130524/us-east-1/sts", "host;x-amz-date", "20130524T000000Z", NOW_MS, Err(AuthorizationHeaderMalformed)),
@@ -580,6 +596,7 @@ mod tests {
             (None, query(date, "60", "host"), NOW_MS + 60_001, Err(AccessDenied)),
             (None, query(date, "604800", "host"), NOW_MS + 7 * DAY_MS, Ok(Mechanism::QueryV4)),
             (None, query(date, "604801", "host"), NOW_MS, Err(AuthorizationQueryParametersError)),
+            (None, query(date, "60", "a%3Bhost%3Ba"), NOW_MS, Err(AuthorizationQueryParametersError)),
             (None, query(date, "691200", "host"), NOW_MS, Err(AuthorizationQueryParametersError)),
             (None, query(date, "0", "host"), NOW_MS, Err(AuthorizationQueryParametersError)),
             (None, query(date, "-1", "host"), NOW_MS, Err(AuthorizationQueryParametersError)),

@@ -142,12 +142,14 @@ async fn fields_describe_the_object(client: &Client) {
 
 async fn metadata_is_any_text(client: &Client) {
     let mut fields = vec![("key", "k"), ("x-amz-meta-lines", "a\r\nb"), ("x-amz-meta-größe", "1"), ("x-amz-copy-source", "a/b")];
+    fields.push(("x-amz-meta-city", " tokyo\u{3000} "));
     fields.extend((0..120).map(|number| (&*format!("x-amz-meta-{number}").leak(), "v")));
     assert_eq!(code(client, Form::signed(&fields, &[]).post(b"hello").header("x-amz-cf-id", "a")).await, "204");
     fields.truncate(4);
     assert_eq!(code(client, Form::signed(&fields, &[]).post(b"hello")).await, "204");
     let reply = client.call(&get("k")).await.unwrap();
     assert_eq!((reply.header("x-amz-meta-lines"), reply.header("x-amz-missing-meta")), ("=?UTF-8?B?YQ0KYg==?=", "1"));
+    assert_eq!(reply.header("x-amz-meta-city"), "=?UTF-8?B?dG9reW/jgIA=?=", "only the ASCII blanks are dropped");
 }
 
 async fn success_is_told_as_asked(client: &Client) {

@@ -9,6 +9,7 @@ use subtle::ConstantTimeEq;
 
 use super::answer::Fault;
 use crate::gate::canonical::{SignedHead, string_to_sign};
+use crate::gate::folding::Folding;
 use crate::gate::query::Query;
 use crate::gate::signing::{Fields, Scope, check_signed_headers, check_window, parse_amz_date, signature_v4, signing_date};
 
@@ -19,7 +20,8 @@ pub(crate) struct CallSignature<'a> {
     scope: &'a str,
     given: &'a str,
     shown_request: String,
-    string_to_sign: String,
+    /// One for each way in which the signer may have folded white space. An error shows the first.
+    strings_to_sign: Vec<String>,
 }
 
 impl<'a> CallSignature<'a> {
@@ -42,24 +44,26 @@ impl<'a> CallSignature<'a> {
             now_ms,
         )?;
         check_signed_headers(&head.headers, fields.signed_headers)?;
-        let (head, payload) = (SignedHead::of(head), hex::encode(Sha256::digest(form)));
-        let shown_request = head.shown_request(query, fields.signed_headers, &payload).unwrap_or_default();
-        let request = head.canonical_request(query, fields.signed_headers, &payload);
-        let request = request.ok_or_else(|| incomplete("it signs a header twice"))?;
-        let string_to_sign = string_to_sign(&date, scope, &request);
-        Ok(CallSignature { access_key, scope, given: fields.signature, shown_request, string_to_sign })
+        let payload = hex::encode(Sha256::digest(form));
+        let shown_request = SignedHead::of(head).shown_request(query, fields.signed_headers, &payload).unwrap_or_default();
+        let mut strings_to_sign = Vec::new();
+        for folding in Folding::candidates(&head.headers) {
+            let request = SignedHead::folded(head, *folding).canonical_request(query, fields.signed_headers, &payload);
+            strings_to_sign.push(string_to_sign(&date, scope, &request.ok_or_else(|| incomplete("it signs a header twice"))?));
+        }
+        Ok(CallSignature { access_key, scope, given: fields.signature, shown_request, strings_to_sign })
     }
 
     /// Whether it was made with `secret_key`, in constant time.
     pub fn verify(&self, secret_key: &str) -> Result<(), Fault> {
-        let expected = signature_v4(secret_key, self.scope, &self.string_to_sign);
-        if bool::from(expected.as_bytes().ct_eq(self.given.as_bytes())) {
+        let is_signed = |text: &String| bool::from(signature_v4(secret_key, self.scope, text).as_bytes().ct_eq(self.given.as_bytes()));
+        if self.strings_to_sign.iter().any(is_signed) {
             return Ok(());
         }
         let message = format!(
             "The signature does not match the request. Check your key and signing method.\n\n\
              The Canonical String for this request should have been\n'{}'\n\nThe String-to-Sign should have been\n'{}'",
-            self.shown_request, self.string_to_sign
+            self.shown_request, self.strings_to_sign[0]
         );
         Err(Fault::forbidden("SignatureDoesNotMatch", message))
     }

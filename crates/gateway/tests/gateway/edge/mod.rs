@@ -2,6 +2,7 @@
 
 mod literal;
 mod tls;
+mod unicode;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,5 +1,8 @@
-//! Signatures for an *odd region*: one whose name s3s refuses, such as s3cmd's default `US`. Where any region is accepted, the gate
-//! verifies such a signature itself, and replaces it by one for a region that s3s takes.
+//! Valid signatures that s3s would refuse. The gate verifies such a signature itself, and replaces it by one that s3s takes:
+//! - one for an *odd region*, whose name s3s refuses, such as s3cmd's default `US`, where any region is accepted;
+//! - one whose signer folds white space differently from s3s (see `folding.rs`).
+//!
+//! The signatures of chunks build on that of the head, so a request with signed chunks keeps its signature.
 //!
 //! Always holds: only a valid signature is replaced, and the new one covers the same request under the same key.
 
@@ -9,28 +12,48 @@ use s3s::S3ErrorCode;
 use subtle::ConstantTimeEq;
 
 use super::canonical::SignedHead;
-use super::coverage::{FIRST_REGION, SignatureCoverage};
+use super::coverage::{FIRST_REGION, SignatureCoverage, is_odd};
+use super::folding::Folding;
 use super::query::{Query, SIGNED};
 use super::refusal::Refusal;
 use super::signing::{ALGORITHM, MISMATCH, Mechanism, Scope, signature_v4};
 use super::{AdmittedRequest, Gate, with_query};
 
 impl Gate {
-    /// Verify and replace the signature of a request that was admitted with an odd region. Fails with 403 for a wrong key or signature.
-    pub(crate) async fn replace_odd_region(&self, head: &mut request::Parts, admitted: &AdmittedRequest) -> Result<(), Refusal> {
-        let mechanism = admitted.mechanism;
+    /// Replace the signature of a request that `may_need_resigning`, if it is valid. If it is not, s3s refuses it later. Only for an odd
+    /// region, which s3s cannot judge, this fails with 403 for a wrong key or signature.
+    pub(crate) async fn resign(&self, head: &mut request::Parts, admitted: &AdmittedRequest) -> Result<(), Refusal> {
         let query = Query::parse(head.uri.query())?;
         let headers = head.headers.clone();
-        let SignatureCoverage { credential, signed_headers } = SignatureCoverage::of(mechanism, &headers, &query);
+        let coverage = SignatureCoverage::of(admitted.mechanism, &headers, &query);
+        let has_odd_region = Scope::parse(coverage.credential).is_some_and(|scope| is_odd(scope.region));
+        match self.replace_if_valid(head, admitted.mechanism, coverage).await {
+            Err(refusal) if has_odd_region => Err(refusal),
+            _ => Ok(()),
+        }
+    }
+
+    async fn replace_if_valid(
+        &self,
+        head: &mut request::Parts,
+        mechanism: Mechanism,
+        coverage: SignatureCoverage<'_>,
+    ) -> Result<(), Refusal> {
+        let SignatureCoverage { credential, signed_headers } = coverage;
         let (access_key, scope) = credential.split_once('/').ok_or_else(mismatch)?;
         let identity = self.identities.signer(access_key).await?;
         let details = SignedHead::of(head).mismatch(mechanism).ok_or_else(mismatch)?;
-        let [(_, text), (_, given), _] = &details;
-        if !bool::from(signature_v4(identity.secret_key(), scope, text).as_bytes().ct_eq(given.as_bytes())) {
+        let [_, (_, given), _] = &details;
+        let is_valid = |folding: &Folding| {
+            let Some([(_, text), ..]) = SignedHead::folded(head, *folding).mismatch(mechanism) else { return false };
+            bool::from(signature_v4(identity.secret_key(), scope, &text).as_bytes().ct_eq(given.as_bytes()))
+        };
+        if !Folding::candidates(&head.headers).iter().any(is_valid) {
             return Err(Refusal { details: details.to_vec(), ..mismatch() });
         }
 
-        let scope = format!("{}/{FIRST_REGION}/s3/aws4_request", Scope::parse(credential).ok_or_else(mismatch)?.date);
+        let Scope { date, region, .. } = Scope::parse(credential).ok_or_else(mismatch)?;
+        let scope = format!("{date}/{}/s3/aws4_request", if is_odd(region) { FIRST_REGION } else { region });
         let credential = format!("{access_key}/{scope}");
         // The credential is part of what is signed, so it goes in first.
         set_signature(head, mechanism, &credential, signed_headers, given)?;
