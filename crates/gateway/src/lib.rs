@@ -86,8 +86,8 @@ pub struct Options {
     pub cors_origins: Vec<String>,
     /// Leave clients waiting, and be unready, until [`Health::open`]. Commands and the console are served meanwhile.
     pub starts_closed: bool,
-    /// Follow MinIO where S3 refuses. An upload to a bucket without ACLs may state any canned ACL, which is not stored. A caller without
-    /// `s3:ListAllMyBuckets` gets the buckets that it may list.
+    /// Follow MinIO where S3 refuses. Where ACLs are off, an upload or CreateBucket may state any ACL, which is not stored, and
+    /// PutBucketAcl accepts `private`. A caller without `s3:ListAllMyBuckets` gets the buckets that it may list.
     pub like_minio: bool,
     /// The most buckets that the metrics name. With 0, nothing is counted by bucket.
     pub metrics_buckets_max: u16,

@@ -1,7 +1,7 @@
 //! ACLs of buckets and versions: reading and setting them, and those that new buckets and versions get.
 //!
 //! Always holds: setting an ACL changes no owner while ACLs count. While they do not, a bucket's ACL cannot be set, and an object's
-//! only to "the bucket's owner has full control".
+//! only to "the bucket's owner has full control". A gateway that follows MinIO refuses fewer ACLs then, but stores none of them.
 
 use super::terms::GUARDED_TRIES;
 use super::{Operations, REPLY_TIMEOUT, check_key, not_on_a_marker};
@@ -28,6 +28,10 @@ impl Operations {
         let view = self.present_access(&req.input.bucket, now() + REPLY_TIMEOUT).await?;
         let stated = StatedAcl::of_request(&req.headers, req.input.access_control_policy)?;
         let acl = self.accept_acl(&stated, view.owner(), view.owner(), &view.access).await?;
+        // Only a private ACL gets here while ACLs are off. MinIO accepts that one, and refuses the others too.
+        if self.ignores_acls(&view.access) {
+            return Ok(S3Response::new(PutBucketAclOutput::default()));
+        }
         if !view.access.ownership_in_force().acls_count() {
             return Err(error::acls_disabled());
         }
@@ -72,12 +76,17 @@ impl Operations {
         self.permit.rely_on(&view);
         let default = if view.access.ownership_in_force().acls_count() { CannedAcl::Private } else { CannedAcl::BucketOwnerFullControl };
         let stated = StatedAcl::of_headers(headers)?.unwrap_or(StatedAcl::Canned(default));
-        // Applications that were written for MinIO send `public-read` to no effect. Stored, it would open the object once ACLs count.
-        if self.permit.is_like_minio() && stated.canned().is_some() && !view.access.ownership_in_force().acls_count() {
+        if self.ignores_acls(&view.access) {
             return Ok(Acl::default());
         }
         let owner = view.access.ownership_in_force().owner_of_new(self.permit.account(), view.owner(), stated.canned());
         self.accept_acl(&stated, owner, view.owner(), &view.access).await
+    }
+
+    /// Whether the ACL of a new bucket or object is accepted and dropped. Applications that were written for MinIO send `public-read` to
+    /// no effect. If it were stored, it would open their data as soon as ACLs are turned on.
+    pub(super) fn ignores_acls(&self, bucket: &BucketAccess) -> bool {
+        self.permit.is_like_minio() && !bucket.ownership_in_force().acls_count()
     }
 
     /// What to store for something of `owner`. 400 if the bucket has ACLs turned off; 403 if it blocks this one.

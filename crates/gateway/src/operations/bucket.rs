@@ -57,7 +57,8 @@ impl Operations {
             lock: locks.then(|| crate::values::lock::encode(metadata::BucketLock::default())),
             ..self.access_of_new(owner, &req.headers).await?
         };
-        let acl = StatedAcl::of_headers(&req.headers)?.map(|_| settings.acl.clone());
+        let stated = StatedAcl::of_headers(&req.headers)?;
+        let accepted_acl = (!self.ignores_acls(&settings)).then(|| settings.acl.clone());
         if locks {
             self.await_unique_ids().await;
         }
@@ -66,10 +67,18 @@ impl Operations {
             // S3's first region answers as if it had just been created: scripts count on it.
             Err(error) if error.code() == &S3ErrorCode::BucketAlreadyOwnedByYou && self.region == FIRST_REGION && !is_tagged => {
                 // Nothing changes, so a client that asked for object lock or an ACL must not believe that it has it.
-                if (locks || acl.is_some())
-                    && !has_settings(&self.present_access(&input.bucket, now() + REPLY_TIMEOUT).await?.access, locks, acl.as_ref())
-                {
-                    return Err(error);
+                if locks || stated.is_some() {
+                    let existing = self.present_access(&input.bucket, now() + REPLY_TIMEOUT).await?;
+                    let acl = match (stated, accepted_acl) {
+                        (None, _) => None,
+                        (Some(_), Some(accepted)) => Some(accepted),
+                        (Some(_), None) if self.ignores_acls(&existing.access) => None,
+                        // A new bucket would ignore the ACL, but this one has ACLs turned on.
+                        (Some(stated), None) => Some(Acl::new(owner, stated.resolve(&self.owners().await?, owner, owner)?, owner)),
+                    };
+                    if !has_settings(&existing.access, locks, acl.as_ref()) {
+                        return Err(error);
+                    }
                 }
             }
             created => created?,
@@ -95,7 +104,7 @@ impl Operations {
                 .unwrap_or_default(),
         };
         let mut access = BucketAccess { ownership: Some(ownership), ..Default::default() };
-        if let Some(stated) = StatedAcl::of_headers(headers)? {
+        if let Some(stated) = StatedAcl::of_headers(headers)?.filter(|_| !self.ignores_acls(&access)) {
             access.acl = self.accept_acl(&stated, owner, owner, &access).await.map_err(|error| match error.code() {
                 S3ErrorCode::AccessControlListNotSupported => error::acl_against_ownership(),
                 _ => error,

@@ -18,7 +18,8 @@ fn minios_requests_get_no_more_than_their_caller_may_have() {
         Box::pin(odd_regions_need_the_secret(&client)).await;
         Box::pin(listings_show_what_may_be_read(&site)).await;
         Box::pin(only_listable_buckets_are_shown(&site)).await;
-        Box::pin(canned_acls_are_authorised_and_not_stored(&site)).await;
+        Box::pin(acls_of_uploads_are_authorised_and_not_stored(&site)).await;
+        Box::pin(acls_of_buckets_are_authorised_and_not_stored(&site)).await;
     });
 }
 
@@ -61,11 +62,47 @@ async fn only_listable_buckets_are_shown(site: &Site) {
     site.user("none", &[]).await.may_not(ask("GET /")).await;
 }
 
-async fn canned_acls_are_authorised_and_not_stored(site: &Site) {
-    let put = ask("PUT /shown/public").header("x-amz-acl", "public-read");
-    site.user("writer", &[allow("", "PutObject", "shown/*")]).await.may_not(put.clone()).await;
-    site.ann.may(put).await;
+/// The two ways in which a header lets everybody read.
+const PUBLIC_ACLS: [(&str, &str); 2] =
+    [("x-amz-acl", "public-read"), ("x-amz-grant-read", "uri=http://acs.amazonaws.com/groups/global/AllUsers")];
+
+async fn turn_acls_on(site: &Site, bucket: &str) {
     let controls = "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>";
-    site.ann.may(ask("PUT /shown?ownershipControls").source(controls)).await;
-    site.nobody.may_not(ask("GET /shown/public")).await;
+    site.ann.may(ask(&format!("PUT /{bucket}?ownershipControls")).source(controls)).await;
+}
+
+async fn acls_of_uploads_are_authorised_and_not_stored(site: &Site) {
+    let writer = site.user("writer", &[allow("", "PutObject", "shown/*")]).await;
+    for (name, value) in PUBLIC_ACLS {
+        let put = ask(&format!("PUT /shown/{name}")).header(name, value);
+        writer.may_not(put.clone()).await;
+        site.ann.may(put).await;
+    }
+    turn_acls_on(site, "shown").await;
+    for (name, _) in PUBLIC_ACLS {
+        site.nobody.may_not(ask(&format!("GET /shown/{name}"))).await;
+    }
+}
+
+async fn acls_of_buckets_are_authorised_and_not_stored(site: &Site) {
+    let creator = site.user("creator", &[allow("", "CreateBucket", "*")]).await;
+    for (name, value) in PUBLIC_ACLS {
+        let bucket = format!("by-{name}");
+        let create = ask(&format!("PUT /{bucket}")).header(name, value);
+        let set_acl = ask(&format!("PUT /{bucket}?acl"));
+        creator.may_not(create.clone()).await;
+        site.ann.may(create.clone()).await;
+        // rclone repeats the request before each copy.
+        site.ann.may(create.clone()).await;
+        site.ann.may(set_acl.clone().header("x-amz-acl", "private")).await;
+        site.ann.gets(set_acl.clone().header(name, value), 400, ">AccessControlListNotSupported<").await;
+
+        turn_acls_on(site, &bucket).await;
+        site.ann.gets(create.clone(), 409, ">BucketAlreadyOwnedByYou<").await;
+        site.nobody.may_not(ask(&format!("GET /{bucket}"))).await;
+        site.ann.may(set_acl.header(name, value)).await;
+        site.ann.may(create).await;
+    }
+    site.ann.may(ask("PUT /with-acls").header("x-amz-acl", "public-read").header("x-amz-object-ownership", "ObjectWriter")).await;
+    site.nobody.may(ask("GET /with-acls")).await;
 }
