@@ -4,7 +4,7 @@ pub use crate::auth::admin_token::{AdminScope, AdminToken};
 pub use crate::auth::identity::IMPORT_KEY_LABEL;
 pub use crate::auth::operators::{OperatorLogin, PasswordHash, is_vouched};
 pub use crate::auth::sessions::operator_credentials;
-pub use crate::http::admin_port::{AdminClient, Responder, serve};
+pub use crate::http::admin_port::{AdminClient, Responder, answer_minio_health_check, serve};
 pub use crate::http::body_notes::{BodyNotes, NotedDeletion};
 pub use crate::http::console::{ConsoleCaller, ConsoleEntry, KeyProof, ObjectAddress};
 pub use crate::http::console_sign_on::SignedOnUser;

@@ -107,6 +107,11 @@ impl TcpStream {
         }
         Err(failure)
     }
+
+    /// The address of this end. For an accepted connection it is the one that the client dialled, even if the listener has all interfaces.
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.0.local_addr()
+    }
 }
 
 impl AsyncRead for TcpStream {

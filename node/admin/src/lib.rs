@@ -10,6 +10,7 @@ mod commands;
 mod fault;
 mod iam_calls;
 mod logins;
+mod notice;
 mod objects;
 mod openapi;
 mod routes;
@@ -55,7 +56,7 @@ pub async fn serve(roles: &mut Roles, settings: Settings) -> Result<AdminPort, E
     let secret_keys = SecretKeys::new(&secrets.borrow().store, founded.map.cluster);
     let operator = Operator::of_node(view, founded, secret_keys);
     let opened = settings.listen().await.map_err(|(address, error)| Error::Listen { address, reason: error.to_string() })?;
-    let (listener, url) = opened.unzip();
+    let (listeners, url) = opened.unzip();
     let state = Arc::new(State::new(settings, rpc.node(), url, operator, roles.ready.clone(), secrets, roles.contacts()));
     let (port, asked) = (AdminPort(Arc::downgrade(&state)), Arc::downgrade(&state));
     rpc.register(
@@ -71,11 +72,12 @@ pub async fn serve(roles: &mut Roles, settings: Settings) -> Result<AdminPort, E
             })
         }),
     );
-    let serving = listener.map(|listener| {
+    let serve_on = |listener| {
         let (tls, state) = (state.settings.tls.clone(), state.clone());
         let responder: Responder = Arc::new(move |request, client| Box::pin(server::respond(state.clone(), request, client)));
         rpc.jobs().job("serve-admin").spawn_vital(gateway::admin::serve(listener, tls, responder))
-    });
+    };
+    let serving: Vec<_> = listeners.into_iter().flatten().map(serve_on).collect();
     let task = rpc.jobs().job("serve-admin").spawn_vital(async move {
         let _serving = serving;
         futures::join!(state.create_first_login(), state.record_traffic());

@@ -12,8 +12,8 @@ use crate::routes::{self, PREFIX, ROUTES, Route};
 use crate::schema::{self, Fields, Schema};
 use crate::session::{Attempt, Audience, Session};
 use crate::state::{ANSWER_WAIT, State};
-use crate::{assets, iam_calls, objects, openapi};
-use gateway::admin::{AdminClient, Body, HttpResponse};
+use crate::{assets, iam_calls, notice, objects, openapi};
+use gateway::admin::{AdminClient, Body, HttpResponse, answer_minio_health_check};
 use gateway::gate::query::Query;
 use http::{HeaderValue, Method, Request, StatusCode, header, request};
 use http_body_util::BodyExt;
@@ -45,6 +45,15 @@ pub(crate) async fn respond(state: Arc<State>, request: Request<Incoming>, clien
 
 async fn dispatch(state: Arc<State>, request: Request<Incoming>, client: AdminClient) -> Result<HttpResponse, Fault> {
     let (path, is_read) = (request.uri().path().to_owned(), matches!(*request.method(), Method::GET | Method::HEAD));
+    if is_read {
+        let health = state.endpoint().map(|served| served.health);
+        if let Some(answer) = answer_minio_health_check(request.uri(), health.as_deref()).await {
+            return Ok(answer);
+        }
+    }
+    if state.settings.notice_ip.is_some() && notice::is_for(&client) {
+        return Ok(notice::response(is_read && path == "/"));
+    }
     let source = state.gateway().map_or(client.peer.ip(), |gateway| gateway.circumstances(&client, request.headers()).0);
     let missing = || Fault::not_found(&format!("no such path: see {PREFIX}/openapi.json. This is the admin port; S3 has another"));
     if let Some(bucket) = path.strip_prefix("/s3/") {

@@ -14,7 +14,7 @@ use crate::cli::{Failure, data_folder, files, leniency, run_as, variables};
 use environment::Environment;
 use node::config::{self, AdminSection, MetricsAddress};
 use std::io::IsTerminal;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 const PORT: u16 = 9000;
@@ -34,7 +34,8 @@ pub struct Server {
     /// Address of the S3 endpoint. Default: :9000, on all interfaces, with IPv4 and IPv6
     #[arg(long = "address", alias = "listen", value_name = "ADDRESS:PORT", value_parser = listen_address)]
     listen: Option<SocketAddr>,
-    /// Address of the console and the admin API, or `off`. Without TLS or --admin-plain it stays on loopback. Default: 127.0.0.1:9280
+    /// Address of the console and the admin API, or `off`. Without TLS or --admin-plain only 127.0.0.1 gets them, and other addresses
+    /// get health checks and a page that says so. Default: 127.0.0.1:9280
     #[arg(long = "console-address", alias = "admin", value_name = "ADDRESS:PORT", value_parser = config::metrics_at)]
     admin: Option<MetricsAddress>,
     /// Serve the console without TLS even if other machines can reach it, such as behind a proxy
@@ -74,7 +75,8 @@ pub async fn run(mut server: Server) -> Result<(), Failure> {
     let webhooks = webhooks::take(&mut environment)?;
     environment.judge_rest(server.flags.tls.is_on())?;
     server.settle_region(&data);
-    let (admin, mut declaration) = (server.admin_section(), server.flags.declaration()?);
+    let (admin, admin_notice_ip) = server.admin_port();
+    let mut declaration = server.flags.declaration()?;
     let (is_new, empty_folders) = (!folders.iter().any(|folder| has_identity(folder)), folders::find_empty(&folders));
     let scheme = asked_parity.map(|asked| parity::scheme(asked, named.len()));
     // A store with an identity may still be founded now, if its first start was cut short.
@@ -86,8 +88,9 @@ pub async fn run(mut server: Server) -> Result<(), Failure> {
     declaration.add_webhooks(webhooks);
     declaration.add_buckets(folders::first_buckets(&data, is_new.then_some(&empty_folders[..]))?);
     let (listen, layout) = (server.listen.unwrap_or((runtime::net::all_interfaces(), PORT).into()), Layout::Spread(named[1..].to_vec()));
-    let mut running =
-        Store { data: named[0].clone(), layout, listen, admin, declaration, scheme, certificate, flags: server.flags }.start().await?;
+    let store =
+        Store { data: named[0].clone(), layout, listen, admin, admin_notice_ip, declaration, scheme, certificate, flags: server.flags };
+    let mut running = store.start().await?;
     folders::finish_buckets(&data, &empty_folders, running.node.placement()).await?;
     let shortfall = match is_new {
         true => parity::judge_new(&running.bootstrap, asked_parity, named.len()),
@@ -105,7 +108,7 @@ pub async fn run(mut server: Server) -> Result<(), Failure> {
     } else if server.anonymous {
         running.banner = format!("Keepstone serves S3 at  {url}\n{}", up::warnings(&running.banner));
     }
-    running.banner += "A canned ACL on an upload is accepted and not stored, as at MinIO, unless the bucket has ACLs enabled.\n";
+    running.banner += "An ACL on an upload or a new bucket is accepted and not stored, as at MinIO, unless the bucket has ACLs enabled.\n";
     // Polled second, when clients are let in.
     let announced = async {
         announce(&url);
@@ -201,17 +204,20 @@ impl Server {
         self.flags.leniency.any_region |= self.flags.region.is_none();
     }
 
-    fn admin_section(&self) -> AdminSection {
+    /// Where the console is served, and the address that gets only a notice because it would lack TLS.
+    fn admin_port(&self) -> (AdminSection, Option<IpAddr>) {
         let section = AdminSection { listen: self.admin.unwrap_or_default(), plain: self.admin_plain, public_url: None };
         match section.listen {
             MetricsAddress::Address(address) if section.needs_tls() && !self.flags.tls.is_on() => {
                 tracing::warn!(
-                    "the console stays on loopback, because its passwords would cross the network unencrypted. To reach it \
-                     from outside this machine or container, add --tls or --admin-plain"
+                    "the console stays on loopback, because its passwords would cross the network unencrypted. Other addresses \
+                     get only health checks and a page that says so. To reach the console from outside this machine or container, add \
+                     --tls or --admin-plain"
                 );
-                AdminSection { listen: MetricsAddress::Address((Ipv4Addr::LOCALHOST, address.port()).into()), ..section }
+                let listen = MetricsAddress::Address((Ipv4Addr::LOCALHOST, address.port()).into());
+                (AdminSection { listen, ..section }, Some(address.ip()))
             }
-            _ => section,
+            _ => (section, None),
         }
     }
 }

@@ -141,6 +141,8 @@ pub struct Store {
     pub layout: Layout,
     pub listen: SocketAddr,
     pub admin: AdminSection,
+    /// Where the admin port also listens, but only for health checks and a page that says how to open the console.
+    pub admin_notice_ip: Option<IpAddr>,
     /// It is applied before clients are served.
     pub declaration: Declaration,
     /// The scheme of a new store, in place of the default for its drives.
@@ -239,6 +241,7 @@ pub async fn run(Up { data, folders, listen, admin, flags }: Up) -> Result<(), F
             layout: Layout::Within(folders),
             listen,
             admin: admin.section(),
+            admin_notice_ip: None,
             declaration,
             scheme: None,
             certificate: None,
@@ -348,7 +351,7 @@ impl Store {
         gateway.tls = certificate.as_ref().map(CertificateFiles::acceptor);
         let website = self.flags.websites.section();
         let admin = node::admin::Settings::new(&self.admin, &gateway, self.flags.public_url, website.as_ref().map(|one| one.listen));
-        let admin = admin.ok_or(Error::AdminExposed)?.with_commands(served::calls());
+        let admin = admin.ok_or(Error::AdminExposed)?.with_commands(served::calls()).with_notice_at(self.admin_notice_ip);
         let admin = first_login::add_to(admin, &self.data.join(first_login::FILE));
         let settings = Settings {
             node: THIS,

@@ -38,6 +38,7 @@ mod keys;
 mod kill;
 mod losses;
 mod machines;
+mod minio_console;
 mod minio_health;
 mod mirror;
 mod mover;

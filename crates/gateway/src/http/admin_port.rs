@@ -1,14 +1,14 @@
 //! The connections of the admin port. They are bounded as those of S3 are, but have a limit of their own and need no running gateway.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use http::Request;
+use http::{Request, StatusCode, Uri};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -21,11 +21,13 @@ use runtime::time;
 use runtime::tls::Acceptor;
 use s3s::HttpResponse;
 
+use super::minio::HealthCheck;
 use super::{ACCEPT_PAUSE, BUFFER_BYTES_MAX, EVICTION_RETRY_INTERVAL, Limits};
 use crate::body::BodyWatch;
 use crate::connection::handshake;
 use crate::connection::socket::Socket;
 use crate::connection::table::{ConnectionHandle, ConnectionTable, Eviction};
+use crate::health::{self, Health, Question};
 use crate::metrics::Figures;
 
 /// Most connections at once. They take at most a sixteenth of the files that may be open.
@@ -38,6 +40,7 @@ pub type Responder = Arc<dyn Fn(Request<Incoming>, AdminClient) -> BoxFuture<'st
 #[derive(Clone)]
 pub struct AdminClient {
     pub peer: SocketAddr,
+    local_ip: Option<IpAddr>,
     pub(super) tls_version: Option<&'static str>,
     pub(super) connection: Arc<ConnectionHandle>,
     pub(super) body: Arc<BodyWatch>,
@@ -48,6 +51,23 @@ impl AdminClient {
     pub fn keep(&self) {
         self.connection.keep();
     }
+
+    /// The address of this machine to which the connection was made, never in IPv4-mapped form. `None` if the system does not say.
+    pub fn local_ip(&self) -> Option<IpAddr> {
+        self.local_ip
+    }
+}
+
+/// The answer of the admin port to a GET or HEAD of `uri`, if that is one of MinIO's health checks. `health` is `None` until the node
+/// serves S3: it is live then, but not ready.
+pub async fn answer_minio_health_check(uri: &Uri, health: Option<&Health>) -> Option<HttpResponse> {
+    // With `?maintenance=true` the caller asks whether the node may be stopped, which these checks do not find out.
+    let check = HealthCheck::at(uri.path()).filter(|_| uri.query().is_none())?;
+    Some(match (check, health) {
+        (check, Some(health)) => Box::pin(check.answer(health)).await,
+        (HealthCheck::Node(Question::Live), None) => health::response(StatusCode::OK),
+        (_, None) => health::response(StatusCode::SERVICE_UNAVAILABLE),
+    })
 }
 
 /// Serves connections until dropped; that ends all of them. With `tls` it serves HTTPS only.
@@ -78,6 +98,7 @@ pub async fn serve(listener: TcpListener, tls: Option<Acceptor>, responder: Resp
 }
 
 async fn serve_connection(stream: TcpStream, peer: SocketAddr, handle: Arc<ConnectionHandle>, tls: Option<Acceptor>, responder: Responder) {
+    let local_ip = stream.local_addr().ok().map(|address| address.ip());
     let limits = Limits::default();
     let socket = Socket::new(stream, Arc::default(), limits.write_idle, limits.linger, handle.clone(), Figures::default());
     let (stream, tls_version): (Box<dyn Duplex>, _) = match &tls {
@@ -92,7 +113,7 @@ async fn serve_connection(stream: TcpStream, peer: SocketAddr, handle: Arc<Conne
     };
     let own_handle = handle.clone();
     let service = service_fn(move |request| {
-        let client = AdminClient { peer, tls_version, connection: handle.clone(), body: Arc::default() };
+        let client = AdminClient { peer, local_ip, tls_version, connection: handle.clone(), body: Arc::default() };
         let under_way = handle.begin(client.body.clone());
         responder(request, client).map(move |response| {
             under_way.answering();

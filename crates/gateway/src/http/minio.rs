@@ -41,6 +41,16 @@ pub(super) enum HealthCheck {
 }
 
 impl HealthCheck {
+    pub fn at(path: &str) -> Option<HealthCheck> {
+        match path.strip_prefix("/minio/health/")? {
+            "live" => Some(HealthCheck::Node(Question::Live)),
+            "ready" => Some(HealthCheck::Node(Question::Ready)),
+            "cluster" => Some(HealthCheck::Cluster(Ability::Writes)),
+            "cluster/read" => Some(HealthCheck::Cluster(Ability::Reads)),
+            _ => None,
+        }
+    }
+
     pub async fn answer(self, health: &Health) -> HttpResponse {
         health::response(match self {
             HealthCheck::Node(question) => health.answer(question).await,
@@ -51,14 +61,7 @@ impl HealthCheck {
 
 /// The health check that the request asks for under MinIO's name for it.
 pub(super) fn question(head: &request::Parts, hosts: &Hosts) -> Option<HealthCheck> {
-    let question = match head.uri.path().strip_prefix("/minio/health/")? {
-        "live" => HealthCheck::Node(Question::Live),
-        "ready" => HealthCheck::Node(Question::Ready),
-        "cluster" => HealthCheck::Cluster(Ability::Writes),
-        "cluster/read" => HealthCheck::Cluster(Ability::Reads),
-        _ => return None,
-    };
-    health::may_be_check(head, hosts).then_some(question)
+    HealthCheck::at(head.uri.path()).filter(|_| health::may_be_check(head, hosts))
 }
 
 /// Whether the bucket `minio` is known to exist.

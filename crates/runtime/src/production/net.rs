@@ -52,6 +52,13 @@ impl TcpStream {
         Ok(TcpStream(stream))
     }
 
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        let mut address = self.0.local_addr()?;
+        // As for the peer in `accept`.
+        address.set_ip(address.ip().to_canonical());
+        Ok(address)
+    }
+
     pub fn keep_queue_short(&self) {
         // Some sandboxes lack the option, which costs only latency.
         let _ = socket2::SockRef::from(&self.0).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);

@@ -80,6 +80,11 @@ impl TcpStream {
         Ok(stream)
     }
 
+    pub fn local_addr(&self) -> Result<SocketAddr> {
+        let address = self.net.with(|net| net.connections.get(&self.id).map(|connection| connection.ends[self.end].address));
+        address.ok_or_else(|| Error::from(ErrorKind::NotConnected))
+    }
+
     fn act<T>(&self, act: impl FnOnce(&mut Net, u64, usize) -> Poll<Result<T>>) -> Poll<Result<T>> {
         self.net.with(|net| act(net, self.id, self.end))
     }
