@@ -41,6 +41,17 @@ CERTIFICATE = (
     "mkdir -p c/certs; openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=test -keyout c/certs/private.key -out c/certs/public.crt"
 )
 WAIT_SECONDS = 90
+# What `mc anonymous set` grants. Each row is checked against the real mc, and then against the stand-in.
+READS = {"GetBucketLocation", "ListBucket", "GetObject"}
+WRITES = {
+    "GetBucketLocation",
+    "ListBucketMultipartUploads",
+    "AbortMultipartUpload",
+    "DeleteObject",
+    "ListMultipartUploadParts",
+    "PutObject",
+}
+GRANTED = {"download": READS, "upload": WRITES, "public": READS | WRITES, "none": set()}
 
 
 @dataclass
@@ -57,6 +68,14 @@ class Start:
     bitnami: str = ""
     # Keepstone must refuse, in these words.
     refusal: str | None = None
+
+
+def init_job(permission: str, actions: set[str]) -> str:
+    """A shell line that gives a new bucket this anonymous permission, and succeeds if its policy then names exactly these actions."""
+    signing = f"--aws-sigv4 aws:amz:us-east-1:s3 -H x-amz-content-sha256:UNSIGNED-PAYLOAD -u {':'.join(KEYS)}"
+    found = f"curl -s {signing} 'http://localhost:9000/files?policy=' | grep -oP '\"s3:\\K\\w+' | sort | xargs"
+    steps = f"{ALIAS} --api S3v4", "mc mb -p --region eu-west-1 mine/files", f"mc anonymous set {permission} mine/files"
+    return f"""{" && ".join(steps)} && test "$({found})" = '{" ".join(sorted(actions))}' """
 
 
 SET_UPS = {
@@ -101,7 +120,9 @@ STARTS = SET_UPS | {
     "a parity": Start("minio server 'd{1...4}'", ROOT | {"MINIO_STORAGE_CLASS_STANDARD": "EC:1"}),
     "a key for encryption": Start(PLAIN, ROOT | {"MINIO_KMS_SECRET_KEY": f"key:{'A' * 43}="}, refusal="MINIO_KMS_SECRET_KEY asks"),
     "an unknown flag": Start(f"{PLAIN} --ftp address=:8021", refusal="--ftp"),
-    "mc admin in the container": Start(then=f"{ALIAS} && mc admin info mine", refusal="'mc admin' needs MinIO's own client"),
+    "mc admin in the container": Start(then=f"{ALIAS} && mc admin info mine", refusal="--apply FILE"),
+    "a health check on the console's port": Start(CONSOLE, then="curl -fs http://127.0.0.2:9001/minio/health/live"),
+    **{f"an init job that sets {name}": Start(then=init_job(name, actions), bucket="files") for name, actions in GRANTED.items()},
 }
 
 

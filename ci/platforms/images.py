@@ -81,10 +81,10 @@ with step("server takes over root's folder, but no foreign file and nothing behi
 with step("another container reaches MinIO's health path by name, with curl"):
     podman(*RUN, "--rm", "--entrypoint=curl", "keepstone:server", "--fail", f"http://{NAME}:9000/minio/health/live")
 
-with step("behind a shell that makes a bucket's folder, server becomes the volume's owner"):
+with step("behind a shell that expands braces to make buckets' folders, server becomes the volume's owner"):
     data = folder("of-user")
     os.chown(data, 1000, 1000)
-    script = f"mkdir -p /export/{BUCKET} && exec minio server /export"
+    script = f"mkdir -p /export/{{{BUCKET},other}} && exec minio server /export"
     replace(f"-v{data}:/export", *ROOT_KEYS, "--entrypoint=sh", "keepstone:server", "-c", script)
     Ledger(*KEYS).client(address(NAME)).head_bucket(Bucket=BUCKET)
     must_run_as(NAME, 1000)
@@ -95,6 +95,17 @@ with step("a set-up for Bitnami's image stores in its volume, and its health che
     must((data / "cluster.toml").exists(), "the store is not in the volume")
     podman("exec", NAME, "mc", "ready", "local")
     must_say(podman("exec", NAME, "mc", "ls", "local"), BUCKET)
+
+with step("an init job in another container makes a public bucket, and finds the console's port healthy"):
+    replace(*ROOT_KEYS, "keepstone:server", "server", "/data", "--console-address", ":9001")
+    job = (
+        f"mc alias set store http://{NAME}:9000 {' '.join(KEYS)}",
+        "mc mb store/shown",
+        "mc anonymous set download store/shown",
+        f"curl --fail http://{NAME}:9000/shown",
+        f"curl --fail http://{NAME}:9001/minio/health/live http://{NAME}:9001/",
+    )
+    must_say(podman(*RUN, "--rm", "--entrypoint=sh", "keepstone:server", "-c", " && ".join(job)), "--admin-plain")
 
 with step("as in a pod with fsGroup, server starts twice, with a TLS key that only root may read"):
     data = folder("of-pod")

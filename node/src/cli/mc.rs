@@ -1,4 +1,4 @@
-//! Under the name `mc`, the binary stands in for MinIO's client, as far as health checks in the server's container need it.
+//! Under the name `mc`, the binary stands in for MinIO's client, as far as health checks and the usual init job need it.
 //!
 //! The stand-in is a script around curl. It is part of the binary, because an image can be built from the binary alone.
 

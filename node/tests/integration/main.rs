@@ -40,6 +40,7 @@ mod losses;
 mod machines;
 mod minio_console;
 mod minio_health;
+mod minio_init_job;
 mod mirror;
 mod mover;
 mod moves;
