@@ -48,8 +48,8 @@ use std::time::Duration;
 
 /// When UploadPartCopy is answered early: before the 30 s after which the least patient SDKs give up.
 const PART_ANSWER_AFTER: Duration = Duration::from_secs(20);
-/// The same for CopyObject: just before the usual 60 s. It is late, because a client that overlooks an error in the body of a 200 may go
-/// on to delete the source.
+/// The same for CopyObject: just before the usual 60 s. It is late, because a failure after the 200 cannot tell the client its
+/// reason, and a client that reads only the status would go on to delete the source.
 const OBJECT_ANSWER_AFTER: Duration = Duration::from_secs(55);
 
 impl Operations {

@@ -1,6 +1,7 @@
 //! Copies that outlast their clients' timeouts. All begin together, and their reads are slow until [`SLOW_MS`], so all end just after it.
 
 use super::bench::{Answer, Bench, FOR_EVER, content, pause, text, within};
+use super::wire::{self, Wire};
 use crate::{Verdict, demand, same};
 use futures::FutureExt;
 use futures::future::{join, try_join, try_join_all};
@@ -45,7 +46,8 @@ pub async fn outlast_timeouts(mut bench: Bench) -> Verdict {
     let _slow = copies.slow_down(silent_append);
     let cases = [
         copies.part_is_answered_early().boxed(),
-        copies.late_error_is_in_the_body().boxed(),
+        copies.late_failure_is_cut().boxed(),
+        copies.http_1_0_keeps_its_status().boxed(),
         copies.plain_copy_is_answered_early().boxed(),
         copies.condition_keeps_its_status().boxed(),
         copies.version_id_is_never_lost("versioned-early", 10_000).boxed(),
@@ -84,15 +86,27 @@ impl SlowCopies<'_> {
         same("the ETag of a long part", answer.root.text_of("ETag").trim_matches('"'), source.etag.as_str())
     }
 
-    async fn late_error_is_in_the_body(&self) -> Verdict {
+    async fn late_failure_is_cut(&self) -> Verdict {
         let (upload, part) = self.begin_upload("aborted").await?;
-        let aborting = async {
-            self.reach(30_000).await;
-            self.bench.elsewhere(self.bench.object("DELETE", "aborted").query("uploadId", &upload)).await
-        };
-        let (answer, _) = try_join(self.timed(part, 30_000), aborting).await?;
-        same("a late error", (answer.root.name.as_str(), answer.root.text_of("Code")), ("Error", "NoSuchUpload"))?;
-        demand(!answer.root.text_of("RequestId").is_empty(), || "a late error has no request id".to_owned())
+        let mut reply = self.bench.client().call(&part.timeout(Duration::from_secs(30))).await.map_err(text)?;
+        self.bench.elsewhere(self.bench.object("DELETE", "aborted").query("uploadId", &upload)).await?;
+        let mut body = Vec::new();
+        while let Ok(piece) = reply.next().await {
+            let Some(piece) = piece else { return Err("the body of a late failure has its last chunk".to_owned()) };
+            body.extend_from_slice(&piece);
+        }
+        let body = String::from_utf8_lossy(&body);
+        demand(body.ends_with("<Error><Code>InternalError</Code>"), || format!("a late failure is told as {body:?}"))
+    }
+
+    /// HTTP/1.0 has no chunks, so its client could not tell a cut from the end.
+    async fn http_1_0_keeps_its_status(&self) -> Verdict {
+        let (upload, part) = self.begin_upload("unchunked").await?;
+        let mut connection = Wire::open(self.bench).await?;
+        connection.send(wire::head(self.bench, part, 0).replacen("HTTP/1.1", "HTTP/1.0", 1).as_bytes()).await;
+        self.reach(30_000).await;
+        self.bench.elsewhere(self.bench.object("DELETE", "unchunked").query("uploadId", &upload)).await?;
+        same("a long copy in HTTP/1.0 that fails", connection.answer(PATIENT_MS).await.as_str(), "404 NoSuchUpload")
     }
 
     async fn plain_copy_is_answered_early(&self) -> Verdict {
