@@ -94,6 +94,12 @@ impl TcpStream {
         self.0.keep_queue_short();
     }
 
+    /// The bytes that were written and that the peer has not acknowledged yet. They can be megabytes, and a full socket takes more only
+    /// once a third of them is gone. So this number shows the progress of a slow peer long before a write does. 0 if it is not known.
+    pub fn queued_bytes(&self) -> usize {
+        self.0.queued_bytes()
+    }
+
     /// Resolves `HOST:PORT` or `IP:PORT` now, and gives each of its first four addresses `wait` to answer. Silence is `TimedOut`.
     pub async fn dial(address: &str, wait: Duration) -> io::Result<TcpStream> {
         let mut failure = io::Error::other("the name has no address");

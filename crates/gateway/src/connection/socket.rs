@@ -1,5 +1,9 @@
 //! A client's socket. It times out if the client does not read, and lingers at the end if the client is still sending.
 //!
+//! A write that waits does not prove that the client has stopped. The kernel queues megabytes for a socket, and takes more only once a
+//! third of them is gone, which lasts over a minute at 16 KB/s. So before the socket gives up, it checks whether that queue has shrunk.
+//! A shorter queue would work too, but would make every fast download wake up more often.
+//!
 //! Always holds: it lies below TLS. So every wait for the client passes here, also that for bytes which TLS has buffered.
 
 use std::future::Future;
@@ -27,6 +31,8 @@ const LINGER_BYTES_MAX: usize = 64 << 20;
 pub(crate) struct Socket {
     stream: TcpStream,
     patience: Patience,
+    /// While a write waits: the bytes in the kernel's queue when the wait began, or when it was last prolonged.
+    queued_bytes: Option<usize>,
     /// Whether all bytes that were read belong to requests that were read whole.
     is_clean: Arc<AtomicBool>,
     /// Whether the client has closed its side.
@@ -53,7 +59,7 @@ impl Socket {
         figures: Figures,
     ) -> Socket {
         let patience = Patience::new(write_idle, WRITE_BYTES_MIN);
-        Socket { stream, patience, is_clean, is_closed: false, linger_wait, linger: None, handle, figures }
+        Socket { stream, patience, queued_bytes: None, is_clean, is_closed: false, linger_wait, linger: None, handle, figures }
     }
 
     /// Count what was written, or give up when the client has taken too little for too long.
@@ -61,15 +67,31 @@ impl Socket {
         self.handle.set_writing(written.is_pending());
         match written {
             Poll::Ready(Ok(bytes)) => {
+                self.queued_bytes = None;
                 self.patience.progress(bytes);
                 self.figures.sent(bytes);
                 Poll::Ready(Ok(bytes))
             }
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
             Poll::Pending => {
-                ready!(self.patience.poll_exhausted(cx));
+                ready!(self.poll_stalled(cx));
                 Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client does not read the response")))
             }
+        }
+    }
+
+    /// Call while a write waits. Ready once the client has taken too little from the kernel's queue during a whole `write_idle`.
+    fn poll_stalled(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let queued_before = self.queued_bytes.get_or_insert_with(|| self.stream.queued_bytes());
+        loop {
+            ready!(self.patience.poll_exhausted(cx));
+            let queued_now = self.stream.queued_bytes();
+            let taken_bytes = queued_before.saturating_sub(queued_now);
+            if taken_bytes < WRITE_BYTES_MIN {
+                return Poll::Ready(());
+            }
+            *queued_before = queued_now;
+            self.patience.progress(taken_bytes);
         }
     }
 }

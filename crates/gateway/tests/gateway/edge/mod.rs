@@ -18,7 +18,8 @@ use gateway::gate::target::Hosts;
 use gateway::http::{Edge, Limits};
 use gateway::identity::Identity;
 use jepsen_like::s3::{Auth, Checksum, Client, Content, Credentials, Error, Payload, Request, Source, Step, Tamper, raw_exchange};
-use runtime::net::TcpListener;
+use runtime::io::{AsyncReadExt, AsyncWriteExt};
+use runtime::net::{TcpListener, TcpStream};
 use runtime::process::block_on;
 use runtime::task::{self, Task};
 use runtime::time;
@@ -652,6 +653,30 @@ fn silent_and_slow_clients_are_given_up() {
         assert_eq!(site.seen.streams.load(Ordering::SeqCst), 1);
         until_streams(&site.seen, 0).await;
         drop(endless);
+    });
+}
+
+/// The kernel queues megabytes for the client. At this pace it takes no further write for several times `write_idle`.
+#[test]
+fn a_download_that_is_slow_but_steady_is_not_given_up() {
+    block_on(async {
+        let write_idle = Duration::from_secs(2);
+        let site = Site::start(Limits { write_idle, ..Limits::default() }).await;
+        let url = site.client.presigned_url(&get("endless").auth(Auth::Query { expires_s: 60 }));
+        let head = format!("GET {} HTTP/1.1\r\nhost: {}\r\n\r\n", &url[url.find("/bucket").unwrap()..], site.address);
+        let mut stream = TcpStream::connect(site.address).await.unwrap();
+        stream.write_all(head.as_bytes()).await.unwrap();
+        let mut piece = vec![0; 16 << 10];
+        stream.read_exact(&mut piece).await.unwrap();
+        // The pace is 200 KiB/s. It follows the clock, so that the client catches up after a busy machine has delayed it.
+        let begun = time::now();
+        for step in 1..=75 {
+            time::sleep_until(begun + step * Duration::from_millis(80)).await;
+            stream.read_exact(&mut piece).await.unwrap();
+        }
+        assert_eq!(site.seen.streams.load(Ordering::SeqCst), 1, "the download was given up");
+        // Its earlier progress does not keep a client that stops reading.
+        until_streams(&site.seen, 0).await;
     });
 }
 

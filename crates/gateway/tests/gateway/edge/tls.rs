@@ -3,8 +3,7 @@
 //! No test needs a fast machine. A limit is short only where the test waits for it to run out.
 
 use super::*;
-use runtime::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Duplex, split};
-use runtime::net::TcpStream;
+use runtime::io::{AsyncRead, AsyncWrite, Duplex, split};
 use runtime::tls::{self, Certificate, Pem};
 
 /// Longer than any test takes.

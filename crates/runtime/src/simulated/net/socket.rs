@@ -80,6 +80,11 @@ impl TcpStream {
         Ok(stream)
     }
 
+    /// Always 0. A simulated socket holds little, so its writes alone show the peer's progress.
+    pub fn queued_bytes(&self) -> usize {
+        0
+    }
+
     fn act<T>(&self, act: impl FnOnce(&mut Net, u64, usize) -> Poll<Result<T>>) -> Poll<Result<T>> {
         self.net.with(|net| act(net, self.id, self.end))
     }
