@@ -32,6 +32,7 @@ mod long_copy;
 mod minio;
 pub(crate) mod proxies;
 pub(crate) mod reply;
+mod spelling;
 pub(crate) mod stopping;
 mod website;
 
@@ -327,6 +328,7 @@ impl Edge {
                 if stop.has_reached(StopPhase::Unready) {
                     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
                 }
+                spelling::spell_as_s3(&mut response);
                 under_way.answering();
                 is_clean.store(read_whole, Ordering::Relaxed);
                 // The body owns both guards. So the connection counts as busy, and the access log waits, until the body has ended.

@@ -50,7 +50,7 @@ fn a_running_request_is_answered_and_an_idle_connection_is_not_waited_for() {
     put.write_all(b"data").unwrap();
     let mut answer = String::new();
     put.read_to_string(&mut answer).unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("connection: close"), "{answer}");
+    assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("Connection: close"), "{answer}");
     until_ended(&up);
     assert!(begun.elapsed() < Duration::from_secs(25), "an idle connection times out only after 30 s");
 }

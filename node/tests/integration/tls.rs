@@ -86,7 +86,7 @@ fn up_makes_a_certificate_says_how_to_trust_it_and_keeps_it() {
         let created = first.ask(trusted, "POST", "/bucket/key", &[("uploads", "")], "").await;
         let upload = ("uploadId", between(&created, "<UploadId>", "<"));
         let part = first.ask(trusted, "PUT", "/bucket/key", &[upload, ("partNumber", "1")], "hello").await;
-        let part = format!("<Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part>", between(&part, "etag: ", "\r"));
+        let part = format!("<Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part>", between(&part, "ETag: ", "\r"));
         let document = format!("<CompleteMultipartUpload>{part}</CompleteMultipartUpload>");
         let completed = first.ask(trusted, "POST", "/bucket/key", &[upload], &document).await;
         assert_eq!(between(&completed, "<Location>", "<"), format!("https://{}/bucket/key", first.address()));

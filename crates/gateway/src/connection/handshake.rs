@@ -21,8 +21,8 @@ pub(crate) async fn accept(acceptor: &Acceptor, socket: Socket) -> io::Result<Op
     if !first.is_ascii_uppercase() {
         return acceptor.accept(Box::new(socket)).await.map(Some);
     }
-    let head = "HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: application/xml";
-    socket.write_all(format!("{head}\r\ncontent-length: {}\r\n\r\n{USE_HTTPS}", USE_HTTPS.len()).as_bytes()).await?;
+    let head = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: application/xml";
+    socket.write_all(format!("{head}\r\nContent-Length: {}\r\n\r\n{USE_HTTPS}", USE_HTTPS.len()).as_bytes()).await?;
     socket.shutdown().await?;
     Err(io::Error::new(io::ErrorKind::InvalidData, "the client sent plain HTTP; its URL must begin with https://"))
 }

@@ -349,6 +349,49 @@ fn replies_have_the_elements_and_headers_that_clients_read() {
     });
 }
 
+/// It reads raw bytes, since HTTP libraries hide the case of names, and a new hyper could lose the spelling without an error.
+#[test]
+fn standard_headers_are_spelled_as_s3_does_and_the_others_in_lower_case() {
+    block_on(async {
+        let (client, _server) = served().await;
+        // Compares all names of the response. Of those that begin with `x-`, `expected` lists only some.
+        let demand = async |request: Request, headers: &str, expected: &str| {
+            let method = request.method.clone();
+            let url = client.presigned_url(&request.auth(Auth::Query { expires_s: 60 }).payload(Payload::Unsigned));
+            let (address, target) = (client.endpoint(), &url[url.find("/bucket").unwrap()..]);
+            let text = format!("{method} {target} HTTP/1.1\r\nCONNECTION: close\r\nhost: {address}\r\n{headers}");
+            let (answer, _) = raw_exchange(address, &[Step::Send(text.into())], Duration::from_secs(20), 1 << 20).await.unwrap();
+            let answer = String::from_utf8_lossy(&answer);
+            let lines = answer.lines().skip(1).take_while(|line| !line.is_empty());
+            let mut names = Vec::from_iter(lines.map(|line| line.split_once(':').unwrap().0));
+            let mut expected = Vec::from_iter(expected.split(' ').chain(["Connection", "Date", "Server", "x-amz-request-id"]));
+            names.retain(|name| expected.contains(name) || !name.starts_with("x-") || name.contains(char::is_uppercase));
+            names.sort_unstable();
+            expected.sort_unstable();
+            assert_eq!(names, expected, "{answer}");
+        };
+        let content = "cache-control: a\r\ncontent-disposition: b\r\ncontent-encoding: c\r\ncontent-language: d\r\nexpires: 0\r\nX-Amz-Meta-City: e\r\n";
+        let put = object("PUT", "key").header("x-amz-meta-city", "e");
+        demand(put, &format!("{content}content-length: 2\r\n\r\nxy"), "Content-Length ETag").await;
+        let stored = "Accept-Ranges Cache-Control Content-Disposition Content-Encoding Content-Language Content-Length Content-Range \
+                      Content-Type ETag Expires Last-Modified x-amz-meta-city";
+        for method in ["GET", "HEAD"] {
+            demand(object(method, "key"), "range: bytes=0-0\r\n\r\n", stored).await;
+        }
+        demand(object("GET", "missing"), "\r\n", "Content-Length Content-Type").await;
+        demand(Request::bucket("PUT", "bucket-2"), "content-length: 0\r\n\r\n", "Content-Length Location").await;
+
+        let rule = "<CORSConfiguration><CORSRule><AllowedOrigin>http://a.test</AllowedOrigin><AllowedMethod>PUT</AllowedMethod>\
+                    <AllowedHeader>*</AllowedHeader><ExposeHeader>ETag</ExposeHeader><MaxAgeSeconds>1</MaxAgeSeconds></CORSRule>\
+                    </CORSConfiguration>";
+        client.call_whole(&Request::bucket("PUT", "bucket").query("cors", "").source(rule.to_owned())).await.unwrap();
+        let preflight = "origin: http://a.test\r\naccess-control-request-method: PUT\r\naccess-control-request-headers: a\r\n\r\n";
+        let allowed = "Access-Control-Allow-Credentials Access-Control-Allow-Headers Access-Control-Allow-Methods \
+                       Access-Control-Allow-Origin Access-Control-Expose-Headers Access-Control-Max-Age Content-Length Vary";
+        demand(object("OPTIONS", "key"), preflight, allowed).await;
+    });
+}
+
 #[test]
 fn texts_of_headers_are_stored_as_they_came() {
     block_on(async {
@@ -364,7 +407,7 @@ fn texts_of_headers_are_stored_as_they_came() {
         };
         let link = Auth::Query { expires_s: 60 };
         for name in ["é".as_bytes(), b"\xe9", "日本".as_bytes()] {
-            let disposition = [b"content-disposition: attachment; filename=\"", name, b".pdf\"\r\n"].concat();
+            let disposition = [b"Content-Disposition: attachment; filename=\"", name, b".pdf\"\r\n"].concat();
             let others = b"content-encoding: deflate, gzip\r\nexpires: 0\r\ncache-control: No-Cache ,max-age=5\r\n";
             let put = object("PUT", "key").auth(link.clone()).payload(Payload::Unsigned);
             exchange(&put, &[&disposition[..], others].concat(), b"x").await;
@@ -372,7 +415,7 @@ fn texts_of_headers_are_stored_as_they_came() {
             for key in ["key", "copy"] {
                 let answer = exchange(&object("GET", key).auth(link.clone()), b"", b"").await;
                 for header in
-                    [&disposition[..], b"content-encoding: deflate, gzip\r\n", b"expires: 0\r\n", b"cache-control: No-Cache ,max-age=5\r\n"]
+                    [&disposition[..], b"Content-Encoding: deflate, gzip\r\n", b"Expires: 0\r\n", b"Cache-Control: No-Cache ,max-age=5\r\n"]
                 {
                     let has = answer.windows(header.len()).any(|window| window == header);
                     assert!(has, "{key}: {} in {}", String::from_utf8_lossy(header), String::from_utf8_lossy(&answer));
@@ -383,7 +426,7 @@ fn texts_of_headers_are_stored_as_they_came() {
         let get =
             object("GET", "key").auth(link).query("response-expires", "0").query("response-content-disposition", "inline; filename=\"é\"");
         let answer = exchange(&get, b"", b"").await;
-        let shown = b"content-disposition: inline; filename=\"\xe9\"\r\n";
+        let shown = b"Content-Disposition: inline; filename=\"\xe9\"\r\n";
         assert!(answer.windows(shown.len()).any(|window| window == shown), "{}", String::from_utf8_lossy(&answer));
     });
 }

@@ -12,7 +12,7 @@ use crate::s3::{Client, Request, Step, raw_exchange};
 /// Longer than a gateway waits for a silent client.
 const QUIET: Duration = Duration::from_secs(60);
 const REPLY_BYTES_MAX: usize = 1 << 16;
-const CLOSE: &str = "connection: close\r\n";
+const CLOSE: &str = "Connection: close\r\n";
 const CONTINUE: &str = "100 Continue";
 
 /// What is sent on one connection. Texts stand for their bytes in ISO 8859-1.
@@ -76,7 +76,7 @@ fn head(client: &Client, request: Request, rest: &str) -> Step {
 
 fn texts(client: &Client, place: &Place) -> Vec<Exchange> {
     let closing = |request: Request, rest: &str| vec![head(client, request, &format!("{CLOSE}{rest}"))];
-    let (latin, signed) = ("content-disposition: größe\r\n", "cache-control: für\r\n");
+    let (latin, signed) = ("Content-Disposition: größe\r\n", "Cache-Control: für\r\n");
     let put = place.object("PUT", "latin").header("cache-control", "für");
     let both = vec![
         head(client, place.get(KEY), "range: bytes=0-4\r\n\r\n"),

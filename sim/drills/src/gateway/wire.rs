@@ -106,7 +106,7 @@ impl Wire {
     fn parse(&mut self) -> Option<String> {
         let start = self.unparsed.windows(4).position(|end| end == b"\r\n\r\n")? + 4;
         let head = String::from_utf8_lossy(&self.unparsed[..start]).into_owned();
-        let length: usize = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap_or(0);
+        let length: usize = head.lines().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok()).unwrap_or(0);
         self.body = self.unparsed.get(start..start + length)?.to_vec();
         self.unparsed.drain(..start + length);
         Some(outcome(head.split(' ').nth(1).unwrap_or_default(), &self.body))

@@ -107,9 +107,9 @@ fn texts_of_headers_come_back_as_they_came() {
                 format!("GET {} HTTP/1.1\r\nconnection: close\r\nhost: {}\r\n\r\n", &read[read.find("/bucket").unwrap()..], site.address);
             let answer = raw_bytes(&site, head.into()).await;
             let shown = String::from_utf8_lossy(&answer);
-            assert!(contains(&answer, &[b"content-disposition: ", &disposition(name)[..], b"\r\n"].concat()), "{shown}");
-            assert!(contains(&answer, &[b"cache-control: ", name, b"\r\n"].concat()), "{shown}");
-            assert!(contains(&answer, b"content-encoding: deflate, gzip\r\n"), "{shown}");
+            assert!(contains(&answer, &[b"Content-Disposition: ", &disposition(name)[..], b"\r\n"].concat()), "{shown}");
+            assert!(contains(&answer, &[b"Cache-Control: ", name, b"\r\n"].concat()), "{shown}");
+            assert!(contains(&answer, b"Content-Encoding: deflate, gzip\r\n"), "{shown}");
             // As S3 shows metadata that is no ASCII.
             let metadata = if text == "é" {
                 "=?UTF-8?B?w6k=?="

@@ -610,7 +610,7 @@ fn a_refused_body_is_never_asked_for_and_its_sender_sees_why() {
         let site = Site::start(Limits { linger: Duration::from_millis(500), ..Limits::default() }).await;
         let form = "POST /bucket/k HTTP/1.1\r\nhost: h\r\ncontent-type: multipart/form-data; boundary=b\r\ncontent-length: 1073741824\r\n";
         let (answer, _) = exchange(&site, format!("{form}expect: 100-continue\r\n\r\n"), 100).await;
-        assert!(answer.starts_with("HTTP/1.1 501 ") && answer.contains("connection: close"), "{answer}");
+        assert!(answer.starts_with("HTTP/1.1 501 ") && answer.contains("Connection: close"), "{answer}");
         let (answer, closed) = exchange(&site, format!("{form}\r\n{}", "x".repeat(1 << 20)), 10_000).await;
         assert!(answer.starts_with("HTTP/1.1 501 ") && closed, "{answer}");
 
