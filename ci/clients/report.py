@@ -4,6 +4,7 @@ import base64
 import hashlib
 import http.server
 import os
+import queue
 import re
 import subprocess
 import sys
@@ -13,6 +14,7 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import IO
 
 ENDPOINT = os.environ["KEEPSTONE_ENDPOINT"]
 HOST = ENDPOINT.split("//", 1)[1]
@@ -34,19 +36,19 @@ class Failed(Exception):
     """A check did not hold."""
 
 
-def step(name, check, *arguments):
+def step(name: str, check: Callable[..., object], *arguments: object) -> bool:
     """Run a check and report it; a failure does not stop the next one."""
     try:
         note = check(*arguments)
         print(f"{name}\tok\t{note or ''}", flush=True)
         return True
-    except Exception as error:  # any way of failing is a finding
+    except Exception as error:  # noqa: BLE001, since any way of failing is a finding
         reason = " ".join(f"{type(error).__name__}: {error}".split())
         print(f"{name}\tFAIL\t{reason[:600]}", flush=True)
         return False
 
 
-def must(condition, reason):
+def must(condition: object, reason: object) -> None:
     if not condition:
         raise Failed(reason)
 
@@ -59,7 +61,7 @@ def eventually(holds: Callable[[], bool], reason: str) -> None:
         time.sleep(0.2)
 
 
-def size_name(file):
+def size_name(file: str) -> str:
     size = os.path.getsize(file)
     for unit, shift in (("GiB", 30), ("MiB", 20), ("KiB", 10)):
         if size >= 1 << shift and size % (1 << shift) == 0:
@@ -67,9 +69,9 @@ def size_name(file):
     return f"{size} B"
 
 
-def run(*command, stdin=None):
+def run(*command: str, stdin: IO[bytes] | None = None) -> str:
     """Run a command; returns what it printed."""
-    done = subprocess.run(command, stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.PIPE, timeout=3600)
+    done = subprocess.run(command, stdin=stdin, capture_output=True, timeout=3600, check=False)
     if done.returncode != 0:
         said = (done.stderr or done.stdout).decode(errors="replace")
         raise Failed(f"{os.path.basename(command[0])} exited with {done.returncode}: {said[-400:]}")
@@ -110,9 +112,10 @@ def chromium_flags(*hosts: str) -> Iterator[str]:
         yield "--ignore-certificate-errors-spki-list=" + base64.b64encode(hashlib.sha256(key).digest()).decode()
 
 
-def run_and_compare(file, *command):
+def run_and_compare(file: str, *command: str) -> None:
     """Run a command and compare what it prints with `file`, byte for byte, without holding either."""
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    assert process.stdout and process.stderr
     try:
         compare(file, process.stdout)
     except Failed as error:
@@ -124,7 +127,7 @@ def run_and_compare(file, *command):
         raise Failed(f"{os.path.basename(command[0])} exited with {process.returncode}: {said[-400:]}")
 
 
-def compare(file, stream):
+def compare(file: str, stream: IO[bytes]) -> None:
     """Compare a stream with a file."""
     position = 0
     with open(file, "rb") as expected:
@@ -144,30 +147,30 @@ def compare(file, stream):
             position += len(want)
 
 
-def compare_files(expected, got):
+def compare_files(expected: str, got: str) -> None:
     with open(got, "rb") as stream:
         compare(expected, stream)
 
 
-def fetch(url, data=None, method="GET"):
+def fetch(url: str, data: bytes | None = None, method: str = "GET") -> bytes:
     """Use a presigned URL without credentials."""
     headers = {"Content-Type": "application/octet-stream"} if data is not None else {}
     request = urllib.request.Request(url, data=data, method=method, headers=headers)
     with urllib.request.urlopen(request, timeout=60) as reply:
-        return reply.read()
+        return bytes(reply.read())
 
 
-def serve(pages, requests):
+def serve(pages: dict[str, bytes], requests: queue.Queue[tuple[str, bytes]]) -> str:
     """Serve `pages`, bytes by path, on loopback; returns the URL. Path and body of any other request go to the queue `requests`."""
 
     class Site(http.server.BaseHTTPRequestHandler):
-        def do_GET(self):
+        def do_GET(self) -> None:
             body, page = self.rfile.read(int(self.headers.get("Content-Length", 0))), pages.get(self.path, b"")
             if self.path not in pages:
                 requests.put((self.path, body))
             self.send_response_only(200)
             self.send_header("Content-Type", "text/html")
-            self.send_header("Content-Length", len(page))
+            self.send_header("Content-Length", str(len(page)))
             self.end_headers()
             self.wfile.write(page)
 
@@ -178,12 +181,12 @@ def serve(pages, requests):
     return f"http://127.0.0.1:{server.server_port}"
 
 
-def bytes_of(file):
+def bytes_of(file: str) -> bytes:
     with open(file, "rb") as stream:
         return stream.read()
 
 
-def md5_of(file):
+def md5_of(file: str) -> str:
     sum = hashlib.md5()
     with open(file, "rb") as stream:
         while piece := stream.read(1 << 20):

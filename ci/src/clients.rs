@@ -15,7 +15,7 @@ use crate::workspace;
 /// What a server may have resident, whatever is asked of it. Each core beyond six adds 32 MiB for bodies.
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;
 /// The first is no client, but the lines that `keepstone up` prints for two of them. The last is the Helm chart.
-pub const CLIENTS: [&str; 30] = [
+pub const CLIENTS: [&str; 32] = [
     "snippets",
     "awscli",
     "awscli-iam",
@@ -27,6 +27,7 @@ pub const CLIENTS: [&str; 30] = [
     "pyarrow",
     "s5cmd",
     "restic",
+    "samtools",
     "s3fs",
     "polars",
     "minio-py",
@@ -34,6 +35,7 @@ pub const CLIENTS: [&str; 30] = [
     "aws-js",
     "chromium",
     "mc",
+    "late-failure",
     "minio-server",
     "minio-judge",
     "minio-move",
@@ -91,9 +93,13 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     let mut runs = Vec::new();
     for client in CLIENTS.into_iter().filter(|client| options.only.iter().any(|only| only == client)) {
         let venv = install(client, &folder)?;
-        // These start servers of their own.
-        let schemes =
-            if matches!(client, "copies" | "helm" | "minio-judge" | "minio-move" | "vault") { &["http"][..] } else { options.schemes };
+        let schemes = match client {
+            // These start servers of their own.
+            "copies" | "helm" | "minio-judge" | "minio-move" | "vault" => &["http"][..],
+            // Its uploads trust only the system's certificates, which a test must not change.
+            "samtools" => &["http"],
+            _ => options.schemes,
+        };
         runs.extend(schemes.iter().map(|scheme| (client, *scheme, venv.clone())));
     }
     let _ = std::fs::remove_dir_all(folder.join("server"));
@@ -196,9 +202,15 @@ fn parse_bytes(text: &str) -> Result<u64, String> {
 /// Install what `client` needs; returns its Python environment.
 fn install(client: &str, folder: &Path) -> Result<PathBuf, String> {
     match client {
-        "rclone" | "restic" => debian(client).map(drop)?,
+        "rclone" | "restic" | "samtools" => debian(client).map(drop)?,
         "s3fs-fuse" => debian("s3fs").map(drop)?,
         "mc" => conda_environment(&conda_folder(folder, client), &["minio-client"])?,
+        "late-failure" => {
+            debian("nginx")?;
+            conda_environment(&conda_folder(folder, client), &["minio-client"])?;
+            node_modules(folder)?;
+            return python_environment(folder.join("venv-obstore"), &["obstore"]);
+        }
         "minio-server" | "minio-move" => conda_environment(&conda_folder(folder, client), &["minio-server"])?,
         "minio-judge" => conda_environment(&conda_folder(folder, client), &["minio-server", "minio-client"])?,
         "vault" => conda_environment(&conda_folder(folder, client), &["vault"])?,

@@ -7,6 +7,8 @@ use crate::workspace::{self, Flavour};
 
 /// From `ci/`.
 const FOLDERS: [&str; 4] = ["book", "hardware", "platforms", "../node/tests/released/make"];
+/// The files of `ci/clients` that have types. They are checked apart, or mypy would take the driver `boto3.py` beside them for the library.
+const CLIENT_FILES: [&str; 3] = ["clients/late-failure.py", "clients/report.py", "clients/samtools.py"];
 const LINTERS: [&str; 2] = ["mypy==2.5.0", "ruff==0.17.8"];
 /// boto3 and PyYAML come without types.
 const LINTS: [&str; 3] =
@@ -18,9 +20,11 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     }
     let venv = tools::python_environment(workspace::target(Flavour::Production).join("ci/linters"), &LINTERS)?;
     for lint in LINTS {
-        let mut python = Command::new(venv.join("bin/python"));
-        python.current_dir(workspace::root().join("ci")).arg("-m").args(lint.split(' '));
-        workspace::must(lint, python.arg("--cache-dir").arg(venv.join("cache")).args(FOLDERS))?;
+        for paths in [&FOLDERS[..], &CLIENT_FILES] {
+            let mut python = Command::new(venv.join("bin/python"));
+            python.current_dir(workspace::root().join("ci")).arg("-m").args(lint.split(' '));
+            workspace::must(lint, python.arg("--cache-dir").arg(venv.join("cache")).args(paths))?;
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
