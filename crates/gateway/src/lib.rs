@@ -19,6 +19,7 @@ pub mod gate;
 pub mod health;
 pub mod http;
 pub mod inspect;
+mod leading_slash;
 mod log_limit;
 mod memory;
 mod metrics;
@@ -39,6 +40,7 @@ pub use buckets::takeover;
 pub use health::Health;
 pub use http::facts::RequestFacts;
 pub use http::stopping::OrderlyStop;
+pub use leading_slash::scan::SlashScan;
 pub use metrics::Figures;
 pub use metrics::buckets::{BucketFigures, BucketTraffic, TrafficByBucket};
 pub use operations::{Operations, is_bucket_name};
@@ -46,6 +48,7 @@ pub use replication::remotes;
 pub use values::version::shown as version_id;
 pub use website::port::WebsitePort;
 
+use leading_slash::rule::SlashRule;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -89,6 +92,9 @@ pub struct Options {
     /// Follow MinIO where S3 refuses. An upload to a bucket without ACLs may state any canned ACL, which is not stored. A caller without
     /// `s3:ListAllMyBuckets` gets the buckets that it may list.
     pub like_minio: bool,
+    /// Serve the key `/a//b` as `a/b`, as MinIO does, in paths, copy sources, DeleteObjects and forms. Such keys are refused until the
+    /// gateway has [scanned](Gateway::slash_scan) the store and found no key or policy with a leading slash.
+    pub drop_leading_slash: bool,
     /// The most buckets that the metrics name. With 0, nothing is counted by bucket.
     pub metrics_buckets_max: u16,
     /// The root leader's rules for writing during an outage. The cluster's health check for writes applies them.
@@ -121,6 +127,7 @@ pub struct Gateway {
     log_writer: Operations,
     websites: Arc<WebsitePort>,
     console: Arc<admin::ConsoleEntry>,
+    slash_rule: Option<Arc<SlashRule>>,
 }
 
 /// The memory that requests hold for bodies.
@@ -157,7 +164,8 @@ impl Gateway {
         let limits = http::Limits { connections: connections(settings.connections_max), ..http::Limits::default() };
         let edge = http::Edge::new(gate, operations, limits).with_health(health.clone()).with_tls(settings.tls);
         let figures = edge.figures().with_buckets(options.metrics_buckets_max);
-        let edge = edge.with_options(options);
+        let slash_rule = options.drop_leading_slash.then(|| SlashRule::start(&cluster));
+        let edge = edge.with_options(options).with_slash_rule(slash_rule.clone());
         let log_lines = Arc::new(access_log::queue::Queue::new(figures.logs.clone()));
         let recorder = access_log::logged_request::Recorder {
             queue: log_lines.clone(),
@@ -181,6 +189,7 @@ impl Gateway {
             delivery,
             log_lines,
             log_writer,
+            slash_rule,
         })
     }
 
@@ -272,6 +281,11 @@ impl Gateway {
     /// The console's way into this gateway.
     pub fn console(&self) -> &Arc<admin::ConsoleEntry> {
         &self.console
+    }
+
+    /// Follows the scan that [`Options::drop_leading_slash`] needs. `None` without that option.
+    pub fn slash_scan(&self) -> Option<runtime::sync::watch::Receiver<SlashScan>> {
+        self.slash_rule.as_ref().map(|rule| rule.scan())
     }
 
     /// The address that is served.

@@ -30,6 +30,7 @@ use crate::gate::signing::Mechanism;
 use crate::gate::target::{Hosts, read_target};
 use crate::gate::{AdmittedRequest, Gate, parameter};
 use crate::http::facts::{FormMetadata, FormSigner};
+use crate::leading_slash;
 use fields::{FIELD_BYTES_MAX, Fields, invalid};
 use reader::Reader;
 use signature::Signature;
@@ -99,7 +100,7 @@ impl Form {
     pub async fn open(
         self,
         gate: &Gate,
-        any_region: bool,
+        options: &crate::Options,
         head: &mut request::Parts,
         body: Body,
         watch: Arc<BodyWatch>,
@@ -109,11 +110,12 @@ impl Form {
         let broke_off = move |_| verdict.failure().unwrap_or_else(|| Refusal::new(S3ErrorCode::IncompleteBody, "The form ended early."));
         let mut reader = Reader::new(body.map_err(broke_off).boxed(), &self.content_type)?;
         let mut fields = reader.fields().await?;
-        let path = match fields.required("key")? {
-            "" => return Err(invalid("key", "User key must have a length greater than 0.")),
-            key => format!("{}{}", self.folder, utf8_percent_encode(key, SIGNED)),
-        };
-        let mechanism = authenticate(gate, any_region, &fields, head).await?;
+        let path_of = |key: &str| format!("{}{}", self.folder, utf8_percent_encode(key, SIGNED));
+        let key = fields.required("key")?.to_owned();
+        if key.is_empty() {
+            return Err(invalid("key", "User key must have a length greater than 0."));
+        }
+        let mechanism = authenticate(gate, options.any_region, &fields, head).await?;
         if fields.get("bucket").is_some_and(|named| named != self.bucket) {
             return Err(Refusal::new(S3ErrorCode::AccessDenied, "The bucket field does not match the bucket in the form's URL."));
         }
@@ -123,14 +125,18 @@ impl Form {
         let length_max = reader.file_bytes_max(self.bytes).await?.min(*lengths.end());
 
         head.method = Method::PUT;
-        head.uri = path.parse().map_err(|_| Refusal::new(S3ErrorCode::KeyTooLongError, "Your key is too long."))?;
+        head.uri = path_of(&key).parse().map_err(|_| Refusal::new(S3ErrorCode::KeyTooLongError, "Your key is too long."))?;
         head.headers = put_headers(&head.headers, &fields, length_max)?;
         head.extensions.insert(FormMetadata(fields.metadata()));
         let admitted = gate.admit_form(head, mechanism, length_max)?;
         let host = head.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
         // Anybody may claim this: it changes only the URL that they are told.
         let scheme = if is_tls || head.headers.get("x-forwarded-proto").is_some_and(|proto| proto == "https") { "https" } else { "http" };
-        let success = Success::of(&fields, format!("{scheme}://{host}{path}"));
+        // The policy has judged the key as it was sent. The answer names the object, whose key may lack the leading slash.
+        let stored_key = leading_slash::key::rewritten(&key).ok().flatten().filter(|_| options.drop_leading_slash).unwrap_or(key);
+        let location = format!("{scheme}://{host}{}", path_of(&stored_key));
+        fields.set("key", stored_key);
+        let success = Success::of(&fields, location);
         let frames = reader.file(lengths).map_ok(Frame::data).map_err(move |refusal| {
             watch.refuse(refusal.clone());
             S3Error::with_message(refusal.code, refusal.message)

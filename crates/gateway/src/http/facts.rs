@@ -12,6 +12,7 @@ use crate::gate::framing::Framing;
 use crate::gate::operation::{Content, Operation};
 use crate::gate::restated::Restatement;
 use crate::gate::signing::Mechanism;
+use crate::leading_slash::request::SlashedRequest;
 
 /// What the edge knows about a request; in the extensions of the request that the operation gets.
 #[derive(Clone, Debug)]
@@ -43,6 +44,20 @@ pub struct RequestFacts {
     pub(crate) restated: Arc<Restatement>,
     pub(crate) connection: Arc<ConnectionHandle>,
     pub(crate) notes: Arc<Notes>,
+    /// Set if the gateway [drops leading slashes](crate::leading_slash), and that concerns this request.
+    pub(crate) slashes: Option<Arc<SlashedRequest>>,
+}
+
+impl RequestFacts {
+    /// Whether `path` or the source of a copy has lost a leading slash, so that s3s must parse the request anew.
+    pub(crate) fn has_rewritten_key(&self) -> bool {
+        self.slashes.as_ref().is_some_and(|request| request.head == Ok(true))
+    }
+
+    /// The path that s3s is to parse in place of the one that was sent.
+    pub(crate) fn rewritten_path(&self) -> Option<&str> {
+        self.slashes.as_ref()?.path.as_deref()
+    }
 }
 
 /// In the extensions of a request that this node has signed for a client of its admin port.

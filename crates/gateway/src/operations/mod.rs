@@ -98,6 +98,7 @@ impl std::ops::Deref for Operations {
 pub struct Store {
     region: String,
     any_region: bool,
+    drops_leading_slash: bool,
     /// Length of the days of lifecycles, in milliseconds.
     day_ms: u64,
     cluster: Cluster,
@@ -138,6 +139,7 @@ impl Operations {
             read_notes: ReadNotes::new(cluster.placement.clone(), cluster.metadata.walks(), day_ms),
             region,
             any_region: options.any_region,
+            drops_leading_slash: options.drop_leading_slash,
             day_ms,
             cluster,
             admission,

@@ -420,7 +420,7 @@ impl Operations {
         let S3Request { input, headers, extensions, .. } = req;
         let headers = &headers;
         let notes = extensions.get::<BodyNotes>();
-        let objects = input.delete.objects;
+        let mut objects = input.delete.objects;
         if objects.is_empty() || objects.len() > DELETE_OBJECTS_MAX {
             return Err(s3_error!(
                 MalformedXML,
@@ -428,6 +428,9 @@ impl Operations {
             ));
         }
         let view = self.bucket_access(&input.bucket, now() + REPLY_TIMEOUT).await?;
+        // The answer repeats the keys as they were sent, because clients look their own up in it.
+        let sent_keys = Vec::from_iter(objects.iter().map(|object| object.key.clone()));
+        self.permit.rewrite_deletions(&view, &mut objects).await?;
         let may_delete = |object: &ObjectIdentifier| self.permit.for_deletion(&object.key, object.version_id.as_deref()).suffices(&view);
         // If an anonymous caller may delete none of the keys, refuse the whole request. It then causes no work for each key.
         if self.permit.account().is_none() && !objects.iter().any(may_delete) {
@@ -459,13 +462,13 @@ impl Operations {
         }
         let mut deleted = Vec::new();
         let mut errors = Vec::new();
-        for (object, result) in results {
+        for ((object, result), sent_key) in results.into_iter().zip(sent_keys) {
             if let Some(facts) = self.permit.facts() {
                 facts.notes.deletion(&view, &object.key, object.version_id.as_deref(), result.as_ref().err());
             }
             match result {
                 Ok(done) => deleted.push(DeletedObject {
-                    key: Some(object.key),
+                    key: Some(sent_key),
                     version_id: object.version_id,
                     delete_marker: done.marker.then_some(true),
                     delete_marker_version_id: done.version.filter(|_| done.marker),
@@ -473,7 +476,7 @@ impl Operations {
                 Err(error) => errors.push(Error {
                     code: Some(error.code().as_str().to_string()),
                     message: error.message().map(str::to_string),
-                    key: Some(object.key),
+                    key: Some(sent_key),
                     version_id: object.version_id,
                 }),
             }

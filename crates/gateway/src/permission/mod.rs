@@ -9,6 +9,7 @@ mod actions;
 mod permit;
 mod screen;
 mod sender;
+mod slashes;
 mod values;
 
 pub(crate) use permit::Permit;

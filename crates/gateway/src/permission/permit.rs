@@ -13,10 +13,12 @@ use placement::BucketView;
 use protocol::BucketId;
 use remote::replica::ReplicaHeader;
 use runtime::time::now;
+use s3s::dto::ObjectIdentifier;
 use s3s::{S3Result, s3_error};
 
 use super::actions::{self, Need};
 use super::sender::ReplicaSender;
+use super::slashes::{self, SlashGuard};
 use super::values::{Head, LateValues, RequestValues};
 use crate::buckets::REPLY_TIMEOUT;
 use crate::documents::grants::StatedAcl;
@@ -36,6 +38,8 @@ pub(crate) struct Permit {
     need: Need,
     /// Of a request with the replica header.
     sender: Option<Box<ReplicaSender>>,
+    /// Of a request whose keys may lose their leading slashes.
+    slash_guard: Option<Box<SlashGuard>>,
     late: OnceLock<LateValues>,
     /// The bucket as the request last saw it. One view serves a whole request, unless a partition no longer knows that incarnation.
     held: Mutex<Option<BucketView>>,
@@ -91,6 +95,16 @@ impl Permit {
 
     pub(super) fn with_sender(self, sender: Option<ReplicaSender>) -> Permit {
         Permit { sender: sender.map(Box::new), ..self }
+    }
+
+    pub(super) fn with_slash_guard(self, slash_guard: Option<Box<SlashGuard>>) -> Permit {
+        Permit { slash_guard, ..self }
+    }
+
+    /// [Drops the leading slashes](crate::leading_slash) from the keys of a DeleteObjects in this bucket, if the gateway has that rule.
+    pub async fn rewrite_deletions(&self, view: &BucketView, objects: &mut [ObjectIdentifier]) -> S3Result<()> {
+        let Some(guard) = &self.slash_guard else { return Ok(()) };
+        Box::pin(guard.rewrite_deletions(view, objects)).await
     }
 
     /// `None` unless the request has the replica header.
@@ -307,6 +321,9 @@ impl Permit {
         let owner = view.owner();
         require(self.need.expected_owner.as_deref().is_none_or(|expected| AccountId::parse(expected) == Some(owner)))?;
         self.sender().map_or(Ok(()), |sender| sender.check(view))?;
+        if self.facts().is_some_and(RequestFacts::has_rewritten_key) {
+            slashes::check_bucket(view)?;
+        }
         if self.is_root_of(owner) {
             return Ok(());
         }

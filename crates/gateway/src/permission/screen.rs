@@ -20,6 +20,7 @@ use subtle::ConstantTimeEq;
 
 use super::permit::Permit;
 use super::sender::ReplicaSender;
+use super::slashes::SlashGuard;
 use super::values::Head;
 use crate::auth::identity::{Identities, stray_token};
 use crate::auth::sessions;
@@ -68,7 +69,8 @@ impl Screen {
         let token = sessions::token_of(&headers);
         // A command always signs with a token, so most requests skip the look-up.
         let waives_policy = token.is_some() && extensions.get::<PolicyWaiver>().is_some();
-        let caller = match signer.or_else(|| form?.access_key.as_deref()) {
+        let access_key = signer.or_else(|| form?.access_key.as_deref());
+        let caller = match access_key {
             Some(access_key) => {
                 // Protect the connection from eviction during the look-up, but not for a temporary key: that still signs after its session
                 // has ended.
@@ -102,6 +104,22 @@ impl Screen {
         if let Some(account) = caller.account() {
             self.charge(&connection, Payer::Signer(account)).await?;
         }
+        let slash_guard = facts.slashes.clone().map(|request| {
+            Box::new(SlashGuard {
+                request,
+                identities: self.identities.clone(),
+                caller: caller.clone(),
+                access_key: access_key.map(str::to_owned),
+                token: token.map(str::to_owned),
+                means_exact_keys: headers.contains_key(remote::replica::HEADER) || extensions.get::<RelayMark>().is_some(),
+            })
+        });
+        if let Some(guard) = &slash_guard
+            && guard.request.head?
+        {
+            // Boxed, to keep the future of every request small.
+            Box::pin(guard.check()).await?;
+        }
         let operation = facts.operation;
         let path = facts.path.clone();
         let is_anonymous = caller.account().is_none();
@@ -123,7 +141,7 @@ impl Screen {
             ));
         }
         let sender = ReplicaSender::of(&head, signer)?;
-        let permit = Permit::of_request(caller, head, placement.cloned(), waives_policy).with_sender(sender);
+        let permit = Permit::of_request(caller, head, placement.cloned(), waives_policy).with_sender(sender).with_slash_guard(slash_guard);
         // A bucket that is yet to be created has no policy, so CreateBucket is judged by the account.
         match (path.get_bucket_name().filter(|_| operation != Operation::CreateBucket), placement) {
             (Some(name), Some(placement)) => {

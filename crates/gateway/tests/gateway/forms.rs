@@ -1,11 +1,11 @@
 //! Uploads by POST form, through all layers.
 
-use crate::cluster::{BLOB_BYTES, INLINE_BYTES, noise, served};
+use crate::cluster::{BLOB_BYTES, Cluster, INLINE_BYTES, noise, served};
 use crate::unset::expect;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use hmac::{Hmac, KeyInit, Mac};
-use jepsen_like::s3::{Auth, Checksum, Client, Request};
+use jepsen_like::s3::{Auth, Checksum, Client, Credentials, Request};
 use runtime::process::block_on;
 use serde_json::{Value, json};
 
@@ -69,6 +69,25 @@ fn a_form_stores_exactly_its_file_or_nothing() {
         client.call(&Form::signed(&[("key", "moved"), ("x-amz-website-redirect-location", "/new")], &[]).post(b"")).await.unwrap();
         assert_eq!(client.call(&get("moved")).await.unwrap().header("x-amz-website-redirect-location"), "/new");
         success_is_told_as_asked(&client).await;
+    });
+}
+
+#[test]
+fn the_policy_of_a_form_sees_the_slash_that_its_key_then_loses() {
+    block_on(async {
+        let cluster = Cluster::start().await;
+        cluster.create_bucket("bucket").await.unwrap();
+        let mut options = gateway::Options::default();
+        options.drop_leading_slash = true;
+        let gateway = gateway::Gateway::start_with(cluster.parts.0.clone(), options, cluster.parts.1.clone()).await.unwrap();
+        let client = Client::new(gateway.address(), Credentials::new("key", "secret"), "us-east-1");
+        let form = |key, start| Form::signed(&[("key", key), ("success_action_status", "201")], &[json!(["starts-with", "$key", start])]);
+        assert_eq!(code(&client, form("/up/a", "up/").post(b"")).await, "AccessDenied");
+        assert_eq!(code(&client, form("/up/../a", "/up/").post(b"")).await, "InvalidArgument");
+        let file = noise(INLINE_BYTES + 1, 1);
+        let answer = client.call(&form("/up//a", "/up/").post(&file)).await.unwrap().bytes(1 << 20).await.unwrap();
+        assert!(String::from_utf8_lossy(&answer).contains("/bucket/up%2Fa</Location><Bucket>bucket</Bucket><Key>up/a<"), "{answer:?}");
+        assert_eq!(cluster.get("bucket", "up/a").await.unwrap(), file);
     });
 }
 

@@ -18,7 +18,7 @@ const DENY: &str = r#"{"Statement":{"Effect":"Deny","Action":"s3:GetObject","Res
 const OPERATOR: &str = "arn:aws:iam::aws:policy";
 
 /// `ACTION NAME=VALUE ...`, with no space in a value.
-fn iam(line: &str) -> Request {
+pub(super) fn iam(line: &str) -> Request {
     let (action, rest) = line.split_once(' ').unwrap_or((line, ""));
     let given = rest.split_whitespace().map(|pair| pair.split_once('=').unwrap());
     let parameters: Vec<(&str, &str)> = [("Action", action), ("Version", "2010-05-08")].into_iter().chain(given).collect();

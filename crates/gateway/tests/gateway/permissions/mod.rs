@@ -3,6 +3,7 @@
 mod acls;
 mod bucket_tags;
 mod iam;
+mod leading_slash;
 mod minio;
 mod namesakes;
 mod owners;

@@ -1,0 +1,154 @@
+//! The scan for stored keys and policies with a leading slash, which a gateway runs once after its start.
+//!
+//! Keys are sorted, so one short listing with the prefix `/` answers for a bucket of any size. The partitions first count what a thousand
+//! buckets hold in one query, and empty buckets are not listed. The root group is asked once for each bucket's settings.
+//!
+//! Always holds: the scan ends as clean only after every part has answered. A failed try is repeated for the buckets that remain.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::StreamExt;
+use metadata::usage::UsageCounts;
+use metadata::{ListedVersion, UploadQuery, VersionQuery};
+use placement::Bucket;
+use protocol::{BucketId, GroupId};
+use runtime::sync::watch;
+use runtime::time::{Backoff, Instant, now, sleep};
+use serde::{Deserialize, Serialize};
+
+use super::policies;
+use crate::Cluster;
+use crate::access_log::setting::Log;
+use crate::buckets::reference;
+
+/// Buckets that are listed and counted together.
+const PAGE_BUCKETS_MAX: u32 = 1000;
+/// Buckets that are scanned at once. Reads that overlap share the round trips of their Raft group.
+const CONCURRENT_BUCKETS_MAX: usize = 16;
+const READ_TIMEOUT: Duration = Duration::from_secs(15);
+const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(10));
+
+/// How far a gateway with [`drop_leading_slash`](crate::Options::drop_leading_slash) has got in its scan for stored keys and policies with
+/// a leading slash. The default is a scan that has not ended.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct SlashScan {
+    /// The scan has read everything and found nothing, so keys are rewritten.
+    pub is_clean: bool,
+    /// The first key or policy that it found, as a sentence. The scan has ended, and requests with such keys are refused.
+    pub found: Option<String>,
+    /// Why its last try failed. It keeps trying.
+    pub failure: Option<String>,
+}
+
+/// Why a try ended before the last bucket.
+enum ScanStop {
+    Found(String),
+    Failed(String),
+}
+
+/// Scans until it has an answer, and tells `progress` of each try.
+pub(crate) async fn run(cluster: Cluster, progress: watch::Sender<SlashScan>) {
+    let mut clean_buckets = BTreeSet::new();
+    let mut pauses = RETRY_PAUSES;
+    let ended = loop {
+        match scan_store(&cluster, &mut clean_buckets).await {
+            Ok(()) => {
+                tracing::info!(buckets = clean_buckets.len(), "no key or policy has a leading slash, so this node drops it from requests");
+                break SlashScan { is_clean: true, ..SlashScan::default() };
+            }
+            Err(ScanStop::Found(found)) => {
+                tracing::error!("refusing requests for keys with a leading slash, because {found}. See `keepstone status`");
+                break SlashScan { found: Some(found), ..SlashScan::default() };
+            }
+            Err(ScanStop::Failed(failure)) => {
+                // An outage is logged once. `keepstone status` has the latest cause.
+                if progress.borrow().failure.is_none() {
+                    tracing::warn!("requests for keys with a leading slash get 503 until the scan for such keys succeeds: {failure}");
+                }
+                progress.send_replace(SlashScan { failure: Some(failure), ..SlashScan::default() });
+            }
+        }
+        sleep(pauses.next_pause()).await;
+    };
+    progress.send_replace(ended);
+}
+
+/// One try. It skips `clean_buckets`, and adds to them.
+async fn scan_store(cluster: &Cluster, clean_buckets: &mut BTreeSet<BucketId>) -> Result<(), ScanStop> {
+    let directory = cluster.placement.directory_now(deadline()).await.map_err(failed("the policies"))?;
+    // A recovered root group may lack policies, which the operator puts back before confirming it.
+    directory.trusted().map_err(failed("the policies"))?;
+    if let Some(policy) = policies::in_directory(&directory).into_iter().next() {
+        return Err(ScanStop::Found(policy.finding));
+    }
+    let mut after = String::new();
+    loop {
+        let mut page = cluster.placement.list_buckets(&after, PAGE_BUCKETS_MAX, deadline()).await.map_err(failed("the list of buckets"))?;
+        let Some(last) = page.last() else { return Ok(()) };
+        after.clone_from(&last.name);
+        page.retain(|bucket| !clean_buckets.contains(&bucket.id));
+        let references = Vec::from_iter(page.iter().map(reference));
+        let counts = cluster.metadata.walks().usage_of_buckets(&references, deadline()).await;
+        let scans = futures::stream::iter(page.into_iter().zip(counts)).map(|(bucket, counts)| scan_bucket(cluster, bucket, counts));
+        let mut scans = scans.buffered(CONCURRENT_BUCKETS_MAX);
+        while let Some(scanned) = scans.next().await {
+            clean_buckets.insert(scanned?);
+        }
+    }
+}
+
+/// Returns the bucket's id if it is clean. `counts` is what it holds, or a partition that did not tell.
+async fn scan_bucket(cluster: &Cluster, bucket: Bucket, counts: Result<UsageCounts, GroupId>) -> Result<BucketId, ScanStop> {
+    let name = &bucket.name;
+    scan_settings(cluster, name).await?;
+    let what = format!("the keys of bucket {name}");
+    let counts = counts.map_err(|partition| format!("partition {partition} does not answer")).map_err(failed(&what))?;
+    let reference = reference(&bucket);
+    // Uploads come first: one that completes between the two listings then shows in the second.
+    if counts.is_partial || counts.uploads > 0 {
+        let query = UploadQuery { prefix: "/".to_owned(), max: 1, ..UploadQuery::default() };
+        let page = cluster.metadata.list_uploads(&reference, query, deadline()).await.map_err(failed(&what))?;
+        if let Some(upload) = page.uploads.first() {
+            return Err(ScanStop::Found(format!("bucket {name} has an unfinished upload of {:?}", upload.key)));
+        }
+    }
+    if counts.is_partial || counts.uploads > 0 || counts.versions.objects > 0 || counts.breakdown.delete_markers > 0 {
+        let query = VersionQuery { prefix: "/".to_owned(), max: 1, ..VersionQuery::default() };
+        let page = cluster.metadata.list_versions(&reference, query, deadline()).await.map_err(failed(&what))?;
+        if let Some(entry) = page.entries.first() {
+            let (kind, key) = match entry {
+                ListedVersion::Object { key, .. } | ListedVersion::Prefix(key) => ("the key", key),
+                ListedVersion::Marker { key, .. } | ListedVersion::RankedMarker { key, .. } => ("a delete marker of", key),
+            };
+            return Err(ScanStop::Found(format!("bucket {name} has {kind} {key:?}")));
+        }
+    }
+    Ok(bucket.id)
+}
+
+async fn scan_settings(cluster: &Cluster, name: &str) -> Result<(), ScanStop> {
+    let view = match cluster.placement.bucket_view_now(name, deadline()).await {
+        // It was deleted since it was listed, or is still being created.
+        Err(placement::Error::NoSuchBucket) => return Ok(()),
+        fetched => fetched.map_err(failed(&format!("the settings of bucket {name}")))?,
+    };
+    if let Some(fault) = view.access.policy.as_deref().and_then(policies::fault) {
+        return Err(ScanStop::Found(format!("the policy of bucket {name} {fault}")));
+    }
+    // The store itself would write such keys after the scan.
+    match Log::of(&view).filter(|log| log.logging.prefix.starts_with('/')) {
+        Some(log) => Err(ScanStop::Found(format!("bucket {name} writes its access log under the prefix {:?}", log.logging.prefix))),
+        None => Ok(()),
+    }
+}
+
+fn failed<E: std::fmt::Display>(what: &str) -> impl FnOnce(E) -> ScanStop {
+    move |error| ScanStop::Failed(format!("cannot read {what}: {error}"))
+}
+
+fn deadline() -> Instant {
+    now() + READ_TIMEOUT
+}
