@@ -79,6 +79,8 @@ use crate::gate::refusal::Refusal;
 use crate::gate::signing::{MISMATCH, Mechanism};
 use crate::gate::{AdmittedRequest, Gate};
 use crate::health::{self, Health, Question};
+use crate::leading_slash::request::SlashedRequest;
+use crate::leading_slash::rule::SlashRule;
 use crate::log_limit::{Kind, Reports, claimed_key, quoted};
 use crate::metrics::Figures;
 use crate::tenants::Tenants;
@@ -153,6 +155,7 @@ pub struct Edge {
     /// Where the CORS rules and websites of buckets come from.
     cors: Option<placement::Client>,
     options: crate::Options,
+    slash_rule: Option<Arc<SlashRule>>,
     recorder: Option<Arc<Recorder>>,
     tls: Option<Acceptor>,
     trusted_proxies: Vec<access::Network>,
@@ -183,6 +186,7 @@ impl Edge {
             stop: OrderlyStop::default(),
             cors: None,
             options: crate::Options::default(),
+            slash_rule: None,
             recorder: None,
             tls: None,
             trusted_proxies: Vec::new(),
@@ -210,6 +214,10 @@ impl Edge {
 
     pub(crate) fn with_options(self, options: crate::Options) -> Edge {
         Edge { options, ..self }
+    }
+
+    pub(crate) fn with_slash_rule(self, slash_rule: Option<Arc<SlashRule>>) -> Edge {
+        Edge { slash_rule, ..self }
     }
 
     /// With an acceptor, serve HTTPS only.
@@ -444,8 +452,9 @@ impl Edge {
                 }
                 (answered, None, is_empty || (is_sts_or_iam && watch.is_read_whole()))
             }
-            Ok((admitted, body, success)) => {
-                let facts = self.facts(&request_id, peer, tls_version, source, admitted, handle, watch.clone());
+            Ok((mut admitted, body, success)) => {
+                let slashes = self.slash_rule.as_ref().and_then(|rule| SlashedRequest::of(rule, &head, &mut admitted));
+                let facts = RequestFacts { slashes, ..self.facts(&request_id, peer, tls_version, source, admitted, handle, watch.clone()) };
                 let operation = facts.operation;
                 if let Some(logged) = &mut logged {
                     logged.admitted(&facts);
@@ -542,7 +551,7 @@ impl Edge {
         // A form has its key and signature in the body, so the gate cannot decide by the head alone.
         if let Some(form) = Form::of(head, &self.gate.hosts)? {
             let body = self.guarded(incoming, &form.framing(), watch);
-            let upload = form.open(&self.gate, self.options.any_region, head, body, watch.clone(), self.tls.is_some()).await?;
+            let upload = form.open(&self.gate, &self.options, head, body, watch.clone(), self.tls.is_some()).await?;
             return Ok((upload.admitted, upload.file, Some(upload.success)));
         }
         let admitted = self.gate.admit_with(head, time::wall_ms(), self.options.any_region)?;
@@ -598,6 +607,7 @@ impl Edge {
             path,
             restated,
             connection: handle,
+            slashes: None,
         }
     }
 }
