@@ -300,8 +300,9 @@ struct RewriteRoute(Arc<Screen>);
 impl S3Route for RewriteRoute {
     fn is_match(&self, _method: &Method, _uri: &Uri, _headers: &HeaderMap, extensions: &mut Extensions) -> bool {
         let is_first = extensions.get::<VerifiedMark>().is_none();
-        let must_change =
-            |facts: &RequestFacts| facts.content == Content::Xml || facts.restated.is_any() || facts.operation.is_of_control();
+        let must_change = |facts: &RequestFacts| {
+            facts.content == Content::Xml || facts.restated.is_any() || facts.has_rewritten_key() || facts.operation.is_of_control()
+        };
         is_first && extensions.get::<RequestFacts>().is_some_and(must_change)
     }
 
@@ -383,7 +384,8 @@ async fn rewrite_request(screen: &Screen, request: S3Request<Body>) -> S3Result<
 
 fn without_signature(uri: Uri, facts: &RequestFacts) -> S3Result<Uri> {
     let query = facts.restated.query(uri.query().unwrap_or_default(), |name| facts.mechanism.is_parameter(name));
-    let path_and_query = if query.is_empty() { uri.path().to_owned() } else { format!("{}?{query}", uri.path()) };
+    let path = facts.rewritten_path().unwrap_or(uri.path());
+    let path_and_query = if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") };
     let invalid = |_| S3Error::new(S3ErrorCode::InvalidURI);
     path_and_query.parse::<Uri>().map_err(invalid)
 }
