@@ -74,6 +74,9 @@ struct MinioBucketUsage {
 impl SourceCount {
     /// Call it before the bucket is copied, so that MinIO can renew its count meanwhile.
     pub async fn begin(&mut self, pass: &BucketPass) {
+        if pass.source.is_minio && !self.is_minio {
+            pass.accepted.remark(super::minio::LEADING_SLASH_REMARK);
+        }
         self.is_minio |= pass.source.is_minio;
         if pass.compares && pass.source.is_minio && self.begun_ms.is_none() {
             // `check` asks again, and reports a failure.

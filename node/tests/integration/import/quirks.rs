@@ -157,6 +157,7 @@ fn the_settings_of_minio_keep_their_meaning_and_every_pass_compares_them() {
         }
     });
     site.run(&import, 0, "--finish will set its lifecycle, policy, quota");
+    site.run(&import, 0, "--drop-leading-slash");
     let finish = format!("{import} --finish --accept uncounted");
     site.run(&format!("{finish} --count-later"), 0, "Keep MinIO");
     assert_serves(&site, &["a"]);

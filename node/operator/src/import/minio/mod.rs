@@ -15,3 +15,8 @@ mod zip;
 
 pub use iam_export::IamExport;
 pub use iam_import::IamOutcome;
+
+/// Said once in each import. No listing shows whether an application relies on this.
+pub(super) const LEADING_SLASH_REMARK: &str = "MinIO serves the key /a as a, and this store by default does not. If an application may \
+    begin its keys with a slash, start every node with --drop-leading-slash, or set `[s3] drop_leading_slash`. Otherwise its reads get \
+    404, and its deletions delete nothing.";
