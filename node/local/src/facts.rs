@@ -4,6 +4,7 @@
 //! looked yet, or cannot, says so inside the value.
 
 use consensus::ReplicaPlace;
+use gateway::SlashScan;
 use gateway::encryption::transit::TransitFailure;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, VolumeId};
 use runtime::disk::{Disk, FileSystem};
@@ -107,6 +108,10 @@ pub struct NodeFacts {
     pub transit_failures: Option<Vec<TransitFailure>>,
     /// The addresses that it uses whatever the map says: `[rpc] peers`.
     pub address_overrides: Option<Vec<(NodeId, String)>>,
+    /// Whether it has `[s3] drop_leading_slash`.
+    pub drops_leading_slash: Option<bool>,
+    /// The scan that this setting needs. Without the setting it never begins.
+    pub slash_scan: Option<SlashScan>,
 }
 
 impl NodeFacts {

@@ -10,11 +10,13 @@ pub use asking::{NodeSurvey, ask, start_loss_search, start_scrubs, survey};
 use crate::drives::{DriveTable, times};
 use crate::facts::{DriveBacking, NodeFacts};
 use bytes::Bytes;
+use gateway::SlashScan;
 use gateway::encryption::transit::TransitKeys;
 use placement::stand_in::StandIns;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId};
 use runtime::jobs::{JobPace, JobStatus};
 use runtime::rpc::{Method, Reply, Request, Rpc};
+use runtime::sync::watch;
 use runtime::task::{Task, spawn};
 use runtime::time::{self, Instant};
 use serde::{Deserialize, Serialize};
@@ -245,6 +247,8 @@ pub struct Reporter {
     store_secret: Mutex<Option<Result<(), String>>>,
     stand_ins: OnceLock<StandIns>,
     single_copy: OnceLock<bool>,
+    drops_leading_slash: OnceLock<bool>,
+    slash_scan: OnceLock<watch::Receiver<SlashScan>>,
     address_overrides: OnceLock<Vec<(NodeId, String)>>,
     placement: OnceLock<placement::Client>,
     copies: OnceLock<CopySource>,
@@ -275,6 +279,8 @@ impl Reporter {
             store_secret: Mutex::default(),
             stand_ins: OnceLock::new(),
             single_copy: OnceLock::new(),
+            drops_leading_slash: OnceLock::new(),
+            slash_scan: OnceLock::new(),
             address_overrides: OnceLock::new(),
             placement: OnceLock::new(),
             copies: OnceLock::new(),
@@ -348,6 +354,8 @@ impl Reporter {
             kept_orphan_bytes: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.losses().kept_orphan_bytes())),
             fills: Some(self.repairer.upgrade().map(|repairer| repairer.fills()).unwrap_or_default()),
             allows_single_copy: Some(self.single_copy.get() == Some(&true)),
+            drops_leading_slash: Some(self.drops_leading_slash.get() == Some(&true)),
+            slash_scan: Some(self.slash_scan.get().map(|scan| scan.borrow().clone()).unwrap_or_default()),
             are_writes_paused: Some(self.placement.get().is_some_and(placement::Client::are_writes_paused)),
             unapplied: Some(self.unapplied.lock().expect("nothing panics under this lock").clone()),
             least_sync_us: Some(least_syncs.collect()),
@@ -377,6 +385,16 @@ impl Reporter {
     /// Sets [`NodeFacts::allows_single_copy`], once.
     pub fn note_single_copy(&self, is_allowed: bool) {
         self.single_copy.get_or_init(|| is_allowed);
+    }
+
+    /// Sets [`NodeFacts::drops_leading_slash`], once.
+    pub fn note_drops_leading_slash(&self, is_set: bool) {
+        self.drops_leading_slash.get_or_init(|| is_set);
+    }
+
+    /// Sets the source of [`NodeFacts::slash_scan`], once.
+    pub fn note_slash_scan(&self, scan: watch::Receiver<SlashScan>) {
+        self.slash_scan.get_or_init(|| scan);
     }
 
     /// Sets [`NodeFacts::address_overrides`], once.

@@ -179,6 +179,7 @@ impl Roles {
         let (repairer, shards) = launch.keep_slots(&member, &ready);
         let (reporter, view, metrics) = launch.report(&mut member, &repairer, &ready).await;
         reporter.note_single_copy(stand_ins.allows_single_copy());
+        reporter.note_drops_leading_slash(options.gateway.drop_leading_slash);
         let alarm = launch.watch_mirror(options.auto_failover, stand_ins.allows_single_copy());
         launch.rejoin_drives(skipped, &repairer);
         launch.replace_drives(&view, &repairer);

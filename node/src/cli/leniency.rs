@@ -17,6 +17,9 @@ pub struct Leniency {
     #[arg(long, value_name = "ORIGIN", value_delimiter = ',', value_parser = origin)]
     #[serde(rename = "cors_origins", deserialize_with = "origins")]
     pub cors_origin: Vec<String>,
+    /// Serve the key `/a/b` as `a/b`, as MinIO does. Give it to all nodes or none
+    #[arg(long)]
+    pub drop_leading_slash: bool,
     /// See [`gateway::Options::like_minio`]. Only `server` sets it.
     #[arg(skip)]
     #[serde(skip)]
@@ -35,6 +38,7 @@ impl Leniency {
             if let Some(DeValue::Table(s3)) = file.get_mut().get_mut("s3").map(toml::Spanned::get_mut) {
                 s3.remove("any_region");
                 s3.remove("cors_origins");
+                s3.remove("drop_leading_slash");
             }
             if let Some(DeValue::Table(metrics)) = file.get_mut().get_mut("metrics").map(toml::Spanned::get_mut) {
                 metrics.remove("buckets");
@@ -52,6 +56,7 @@ impl Leniency {
     pub fn options(&self) -> gateway::Options {
         let mut options = gateway::Options::default();
         options.any_region = self.any_region;
+        options.drop_leading_slash = self.drop_leading_slash;
         options.like_minio = self.like_minio;
         options.cors_origins.clone_from(&self.cors_origin);
         options
@@ -84,6 +89,7 @@ mod tests {
         let split = |more: &str| Leniency::split(Path::new("n"), &format!("{file}{more}")).map_err(|error| error.to_string());
         let (_, leniency) = split("any_region=true\ncors_origins=['HTTPS://*.a.test:443/', 'tauri://localhost']").unwrap();
         assert!(leniency.any_region && leniency.cors_origin == ["https://*.a.test", "tauri://localhost"], "{leniency:?}");
+        assert!(!leniency.drop_leading_slash && split("drop_leading_slash=true").unwrap().1.options().drop_leading_slash);
         for wrong in ["any_regoin=true", "any_region='yes'", "cors_origins=['a.test']", "cors_origins=['https://a.test/page']"] {
             assert!(split(wrong).unwrap_err().contains("line 7"), "{wrong}");
         }

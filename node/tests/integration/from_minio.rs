@@ -101,6 +101,27 @@ fn a_set_up_for_minio_gets_its_keys_buckets_regions_and_health_checks() {
 }
 
 #[test]
+fn leading_slashes_are_dropped_on_request_unless_a_stored_key_has_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let status = || said(&["status", "--data", data.to_str().unwrap()]).stdout;
+    let send = |up: &Up, method, key| ask(up, "us-east-1", Request::object(method, "app", key)).0;
+    let up = server(folder.path(), "data --bucket app", &[("KEEPSTONE_UP_DROP_LEADING_SLASH", "true")]).unwrap();
+    assert!(up.printed.contains("dropped from keys"), "{}", up.printed);
+    assert_eq!([send(&up, "PUT", "/a"), send(&up, "GET", "a")], [200, 200]);
+    assert!(!status().contains("leading-slash"), "{}", status());
+    up.kill();
+
+    let up = server(folder.path(), "data", &[]).unwrap();
+    assert_eq!([send(&up, "GET", "/a"), send(&up, "PUT", "/b")], [404, 200]);
+    up.kill();
+
+    let up = server(folder.path(), "data --drop-leading-slash", &[]).unwrap();
+    assert_eq!([send(&up, "GET", "/a"), send(&up, "GET", "a")], [400, 200]);
+    assert!(status().contains(r#"bucket app has the key "/b""#), "{}", status());
+}
+
+#[test]
 fn it_starts_as_minios_image_and_unit_do_and_never_leaves_its_store() {
     let folder = tempfile::tempdir().unwrap();
     let at = |name: &str| folder.path().join(name);

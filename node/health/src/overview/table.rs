@@ -279,6 +279,18 @@ pub(super) static CHECKS: &[Check] = &[
     Check::new("stand-ins-agree", Problem, Whole(Overview::differing_stand_ins))
         .needs(&[Nodes])
         .says("all nodes have the same `stand_ins`", "give all nodes the same cluster file, and restart them"),
+    Check::new("leading-slash-agrees", Problem, Whole(Overview::differing_slash_rules))
+        .needs(&[Nodes])
+        .says("all nodes have the same `drop_leading_slash`", "set it alike on all nodes, and restart them")
+        .see("leading-slash.md#several-nodes"),
+    Check::new("leading-slash-served", Problem, Whole(Overview::unserved_slashes))
+        .needs(&[Nodes])
+        .counts("such node")
+        .says(
+            "every node with `drop_leading_slash` has found no stored key or policy with a leading slash",
+            "rename or remove what it names, and restart the node",
+        )
+        .see("leading-slash.md#the-scan-at-the-start"),
     Check::new("clock-near-median", Problem, Whole(Overview::wild_clocks))
         .needs(&[Nodes])
         .counts("such clock")

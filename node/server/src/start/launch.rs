@@ -319,6 +319,7 @@ impl<'a> Launch<'a> {
             expiries,
             options,
             identity: member.identity.clone(),
+            reporter: reporter.clone(),
         };
         let joined = member.founded.map.node(settings.node).is_none().then(|| (self.follower.clone(), member.pending.clone()));
         let held = gateway::encryption::keys::StoreKey::new(&keys).fingerprint();

@@ -4,6 +4,7 @@
 
 use crate::start::identity_check::IdentityCheck;
 use node_local::drives::DriveTable;
+use node_local::report::Reporter;
 use node_local::witness::Testimony;
 use runtime::rpc::Rpc;
 use runtime::sync::watch;
@@ -46,6 +47,7 @@ pub(crate) struct Local {
     pub expiries: repair::Expiries,
     pub options: gateway::Options,
     pub identity: Arc<IdentityCheck>,
+    pub reporter: Arc<Reporter>,
 }
 
 /// `None` until it is known whether S3 can be served.
@@ -79,7 +81,7 @@ pub(crate) async fn serve_s3(
     groups: consensus::Client,
     storage: storage::Client,
     secret_keys: gateway::secret_keys::SecretKeys,
-    Local { pace, drive_table, state, led, leads_root, expiries, options, identity }: Local,
+    Local { pace, drive_table, state, led, leads_root, expiries, options, identity, reporter }: Local,
     ready: watch::Sender<Option<Result<S3Endpoint, String>>>,
 ) {
     let writer = loop {
@@ -109,6 +111,9 @@ pub(crate) async fn serve_s3(
     let tls = settings.tls.clone();
     match gateway::Gateway::start_with(settings, options, cluster).await {
         Ok(gateway) => {
+            if let Some(scan) = gateway.slash_scan() {
+                reporter.note_slash_scan(scan);
+            }
             let moving_pace = pace.clone();
             // Small objects reach no slot, so only the gateway knows their latency.
             gateway.figures().listen(move |changed, took| {

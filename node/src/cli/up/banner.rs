@@ -92,6 +92,9 @@ pub fn banner(
     if leniency.any_region {
         let _ = writeln!(text, "  signatures            accepted for any region");
     }
+    if leniency.drop_leading_slash {
+        let _ = writeln!(text, "  leading slashes       dropped from keys: /a/b is served as a/b");
+    }
     if !leniency.cors_origin.is_empty() {
         let origins = leniency.cors_origin.iter().map(|origin| if origin == "*" { "any origin" } else { origin });
         let _ = writeln!(text, "  CORS                  buckets without rules allow {}", Vec::from_iter(origins).join(", "));

@@ -107,6 +107,10 @@ const FAULTS: &[(&str, Change)] = &[
     ("clocks-agree", |seen| root(seen).health.cluster_time_held = true),
     ("single-copy-agrees", |seen| (1..=2).for_each(|id| seen.facts.entry(NodeId(id)).or_default().allows_single_copy = Some(id == 1))),
     ("stand-ins-agree", |seen| (report(seen, 1).stand_ins, report(seen, 2).stand_ins) = (Some(StandIns::Any), Some(StandIns::FullParity))),
+    // The other nodes report no such fact, as those of an older release.
+    ("leading-slash-agrees", |seen| drop_slashes(seen, NODE).is_clean = true),
+    ("leading-slash-served", |seen| drop_slashes(seen, NODE).found = Some(why())),
+    ("leading-slash-served", |seen| drop_slashes(seen, NODE).failure = Some(why())),
     ("clock-near-median", |seen| {
         let said = Box::new(report(seen, 2).clone());
         seen.nodes.insert(NODE, ReportAnswer::Said(said, 600_000));
@@ -177,6 +181,12 @@ const GAPS: &[(&str, Change)] = &[
 fn fail_transit(seen: &mut Overview, is_held: bool) {
     let failures = serde_json::json!([{ "key": "s3", "cause": "why", "is_held": is_held }]);
     seen.facts.entry(NODE).or_default().transit_failures = serde_json::from_value(failures).unwrap();
+}
+
+fn drop_slashes(seen: &mut Overview, node: NodeId) -> &mut gateway::SlashScan {
+    let facts = seen.facts.entry(node).or_default();
+    facts.drops_leading_slash = Some(true);
+    facts.slash_scan.get_or_insert_default()
 }
 
 fn why() -> String {
