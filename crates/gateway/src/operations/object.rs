@@ -428,8 +428,6 @@ impl Operations {
             ));
         }
         let view = self.bucket_access(&input.bucket, now() + REPLY_TIMEOUT).await?;
-        // The answer repeats the keys as they were sent, because clients look their own up in it.
-        let sent_keys = Vec::from_iter(objects.iter().map(|object| object.key.clone()));
         self.permit.rewrite_deletions(&view, &mut objects).await?;
         let may_delete = |object: &ObjectIdentifier| self.permit.for_deletion(&object.key, object.version_id.as_deref()).suffices(&view);
         // If an anonymous caller may delete none of the keys, refuse the whole request. It then causes no work for each key.
@@ -462,13 +460,13 @@ impl Operations {
         }
         let mut deleted = Vec::new();
         let mut errors = Vec::new();
-        for ((object, result), sent_key) in results.into_iter().zip(sent_keys) {
+        for (object, result) in results {
             if let Some(facts) = self.permit.facts() {
                 facts.notes.deletion(&view, &object.key, object.version_id.as_deref(), result.as_ref().err());
             }
             match result {
                 Ok(done) => deleted.push(DeletedObject {
-                    key: Some(sent_key),
+                    key: Some(object.key),
                     version_id: object.version_id,
                     delete_marker: done.marker.then_some(true),
                     delete_marker_version_id: done.version.filter(|_| done.marker),
@@ -476,7 +474,7 @@ impl Operations {
                 Err(error) => errors.push(Error {
                     code: Some(error.code().as_str().to_string()),
                     message: error.message().map(str::to_string),
-                    key: Some(sent_key),
+                    key: Some(object.key),
                     version_id: object.version_id,
                 }),
             }

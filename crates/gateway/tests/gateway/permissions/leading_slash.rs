@@ -83,7 +83,7 @@ async fn every_place_of_a_key_is_rewritten(Site { ann, .. }: &Site, literal: &Pe
     ann.gets(ask("GET /app?list-type=2&prefix=/"), 200, "<KeyCount>0<").await;
 
     ann.may(ask("DELETE /app//parts")).await;
-    ann.gets(deletion("app", &["/b", "c", "/media//é +%41"]), 200, "<Deleted><Key>/b<").await;
+    ann.gets(deletion("app", &["/b", "c", "/media//é +%41"]), 200, "<Deleted><Key>b<").await;
     let listing = literal.gets(ask("GET /app?list-type=2"), 200, "<KeyCount>2<").await;
     assert!(listing.contains("<Key>a<") && listing.contains("<Key>inner//slash<"), "{listing}");
 }
@@ -124,9 +124,9 @@ async fn policies_judge_the_rewritten_key(site: &Site) {
     ] {
         user.may_not(request).await;
     }
-    let answer = user.gets(deletion("ruled", &["/open/secret/a", "/b"]), 200, "<Deleted><Key>/b<").await;
+    let answer = user.gets(deletion("ruled", &["/open/secret/a", "/b"]), 200, "<Deleted><Key>b<").await;
     let error = between(&answer, "<Error>", "</Error>");
-    assert!(error.contains("AccessDenied") && error.contains("<Key>/open/secret/a<"), "{answer}");
+    assert!(error.contains("AccessDenied") && error.contains("<Key>open/secret/a<"), "{answer}");
 }
 
 async fn senders_of_exact_keys_are_refused(site: &Site, gateway: &Gateway) {
