@@ -420,7 +420,7 @@ impl Operations {
         let S3Request { input, headers, extensions, .. } = req;
         let headers = &headers;
         let notes = extensions.get::<BodyNotes>();
-        let objects = input.delete.objects;
+        let mut objects = input.delete.objects;
         if objects.is_empty() || objects.len() > DELETE_OBJECTS_MAX {
             return Err(s3_error!(
                 MalformedXML,
@@ -428,6 +428,7 @@ impl Operations {
             ));
         }
         let view = self.bucket_access(&input.bucket, now() + REPLY_TIMEOUT).await?;
+        self.permit.rewrite_deletions(&view, &mut objects).await?;
         let may_delete = |object: &ObjectIdentifier| self.permit.for_deletion(&object.key, object.version_id.as_deref()).suffices(&view);
         // If an anonymous caller may delete none of the keys, refuse the whole request. It then causes no work for each key.
         if self.permit.account().is_none() && !objects.iter().any(may_delete) {
