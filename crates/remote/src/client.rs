@@ -10,7 +10,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use http::{HeaderValue, Method};
 use md5::Md5;
 use runtime::fetch::{Pool, RequestBody, SendError, TrustAnchors, Url};
-use runtime::time::{timeout, wall_ms};
+use runtime::time::{sleep, timeout, wall_ms};
 use sha2::{Digest, Sha256};
 
 use crate::credentials::Credentials;
@@ -22,6 +22,8 @@ use crate::signature::sign;
 use crate::xml::Element;
 
 const STALL_MAX: Duration = Duration::from_secs(30);
+/// The same for the PUT of a [patient](Client::patient) client, while its store answers other requests.
+const PATIENT_STALL_MAX: Duration = Duration::from_secs(3600);
 const ERROR_BYTES_MAX: usize = 64 << 10;
 const BUCKETS_MAX: usize = 1_000_000;
 
@@ -29,35 +31,63 @@ const BUCKETS_MAX: usize = 1_000_000;
 /// after 15 minutes.
 #[derive(Clone)]
 pub struct Client {
-    pool: Pool,
+    pools: Arc<ClientPools>,
     credentials: Arc<Credentials>,
     region: Arc<Mutex<String>>,
+}
+
+#[derive(Clone)]
+struct ClientPools {
+    ordinary: Pool,
+    /// That of `ordinary`.
+    stall_max: Duration,
+    /// For PUTs, if `is_patient`.
+    patient: Pool,
+    is_patient: bool,
 }
 
 impl Client {
     /// Sends nothing yet. [`Error::Invalid`] for a bad URL, region or key.
     pub fn new(endpoint: &Endpoint) -> Result<Client, Error> {
-        Client::trusting(endpoint, endpoint.trusted.clone().map_or(TrustAnchors::System, TrustAnchors::Only))
+        Client::trusting(endpoint, || endpoint.trusted.clone().map_or(TrustAnchors::System, TrustAnchors::Only))
     }
 
     /// Like [`Client::new`], but the store must show exactly the first certificate of `endpoint.trusted`, whatever names that covers.
     pub fn pinned(endpoint: &Endpoint) -> Result<Client, Error> {
-        Client::trusting(endpoint, TrustAnchors::Pinned(endpoint.trusted.clone().unwrap_or_default()))
+        Client::trusting(endpoint, || TrustAnchors::Pinned(endpoint.trusted.clone().unwrap_or_default()))
     }
 
-    fn trusting(endpoint: &Endpoint, anchors: TrustAnchors) -> Result<Client, Error> {
+    fn trusting(endpoint: &Endpoint, anchors: impl Fn() -> TrustAnchors) -> Result<Client, Error> {
         let origin = Url::parse(&endpoint.url).map_err(|error| Error::Invalid(error.to_string()))?;
         endpoint.credentials.check().map_err(|reason| Error::Invalid(reason.into()))?;
         if !is_region(&endpoint.region) {
             return Err(Error::Invalid("a region has 1 to 64 letters, digits and characters of -._".into()));
         }
         let (credentials, region) = (Arc::new(endpoint.credentials.clone()), Arc::new(Mutex::new(endpoint.region.clone())));
-        Ok(Client { pool: Pool::new(origin, anchors, STALL_MAX), credentials, region })
+        let ordinary = Pool::new(origin.clone(), anchors(), STALL_MAX);
+        let patient = Pool::new(origin, anchors(), PATIENT_STALL_MAX);
+        let pools = Arc::new(ClientPools { ordinary, stall_max: STALL_MAX, patient, is_patient: false });
+        Ok(Client { pools, credentials, region })
+    }
+
+    /// Lets a PUT show no progress for up to an hour, as long as the store answers other requests. A store is silent while it copies, and
+    /// while it takes an upload out of the sockets' buffers. Under a rate limit, or with busy disks, either can take minutes.
+    ///
+    /// It is meant for a store on this machine. Across a network, one connection can die unnoticed while others work.
+    #[must_use]
+    pub fn patient(self) -> Client {
+        Client { pools: Arc::new(ClientPools { is_patient: true, ..Arc::unwrap_or_clone(self.pools) }), ..self }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn with_stall_max(self, stall_max: Duration) -> Client {
+        let ordinary = Pool::new(self.pools.ordinary.origin().clone(), TrustAnchors::System, stall_max);
+        Client { pools: Arc::new(ClientPools { ordinary, stall_max, ..Arc::unwrap_or_clone(self.pools) }), ..self }
     }
 
     /// Whether requests are encrypted on their way.
     pub fn is_tls(&self) -> bool {
-        self.pool.origin().is_tls()
+        self.pools.ordinary.origin().is_tls()
     }
 
     /// The region that requests are signed for: the endpoint's, or the one that the store has named since.
@@ -67,9 +97,34 @@ impl Client {
 
     /// Signs and sends `request`. [`Error::Refused`] unless the status is 2xx.
     pub async fn send(&self, request: Request<'_>) -> Result<Response, Error> {
-        let mut head = request.head(self.pool.origin().authority())?;
-        let bytes = match request.body {
-            Body::Streamed(body) => return self.send_once(head, "UNSIGNED-PAYLOAD", body).await,
+        let head = request.head(self.pools.ordinary.origin().authority())?;
+        if !self.pools.is_patient || head.method() != Method::PUT {
+            return self.send_through(&self.pools.ordinary, head, request.body).await;
+        }
+        let bucket = request.bucket().to_owned();
+        Box::pin(self.while_store_answers(&bucket, self.send_through(&self.pools.patient, head, request.body))).await
+    }
+
+    /// Awaits `work`. Meanwhile it asks the store about `bucket` now and then, and fails if that gets no answer at all.
+    pub(crate) async fn while_store_answers<T>(&self, bucket: &str, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        let probing = async {
+            loop {
+                sleep(self.pools.stall_max / 2).await;
+                let head = Request::new(Method::HEAD, bucket, "").head(self.pools.ordinary.origin().authority())?;
+                if let Err(error @ Error::Unreachable(_)) = self.send_through(&self.pools.ordinary, head, Body::empty()).await {
+                    return Err(error);
+                }
+            }
+        };
+        runtime::select! {
+            outcome = work => outcome,
+            failure = probing => failure,
+        }
+    }
+
+    async fn send_through(&self, pool: &Pool, mut head: http::Request<()>, body: Body<'_>) -> Result<Response, Error> {
+        let bytes = match body {
+            Body::Streamed(body) => return self.send_once(pool, head, "UNSIGNED-PAYLOAD", body).await,
             Body::Whole(bytes) => bytes,
         };
         if !bytes.is_empty() || head.method() == Method::PUT {
@@ -77,17 +132,17 @@ impl Client {
             head.headers_mut().entry("content-md5").or_insert_with(md5);
         }
         let (payload, region) = (hex::encode(Sha256::digest(&bytes)), self.region());
-        match self.send_once(head.clone(), &payload, bytes.clone().into()).await {
-            Err(Error::Refused { status: 400, .. }) if self.region() != region => self.send_once(head, &payload, bytes.into()).await,
+        match self.send_once(pool, head.clone(), &payload, bytes.clone().into()).await {
+            Err(Error::Refused { status: 400, .. }) if self.region() != region => self.send_once(pool, head, &payload, bytes.into()).await,
             other => other,
         }
     }
 
-    async fn send_once(&self, mut head: http::Request<()>, payload: &str, body: RequestBody<'_>) -> Result<Response, Error> {
+    async fn send_once(&self, pool: &Pool, mut head: http::Request<()>, payload: &str, body: RequestBody<'_>) -> Result<Response, Error> {
         sign(&mut head, payload, &self.credentials, &self.region(), wall_ms());
-        let answer = Box::pin(self.pool.send(head, body)).await.map_err(|error| match error {
+        let answer = Box::pin(pool.send(head, body)).await.map_err(|error| match error {
             SendError::Source(error) => Error::Source(error.to_string()),
-            SendError::Server(error) => Error::Unreachable(format!("cannot reach {}: {error}", self.pool.origin())),
+            SendError::Server(error) => Error::Unreachable(format!("cannot reach {}: {error}", pool.origin())),
         })?;
         let (head, body) = answer.into_parts();
         let response = Response { status: head.status.as_u16(), headers: head.headers, body };

@@ -3,6 +3,7 @@
 mod assignment;
 mod bucket;
 mod client;
+mod copy;
 mod credentials;
 mod endpoint;
 mod error;
@@ -20,6 +21,7 @@ mod xml;
 pub use assignment::assignments;
 pub use bucket::{Bucket, Part, Upload, Written};
 pub use client::Client;
+pub use copy::new_invocation_id;
 pub use credentials::Credentials;
 pub use endpoint::{Endpoint, Location};
 pub use error::{Error, Fault};

@@ -15,6 +15,7 @@ use crate::text::{encode, encode_path};
 #[must_use]
 pub struct Request<'a> {
     method: Method,
+    bucket: String,
     path: String,
     /// Encoded, and thus in the order that the signature needs.
     query: BTreeMap<String, String>,
@@ -35,7 +36,15 @@ impl<'a> Request<'a> {
     /// An empty `key` addresses the bucket, and an empty `bucket` the store.
     pub fn new(method: Method, bucket: &str, key: &str) -> Request<'a> {
         let path = if key.is_empty() { format!("/{}", encode(bucket)) } else { format!("/{}/{}", encode(bucket), encode_path(key)) };
-        Request { method, path, query: BTreeMap::new(), headers: HeaderMap::new(), body: Body::empty(), answer_wait: None }
+        Request {
+            method,
+            bucket: bucket.to_owned(),
+            path,
+            query: BTreeMap::new(),
+            headers: HeaderMap::new(),
+            body: Body::empty(),
+            answer_wait: None,
+        }
     }
 
     /// Sets a parameter. A subresource has an empty value.
@@ -58,6 +67,10 @@ impl<'a> Request<'a> {
     /// Sets the body, which is empty at first.
     pub fn body(self, body: Body<'a>) -> Request<'a> {
         Request { body, ..self }
+    }
+
+    pub(crate) fn bucket(&self) -> &str {
+        &self.bucket
     }
 
     pub(crate) fn head(&self, host: &str) -> Result<http::Request<()>, Error> {

@@ -71,18 +71,22 @@ impl Response {
     pub async fn xml(self, root: &str) -> Result<Element, Error> {
         let status = self.status;
         let bytes = runtime::time::timeout(DOCUMENT_WAIT, self.bytes(DOCUMENT_BYTES_MAX)).await;
-        let document = Element::parse(&bytes.map_err(|_| Error::Unreachable("the answer did not end within 15 minutes".into()))??)?;
-        match document.name.as_str() {
-            name if name == root => Ok(document),
-            "Error" => Err(refusal(status, &document)),
-            _ => Err(Error::Malformed(format!("it is no {root}"))),
-        }
+        decode_document(status, &bytes.map_err(|_| Error::Unreachable("the answer did not end within 15 minutes".into()))??, root)
     }
 }
 
 impl fmt::Debug for Response {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Response").field("status", &self.status).finish_non_exhaustive()
+    }
+}
+
+pub(crate) fn decode_document(status: u16, bytes: &[u8], root: &str) -> Result<Element, Error> {
+    let document = Element::parse(bytes)?;
+    match document.name.as_str() {
+        name if name == root => Ok(document),
+        "Error" => Err(refusal(status, &document)),
+        _ => Err(Error::Malformed(format!("it is no {root}"))),
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream;
-use http::HeaderMap;
+use http::{HeaderMap, Method};
 use runtime::fetch::{Pool, SendError, TrustAnchors, Url};
 use runtime::io::{AsyncReadExt, AsyncWriteExt};
 use runtime::net::TcpListener;
@@ -192,6 +192,75 @@ fn only_a_pinned_certificate_may_be_for_another_name() {
         for (client, is_trusted) in [(Client::new(&own), false), (Client::pinned(&other), false), (Client::pinned(&own), true)] {
             assert_eq!(client.unwrap().bucket("b").head_object("k", None).await.is_ok(), is_trusted);
         }
+    });
+}
+
+/// Answers one PUT with `answer` after `delay`, and closes its connection. It answers each HEAD at once if it `is_alive`.
+async fn slow_store(answer: String, delay: Duration, is_alive: bool) -> (Client, Task<()>) {
+    let (listener, endpoint) = listen("http").await;
+    let server = spawn(async move {
+        let mut connections = Vec::new();
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let answer = answer.clone();
+            connections.push(spawn(async move {
+                let mut head = String::new();
+                while let Ok(byte) = stream.read_u8().await {
+                    head.push(char::from(byte));
+                    if !head.ends_with("\r\n\r\n") {
+                        continue;
+                    }
+                    if std::mem::take(&mut head).starts_with("PUT") {
+                        runtime::time::sleep(delay).await;
+                        return stream.write_all(answer.as_bytes()).await.unwrap();
+                    } else if is_alive {
+                        let _ = stream.write_all(b"HTTP/1.1 503 X\r\ncontent-length: 0\r\n\r\n").await;
+                    }
+                }
+            }));
+        }
+    });
+    (Client::new(&endpoint).unwrap(), server)
+}
+
+fn chunked(body: &str, is_complete: bool) -> String {
+    let end = if is_complete { "0\r\n\r\n" } else { "" };
+    format!("HTTP/1.1 200 X\r\ntransfer-encoding: chunked\r\n\r\n{:x}\r\n{body}\r\n{end}", body.len())
+}
+
+async fn copy(client: &Client) -> Result<(), Error> {
+    client.copy(client.bucket("b").request(Method::PUT, "k"), "CopyObjectResult").await.map(drop)
+}
+
+#[test]
+fn a_copy_that_fails_or_is_cut_after_its_200_is_no_success() {
+    block_on(async {
+        let late = "<?xml version=\"1.0\"?>  <Error><Code>InternalError</Code>";
+        for (body, is_complete, expected) in [
+            ("  <CopyObjectResult/>", true, Ok(())),
+            ("  <CopyObjectResult/>", false, Err(None)),
+            ("  ", false, Err(None)),
+            ("  ", true, Err(None)),
+            (late, false, Err(Some("InternalError"))),
+            (late, true, Err(Some("InternalError"))),
+            ("<Error><Code>QuotaExceeded</Code></Error>", true, Err(Some("QuotaExceeded"))),
+        ] {
+            let (client, _server) = slow_store(chunked(body, is_complete), Duration::ZERO, true).await;
+            assert_eq!(copy(&client).await.as_ref().copied().map_err(Error::code), expected, "{body} {is_complete}");
+        }
+    });
+}
+
+#[test]
+fn a_patient_client_waits_for_a_silent_write_only_while_the_store_answers_other_requests() {
+    block_on(async {
+        let stall_max = Duration::from_secs(1);
+        let outcomes = [(true, true), (true, false), (false, true)].map(|(is_patient, is_alive)| async move {
+            let (client, _server) = slow_store(chunked("<CopyObjectResult/>", true), 4 * stall_max, is_alive).await;
+            let client = client.with_stall_max(stall_max);
+            copy(&if is_patient { client.patient() } else { client }).await
+        });
+        let outcomes = futures::future::join_all(outcomes).await;
+        assert!(matches!(outcomes[..], [Ok(()), Err(Error::Unreachable(_)), Err(Error::Unreachable(_))]), "{outcomes:?}");
     });
 }
 

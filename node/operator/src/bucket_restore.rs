@@ -126,7 +126,7 @@ impl BucketRestore {
         operator.placement().require_level_of(feature::BUCKET_RESTORE, now() + REPLY_TIMEOUT).await?;
         operator.check_store_secret(now() + REPLY_TIMEOUT).await?;
         let credentials = gateway::admin::operator_credentials(operator.secret_keys(), view.owner(), SESSION_S);
-        let client = Client::pinned(&port.endpoint(credentials)).map_err(|error| no_port(error.to_string()))?;
+        let client = Client::pinned(&port.endpoint(credentials)).map_err(|error| no_port(error.to_string()))?.patient();
         let versions = BucketVersions::new(client.bucket(&self.bucket));
         RestorePass { restore: self, versions, totals: Mutex::default(), observer }.run(stop).await
     }
@@ -241,10 +241,10 @@ impl RestorePass<'_> {
     }
 }
 
-/// A policy, an archive class or damage concerns single keys.
+/// A policy, an archive class or damage concerns single keys. A long copy reports its damage after the status 200.
 fn stops_all(error: &remote::Error) -> bool {
     matches!(error.code(), Some("InvalidAccessKeyId" | "ExpiredToken"))
-        || (error.fault() == Fault::Link && !matches!(error.status(), Some(403 | 500)))
+        || (error.fault() == Fault::Link && !matches!(error.status(), Some(200 | 403 | 500)))
 }
 
 fn explain(error: &remote::Error) -> String {

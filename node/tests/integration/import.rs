@@ -2,6 +2,7 @@
 
 mod exports;
 mod quirks;
+mod rate_limit;
 
 use crate::identities::{holding, printed, until};
 use crate::server::{ACCESS_KEY, SECRET_KEY, Up, keepstone};

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-/// A copy is answered only when it is complete, and the client waits 30 s. So larger versions are copied in parts.
+/// Larger versions are copied in parts, so that a failed request loses little work.
 const PIECE_BYTES_MAX: u64 = 64 << 20;
 const PARTS_MAX: u64 = 10_000;
 const RETRIES_MAX: u32 = 6;
@@ -103,8 +103,10 @@ impl BucketVersions {
         let copied = if pieces.is_empty() {
             let mut all = source.storage.clone();
             all.extend(source.metadata.get(REDIRECT).map(|location| (HeaderName::from_static(REDIRECT), location.clone())));
+            // One id for all tries, so that a retry joins the copy that the gateway has begun.
+            all.extend(remote::new_invocation_id());
             let request = || self.bucket.request(Method::PUT, key).headers(all.clone()).headers(from.clone()).headers(condition(current));
-            retry(|| async { self.bucket.client().send(request()).await?.xml("CopyObjectResult").await }).await.map(drop)
+            retry(|| self.bucket.client().copy(request(), "CopyObjectResult")).await.map(drop)
         } else {
             self.copy_parts(&source, &pieces, &from, current).await
         };
@@ -227,7 +229,7 @@ impl BucketVersions {
                     let request = self.bucket.request(Method::PUT, key).query("uploadId", &upload).query("partNumber", &number.to_string());
                     request.headers(from.clone()).headers(range.clone())
                 };
-                let result = retry(|| async { self.bucket.client().send(request()).await?.xml("CopyPartResult").await }).await?;
+                let result = retry(|| self.bucket.client().copy(request(), "CopyPartResult")).await?;
                 let etag = result.text_of("ETag").unwrap_or_default().trim_matches('"').to_owned();
                 parts.push(Part { number, etag, size, checksum: None });
                 start += size;

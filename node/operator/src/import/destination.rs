@@ -58,7 +58,7 @@ impl<'a> ImportDestination<'a> {
         let new = self.operator.issue_key(&label, |_| Holder::Root(account), now() + REPLY_TIMEOUT).await?;
         self.access_key = Some(new.identity.access_key.clone());
         let credentials = Credentials { access_key: new.identity.access_key, secret_key: new.secret_key, session_token: None };
-        self.client = Client::pinned(&Endpoint { credentials, ..self.endpoint.clone() }).expect("only its keys have changed");
+        self.client = Client::pinned(&Endpoint { credentials, ..self.endpoint.clone() }).expect("only its keys have changed").patient();
         Ok(())
     }
 
