@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use gateway::replication::original_header;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use icu_normalizer::{ComposingNormalizer, DecomposingNormalizer};
 use remote::Entry;
 use runtime::private_folder::{FileReader, FolderReader};
 use serde::Deserialize;
@@ -80,7 +81,7 @@ impl ExportFile {
             return Err(ImportObstacle::LeftOut(format!("the export skipped it: {}", line.reason.as_deref().unwrap_or("it has no file"))));
         };
         let unusable = |why: String| ImportObstacle::Failed(format!("its file {path:?} {why}. Restore that file, or export it again"));
-        let file = folder.file(path).await.map_err(|error| unusable(format!("cannot be read: {error}")))?;
+        let file = find_file(folder, path).await.map_err(|error| unusable(format!("cannot be read: {error}")))?;
         if file.bytes() != line.bytes {
             return Err(unusable(format!("has {} bytes, but had {} when it was exported", file.bytes(), line.bytes)));
         }
@@ -131,4 +132,19 @@ impl ExportFile {
         };
         stream::iter(range.step_by(CHUNK_BYTES as usize)).then(read).boxed()
     }
+}
+
+/// Opens `path`, or the same name in another Unicode form. An export may have passed through a Mac's HFS+ volume, which stores `é` as `e`
+/// and a separate accent, or through a tool that joins the two. The checksum refuses a file that belongs to another key.
+async fn find_file(folder: &FolderReader, path: &str) -> io::Result<FileReader> {
+    let missing = match folder.file(path).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !path.is_ascii() => error,
+        found => return found,
+    };
+    for other in [DecomposingNormalizer::new_nfd().normalize(path), ComposingNormalizer::new_nfc().normalize(path)] {
+        if let Ok(file) = folder.file(&other).await {
+            return Ok(file);
+        }
+    }
+    Err(io::Error::other(format!("{missing}. If `ls` shows it, a copy has changed how its name is encoded, and renaming it is enough")))
 }

@@ -77,9 +77,8 @@ impl FolderImport {
     /// [`Error::Invalid`] if the folder is no export. [`Error::Incomplete`] once `stop` completes, and at the end if the index has flaws.
     pub async fn run(&self, operator: &Operator, remarks: &AcceptedGaps, stop: impl Future<Output = ()>) -> Result<(), Error> {
         remarks.remark("Reading the index of the export.");
-        let index = ExportIndex::scan(&self.folder).await.map_err(|error| {
-            Error::Invalid(format!("cannot read {error}. Nothing was imported: name a folder that `keepstone export` has written"))
-        })?;
+        let index =
+            ExportIndex::scan(&self.folder).await.map_err(|error| Error::Invalid(format!("cannot read {error}. Nothing was imported")))?;
         if let Some(name) = self.buckets.iter().find(|name| !index.buckets.contains_key(*name)) {
             return Err(Error::Invalid(format!("the export has no bucket {name:?}. Nothing was imported")));
         }

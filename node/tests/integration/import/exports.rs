@@ -220,6 +220,34 @@ mod slow {
     }
 
     #[test]
+    fn an_export_that_an_editor_and_a_mac_have_saved_is_imported() {
+        let site = at_last_level();
+        site.change(Request::bucket("PUT", BUCKET));
+        for key in ["a", "caf\u{e9}/x", "nai\u{308}ve"] {
+            site.change(put(key, 1));
+        }
+        let (site, _) = while_stopped(site, |folder| export(folder, &[]));
+        for key in ["a", "caf\u{e9}/x", "nai\u{308}ve"] {
+            site.change(object("DELETE", key));
+        }
+        let out = site.folder.path().join("out");
+        for (from, to) in [("moved/caf\u{e9}", "moved/cafe\u{301}"), ("moved/nai\u{308}ve", "moved/na\u{ef}ve")] {
+            fs::rename(out.join(from), out.join(to)).unwrap();
+        }
+        let [index, summary] = ["_index.jsonl", "_summary.json"].map(|name| fs::read_to_string(out.join(name)).unwrap());
+        fs::write(out.join("_summary.json"), format!("\u{feff}{summary}")).unwrap();
+        let import = |index: &[u8], code, expected| {
+            fs::write(out.join("_index.jsonl"), index).unwrap();
+            site.run("import out --verify", code, expected)
+        };
+        for line_end in ["\r\n", "\r", " \n\n"] {
+            import(format!("\u{feff}{}\n\u{1a}", index.replace('\n', line_end)).as_bytes(), 0, "3 compared");
+        }
+        import(format!("\r\n{}x", index.replace('\n', "\r\n")).as_bytes(), 1, "line 5 is not one JSON object");
+        import(&Vec::from_iter(format!("\u{feff}{index}").encode_utf16().flat_map(u16::to_le_bytes)), 1, "Save it as UTF-8");
+    }
+
+    #[test]
     fn a_replacement_yields_to_the_later_write_of_a_second_export() {
         let old = at_last_level();
         let new = at_last_level();

@@ -3,6 +3,8 @@
 //! An export writes one partition after another, so its index consists of *runs*: stretches of one bucket whose keys ascend. One scan finds
 //! the runs, and a listing merges those of its bucket. That needs memory for each run, but not for each object.
 //!
+//! An operator may have edited the index, so it is read as editors save it: with any line ends, blank lines and a byte order mark.
+//!
 //! Always holds: a line that cannot be listed is counted among the flaws.
 
 use crate::import::export_file::IndexLine;
@@ -11,6 +13,7 @@ use bytes::Bytes;
 use node_local::plural::count;
 use protocol::RankedId;
 use runtime::private_folder::{FileReader, FolderReader};
+use runtime::text::{is_blank, to_utf8};
 use serde::Deserialize;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,12 +78,20 @@ struct LineReader {
     left: Range<u64>,
     buffer: Bytes,
     read_bytes: u64,
+    /// The number, from 1, of the line that was returned last.
+    number: u64,
+    /// The last byte that was read.
+    last_byte: u8,
 }
 
 impl ExportIndex {
     pub async fn scan(folder: &FolderReader) -> io::Result<ExportIndex> {
-        let file = folder.file(INDEX).await.map_err(|error| io::Error::other(format!("{INDEX}: {error}")))?;
-        let mut lines = LineReader { file: file.clone(), left: 0..file.bytes(), buffer: Bytes::new(), read_bytes: READ_BYTES };
+        let missing = |error| io::Error::other(format!("{INDEX}: {error}. Name a folder that `keepstone export` has written"));
+        let file = folder.file(INDEX).await.map_err(missing)?;
+        if matches!(file.read(0, file.bytes().min(2) as usize).await?[..], [0xff, 0xfe] | [0xfe, 0xff] | [b'{', 0] | [0, b'{']) {
+            return Err(io::Error::other(format!("{INDEX}: it is in UTF-16. Save it as UTF-8")));
+        }
+        let mut lines = LineReader::new(file.clone(), 0..file.bytes(), READ_BYTES);
         let mut index = ExportIndex {
             file,
             buckets: BTreeMap::new(),
@@ -92,12 +103,17 @@ impl ExportIndex {
         let mut last_key = String::new();
         let mut objects = 0;
         let mut damaged = 0;
+        let mut first_damage = None;
         let mut nameless = 0;
         let mut runs = 0;
         while let Some((place, text)) = lines.next().await? {
-            let Some(line) = serde_json::from_slice::<IndexLine>(&text).ok().filter(is_well_formed) else {
-                damaged += 1;
-                continue;
+            let line = match decode_line(&text) {
+                Ok(line) => line,
+                Err(why) => {
+                    damaged += 1;
+                    first_damage.get_or_insert_with(|| format!("line {} {why}", lines.number));
+                    continue;
+                }
             };
             objects += u64::from(!line.is_delete_marker);
             let Some(name) = line.bucket else {
@@ -117,8 +133,9 @@ impl ExportIndex {
             }
             last_key = line.key;
         }
-        if damaged > 0 {
-            index.flaws.push(format!("{} of {INDEX} cannot be read: run the export again", count(damaged, "line")));
+        if let Some(first) = first_damage {
+            let lines = count(damaged, "line");
+            index.flaws.push(format!("{lines} of {INDEX} cannot be read ({first}): correct the file, or run the export again"));
         }
         if nameless > 0 {
             index.flaws.push(format!("{INDEX} names no bucket for {}: fill in their field `bucket`", count(nameless, "version")));
@@ -149,11 +166,7 @@ impl ExportIndex {
 
     pub async fn listing(&self, bucket: &IndexedBucket) -> io::Result<IndexListing> {
         let read_bytes = (BUFFERS_BYTES / bucket.runs.len().max(1) as u64).min(READ_BYTES);
-        let runs = bucket
-            .runs
-            .iter()
-            .map(|run| LineReader { file: self.file.clone(), left: run.clone(), buffer: Bytes::new(), read_bytes })
-            .collect();
+        let runs = bucket.runs.iter().map(|run| LineReader::new(self.file.clone(), run.clone(), read_bytes)).collect();
         let mut listing = IndexListing { runs, heads: BTreeMap::new(), is_ordered: self.is_ordered };
         for run in 0..bucket.runs.len() {
             listing.advance(run).await?;
@@ -162,9 +175,16 @@ impl ExportIndex {
     }
 }
 
-/// These fields become parts of requests.
-fn is_well_formed(line: &IndexLine) -> bool {
-    !line.key.is_empty() && !line.etag.contains(char::is_control) && line.bucket.as_deref().is_none_or(is_plain_name)
+/// The error goes on from "line 7". It does not quote the line, whose text could act on a terminal.
+fn decode_line(text: &[u8]) -> Result<IndexLine, String> {
+    let text = str::from_utf8(text).map_err(|_| "is not in UTF-8")?;
+    let line: IndexLine = serde_json::from_str(text).map_err(|error| match error.is_data() {
+        true => format!("lacks a field, or has a wrong value, at column {}", error.column()),
+        false => format!("is not one JSON object: see column {}", error.column()),
+    })?;
+    // These fields become parts of requests.
+    let is_valid = !line.key.is_empty() && !line.etag.contains(char::is_control) && line.bucket.as_deref().is_none_or(is_plain_name);
+    if is_valid { Ok(line) } else { Err("has an invalid `bucket`, `key` or `etag`".to_owned()) }
 }
 
 fn is_plain_name(bucket: &str) -> bool {
@@ -173,7 +193,8 @@ fn is_plain_name(bucket: &str) -> bool {
 
 async fn read_summary(folder: &FolderReader) -> io::Result<ExportSummary> {
     let file = folder.file(SUMMARY).await?;
-    Ok(serde_json::from_slice(&file.read(0, file.bytes().min(SUMMARY_BYTES_MAX) as usize).await?)?)
+    let bytes = file.read(0, file.bytes().min(SUMMARY_BYTES_MAX) as usize).await?;
+    Ok(serde_json::from_slice(trim(&to_utf8(bytes.into())))?)
 }
 
 impl IndexListing {
@@ -208,18 +229,42 @@ impl IndexListing {
 }
 
 impl LineReader {
-    /// A line and its place in the file. One that is too long comes in pieces.
+    fn new(file: FileReader, place: Range<u64>, read_bytes: u64) -> LineReader {
+        LineReader { file, left: place, buffer: Bytes::new(), read_bytes, number: 0, last_byte: b'\n' }
+    }
+
+    /// The next line that is not blank, and its place in the file. The place includes the blank lines before it, so those end no run.
     async fn next(&mut self) -> io::Result<Option<(Range<u64>, Vec<u8>)>> {
         let start = self.left.start;
+        while !self.left.is_empty() {
+            let piece = self.next_piece().await?;
+            // The LF of a CRLF comes on its own, and begins no line.
+            self.number += u64::from(self.last_byte == b'\n' || (self.last_byte == b'\r' && piece != b"\n"));
+            self.last_byte = *piece.last().expect("bytes were left");
+            if let line @ [_, ..] = trim(&piece) {
+                return Ok(Some((start..self.left.start, line.to_vec())));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The bytes up to and including the next CR or LF, which JSON escapes within strings. A line that is too long comes in pieces.
+    async fn next_piece(&mut self) -> io::Result<Vec<u8>> {
+        let is_line_end = |byte: &u8| matches!(byte, b'\r' | b'\n');
         let mut line = Vec::new();
-        while !self.left.is_empty() && !line.ends_with(b"\n") && line.len() < LINE_BYTES_MAX {
+        while !self.left.is_empty() && !line.last().is_some_and(is_line_end) && line.len() < LINE_BYTES_MAX {
             if self.buffer.is_empty() {
                 self.buffer = self.file.read(self.left.start, (self.left.end - self.left.start).min(self.read_bytes) as usize).await?;
             }
-            let bytes = self.buffer.iter().position(|byte| *byte == b'\n').map_or(self.buffer.len(), |end| end + 1);
+            let bytes = self.buffer.iter().position(is_line_end).map_or(self.buffer.len(), |end| end + 1);
             line.extend_from_slice(&self.buffer.split_to(bytes));
             self.left.start += bytes as u64;
         }
-        Ok((!line.is_empty()).then_some((start..self.left.start, line)))
+        Ok(line)
     }
+}
+
+/// Without the blanks, byte order marks and DOS's end-of-file mark around it.
+fn trim(text: &[u8]) -> &[u8] {
+    str::from_utf8(text).map_or(text, |text| text.trim_matches(|character| is_blank(character) || character == '\u{1a}').as_bytes())
 }
