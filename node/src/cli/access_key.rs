@@ -282,14 +282,22 @@ async fn import_minio(store: &StoreFlags, export: &IamExport, minio_root: Option
     let operator = store.connect()?;
     let own_key = store.own_key()?.map(|(own, _)| own);
     let incomplete = AtomicU64::new(0);
+    let without_rights = AtomicU64::new(0);
     let print = |outcome: IamOutcome| {
         if let Some(access_key) = &outcome.access_key {
             served::note_key(access_key);
         }
         outln!("{}", outcome.line);
         incomplete.fetch_add(u64::from(!outcome.is_whole), Ordering::Relaxed);
+        without_rights.fetch_add(u64::from(outcome.has_no_rights), Ordering::Relaxed);
     };
     export.import(&operator, owner.account.as_deref(), minio_root, own_key.as_deref(), &print).await?;
+    if let keys @ 1.. = without_rights.load(Ordering::Relaxed) {
+        errln!(
+            "The output marks {} with NO RIGHTS. If an application uses such a key, run `keepstone policy attach` before you switch.",
+            node::plural::count(keys, "key")
+        );
+    }
     match incomplete.load(Ordering::Relaxed) {
         0 => Ok(()),
         items => {

@@ -3,6 +3,7 @@
 //! Always holds: no error quotes the archive, which has secret keys. One that lacks a file is refused, as that file may hold a Deny.
 
 use super::zip;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -81,9 +82,28 @@ impl IamExport {
 }
 
 impl ServiceAccount {
-    /// The policy that narrows its parent's rights, if it has one.
-    pub fn own_policy(&self) -> Option<&Value> {
-        (!self.session_policy.is_null() || self.claims["sa-policy"] != "inherited-policy").then_some(&self.session_policy)
+    /// The policy that narrows its parent's rights. `None` if it inherits them all. Fails if MinIO could not tell either.
+    ///
+    /// MinIO judges requests by the claims. The export's field is a copy of the policy in them, but some releases leave it empty if that
+    /// policy cannot be read. So a key inherits only if both agree.
+    pub fn own_policy(&self) -> Result<Option<&Value>, &'static str> {
+        let kind = self.claims["sa-policy"].as_str().ok_or("its claims lack `sa-policy`, so MinIO refuses its requests too")?;
+        if !is_empty_policy(&self.session_policy) {
+            return Ok(Some(&self.session_policy));
+        }
+        if kind == "inherited-policy" {
+            return Ok(None);
+        }
+        let text = match (self.claims.get("sessionPolicy"), self.claims.get("sessionPolicy-extracted")) {
+            (Some(encoded), _) => encoded.as_str().and_then(|encoded| BASE64_STANDARD.decode(encoded).ok()),
+            (None, Some(plain)) => plain.as_str().map(Vec::from),
+            (None, None) => return Ok(None),
+        };
+        let claimed = text.and_then(|text| serde_json::from_slice::<Value>(&text).ok());
+        if claimed.as_ref().is_some_and(is_empty_policy) {
+            return Ok(None);
+        }
+        Err("the export lacks its policy, or that cannot be read. Set the policy again at MinIO, and make a new export")
     }
 
     /// Whether its parent signed in elsewhere, and so is not MinIO's own user of that name.
@@ -108,6 +128,17 @@ impl PolicyMappings {
     }
 }
 
+/// Whether a service account's `policy` has no id, no version and no list of statements. MinIO takes that for no policy, and until 2024 its
+/// console stored one for every key that was to inherit. An empty list of statements is a policy, which allows nothing.
+fn is_empty_policy(policy: &Value) -> bool {
+    let is_unset = |(name, value): (&String, &Value)| match name.to_ascii_lowercase().as_str() {
+        "id" | "version" => value.is_null() || value == "",
+        "statement" => value.is_null(),
+        _ => false,
+    };
+    policy.is_null() || policy.as_object().is_some_and(|fields| fields.iter().all(is_unset))
+}
+
 pub(super) fn is_enabled(status: &str) -> bool {
     matches!(status, "enabled" | "on")
 }
@@ -118,4 +149,46 @@ fn decode<T: DeserializeOwned>(archive: &[u8], name: &str) -> Result<T, String> 
         .ok_or_else(|| format!("{path} is missing from the zip, or damaged: make a new one with `mc admin cluster iam export`"))?;
     serde_json::from_slice(&bytes)
         .map_err(|error| format!("{path} has an unknown form at line {}, column {}", error.line(), error.column()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// `None` if the service account is left out.
+    fn inherits(claims: Value, exported: &str) -> Option<bool> {
+        let policy: Value = serde_json::from_str(exported).unwrap();
+        let account = json!({ "parent": "ann", "secretKey": "", "status": "on", "claims": claims, "sessionPolicy": policy });
+        ServiceAccount::deserialize(account).unwrap().own_policy().ok().map(|own| own.is_none())
+    }
+
+    fn embedding(policy: &str) -> Value {
+        json!({ "sa-policy": "embedded-policy", "sessionPolicy": BASE64_STANDARD.encode(policy) })
+    }
+
+    #[test]
+    fn only_a_policy_without_id_version_and_statements_inherits() {
+        for policy in ["null", "{}", r#"{"Statement":null}"#, r#"{"Version":"","Statement":null}"#, r#"{"ID":"","Version":""}"#] {
+            assert_eq!(inherits(embedding(policy), policy), Some(true), "{policy}");
+        }
+        for policy in [r#"{"Version":"","Statement":[]}"#, r#"{"Version":"2012-10-17","Statement":null}"#, r#"{"ID":"a"}"#, "[]", "\"\""] {
+            assert_eq!(inherits(embedding(policy), policy), Some(false), "{policy}");
+        }
+        for kind in ["inherited-policy", "embedded-policy"] {
+            assert_eq!(inherits(json!({ "sa-policy": kind }), "null"), Some(true), "{kind}");
+        }
+    }
+
+    #[test]
+    fn a_policy_that_the_export_has_lost_or_cannot_read_never_inherits() {
+        let broken =
+            [json!("not Base64"), json!(7), Value::Null].map(|claim| json!({ "sa-policy": "embedded-policy", "sessionPolicy": claim }));
+        let unread = ["", "{", r#"{"Statement":[]}"#, r#"{"Statements":[{"Effect":"Deny"}]}"#].map(embedding);
+        for claims in broken.into_iter().chain(unread).chain([json!({}), Value::Null]) {
+            for exported in ["null", r#"{"Version":"","Statement":null}"#] {
+                assert_eq!(inherits(claims.clone(), exported), None, "{claims}");
+            }
+        }
+    }
 }

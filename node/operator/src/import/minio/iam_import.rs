@@ -6,7 +6,7 @@
 
 use super::iam_export::{IamExport, MinioUser, ServiceAccount, is_enabled};
 use super::policy::TranslatedPolicy;
-use super::rule::{AccessRule, identity_policies};
+use super::rule::{AccessRule, allow_nothing, identity_policies};
 use crate::import::destination::REPLY_TIMEOUT;
 use crate::operator::{Error, ExistingKeys, Operator, RequestedOwner};
 use access::{AccountId, Kind, Policy};
@@ -29,6 +29,8 @@ pub struct IamOutcome {
     pub is_whole: bool,
     /// The access key that exists for it.
     pub access_key: Option<String>,
+    /// That key may do nothing in S3, whether or not it could at MinIO.
+    pub has_no_rights: bool,
 }
 
 /// What a holder gets from policies and groups.
@@ -46,6 +48,7 @@ struct ImportedItem {
     remark: String,
     losses: BTreeSet<String>,
     access_key: Option<String>,
+    has_no_rights: bool,
 }
 
 struct IamImport<'a> {
@@ -108,16 +111,19 @@ impl IamExport {
 impl IamImport<'_> {
     fn report(&mut self, kind: &'static str, name: &str, result: Result<ImportedItem, Error>) -> Result<(), Error> {
         let outcome = match result {
-            Ok(ImportedItem { rights, remark, losses, access_key }) => {
+            Ok(ImportedItem { rights, remark, losses, access_key, has_no_rights }) => {
                 self.imported.insert((kind, name.to_owned()), rights);
                 let is_whole = losses.is_empty();
                 let losses = if is_whole { String::new() } else { format!(", but narrowed: {}", Vec::from_iter(losses).join("; ")) };
-                IamOutcome { line: format!("{kind} {name} is imported{remark}{losses}"), is_whole, access_key }
+                let warning = if has_no_rights { ". It has NO RIGHTS in S3" } else { "" };
+                IamOutcome { line: format!("{kind} {name} is imported{remark}{losses}{warning}"), is_whole, access_key, has_no_rights }
             }
             Err(Error::Store(error @ (placement::Error::Unknown(_) | placement::Error::Unavailable(_) | placement::Error::Busy))) => {
                 return Err(Error::Incomplete(format!("{error}. The import stopped at the {kind} {name:?}: run the command again")));
             }
-            Err(error) => IamOutcome { line: format!("{kind} {name} is left out: {error}"), is_whole: false, access_key: None },
+            Err(error) => {
+                IamOutcome { line: format!("{kind} {name} is left out: {error}"), is_whole: false, access_key: None, has_no_rights: false }
+            }
         };
         (self.observer)(IamOutcome { line: outcome.line.replace(char::is_control, " "), ..outcome });
         Ok(())
@@ -142,7 +148,7 @@ impl IamImport<'_> {
             (false, false) => format!(" as {}", names.join(" and ")),
         };
         let rights = ImportedRights { attachments: names.into_iter().collect(), rules: policy.rules };
-        Ok(ImportedItem { rights, remark, losses: policy.losses, access_key: None })
+        Ok(ImportedItem { rights, remark, losses: policy.losses, ..ImportedItem::default() })
     }
 
     async fn group(&self, name: &str, enabled: bool) -> Result<ImportedItem, Error> {
@@ -161,22 +167,25 @@ impl IamImport<'_> {
         let keys = self.keys(name, &user.secret_key, name, suspension.is_none())?;
         self.create_holder(EntityKind::User, name, &rights.attachments, &BTreeMap::new()).await?;
         self.create_key(keys, None).await?;
-        Ok(ImportedItem { rights, remark: suspension.unwrap_or_default(), losses: BTreeSet::new(), access_key: Some(name.to_owned()) })
+        let has_no_rights = allow_nothing(&rights.rules, name);
+        let remark = suspension.unwrap_or_default();
+        Ok(ImportedItem { rights, remark, losses: BTreeSet::new(), access_key: Some(name.to_owned()), has_no_rights })
     }
 
     async fn service_account(&self, name: &str, account: &ServiceAccount) -> Result<ImportedItem, Error> {
         let parent = account.parent.as_str();
         let inherited = self.rules_of_parent(account)?;
         // Rights belong to users here, so a key with rights of its own needs a user of its own.
-        let policy = match account.own_policy() {
+        let policy = match account.own_policy().map_err(invalid)? {
             Some(document) => {
                 let session = TranslatedPolicy::new(document, None).map_err(|why| invalid(format!("its policy: {why}")))?;
                 Some(TranslatedPolicy::of_service_account(parent, &inherited, session))
             }
             None if self.export.users.contains_key(parent) => None,
-            None => Some(TranslatedPolicy { rules: inherited, ..TranslatedPolicy::default() }),
+            None => Some(TranslatedPolicy { rules: inherited.clone(), ..TranslatedPolicy::default() }),
         };
         let user = if policy.is_some() { name } else { parent };
+        let has_no_rights = allow_nothing(policy.as_ref().map_or(&inherited, |policy| &policy.rules), user);
         let suspension = if is_enabled(&account.status) { self.suspension_of(parent) } else { Some(", disabled".to_owned()) };
         let label = account.name.clone().filter(|label| label.len() <= LABEL_BYTES_MAX).unwrap_or_default();
         let keys = ExistingKeys { label, ..self.keys(name, &account.secret_key, user, suspension.is_none())? };
@@ -191,7 +200,8 @@ impl IamImport<'_> {
         let omission = if is_described { "" } else { ", without its description" };
         let owner = if policy.is_some() { "a user of its own".to_owned() } else { format!("a key of {parent}") };
         let remark = format!(" as {owner}{}{omission}", suspension.unwrap_or_default());
-        Ok(ImportedItem { remark, losses: policy.unwrap_or_default().losses, access_key: Some(name.to_owned()), ..ImportedItem::default() })
+        let losses = policy.unwrap_or_default().losses;
+        Ok(ImportedItem { remark, losses, access_key: Some(name.to_owned()), has_no_rights, ..ImportedItem::default() })
     }
 
     fn rules_of_parent(&self, account: &ServiceAccount) -> Result<Vec<AccessRule>, Error> {

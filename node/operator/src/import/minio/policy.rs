@@ -280,6 +280,24 @@ mod tests {
     }
 
     #[test]
+    fn a_key_has_no_rights_if_its_parent_lacks_or_denies_all_that_it_is_allowed() {
+        let own = || translate("Allow", "s3:PutObject", "pay/a/*", json!({}));
+        let all = translate("Allow", "s3:*", "*", json!({})).rules;
+        let but = |resource, condition| [all.clone(), translate("Deny", "s3:PutObject", resource, condition).rules].concat();
+        for (parent, has_none) in [
+            (all.clone(), false),
+            (Vec::new(), true),
+            (translate("Allow", "s3:*", "other/*", json!({})).rules, true),
+            (but("pay/*", json!({})), true),
+            (but("pay/a/b/*", json!({})), false),
+            (but("pay/*", json!({ "Bool": { "aws:SecureTransport": "false" } })), false),
+        ] {
+            let rules = TranslatedPolicy::of_service_account("ann", &parent, own()).rules;
+            assert_eq!(rule::allow_nothing(&rules, "key"), has_none, "{parent:?}");
+        }
+    }
+
+    #[test]
     fn a_service_account_stays_within_the_folder_of_its_parent() {
         let parent = translate("Allow", "s3:*", "home/${aws:username}/*", json!({}));
         let policy = TranslatedPolicy::of_service_account("ann", &parent.rules, translate("Allow", "s3:GetObject", "*.jpg", json!({})));

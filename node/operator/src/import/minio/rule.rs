@@ -3,7 +3,7 @@
 use super::actions::{self, Actions};
 use super::conditions::USER_NAME;
 use super::glob::{self, Patterns};
-use access::IDENTITY_POLICY_BYTES_MAX;
+use access::{Action, IDENTITY_POLICY_BYTES_MAX};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -100,6 +100,19 @@ impl AccessRule {
         }
         statement
     }
+}
+
+/// Whether `user` can do nothing under `rules`: none allows anything, or a Deny without conditions covers each Allow.
+pub(super) fn allow_nothing(rules: &[AccessRule], user: &str) -> bool {
+    let rules = Vec::from_iter(rules.iter().filter_map(|rule| rule.of_user(user)));
+    let denials = Vec::from_iter(rules.iter().filter(|rule| !rule.allows && !rule.is_negated && rule.conditions.is_empty()));
+    let is_denied = |action: &Action, resource: &str| {
+        denials.iter().any(|rule| rule.actions.contains(action) && rule.resources.iter().any(|denied| glob::covers(denied, resource)))
+    };
+    rules.iter().filter(|rule| rule.allows).all(|rule| {
+        let mut resources = rule.resources.iter().map(|resource| if rule.is_negated { "*" } else { resource });
+        resources.all(|resource| rule.actions.iter().all(|action| is_denied(action, resource)))
+    })
 }
 
 pub(super) fn document(statements: &[Value]) -> String {
