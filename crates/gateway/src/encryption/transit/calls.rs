@@ -88,7 +88,10 @@ async fn call(engine: &TransitEngine, verb: &str, transit_key: &str, body: Value
     let mut answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
     match answer.pointer_mut(&format!("/data/{field}")).map(Value::take) {
         Some(Value::String(text)) if status == 200 => Ok(Zeroizing::new(text)),
-        _ => Err(decode_refusal(status, &answer, transit_key, &token)),
+        _ => {
+            Err(blame_token_file(status, &token, &engine.token_file)
+                .unwrap_or_else(|| decode_refusal(status, &answer, transit_key, &token)))
+        }
     }
 }
 
@@ -102,6 +105,18 @@ async fn exchange(pool: &Pool, head: http::Request<()>, body: Bytes) -> io::Resu
         bytes.extend_from_slice(&chunk);
     }
     Ok((answer.status().as_u16(), bytes))
+}
+
+/// Vault answers 500 or 403 if the token has quotes or other text around it. An operator can choose a token that looks so, and so it is
+/// sent all the same, and blamed only once it is refused.
+fn blame_token_file(status: u16, token: &str, path: &str) -> Option<Error> {
+    let why = match status {
+        401 | 403 | 500 if token.starts_with('{') => "it holds JSON, and not the token alone. Turn off response wrapping in Vault's agent",
+        401 | 403 | 500 if token.trim_end_matches('=').contains('=') => "it holds NAME=VALUE, and not the token alone",
+        401 | 403 | 500 if token.contains(['"', '\'']) => "it holds quotes, and not the token alone",
+        _ => return None,
+    };
+    Some(Error::TokenFile { path: path.to_owned(), why: why.to_owned() })
 }
 
 fn decode_refusal(status: u16, answer: &Value, transit_key: &str, token: &str) -> Error {
@@ -147,6 +162,16 @@ mod tests {
         assert_eq!(refusal(400, "encryption key not found"), Error::KeyRefused("k (encryption key not found)".into()));
         assert_eq!(refusal(503, "busy\nhvs.1"), Error::Unexpected("status 503, busy TOKEN".into()));
         assert!(matches!(decode_refusal(404, &Value::Null, "k", "hvs.1"), Error::Unexpected(_)));
+    }
+
+    #[test]
+    fn a_refused_token_with_text_around_it_points_to_its_file() {
+        for token in ["\"hvs.1\"", "'hvs.1'", "VAULT_TOKEN=hvs.1", r#"{"token":"hvs.1"}"#] {
+            let message = blame_token_file(500, token, "/run/token").unwrap().to_string();
+            assert!(message.contains("token file /run/token") && !message.contains("hvs.1"), "{message}");
+            assert_eq!(blame_token_file(503, token, "/run/token"), None, "a sealed engine has not looked at the token");
+        }
+        assert!(["hvs.1", "cGFkZGVk=="].iter().all(|token| blame_token_file(500, token, "/run/token").is_none()));
     }
 
     #[test]
