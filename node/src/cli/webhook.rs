@@ -17,9 +17,9 @@ pub enum WebhookCommand {
     Add {
         #[command(flatten)]
         target: WebhookFlags,
-        /// An http or https URL that every node can reach
+        /// An http or https URL that every node can reach. `USER:PASSWORD@` in it is sent as Basic authentication
         url: String,
-        /// Send this file's content as a bearer token
+        /// Send this file's content as a bearer token. Two words, such as `Splunk 1234`, are the whole Authorization header
         #[arg(long, value_name = "FILE")]
         token_file: Option<PathBuf>,
         /// Trust these PEM certificates in place of the system's

@@ -2,6 +2,7 @@
 //!
 //! Always holds: the store connects only to addresses that the operator gave. An S3 client names a target of the bucket's account.
 
+mod authorization;
 pub(crate) mod configuration;
 pub(crate) mod message;
 pub(crate) mod minio;

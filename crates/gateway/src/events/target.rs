@@ -1,6 +1,6 @@
 //! A target of events: a row of the root group's directory, named `ACCOUNT/NAME`.
 //!
-//! Always holds: path, query and token are stored only encrypted, under a key derived from the store secret.
+//! Always holds: user, password, path, query and token are stored only encrypted, under a key derived from the store secret.
 
 use std::io;
 use std::time::Duration;
@@ -11,18 +11,19 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use runtime::fetch::{Client, Url};
 use serde::{Deserialize, Serialize};
 
+use super::authorization;
 use crate::auth::secret_keys::SecretKeys;
 
-const TOKEN_BYTES_MAX: usize = 4 << 10;
 const TRUSTED_BYTES_MAX: usize = 32 << 10;
 /// How long a target may take to answer.
 const POST_WAIT: Duration = Duration::from_secs(10);
 
 /// Where events are posted. It has no `Debug`, because URL and token are secrets.
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
 pub struct Webhook {
+    /// A user and password in it are sent as `Authorization: Basic`, unless there is a token.
     pub url: String,
-    /// Sent as `Authorization: Bearer`.
+    /// One word is sent as `Authorization: Bearer`. Two words are the whole value of that header.
     pub token: Option<String>,
     /// PEM certificates to trust in place of the system's.
     pub trusted: Option<String>,
@@ -45,11 +46,12 @@ impl placement::Row for Target {
 impl Target {
     /// Fails if the URL is not `http` or `https`, or if token or certificates cannot be used. The error quotes none of them.
     pub fn new(webhook: &Webhook, keys: &SecretKeys) -> io::Result<Target> {
-        let url = Url::parse(&webhook.url)?;
-        let is_token = |token: &str| (1..=TOKEN_BYTES_MAX).contains(&token.len()) && token.bytes().all(|byte| byte.is_ascii_graphic());
-        if !webhook.token.as_deref().is_none_or(is_token) {
-            return Err(io::Error::other("the token must be one word of at most 4,096 ASCII characters"));
+        if webhook.url.contains('#') {
+            return Err(io::Error::other("the URL must have no fragment. In a password, write # as %23"));
         }
+        let (url, token) = authorization::to_stored(&webhook.url, webhook.token.as_deref())?;
+        let webhook = &Webhook { url, token, trusted: webhook.trusted.clone() };
+        let url = Url::parse(&webhook.url)?;
         let is_usable = |pem: &str| url.is_tls() && pem.len() <= TRUSTED_BYTES_MAX && pem.contains("-----BEGIN CERTIFICATE-----");
         if !webhook.trusted.as_deref().is_none_or(is_usable) {
             return Err(io::Error::other("certificates must be at most 32 KiB of PEM, and need an https URL"));
@@ -70,8 +72,14 @@ impl Target {
         format!("arn:aws:{service}:{region}:{}", row_name.replacen('/', ":", 1))
     }
 
-    /// Fails if the row was written under another store secret.
+    /// A user and password of the URL come back as a token of two words. Fails if the row was written under another store secret.
     pub fn webhook(&self, keys: &SecretKeys) -> io::Result<Webhook> {
+        let stored = self.unseal(keys)?;
+        Ok(Webhook { token: stored.token.as_deref().map(authorization::given_token).map(str::to_owned), ..stored })
+    }
+
+    /// The webhook with its token in the stored form.
+    fn unseal(&self, keys: &SecretKeys) -> io::Result<Webhook> {
         let mut bytes = self.webhook.clone();
         let plain = key(keys).open_in_place(Nonce::assume_unique_for_key(self.nonce), Aad::empty(), &mut bytes);
         let plain = plain.map_err(|_| io::Error::other("the webhook was added under another store secret"))?;
@@ -80,8 +88,8 @@ impl Target {
 
     /// Fails as [`Target::webhook`] does.
     pub(crate) fn open(&self, keys: &SecretKeys) -> io::Result<Poster> {
-        let Webhook { url, token, trusted } = self.webhook(keys)?;
-        Ok(Poster { client: Client::new(Url::parse(&url)?, trusted), authorization: token.map(|token| format!("Bearer {token}")) })
+        let Webhook { url, token, trusted } = self.unseal(keys)?;
+        Ok(Poster { client: Client::new(Url::parse(&url)?, trusted), authorization: token.as_deref().map(authorization::header) })
     }
 }
 
