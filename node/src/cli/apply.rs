@@ -1,7 +1,7 @@
 //! `keepstone apply`: makes the accounts, policies, users, keys, webhooks and buckets that a file declares.
 //!
 //! Always holds: the whole file is checked and compared with the store before the first change. So a run that was cut short is
-//! completed by the next. What the store grants or deletes beyond the file is named, and stays unless it is pruned.
+//! completed by the next. What the store has beyond the file is named, and stays unless it is pruned.
 
 mod bucket;
 mod declaration;
@@ -28,7 +28,7 @@ use std::path::PathBuf;
 
 /// Create the buckets, users, policies, keys and webhooks that a file declares. It deletes no data, and can be repeated
 ///
-/// It prints its plan, names what the store grants or deletes beyond the file, and then carries the plan out.
+/// It prints its plan, names what the store has beyond the file, and then carries the plan out.
 /// docs/operating/apply.md describes the file
 #[derive(clap::Args)]
 pub struct Flags {

@@ -102,6 +102,59 @@ fn a_file_is_planned_applied_repeated_and_pruned() {
 }
 
 #[test]
+fn each_setting_that_leaves_the_file_is_named_and_stays() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let _up = Up::start(&folder.join("keepstone-data"));
+    let policy = r#"{"Statement": [{"Effect": "Allow", "Action": "s3:ListBucket", "Resource": "*"}]}"#;
+    let policy = format!("[[policy]]\nname='lists'\ndocument='{policy}'");
+    // Each piece of the file, and what is said once it is left out. A piece without words is never left out.
+    let pieces = [
+        ("[[account]]\nname='spare'", "account spare is not declared"),
+        ("[[account]]\nname='shop'", ""),
+        ("quota.buckets=3", "account shop keeps what is not declared: a quota of 3 buckets"),
+        (&policy, "policy lists is not declared"),
+        (
+            "[[webhook]]\nname='hook'\naccount='shop'\nurl='http://127.0.0.1:1/'",
+            "webhook hook in account shop (at http://127.0.0.1:1) is not",
+        ),
+        ("[[key]]\naccess_key='app'\nroot=true\nsecret_key_variable='APP_SECRET'", ""),
+        ("description='nightly'", "key app keeps what is not declared: the description \"nightly\""),
+        ("[[bucket]]\nname='bare'", "bucket bare is not declared"),
+        ("[[bucket]]\nname='vault'\nobject_lock=true", ""),
+        ("retention={mode='compliance',days=365}", "LOCKED for 365 days in COMPLIANCE mode"),
+        ("[[bucket]]\nname='locked'", ""),
+        ("object_lock=true", "bucket locked keeps what is not declared: Object Lock; versioning"),
+        ("[[bucket]]\nname='plain'\nquota.bytes='1GB'", ""),
+        ("quota.objects=9", "bucket plain keeps what is not declared: a quota of 9 objects"),
+        ("versioning=true", "bucket plain keeps what is not declared: versioning"),
+        ("encryption=true", "bucket plain keeps what is not declared: default encryption"),
+        ("tags={a='b',c='d'}", "bucket plain keeps what is not declared: 2 tags"),
+    ];
+    let apply = |left_out: &str, flags: &str| {
+        let text = Vec::from_iter(pieces.iter().filter(|(_, words)| left_out.is_empty() || *words != left_out).map(|(piece, _)| *piece));
+        fs::write(folder.join("store.toml"), text.join("\n")).unwrap();
+        let (succeeded, printed) = run(folder, &format!("apply store.toml{flags}"), &[]);
+        assert!(succeeded, "{printed}");
+        printed
+    };
+    apply("", "");
+    for (_, words) in pieces.iter().filter(|(_, words)| !words.is_empty()) {
+        let printed = apply(words, " --prune");
+        // The other remark is about the caller's own access.
+        assert!(printed.contains(words) && printed.contains("nothing to change, but see 2 remarks"), "{words}: {printed}");
+    }
+    assert_eq!(apply("", ""), "nothing to change\n");
+
+    for (added, success) in [(99, true), (100, false)] {
+        let webhooks = (0..added).map(|number| format!("[[webhook]]\nname='w{number}'\nurl='http://127.0.0.1:1/'\n"));
+        fs::write(folder.join("many.toml"), String::from_iter(webhooks)).unwrap();
+        let (succeeded, printed) = run(folder, "apply many.toml --dry-run", &[]);
+        assert!(succeeded == success && printed.contains("can have 100 webhooks") != success, "{printed}");
+    }
+}
+
+#[test]
 fn the_first_client_of_a_start_finds_all_that_is_declared() {
     let folder = examples();
     let address = SocketAddr::from(([127, 0, 0, 1], ports::reserve()));
@@ -122,15 +175,19 @@ fn the_first_client_of_a_start_finds_all_that_is_declared() {
 fn events_reach_the_webhooks_of_the_file_and_of_minios_variables() {
     let declared = Webhook::start(200);
     let minios = Webhook::start(200);
-    let folder = examples_posting_to(&declared.url);
+    let folder = examples_posting_to(&declared.url.replace("://", "://user:hidden%2Fword@"));
     let variables = [
         ("APP_SECRET", SECRET),
         ("MINIO_NOTIFY_WEBHOOK_ENABLE_PRIMARY", "on"),
         ("MINIO_NOTIFY_WEBHOOK_ENDPOINT_PRIMARY", minios.url.as_str()),
-        ("MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN_PRIMARY", "Bearer word"),
+        ("MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN_PRIMARY", "Splunk hidden-word"),
     ];
     let up = server(folder.path(), "data --apply store.toml", &variables).unwrap();
-    assert!(!up.printed.contains("hidden-path") && !up.printed.contains("MINIO_NOTIFY"), "{}", up.printed);
+    assert!(!up.printed.contains("hidden") && !up.printed.contains("MINIO_NOTIFY"), "{}", up.printed);
+    for (line, words) in [("webhook list --data data", "thumbnails"), ("apply store.toml --data data", "nothing to change")] {
+        let (_, printed) = run(folder.path(), line, &[]);
+        assert!(printed.contains(words) && !printed.contains("hidden") && !printed.contains("user:"), "{printed}");
+    }
     let queue = "<Queue>arn:minio:sqs::PRIMARY:webhook</Queue>";
     let notification = |method: &str| Request::bucket(method, "photos").query("notification", "");
     for (family, status) in [("ObjectAccessed", 501), ("ObjectCreated", 200)] {
@@ -142,13 +199,21 @@ fn events_reach_the_webhooks_of_the_file_and_of_minios_variables() {
     for bucket in ["photos", "uploads"] {
         assert_eq!(ask(&up, "us-east-1", Request::object("PUT", bucket, "d/a.jpg").source("content".to_owned())).0, 200);
     }
-    assert_eq!(declared.next().body["Records"][0]["eventName"], "ObjectCreated:Put");
+    let Post { head, body, .. } = declared.next();
+    assert!(head.contains("authorization: Basic dXNlcjpoaWRkZW4vd29yZA==\r\n") && !head.contains('@'), "{head}");
+    assert_eq!(body["Records"][0]["eventName"], "ObjectCreated:Put");
     let Post { head, body, .. } = minios.next();
     assert!(
-        head.contains(": Bearer word") && body["Key"] == "photos/d/a.jpg" && body["EventName"] == "s3:ObjectCreated:Put",
+        head.contains("authorization: Splunk hidden-word\r\n")
+            && body["Key"] == "photos/d/a.jpg"
+            && body["EventName"] == "s3:ObjectCreated:Put",
         "{head}{body}"
     );
     assert_eq!(body["Records"][0]["s3"]["object"]["key"], "d%2Fa.jpg");
+
+    let wrong = [variables[1], variables[2], (variables[3].0, "hidden in three")];
+    let printed = server(folder.path(), "other", &wrong).err().unwrap();
+    assert!(printed.contains(variables[3].0) && !printed.contains("hidden"), "{printed}");
 }
 
 fn is_accepted(up: &Up, access_key: &str) -> bool {

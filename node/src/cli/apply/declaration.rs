@@ -97,7 +97,7 @@ impl Declaration {
         let is_repeatable = self.inputs.keys().all(|name| name.starts_with('$') || Path::new(name).is_file());
         let Some(Ok(mut edited)) = self.file.as_deref().filter(|_| is_repeatable).map(Declaration::read) else { return };
         edited.add_buckets(self.bucket.drain(..).filter(|bucket| bucket.is_only_if_missing).collect());
-        edited.add_webhooks(self.webhook.drain(..).filter(|webhook| webhook.is_of_variables).collect());
+        edited.add_webhooks(self.webhook.drain(..).filter(|webhook| webhook.variables.is_some()).collect());
         *self = edited;
     }
 

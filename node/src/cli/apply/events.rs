@@ -25,8 +25,9 @@ pub struct DeclaredWebhook {
     token: Option<String>,
     #[serde(skip)]
     trusted: Option<String>,
+    /// The names of the variables that declare it, for messages. `None` if the file does.
     #[serde(skip)]
-    pub(super) is_of_variables: bool,
+    pub(super) variables: Option<String>,
 }
 
 #[derive(Deserialize, Clone)]
@@ -42,8 +43,8 @@ pub(super) struct DeclaredEventRule {
 
 impl DeclaredWebhook {
     /// A webhook of the first account that no file declares.
-    pub fn of_variables(name: String, url: String, token: Option<String>) -> DeclaredWebhook {
-        DeclaredWebhook { name, url, token, is_of_variables: true, ..DeclaredWebhook::default() }
+    pub fn of_variables(name: String, url: String, token: Option<String>, variables: String) -> DeclaredWebhook {
+        DeclaredWebhook { name, url, token, variables: Some(variables), ..DeclaredWebhook::default() }
     }
 
     /// Reads its token and its certificates.
@@ -55,10 +56,6 @@ impl DeclaredWebhook {
 
     pub(super) fn webhook(&self) -> Webhook {
         Webhook { url: self.url.clone(), token: self.token.clone(), trusted: self.trusted.clone() }
-    }
-
-    pub(super) fn is_same(&self, present: &Webhook) -> bool {
-        present.url == self.url && present.token == self.token && present.trusted == self.trusted
     }
 }
 

@@ -5,7 +5,9 @@
 
 mod buckets;
 mod keys;
+mod limits;
 mod surplus;
+mod undeclared;
 
 use super::declaration::{Declaration, DeclaredAccount, DeclaredPolicy, DeclaredUser, in_account};
 use super::declared_keys;
@@ -86,7 +88,8 @@ impl<'a> Plan<'a> {
         }
         for webhook in &declaration.webhook {
             if let Err(why) = plan.add_webhook(webhook) {
-                plan.conflicts.push(format!("webhook {}: {why}", webhook.name));
+                let origin = webhook.variables.as_ref().map(|names| format!(", from {names}")).unwrap_or_default();
+                plan.conflicts.push(format!("webhook {}{origin}: {why}", webhook.name));
             }
         }
         for bucket in &declaration.bucket {
@@ -97,6 +100,7 @@ impl<'a> Plan<'a> {
                 plan.conflicts.push(format!("key {}: {why}", key.access_key));
             }
         }
+        plan.check_limits();
         Ok(plan)
     }
 
@@ -182,19 +186,24 @@ impl<'a> Plan<'a> {
 
     fn add_webhook(&mut self, declared: &'a DeclaredWebhook) -> Result<(), Failure> {
         let keys = self.operator.secret_keys();
-        let host = Target::new(&declared.webhook(), keys)?.host;
-        let present = match self.owner(declared.account.as_deref())? {
-            Owner::Present(account) => self.directory.get::<Target>(&Target::row_name(account, &declared.name)),
-            Owner::Planned(_) => None,
-        };
-        let verb = match present {
-            Some(present) if present.webhook(keys).is_ok_and(|present| declared.is_same(&present)) => return Ok(()),
+        let target = Target::new(&declared.webhook(), keys)?;
+        // The stored forms are compared, as credentials can be given in several ways.
+        let wanted = target.webhook(keys)?;
+        let verb = match self.stored_webhook(declared)? {
+            Some(present) if present.webhook(keys).is_ok_and(|present| present == wanted) => return Ok(()),
             Some(_) => "replace",
             None => "create",
         };
-        let line = format!("{verb} webhook {}{} (at {host})", declared.name, in_account(declared.account.as_deref()));
+        let line = format!("{verb} webhook {}{} (at {})", declared.name, in_account(declared.account.as_deref()), target.host);
         self.steps.push((line, Step::PutWebhook(declared)));
         Ok(())
+    }
+
+    fn stored_webhook(&self, declared: &'a DeclaredWebhook) -> Result<Option<Arc<Target>>, Failure> {
+        Ok(match self.owner(declared.account.as_deref())? {
+            Owner::Present(account) => self.directory.get::<Target>(&Target::row_name(account, &declared.name)),
+            Owner::Planned(_) => None,
+        })
     }
 
     fn owner(&self, account: Option<&'a str>) -> Result<Owner<'a>, Failure> {

@@ -25,6 +25,15 @@ impl DeclaredQuota {
             buckets: changed(self.buckets, old.buckets),
         }
     }
+
+    /// The limits of `old` that are not declared.
+    pub fn leaves(self, old: Quota) -> Quota {
+        Quota {
+            bytes: old.bytes.filter(|_| self.bytes.is_none()),
+            objects: old.objects.filter(|_| self.objects.is_none()),
+            buckets: old.buckets.filter(|_| self.buckets.is_none()),
+        }
+    }
 }
 
 fn bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Maximum>, D::Error> {

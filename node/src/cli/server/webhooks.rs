@@ -22,9 +22,10 @@ pub fn take(environment: &mut Environment) -> Result<Vec<DeclaredWebhook>, Strin
             tracing::warn!("{switch} is on, but there is no such webhook until {endpoint} is set");
             continue;
         };
-        let bare = |text: &str| Ok(text.strip_prefix("Bearer ").unwrap_or(text).to_owned());
-        let token = environment.take(&[&format!("MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN{suffix}")], bare)?;
-        webhooks.push(DeclaredWebhook::of_variables(format!("{MINIO_PREFIX}{id}"), url, token));
+        let auth_token = format!("MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN{suffix}");
+        let token = environment.take(&[&auth_token], |text| Ok(text.to_owned()))?;
+        let variables = if token.is_some() { format!("{endpoint} and {auth_token}") } else { endpoint };
+        webhooks.push(DeclaredWebhook::of_variables(format!("{MINIO_PREFIX}{id}"), url, token, variables));
     }
     Ok(webhooks)
 }

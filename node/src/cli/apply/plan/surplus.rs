@@ -1,4 +1,5 @@
-//! The *surplus*: what a store grants, deletes or sends beyond the declaration. Each part of it becomes a remark, or with `--prune` a step.
+//! The *surplus*: what a store has beyond the declaration. Each part of it becomes a remark, or with `--prune` a step.
+//! This file has the parts that grant rights or delete objects, and `undeclared.rs` the rest.
 //!
 //! Always holds: pruning touches only users and buckets that the file names, and only takes rights or deletions away. So a policy with a
 //! Deny stays, and so does one that cannot be read.
@@ -7,7 +8,6 @@ use super::buckets::{policy_of, publicity};
 use super::{Occasion, Owner, Plan};
 use crate::cli::apply::bucket::DeclaredBucket;
 use crate::cli::apply::declaration::{DeclaredUser, in_account};
-use crate::cli::apply::events;
 use crate::cli::apply::step::Step;
 use crate::cli::{ANSWER_WAIT, Failure};
 use access::{AccountId, Policy};
@@ -30,7 +30,7 @@ const PRUNE_REMOVES: &str = "`keepstone apply --prune` removes it";
 impl<'a> Plan<'a> {
     /// Its steps come last, so that a user has its new key and policies before it loses the old ones.
     pub async fn add_surplus(&mut self) -> Result<(), Failure> {
-        self.add_surplus_of_buckets().await?;
+        let later_remarks = self.add_surplus_of_buckets().await?;
         let row_of = |user: &'a DeclaredUser| match self.owner(user.account.as_deref()) {
             Ok(Owner::Present(account)) => Some((User::row_name(account, &user.name), user)),
             _ => None,
@@ -47,6 +47,11 @@ impl<'a> Plan<'a> {
         for (row, role) in self.directory.all::<Role>() {
             Entity::of_row(EntityKind::Role, &row).iter().for_each(|entity| self.name_undeclared(entity, &role.policies));
         }
+        self.name_undeclared_webhooks();
+        self.name_undeclared_accounts();
+        self.name_undeclared_descriptions();
+        self.name_undeclared_policies();
+        self.remarks.extend(later_remarks);
         if self.prunes() {
             self.remarks.push("your own access stays: the nodes' own keys, admin tokens and operators are never pruned".to_owned());
         }
@@ -109,12 +114,13 @@ impl<'a> Plan<'a> {
     }
 
     /// The words that follow the name of a thing in `account`.
-    fn place(&self, account: AccountId) -> String {
+    pub(super) fn place(&self, account: AccountId) -> String {
         let other = self.directory.account(account).filter(|_| account != AccountId::FIRST);
         in_account(other.as_ref().map(|account| account.name.as_str()))
     }
 
-    async fn add_surplus_of_buckets(&mut self) -> Result<(), Failure> {
+    /// Returns the remarks that are not urgent.
+    async fn add_surplus_of_buckets(&mut self) -> Result<Vec<String>, Failure> {
         let declared = BTreeMap::from_iter(self.declaration.bucket.iter().map(|bucket| (bucket.name.as_str(), bucket)));
         let mut names = Vec::from_iter(self.operator.buckets(ANSWER_WAIT).await?.into_iter().map(|bucket| bucket.name));
         self.name_unknown_buckets(&names.iter().map(String::as_str).chain(declared.keys().copied()).collect());
@@ -124,22 +130,30 @@ impl<'a> Plan<'a> {
             self.remarks.push(format!("a start looks at {BUCKETS_AT_START_MAX} buckets: `keepstone apply --dry-run` looks at all"));
         }
         let root = self.operator.placement();
+        let mut later_remarks = Vec::new();
         for some in names.chunks(FETCHED_AT_ONCE) {
             let fetches = some.iter().map(|name| {
-                futures::future::try_join(root.bucket_view_now(name, now() + ANSWER_WAIT), root.bucket_lifecycle(name, now() + ANSWER_WAIT))
+                futures::future::try_join3(
+                    root.bucket_view_now(name, now() + ANSWER_WAIT),
+                    root.bucket_lifecycle(name, now() + ANSWER_WAIT),
+                    root.bucket_tags(name, now() + ANSWER_WAIT),
+                )
             });
             for fetched in join_all(fetches).await {
-                let (view, lifecycle) = match fetched {
+                let (view, lifecycle, tags) = match fetched {
                     Err(placement::Error::NoSuchBucket) => continue,
                     fetched => fetched?,
                 };
                 let bucket = declared.get(view.bucket.name.as_str()).copied();
                 self.add_surplus_policy(bucket, &view).await?;
                 self.add_surplus_lifecycle(bucket, &lifecycle).await?;
-                self.name_surplus_settings(bucket, &view)?;
+                match self.bucket_remark(bucket, &view, tags.len())? {
+                    Some(remark) if remark.is_urgent => self.remarks.push(remark.text),
+                    other => later_remarks.extend(other.map(|remark| remark.text)),
+                }
             }
         }
-        Ok(())
+        Ok(later_remarks)
     }
 
     /// A misspelt name grants nothing now, and much once a bucket takes it.
@@ -190,26 +204,6 @@ impl<'a> Plan<'a> {
         let name = &lifecycle.bucket.name;
         let rules = count(rules as u64, "rule");
         self.remarks.push(format!("bucket {name} keeps a lifecycle of {rules} that is not declared, and may DELETE objects: {advice}"));
-        Ok(())
-    }
-
-    fn name_surplus_settings(&mut self, declared: Option<&DeclaredBucket>, view: &BucketView) -> Result<(), Failure> {
-        let access = &view.access;
-        let lacks = |subresource: &str| !declared.is_some_and(|bucket| bucket.declares(subresource));
-        let has_acls = access.ownership_in_force().acls_count();
-        let kept = [
-            (has_acls && access.acl.is_public(), "a PUBLIC ACL"),
-            (has_acls, "ACLs, by which it and its objects may grant rights"),
-            (access.cors.is_some() && lacks("cors"), "CORS rules"),
-            (access.website.is_some() && lacks("website"), "a website"),
-            (declared.is_none_or(|bucket| bucket.events.is_none()) && !events::stored(view)?.is_empty(), "events"),
-            (access.replication.as_ref().is_some_and(|replication| !replication.remotes.is_empty()), "replication to another store"),
-            (access.replication.as_ref().is_some_and(|replication| !replication.senders.is_empty()), "keys that may write replicas"),
-        ];
-        let kept = Vec::from_iter(kept.into_iter().filter_map(|(is_kept, what)| is_kept.then_some(what)));
-        if !kept.is_empty() {
-            self.remarks.push(format!("bucket {} keeps what is not declared: {}", view.bucket.name, kept.join("; ")));
-        }
         Ok(())
     }
 }
