@@ -23,8 +23,7 @@ jobs:
       matrix:
         include:
           - { name: test, parts: test }
-          - { name: simulation, parts: scenarios swarm }
-          - { name: processes, parts: chaos soak operator }
+          - { name: operator, parts: operator }
           - { name: clients, parts: package clients }
           - { name: platforms, parts: platforms }
     steps:
@@ -50,7 +49,7 @@ jobs:
         run: cargo install --locked cargo-deny@0.22.3
       - if: matrix.name == 'clients' || matrix.name == 'platforms'
         uses: mamba-org/setup-micromamba@v3
-      # A job that is run again goes on from its earlier attempts, and replays the seeds that failed in them.
+      # A job that is run again goes on from its earlier attempts.
       - uses: actions/download-artifact@v8
         with:
           pattern: record-${{ matrix.name }}-*
@@ -86,7 +85,8 @@ jobs:
           path: target/package
           overwrite: true
 
-  # Judges all records against the whole list, so that a part which no job names is missed here.
+  # Judges all records against the whole list, so that a part which no job names is missed here. It also fails if a
+  # finding is open.
   verdict:
     needs: parts
     if: ${{ !cancelled() }}
@@ -171,9 +171,56 @@ jobs:
           path: target/publish
           overwrite: true
 
+  # The gate draws no seeds, so this job does. Its real processes are the binary that is published.
+  fuzz:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          # The last release is built from its commit.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/download-artifact@v8
+        with:
+          pattern: findings-*
+          path: target/earlier
+      - name: No earlier attempt had a finding, which other seeds would hide
+        run: mkdir -p target/earlier && test -z "$(find target/earlier -type f -print | tee /dev/stderr)"
+      - name: Make room for the builds
+        run: sudo rm -rf /usr/share/dotnet /usr/local/lib/android /usr/local/.ghcup /opt/hostedtoolcache/CodeQL
+      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends nftables iproute2
+      - run: rustup toolchain install
+      - uses: actions/download-artifact@v8
+        with:
+          name: publish-amd64
+          path: target/publish
+      - run: mkdir target/given && tar -xzf target/publish/files/*.tar.gz --directory target/given --strip-components 1
+      - name: An hour of cargo ci fuzz, as root
+        timeout-minutes: 270
+        run: >-
+          sudo --preserve-env env "PATH=$PATH:/usr/sbin" "HOME=$HOME"
+          cargo ci fuzz --minutes 60 --binary target/given/keepstone scenarios swarm chaos operator accidents
+      - if: always()
+        run: sudo chown -R "$USER" .
+      - if: always()
+        uses: actions/upload-artifact@v7
+        with:
+          name: findings-${{ github.run_attempt }}
+          if-no-files-found: ignore
+          path: |
+            chaos-scenarios/open
+            !chaos-scenarios/open/README.md
+      - if: failure()
+        uses: actions/upload-artifact@v7
+        with:
+          name: logs-fuzz-${{ github.run_attempt }}
+          path: target/ci/fuzz
+
   # Runs no code of the repository. The release becomes visible last, so a failed attempt can be repeated.
   publish:
-    needs: [verdict, build]
+    needs: [verdict, build, fuzz]
     if: github.event_name == 'push'
     runs-on: ubuntu-24.04
     timeout-minutes: 30

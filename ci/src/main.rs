@@ -3,6 +3,7 @@
 mod bench;
 mod blank;
 mod chaos;
+mod checkout;
 mod children;
 mod circles;
 mod clients;
@@ -13,7 +14,9 @@ mod coverage;
 mod deletions;
 mod edges;
 mod exports;
+mod findings;
 mod frozen_lists;
+mod fuzz;
 mod invariant_bugs;
 mod invariants;
 mod last_release;
@@ -82,9 +85,18 @@ Commands:
               --only PLATFORM  just this one (may be repeated)
               --binary FILE    another keepstone than this checkout in the profile dist
               --released FILE  where upgrades begin, instead of a build of the last release
+  fuzz --minutes N [PART...]
+            searches the committed code for bugs under new seeds, and writes each failure to chaos-scenarios/open.
+            The parts take turns: scenarios (with the drills) and swarm, unless you name others. chaos, operator,
+            accidents and soak run on real processes, and need root and an idle machine
+              --jobs N         simulated runs or accidents at once (default: one for each processor)
+              --bug NAME       search the simulator with this planted bug
+              --binary FILE    another keepstone for the real processes than the test build of this checkout
+              --released FILE  where upgrades begin, instead of a build of the last release
   release [PART...]
-            all that a release must pass and has not passed on this commit. Named parts run in that order, and again
-            after a failure. Several such commands may run side by side
+            all that a release must pass and has not passed on this commit, under fixed seeds. It fails while
+            chaos-scenarios/open has a finding. Named parts run in that order, and again after a failure.
+            Several such commands may run side by side
               --list           run nothing; show each part and its result
               --without PART   leave out a part that this machine cannot run (may be repeated); the result names it
               --minutes N      begin no run after so many minutes
@@ -93,7 +105,7 @@ Commands:
             generates the program in ci/exports that uses all that the libraries of a release export
   help      this
 
-Exit code: 0 all passed, 1 something failed, 2 wrong usage.
+Exit code: 0 all passed, 1 something failed, 2 wrong usage, or something could not be run.
 ";
 
 fn main() -> ExitCode {
@@ -109,7 +121,7 @@ fn main() -> ExitCode {
         "bench" => bench::run(rest),
         "help" | "--help" | "-h" => Ok(help()),
         "test" | "edges" | "exports" | "clients" | "console" | "coverage" | "package" | "platforms" | "release" | "planted"
-        | "invariant-bugs" | "python"
+        | "invariant-bugs" | "python" | "fuzz"
             if workspace::wants_help(rest) =>
         {
             Ok(help())
@@ -125,6 +137,7 @@ fn main() -> ExitCode {
         "console" => console::run(rest),
         "package" => package::run(rest),
         "platforms" => platforms::run(rest),
+        "fuzz" => fuzz::run(rest),
         "release" => release::run(rest),
         other => Err(format!("no command \"{other}\"; `cargo ci help` lists them")),
     };

@@ -35,11 +35,6 @@ fn selection(flavour: Flavour) -> impl Iterator<Item = String> {
     std::iter::once("--workspace".to_owned()).chain(excluded(flavour).iter().map(|name| format!("--exclude={name}")))
 }
 
-/// Whether [`tests`] has the tests of `package`.
-pub fn is_selected(flavour: Flavour, package: &str) -> bool {
-    !excluded(flavour).iter().any(|name| name.strip_suffix('*').map_or(*name == package, |start| package.starts_with(start)))
-}
-
 fn excluded(flavour: Flavour) -> &'static [&'static str] {
     match flavour {
         Flavour::Production => &["sim", "drills"],

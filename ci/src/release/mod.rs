@@ -1,33 +1,26 @@
 //! `cargo ci release`: runs the [`parts`] that have not passed on this commit, and adds each result to the [`record`].
 //!
-//! Always holds: the exit code is 0 only if all chosen parts have passed on the commit that is checked out, without changes, or on one
-//! where they have the same [`inputs`]. The last line names each part that was left out.
-//! Commands that run side by side with one record repeat no run.
+//! It only checks, under fixed seeds. The search for bugs is `cargo ci fuzz`, whose [findings](crate::findings) this command reads.
+//!
+//! Always holds: the exit code is 0 only if no finding is open, and all chosen parts have passed on the commit that is checked out,
+//! without changes. The last line names each part that was left out. Commands that run side by side with one record repeat no run.
 
-mod carry;
-mod changes;
-mod inputs;
-mod packages;
 mod parts;
 mod record;
 mod standing;
 
-use std::fs::File;
-use std::io::Read;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant, SystemTime};
 
+use crate::checkout::{self, CHANGED};
 use crate::test::failures;
 use crate::test::log::Log;
-use crate::{children, package, workspace};
-use carry::CarryOver;
+use crate::{children, findings, package, workspace};
 use parts::{Kind, Part};
-use record::{CHANGED, Entry, NO_DRAW, Outcome, Record};
-use standing::{Next, Standing};
-
-/// The note on a run of chaos that could not judge durability. Its time does not count.
-const NO_WRITES: &str = "no write was acknowledged";
+use record::{Entry, Outcome, Record};
+use standing::Standing;
 
 /// Ends a hang. A step with all its builds takes half as long on one processor.
 const RUN_TIME_MAX: Duration = Duration::from_secs(4 * 3600);
@@ -52,39 +45,42 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
     let options = parse(arguments)?;
     let all = parts::all()?;
     if let Some(unknown) = options.names.iter().chain(&options.without).find(|name| !all.iter().any(|part| part.is_named(name))) {
-        return Err(format!("no part \"{unknown}\"; `cargo ci release --list` names them"));
+        return Err(format!("no part \"{unknown}\"; docs/testing/release.md names them, and `cargo ci release --list` those of the gate"));
     }
     let chosen = choose(&all, &options.names);
     if chosen.iter().all(|part| options.leaves_out(part)) {
         return Err("--without leaves no part to judge".to_owned());
     }
-    let commit = commit()?;
-    let mut carry = CarryOver::to(&commit)?;
+    let commit = checkout::commit(workspace::root())?;
     if !options.list {
         if commit.ends_with(CHANGED) && options.names.is_empty() {
             return Err("the working tree has changes, so no result would count: commit them, or name the parts to try".to_owned());
         }
-        run_parts(&chosen, &commit, &mut carry, &options)?;
+        if !findings::open(workspace::root())?.is_empty() {
+            println!("{} has findings, so this command will fail even if all parts pass", findings::FOLDER);
+        }
+        run_parts(&chosen, &commit, &options)?;
     }
-    let mut record = read_record(&options.record)?;
+    let record = read_record(&options.record)?;
     for part in &chosen {
-        let origins = carry.apply(part, &mut record.entries);
-        let origins = if origins.is_empty() { String::new() } else { format!(" (ran on {}, with the same inputs)", origins.join(", ")) };
         let mark = if options.leaves_out(part) { "LEFT OUT; in the record: " } else { "" };
-        println!("{:<27}{mark}{}{origins}", part.name, Standing::of(part, &record.entries, &commit).describe());
+        println!("{:<27}{mark}{}", part.name, Standing::of(&part.name, &record.entries, &commit).describe());
     }
-    let (code, line) = verdict(&chosen, &record.entries, &commit, &options);
+    // Read again: a search may have run beside the parts.
+    let open = findings::open(workspace::root())?;
+    open.iter().for_each(|name| println!("OPEN FINDING {name}"));
+    let (code, line) = verdict(&chosen, &record.entries, &commit, &open, &options);
     println!("{line}; the record is {}", options.record.display());
     Ok(code)
 }
 
-/// The exit code, and the line that explains it.
-fn verdict(chosen: &[&Part], entries: &[Entry], commit: &str, options: &Options) -> (ExitCode, String) {
+/// The exit code, and the line that explains it. `open` has the names of the findings.
+fn verdict(chosen: &[&Part], entries: &[Entry], commit: &str, open: &BTreeSet<String>, options: &Options) -> (ExitCode, String) {
     let (left_out, judged): (Vec<&Part>, Vec<&Part>) = chosen.iter().partition(|part| options.leaves_out(part));
-    let passed = judged.iter().filter(|part| Standing::of(part, entries, commit).has_passed()).count();
+    let passed = judged.iter().filter(|part| Standing::of(&part.name, entries, commit).has_passed()).count();
     let scope = if options.names.is_empty() { "parts" } else { "named parts" };
     let mut line = format!("{passed} of {} {scope} have passed on {commit}", chosen.len());
-    let has_failed = |part: &Part| Standing::of(part, entries, commit).has_failed_run();
+    let has_failed = |part: &Part| Standing::of(&part.name, entries, commit).outcome() == Some(Outcome::Failed);
     // A failed installation looks like any other failure, so there the reader must judge. Elsewhere the machine did run the part.
     let hides_a_failure = left_out.iter().any(|part| has_failed(part) && !matches!(part.kind, Kind::Client(_) | Kind::Platform(_)));
     if !left_out.is_empty() {
@@ -94,13 +90,17 @@ fn verdict(chosen: &[&Part], entries: &[Entry], commit: &str, options: &Options)
         };
         line += &format!("; LEFT OUT: {}", left_out.iter().map(name).collect::<Vec<_>>().join(", "));
     }
-    (if passed == judged.len() && !hides_a_failure { ExitCode::SUCCESS } else { ExitCode::FAILURE }, line)
+    if !open.is_empty() {
+        line += &format!("; OPEN FINDINGS in {}: {}", findings::FOLDER, open.len());
+    }
+    (if passed == judged.len() && !hides_a_failure && open.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }, line)
 }
 
-/// In the order of `names`, and each once. No name stands for all.
+/// In the order of `names`, and each once. No name stands for the gate. A group stands for its parts in the gate, if it has any.
 fn choose<'a>(all: &'a [Part], names: &[String]) -> Vec<&'a Part> {
-    let place = |part: &&Part| names.iter().position(|name| part.is_named(name));
-    let mut chosen: Vec<&Part> = all.iter().filter(|part| names.is_empty() || place(part).is_some()).collect();
+    let has_gate_part = |name: &str| all.iter().any(|part| part.is_in_gate && part.is_named(name));
+    let place = |part: &&Part| names.iter().position(|name| part.is_named(name) && (part.is_in_gate || !has_gate_part(name)));
+    let mut chosen: Vec<&Part> = all.iter().filter(|part| (names.is_empty() && part.is_in_gate) || place(part).is_some()).collect();
     chosen.sort_by_key(place);
     chosen
 }
@@ -143,7 +143,7 @@ fn read_record(path: &Path) -> Result<Record, String> {
 }
 
 /// A part that fails does not stop the others.
-fn run_parts(parts: &[&Part], commit: &str, carry: &mut CarryOver, options: &Options) -> Result<(), String> {
+fn run_parts(parts: &[&Part], commit: &str, options: &Options) -> Result<(), String> {
     let begun = Instant::now();
     // Now: a later build may replace the file, and the system then names it as deleted.
     let ci = std::env::current_exe().map_err(|error| format!("where this program lies: {error}"))?;
@@ -151,39 +151,37 @@ fn run_parts(parts: &[&Part], commit: &str, carry: &mut CarryOver, options: &Opt
     for part in parts.iter().filter(|part| !options.leaves_out(part)) {
         let _lock = workspace::lock(&parts::folder(), part.lock_name())?;
         let mut record = read_record(&options.record)?;
-        carry.apply(part, &mut record.entries);
-        // By another command, since this one began.
-        let ended = record.entries.iter().skip(earlier).filter(|entry| entry.part == part.name && entry.outcome != Outcome::Begun);
-        let mut tried: Vec<String> = ended.map(|entry| entry.draw.clone()).collect();
-        while let Some(next) = Standing::of(part, &record.entries, commit).next(!options.names.is_empty(), &tried) {
-            if begun.elapsed() >= options.time_max {
-                println!("the time is over; the same command goes on from here");
-                return Ok(());
-            }
-            let draw = match next {
-                Next::Again(draw) => draw,
-                Next::New => part.draw(fresh_seed()?, &record.entries)?,
-            };
-            println!("{}{}", part.name, if draw == NO_DRAW { String::new() } else { format!(", seed {draw}") });
-            let (started, used) = (Instant::now(), children::processor_seconds());
-            run_once(part, &draw, part.prepare(&draw, &ci)?, commit, &mut record)?;
-            let used = children::processor_seconds().saturating_sub(used);
-            println!("      with its builds: {} s, and {used} s of processor time", started.elapsed().as_secs());
-            tried.push(draw);
+        // Another command may have run the part since this one began.
+        let has_just_run = record
+            .entries
+            .iter()
+            .skip(earlier)
+            .any(|entry| entry.part == part.name && entry.commit == commit && entry.outcome != Outcome::Begun);
+        if !Standing::of(&part.name, &record.entries, commit).is_due(!options.names.is_empty() && !has_just_run) {
+            continue;
         }
+        if begun.elapsed() >= options.time_max {
+            println!("the time is over; the same command goes on from here");
+            return Ok(());
+        }
+        println!("{}", part.name);
+        let (started, used) = (Instant::now(), children::processor_seconds());
+        run_once(part, part.prepare(&ci)?, commit, &mut record)?;
+        let used = children::processor_seconds().saturating_sub(used);
+        println!("      with its builds: {} s, and {used} s of processor time", started.elapsed().as_secs());
     }
     Ok(())
 }
 
-fn run_once(part: &Part, draw: &str, command: Command, commit: &str, record: &mut Record) -> Result<(), String> {
-    let is_same = || Ok::<_, String>(self::commit()? == commit);
+fn run_once(part: &Part, command: Command, commit: &str, record: &mut Record) -> Result<(), String> {
+    let is_same = || Ok::<_, String>(checkout::commit(workspace::root())? == commit);
     let changed = || Err(format!("the checkout has changed during {}, so that run does not count: run the command again", part.name));
     if !is_same()? {
         return changed();
     }
     let time_s = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-    let (name, draw) = (part.name.clone(), draw.to_owned());
-    let mut entry = Entry { time_s, commit: commit.to_owned(), part: name, draw, outcome: Outcome::Begun, seconds: 0, note: String::new() };
+    let mut entry =
+        Entry { time_s, commit: commit.to_owned(), part: part.name.clone(), outcome: Outcome::Begun, seconds: 0, note: String::new() };
     record.append(entry.clone())?;
 
     let path = parts::folder().join(format!("{}-{time_s}.log", part.name.replace('/', "-")));
@@ -192,10 +190,8 @@ fn run_once(part: &Part, draw: &str, command: Command, commit: &str, record: &mu
     let succeeded = log.with_progress(|| log.run_within(command, RUN_TIME_MAX))?;
     entry.seconds = begun.elapsed().as_secs();
     let output = log.into_text();
-    (entry.outcome, entry.note) = judge(part.kind, succeeded, &output);
+    (entry.outcome, entry.note) = judge(succeeded, &output);
     match (entry.outcome, part.kind) {
-        (Outcome::Passed, Kind::Swarm) => entry.seconds = parts::swarm_seconds()?,
-        (Outcome::Passed, Kind::Chaos) if entry.note == NO_WRITES => entry.seconds = 0,
         (Outcome::Passed, Kind::Package) => entry.note = package::checked_sums_of(commit.trim_end_matches(CHANGED))?,
         (Outcome::Failed, _) => {
             println!("{}", failures::excerpt(&output));
@@ -213,32 +209,16 @@ fn run_once(part: &Part, draw: &str, command: Command, commit: &str, record: &mu
 }
 
 /// The outcome of a command, and a note on it.
-fn judge(kind: Kind, succeeded: bool, output: &str) -> (Outcome, String) {
+fn judge(succeeded: bool, output: &str) -> (Outcome, String) {
     let skipped = output.lines().filter_map(|line| line.split_once("SKIPPED")?.1.strip_prefix([' ', ':']));
     let skipped: Vec<&str> = skipped.map(|reason| reason.trim_start_matches("TEST ").trim()).collect();
     if !succeeded {
         (Outcome::Failed, String::new())
     } else if !skipped.is_empty() {
         (Outcome::Skipped, skipped.join("; "))
-    } else if kind == Kind::Chaos && output.contains("not judged: durability") {
-        (Outcome::Passed, NO_WRITES.to_owned())
     } else {
         (Outcome::Passed, String::new())
     }
-}
-
-/// What is checked out, with [`CHANGED`] if the working tree differs from it.
-fn commit() -> Result<String, String> {
-    let git = |arguments: &[&str]| workspace::output(Command::new("git").current_dir(workspace::root()).args(arguments));
-    let changes = git(&["--no-optional-locks", "status", "--porcelain", "--untracked-files=normal"])?;
-    Ok(format!("{:.12}{}", git(&["rev-parse", "HEAD"])?, if changes.is_empty() { "" } else { CHANGED }))
-}
-
-/// Short enough to be typed.
-fn fresh_seed() -> Result<u64, String> {
-    let mut bytes = [0; 8];
-    File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes[..5])).map_err(|error| format!("/dev/urandom: {error}"))?;
-    Ok(u64::from_le_bytes(bytes))
 }
 
 #[cfg(test)]
@@ -250,7 +230,28 @@ mod tests {
         let all = parts::all().unwrap();
         let chosen = choose(&all, &["soak", "test/edges", "test"].map(String::from));
         assert!(chosen.iter().take(4).map(|part| &part.name).eq(["soak", "test/edges", "test/fmt", "test/scripts"]));
-        assert_eq!(choose(&all, &[]).len(), all.len());
+    }
+
+    #[test]
+    fn the_parts_outside_the_gate_run_only_when_they_are_named() {
+        let all = parts::all().unwrap();
+        let has = |names: &[&str], wanted: &str| {
+            choose(&all, &names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>()).iter().any(|part| part.name == wanted)
+        };
+        for name in ["test/bugs", "suite", "scenarios/slice-1", "swarm", "chaos", "soak", "operator/drawn", "operator/accidents"] {
+            assert!(has(&[name], name) && !has(&[], name) && !has(&["test", "operator"], name), "{name}");
+        }
+        assert!(has(&["scenarios"], "scenarios/slice-4") && has(&[], "test/console") && has(&["operator"], "operator/upgrade"));
+    }
+
+    #[test]
+    fn an_open_finding_fails_the_gate_although_all_parts_have_passed() {
+        let all = parts::all().unwrap();
+        let entries: Vec<Entry> = all.iter().map(|part| Entry::parse(&format!("1 a {} passed 1", part.name)).unwrap()).collect();
+        let judged = |open| verdict(&choose(&all, &[]), &entries, "a", &open, &parse(&[]).unwrap());
+        assert_eq!(judged(BTreeSet::new()).0, ExitCode::SUCCESS);
+        let (code, line) = judged(["swarm.listing".to_owned()].into());
+        assert!(code == ExitCode::FAILURE && line.ends_with("OPEN FINDINGS in chaos-scenarios/open: 1"), "{line}");
     }
 
     #[test]
@@ -258,10 +259,10 @@ mod tests {
         let all = parts::all().unwrap();
         let words = |line: &str| line.split(' ').map(String::from).collect::<Vec<_>>();
         let entries =
-            ["soak - passed", "test/advisories - skipped", "swarm 7 failed"].map(|line| Entry::parse(&format!("1 a {line} 1")).unwrap());
+            ["soak passed", "test/advisories skipped", "swarm failed"].map(|line| Entry::parse(&format!("1 a {line} 1")).unwrap());
         let judged = |line: &str| {
             let options = parse(&words(line)).unwrap();
-            verdict(&choose(&all, &options.names), &entries, "a", &options)
+            verdict(&choose(&all, &options.names), &entries, "a", &BTreeSet::new(), &options)
         };
         let line = "1 of 2 named parts have passed on a; LEFT OUT: test/advisories";
         assert_eq!(judged("soak test/advisories --without test/advisories"), (ExitCode::SUCCESS, line.into()));
@@ -277,8 +278,7 @@ mod tests {
     #[test]
     fn a_command_that_succeeds_has_not_passed_if_it_left_something_out() {
         let output = "      SKIPPED licences: no tool\ntest a ... SKIPPED TEST b: no root\nSKIPPED: no fuse\n";
-        assert_eq!(judge(Kind::Chaos, true, output), (Outcome::Skipped, "licences: no tool; b: no root; no fuse".into()));
-        assert_eq!(judge(Kind::Chaos, false, output).0, Outcome::Failed);
-        assert_eq!(judge(Kind::Chaos, true, "not judged: durability (no write)").1, NO_WRITES);
+        assert_eq!(judge(true, output), (Outcome::Skipped, "licences: no tool; b: no root; no fuse".into()));
+        assert_eq!(judge(false, output).0, Outcome::Failed);
     }
 }

@@ -8,14 +8,9 @@ use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-/// The draw of a run without new seeds.
-pub const NO_DRAW: &str = "-";
-/// Ends the name of a commit whose working tree had changes.
-pub const CHANGED: &str = "+changes";
-
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// Written before the run, so that an interruption loses no seed.
+    /// Written before the run, so that the list can name one that did not end.
     Begun,
     Passed,
     Failed,
@@ -33,29 +28,29 @@ pub struct Entry {
     pub time_s: u64,
     pub commit: String,
     pub part: String,
-    /// What repeats the run: `SEED`, `SCENARIO:SEED` or [`NO_DRAW`].
-    pub draw: String,
     pub outcome: Outcome,
-    /// What the run took; for the swarm, the processor time of its seeds.
     pub seconds: u64,
     pub note: String,
 }
 
 impl Entry {
     pub fn parse(line: &str) -> Option<Entry> {
-        let mut words = line.splitn(7, ' ');
-        let (time_s, commit, part, draw, word) = (words.next()?.parse().ok()?, words.next()?, words.next()?, words.next()?, words.next()?);
-        let (outcome, _) = *WORDS.iter().find(|(_, known)| *known == word)?;
-        let (seconds, note) = (words.next()?.parse().ok()?, words.next().unwrap_or_default().to_owned());
-        Some(Entry { time_s, commit: commit.to_owned(), part: part.to_owned(), draw: draw.to_owned(), outcome, seconds, note })
+        let mut words = line.split(' ');
+        let time_s = words.next()?.parse().ok()?;
+        let commit = words.next()?.to_owned();
+        let part = words.next()?.to_owned();
+        // In a record of 0.4.0 or earlier, a seed comes before the outcome.
+        let (outcome, _) = *words.by_ref().take(2).find_map(|word| WORDS.iter().find(|(_, known)| *known == word))?;
+        let seconds = words.next()?.parse().ok()?;
+        Some(Entry { time_s, commit, part, outcome, seconds, note: words.collect::<Vec<_>>().join(" ") })
     }
 }
 
 impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Entry { time_s, commit, part, draw, outcome, seconds, note } = self;
+        let Entry { time_s, commit, part, outcome, seconds, note } = self;
         let (_, word) = WORDS.iter().find(|(known, _)| known == outcome).expect("each has a word");
-        f.write_str(format!("{time_s} {commit} {part} {draw} {word} {seconds} {}", note.replace('\n', " ")).trim_end())
+        f.write_str(format!("{time_s} {commit} {part} {word} {seconds} {}", note.replace('\n', " ")).trim_end())
     }
 }
 
@@ -76,7 +71,7 @@ impl Record {
         };
         let mut seen = BTreeSet::from([""]);
         let lines = (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| seen.insert(line));
-        let wrong = |number| format!("{}:{number}: not `TIME COMMIT PART DRAW OUTCOME SECONDS NOTE`; correct the line", path.display());
+        let wrong = |number| format!("{}:{number}: not `TIME COMMIT PART OUTCOME SECONDS NOTE`; correct the line", path.display());
         let entries = lines.map(|(number, line)| Entry::parse(line).ok_or_else(|| wrong(number))).collect::<Result<_, _>>()?;
         Ok(Record { path: path.to_owned(), entries, lacks_line_end: !text.is_empty() && !text.ends_with('\n') })
     }
@@ -104,9 +99,9 @@ mod tests {
         let path = std::env::temp_dir().join(format!("keepstone-record-{}", std::process::id()));
         std::fs::write(&path, "1 a swarm 7 passed 60\n\n1 a swarm 7 passed 60").unwrap();
         let mut record = Record::read(&path).unwrap();
-        record.append(Entry::parse("2 a swarm 9 failed 5 see its log").unwrap()).unwrap();
+        record.append(Entry::parse("2 a swarm failed 5 see its log").unwrap()).unwrap();
         assert_eq!((record.entries.len(), &Record::read(&path).unwrap().entries), (2, &record.entries));
-        std::fs::write(&path, "1 a swarm 7 passed 60\n2 a swarm 9 fai").unwrap();
+        std::fs::write(&path, "1 a swarm passed 60\n2 a swarm fai").unwrap();
         assert!(Record::read(&path).is_err_and(|error| error.contains(":2: ")));
         std::fs::remove_file(path).unwrap();
     }
