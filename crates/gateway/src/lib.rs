@@ -40,7 +40,7 @@ pub use buckets::takeover;
 pub use health::Health;
 pub use http::facts::RequestFacts;
 pub use http::stopping::OrderlyStop;
-pub use leading_slash::scan::SlashScan;
+pub use leading_slash::rule::SlashScan;
 pub use metrics::Figures;
 pub use metrics::buckets::{BucketFigures, BucketTraffic, TrafficByBucket};
 pub use operations::{Operations, is_bucket_name};
@@ -164,7 +164,7 @@ impl Gateway {
         let limits = http::Limits { connections: connections(settings.connections_max), ..http::Limits::default() };
         let edge = http::Edge::new(gate, operations, limits).with_health(health.clone()).with_tls(settings.tls);
         let figures = edge.figures().with_buckets(options.metrics_buckets_max);
-        let slash_rule = options.drop_leading_slash.then(|| SlashRule::start(&cluster));
+        let slash_rule = options.drop_leading_slash.then(|| leading_slash::scan::start(&cluster));
         let edge = edge.with_options(options).with_slash_rule(slash_rule.clone());
         let log_lines = Arc::new(access_log::queue::Queue::new(figures.logs.clone()));
         let recorder = access_log::logged_request::Recorder {

@@ -10,10 +10,9 @@ use runtime::sync::watch;
 use runtime::task::Task;
 use runtime::time::timeout;
 use s3s::{S3Result, s3_error};
+use serde::{Deserialize, Serialize};
 
 use super::policies::{self, SlashedPolicy};
-use super::scan::{self, SlashScan};
-use crate::Cluster;
 
 /// How long a request waits for the scan, which ends within moments of the start on most stores.
 const SCAN_WAIT: Duration = Duration::from_secs(5);
@@ -26,12 +25,24 @@ pub(crate) struct SlashRule {
     _scanning: Task<()>,
 }
 
+/// How far a gateway with [`drop_leading_slash`](crate::Options::drop_leading_slash) has got in its scan for stored keys and policies with
+/// a leading slash. The default is a scan that has not ended.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct SlashScan {
+    /// The scan has read everything and found nothing, so keys are rewritten.
+    pub is_clean: bool,
+    /// The first key or policy that it found, as a sentence. The scan has ended, and requests with such keys are refused.
+    pub found: Option<String>,
+    /// Why its last try failed. It keeps trying.
+    pub failure: Option<String>,
+}
+
 impl SlashRule {
-    /// Begins the scan.
-    pub fn start(cluster: &Cluster) -> Arc<SlashRule> {
-        let (progress, scan) = watch::channel(SlashScan::default());
-        let _scanning = cluster.placement.job("scan-leading-slashes").spawn_vital(scan::run(cluster.clone(), progress));
-        Arc::new(SlashRule { scan, searched: Mutex::default(), _scanning })
+    /// A rule whose `scan` is kept up to date by the task `scanning`.
+    pub fn new(scan: watch::Receiver<SlashScan>, scanning: Task<()>) -> SlashRule {
+        SlashRule { scan, searched: Mutex::default(), _scanning: scanning }
     }
 
     /// Follows the scan.

@@ -6,6 +6,7 @@
 //! Always holds: the scan ends as clean only after every part has answered. A failed try is repeated for the buckets that remain.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -15,9 +16,9 @@ use placement::Bucket;
 use protocol::{BucketId, GroupId};
 use runtime::sync::watch;
 use runtime::time::{Backoff, Instant, now, sleep};
-use serde::{Deserialize, Serialize};
 
 use super::policies;
+use super::rule::{SlashRule, SlashScan};
 use crate::Cluster;
 use crate::access_log::setting::Log;
 use crate::buckets::reference;
@@ -29,28 +30,21 @@ const CONCURRENT_BUCKETS_MAX: usize = 16;
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(10));
 
-/// How far a gateway with [`drop_leading_slash`](crate::Options::drop_leading_slash) has got in its scan for stored keys and policies with
-/// a leading slash. The default is a scan that has not ended.
-#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct SlashScan {
-    /// The scan has read everything and found nothing, so keys are rewritten.
-    pub is_clean: bool,
-    /// The first key or policy that it found, as a sentence. The scan has ended, and requests with such keys are refused.
-    pub found: Option<String>,
-    /// Why its last try failed. It keeps trying.
-    pub failure: Option<String>,
-}
-
 /// Why a try ended before the last bucket.
 enum ScanStop {
     Found(String),
     Failed(String),
 }
 
+/// Begins the scan, and returns the rule that waits for it.
+pub(crate) fn start(cluster: &Cluster) -> Arc<SlashRule> {
+    let (progress, scan) = watch::channel(SlashScan::default());
+    let scanning = cluster.placement.job("scan-leading-slashes").spawn_vital(run(cluster.clone(), progress));
+    Arc::new(SlashRule::new(scan, scanning))
+}
+
 /// Scans until it has an answer, and tells `progress` of each try.
-pub(crate) async fn run(cluster: Cluster, progress: watch::Sender<SlashScan>) {
+async fn run(cluster: Cluster, progress: watch::Sender<SlashScan>) {
     let mut clean_buckets = BTreeSet::new();
     let mut pauses = RETRY_PAUSES;
     let ended = loop {
