@@ -8,6 +8,7 @@ mod compat;
 pub mod import;
 pub mod operator;
 pub mod recovery;
+mod retry_budget;
 pub mod sizing;
 #[cfg(test)]
 mod tests;

@@ -143,6 +143,23 @@ fn the_zip_of_minio_brings_each_key_with_the_rights_that_it_had() {
     site.run("access-key import iam.zip --minio-root rootkey", 1, "user bob is left out: its key exists here with another");
 }
 
+/// MinIO 2025-01-20 wrote the zip. Its user `alice` may write, and `nobody` has no policy. Each `key-NAME` is a service account of `alice`,
+/// made through MinIO's console with an empty policy of another form. The answers are those that MinIO gave.
+#[test]
+fn a_key_with_minios_empty_policy_inherits_and_each_key_without_rights_is_named() {
+    let site = Site::start();
+    site.write("iam.zip", include_bytes!("import/minio-iam-empty.zip"));
+    site.change(Request::bucket("PUT", "identities"));
+    let printed = site.run("access-key import iam.zip", 0, "5 keys with NO RIGHTS");
+    let inheriting = ["key-null", "key-braces", "key-nullstmt"].map(|name| (name, "served"));
+    let without_rights = ["key-emptylist", "key-version", "key-both", "key-onlyid", "nobody"].map(|name| (name, "403 AccessDenied"));
+    for (name, answer) in inheriting.into_iter().chain(without_rights) {
+        block_on(async { until(&[site.up.client()], &Credentials::new(name, format!("{name}-secret")), answer).await });
+        let line = printed.lines().find(|line| line.contains(&format!(" {name} is imported"))).unwrap();
+        assert_eq!(line.contains("NO RIGHTS"), answer != "served", "{line}");
+    }
+}
+
 #[test]
 fn imported_keys_sign_with_the_stated_rights_until_they_are_rotated() {
     const SECRET: &str = "an/imported+secret=";

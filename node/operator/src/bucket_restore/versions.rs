@@ -2,6 +2,7 @@
 //!
 //! Always holds: no request names a version to delete. A copy keeps metadata, tags, class and encryption, and is compared afterwards.
 
+use crate::retry_budget::RetryBudget;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use remote::{Bucket, Entry, Error, Part, Response, encode};
 use runtime::time::{Backoff, sleep};
@@ -46,16 +47,15 @@ struct DescribedVersion {
     tags: Vec<(String, String)>,
 }
 
-/// Repeats a request while the store may recover: for about half a minute.
+/// Repeats a request while the store may recover: for about half a minute, or much longer if it is only busy.
 pub(super) async fn retry<T, F: Future<Output = Result<T, Error>>>(request: impl Fn() -> F) -> Result<T, Error> {
-    let mut retries = 0;
+    let mut budget = RetryBudget::new(BACKOFF, RETRIES_MAX);
     loop {
-        match request().await {
-            Err(error) if error.is_transient() && retries < RETRIES_MAX => {}
+        let pause = match request().await {
+            Err(error) if error.is_transient() => budget.next_pause(error.code()).ok_or(error)?,
             result => return result,
-        }
-        sleep(BACKOFF.nth_pause(retries)).await;
-        retries += 1;
+        };
+        sleep(pause).await;
     }
 }
 

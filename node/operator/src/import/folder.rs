@@ -169,6 +169,9 @@ impl FolderImport {
                 warn("it exists here. Keys and versions that were deleted since the export come back.");
                 view
             }
+            None if !gateway::is_bucket_name(name) => {
+                return Err(ImportObstacle::failed("no new bucket can have this name: correct it in _index.jsonl and _summary.json"));
+            }
             None if self.options.dry_run => return Ok(None),
             None => destination.create(name).await?,
         };

@@ -1,5 +1,6 @@
 //! Why a step of an import did not succeed, and how far that reaches.
 
+use crate::retry_budget::RetryBudget;
 use remote::replica::codes;
 use remote::{Error, Fault};
 use runtime::time::{Backoff, sleep};
@@ -27,14 +28,17 @@ pub(super) enum ImportObstacle {
 
 /// Repeats `step` while it fails in a way that may pass.
 pub(super) async fn retry<T, F: Future<Output = Attempt<T>>>(step: impl Fn() -> F) -> Attempt<T> {
-    let mut retries = 0;
+    let mut budget = RetryBudget::new(BACKOFF, RETRIES_MAX);
     loop {
-        match step().await {
-            Err(obstacle) if obstacle.is_transient() && retries < RETRIES_MAX => tracing::info!(%obstacle, "trying again"),
+        let obstacle = match step().await {
+            Err(obstacle) if obstacle.is_transient() => obstacle,
             result => return result,
-        }
-        sleep(BACKOFF.nth_pause(retries)).await;
-        retries += 1;
+        };
+        // Only this store's `SlowDown` is known to pass. One object that the source keeps refusing must not hold up the others.
+        let code_here = if let ImportObstacle::Here(error) = &obstacle { error.code() } else { None };
+        let Some(pause) = budget.next_pause(code_here) else { return Err(obstacle) };
+        tracing::info!(%obstacle, "trying again");
+        sleep(pause).await;
     }
 }
 

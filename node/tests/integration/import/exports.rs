@@ -244,6 +244,7 @@ mod slow {
             import(format!("\u{feff}{}\n\u{1a}", index.replace('\n', line_end)).as_bytes(), 0, "3 compared");
         }
         import(format!("\r\n{}x", index.replace('\n', "\r\n")).as_bytes(), 1, "line 5 is not one JSON object");
+        import(index.replace("\"moved\"", "\"Moved\"").as_bytes(), 1, "no new bucket can have this name");
         import(&Vec::from_iter(format!("\u{feff}{index}").encode_utf16().flat_map(u16::to_le_bytes)), 1, "Save it as UTF-8");
     }
 

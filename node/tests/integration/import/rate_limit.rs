@@ -2,6 +2,7 @@
 
 mod slow {
     use crate::import::{BUCKET, Site, object};
+    use crate::server::keepstone;
     use jepsen_like::s3::{Content, Request};
     use std::time::Duration;
 
@@ -20,7 +21,9 @@ mod slow {
         let then = remote::format_time(runtime::time::wall_ms());
         // Versions are dated in whole seconds.
         std::thread::sleep(Duration::from_secs(2));
-        new.import(&old, "--parallel 8", 0, "copied 8 versions");
+        let line = format!("import http://{} --credentials-file keys --parallel 8 --data data --log info", old.up.address);
+        let output = keepstone().current_dir(&new.folder).args(line.split(' ')).output().unwrap();
+        assert!(output.status.success() && !String::from_utf8_lossy(&output.stderr).contains("no answer within"), "{output:?}");
         keys.iter().for_each(|key| drop(old.change(object("DELETE", key))));
         old.run(&format!("bucket restore {BUCKET} --time {then} --apply"), 0, "8 undeleted");
         assert!(old.ask(&object("GET", "7")).unwrap().1 == Content::new(1, BYTES).bytes());

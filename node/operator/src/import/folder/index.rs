@@ -142,6 +142,9 @@ impl ExportIndex {
         }
         match read_summary(folder).await {
             Ok(summary) => index.add_summary(summary, objects),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                index.flaws.push(format!("{SUMMARY} cannot be read ({error}): correct the file, or run the export again"));
+            }
             Err(error) => index.flaws.push(format!("the export may not have ended ({SUMMARY}: {error}): run it again")),
         }
         Ok(index)
