@@ -81,7 +81,10 @@ fn arguments(command: &Command, matches: &ArgMatches) -> Vec<String> {
             let first_name = argument.get_all_aliases().and_then(|aliases| aliases.first().copied()).or(argument.get_long());
             words.extend(first_name.map(|long| format!("--{long}")));
             if argument.get_action().takes_values() {
-                words.push(if is_secret { "REDACTED".to_owned() } else { value.to_string_lossy().into_owned() });
+                let value = value.to_string_lossy();
+                // A URL with a password lands in another argument if the operator swaps two.
+                let has_password = value.split_once("://").is_some_and(|(_, rest)| rest.contains('@'));
+                words.push(if is_secret || has_password { "REDACTED".to_owned() } else { value.into_owned() });
             }
         }
     }
@@ -112,4 +115,18 @@ pub async fn run(audited: Option<AuditedCommand>, work: impl Future<Output = Res
         (None, _) => {}
     }
     result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Arg;
+
+    #[test]
+    fn a_url_with_a_password_is_withheld_in_whichever_argument_it_stands() {
+        let command = Command::new("add").args([Arg::new("name"), Arg::new("url")]);
+        let logged = |name: &str| arguments(&command, &command.clone().get_matches_from(["add", name, "http://hooks.test/path"]));
+        assert_eq!(logged("hook"), ["hook", "REDACTED"]);
+        assert_eq!(logged("http://user:password@hooks.test/"), ["REDACTED", "REDACTED"]);
+    }
 }

@@ -162,6 +162,10 @@ admin | batch | idp | quota)
         "server with --apply FILE. For other tasks, see 'keepstone --help'"
     ;;
 esac
+# Here a word that begins with a hyphen may be the secret itself, so it is not quoted.
+case ${unknown_flag:+${1:-}} in
+alias | config) fail "'mc $1' got a flag that this stand-in lacks, or a key that begins with a hyphen. Give such a key in MC_HOST_ALIAS" ;;
+esac
 [ -z "$unknown_flag" ] || refuse "$unknown_flag"
 [ -z "$open_flag" ] || fail "$open_flag needs a value"
 [ $# -ge 2 ] || refuse "mc $*"

@@ -77,6 +77,7 @@ fn a_file_is_planned_applied_repeated_and_pruned() {
         ("[[bucket]]\nname='photos'", true, "bucket photos keeps a lifecycle of 2 rules"),
         ("[[user]]\nname='app'\npolicies=['bucket:fotos']", true, "there is no bucket fotos"),
         ("[[bucket]]\nname='photos'\nquota='1GB'", false, "expected a table such as"),
+        ("webhook=['https://user:password@hooks.test/']", false, "invalid type: string (a URL) expected a table"),
         ("[[bucket]]\nname='records'", false, "belongs to account"),
         ("[[user]]\nname='new'\npolicies=['readwrite']", false, "no policy \"readwrite\""),
         (&format!("[[key]]\nsecret_key='{SECRET}'"), false, "line 2"),

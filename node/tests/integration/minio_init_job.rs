@@ -68,6 +68,7 @@ fn the_stand_in_runs_an_init_job_and_overwrites_no_other_policy() {
         ("anonymous set-json policy.json store/files", "'mc anonymous set-json'"),
         ("mb --region=ap-south-1 store/far", "IllegalLocationConstraint"),
         ("mb store/far --region", "needs a value"),
+        ("alias set other http://127.0.0.1:1 key -hidden", "begins with a hyphen"),
         ("admin accesskey create store --secret-key=hidden", "--apply FILE"),
     ] {
         refused(line, words);

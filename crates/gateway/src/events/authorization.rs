@@ -20,6 +20,12 @@ const WHOLE_HEADER_MARK: char = '\n';
 /// The URL without user and password, and the token in its stored form.
 pub(super) fn to_stored(url: &str, token: Option<&str>) -> io::Result<(String, Option<String>)> {
     let (url, basic) = split_credentials(url);
+    // In `user:p@ss/word@host` the password runs on past the slash. Its middle would be taken for the host, and be shown in listings.
+    if basic.is_some() && url.contains('@') {
+        return Err(io::Error::other(
+            "the URL has a password and a later @. In the password, write / as %2F and ? as %3F; in the path, write @ as %40",
+        ));
+    }
     Ok((url, token.or(basic.as_deref()).map(encode_token).transpose()?))
 }
 
@@ -71,13 +77,21 @@ mod tests {
             ("us%65r:p@s:%2F@", None, "Basic dXNlcjpwQHM6Lw=="),
             ("user:pass@", Some("word"), "Bearer word"),
         ] {
-            let (url, stored) = to_stored(&format!("https://{credentials}hooks.test/a@b?c=d@e"), token).unwrap();
+            let (url, stored) = to_stored(&format!("https://{credentials}hooks.test/a?b=c"), token).unwrap();
             let stored = stored.unwrap();
-            assert_eq!((url.as_str(), header(&stored).as_str()), ("https://hooks.test/a@b?c=d@e", expected));
+            assert_eq!((url.as_str(), header(&stored).as_str()), ("https://hooks.test/a?b=c", expected));
             assert_eq!(to_stored(&url, Some(given_token(&stored))).unwrap().1.as_ref(), Some(&stored), "a takeover stores it again");
             let of_last_release = http::HeaderValue::try_from(format!("Bearer {stored}")).ok();
             assert_eq!(of_last_release, expected.starts_with("Bearer").then(|| http::HeaderValue::from_static(expected)));
         }
+    }
+
+    #[test]
+    fn no_part_of_a_password_becomes_the_host() {
+        for url in ["http://ann:p@hidden/x@hooks.test/", "http://ann:p@hidden?x@hooks.test/"] {
+            assert!(!to_stored(url, None).unwrap_err().to_string().contains("hidden"), "{url}");
+        }
+        assert_eq!(to_stored("http://hooks.test/a@b", None).unwrap(), ("http://hooks.test/a@b".to_owned(), None));
     }
 
     #[test]

@@ -191,7 +191,9 @@ fn in_toml_terms(message: &str) -> String {
         ("expected u32", "expected a number from 0 to 4294967295"),
         ("unknown variant", "unknown value"),
     ];
-    terms.iter().fold(message.to_owned(), |message, (rust, toml)| message.replace(rust, toml))
+    // The parser quotes a value that it did not expect, and a webhook's URL is a secret.
+    let words = message.split(' ').map(|word| if word.contains("://") { "(a URL)" } else { word });
+    terms.iter().fold(Vec::from_iter(words).join(" "), |message, (rust, toml)| message.replace(rust, toml))
 }
 
 fn check_name(name: &str) -> Result<(), Failure> {
