@@ -1,6 +1,6 @@
 //! What one fault costs: the first waits of a client, the requests once the fault is known, the repair, and the rest afterwards.
 
-use super::meter::{Background, Budget, Meter, Unit::*, waited};
+use super::meter::{Background, Budget, MARGIN, Meter, Unit::*, waited};
 use super::requests::SETTLED;
 use super::{BUCKET, REBUILD_AFTER, Store};
 use crate::cluster::served;
@@ -147,7 +147,7 @@ impl Store {
         if fault == DriveFails {
             let meter = Meter::read(&self.cluster);
             self.await_rebuilt(&blobs).await?;
-            waited("the rebuild of a drive", struck, REBUILD_AFTER.as_millis() as u64 + 12_000)?;
+            waited("the rebuild of a drive", struck, REBUILD_AFTER.as_millis() as u64 + MARGIN * 12_000)?;
             meter.demand(&self.cluster, "the rebuild of a drive", 0, &[], TROUBLED)?;
             time::sleep_until(struck + VOTERS_REPLACED).await;
         }

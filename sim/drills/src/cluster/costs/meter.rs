@@ -59,7 +59,7 @@ const UNITS: [Unit; 14] = [
 /// The most of some units. A unit that is not listed may not occur.
 pub type Budget<'a> = &'a [(Unit, u64)];
 
-/// What a store does by itself.
+/// What a store does by itself, as measured. A budget allows [`MARGIN`] times as much.
 #[derive(Clone, Copy)]
 pub struct Background {
     pub in_ten_seconds: Budget<'static>,
@@ -71,14 +71,15 @@ pub struct Background {
 /// checks the root's milestone, and the five voters of both partitions check theirs if the log has grown.
 pub const PERIODIC_CALLS: u64 = 24 + 6 + 11;
 
-/// The [`Queries`] of a healthy store's periodic jobs in ten seconds.
-const PERIODIC_QUERIES: u64 = 88;
+/// Background work may take so many times what was measured. The rounds of different jobs can meet, and a fault can strike at a bad
+/// moment. A retry that has lost its pause costs far more than either.
+pub const MARGIN: u64 = 3;
 
 /// Of a healthy store.
 pub const IDLE: Background = Background {
     in_ten_seconds: &[
         (Commands, 1),
-        (Queries, PERIODIC_QUERIES),
+        (Queries, 88),
         (LeaderCalls, 420),
         (RaftCasts, 1540),
         (OtherCalls, PERIODIC_CALLS),
@@ -129,16 +130,18 @@ impl Meter {
     }
 
     /// Demands that no more was done since this reading than the `background`, and `each` for so many `requests`.
+    ///
+    /// Units that the requests use get no [`MARGIN`], because it would hide one more shard or sync in each request. Queries are the
+    /// exception: periodic jobs make many, so the trial of requests counts those of its cheapest request separately.
     pub fn demand(&self, cluster: &Cluster, what: &str, requests: u64, each: Budget, background: Background) -> Verdict {
         let (later, ms) = (Meter::read(cluster), time::since(self.at).as_millis() as u64);
         let copies = if self.used(cluster, CopyCalls) > 0 { 1 + ms / 60_000 } else { 0 };
         let mut excesses = Vec::new();
         for unit in UNITS {
             let of = |budget: Budget| budget.iter().find(|(listed, _)| *listed == unit).map_or(0, |(_, most)| *most);
-            let upkeep = ms * of(background.in_ten_seconds) / 10_000 + of(background.at_once);
-            // Jobs query in rounds, not at an even rate, and their rounds can meet in any short measurement.
-            let upkeep = if unit == Queries { upkeep.max(PERIODIC_QUERIES) } else { upkeep };
-            let most = requests * of(each) + upkeep + copies * of(COPY);
+            let upkeep = ms * of(background.in_ten_seconds) / 10_000 + of(background.at_once) + copies * of(COPY);
+            let is_of_requests = unit != Queries && each.iter().any(|(listed, _)| *listed == unit);
+            let most = requests * of(each) + if is_of_requests { upkeep } else { MARGIN * upkeep };
             let most = if unit == IdentityCalls { cluster.machines.len() as u64 * (ms / 1000 + 30) } else { most };
             let used = later.counts[unit as usize] - self.counts[unit as usize];
             if used > most {

@@ -7,8 +7,9 @@
 //! - One of nine faults of a node, a drive or the quorum. Waits, retries and the rebuild are bounded, and the store must come to rest
 //!   again.
 //!
-//! A healthy store may log no warning. The budgets for background work and faults are measured, with a margin. If a change needs more on
-//! purpose, raise the number that the violation names, and try a few hundred seeds.
+//! A healthy store may log no warning. The budgets of requests are exact. Those of background work are three times what was measured, so
+//! that they catch storms and not jitter. If a change needs more on purpose, raise the number that the violation names, and try a few
+//! hundred seeds.
 
 mod faults;
 mod meter;

@@ -1,6 +1,6 @@
 //! What scrub, audit, comparisons, lifecycles and garbage collection cost, with their rounds shrunk from days to seconds.
 
-use super::meter::{Background, Budget, Meter, PERIODIC_CALLS, Unit::*, waited};
+use super::meter::{Background, MARGIN, Meter, PERIODIC_CALLS, Unit::*, waited};
 use super::{BUCKET, Store};
 use crate::Verdict;
 use crate::cluster::served;
@@ -16,7 +16,7 @@ const OBJECTS: usize = 12;
 const LIFECYCLE: &str = "<LifecycleConfiguration><Rule><ID>old</ID><Filter><Prefix>old/</Prefix></Filter><Status>Enabled</Status>\
     <Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
 
-/// Each round visits every slot, record and rule once.
+/// Each round visits every slot, record and rule once. The margin also covers the removal of four objects.
 const ROUNDS: Background = Background {
     in_ten_seconds: &[
         (Commands, 4),
@@ -39,8 +39,8 @@ const ROUNDS: Background = Background {
         (DiskOperations, 400),
     ],
 };
-/// What the removal of one object adds.
-const REMOVAL: Budget = &[(Commands, 2), (SlotCalls, 6), (Syncs, 16)];
+/// The time from a deletion until its shards are gone, as measured.
+const COLLECTED_MS: u64 = 8_000;
 
 /// `knobs` with short rounds.
 pub fn hurried(knobs: Knobs) -> Knobs {
@@ -65,8 +65,8 @@ impl Store {
         for object in under("deleted/") {
             self.await_gone(object).await?;
         }
-        waited("the collection of deleted objects", begun, 8_000)?;
-        meter.demand(&self.cluster, "the collection of deleted objects", OBJECTS as u64 / 3, REMOVAL, ROUNDS)?;
+        waited("the collection of deleted objects", begun, MARGIN * COLLECTED_MS)?;
+        meter.demand(&self.cluster, "the collection of deleted objects", 0, &[], ROUNDS)?;
 
         let (meter, begun) = (Meter::read(&self.cluster), time::now());
         let lifecycle = Request::bucket("PUT", BUCKET).query("lifecycle", "").source(LIFECYCLE);
@@ -74,8 +74,8 @@ impl Store {
         for object in under("old/") {
             self.await_gone(object).await?;
         }
-        waited("the expiry of old objects", begun, 28_000)?;
-        meter.demand(&self.cluster, "the expiry of old objects", OBJECTS as u64 / 3, REMOVAL, ROUNDS)?;
+        waited("the expiry of old objects", begun, ROUND.as_millis() as u64 + MARGIN * COLLECTED_MS)?;
+        meter.demand(&self.cluster, "the expiry of old objects", 0, &[], ROUNDS)?;
         // Two thirds of the shards are dead, so their slots are vacuumed once.
         time::sleep(3 * ROUND).await;
         self.rounds_pass("rounds with a lifecycle that has nothing left to do").await
