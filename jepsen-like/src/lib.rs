@@ -2,6 +2,7 @@
 
 pub mod calm;
 pub mod check;
+pub mod deadline;
 pub mod history;
 pub mod margin;
 pub mod plan;

@@ -6,6 +6,7 @@ pub mod files;
 mod margin;
 mod members;
 pub mod process;
+pub mod repair;
 
 pub use members::Member;
 pub use process::ProcessOutput;

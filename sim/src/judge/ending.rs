@@ -7,6 +7,7 @@ use super::safety::OF_CLOCKS;
 use super::{Judge, StatusAudit, redundancy};
 use crate::cluster::Cluster;
 use crate::violation::Violation;
+use jepsen_like::deadline::ProgressDeadline;
 use jepsen_like::s3::{self, Client};
 use node::LossFinding;
 use protocol::BucketId;
@@ -44,7 +45,7 @@ impl Judge {
         };
         let found = match self.names_the_lost(machine).await.or_else(|| self.lost_for_no_reason()) {
             Some(violation) => vec![violation],
-            None => redundancy::judge(others, now() + WITHIN).await,
+            None => redundancy::judge(others, ProgressDeadline::new(now() + WITHIN)).await,
         };
         with_status(found, StatusAudit::new(self, machine)).await
     }

@@ -3,6 +3,7 @@
 use super::{Judge, State, acknowledged, orphans, redundancy};
 use crate::violation::Violation;
 use drive::file_name;
+use jepsen_like::deadline::ProgressDeadline;
 use node::inspect;
 use protocol::{BlobRef, DriveId, Home, VolumeId};
 use rand::Rng;
@@ -96,9 +97,9 @@ impl Judge {
         }
     }
 
-    /// Whether every version that a key has is whole on the raw drives by `deadline`.
+    /// Whether every version that a key has is whole on the raw drives by `deadline`, or later while shards keep returning.
     pub async fn is_whole_by(&self, deadline: Instant) -> Vec<Violation> {
-        redundancy::judge(|| self.ledger(), deadline).await
+        redundancy::judge(|| self.ledger(), ProgressDeadline::new(deadline)).await
     }
 
     /// All faults are healed: whether the scrub has begun on each drive that joined a running node and has shards.

@@ -92,9 +92,10 @@ use claims::Claims;
 use consensus::ReplicaStatus;
 use consensus::group_recovery::RecoveryDecision;
 use drives::{Drives, Harm};
+use jepsen_like::deadline::ProgressDeadline;
 use jepsen_like::history::{History, Operation};
 use jepsen_like::s3::Client;
-use jepsen_like::scenario::{Acknowledged, Protection, Scenario};
+use jepsen_like::scenario::{Acknowledged, Protection, Redundancy, Scenario};
 use jepsen_like::workload::BucketContents;
 use ledger::Ledger;
 use logs::Logs;
@@ -110,10 +111,10 @@ use volumes::Volumes;
 /// Simulated time after the last fault in which the cluster must serve, where the scenario does not say.
 const SERVICE_WITHIN: Duration = Duration::from_secs(60);
 
-/// Simulated time in which the space of what was deleted must return.
+/// Simulated time in which the space of what was deleted must return, unless the queues still shrink.
 const SPACE_WITHIN: Duration = Duration::from_secs(180);
 
-/// Simulated time in which the space of what no record names must return.
+/// Simulated time in which the space of what no record names must return, unless orphans still go.
 const ORPHANS_WITHIN: Duration = Duration::from_secs(120);
 
 /// Judges one run.
@@ -384,7 +385,9 @@ impl Judge {
         let unscrubbed = self.new_drives_are_scrubbed().await;
         self.state.lock().expect("nothing panics under this lock").found.extend(unscrubbed);
         let Some(within) = redundancy::expected(&self.scenario, plan) else { return };
-        let mut found = self.is_whole_by(healed + within).await;
+        let is_claimed = matches!(self.scenario.expect.redundancy, Redundancy::Within(_));
+        let deadline = if is_claimed { ProgressDeadline::fixed(healed + within) } else { ProgressDeadline::new(healed + within) };
+        let mut found = redundancy::judge(|| self.ledger(), deadline).await;
         found.extend(self.movers_finish(healed).await);
         self.state.lock().expect("nothing panics under this lock").found.extend(found);
         let Some(within) = self.scenario.expect.strays_within else { return };
@@ -415,14 +418,7 @@ impl Judge {
         // The collector waits an hour for the reads of a silent node.
         let has_silent_node = self.cluster.members().any(|index| self.cluster.has_ended_without_drives(index));
         if queues::is_expected(&self.scenario, plan) && !has_silent_node {
-            let await_queues = || queues::judge(&self.cluster, self.partitions(), machine, runtime::time::now() + SPACE_WITHIN);
-            let queued = || queues::entries(&self.advanced().logs);
-            let queued_before = queued();
-            let mut found = await_queues().await;
-            // Re-encoding queues the blobs of stand-in schemes minutes after the clients are done. They have not had their time yet.
-            if !found.is_empty() && queued().is_disjoint(&queued_before) {
-                found = await_queues().await;
-            }
+            let mut found = queues::judge(self, machine, runtime::time::now() + SPACE_WITHIN).await;
             if found.is_empty() {
                 let left = self.without_record();
                 found = orphans::risen(&left, &self.advanced().logs);

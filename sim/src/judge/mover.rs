@@ -6,6 +6,7 @@ use super::logs::Logs;
 use crate::root::ask;
 use crate::violation::Violation;
 use consensus::rows::MemoryRows;
+use jepsen_like::deadline::ProgressDeadline;
 use metadata::keys;
 use metadata::rows::{decode, decode_with};
 use metadata::tiers::TierRow;
@@ -43,7 +44,7 @@ pub fn has_weak_volumes(logs: &Logs) -> bool {
 /// The retired volumes that `status` leaves out of its margins: the empty ones, and the others once nothing is left to move.
 pub fn vacated(logs: &Logs) -> BTreeSet<VolumeId> {
     let (uses, referenced) = (uses(logs), super::removals::referenced(logs));
-    let is_done = pending(logs).is_none() && uses.iter().all(|(id, used)| used.urgency().is_none() || !referenced.contains(id));
+    let is_done = pending(logs, 1).is_empty() && uses.iter().all(|(id, used)| used.urgency().is_none() || !referenced.contains(id));
     let is_left_out = |used: &VolumeUse| used.retired.is_some_and(|why| is_done || why == Retirement::Empty);
     uses.iter().filter(|(id, used)| is_left_out(used) && !referenced.contains(*id)).map(|(id, _)| *id).collect()
 }
@@ -53,14 +54,14 @@ fn is_held(logs: &Logs) -> bool {
     !logs.founded_anew().is_empty() || node::inspect::live_map(logs.root().rows()).is_some_and(|map| map.head.balance_paused)
 }
 
-/// Something that is still to move.
-fn pending(logs: &Logs) -> Option<String> {
-    let Ok(Reply::Map(map)) = ask(logs.root().rows(), &Query::Map) else { return None };
+/// What is still to move, up to `most` versions.
+fn pending(logs: &Logs, most: usize) -> Vec<String> {
+    let Ok(Reply::Map(map)) = ask(logs.root().rows(), &Query::Map) else { return Vec::new() };
     if map.head.walked < map.head.redefined {
-        return Some("the volumes of a changed class are not retired".to_owned());
+        return vec!["the volumes of a changed class are not retired".to_owned()];
     }
     let uses = uses(logs);
-    logs.living().find_map(|(group, key, written, version)| {
+    let pending = logs.living().filter_map(|(group, key, written, version)| {
         let class = decode_with::<Version>(&written.row, &logs.witness(group).rows().rows().get(&written.row)?).ok()?.0.class;
         let tier = keys::tier(&written.row);
         let tier = logs.witness(group).rows().rows().get(&tier).and_then(|value| decode::<TierRow>(&tier, &value).ok());
@@ -68,7 +69,8 @@ fn pending(logs: &Logs) -> Option<String> {
         let mut volumes = version.blobs.iter().map(|blob| (blob.volume, uses.get(&blob.volume).copied().unwrap_or_default()));
         let (volume, used) = volumes.find(|(_, used)| used.urgency().is_some() || used.class != map.stored_as(class))?;
         Some(format!("{key} of {class} is still in volume {volume}: {used:?}"))
-    })
+    });
+    pending.take(most).collect()
 }
 
 impl Judge {
@@ -88,15 +90,17 @@ impl Judge {
 
     /// All faults are healed, the last one at `healed`. It demands nothing while a drive is missing: a scheme may need that drive.
     pub(super) async fn movers_finish(&self, healed: Instant) -> Option<Violation> {
+        let mut deadline = ProgressDeadline::new(healed + DONE_WITHIN);
         loop {
-            let left = pending(&self.advanced().logs)?;
+            let left = pending(&self.advanced().logs, usize::MAX);
+            let example = left.first()?;
             let has_lost = !node::inspect::lost_drives(self.advanced().logs.root().rows()).is_empty();
             let must_wait = has_lost || is_held(&self.advanced().logs);
             if must_wait || Harm::now(&self.drives(), &self.cluster).outs().next().is_some() {
                 return None;
             }
-            if now() >= healed + DONE_WITHIN {
-                return Some(Violation::new("movers-finish", left));
+            if deadline.has_passed_with(left.len(), now()) {
+                return Some(Violation::new("movers-finish", format!("{example}, and {deadline}")));
             }
             sleep(LOOK).await;
         }

@@ -5,6 +5,7 @@ use super::logs::Logs;
 use super::slots;
 use crate::cluster::Cluster;
 use crate::violation::Violation;
+use jepsen_like::deadline::ProgressDeadline;
 use metadata::keys;
 use node::inspect;
 use protocol::{BlobId, VolumeId};
@@ -66,13 +67,15 @@ pub fn risen(orphans: &[Orphan], logs: &Logs) -> Vec<Violation> {
     risen.map(|orphan| Violation::new("deleted-for-good", format!("{orphan}, and nothing will delete it"))).collect()
 }
 
-/// Wait until `look` finds none, until `deadline`. Volumes that still take blobs are sealed: only then are they audited.
+/// Wait until `look` finds none: until `deadline`, or longer while orphans go. Volumes that still take blobs are sealed, because
+/// only then are they audited.
 pub async fn judge(
     cluster: &Arc<Cluster>,
     open: impl Fn() -> Vec<VolumeId>,
     look: impl Fn() -> Vec<Orphan>,
     deadline: Instant,
 ) -> Vec<Violation> {
+    let mut deadline = ProgressDeadline::new(deadline);
     loop {
         for volume in open() {
             seal(cluster, volume).await;
@@ -81,8 +84,8 @@ pub async fn judge(
         if left.is_empty() {
             return Vec::new();
         }
-        if now() >= deadline {
-            let text = |orphan: &Orphan| format!("{orphan}, and the time for it is over ({} such shards)", left.len());
+        if deadline.has_passed_with(left.len(), now()) {
+            let text = |orphan: &Orphan| format!("{orphan}, and {deadline} ({} such shards)", left.len());
             return left.iter().take(TOLD).map(|orphan| Violation::new("no-orphans", text(orphan))).collect();
         }
         sleep(LOOK).await;

@@ -80,16 +80,18 @@ impl Judge {
         map.drives.get(&id).filter(|row| row.state != Membership::Removed).map(|row| (id, row.lost))
     }
 
-    /// Why no further drive may die yet, if so.
-    pub fn left_to_rebuild(&self) -> Option<String> {
+    /// Why no further drive may die yet: each volume and group that is still to be rebuilt.
+    pub fn left_to_rebuild(&self) -> Vec<String> {
         let lost = inspect::lost_drives(self.advanced().logs.root().rows());
-        let volume = self.placed_volumes().into_iter().find(|one| !one.is_vacated && one.drives.iter().any(|drive| lost.contains(drive)));
-        let voter = lost.iter().find(|drive| self.has_voter_on(**drive));
+        let volumes =
+            self.placed_volumes().into_iter().filter(|one| !one.is_vacated && one.drives.iter().any(|drive| lost.contains(drive)));
+        let voters: Vec<_> = lost.iter().filter(|drive| self.has_voter_on(**drive)).collect();
         let state = self.advanced();
-        let mut groups = state.logs.groups().map(|group| (group, state.logs.members(group)));
-        let short = groups.find(|(_, members)| members.voters.len() < 3 || members.is_joint());
-        (volume.map(|volume| format!("{} on {:?} needs one of the lost drives {lost:?}", volume.name, volume.drives)))
-            .or(voter.map(|drive| format!("the lost drive {drive} has a voter")))
-            .or(short.map(|(group, members)| format!("group {group} has {members:?}")))
+        let groups = state.logs.groups().map(|group| (group, state.logs.members(group)));
+        let short = groups.filter(|(_, members)| members.voters.len() < 3 || members.is_joint());
+        (volumes.map(|volume| format!("{} on {:?} needs one of the lost drives {lost:?}", volume.name, volume.drives)))
+            .chain(voters.into_iter().map(|drive| format!("the lost drive {drive} has a voter")))
+            .chain(short.map(|(group, members)| format!("group {group} has {members:?}")))
+            .collect()
     }
 }

@@ -1,18 +1,15 @@
 //! Checks that the space of all deleted data is reclaimed soon after the last fault.
 
 use super::logs::Logs;
-use super::redundancy;
-use crate::cluster::Cluster;
+use super::{Judge, redundancy};
 use crate::plan::Plan;
 use crate::violation::Violation;
-use consensus::GroupSpec;
+use jepsen_like::deadline::ProgressDeadline;
 use jepsen_like::scenario::{Fault, Scenario};
 use metadata::keys;
 use protocol::GroupId;
 use runtime::side::Machine;
 use runtime::time::{Instant, now, sleep};
-use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Between two looks, and the longest wait for an answer.
@@ -35,24 +32,26 @@ pub fn loses_no_tombstones(plan: &Plan) -> bool {
     plan.faults.iter().all(|planned| !planned.beyond && !LEAVE_GARBAGE.contains(&planned.fault))
 }
 
-/// The partition and row key of each entry that is queued now.
-pub fn entries(logs: &Logs) -> BTreeSet<(GroupId, Vec<u8>)> {
+/// How many entries all queues have.
+fn entries(logs: &Logs) -> usize {
     let queue = keys::family(keys::GARBAGE);
-    let mut entries = BTreeSet::new();
+    let mut entries = 0;
     for partition in logs.partitions() {
-        partition.rows().rows().scan(&queue.start, &queue.end, &mut |key, _| {
-            entries.insert((partition.group, key.to_vec()));
+        partition.rows().rows().scan(&queue.start, &queue.end, &mut |_, _| {
+            entries += 1;
             true
         });
     }
     entries
 }
 
-/// Wait until the queues of `partitions` are empty, until `deadline`; asks as an operator on `machine`.
-pub async fn judge(cluster: &Arc<Cluster>, partitions: Vec<GroupSpec>, machine: &Machine, deadline: Instant) -> Vec<Violation> {
+/// Wait until the queues of all partitions are empty: until `deadline`, or longer while they shrink. Asks as an operator on `machine`.
+pub async fn judge(judge: &Judge, machine: &Machine, deadline: Instant) -> Vec<Violation> {
     crate::armed::note("space-returns");
+    let partitions = judge.partitions();
+    let mut deadline = ProgressDeadline::new(deadline);
     loop {
-        let (cluster, partitions) = (cluster.clone(), partitions.clone());
+        let (cluster, partitions) = (judge.cluster.clone(), partitions.clone());
         let full: Vec<GroupId> = machine
             .spawn(async move {
                 let operator = cluster.operator();
@@ -76,12 +75,10 @@ pub async fn judge(cluster: &Arc<Cluster>, partitions: Vec<GroupSpec>, machine: 
         if full.is_empty() {
             return Vec::new();
         }
-        if now() >= deadline {
+        let queued = entries(&judge.advanced().logs);
+        if deadline.has_passed_with(queued, now()) {
             let text = |partition: &GroupId| {
-                Violation::new(
-                    "space-returns",
-                    format!("what was deleted in partition {partition} has its bytes still, and the time for it is over"),
-                )
+                Violation::new("space-returns", format!("what was deleted in partition {partition} has its bytes still, and {deadline}"))
             };
             return full.iter().map(text).collect();
         }

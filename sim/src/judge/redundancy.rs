@@ -3,9 +3,10 @@
 use super::ledger::{Ledger, Line, ShardState};
 use crate::plan::{Aim, Plan, budget};
 use crate::violation::Violation;
+use jepsen_like::deadline::ProgressDeadline;
 use jepsen_like::scenario::{Fault, Redundancy, Scenario};
 use protocol::DriveId;
-use runtime::time::{Instant, now, sleep};
+use runtime::time::{now, sleep};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -48,16 +49,20 @@ pub fn has_room_for_voters(scenario: &Scenario, unfit: &BTreeSet<DriveId>) -> bo
     is_judged && drives.saturating_sub(unfit.len()) >= budget::voters(drives)
 }
 
-/// Wait until what `ledger` shows is whole, until `deadline`.
-pub async fn judge(ledger: impl Fn() -> Ledger, deadline: Instant) -> Vec<Violation> {
+/// Wait until what `ledger` shows is whole, until `deadline`. Each shard that returns is progress.
+pub async fn judge(ledger: impl Fn() -> Ledger, mut deadline: ProgressDeadline) -> Vec<Violation> {
     crate::armed::note("redundancy-returns");
     loop {
-        let lacking: Vec<String> = ledger().0.iter().filter_map(lack).collect();
+        let (lacking, shards) = {
+            let ledger = ledger();
+            let shards = ledger.0.iter().flat_map(|line| &line.stripes).flat_map(|stripe| &stripe.shards);
+            (Vec::from_iter(ledger.0.iter().filter_map(lack)), shards.filter(|shard| **shard != ShardState::Intact).count())
+        };
         if lacking.is_empty() {
             return Vec::new();
         }
-        if now() >= deadline {
-            let text = |lack: &String| Violation::new("redundancy-returns", format!("I7: {lack}, and the time for it is over"));
+        if deadline.has_passed_with(shards, now()) {
+            let text = |lack: &String| Violation::new("redundancy-returns", format!("I7: {lack}, and {deadline}"));
             return lacking.iter().map(text).collect();
         }
         sleep(LOOK).await;

@@ -9,6 +9,7 @@ use super::replaced::{answer, id_of, replace};
 use super::spared::SparedFaults;
 use crate::plan::{DriveAddress, Plan, restarts_groups};
 use futures::future::join_all;
+use jepsen_like::deadline::ProgressDeadline;
 use jepsen_like::scenario::Fault;
 use protocol::DriveId;
 use rand::Rng;
@@ -25,7 +26,7 @@ use std::time::Duration;
 const LOOK: Duration = Duration::from_secs(1);
 /// The pause between two rounds, and the time for which a dead drive is left.
 const PAUSE_S: std::ops::Range<u64> = 2..30;
-/// The time for a rebuild, from the last fault.
+/// The time for a rebuild, from the last fault, unless it still makes progress.
 const REBUILT_WITHIN: Duration = Duration::from_secs(600);
 /// The time for all nodes to start.
 const START_MAX: Duration = Duration::from_secs(60);
@@ -83,10 +84,12 @@ impl Caretaker {
 async fn wear_out(world: &World, deaths: u8, random: &mut ChaCha12Rng) -> Result<(), String> {
     for _ in 0..deaths {
         sleep(pause(random)).await;
-        let deadline = now().max(world.faults_end) + REBUILT_WITHIN;
-        while let Some(left) = world.judge.left_to_rebuild() {
-            if now() >= deadline {
-                return Err(left);
+        let mut deadline = ProgressDeadline::new(now().max(world.faults_end) + REBUILT_WITHIN);
+        loop {
+            let left = world.judge.left_to_rebuild();
+            let Some(example) = left.first() else { break };
+            if deadline.has_passed_with(left.len(), now()) {
+                return Err(format!("{example}, and {deadline}"));
             }
             sleep(LOOK).await;
         }

@@ -8,6 +8,7 @@ use crate::protection::{follows_standard, further_classes};
 use crate::violation::Violation;
 use ::node::addition::{self, AdditionRequest};
 use ::node::operator::{self, ClassRequest, Operator, Removal};
+use jepsen_like::deadline::ProgressDeadline;
 use jepsen_like::scenario::{ChangeKind, Hardware, Scenario};
 use placement::durability::Domain;
 use placement::{Holds, MapEdit};
@@ -19,7 +20,7 @@ use runtime::time::{Instant, now, sleep, sleep_until, timeout};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The time for one change, from its beginning or from the last fault, whichever is later.
+/// The time for one change, from its beginning or from the last fault, whichever is later. A removal gets more while its drain makes progress.
 const ENDS_WITHIN: Duration = Duration::from_secs(300);
 /// One run of a command, and the pause before the next.
 const COMMAND_WAIT: Duration = Duration::from_secs(20);
@@ -36,7 +37,7 @@ struct Administrator {
     machine: Machine,
     random: ChaCha12Rng,
     /// Of the present change.
-    deadline: Instant,
+    deadline: ProgressDeadline,
     addresses_set: u16,
 }
 
@@ -45,14 +46,15 @@ pub(super) async fn make(world: Arc<World>, scenario: Scenario, seed: u64) -> Op
     let changes = Some(scenario.changes.clone()).filter(|changes| !changes.is_empty())?;
     let machine = Machine::start("administrator", Outsider::Administrator.address(), Vec::new(), std::future::pending::<()>);
     let (start, random) = (world.start, stream_for(seed, "changes", 0, 0));
-    let mut administrator = Administrator { world: world.clone(), scenario, machine, random, deadline: start, addresses_set: 0 };
+    let deadline = ProgressDeadline::new(start);
+    let mut administrator = Administrator { world: world.clone(), scenario, machine, random, deadline, addresses_set: 0 };
     for change in changes {
         sleep_until(start + change.at).await;
         let _turn = world.changing.acquire().await;
         runtime::probe::note_event("change", change.text.as_bytes());
-        administrator.deadline = now().max(world.faults_end) + ENDS_WITHIN;
+        administrator.deadline = ProgressDeadline::new(now().max(world.faults_end) + ENDS_WITHIN);
         if let Err(why) = administrator.make(change.kind).await {
-            let text = format!("`{}` does not end within {ENDS_WITHIN:?}: {why}; status: {:?}", change.text, world.standing().problems);
+            let text = format!("`{}` does not end: {why}; status: {:?}", change.text, world.standing().problems);
             return Some(Violation::new("change-ends", text));
         }
         tracing::info!(change = change.text, "a change was made");
@@ -212,7 +214,10 @@ impl Administrator {
                 // It has died, and its successor goes on with the drain.
                 _ if world.is_attended && world.named(hardware) != named => named = world.named(hardware),
                 Removal::Done(drives) => break drives,
-                Removal::Pending(left) => self.pause(format!("{left}; {:?}", left.blocked)).await?,
+                Removal::Pending(left) => {
+                    self.deadline.note((left.slots + left.voters + left.files) as usize, now());
+                    self.pause(format!("{left}; {:?}", left.blocked)).await?;
+                }
             }
         };
         for (node, drive) in hardware.drives(&self.scenario.cluster) {
@@ -262,8 +267,8 @@ impl Administrator {
 
     /// Waits before the next attempt, or fails with `why` if the time is over.
     async fn pause(&self, why: String) -> Result<(), String> {
-        if now() >= self.deadline {
-            return Err(why);
+        if self.deadline.has_passed(now()) {
+            return Err(format!("{why}, and {}", self.deadline));
         }
         tracing::debug!(why, "a change waits");
         sleep(PAUSE).await;

@@ -10,7 +10,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Between two looks at a process that is to end.
 const LOOK: Duration = Duration::from_millis(5);
@@ -119,11 +119,22 @@ pub struct ProcessOutput {
 
 /// Run `command`, and kill it after `limit`.
 pub fn run(command: &mut Command, limit: Duration) -> Result<ProcessOutput> {
+    let begun = Instant::now();
+    run_while(command, || begun.elapsed() < limit)
+}
+
+/// Run `command`, and kill it as soon as `may_go_on` is false.
+pub fn run_while(command: &mut Command, mut may_go_on: impl FnMut() -> bool) -> Result<ProcessOutput> {
     let (output, errors) = (tempfile::tempfile()?, tempfile::tempfile()?);
+    let begun = Instant::now();
     let mut child = spawn(command, &output, &errors)?;
-    if !wait::until(limit, LOOK * 4, || !matches!(child.try_wait(), Ok(None))) {
-        child.kill()?;
-        writeln!(&errors, "killed after {} s", limit.as_secs())?;
+    while matches!(child.try_wait(), Ok(None)) {
+        if !may_go_on() {
+            child.kill()?;
+            writeln!(&errors, "killed after {} s", begun.elapsed().as_secs())?;
+            break;
+        }
+        std::thread::sleep(LOOK * 4);
     }
     Ok(ProcessOutput { succeeded: child.wait()?.success(), output: text(output)?, errors: text(errors)? })
 }

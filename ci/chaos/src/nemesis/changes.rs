@@ -1,20 +1,23 @@
 //! Makes a scenario's changes with the real commands, beside its faults. A command that fails is repeated.
 
 use super::Nemesis;
-use crate::cluster::Cluster;
 use crate::cluster::files::{METRICS_PORT, NODE_FILE, RPC_PORT, S3_PORT, drive_name, zone_name};
+use crate::cluster::{Cluster, ProcessOutput};
 use crate::drives::Image;
 use crate::error::Result;
 use crate::network::End;
 use crate::wait;
+use jepsen_like::deadline::ProgressDeadline;
 use jepsen_like::plan::DriveAddress;
 use jepsen_like::scenario::{ChangeKind, Hardware, Scenario};
 use jepsen_like::violation::Violation;
+use runtime::time::now;
 use serde_json::Value;
+use std::cell::RefCell;
 use std::net::{SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// The time for one change, over all attempts.
+/// The time for one change, over all attempts. A removal gets more while its drain makes progress.
 const ENDS_WITHIN: Duration = Duration::from_secs(480);
 /// A command is killed after this time, and the next attempt follows after the pause.
 const COMMAND_MAX: Duration = Duration::from_secs(60);
@@ -25,7 +28,7 @@ struct Administrator<'a> {
     nemesis: &'a Nemesis<'a>,
     cluster: &'a Cluster,
     scenario: &'a Scenario,
-    deadline: Instant,
+    deadline: RefCell<ProgressDeadline>,
 }
 
 /// Returns when all changes are made. The first that fails is a violation, and the last.
@@ -35,7 +38,8 @@ pub fn make(nemesis: &Nemesis, scenario: &Scenario) {
         wait::for_moment(nemesis.start + change.at);
         let mark = |stage| cluster.mark_logs(&format!("at {:.3} s: `{}` {stage}", nemesis.start.elapsed().as_secs_f64(), change.text));
         mark("begins");
-        let administrator = Administrator { nemesis, cluster, scenario, deadline: Instant::now() + ENDS_WITHIN };
+        let deadline = RefCell::new(ProgressDeadline::new(now() + ENDS_WITHIN));
+        let administrator = Administrator { nemesis, cluster, scenario, deadline };
         if let Err(why) = administrator.make(change.kind, number) {
             return nemesis.log().violations.push(Violation::new("change-ends", format!("`{}`: {why}", change.text)));
         }
@@ -114,7 +118,9 @@ impl Administrator<'_> {
         let (cluster, shape) = (self.cluster, &self.scenario.cluster);
         let leaving = if matches!(hardware, Hardware::Drive { .. }) { 0..0 } else { hardware.nodes(shape) };
         let own_ends: Vec<usize> = leaving.clone().map(|node| cluster.own_ends(node).len()).collect();
-        let removed = self.command(|node| !leaving.contains(node), &self.line("remove", hardware)?)?;
+        let staying: Vec<usize> = cluster.members().keys().copied().filter(|node| !leaving.contains(node)).collect();
+        let line = self.line("remove", hardware)?;
+        let removed = self.repeat(&staying, &line, |node| self.note_remainder(node, &line))?;
         if removed["safe_to_wipe"] != true {
             return Err(format!("it is not called safe to wipe: {removed}").into());
         }
@@ -123,6 +129,16 @@ impl Administrator<'_> {
             cluster.members().entry(node).and_modify(|member| _ = member.drives.remove(&drive));
         }
         leaving.zip(own_ends).try_for_each(|(node, own_ends)| cluster.leave(node, own_ends))
+    }
+
+    /// Asks on `node` what the removal in `line` still waits for, and tells the deadline. No answer is no progress.
+    fn note_remainder(&self, node: usize, line: &str) -> Result<()> {
+        let printed = self.run(node, &format!("{line} --dry-run"))?;
+        let answer: Value = serde_json::from_str(&printed.output).unwrap_or_default();
+        if let Some(left) = ["slots", "voters", "files"].iter().map(|key| answer["left"][key].as_u64()).sum::<Option<u64>>() {
+            self.deadline.borrow_mut().note(left as usize, now());
+        }
+        Ok(())
     }
 
     /// The command that does `verb` to `hardware`.
@@ -143,23 +159,34 @@ impl Administrator<'_> {
 
     /// Runs `line` on each of `machines` in turn until it succeeds, and returns its JSON.
     fn command_on(&self, machines: &[usize], line: &str) -> Result<Value> {
-        let arguments: Vec<&str> = line.split(' ').chain(["--json", "--config", NODE_FILE]).collect();
+        self.repeat(machines, line, |_| Ok(()))
+    }
+
+    /// The same, and calls `after_failure` with the machine of each attempt that fails.
+    fn repeat(&self, machines: &[usize], line: &str, after_failure: impl Fn(usize) -> Result<()>) -> Result<Value> {
         for node in machines.iter().cycle() {
-            let printed = self.cluster.run(*node, &arguments, COMMAND_MAX)?;
+            let printed = self.run(*node, line)?;
             if printed.succeeded {
                 return Ok(serde_json::from_str(&printed.output).map_err(|error| format!("keepstone {line} printed no JSON: {error}"))?);
             }
             let why = format!("keepstone {line}: {}", printed.errors.replace('\n', "; "));
             self.cluster.mark_logs(&why);
+            after_failure(*node)?;
             self.pause(why)?;
         }
         Err("no machine is left to run the command".into())
     }
 
+    fn run(&self, node: usize, line: &str) -> Result<ProcessOutput> {
+        let arguments: Vec<&str> = line.split(' ').chain(["--json", "--config", NODE_FILE]).collect();
+        self.cluster.run(node, &arguments, COMMAND_MAX)
+    }
+
     /// Waits before the next attempt, or fails with `why` if the time is over.
     fn pause(&self, why: String) -> Result<()> {
-        if Instant::now() >= self.deadline {
-            return Err(format!("it does not end within {ENDS_WITHIN:?}: {why}").into());
+        let deadline = *self.deadline.borrow();
+        if deadline.has_passed(now()) {
+            return Err(format!("it does not end: {why}, and {deadline}").into());
         }
         std::thread::sleep(PAUSE);
         self.cluster.nodes().try_for_each(|node| self.nemesis.holds.revive(node))

@@ -17,8 +17,6 @@ use crate::error::{Result, at};
 use crate::knobs::Knobs;
 use crate::wait;
 
-/// The `--wait` of commands that wait for a repair, in seconds.
-pub const REPAIR_WAIT: &str = "240";
 /// A command is killed after this time.
 const COMMAND_MAX: Duration = Duration::from_secs(300);
 const STOP_MAX: Duration = Duration::from_secs(30);
@@ -150,6 +148,12 @@ impl Machines {
         self.cluster.run(node - 1, &[words, &["--config", NODE_FILE]].concat(), COMMAND_MAX)
     }
 
+    /// Runs `keepstone group replace` for the drive with this `id`, on the machine of `node`.
+    pub fn replace_voters(&mut self, node: usize, id: usize) -> Result<ProcessOutput> {
+        self.cluster.setup.binary.clone_from(&self.installed[node - 1]);
+        self.cluster.run_until_repaired(node - 1, &["group", "replace", "--drive", &id.to_string(), "--config", NODE_FILE])
+    }
+
     /// Runs `keepstone drive replace` for all `drives` side by side, and starts the node once the requests lie in their folders.
     pub fn replace_drives(&mut self, node: usize, drives: &[usize]) -> Result<Vec<ProcessOutput>> {
         self.cluster.setup.binary.clone_from(&self.installed[node - 1]);
@@ -158,7 +162,7 @@ impl Machines {
         std::thread::scope(|scope| {
             let mut commands = Vec::new();
             for &drive in drives {
-                let replace = move || cluster.run(node - 1, &["drive", "replace", &drive_name(drive), "--wait", REPAIR_WAIT], COMMAND_MAX);
+                let replace = move || cluster.run_until_repaired(node - 1, &["drive", "replace", &drive_name(drive)]);
                 let (command, request) = (scope.spawn(replace), self.drive_folder(node, drive).join("new-drive"));
                 let is_written = || request.metadata().is_ok_and(|file| file.len() > 0);
                 wait::until(COMMAND_MAX, LOOK, || cluster.is_running(node - 1) || command.is_finished() || is_written());

@@ -12,7 +12,7 @@ use runtime::time;
 use super::clients::{Clients, PAUSE};
 use super::failure::{Failure, violation};
 use super::identity::Identity;
-use super::machines::{Machines, REPAIR_WAIT};
+use super::machines::Machines;
 use super::sequence::{DRIVES, MEMBERS, Sequence, Step};
 use crate::cluster::ProcessOutput;
 
@@ -53,8 +53,8 @@ impl Operator {
             Step::Bootstrap(nodes) => nodes.iter().try_for_each(|node| self.bootstrap(*node).map(|_| ()))?,
             Step::Wipe { node, drives } => self.machines.wipe(*node, drives)?,
             Step::GroupReplace { node, drive } => {
-                let number = ((node << 16) + drive - 1).to_string();
-                self.must_run(*node, &["group", "replace", "--drive", &number, "--wait", REPAIR_WAIT])?;
+                let id = (node << 16) + drive - 1;
+                output(*node, &format!("group replace --drive {id}"), self.machines.replace_voters(*node, id)?)?;
             }
             Step::DriveReplace { node, drives } => self.replace_drives(*node, drives)?,
             Step::Renew(node) => self.renew(*node).await?,

@@ -16,6 +16,7 @@ use crate::nemesis::{self, FaultLog};
 use crate::network::{Cut, Link};
 use crate::watch::{self, Watch};
 use findings::Findings;
+use jepsen_like::deadline::EXTENSION_MAX;
 use jepsen_like::history::{History, Recorder};
 use jepsen_like::margin::MarginCheck;
 use jepsen_like::scenario::Scenario;
@@ -30,7 +31,7 @@ use std::time::{Duration, Instant};
 
 /// Added to every time in which something must work. It tells a stuck store from an overloaded machine, and no slow store from a fast one.
 pub const GRACE: Duration = Duration::from_secs(180);
-/// The program ends if a run outlasts its workloads by so much.
+/// The program ends if a run outlasts its workloads by so much, and by the time that a slow repair or drain may add.
 const OVERTIME_MAX: Duration = Duration::from_secs(30 * 60);
 /// The same without the calm phase.
 const OVERTIME_WITHOUT_CALM_MAX: Duration = Duration::from_secs(11 * 60);
@@ -47,7 +48,7 @@ pub struct Outcome {
 pub fn run(plan: &Plan, setup: Setup) -> Result<Outcome> {
     let scenario = plan.scenario()?;
     let overtime = if plan.knobs.calm { OVERTIME_MAX } else { OVERTIME_WITHOUT_CALM_MAX };
-    let _watchdog = watchdog(scenario.until() + overtime, setup.logs.display().to_string());
+    let _watchdog = watchdog(scenario.until() + overtime + EXTENSION_MAX, setup.logs.display().to_string());
     let cluster = Arc::new(Cluster::bootstrap(setup)?);
     if plan.faults.iter().any(|planned| nemesis::strikes_clocks(planned.fault)) {
         cluster.require_clock_shim()?;

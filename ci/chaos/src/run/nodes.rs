@@ -1,15 +1,17 @@
 //! Checks of what nodes show an operator: their status, their metrics, their logs and how they end.
 
 use super::findings::Findings;
-use crate::cluster::{Cluster, files};
+use crate::cluster::{Cluster, files, repair};
 use crate::error::{Result, at};
 use crate::knobs::Plan;
 use crate::wait;
 use crate::watch::Watch;
+use jepsen_like::deadline::ProgressDeadline;
 use jepsen_like::plan::DriveAddress;
 use jepsen_like::plan::budget::{self, Cost};
 use jepsen_like::scenario::{Fault, Redundancy, Scenario};
 use jepsen_like::violation::Violation;
+use runtime::time::now;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -19,7 +21,8 @@ use std::time::{Duration, Instant};
 /// Between two looks.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Wait until `keepstone status` misses no node, shard or voter, for the scenario's time and `grace`.
+/// Wait until `keepstone status` misses no node, shard or voter, for the scenario's time and `grace`, or longer while it misses
+/// fewer.
 pub fn whole_again(cluster: &Cluster, plan: &Plan, scenario: &Scenario, grace: Duration, findings: &mut Findings) -> Result<()> {
     let within = match scenario.expect.redundancy {
         Redundancy::NotJudged if !scenario.expect.voters_full => return Ok(()),
@@ -31,10 +34,13 @@ pub fn whole_again(cluster: &Cluster, plan: &Plan, scenario: &Scenario, grace: D
         findings.not_judged("redundancy, voters", &format!("the repair of {} may wait for minutes or days", fault.name()));
         return Ok(());
     }
-    let begun = Instant::now();
-    while let Some(lack) = lack(&cluster.status(0)?) {
-        if begun.elapsed() >= within {
-            findings.violations.push(Violation::new("redundancy-returns", format!("I7: {lack}, and the time for it is over")));
+    let mut deadline = ProgressDeadline::new(now() + within);
+    loop {
+        let status = cluster.status(0)?;
+        let Some(lack) = lack(&status) else { break };
+        repair::note_progress(&mut deadline, &status);
+        if deadline.has_passed(now()) {
+            findings.violations.push(Violation::new("redundancy-returns", format!("I7: {lack}, and {deadline}")));
             break;
         }
         std::thread::sleep(LOOK);

@@ -8,7 +8,8 @@
 
 mod endings;
 
-use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine, served, until};
+use super::shards::Shard;
+use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine, served, until_done};
 use crate::{Verdict, demand, done, same, small_limits};
 use jepsen_like::s3::{Content, Request};
 use node::backup::{self, Backup, BackupRequest};
@@ -194,8 +195,8 @@ impl BackupTrial {
         demand(!done("the release", operator.release_backups(None).await)?.is_empty(), || "the hold has ended by itself".to_owned())?;
         // Audits look only at sealed volumes.
         self.store.seal_all().await?;
-        until(|| Ok(self.store.shards().first().map(|shard| format!("{} of {} still has {}", shard.file, shard.drive.label(), shard.blob))))
-            .await
+        let describe = |shard: &Shard| format!("{} of {} still has {}", shard.file, shard.drive.label(), shard.blob);
+        until_done(|| Ok(self.store.shards().iter().map(describe).collect())).await
     }
 }
 

@@ -11,7 +11,7 @@
 mod rollback;
 
 use super::backup::{repeated, soon, wipe};
-use super::{BUCKET, PATIENCE, Store, on_own_machine, until};
+use super::{BUCKET, PATIENCE, Store, on_own_machine, until, until_done};
 use crate::{Verdict, demand, done, same};
 use jepsen_like::s3::Content;
 use node::adoption::Adoption;
@@ -186,7 +186,8 @@ impl CopyTrial {
         repeated("a new scheme", || operator.set_class(&request, false, soon())).await?;
         let referenced = self.objects.values().filter(|content| content.bytes().len() > protocol::limits::INLINE_BYTES_MAX).count();
         demand(referenced > 0 && former.len() >= referenced, || "no object has a blob".to_owned())?;
-        until(|| Ok(self.store.blobs().intersection(&former).next().map(|blob| format!("{blob} was not re-encoded and deleted")))).await?;
+        until_done(|| Ok(self.store.blobs().intersection(&former).map(|blob| format!("{blob} was not re-encoded and deleted")).collect()))
+            .await?;
         self.store.put("later", 20_000).await.map(drop)
     }
 

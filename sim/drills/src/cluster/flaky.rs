@@ -7,7 +7,7 @@
 //! Always holds: an object that is kept never loses a shard but by the drill's own faults, and no node reports a loss.
 
 use super::shards::{BLOB_BYTES, intact_slots};
-use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine, served, until};
+use super::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine, served, until, until_done};
 use crate::flaky::flaky;
 use crate::{Verdict, demand, same};
 use futures::TryFutureExt;
@@ -112,10 +112,10 @@ impl Store {
         self.await_rebuilt(&kept.shards.keys().copied().collect()).await?;
         self.seal_all().await?;
         // Each object has one blob. All others were deleted, have expired, or were never committed.
-        until(|| {
+        until_done(|| {
             self.keeps(&mut kept.shards.clone())?;
             let blobs = self.blobs().len();
-            Ok((blobs > kept.objects.len()).then(|| format!("{blobs} blobs are left of {} objects", kept.objects.len())))
+            Ok(vec![format!("{blobs} blobs are left of {} objects", kept.objects.len()); blobs.saturating_sub(kept.objects.len())])
         })
         .await?;
         for (key, content) in kept.objects {

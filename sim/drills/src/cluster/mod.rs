@@ -22,6 +22,7 @@ pub mod tables;
 pub mod transit;
 
 use super::{Verdict, demand};
+use jepsen_like::deadline::ProgressDeadline;
 use jepsen_like::s3::{Client, Content, Error};
 use protocol::Scheme;
 use rand::Rng;
@@ -116,4 +117,17 @@ pub async fn until(lacks: impl Fn() -> Result<Option<String>, String>) -> Verdic
         time::sleep(LOOK_EVERY).await;
     }
     Ok(())
+}
+
+/// Waits for space, repair or a drain, until `left` lists no more work. It waits beyond [`PATIENCE`] while that list shrinks.
+pub async fn until_done(left: impl Fn() -> Result<Vec<String>, String>) -> Verdict {
+    let mut deadline = ProgressDeadline::new(time::now() + PATIENCE);
+    loop {
+        let left = left()?;
+        let Some(example) = left.first() else { return Ok(()) };
+        if deadline.has_passed_with(left.len(), time::now()) {
+            return Err(format!("{example}, and {deadline} ({} left)", left.len()));
+        }
+        time::sleep(LOOK_EVERY).await;
+    }
 }

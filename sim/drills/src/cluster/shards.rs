@@ -1,6 +1,6 @@
 //! The shards of a drill's objects, as they lie on the drives.
 
-use super::{DATA, Store, until};
+use super::{DATA, Store, until_done};
 use crate::{Verdict, same};
 use drive::inspect::SlotView;
 use jepsen_like::s3::Content;
@@ -96,19 +96,17 @@ impl Store {
 
     /// Waits until each of `blobs` has all its shards intact.
     pub async fn await_rebuilt(&self, blobs: &BTreeSet<BlobId>) -> Verdict {
-        until(|| {
+        until_done(|| {
             let shards = self.shards();
-            Ok(blobs
-                .iter()
-                .find(|blob| intact_slots(&shards, **blob) < self.scheme().total())
-                .map(|blob| format!("blob {}/{} still lacks shards", blob.writer.0, blob.counter)))
+            let short = blobs.iter().filter(|blob| intact_slots(&shards, **blob) < self.scheme().total());
+            Ok(short.map(|blob| format!("blob {}/{} still lacks shards", blob.writer.0, blob.counter)).collect())
         })
         .await
     }
 
     pub async fn await_gone(&self, object: &Stored) -> Verdict {
-        let is_there = || self.shards().iter().any(|shard| object.blobs.contains(&shard.blob));
-        until(|| Ok(is_there().then(|| format!("shards of {} are still there", object.key)))).await
+        let left = || self.shards().into_iter().filter(|shard| object.blobs.contains(&shard.blob));
+        until_done(|| Ok(left().map(|shard| format!("{} still has a shard of {}", shard.drive.label(), object.key)).collect())).await
     }
 
     /// The blobs of which `drive` has shards.

@@ -13,6 +13,7 @@ use crate::plan::{DRIVE_BYTES, Plan};
 use crate::violation::Violation;
 use damage::StruckSlot;
 use futures::future::join3;
+use jepsen_like::deadline::ProgressDeadline;
 use jepsen_like::scenario::{Fault, Redundancy};
 use node::inspect;
 use node::settings::Settings;
@@ -21,7 +22,7 @@ use protocol::{BlobId, DriveId, VolumeId, VolumeState};
 use rand::Rng;
 use rand::seq::SliceRandom;
 use runtime::side::{Machine, stream_for};
-use runtime::time::{Instant, now, sleep};
+use runtime::time::{now, sleep};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ const SHARE: f64 = 0.4;
 /// With more bytes in slots the scrubs take too much processor time.
 const SHARD_BYTES_MAX: u64 = 128 << 20;
 const BUCKET: &str = "upkeep";
-/// The longest wait for a step of a chore, and for the end of all upkeep.
+/// The longest wait for a step of a chore, and for each kind of upkeep unless it makes progress.
 const STEP: Duration = Duration::from_secs(60);
 const DONE_WITHIN: Duration = Duration::from_secs(240);
 const LOOK: Duration = Duration::from_secs(1);
@@ -87,12 +88,11 @@ impl Judge {
         let struck = self.damage_slots(&volumes, &mut random);
         self.start_with_short_delays();
 
-        let deadline = now() + DONE_WITHIN;
         let reading = reader::read_slowly(&self.cluster, machine, gateway, object);
         let (mut found, (), ()) = join3(reading, self.commit_late(late), self.make_uneven(uneven, &mut random)).await;
-        found.extend(queues::judge(&self.cluster, self.partitions(), machine, deadline).await);
-        found.extend(self.all_is_tidy(&struck, deadline).await);
-        found.extend(self.is_whole_by(deadline).await);
+        found.extend(queues::judge(self, machine, now() + DONE_WITHIN).await);
+        found.extend(self.all_is_tidy(&struck).await);
+        found.extend(self.is_whole_by(now() + DONE_WITHIN).await);
         found
     }
 
@@ -106,9 +106,8 @@ impl Judge {
 
     /// Waits until the garbage queues are empty, and the drives have no orphan, stray slot or unfinished file.
     pub(super) async fn all_space_returns(&self, machine: &Machine) -> Vec<Violation> {
-        let deadline = now() + DONE_WITHIN;
-        let found = queues::judge(&self.cluster, self.partitions(), machine, deadline).await;
-        if found.is_empty() { self.all_is_tidy(&[], deadline).await } else { found }
+        let found = queues::judge(self, machine, now() + DONE_WITHIN).await;
+        if found.is_empty() { self.all_is_tidy(&[]).await } else { found }
     }
 
     /// Sealed volumes without work that hold blobs of other buckets than this phase's.
@@ -122,10 +121,12 @@ impl Judge {
         used.into_iter().filter(is_sealed).filter(|id| inspect::work_attempt(root, *id).is_none()).collect()
     }
 
-    async fn all_is_tidy(&self, struck: &[StruckSlot], deadline: Instant) -> Vec<Violation> {
+    async fn all_is_tidy(&self, struck: &[StruckSlot]) -> Vec<Violation> {
+        let mut deadline = ProgressDeadline::new(now() + DONE_WITHIN);
         loop {
-            let left = self.untidy(struck);
-            if left.is_empty() || now() >= deadline {
+            let mut left = self.untidy(struck);
+            if left.is_empty() || deadline.has_passed_with(left.len(), now()) {
+                left.truncate(TOLD);
                 return left;
             }
             // Only sealed volumes are audited.
@@ -164,9 +165,8 @@ impl Judge {
         found.extend(uneven.map(|volume| Violation::new("spread-returns", format!("volume {} does not survive a zone", volume.id))));
         found.extend(strays::find_removable(&drives, &harm, logs).into_iter().map(|text| Violation::new("strays-go", text)));
         if found.is_empty() {
-            found.extend(orphans::find(&drives, logs).iter().take(TOLD).map(|orphan| Violation::new("no-orphans", orphan.to_string())));
+            found.extend(orphans::find(&drives, logs).iter().map(|orphan| Violation::new("no-orphans", orphan.to_string())));
         }
-        found.truncate(TOLD);
         found
     }
 }

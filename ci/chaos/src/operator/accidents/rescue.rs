@@ -8,10 +8,13 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
+use jepsen_like::deadline::ProgressDeadline;
 use libc::SIGTERM;
+use runtime::time::now;
 
 use super::plan::{PrintedPlan, PrintedStep};
 use super::site::{DiskState, InstalledRelease, PATIENCE, PAUSE, Site};
+use crate::cluster::repair;
 use crate::operator::failure::{Failure, violation};
 
 const ROUNDS_MAX: usize = 5;
@@ -39,6 +42,7 @@ pub fn follow_plans(site: &mut Site) -> Result<FinishedRescue, Failure> {
     let mut rescue =
         Rescue { site, outcome: FinishedRescue::default(), taken: BTreeSet::new(), needless_loss: None, has_imported_copy: false };
     let mut waits_since = Instant::now();
+    let mut deadline = ProgressDeadline::new(now() + PATIENCE);
     loop {
         std::thread::sleep(PAUSE.max(waits_since.elapsed() / 5));
         let Some(plans) = rescue.take_round()? else {
@@ -48,6 +52,7 @@ pub fn follow_plans(site: &mut Site) -> Result<FinishedRescue, Failure> {
                 return violation("few-rounds", format!("the store is not well after {ROUNDS_MAX} rounds"));
             }
             waits_since = Instant::now();
+            deadline = ProgressDeadline::new(now() + PATIENCE);
             continue;
         };
         let faults = rescue.site.mendable_faults();
@@ -58,9 +63,14 @@ pub fn follow_plans(site: &mut Site) -> Result<FinishedRescue, Failure> {
         if let Some(step) = rescue.needless_loss {
             return violation("lossless-way-first", format!("no plan leads to {faults:?}, and one offers a loss: {step}"));
         }
-        if waits_since.elapsed() > PATIENCE {
+        // A long wait may be for a rebuild, which gets more time while it makes progress.
+        if let Some(machine) = rescue.machines_to_ask().first().filter(|_| waits_since.elapsed() > PATIENCE / 3) {
+            let status = rescue.site.run(*machine, "status --json")?;
+            repair::note_progress(&mut deadline, &serde_json::from_str(&status.output).unwrap_or_default());
+        }
+        if deadline.has_passed(now()) {
             let causes = BTreeSet::from_iter(plans.iter().flat_map(|plan| &plan.causes));
-            return violation("way-forward", format!("no step helps for {PATIENCE:?}. Not mended: {faults:?}. The plans say: {causes:?}"));
+            return violation("way-forward", format!("no step helps, and {deadline}. Not mended: {faults:?}. The plans say: {causes:?}"));
         }
     }
 }

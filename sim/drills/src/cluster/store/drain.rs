@@ -1,7 +1,7 @@
 //! The trial of a drain whose drive has the remains of a lost object.
 
 use crate::cluster::shards::{Shard, Stored};
-use crate::cluster::{PARITY, PATIENCE, Store, until};
+use crate::cluster::{PARITY, PATIENCE, Store, until_done};
 use crate::{Verdict, done, same};
 use node::operator::Hardware;
 use protocol::layout::{ShardAddress, SlotAddress};
@@ -28,7 +28,8 @@ impl Store {
         done("rot", drive.rot(&neighbour.file, neighbour.bytes.start, 1, &mut self.random))?;
         done("the drain", operator.drain(&hardware, false, false, now() + PATIENCE).await)?;
         sleep(SETTLED * 3).await;
-        until(|| Ok((!self.blobs_on(&drive).is_empty()).then(|| "the draining drive still has shards".to_owned()))).await?;
+        until_done(|| Ok(self.blobs_on(&drive).iter().map(|blob| format!("the draining drive still has a shard of {blob}")).collect()))
+            .await?;
         self.await_whole(&[&kept]).await?;
 
         let all = done("the inventory", operator.inventory(now() + PATIENCE).await)?;
