@@ -71,13 +71,16 @@ const ALLOWED: &[Excuse] = &[
     ("crates/erasure/src/checksum.rs", "unsafe", "calls code for a processor feature that it has just detected"),
     ("crates/erasure/src/checksum/folding.rs", "unsafe", "takes bytes as vector registers of the same size"),
     ("crates/erasure/src/md5/lanes.rs", "unsafe", "calls code for a detected processor feature, and takes bytes as vector registers"),
+    ("jepsen-like/src/scenario/folder.rs", "files", "scenarios are found before a run, not in it"),
     ("jepsen-like/src/plan/mod.rs", "files", "plans are saved and loaded around a run, not in it"),
-    ("sim/src/", "processes", "a process for each seed"),
-    ("sim/src/", "files", "reads scenarios, writes reports"),
-    ("sim/src/", "threads", "each simulation needs a fresh thread; the driver waits for processes"),
-    ("sim/src/", "clocks", "the driver shows how long a sweep took"),
-    ("sim/", "runtimes", "the second composition root is built only for madsim, and a drill spawns a local task"),
-    ("sim/src/heap.rs", "unsafe", "a simulation has a heap of its own"),
+    ("sim/src/driver/", "processes", "a process for each seed"),
+    ("sim/src/driver/", "files", "reads scenarios, writes reports"),
+    ("sim/src/driver/", "threads", "each simulation needs a fresh thread; the driver waits for processes"),
+    ("sim/src/driver/", "clocks", "the driver shows how long a sweep took"),
+    ("sim/src/lib.rs", "runtimes", "the second composition root is built only for madsim"),
+    ("sim/src/main.rs", "runtimes", "the second composition root is built only for madsim"),
+    ("sim/drills/", "runtimes", "the drills are built only for madsim, and one spawns a local task"),
+    ("sim/src/driver/heap.rs", "unsafe", "a simulation has a heap of its own"),
 ];
 
 /// Names that say nothing about what a file or type is.
@@ -275,6 +278,13 @@ mod tests {
         assert_eq!(count("node/src/cli/files.rs", "use std::fs;"), 0);
         assert_eq!(count("node/src/cli/files.rs", "use std::thread;"), 1);
         assert_eq!(count("node/src/other.rs", "use std::fs;"), 1);
+    }
+
+    #[test]
+    fn of_the_simulator_only_the_driver_may_leave_the_simulation() {
+        for text in ["use std::fs;", "use std::thread;", "use std::process::Command;", "let age = begun.elapsed();"] {
+            assert_eq!(["sim/src/driver/sweep/mod.rs", "sim/src/judge/mod.rs"].map(|path| count(path, text)), [0, 1], "{text}");
+        }
     }
 
     #[test]

@@ -3,14 +3,16 @@
 use crate::error::{Result, at};
 use crate::gaps;
 use crate::knobs::Plan;
-use jepsen_like::scenario::{RunsOn, Scenario, Sweep, Timing};
+use jepsen_like::scenario::{RunsOn, Scenario, Sweep, Timing, folder};
 use jepsen_like::swarm;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// The root of the workspace.
-pub fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate lies two folders below the root")
+/// The checkout that holds the scenarios: `KEEPSTONE_CHECKOUT`, or else the workspace of this build. `cargo ci fuzz` sets the variable,
+/// because it runs from a copy.
+pub fn root() -> PathBuf {
+    let built_in = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate lies two folders below the root");
+    std::env::var_os("KEEPSTONE_CHECKOUT").map_or_else(|| built_in.to_owned(), PathBuf::from)
 }
 
 /// The plan that `seed` draws for the scenario `name`. For the swarm it draws the scenario too. Refuses one that does not run on processes.
@@ -22,8 +24,9 @@ pub fn draw(name: &str, seed: u64) -> Result<Plan> {
 }
 
 fn text(name: &str) -> Result<String> {
-    let text = std::fs::read_to_string(root().join(format!("chaos-scenarios/{name}.toml")));
-    Ok(text.map_err(|_| format!("there is no scenario `{name}`; `cargo ci chaos list` names them"))?)
+    let path = folder::file(&root().join(folder::FOLDER), name)?;
+    let path = path.ok_or_else(|| format!("there is no scenario `{name}`; `cargo ci chaos list` names them"))?;
+    std::fs::read_to_string(&path).map_err(at(&path))
 }
 
 /// A saved plan, which may have been edited.
@@ -57,13 +60,10 @@ pub fn list() -> Result<()> {
 }
 
 fn all() -> Result<BTreeMap<String, Scenario>> {
-    let folder = root().join("chaos-scenarios");
     let mut all = BTreeMap::new();
-    for entry in std::fs::read_dir(&folder).map_err(at(&folder))? {
-        let path = entry?.path();
-        if let Some(name) = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".toml")) {
-            all.insert(name.to_owned(), Scenario::parse(name, &std::fs::read_to_string(&path).map_err(at(&path))?)?);
-        }
+    for (name, path) in folder::files(&root().join(folder::FOLDER))? {
+        let scenario = Scenario::parse(&name, &std::fs::read_to_string(&path).map_err(at(&path))?)?;
+        all.insert(name, scenario);
     }
     all.retain(|_, scenario| scenario.runs_on.contains(&RunsOn::Processes));
     Ok(all)

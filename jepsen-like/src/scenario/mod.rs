@@ -10,6 +10,7 @@ mod chores;
 mod cluster;
 mod expect;
 mod fault;
+pub mod folder;
 mod hardware;
 mod nemesis;
 mod phase;

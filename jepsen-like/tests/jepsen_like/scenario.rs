@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use jepsen_like::scenario::{Acknowledged, Budget, Error, Fault, Knobs, Nemesis, Rate, RunsOn, Scenario, Side, Target, Unit, When};
+use jepsen_like::scenario::{Acknowledged, Budget, Error, Fault, Knobs, Nemesis, Rate, RunsOn, Scenario, Side, Target, Unit, When, folder};
 use protocol::Scheme;
 
 const BOTH: &str = include_str!("../../../chaos-scenarios/smoke.toml");
@@ -174,15 +174,47 @@ fn knobs_are_read() {
     assert!(refused("[expect]", "[knobs]\npartitions = 0\n[expect]").contains("line 45: partitions is between 1 and 1000"));
 }
 
+fn repository() -> std::path::PathBuf {
+    std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(folder::FOLDER)
+}
+
 #[test]
 fn every_scenario_in_the_repository_parses() {
-    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../chaos-scenarios");
-    for entry in std::fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        // What lies in folders are plans, not scenarios.
-        if path.extension().is_some_and(|extension| extension == "toml") {
-            Scenario::parse(&path.display().to_string(), &std::fs::read_to_string(&path).unwrap()).unwrap();
-        }
+    let files = folder::files(&repository()).unwrap();
+    assert!(files.contains_key("smoke") && files.contains_key("torn-log"));
+    for (name, path) in files {
+        Scenario::parse(&name, &std::fs::read_to_string(path).unwrap()).unwrap();
+    }
+}
+
+#[test]
+fn scenarios_are_found_in_the_folders_of_subjects_and_have_unique_names() {
+    let root = std::env::temp_dir().join(format!("keepstone-scenarios-{}", std::process::id()));
+    let add = |file: &str| {
+        std::fs::create_dir_all(root.join(file).parent().unwrap()).unwrap();
+        std::fs::write(root.join(file), "").unwrap();
+    };
+    ["a.toml", "raft/b.toml", "raft/open/c.toml", "raft/d.txt", "drills/e.toml", "regression/f.toml", "open/a.toml"]
+        .into_iter()
+        .for_each(add);
+    let unique = folder::files(&root);
+    add("clocks/b.toml");
+    let twice = folder::files(&root);
+    std::fs::remove_dir_all(&root).unwrap();
+    assert_eq!(Vec::from_iter(unique.unwrap().into_keys()), ["a", "b", "c"]);
+    assert!(twice.unwrap_err().contains("are both the scenario `b`"));
+}
+
+#[test]
+fn a_scenario_is_found_by_its_name_and_by_its_former_path() {
+    let (root, file) = (repository(), "raft/torn-log.toml");
+    for name in ["torn-log", "raft/torn-log"] {
+        assert_eq!(folder::file(&root, name), Ok(Some(root.join(file))));
+    }
+    assert_eq!(folder::file(&root, "unknown"), Ok(None));
+    assert!(folder::follow(&root.join("torn-log.toml")).unwrap().ends_with(file));
+    for path in [file, "unknown.toml", "clocks/torn-log.toml", "../torn-log.toml"].map(|path| root.join(path)) {
+        assert_eq!(folder::follow(&path), Ok(path));
     }
 }
 

@@ -1,6 +1,5 @@
 use super::*;
 use jepsen_like::plan::Error;
-use jepsen_like::scenario::Fault;
 use std::collections::BTreeSet;
 
 const SMOKE: &str = include_str!("../../../chaos-scenarios/smoke.toml");
@@ -60,37 +59,6 @@ fn a_plan_of_another_version_or_with_places_that_do_not_exist_is_refused() {
     let mut wrong = plan(1);
     wrong.knobs.clocks.pop();
     assert!(matches!(Plan::from_json(&wrong.to_json()), Err(Error::Unreadable(_))));
-}
-
-#[test]
-fn the_scenarios_together_have_every_fault_and_stop_at_every_waypoint() {
-    let folder = crate::scenarios::folder();
-    let (mut faults, mut waypoints) = (BTreeSet::new(), BTreeSet::new());
-    for path in
-        [folder.join("drills"), folder].into_iter().flat_map(|folder| std::fs::read_dir(folder).unwrap()).map(|entry| entry.unwrap().path())
-    {
-        if path.extension().is_some_and(|extension| extension == "toml") {
-            let (name, text) = (path.file_stem().unwrap().to_string_lossy(), std::fs::read_to_string(&path).unwrap());
-            // Also refuses what cannot be drawn: a waypoint that no code has, a target that a fault does not take.
-            let plans: Vec<Plan> = (0..4).map(|seed| Plan::draw(&name, &text, seed).unwrap()).collect();
-            if plans.iter().any(|plan| plan.knobs.founding_cut) {
-                waypoints.extend(crate::run::FOUNDING.map(str::to_owned));
-            }
-            for fault in plans.into_iter().flat_map(|plan| plan.faults) {
-                faults.insert(fault.fault);
-                if let Moment::Reached { waypoint, .. } = fault.when {
-                    waypoints.insert(waypoint);
-                }
-            }
-        }
-    }
-    waypoints.extend(crate::snapshots::STEPS.map(str::to_owned));
-    // Of a narrowed swarm, only the faults that every seed has.
-    faults.extend(crate::narrowed::ALL.iter().flat_map(|narrowed| narrowed.faults));
-    let missed: Vec<&str> = Fault::ALL.iter().filter(|fault| !faults.contains(fault)).map(|fault| fault.name()).collect();
-    assert!(missed.is_empty(), "{missed:?}");
-    let missed: Vec<&&str> = runtime::probe::WAYPOINTS.iter().filter(|name| !waypoints.contains(**name)).collect();
-    assert!(missed.is_empty(), "{missed:?}");
 }
 
 #[test]

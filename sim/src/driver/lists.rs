@@ -1,0 +1,83 @@
+//! Prints the scenarios, and the tables in `sim/lists/`. Those are read from the checkout, so that an edit needs no build.
+
+use std::process::ExitCode;
+
+use clap::Args;
+
+use crate::driver::{narrowed, reproduce, scenarios};
+
+#[derive(Args)]
+pub struct Filter {
+    /// Only the entries whose name or section contains this
+    word: Option<String>,
+}
+
+pub fn scenarios() -> Result<ExitCode, String> {
+    for name in scenarios::names()? {
+        println!("{name:28} {}", scenarios::load(&name)?.claim);
+    }
+    for narrowed in narrowed::ALL {
+        println!("{:28} {}", narrowed.name, narrowed.describe());
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Prints the list `name`. Fails if the filter leaves nothing of it.
+pub fn print(name: &str, filter: &Filter) -> Result<ExitCode, String> {
+    let word = filter.word.as_deref().unwrap_or_default();
+    let text = render(&read(name)?, word);
+    if text.is_empty() {
+        return Err(format!("nothing is called `{word}`; `cargo sim {name}` prints the whole list"));
+    }
+    print!("{}", text.trim_start());
+    Ok(ExitCode::SUCCESS)
+}
+
+fn read(name: &str) -> Result<String, String> {
+    let path = reproduce::root().join(format!("sim/lists/{name}.md"));
+    std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// The rows of Markdown tables as plain text, under the titles of their sections.
+fn render(list: &str, word: &str) -> String {
+    let has_word = |text: &str| text.to_lowercase().contains(&word.to_lowercase());
+    let cells = |row: &str| row.trim_matches('|').split(" | ").map(|cell| cell.trim().replace(['`', '\\'], "")).collect::<Vec<_>>();
+    let mut text = String::new();
+    for (title, table) in list.split("\n## ").skip(1).filter_map(|section| section.split_once('\n')) {
+        let mut rows = table.lines().filter(|line| line.starts_with("| ")).map(cells);
+        let columns = rows.next().unwrap_or_default();
+        for (number, row) in rows.filter(|row| has_word(title) || has_word(&row[0])).enumerate() {
+            if number == 0 {
+                text += &format!("\n{title}\n");
+            }
+            text += &format!("  {}\n", row[0]);
+            for (column, cell) in columns.iter().zip(&row).skip(1) {
+                text += &if columns.len() > 2 { format!("      {column}: {cell}\n") } else { format!("      {cell}\n") };
+            }
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::driver::drill::Drill;
+    use clap::ValueEnum;
+    use jepsen_like::scenario::Fault;
+
+    #[test]
+    fn a_word_selects_rows_or_a_whole_section() {
+        let list = "# All\n\n## One\n| check | demand |\n|---|---|\n| `a` | b |\n| `b` | c |\n\n## Two\n| x | y |\n|---|---|\n| d | e |\n";
+        assert_eq!([render(list, "b"), render(list, "two")], ["\nOne\n  b\n      c\n", "\nTwo\n  d\n      e\n"]);
+    }
+
+    #[test]
+    fn every_drill_fault_and_conditional_check_is_listed() {
+        let drills = Drill::value_variants().iter().map(|drill| ("drills", crate::driver::processes::word(drill)));
+        let faults = Fault::ALL.iter().map(|fault| ("syntax", fault.name().to_owned()));
+        for (list, name) in drills.chain(faults).chain(crate::armed::CONDITIONAL.iter().map(|check| ("checks", (*check).to_owned()))) {
+            assert!(!render(&read(list).unwrap(), &name).is_empty(), "sim/lists/{list}.md lacks {name}");
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! [`RebuildRate`]: a disk of a wide node dies, and is rebuilt beside light clients.
+//!
+//! A real disk has hundreds of slots, so a new fill begins whenever one ends. Here it has one slot for each other disk of its node, and
+//! most disks idle while the slowest fill ends. The rate by the clock is therefore too low. The *steady* rate follows from Little's law:
+//! the most fills that ran at once, times the bytes of a slot, over the mean time of a fill. It is somewhat too high, because the last
+//! fills have less competition, and the seconds between two fills of a disk do not count.
+
+use super::{BUCKET, WideNodes, start};
+use crate::cluster::Cluster;
+use crate::driver::scaling::hardware::{Measurement, Stopwatch};
+use crate::driver::scaling::objects::{Objects, Verb};
+use crate::driver::scaling::victim::{Victim, VolumeContent};
+use futures::future::try_join_all;
+use protocol::limits::BLOB_BYTES;
+use protocol::{ClusterMap, Scheme, SlotPlace};
+use rand::seq::{IteratorRandom, SliceRandom};
+use rand_chacha::ChaCha12Rng;
+use runtime::side::stream_for;
+use runtime::time;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+const SERVERS: u8 = 3;
+const GBIT: u64 = 25;
+/// The rates are extrapolated to a full disk of this size.
+const DISK_BYTES: f64 = 12e12;
+const OBJECT_BYTES: u64 = 1 << 20;
+const GETS_PER_S: u32 = 10;
+const PUTS_PER_S: u32 = 2;
+/// The clients begin so long before the disk dies, so that repair knows of them.
+const LEAD: Duration = Duration::from_secs(3);
+/// Between two counts of the fills.
+const LOOK: Duration = Duration::from_millis(10);
+
+/// One row of the result.
+#[derive(Serialize, Deserialize)]
+pub struct RebuildRate {
+    /// From the start of the first fill to the end of the last.
+    by_clock: Measurement,
+    fills_max: usize,
+    /// The sum over all fills.
+    fill_seconds: f64,
+}
+
+impl WideNodes {
+    /// The rate with so many `disks` in each node. Fails if a client reads wrong bytes, or a shard is missing in the end.
+    pub async fn measure_rebuild(self, seed: u64, disks: usize) -> Result<RebuildRate, String> {
+        let shape = self.shape(SERVERS, disks);
+        let cluster = start(seed, shape, 1).await?;
+        let objects = Objects::new(seed, vec![BUCKET.to_owned()], OBJECT_BYTES);
+        for number in 0..2 * shape.nodes() * disks {
+            objects.request(&cluster.client(number % shape.nodes()), Verb::Put).await?;
+        }
+        let mut random = stream_for(seed, "layouts", 0, 0);
+        let layouts = (1..disks).map(|_| draw_layout(&cluster.bootstrap.map, self.scheme, &mut random)).collect();
+        let content = VolumeContent { scheme: self.scheme, blobs: self.blobs, blob_bytes: BLOB_BYTES };
+        let victim = Victim::write(&cluster, layouts, content).await?;
+
+        self.slow_down(&cluster, GBIT);
+        let mut rate = None;
+        let rebuilding = async {
+            time::sleep(LEAD).await;
+            victim.rebuild(&cluster).await
+        };
+        runtime::select! {
+            rebuilt = rebuilding => rebuilt?,
+            served = send_light_load(&cluster, &objects) => served?,
+            () = watch_fills(&cluster, &victim, &mut rate) => {}
+        }
+        victim.verify(&cluster).await?;
+        let mut rate = rate.ok_or("the fills were too short to be seen: raise --blobs")?;
+        rate.by_clock.failed = objects.take_counts().1;
+        Ok(rate)
+    }
+}
+
+impl RebuildRate {
+    pub const HEADER: &str = "| nodes, drives | fills at once | MiB/s: by the clock, steady | hours for 12 TB: by the clock, steady \
+        | drives busy: mean, most | failed requests |\n|---|---|---|---|---|---|";
+
+    /// Its line under [`RebuildRate::HEADER`].
+    pub fn row(&self) -> String {
+        let Measurement { nodes, drives, seconds, mib_per_second, busy_mean, busy_most, failed, .. } = self.by_clock;
+        let both = [mib_per_second, mib_per_second * seconds * self.fills_max as f64 / self.fill_seconds];
+        let rates = both.map(|rate| format!("{rate:.0}")).join(", ");
+        let hours = both.map(|rate| format!("{:.1}", DISK_BYTES / f64::from(1 << 20) / rate / 3600.0)).join(", ");
+        let busy = [busy_mean, busy_most].map(|share| format!("{:.0} %", 100.0 * share)).join(", ");
+        format!("| {nodes}, {drives} | {} | {rates} | {hours} | {busy} | {failed} |", self.fills_max)
+    }
+}
+
+/// Keeps `rate` as it would be if the fills that were seen so far were all. Never returns.
+async fn watch_fills(cluster: &Cluster, victim: &Victim, rate: &mut Option<RebuildRate>) {
+    while victim.running_fills(cluster) == 0 {
+        time::sleep(LOOK).await;
+    }
+    let stopwatch = Stopwatch::start(cluster);
+    let mut fills_max = 0;
+    let mut fill_seconds = 0.0;
+    loop {
+        let fills = victim.running_fills(cluster);
+        let counted = time::now();
+        time::sleep(LOOK).await;
+        if fills > 0 {
+            fills_max = fills.max(fills_max);
+            fill_seconds += fills as f64 * time::since(counted).as_secs_f64();
+            *rate = Some(RebuildRate { by_clock: stopwatch.stop("rebuild", victim.bytes(), 0), fills_max, fill_seconds });
+        }
+    }
+}
+
+/// Clients at all gateways send one request a second each. Returns only with an error.
+async fn send_light_load(cluster: &Cluster, objects: &Objects) -> Result<(), String> {
+    try_join_all((0..GETS_PER_S + PUTS_PER_S).map(|number| send_each_second(cluster, objects, number))).await.map(drop)
+}
+
+async fn send_each_second(cluster: &Cluster, objects: &Objects, number: u32) -> Result<(), String> {
+    let client = cluster.client(number as usize % cluster.machines.len());
+    let verb = if number < PUTS_PER_S { Verb::Put } else { Verb::Get };
+    let mut due = time::now() + Duration::from_secs(1) * number / (GETS_PER_S + PUTS_PER_S);
+    loop {
+        time::sleep_until(due).await;
+        objects.request(&client, verb).await?;
+        due += Duration::from_secs(1);
+    }
+}
+
+/// The nodes take slots in turn, from the victim's on, each on a drawn disk.
+fn draw_layout(map: &ClusterMap, scheme: Scheme, random: &mut ChaCha12Rng) -> Vec<SlotPlace> {
+    let mut slots = vec![Victim::place(map)];
+    for node in map.nodes.iter().cycle().take(scheme.total() - 1) {
+        let free = node.drives.iter().filter(|drive| slots.iter().all(|slot| slot.drive != drive.id));
+        let drive = free.choose(random).expect("a node has a disk for each of its slots").id;
+        slots.push(SlotPlace { node: node.id, drive });
+    }
+    slots.shuffle(random);
+    slots
+}
