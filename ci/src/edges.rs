@@ -13,7 +13,7 @@ use crate::workspace::{self, Flavour};
 use crate::{circles, deletions, frozen_lists, invariants, links, planted, sources};
 
 /// crate -> those of ours that it may depend on, outside its tests.
-const TABLE: [(&str, &[&str]); 30] = [
+const TABLE: [(&str, &[&str]); 32] = [
     ("protocol", &[]),
     ("erasure", &[]),
     ("access", &[]),
@@ -147,9 +147,29 @@ const TABLE: [(&str, &[&str]); 30] = [
         ],
     ),
     ("jepsen-like", &["runtime", "protocol"]),
+    ("sim-base", &["jepsen-like", "placement", "consensus", "access", "runtime", "protocol"]),
+    // Neither the node nor the gateway: an edit of a lower crate would have to build them before its drill can run.
+    (
+        "crate-drills",
+        &[
+            "sim-base",
+            "jepsen-like",
+            "repair",
+            "placement",
+            "metadata",
+            "storage",
+            "consensus",
+            "drive",
+            "erasure",
+            "access",
+            "runtime",
+            "protocol",
+        ],
+    ),
     (
         "sim",
         &[
+            "sim-base",
             "keepstone",
             "jepsen-like",
             "access",
@@ -169,6 +189,7 @@ const TABLE: [(&str, &[&str]); 30] = [
         "drills",
         &[
             "sim",
+            "crate-drills",
             "keepstone",
             "jepsen-like",
             "access",
@@ -176,7 +197,6 @@ const TABLE: [(&str, &[&str]); 30] = [
             "protocol",
             "repair",
             "drive",
-            "erasure",
             "consensus",
             "metadata",
             "placement",

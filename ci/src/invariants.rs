@@ -79,6 +79,8 @@ fn is_check(tree: &Tree, name: &str) -> bool {
         tree,
         &[
             "sim/src/",
+            "sim/base/src/",
+            "sim/crate-drills/src/",
             "sim/drills/src/",
             "jepsen-like/src/check/",
             "jepsen-like/src/calm/",

@@ -5,7 +5,17 @@ use crate::markdown;
 use crate::tree::Tree;
 
 /// A code span that begins with one of these and ends in `.rs` is a path from the root of the repository.
-const SOURCE_FOLDERS: [&str; 7] = ["crates/", "node/", "sim/src/", "sim/drills/src/", "jepsen-like/src/", "ci/src/", "ci/chaos/src/"];
+const SOURCE_FOLDERS: [&str; 9] = [
+    "crates/",
+    "node/",
+    "sim/src/",
+    "sim/base/src/",
+    "sim/crate-drills/src/",
+    "sim/drills/src/",
+    "jepsen-like/src/",
+    "ci/src/",
+    "ci/chaos/src/",
+];
 /// The book has only the pages that this one lists.
 const CONTENTS: &str = "docs/SUMMARY.md";
 

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 use crate::planted::{PlantedTree, copy};
 use crate::{children, parallel, workspace};
 
+/// Says where the code of each drill is.
+const DRILLS: &str = "sim/lists/drills.md";
 /// A build says what it is at, this often.
 const PROGRESS_EVERY: Duration = Duration::from_secs(15);
 
@@ -20,7 +22,15 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
             return with_bugs(&PlantedTree::read()?, &bugs, arguments);
         }
     }
-    let mut build = if needs_drills(arguments) { workspace::build_simulator_and_drills() } else { workspace::build_simulator() };
+    let list = workspace::root().join(DRILLS);
+    let list = std::fs::read_to_string(&list).map_err(|error| format!("{}: {error}", list.display()))?;
+    let (mut build, program) = if is_crate_drill(arguments, &list) {
+        (workspace::build_crate_drills(), workspace::simulator().with_file_name("crate-drills"))
+    } else if needs_drills(arguments) {
+        (workspace::build_simulator_and_drills(), workspace::simulator())
+    } else {
+        (workspace::build_simulator(), workspace::simulator())
+    };
     let started = Instant::now();
     let show = || {
         let progress = children::building().unwrap_or_else(|| "waiting for cargo: a download, a build script or another build".to_owned());
@@ -31,7 +41,12 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, String> {
         return Ok(workspace::exit_code(built));
     }
     // In the caller's folder: arguments may name files.
-    Ok(workspace::exit_code(workspace::run(Command::new(workspace::simulator()).args(arguments))?))
+    Ok(workspace::exit_code(workspace::run(Command::new(program).args(arguments))?))
+}
+
+/// Whether the command runs one drill whose code the `list` of drills places in `crate-drills`. That program needs no build of the node.
+fn is_crate_drill(arguments: &[String], list: &str) -> bool {
+    matches!(arguments, [command, name, ..] if command == "drill" && list.contains(&format!("\n| `{name}` | `crate-drills/")))
 }
 
 /// Whether the command can run a drill. A needless yes costs a build; a wrong no would run the drills of an older build.
@@ -96,6 +111,14 @@ mod tests {
             [true; 5]
         );
         assert_eq!(["run smoke --seed 1", "swarm --wall 9", "sweep all-power-lost", "drill --help"].map(needs), [false; 4]);
+    }
+
+    #[test]
+    fn only_one_drill_of_a_single_crate_does_without_the_simulator() {
+        let list = std::fs::read_to_string(workspace::root().join(DRILLS)).unwrap();
+        let is_short = |line: &str| is_crate_drill(&line.split(' ').map(str::to_owned).collect::<Vec<_>>(), &list);
+        assert_eq!(["drill rows --seed 1", "drill slot --seed 1 --log info"].map(is_short), [true; 2]);
+        assert_eq!(["drill store --seed 1", "drill row --seed 1", "drill", "run rows --seed 1"].map(is_short), [false; 4]);
     }
 
     #[test]

@@ -77,10 +77,16 @@ const ALLOWED: &[Excuse] = &[
     ("sim/src/driver/", "files", "reads scenarios, writes reports"),
     ("sim/src/driver/", "threads", "each simulation needs a fresh thread; the driver waits for processes"),
     ("sim/src/driver/", "clocks", "the driver shows how long a sweep took"),
+    ("sim/base/src/driver/", "processes", "asks git for the commit"),
+    ("sim/base/src/driver/", "files", "writes the events of a run, and reads what its process took"),
+    ("sim/base/src/driver/", "clocks", "the driver shows how long a run took"),
+    ("sim/base/src/lib.rs", "runtimes", "it is built only for madsim"),
+    ("sim/crate-drills/src/lib.rs", "runtimes", "the drills are built only for madsim"),
+    ("sim/crate-drills/src/main.rs", "runtimes", "the drills are built only for madsim"),
     ("sim/src/lib.rs", "runtimes", "the second composition root is built only for madsim"),
     ("sim/src/main.rs", "runtimes", "the second composition root is built only for madsim"),
     ("sim/drills/", "runtimes", "the drills are built only for madsim, and one spawns a local task"),
-    ("sim/src/driver/heap.rs", "unsafe", "a simulation has a heap of its own"),
+    ("sim/base/src/driver/heap.rs", "unsafe", "a simulation has a heap of its own"),
 ];
 
 /// Names that say nothing about what a file or type is.

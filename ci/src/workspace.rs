@@ -37,7 +37,7 @@ fn selection(flavour: Flavour) -> impl Iterator<Item = String> {
 
 fn excluded(flavour: Flavour) -> &'static [&'static str] {
     match flavour {
-        Flavour::Production => &["sim", "drills"],
+        Flavour::Production => &["sim", "sim-base", "crate-drills", "drills"],
         // Tools, and crates with tests that no simulator could change. What `sim` needs of them is built as its dependency.
         Flavour::Simulation => {
             &["ci", "bench", "chaos", "exports", "keepstone", "node-*", "remote", "protocol", "erasure", "access", "jepsen-like"]
@@ -70,6 +70,14 @@ pub fn build_simulator() -> Command {
 pub fn build_simulator_and_drills() -> Command {
     let mut command = build_simulator();
     command.args(["--bin", "drills"]);
+    command
+}
+
+/// Build only the program with the drills of single crates, which lies beside the simulator. Its test is named for the reason that
+/// [`build_simulator`] gives.
+pub fn build_crate_drills() -> Command {
+    let mut command = tests(Flavour::Simulation, "build");
+    command.args(["--bin", "crate-drills", "--test", "program"]);
     command
 }
 

@@ -4,7 +4,8 @@ mod addresses;
 mod balancer;
 mod membership;
 
-pub use addresses::{Outsider, Site};
+pub use addresses::Site;
+pub use sim_base::outsider::Outsider;
 
 use crate::canary::{Canary, LyingDisk};
 use crate::plan::{DriveAddress, Knobs, Plan, Shape};

@@ -30,9 +30,10 @@ use rand::Rng;
 use runtime::side::{self, Clock, Machine, stream_for};
 use runtime::task;
 use runtime::time;
+use sim_base::passages::BEGAN_NS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Simulated time in which a new cluster must serve.
@@ -54,9 +55,6 @@ const ANOTHER_TRY_WITHIN: Duration = Duration::from_secs(60);
 const TRIAL_SHARE: f64 = 0.4;
 /// How often the judge looks at the drives when nothing is acknowledged.
 const WATCH_INTERVAL: Duration = Duration::from_millis(200);
-
-/// Simulated nanoseconds at which the workloads of this process began. The times of a plan count from there.
-pub(crate) static BEGAN_NS: AtomicU64 = AtomicU64::new(0);
 
 /// What a run found.
 #[derive(Debug, Default)]

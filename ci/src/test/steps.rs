@@ -13,8 +13,14 @@ use crate::workspace::{self, Flavour};
 use crate::{chaos, parallel};
 
 /// The packages with code under `cfg(madsim)`, which production clippy does not see, and their folders.
-const WITH_SIMULATED_CODE: [(&str, &str); 4] =
-    [("runtime", "crates/runtime/"), ("consensus", "crates/consensus/"), ("sim", "sim/"), ("drills", "sim/drills/")];
+const WITH_SIMULATED_CODE: [(&str, &str); 6] = [
+    ("runtime", "crates/runtime/"),
+    ("consensus", "crates/consensus/"),
+    ("sim", "sim/"),
+    ("sim-base", "sim/base/"),
+    ("crate-drills", "sim/crate-drills/"),
+    ("drills", "sim/drills/"),
+];
 /// Production tests that run at once, beyond one for each processor: many of them wait for timers.
 const EXTRA_JOBS: usize = 3;
 /// With this variable, `ci/properties` draws a new seed for each property.

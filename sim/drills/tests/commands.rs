@@ -6,15 +6,23 @@ use std::path::Path;
 use std::process::Command;
 
 /// The last line of a command that succeeds.
-fn last_line(command: &str) -> String {
-    let simulator = Path::new(env!("CARGO_BIN_EXE_drills")).with_file_name("sim");
-    let output = Command::new(simulator).args(command.split(' ')).output().expect("`cargo ci test` builds `sim` too");
+fn last_line(program: &str, command: &str) -> String {
+    let program = Path::new(env!("CARGO_BIN_EXE_drills")).with_file_name(program);
+    let output = Command::new(program).args(command.split(' ')).output().expect("`cargo ci test` builds all programs");
     assert!(output.status.success(), "{command}: {output:?}");
     String::from_utf8_lossy(&output.stdout).lines().last().unwrap().to_owned()
 }
 
 #[test]
 fn a_drill_repeats_event_for_event() {
-    assert_eq!(last_line("drill slot --seed 7"), last_line("replay --drill slot --seed 7"));
-    assert!(last_line("diff --drill slot --seed 7").starts_with("the same, all "));
+    assert_eq!(last_line("sim", "drill slot --seed 7"), last_line("sim", "replay --drill slot --seed 7"));
+    assert!(last_line("sim", "diff --drill slot --seed 7").starts_with("the same, all "));
+}
+
+/// A sweep runs one program, and the command that it prints for a failure runs the other.
+#[test]
+fn a_drill_of_a_single_crate_has_the_same_events_in_both_programs() {
+    for command in ["drill slot --seed 7", "drill rows --seed 1", "drill group --seed 1"] {
+        assert_eq!(last_line("sim", command), last_line("crate-drills", command), "{command}");
+    }
 }

@@ -1,4 +1,4 @@
-//! The addresses of all simulated machines.
+//! The addresses of all simulated nodes.
 
 use node::config::Encryption;
 use node::secrets::Secrets;
@@ -53,43 +53,5 @@ impl Site {
             Site::GatewayDrill => "gateway-drill-node",
             Site::Peer => "peer-node",
         }
-    }
-}
-
-/// The machines that run no node. All are listed here, so that no two share an address.
-#[derive(Clone, Copy)]
-pub enum Outsider {
-    Clients,
-    Operator,
-    Receiver,
-    Drill,
-    Proposer,
-    Observer,
-    Changer,
-    GroupDrill,
-    StoreDrill,
-    CostDrill,
-    StepDrill,
-    FlakyDrill,
-    MovesDrill,
-    CacheDrill,
-    CacheObserver,
-    DriveDrill,
-    HostDrill,
-    LeaderDrill,
-    RepairDrill,
-    GatewayDrill,
-    RowsDrill,
-    Administrator,
-    PeerOperator,
-    PlainStore,
-    Archivist,
-    Rescuer,
-    Balancer,
-}
-
-impl Outsider {
-    pub fn address(self) -> IpAddr {
-        IpAddr::V4(Ipv4Addr::new(10, 2, 0, self as u8 + 1))
     }
 }

@@ -5,8 +5,9 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 use runtime::side;
+use sim_base::driver::process::{self, DrillArguments, refuse};
 
-use crate::driver::drill::{Drill, DrillCode};
+use crate::driver::drill::DrillCode;
 use crate::driver::leaks::{self, Leak};
 use crate::driver::once::{self, Options};
 use crate::driver::processes::Source;
@@ -53,13 +54,7 @@ enum Command {
     /// Prove that each planted bug is found
     Bugs(bugs::Arguments),
     /// Run one seed of a drill; the last line on stdout is the event hash
-    Drill {
-        drill: Drill,
-        #[arg(long)]
-        seed: u64,
-        #[command(flatten)]
-        options: Options,
-    },
+    Drill(DrillArguments),
     /// Let a known leak of nondeterminism into a run: its event hash must differ from process to process
     Leak {
         kind: Leak,
@@ -131,7 +126,7 @@ pub fn main() -> ExitCode {
         Command::Scaling(arguments) => scaling::run(&arguments),
         Command::Availability(arguments) => availability::run(&arguments),
         Command::Bugs(arguments) => bugs::run(&arguments),
-        Command::Drill { drill, seed, options } => once::run(Source::Drill { drill, seed }, &options),
+        Command::Drill(DrillArguments { drill, seed, options }) => once::run(Source::Drill { drill, seed }, &options),
         Command::Leak { kind, seed } => {
             side::run(side::Settings::new(seed), move || async move { leaks::spill(kind) });
             println!("event hash: {:016x}", side::event_hash());
@@ -154,19 +149,16 @@ pub fn main() -> ExitCode {
 /// The same in the program that has the `code` of the drills. It takes only the commands that run one drill.
 pub fn main_of_drills(code: DrillCode) -> ExitCode {
     let asked = match Cli::parse().command {
-        Command::Drill { drill, seed, options } => Some((Source::Drill { drill, seed }, options)),
+        Command::Drill(DrillArguments { drill, seed, options }) => Some((Source::Drill { drill, seed }, options)),
         Command::Replay(Replay { which, options }) => which.one().ok().map(|source| (source, options)),
         _ => None,
     };
     let Some((Source::Drill { drill, seed }, options)) = asked else {
         return refuse("this program runs one drill; use `cargo sim` for everything else".to_owned());
     };
-    once::drill(code, drill, seed, &options).unwrap_or_else(refuse)
-}
-
-fn refuse(reason: String) -> ExitCode {
-    eprintln!("sim: {reason}");
-    ExitCode::from(2)
+    crate::log::start(options.log.as_deref())
+        .and_then(|()| process::drill(code, &DrillArguments { drill, seed, options }))
+        .unwrap_or_else(refuse)
 }
 
 fn run(arguments: &Run) -> Result<ExitCode, String> {

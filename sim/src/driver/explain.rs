@@ -45,7 +45,7 @@ pub fn run(arguments: Arguments) -> Result<ExitCode, String> {
     eprintln!("running {} seed {}; times count from the start of the workloads", plan.scenario, plan.seed);
     Life::follow(subject.clone());
     let report = once::run_plan(plan, &Options { defects: arguments.defects, json: true, ..Options::default() })?;
-    let began_ns = crate::run::BEGAN_NS.load(Ordering::Relaxed);
+    let began_ns = sim_base::passages::BEGAN_NS.load(Ordering::Relaxed);
     let mut lines = Vec::new();
     Life::with(|life| lines = life.story.lines(began_ns));
     if lines.is_empty() {

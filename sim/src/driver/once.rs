@@ -1,66 +1,20 @@
-//! One run in this process: what `run`, `replay` and `drill` do, and what the processes of a sweep are.
+//! One run in this process: what `run` and `replay` do, and what the processes of a sweep are.
 #![allow(clippy::disallowed_methods, reason = "around the simulation, not in it: the real clock")]
 
-use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use clap::Args;
 use runtime::side;
+pub use sim_base::driver::process::Options;
+use sim_base::driver::process::{TIME_MAX, conclude, prepare};
 
-use crate::driver::defects::Defects;
-use crate::driver::drill::{self, Drill, DrillCode};
-use crate::driver::heap;
 use crate::driver::outcome::Outcome;
-use crate::driver::processes::{self, Run, Source};
-use crate::driver::reproduce;
-use crate::driver::which;
+use crate::driver::processes::Source;
+use crate::driver::{drill, heap, which};
 use crate::fail_fast;
-use crate::judge;
 use crate::plan::Plan;
 use crate::run::{self, Report};
-use crate::subject::Subject;
 use crate::timeline::Watch;
-use crate::violation;
-
-/// Simulated time for a drill, and for a plan beyond its workloads. A run that needs more is taken to hang.
-const TIME_MAX: Duration = Duration::from_secs(3 * 3600);
-
-/// What is to be seen of a run.
-#[derive(Args, Clone, Debug, Default)]
-pub struct Options {
-    /// Write every event to FILE, or to stdout if it is `-`: number, simulated nanoseconds, machine, kind, length,
-    /// checksum, hash so far, and what can be read of it
-    #[arg(long, value_name = "FILE")]
-    pub events: Option<PathBuf>,
-    #[command(flatten)]
-    pub defects: Defects,
-    /// Log of all nodes to stderr: error, warn, info, debug, or `crate=level` pairs
-    #[arg(long, value_name = "FILTER")]
-    pub log: Option<String>,
-    /// Print the outcome as one line of JSON, and nothing else
-    #[arg(long)]
-    pub json: bool,
-    /// Write what nodes, groups, faults and clients did over time to FILE, as JSON
-    #[arg(long, value_name = "FILE")]
-    pub timeline: Option<PathBuf>,
-    /// End the run at its first violation, or at the first of CHECK
-    #[arg(long, value_name = "CHECK", num_args = 0..=1, require_equals = true, conflicts_with = "timeline")]
-    #[arg(default_missing_value = fail_fast::ANY_CHECK)]
-    pub fail_fast: Option<String>,
-}
-
-impl Options {
-    fn prints_events(&self) -> bool {
-        self.events.as_ref().is_some_and(|path| path.as_os_str() == "-")
-    }
-
-    /// Whether stdout is for people.
-    fn prints_text(&self) -> bool {
-        !self.json && !self.prints_events()
-    }
-}
 
 /// Run `source` and print the outcome; success if nothing was found. An error means that a file or an option is wrong.
 pub fn run(source: Source, options: &Options) -> Result<ExitCode, String> {
@@ -68,56 +22,11 @@ pub fn run(source: Source, options: &Options) -> Result<ExitCode, String> {
         return Err(drill::hand_over());
     }
     let (started, plan) = (Instant::now(), which::plan(&source)?);
-    let (name, seed) = (plan.scenario.clone(), plan.seed);
-    conclude(source, name, seed, run_plan(plan, options)?, started, options)
-}
-
-/// As [`run`], in the program that has the `code` of the drills.
-pub fn drill(code: DrillCode, drill: Drill, seed: u64, options: &Options) -> Result<ExitCode, String> {
-    if options.timeline.is_some() {
-        return Err("a drill has no timeline; run it with --log or --events".to_owned());
-    }
-    let started = Instant::now();
-    prepare(options)?;
-    let check = options.fail_fast.clone();
-    let report = side::run(side::Settings { time_max: TIME_MAX, ..side::Settings::new(seed) }, move || async move {
-        heap::begin();
-        let violations = fail_fast::until_violation(check, code(drill, seed)).await.unwrap_or_else(|first| first);
-        Report { violations, took: Duration::from_nanos(side::elapsed_ns()), ..Report::default() }
-    });
-    conclude(Source::Drill { drill, seed }, processes::drill_title(drill), seed, report, started, options)
-}
-
-fn conclude(source: Source, name: String, seed: u64, report: Report, started: Instant, options: &Options) -> Result<ExitCode, String> {
-    let wall_seconds = started.elapsed().as_secs_f64();
-    side::end_record();
-
-    let idle: Vec<String> = report.deeds.idle().map(|deed| format!("at {:.3} s: {}", deed.at.as_secs_f64(), deed.what)).collect();
-    let outcome = Outcome {
-        scenario: name,
-        seed,
-        hash: Some(format!("{:016x}", side::event_hash())),
-        subject: Subject::of(&report.violations),
-        armed: crate::armed::all(),
-        passages: crate::strike::passages::take(),
-        violations: violation::abridged(report.violations),
-        tally: report.tally,
-        events: side::event_count(),
-        simulated_seconds: report.took.as_secs_f64(),
-        began_ns: run::BEGAN_NS.load(Ordering::Relaxed),
-        wall_seconds,
-        processor_seconds: processor_seconds(),
-        exposure: report.exposure,
-        peak_bytes: peak_bytes(),
-        places: side::places_of_bugs().into_iter().map(str::to_owned).collect(),
-        probes: side::probes().into_iter().map(|(name, count)| (name.to_owned(), count)).collect(),
-    };
-    if options.json {
-        println!("{}", serde_json::to_string(&outcome).map_err(|error| error.to_string())?);
-    } else if options.prints_text() {
-        print(&outcome, &idle, &Run { source, defects: options.defects.clone() });
-    }
-    Ok(if outcome.failed() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    let (scenario, seed) = (plan.scenario.clone(), plan.seed);
+    let Report { tally, violations, deeds, exposure, took } = run_plan(plan, options)?;
+    let idle: Vec<String> = deeds.idle().map(|deed| format!("at {:.3} s: {}", deed.at.as_secs_f64(), deed.what)).collect();
+    let found = Outcome { scenario, seed, violations, tally, exposure, simulated_seconds: took.as_secs_f64(), ..Outcome::default() };
+    conclude(source, found, &idle, started, options)
 }
 
 /// Run `plan` without printing its outcome.
@@ -127,6 +36,7 @@ pub fn run_plan(plan: Plan, options: &Options) -> Result<Report, String> {
         println!("scenario {} seed {}: {}", plan.scenario, plan.seed, scenario.claim);
         print_faults(&plan);
     }
+    crate::log::start(options.log.as_deref())?;
     prepare(options)?;
     side::shrink_limits(plan.knobs.small_limits.clone());
     let watch = if options.timeline.is_some() { Watch::on() } else { Watch::off() };
@@ -144,20 +54,6 @@ pub fn run_plan(plan: Plan, options: &Options) -> Result<Report, String> {
     Ok(report)
 }
 
-/// Switch on the defects, the log and the record of events, and keep panics.
-fn prepare(options: &Options) -> Result<(), String> {
-    crate::log::start(options.log.as_deref())?;
-    options.defects.switch_on();
-    if options.prints_events() {
-        side::record_events(Box::new(std::io::BufWriter::with_capacity(1 << 16, std::io::stdout())));
-    } else if let Some(path) = &options.events {
-        let file = std::fs::File::create(path).map_err(|error| format!("{}: {error}", path.display()))?;
-        side::record_events(Box::new(std::io::BufWriter::with_capacity(1 << 16, file)));
-    }
-    judge::watch_panics();
-    Ok(())
-}
-
 /// The faults of a plan, one a line, and the phases that it skips.
 pub fn print_faults(plan: &Plan) {
     for fault in &plan.faults {
@@ -166,44 +62,4 @@ pub fn print_faults(plan: &Plan) {
     if !plan.knobs.skipped_phases.is_empty() {
         println!("  skipped phases: {}", serde_json::json!(plan.knobs.skipped_phases));
     }
-}
-
-/// Most memory that this process ever had resident; 0 where the system does not tell.
-fn peak_bytes() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0) * 1024
-}
-
-/// The processor time of this process so far; 0 where the system does not tell.
-fn processor_seconds() -> f64 {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // After the program's name, the 12th and 13th fields are its time in user and kernel mode, in hundredths of a second.
-    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
-    fields.skip(11).take(2).filter_map(|ticks| ticks.parse::<f64>().ok()).sum::<f64>() / 100.0
-}
-
-fn print(outcome: &Outcome, idle: &[String], run: &Run) {
-    let tally: Vec<String> = outcome.tally.iter().map(|(name, count)| format!("{count} {name}")).collect();
-    println!(
-        "{:.1} simulated seconds in {:.2} s ({:.0} a second), {} events, at most {} MiB{}{}",
-        outcome.simulated_seconds,
-        outcome.wall_seconds,
-        outcome.simulated_seconds / outcome.wall_seconds,
-        outcome.events,
-        outcome.peak_bytes >> 20,
-        if tally.is_empty() { "" } else { "; " },
-        tally.join(", ")
-    );
-    for idle in idle {
-        println!("a fault found nothing to strike, {idle}");
-    }
-    for violation in outcome.violation_lines() {
-        println!("VIOLATION: {violation}");
-    }
-    if outcome.failed() {
-        run.explanation(outcome).iter().for_each(|command| println!("why:   {command}"));
-        println!("again: {}", reproduce::line(&run.command()));
-    }
-    println!("event hash: {}", outcome.hash.as_deref().unwrap_or("none"));
 }

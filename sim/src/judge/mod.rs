@@ -17,7 +17,6 @@ mod facts;
 mod fences;
 mod followers;
 mod growth;
-mod hazards;
 mod held;
 mod keyless;
 mod late;
@@ -34,7 +33,6 @@ mod moved;
 mod mover;
 mod orphans;
 mod outages;
-mod panics;
 mod promise;
 mod queues;
 mod ranges;
@@ -73,15 +71,14 @@ mod works;
 
 pub use details::space;
 pub use facts::{Facts, words};
-pub use hazards::take_hazards;
 pub use held::HeldBlobs;
 pub use life::Life;
-pub use panics::{take_panics, watch_panics};
 pub use promise::OwedRequests;
 pub use rollback::Rollback;
 pub use root_log::{PROPOSER, ProposalName};
 pub use safety::StatusAudit;
 pub use served::served_records_are_whole;
+pub use sim_base::panics::{take_panics, watch_panics};
 pub use slowness::{LoadOutcome, judge_latency};
 pub use witness::AcceptedCommand;
 
@@ -102,6 +99,7 @@ use logs::Logs;
 use protocol::{BlobId, BucketId, DriveId, GroupId, Home, ROOT, ReplicaId};
 use runtime::side::{self, Machine};
 use runtime::time::Instant;
+use sim_base::hazards::take_hazards;
 use slots::Slots;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -547,7 +545,7 @@ impl Judge {
         };
         found.extend(side::repeated().into_iter().map(repeated));
         found.extend(take_hazards());
-        found.extend(panics::take_panics());
+        found.extend(take_panics());
         found.into_iter().map(|violation| violation.of_run(over_ns)).collect()
     }
 

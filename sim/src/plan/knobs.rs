@@ -3,7 +3,7 @@
 
 use super::budget::{Cost, cost};
 use super::{Phase, Shape};
-use crate::inventory;
+use crate::inventory::{self, SCALE_LIMITS, SPLIT_LIMIT};
 use jepsen_like::scenario::{Chores, Fault, Protection, Scenario, When};
 use node::settings::{AUDIT_AFTER, COLLECT_AFTER, CONNECTIONS_MAX, ConsensusSettings, DefaultMemory, REBUILD_AFTER, SCRUB_WITHIN};
 use protocol::limits::{BLOB_BYTES, GATEWAY_BYTES_MAX, INLINE_BYTES_MAX};
@@ -38,23 +38,6 @@ pub const DRILL_LIMITS: [&str; 14] = [
     "later-blobs",
     "told-last-copies",
 ];
-/// Limits whose small values make a small cluster act as a large or old one. Runs that predict or count its work do not shrink them.
-pub const SCALE_LIMITS: [&str; 12] = [
-    "compaction-gain",
-    "large-blob",
-    "large-call",
-    "large-slot",
-    "large-state",
-    "many-drives",
-    "many-nodes",
-    "many-watchers",
-    "map-changes",
-    "map-reply",
-    "node-sample",
-    "vacuum-gain",
-];
-/// The limit under which partitions split at 64 KiB. Limits whose names begin with it change that size. A scenario asks for them all.
-pub const SPLIT_LIMIT: &str = "split-size";
 /// The limit under which a few requests a second, for a few seconds, make partitions split and move.
 pub const LOAD_LIMIT: &str = "split-size-load";
 /// Limits of the caches that serve a gateway while it cannot reach the root group.

@@ -4,7 +4,8 @@ mod knobs;
 
 pub use jepsen_like::plan::{Aim, DriveAddress, Moment, PlannedFault, Shape, budget, node_names, sides};
 pub use jepsen_like::scenario::Phase;
-pub use knobs::{DRIVE_BYTES, Knobs, LOAD_LIMIT, SCALE_LIMITS, SPLIT_LIMIT, WIDE_DRIVES_MIN};
+pub use knobs::{DRIVE_BYTES, Knobs, LOAD_LIMIT, WIDE_DRIVES_MIN};
+pub use sim_base::inventory::SPLIT_LIMIT;
 
 use jepsen_like::plan::WorldKnobs;
 use jepsen_like::scenario::{Fault, Scenario, Timing};

@@ -11,9 +11,8 @@ use runtime::side::stream_for;
 
 use super::passages::Passage;
 use crate::plan::{Aim, Moment, Phase, Plan, PlannedFault};
+use sim_base::passages::SECOND_STRIKE;
 
-/// The number of the second strike among the faults of a plan. No nemesis has as many.
-pub const SECOND_STRIKE: u64 = 999_999_999_999;
 /// For so long after the strike, clients and other faults go on.
 const AFTERMATH_US: u64 = 15_000_000;
 /// These phases follow the faults. The waits for repair and space stay: a strike may leave an orphan, or a work that never ends.

@@ -2,6 +2,6 @@
 //! chooses such waypoints itself. `cargo sim strike` tries those of one run.
 
 mod branch;
-pub mod passages;
 
-pub use branch::{BLOWS, Branch, SECOND_STRIKE, early_end};
+pub use branch::{BLOWS, Branch, early_end};
+pub use sim_base::passages::{self, SECOND_STRIKE};

@@ -21,6 +21,8 @@ pub mod store;
 pub mod tables;
 pub mod transit;
 
+pub use crate_drills::on_own_machine;
+
 use super::{Verdict, demand};
 use jepsen_like::deadline::ProgressDeadline;
 use jepsen_like::s3::{Client, Content, Error};
@@ -29,7 +31,7 @@ use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::Machine;
 use runtime::time;
-use sim::cluster::{Cluster, Outsider};
+use sim::cluster::Cluster;
 use std::fmt::Debug;
 use std::time::Duration;
 
@@ -43,14 +45,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 pub struct Store {
     pub cluster: Cluster,
     pub random: ChaCha12Rng,
-}
-
-/// Runs the clients of a trial on a machine that ends with them.
-pub async fn on_own_machine(name: &str, place: Outsider, trial: impl Future<Output = Verdict> + Send + 'static) -> Verdict {
-    let machine = Machine::start(name, place.address(), Vec::new(), std::future::pending::<()>);
-    let verdict = machine.spawn(trial).await;
-    machine.kill();
-    verdict
 }
 
 impl Store {

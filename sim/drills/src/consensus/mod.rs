@@ -1,10 +1,5 @@
-//! The drills of `crates/consensus`.
+//! The drill of `crates/consensus` that also judges the node's survey of damaged logs. The other one is in `crate-drills`.
 
-pub mod group;
 pub mod host;
 
-/// Tells the callers of `rpc` when a timed drive stands still, as a node does.
-fn watch(rpc: &runtime::rpc::Rpc, drive: &consensus::HostDrive) -> runtime::task::Task<()> {
-    let (rpc, id, disk) = (rpc.clone(), drive.drive, drive.disk.clone());
-    runtime::task::spawn(async move { rpc.watch_drive(id, disk).await })
-}
+use crate_drills::consensus::watch;

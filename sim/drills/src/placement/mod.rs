@@ -1,8 +1,3 @@
-//! The drills of `crates/placement`.
+//! The drill of `crates/placement` that needs a cluster. The others are in `crate-drills`.
 
 pub mod caches;
-pub mod claims;
-pub mod leader;
-pub mod root;
-pub mod spread;
-pub mod volumes;

@@ -6,13 +6,12 @@
 //! An answer may lag by 7 s. While the root is hard to reach, one that grants rights may lag by 30 s, and others without limit.
 
 mod changes;
-pub mod lookup;
 mod observer;
 
 use crate::cluster::{BUCKET, DATA, PARITY, PATIENCE, Store, on_own_machine};
 use crate::{Verdict, demand};
 use changes::Changer;
-use lookup::{Lookup, Truth};
+use crate_drills::placement::lookup::{self, Lookup, Truth};
 use observer::Sighting;
 use placement::IDENTITY_AGE_MAX;
 use protocol::Scheme;

@@ -1,0 +1,8 @@
+//! The drills of `crates/placement`.
+
+pub(crate) mod claims;
+pub(crate) mod leader;
+pub mod lookup;
+pub(crate) mod root;
+pub(crate) mod spread;
+pub(crate) mod volumes;
