@@ -164,7 +164,7 @@ async fn metadata_is_any_text(client: &Client) {
     fields.push(("x-amz-meta-city", " tokyo\u{3000} "));
     fields.extend((0..120).map(|number| (&*format!("x-amz-meta-{number}").leak(), "v")));
     assert_eq!(code(client, Form::signed(&fields, &[]).post(b"hello").header("x-amz-cf-id", "a")).await, "204");
-    fields.truncate(4);
+    fields.truncate(5);
     assert_eq!(code(client, Form::signed(&fields, &[]).post(b"hello")).await, "204");
     let reply = client.call(&get("k")).await.unwrap();
     assert_eq!((reply.header("x-amz-meta-lines"), reply.header("x-amz-missing-meta")), ("=?UTF-8?B?YQ0KYg==?=", "1"));
