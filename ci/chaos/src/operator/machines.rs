@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use jepsen_like::plan::Shape;
@@ -12,7 +13,7 @@ use jepsen_like::s3::Client;
 
 use super::edit::{Files, NODE_FILE, drive_name};
 use super::sequence::{Edit, MACHINES};
-use crate::cluster::{Cluster, ProcessOutput, Setup};
+use crate::cluster::{Cluster, ProcessOutput, Setup, process};
 use crate::error::{Result, at};
 use crate::knobs::Knobs;
 use crate::wait;
@@ -36,6 +37,16 @@ impl Binaries {
         let absolute = |path: &Path| path.canonicalize().map_err(at(path));
         let beside = std::env::current_exe()?.with_file_name("keepstone");
         Ok(Binaries { tested: absolute(tested.unwrap_or(&beside))?, released: released.map(absolute).transpose()? })
+    }
+
+    /// Whether the released binary has the tested one's level, and so can run whatever that has written. Fails if one does not start.
+    pub fn have_same_level(&self) -> Result<bool> {
+        let Some(released) = &self.released else { return Ok(false) };
+        let level = |binary: &Path| -> Result<Option<u32>> {
+            Ok(level_in(&process::run(Command::new(binary).arg("--version"), COMMAND_MAX)?.output))
+        };
+        let tested = level(&self.tested)?;
+        Ok(tested.is_some() && tested == level(released)?)
     }
 
     /// The flags that choose them again.
@@ -179,5 +190,20 @@ impl Machines {
 
     fn log(&self, node: usize) -> String {
         String::from_utf8_lossy(&fs::read(self.cluster.log(node - 1)).unwrap_or_default()).into_owned()
+    }
+}
+
+/// The level in what `keepstone --version` prints, if it names one.
+fn level_in(version: &str) -> Option<u32> {
+    version.split_once("level ")?.1.split_once(')')?.0.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_level_is_read_from_the_version() {
+        assert_eq!(["keepstone 0.4.0 (commit fb6b55a, level 10)\n", "keepstone 0.1.0\n"].map(level_in), [Some(10), None]);
     }
 }

@@ -36,7 +36,8 @@ fn export(site: &Site) -> Result<String, Failure> {
 }
 
 fn run_once(site: &Site, line: &str) -> Result<(), Failure> {
-    let tested = site.all().find(|machine| site.machines[*machine].release == InstalledRelease::Tested);
+    // On a stale machine, only the node has the earlier release.
+    let tested = site.all().find(|machine| site.machines[*machine].release != InstalledRelease::NotUpgraded);
     let ran = site.run(tested.expect("every recovery runs the tested binary somewhere"), line)?;
     if ran.succeeded { Ok(()) } else { violation("command-succeeds", format!("`keepstone {line}` fails: {}", ran.errors)) }
 }

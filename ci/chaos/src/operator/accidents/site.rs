@@ -46,6 +46,8 @@ pub struct Site {
     pub subnet: u8,
     pub configured_subnet: u8,
     binaries: Binaries,
+    /// The earlier release has the same level, so a node runs well on it and no plan asks for an upgrade.
+    is_release_harmless: bool,
     transcript: File,
     begun: Instant,
 }
@@ -108,8 +110,17 @@ impl Site {
             machines.push(Machine { home, disks, release: InstalledRelease::Tested, is_off: false, process });
         }
         let transcript = File::options().create(true).append(true).open(logs.join(TRANSCRIPT)).map_err(at(logs))?;
-        let mut site =
-            Site { shape, machines, root, subnet: 0, configured_subnet: 0, binaries: binaries.clone(), transcript, begun: Instant::now() };
+        let mut site = Site {
+            shape,
+            machines,
+            root,
+            subnet: 0,
+            configured_subnet: 0,
+            binaries: binaries.clone(),
+            is_release_harmless: binaries.have_same_level()?,
+            transcript,
+            begun: Instant::now(),
+        };
         for machine in site.all() {
             (0..site.machines[machine].disks.len()).try_for_each(|disk| site.set_disk(machine, disk, DiskState::New))?;
         }
@@ -195,7 +206,8 @@ impl Site {
             faults.extend(is_off.then(|| format!("{home} is off")));
             // No binary starts on such disks, so the right one would save nothing yet.
             let is_wiped = !self.runs(index) && disks.iter().all(|disk| matches!(disk.state, DiskState::Dead | DiskState::New));
-            faults.extend((*release == InstalledRelease::Stale && !is_wiped).then(|| format!("{home} has an old binary")));
+            let is_too_old = *release == InstalledRelease::Stale && !self.is_release_harmless;
+            faults.extend((is_too_old && !is_wiped).then(|| format!("{home} has an old binary")));
             faults.extend((!self.is_configured(index)).then(|| format!("{home} has no node file")));
             let intact = disks.iter().filter(|disk| matches!(disk.state, DiskState::Unmounted | DiskState::ReadOnly));
             faults.extend(intact.map(|disk| format!("{} is {:?}", disk.folder, disk.state)));
