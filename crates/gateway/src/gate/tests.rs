@@ -29,6 +29,9 @@ fn head(method: &str, uri: &str, headers: &[(&str, &str)]) -> request::Parts {
         names.push((*name).to_owned());
         builder = builder.header(*name, *value);
     }
+    // A header with several lines is named once.
+    names.sort();
+    names.dedup();
     let authorization = format!(
         "AWS4-HMAC-SHA256 Credential=AKIAIOSFODNN7EXAMPLE/20130524/us-east-1/s3/aws4_request,SignedHeaders={},Signature=00",
         names.join(";")
