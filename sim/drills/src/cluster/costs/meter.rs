@@ -133,6 +133,7 @@ impl Meter {
     ///
     /// Units that the requests use get no [`MARGIN`], because it would hide one more shard or sync in each request. Queries are the
     /// exception: periodic jobs make many, so the trial of requests counts those of its cheapest request separately.
+    /// Warnings get no margin beside requests either: they are the only sign of a read that asks a closed drive again and again.
     pub fn demand(&self, cluster: &Cluster, what: &str, requests: u64, each: Budget, background: Background) -> Verdict {
         let (later, ms) = (Meter::read(cluster), time::since(self.at).as_millis() as u64);
         let copies = if self.used(cluster, CopyCalls) > 0 { 1 + ms / 60_000 } else { 0 };
@@ -140,7 +141,11 @@ impl Meter {
         for unit in UNITS {
             let of = |budget: Budget| budget.iter().find(|(listed, _)| *listed == unit).map_or(0, |(_, most)| *most);
             let upkeep = ms * of(background.in_ten_seconds) / 10_000 + of(background.at_once) + copies * of(COPY);
-            let is_of_requests = unit != Queries && each.iter().any(|(listed, _)| *listed == unit);
+            let is_of_requests = match unit {
+                Queries => false,
+                Warnings => requests > 0,
+                _ => each.iter().any(|(listed, _)| *listed == unit),
+            };
             let most = requests * of(each) + if is_of_requests { upkeep } else { MARGIN * upkeep };
             let most = if unit == IdentityCalls { cluster.machines.len() as u64 * (ms / 1000 + 30) } else { most };
             let used = later.counts[unit as usize] - self.counts[unit as usize];
