@@ -84,7 +84,7 @@ struct Value {
 }
 
 impl Truth {
-    pub fn new() -> Truth {
+    pub fn empty() -> Truth {
         Truth { values: BTreeMap::new(), read: time::now() }
     }
 

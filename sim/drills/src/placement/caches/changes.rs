@@ -32,7 +32,7 @@ impl<'a> Changer<'a> {
     pub async fn new(store: &'a mut Store) -> Result<Changer<'a>, String> {
         let line = store.cluster.root_clients()();
         let client = Client::new(line.0.clone(), line.1.clone());
-        let mut changer = Changer { store, line, client, truth: Truth::new(), count: 0 };
+        let mut changer = Changer { store, line, client, truth: Truth::empty(), count: 0 };
         changer.put_policy().await.map_err(|error| error.to_string())?;
         changer.read().await.map_err(|error| error.to_string())?;
         Ok(changer)
