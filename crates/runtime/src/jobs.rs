@@ -1,5 +1,8 @@
 //! Background jobs of a node: the work that no client waits for, and whose end no client would notice.
 //!
+//! Many machines run for only minutes a day, and a job that sleeps for an hour would never run on them. So pauses between rounds start
+//! short and grow with the uptime: see [`pause_by_uptime`].
+//!
 //! Always holds: no panic of a job goes unseen. It is recorded in the job's [`JobStatus`], and then either the job starts again or
 //! [`Jobs::fatal_panic`] tells the node's owner to end the process.
 
@@ -13,6 +16,8 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+/// A short uptime cuts no pause below this.
+const UPTIME_PAUSE_MIN: Duration = Duration::from_secs(60);
 /// The pauses before a job starts again after a panic. They begin anew after a run that lasted longer than the longest.
 const RESTART_PAUSE_MAX: Duration = Duration::from_secs(300);
 const RESTART_PAUSES: Backoff = Backoff::new(Duration::from_secs(1), RESTART_PAUSE_MAX);
@@ -56,7 +61,7 @@ pub struct JobPace {
 #[non_exhaustive]
 pub struct JobStatus {
     pub name: String,
-    /// The least pause between two rounds, for a job that has a fixed pace.
+    /// The least pause between two rounds, for a job that has a fixed pace. Pauses are [shorter](pause_by_uptime) after a start.
     pub pause_ms: Option<u64>,
     /// Since the last round that succeeded, or found nothing to do. `None` before the first, and for a job without rounds.
     pub success_age_s: Option<u64>,
@@ -81,8 +86,21 @@ struct JobRecord {
     last_panic: Option<(Instant, String)>,
 }
 
+/// The pause to take between two rounds of periodic work: `wanted`, but no longer than this process has been running, or than a minute if
+/// it has run for less. An hourly job thus runs 1, 2, 4, 8, 16, 32 and 64 minutes after a start, and hourly from then on. One of the early
+/// rounds comes after whatever the job must wait for at a start, so the job need not know what that is.
+///
+/// Never use it for a delay that protects running reads or slow writers. Those may be on other nodes, which have run for longer.
+pub fn pause_by_uptime(wanted: Duration) -> Duration {
+    capped_pause(wanted, crate::side::uptime())
+}
+
+fn capped_pause(wanted: Duration, uptime: Duration) -> Duration {
+    wanted.min(uptime.max(UPTIME_PAUSE_MIN))
+}
+
 impl JobPace {
-    /// A pause of `pause` before each round.
+    /// A pause of `pause` before each round, or [less](pause_by_uptime) while the process has not run for that long.
     pub const fn every(pause: Duration) -> JobPace {
         JobPace { pause, rest: 0, begins_at_once: false, patience: PATIENCE }
     }
@@ -135,12 +153,13 @@ impl Job {
         self.edit(|record| record.pace = Some(pace));
         let (mut memory, mut restarts) = (Memory::default(), RESTART_PAUSES);
         if !pace.begins_at_once {
-            sleep(pace.pause).await;
+            sleep(pause_by_uptime(pace.pause)).await;
         }
         loop {
             let begun = now();
             let outcome = self.guard(round(&mut memory)).await;
-            let mut pause = pace.pause.max(since(begun) * pace.rest);
+            // The rest is never cut: it bounds the share of time that the job takes.
+            let mut pause = pause_by_uptime(pace.pause).max(since(begun) * pace.rest);
             match outcome {
                 Ok(outcome) => {
                     restarts.reset();
@@ -252,6 +271,16 @@ mod tests {
     use crate::sync::channel;
 
     const QUICK: JobPace = JobPace::every(Duration::from_millis(1));
+
+    #[test]
+    fn an_hourly_job_runs_six_times_in_its_first_hour_and_a_quick_one_keeps_its_pace() {
+        let rounds_s = |wanted_s| {
+            let next = |uptime: &Duration| Some(*uptime + capped_pause(Duration::from_secs(wanted_s), *uptime));
+            Vec::from_iter(std::iter::successors(Some(Duration::ZERO), next).skip(1).take(9).map(|uptime| uptime.as_secs()))
+        };
+        assert_eq!(rounds_s(3600), [1, 2, 4, 8, 16, 32, 64, 124, 184].map(|minutes| minutes * 60));
+        assert_eq!(rounds_s(15), [15, 30, 45, 60, 75, 90, 105, 120, 135]);
+    }
 
     #[test]
     fn a_job_starts_again_after_a_panic_without_its_memory() {

@@ -30,6 +30,12 @@ pub(crate) fn wall_ms() -> u64 {
     std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).map_or(0, |elapsed| elapsed.as_millis() as u64)
 }
 
+/// Counted from the first call, which a node's jobs make as they start.
+pub(crate) fn uptime() -> std::time::Duration {
+    static STARTED: std::sync::OnceLock<tokio::time::Instant> = std::sync::OnceLock::new();
+    crate::time::since(*STARTED.get_or_init(now))
+}
+
 pub(crate) fn fill_entropy(target: &mut [u8]) {
     rand::rngs::OsRng.try_fill_bytes(target).expect("the system gives entropy");
 }

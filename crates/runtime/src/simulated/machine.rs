@@ -17,6 +17,15 @@ const DROPPED_WITHIN: Duration = Duration::from_millis(1);
 thread_local! {
     /// The last kill of each machine. A simulation is one thread.
     static KILLED_AT: RefCell<BTreeMap<u64, Instant>> = const { RefCell::new(BTreeMap::new()) };
+    /// When each machine's present process began, on that machine's clock.
+    static STARTED_AT: RefCell<BTreeMap<u64, Instant>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// For how long the present task's process has run. As in production, it is counted from that process's first call.
+pub(crate) fn uptime() -> Duration {
+    let now = super::clock::now();
+    let started_at = STARTED_AT.with_borrow_mut(|starts| *starts.entry(super::machine_or_simulator()).or_insert(now));
+    now.saturating_duration_since(started_at)
 }
 
 /// Whether the present task's machine was killed so recently that its tasks may still be being dropped.
@@ -111,6 +120,7 @@ impl Machine {
         // It may have ended by itself a moment ago, and its sockets are not dropped yet.
         network.process_died(self.number());
         network.power_on(self.number());
+        STARTED_AT.with_borrow_mut(|starts| starts.remove(&self.number()));
         simulation.restart(self.id);
     }
 

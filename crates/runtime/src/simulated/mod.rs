@@ -60,6 +60,7 @@ pub(crate) use entropy::{fill_entropy, stream as entropy_stream};
 pub(crate) use event::note;
 pub(crate) use ids::never_twice;
 pub(crate) use interception::pass;
+pub(crate) use machine::uptime;
 pub(crate) use methods::{count_call, count_reply, served_as};
 pub(crate) use net::{TcpListener, TcpStream};
 pub(crate) use probes::{is_shrunk, tell};
