@@ -44,6 +44,18 @@ pub fn wall_ms() -> u64 {
     crate::side::wall_ms()
 }
 
+/// Time since the machine booted, including the time for which it was suspended. [`now`] stands still during a suspension, so only this
+/// clock can tell a machine that slept from a wall clock that was set. Do not use it for timeouts: a suspended request has not ended.
+pub fn since_boot() -> Duration {
+    crate::side::since_boot()
+}
+
+/// Whether the kernel reports that its wall clock is synchronised to a time server. False if the kernel refuses to say, as in some
+/// sandboxes. A simulated machine reports what the simulator has set, whatever its clock shows.
+pub fn is_wall_clock_synchronised() -> bool {
+    crate::side::is_wall_clock_synchronised()
+}
+
 /// Ticks that are `period` apart, the first at once. Ticks that were missed are skipped.
 pub fn interval(period: Duration) -> Interval {
     assert!(!period.is_zero(), "ticks are some time apart");

@@ -2,6 +2,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this side is what the banned names are replaced with")]
 
 mod cgroup;
+mod clock;
 mod disk;
 pub(crate) mod hosts;
 mod mounts;
@@ -12,6 +13,7 @@ pub(crate) mod tls;
 mod trusted;
 mod x509;
 
+pub(crate) use clock::{is_wall_clock_synchronised, since_boot};
 pub(crate) use disk::{
     backing_of, blocked_during, files_left, open_folder, open_folder_to_read, open_folder_within, syncs, unless_blocked,
 };

@@ -1,10 +1,13 @@
 //! Clocks of machines. Each has a wall clock, which may be off, jump, drift or stand still, and a monotonic one, which only
 //! drifts. Both run at the machine's own pace; the simulator's are true.
 //!
+//! Months of simulated time would cost hours, so time in which nothing runs is skipped. A *calendar step* advances every wall clock at
+//! once, the true one too, and no timer. A *suspension* is a calendar step that also advances the boot clocks of the machines that sleep.
+//!
 //! Invariant: monotonic time of a machine never goes back, whatever is set.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
@@ -42,7 +45,21 @@ struct RunningClock {
     showed_ms: u64,
 }
 
+/// What the boot clock of a machine is computed from.
+#[derive(Clone, Copy)]
+struct Boot {
+    /// The machine's monotonic time at its boot.
+    booted: Instant,
+    suspended: Duration,
+}
+
 thread_local! {
+    /// By machine.
+    static BOOTS: RefCell<BTreeMap<u64, Boot>> = const { RefCell::new(BTreeMap::new()) };
+    /// The machines that report their wall clocks as synchronised.
+    static SYNCHRONISED: RefCell<BTreeSet<u64>> = const { RefCell::new(BTreeSet::new()) };
+    /// The sum of all calendar steps.
+    static SKIPPED_MS: Cell<u64> = const { Cell::new(0) };
     /// Clocks that were ever set, by machine. A simulation is one thread.
     static CLOCKS: RefCell<BTreeMap<u64, RunningClock>> = const { RefCell::new(BTreeMap::new()) };
     /// Whether there are any: asking for the time must stay cheap.
@@ -94,7 +111,31 @@ impl RunningClock {
 
 fn true_wall_ms() -> u64 {
     let Some(now) = present::time(TimeHandle::now_time) else { return 0 };
-    now.duration_since(UNIX_EPOCH).map_or(0, |elapsed| elapsed.as_millis() as u64 + EPOCH_SHIFT_MS)
+    now.duration_since(UNIX_EPOCH).map_or(0, |elapsed| elapsed.as_millis() as u64 + EPOCH_SHIFT_MS + SKIPPED_MS.get())
+}
+
+/// Let `span` pass on all wall clocks at once, the simulator's own included. No timer fires, and monotonic and boot clocks stay. Use it
+/// while machines are off: one that runs sees its wall clock jump.
+pub fn step_calendar(span: Duration) {
+    let span_ms = u64::try_from(span.as_millis()).expect("a step is shorter than the age of the earth");
+    super::note("calendar step", &span_ms.to_le_bytes());
+    SKIPPED_MS.set(SKIPPED_MS.get() + span_ms);
+}
+
+/// Count `span` as time for which a machine was suspended.
+pub(super) fn add_suspension(machine: u64, span: Duration) {
+    BOOTS.with_borrow_mut(|boots| boots.get_mut(&machine).expect("a machine boots when it is made").suspended += span);
+}
+
+/// Start the boot clock of a machine at zero.
+pub(super) fn boot(machine: u64) {
+    let now = simulated_now();
+    let booted = CLOCKS.with_borrow(|clocks| clocks.get(&machine).map_or(now, |running| running.local(now)));
+    BOOTS.with_borrow_mut(|boots| boots.insert(machine, Boot { booted, suspended: Duration::ZERO }));
+}
+
+pub(super) fn set_synchronised(machine: u64, is_synchronised: bool) {
+    SYNCHRONISED.with_borrow_mut(|machines| if is_synchronised { machines.insert(machine) } else { machines.remove(&machine) });
 }
 
 /// Set the clock of a machine from now on. What it has drifted so far stays.
@@ -146,6 +187,18 @@ pub(crate) fn wall_ms() -> u64 {
 pub(crate) fn now() -> Instant {
     let now = simulated_now();
     with(|running| running.local(now)).unwrap_or(now)
+}
+
+pub(crate) fn since_boot() -> Duration {
+    match BOOTS.with_borrow(|boots| boots.get(&super::machine_or_simulator()).copied()) {
+        Some(boot) => now().saturating_duration_since(boot.booted) + boot.suspended,
+        // The simulator itself is never suspended.
+        None => Duration::from_nanos(super::elapsed_ns()),
+    }
+}
+
+pub(crate) fn is_wall_clock_synchronised() -> bool {
+    SYNCHRONISED.with_borrow(|machines| machines.contains(&super::machine_or_simulator()))
 }
 
 /// The true time at which the present machine's monotonic clock shows `local`.

@@ -34,6 +34,16 @@ pub(super) fn was_just_killed() -> bool {
     killed_at.zip(super::clock::true_now()).is_some_and(|(killed_at, now)| now < killed_at + DROPPED_WITHIN)
 }
 
+/// Suspend `machines` together for `span`, and resume them. It is a [calendar step](super::step_calendar) that their boot clocks show too.
+/// Their monotonic clocks stay, so they go on exactly where they were. Any other machine that runs sees its wall clock jump.
+pub fn suspend(machines: &[Machine], span: Duration) {
+    for machine in machines {
+        super::note("machine suspension", machine.name.as_bytes());
+        super::clock::add_suspension(machine.number(), span);
+    }
+    super::step_calendar(span);
+}
+
 /// A simulated machine; cheap to clone.
 #[derive(Clone)]
 pub struct Machine {
@@ -52,6 +62,7 @@ impl Machine {
     {
         let id = madsim::runtime::Handle::current().create_node().name(name).init(start).build().id();
         SimNet::current().add(super::number_of(id), address);
+        super::clock::boot(super::number_of(id));
         super::note("machine start", name.as_bytes());
         Machine { id, name: name.into(), drives: drives.into() }
     }
@@ -83,6 +94,7 @@ impl Machine {
     pub fn kill_silently(&self) {
         super::note("machine silent kill", self.name.as_bytes());
         SimNet::current().host_died(self.number());
+        super::clock::boot(self.number());
         self.end_process();
     }
 
@@ -102,6 +114,7 @@ impl Machine {
     pub fn cut_power(&self, random: &mut ChaCha12Rng) {
         super::note("machine power cut", self.name.as_bytes());
         SimNet::current().host_died(self.number());
+        super::clock::boot(self.number());
         for drive in self.drives.iter() {
             drive.process_ended_on(self.number());
             drive.cut_power(random);
@@ -166,6 +179,12 @@ impl Machine {
     pub fn set_clock(&self, clock: Clock) {
         super::note("machine clock", format!("{} {clock:?}", self.name).as_bytes());
         super::clock::set(self.number(), clock);
+    }
+
+    /// Set what its kernel reports from now on, also after a restart: see [`crate::time::is_wall_clock_synchronised`]. At first it is false.
+    pub fn set_clock_synchronised(&self, is_synchronised: bool) {
+        super::note("machine clock synchronised", format!("{} {is_synchronised}", self.name).as_bytes());
+        super::clock::set_synchronised(self.number(), is_synchronised);
     }
 
     /// What its wall clock shows, and the latest that it ever showed, in milliseconds since 1970.

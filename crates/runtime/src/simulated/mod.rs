@@ -32,7 +32,7 @@ pub(crate) mod tls;
 mod waypoint;
 
 pub use crate::seeded::stream_for;
-pub use clock::{Clock, DRIFT_PPM_MAX};
+pub use clock::{Clock, DRIFT_PPM_MAX, step_calendar};
 pub use content::Cut;
 pub use drive::SimDrive;
 pub use event::{Watcher, elapsed_ns, end_record, event_count, event_hash, record_events, watch_events};
@@ -43,7 +43,7 @@ pub use hosts::set_token_file;
 pub use ids::repeated;
 pub use interception::{Fate, Interception, intercept};
 pub use interpose::pin_address_space;
-pub use machine::Machine;
+pub use machine::{Machine, suspend};
 pub use methods::{Calls, calls};
 pub use net::{
     Connections, Firewall, Link, block, clear_link, connections, divert, exempt_from_bandwidth, heal, heal_all, partition,
@@ -55,7 +55,7 @@ pub use run::{Settings, run};
 pub use starvation::{Starvation, starve};
 pub use waypoint::{ArmedWaypoint, ReachedWaypoint, arm_waypoint};
 
-pub(crate) use clock::{now, sleep, sleep_until, timeout, wall_ms};
+pub(crate) use clock::{is_wall_clock_synchronised, now, since_boot, sleep, sleep_until, timeout, wall_ms};
 pub(crate) use entropy::{fill_entropy, stream as entropy_stream};
 pub(crate) use event::note;
 pub(crate) use ids::never_twice;

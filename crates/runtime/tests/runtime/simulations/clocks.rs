@@ -1,7 +1,7 @@
 //! Clocks of machines that are wrong.
 
 use runtime::side::{self, Clock, Machine, Settings};
-use runtime::time::{Instant, interval, now, since, sleep, sleep_until, timeout, wall_ms};
+use runtime::time::{Instant, interval, is_wall_clock_synchronised, now, since, since_boot, sleep, sleep_until, timeout, wall_ms};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
@@ -167,5 +167,47 @@ fn time_since_an_instant_goes_at_the_pace_of_the_clock_that_it_was_read_from() {
         });
         // By the true time it would be wrong by 10 s.
         assert!(near(passed.await, SECOND));
+    });
+}
+
+#[test]
+fn a_calendar_step_moves_all_wall_clocks_and_a_suspension_also_the_boot_clock_of_the_sleeper() {
+    if crate::passed_in_own_process() {
+        return;
+    }
+    simulate(|| async {
+        let day = 24 * 3600 * SECOND;
+        let (sleeper, other) = (machine(1), machine(2));
+        other.set_clock(Clock { offset_ms: 1000, ..Clock::default() });
+        let (monotonic, wall) = clocks(&sleeper).await;
+        side::step_calendar(day);
+        side::suspend(std::slice::from_ref(&sleeper), 2 * day);
+        sleep(10 * SECOND).await;
+        let passed = |shown_ms: u64| Duration::from_millis(shown_ms - wall);
+        assert!(near(passed(wall_ms()), 3 * day + 10 * SECOND));
+        assert!(near(passed(clocks(&sleeper).await.1), 3 * day + 10 * SECOND));
+        assert!(near(passed(clocks(&other).await.1), 3 * day + 11 * SECOND));
+        assert!(near(clocks(&sleeper).await.0 - monotonic, 10 * SECOND));
+        assert!(near(sleeper.spawn(async { since_boot() }).await, 2 * day + 10 * SECOND));
+        assert!(near(other.spawn(async { since_boot() }).await, 10 * SECOND));
+
+        sleeper.kill_silently();
+        sleeper.restart();
+        assert!(near(sleeper.spawn(async { since_boot() }).await, Duration::ZERO));
+    });
+}
+
+#[test]
+fn only_a_machine_that_was_told_so_reports_a_synchronised_clock() {
+    if crate::passed_in_own_process() {
+        return;
+    }
+    simulate(|| async {
+        let (one, other) = (machine(1), machine(2));
+        for is_synchronised in [true, false] {
+            one.set_clock_synchronised(is_synchronised);
+            assert_eq!(one.spawn(async { is_wall_clock_synchronised() }).await, is_synchronised);
+            assert!(!other.spawn(async { is_wall_clock_synchronised() }).await);
+        }
     });
 }
