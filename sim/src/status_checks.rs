@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// In this time all is told as it is: the root's leader looks at the whole cluster every 10 to 40 s, and a new one starts over.
 const TOLD_WITHIN: Duration = Duration::from_secs(90);
+/// `requests-succeed` may fail for this long after a request has failed.
+const FAILURES_COUNT_FOR: Duration = Duration::from_secs(120);
 /// Between two looks, and the longest that one may take.
 const LOOK: Duration = Duration::from_secs(1);
 const ANSWER: Duration = Duration::from_secs(10);
@@ -75,10 +77,21 @@ impl StatusRoute<'_> {
 
     /// Look until each fact was once told as it was then.
     async fn agrees(&self, when: &str) -> Vec<Violation> {
-        let deadline = time::now() + TOLD_WITHIN;
+        // No client sends anything during these looks, so no request fails later than this.
+        let calm_since = time::now();
+        let mut deadline = calm_since + TOLD_WITHIN;
         let mut agreed: BTreeSet<(&'static str, String)> = BTreeSet::new();
         loop {
+            let asked = time::now();
             let said = self.look().await;
+            if let Some(failing) = said[STATUS].get(FAILING_REQUESTS) {
+                // The margin is for a request that was still under way, and for clocks that run slow.
+                if asked > calm_since + FAILURES_COUNT_FOR + runtime::rpc::flow::WORK_MAX {
+                    return vec![Violation::new("said-as-it-is", format!("{when}, no request has failed for two minutes, but: {failing}"))];
+                }
+                // The store is rightly not well yet, and the metrics take their time after that.
+                deadline = time::now() + TOLD_WITHIN;
+            }
             let is: Facts = self.judge.truth().facts.into_iter().chain(self.judge.details()).collect();
             let mut wrong = Vec::new();
             for (who, facts) in &said {
@@ -170,6 +183,8 @@ impl StatusRoute<'_> {
 
 const STATUS: &str = "keepstone status says";
 const METRICS: &str = "the metrics say";
+/// Told only while `requests-succeed` fails.
+const FAILING_REQUESTS: &str = "requests that keep failing";
 /// What must be told at all.
 const EXPECTED: [(&str, &str); 13] = [
     (STATUS, "the level"),
@@ -268,6 +283,10 @@ fn of_status(status: &Value) -> Facts {
     tell("volumes by spare", spares(&volumes["by_spare"], &volumes["unreadable"]));
     tell("groups by spare", spares(&groups["by_spare"], &groups["without_majority"]));
     tell("whether all is well", status["well"].to_string());
+    let checks = status["checks"].as_array().into_iter().flatten();
+    for row in checks.filter(|row| row["code"] == "requests-succeed" && row["result"] == "failed") {
+        tell(FAILING_REQUESTS, row["text"].to_string());
+    }
     tell("the level", format!("{}, unconfirmed: {}", status["level"], status["permissions_unconfirmed"]));
     tell("slots that are being rebuilt", status["slots_being_rebuilt"].to_string());
     tell("groups that are short of voters", status["groups_short_of_voters"].to_string());

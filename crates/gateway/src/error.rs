@@ -1,8 +1,10 @@
 //! Maps errors of the layers below to S3 error codes. Messages tell the client what to do. Details for operators go to the log.
 
 pub(crate) mod details;
+pub(crate) mod fault;
 
 use crate::blobs::{read, volumes, write};
+use fault::{store_fault, store_fault_because};
 use http::StatusCode;
 use s3s::{S3Error, S3ErrorCode, s3_error};
 
@@ -44,26 +46,29 @@ pub fn of_metadata(error: metadata::Error) -> S3Error {
         }
         _ if error.is_range_changing() => {
             tracing::warn!(%error, "a request was refused, because a split or a recovery of its partition has not ended");
-            s3_error!(ServiceUnavailable, "The metadata of this key is being split or recovered; nothing was changed. Please try again.")
+            store_fault(s3_error!(
+                ServiceUnavailable,
+                "The metadata of this key is being split or recovered; nothing was changed. Please try again."
+            ))
         }
         _ if error.reason() == Some(metadata::Reason::UnreadableRow) => {
             tracing::error!(%error, "a partition has answered with a damaged or missing row");
-            s3_error!(
+            store_fault(s3_error!(
                 ServiceUnavailable,
                 "Some stored metadata for this request is damaged or missing; nothing was changed. The gateway's log has the details."
-            )
+            ))
         }
         Unavailable(detail) => {
             tracing::warn!(%detail, "partition unavailable");
-            s3_error!(
+            store_fault(s3_error!(
                 ServiceUnavailable,
                 "The metadata of this key did not answer in time, and may have no quorum; nothing was changed. Please try again."
-            )
+            ))
         }
         Unknown(detail) => {
             runtime::probe!("commit-outcome-unknown");
             tracing::warn!(%detail, "outcome of a command unknown");
-            s3_error!(ServiceUnavailable, "It is not known whether the request took effect. Check the current state before you retry.")
+            outcome_unknown(detail)
         }
         Busy => slow_down(),
         Changed => s3_error!(OperationAborted, "The object changed while the request was being authorized. Try again."),
@@ -73,12 +78,14 @@ pub fn of_metadata(error: metadata::Error) -> S3Error {
             s3_error!(InvalidBucketState, "Versioning must be 'Enabled' on the bucket to apply a Object Lock configuration")
         }
         NeedsOrigin => s3_error!(ServiceUnavailable, "The bucket's notifications have just changed. Please try again."),
-        NeedsTime => s3_error!(ServiceUnavailable, "Object lock needs the cluster's time, which cannot be read now. Please try again."),
-        TimeInDoubt => s3_error!(
+        NeedsTime => {
+            store_fault(s3_error!(ServiceUnavailable, "Object lock needs the cluster's time, which cannot be read now. Please try again."))
+        }
+        TimeInDoubt => store_fault(s3_error!(
             ServiceUnavailable,
             "Cannot apply the default retention: cluster time is unset or over a day off this node's clock. Nothing was stored. \
              The operator should check the clocks with `keepstone clock accept`."
-        ),
+        )),
         MustEncrypt => {
             s3_error!(ServiceUnavailable, "The bucket's default encryption has just changed; nothing was stored. Please try again.")
         }
@@ -118,7 +125,7 @@ pub fn of_placement(error: placement::Error) -> S3Error {
         CannotPlace { scheme, missing } => cannot_place(&scheme.to_string(), &missing),
         NoSuchVolume => {
             tracing::error!("an object cannot be read: its volume is unknown to the root group");
-            s3_error!(InternalError, "The object refers to a volume that does not exist.")
+            store_fault(s3_error!(InternalError, "The object refers to a volume that does not exist."))
         }
         refused if refused.reason() == Some(placement::Reason::LockNeedsVersioning) => of_metadata(metadata::Error::LockNeedsVersioning),
         refused if refused.reason() == Some(placement::Reason::ReplicationNeedsVersioning) => s3_error!(
@@ -135,11 +142,11 @@ pub fn of_placement(error: placement::Error) -> S3Error {
         }
         Unavailable(detail) => {
             tracing::warn!(%detail, "root group unavailable");
-            s3_error!(ServiceUnavailable, "The root group currently has no quorum; nothing was changed. Please try again.")
+            store_fault(s3_error!(ServiceUnavailable, "The root group currently has no quorum; nothing was changed. Please try again."))
         }
         Unknown(detail) => {
             tracing::warn!(%detail, "outcome of a root command unknown");
-            s3_error!(ServiceUnavailable, "It is not known whether the request took effect. Check the current state before you retry.")
+            outcome_unknown(detail)
         }
         Busy => slow_down(),
         // Only an operator's commands cause these, never an S3 request.
@@ -169,10 +176,13 @@ pub fn no_such_website() -> S3Error {
 pub fn of_volumes(error: volumes::Error) -> S3Error {
     match error {
         volumes::Error::CannotPlace { scheme, missing } => cannot_place(&scheme.to_string(), &missing),
-        volumes::Error::Build(reasons) | volumes::Error::Refused(reasons) => {
-            s3_error!(ServiceUnavailable, "No volume could be opened in time ({reasons}); nothing was stored. Please try again.")
+        volumes::Error::Build(reasons) | volumes::Error::Refused(reasons) => store_fault(s3_error!(
+            ServiceUnavailable,
+            "No volume could be opened in time ({reasons}); nothing was stored. Please try again."
+        )),
+        volumes::Error::Changing => {
+            store_fault(s3_error!(ServiceUnavailable, "Volumes are being reconfigured; nothing was stored. Please try again."))
         }
-        volumes::Error::Changing => s3_error!(ServiceUnavailable, "Volumes are being reconfigured; nothing was stored. Please try again."),
         volumes::Error::Placement(error) => of_placement(error),
     }
 }
@@ -182,10 +192,12 @@ pub fn of_write(error: write::Error) -> S3Error {
     match error {
         write::Error::Body(error) => error,
         write::Error::Busy => slow_down(),
+        error @ write::Error::Standstill { .. } => store_fault_because(slow_down(), error.to_string()),
         write::Error::Volumes(error) => of_volumes(error),
-        write::Error::Late { waiting } => {
-            s3_error!(ServiceUnavailable, "Writing to the drives timed out; nothing was stored. Please try again. Waiting for: {waiting}.")
-        }
+        write::Error::Late { waiting } => store_fault(s3_error!(
+            ServiceUnavailable,
+            "Writing to the drives timed out; nothing was stored. Please try again. Waiting for: {waiting}."
+        )),
     }
 }
 
@@ -197,10 +209,10 @@ pub fn of_read(error: read::Error) -> S3Error {
         read::Error::TooFew { have, need, missing, lost: true, .. } => {
             s3_error!(InternalError, "The object is damaged: only {have} of {need} required shards are intact. Lost: {missing}.")
         }
-        read::Error::TooFew { have, need, missing, lost: false, .. } => s3_error!(
+        read::Error::TooFew { have, need, missing, lost: false, .. } => store_fault(s3_error!(
             ServiceUnavailable,
             "The object is temporarily unavailable: only {have} of {need} required shards are reachable. Bring back: {missing}."
-        ),
+        )),
         read::Error::Damaged => s3_error!(InternalError, "The object is damaged: its bytes fail their checksum and were not returned."),
         read::Error::Metadata(error) => of_metadata(error),
         read::Error::Placement(error) => of_placement(error),
@@ -250,6 +262,12 @@ pub fn no_such_upload() -> S3Error {
     )
 }
 
+/// 503 for a command that a metadata group did not answer.
+fn outcome_unknown(detail: String) -> S3Error {
+    let error = s3_error!(ServiceUnavailable, "It is not known whether the request took effect. Check the current state before you retry.");
+    store_fault_because(error, detail)
+}
+
 pub fn slow_down() -> S3Error {
     s3_error!(SlowDown, "Please reduce your request rate.")
 }
@@ -269,7 +287,9 @@ fn cannot_place(scheme: &str, missing: &str) -> S3Error {
     if placement::scheme_choice::says_full(missing) {
         return store_full(missing);
     }
-    s3_error!(ServiceUnavailable, "Objects cannot currently be stored as {scheme}; nothing was stored. Missing: {missing}")
+    let error = s3_error!(ServiceUnavailable, "Objects cannot currently be stored as {scheme}; nothing was stored. Missing: {missing}");
+    // Clients can fill a drive.
+    if placement::scheme_choice::names_a_full_drive(missing) { error } else { store_fault(error) }
 }
 
 #[cfg(test)]
@@ -304,6 +324,43 @@ mod tests {
         ] {
             assert_eq!(error.status_code(), Some(StatusCode::SERVICE_UNAVAILABLE), "{error}");
         }
+    }
+
+    #[test]
+    fn no_error_that_a_client_can_cause_is_the_stores_fault() {
+        use metadata::Error as Partition;
+        let why = || FOLDER.to_owned();
+        let scheme = protocol::Scheme::ReedSolomon { k: 4, m: 2 };
+        let unplaced = |missing: &str| of_placement(placement::Error::CannotPlace { scheme, missing: missing.into() });
+        let too_few = |lost| of_read(read::Error::TooFew { have: 3, need: 4, missing: why(), lost, met_rot: false });
+        let of_clients = [
+            of_metadata(Partition::Busy),
+            of_metadata(Partition::NotOpen),
+            of_metadata(Partition::Settled),
+            of_metadata(Partition::MustEncrypt),
+            of_placement(placement::Error::Busy),
+            of_write(write::Error::Busy),
+            of_write(write::Error::Body(slow_down())),
+            of_read(read::Error::Busy),
+            unplaced("the store is full: it needs 6 drives, 5 of 6 are usable"),
+            unplaced("needs 6 drives, 4 of 6 are usable: /d2 is nearly full, bring back /d3"),
+        ];
+        // `objects-readable` reports these, and an operator may have accepted their loss.
+        let of_lost_objects = [too_few(true), of_read(read::Error::Damaged)];
+        for error in of_clients.iter().chain(&of_lost_objects) {
+            assert_eq!(fault::cause_of(error), None, "{error}");
+        }
+        let of_drives = [
+            unplaced(FOLDER),
+            too_few(false),
+            of_write(write::Error::Late { waiting: why() }),
+            of_write(write::Error::Standstill { waiting: why() }),
+            of_metadata(Partition::Unknown(why())),
+        ];
+        for error in of_drives {
+            assert!(fault::cause_of(&error).is_some_and(|cause| cause.contains(FOLDER)), "{error}");
+        }
+        assert!(fault::cause_of(&of_metadata(Partition::Unavailable(why()))).is_some());
     }
 
     #[test]

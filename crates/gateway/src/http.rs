@@ -84,6 +84,7 @@ use crate::leading_slash::request::SlashedRequest;
 use crate::leading_slash::rule::SlashRule;
 use crate::log_limit::{Kind, Reports, claimed_key, quoted};
 use crate::metrics::Figures;
+use crate::outcomes::RequestOutcomes;
 use crate::tenants::Tenants;
 use crate::website::port::{SiteDomains, WebsitePort};
 use answer::{Answer, finish};
@@ -219,6 +220,12 @@ impl Edge {
 
     pub(crate) fn with_slash_rule(self, slash_rule: Option<Arc<SlashRule>>) -> Edge {
         Edge { slash_rule, ..self }
+    }
+
+    /// Also count the requests that fail before they reach their operation.
+    pub(crate) fn with_outcomes(self, outcomes: Arc<RequestOutcomes>) -> Edge {
+        self.dispatch.screen.outcomes.get_or_init(|| outcomes);
+        self
     }
 
     /// With an acceptor, serve HTTPS only.

@@ -24,6 +24,7 @@ mod log_limit;
 mod memory;
 mod metrics;
 pub mod operations;
+mod outcomes;
 mod permission;
 pub mod replication;
 mod tenants;
@@ -44,6 +45,7 @@ pub use leading_slash::rule::SlashScan;
 pub use metrics::Figures;
 pub use metrics::buckets::{BucketFigures, BucketTraffic, TrafficByBucket};
 pub use operations::{Operations, is_bucket_name};
+pub use outcomes::{FailingRequests, RequestOutcomes};
 pub use replication::remotes;
 pub use values::version::shown as version_id;
 pub use website::port::WebsitePort;
@@ -165,7 +167,7 @@ impl Gateway {
         let edge = http::Edge::new(gate, operations, limits).with_health(health.clone()).with_tls(settings.tls);
         let figures = edge.figures().with_buckets(options.metrics_buckets_max);
         let slash_rule = options.drop_leading_slash.then(|| leading_slash::scan::start(&cluster));
-        let edge = edge.with_options(options).with_slash_rule(slash_rule.clone());
+        let edge = edge.with_options(options).with_slash_rule(slash_rule.clone()).with_outcomes(log_writer.outcomes().clone());
         let log_lines = Arc::new(access_log::queue::Queue::new(figures.logs.clone()));
         let recorder = access_log::logged_request::Recorder {
             queue: log_lines.clone(),
@@ -271,6 +273,11 @@ impl Gateway {
     /// The metrics of this gateway.
     pub fn figures(&self) -> &Figures {
         &self.figures
+    }
+
+    /// The kinds of request that keep failing here.
+    pub fn outcomes(&self) -> &Arc<RequestOutcomes> {
+        self.log_writer.outcomes()
     }
 
     /// The port for static websites.

@@ -29,6 +29,7 @@ mod reach;
 mod readability;
 mod reference;
 mod replication;
+mod request_checks;
 mod slash_checks;
 mod spares;
 mod splits;

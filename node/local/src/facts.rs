@@ -4,8 +4,8 @@
 //! looked yet, or cannot, says so inside the value.
 
 use consensus::ReplicaPlace;
-use gateway::SlashScan;
 use gateway::encryption::transit::TransitFailure;
+use gateway::{FailingRequests, SlashScan};
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, VolumeId};
 use runtime::disk::{Disk, FileSystem};
 use serde::{Deserialize, Serialize};
@@ -106,6 +106,8 @@ pub struct NodeFacts {
     pub known_level: Option<u32>,
     /// The master keys that the Transit engine does not unwrap for it, up to a limit.
     pub transit_failures: Option<Vec<TransitFailure>>,
+    /// The kinds of request that keep failing at its gateway.
+    pub failing_requests: Option<Vec<FailingRequests>>,
     /// The addresses that it uses whatever the map says: `[rpc] peers`.
     pub address_overrides: Option<Vec<(NodeId, String)>>,
     /// Whether it has `[s3] drop_leading_slash`.

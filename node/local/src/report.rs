@@ -10,8 +10,8 @@ pub use asking::{NodeSurvey, ask, start_loss_search, start_scrubs, survey};
 use crate::drives::{DriveTable, times};
 use crate::facts::{DriveBacking, NodeFacts};
 use bytes::Bytes;
-use gateway::SlashScan;
 use gateway::encryption::transit::TransitKeys;
+use gateway::{RequestOutcomes, SlashScan};
 use placement::stand_in::StandIns;
 use protocol::{DriveId, GroupId, NodeId, ReplicaId, SlotIndex, VolumeId};
 use runtime::jobs::{JobPace, JobStatus};
@@ -248,6 +248,7 @@ pub struct Reporter {
     stand_ins: OnceLock<StandIns>,
     single_copy: OnceLock<bool>,
     drops_leading_slash: OnceLock<bool>,
+    outcomes: OnceLock<Arc<RequestOutcomes>>,
     slash_scan: OnceLock<watch::Receiver<SlashScan>>,
     address_overrides: OnceLock<Vec<(NodeId, String)>>,
     placement: OnceLock<placement::Client>,
@@ -280,6 +281,7 @@ impl Reporter {
             stand_ins: OnceLock::new(),
             single_copy: OnceLock::new(),
             drops_leading_slash: OnceLock::new(),
+            outcomes: OnceLock::new(),
             slash_scan: OnceLock::new(),
             address_overrides: OnceLock::new(),
             placement: OnceLock::new(),
@@ -355,6 +357,7 @@ impl Reporter {
             fills: Some(self.repairer.upgrade().map(|repairer| repairer.fills()).unwrap_or_default()),
             allows_single_copy: Some(self.single_copy.get() == Some(&true)),
             drops_leading_slash: Some(self.drops_leading_slash.get() == Some(&true)),
+            failing_requests: Some(self.outcomes.get().map(|outcomes| outcomes.failing()).unwrap_or_default()),
             slash_scan: Some(self.slash_scan.get().map(|scan| scan.borrow().clone()).unwrap_or_default()),
             are_writes_paused: Some(self.placement.get().is_some_and(placement::Client::are_writes_paused)),
             unapplied: Some(self.unapplied.lock().expect("nothing panics under this lock").clone()),
@@ -390,6 +393,11 @@ impl Reporter {
     /// Sets [`NodeFacts::drops_leading_slash`], once.
     pub fn note_drops_leading_slash(&self, is_set: bool) {
         self.drops_leading_slash.get_or_init(|| is_set);
+    }
+
+    /// Sets the source of [`NodeFacts::failing_requests`], once.
+    pub fn note_outcomes(&self, outcomes: Arc<RequestOutcomes>) {
+        self.outcomes.get_or_init(|| outcomes);
     }
 
     /// Sets the source of [`NodeFacts::slash_scan`], once.

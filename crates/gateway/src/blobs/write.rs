@@ -76,6 +76,8 @@ pub struct WritePath {
     inline_bytes_max: usize,
     /// Blob ids given out so far.
     counter: AtomicU64,
+    /// Blobs that have become durable so far.
+    durable_blobs: AtomicU64,
     throttle: Throttle,
     laggards: Laggards,
     hedges: Budget,
@@ -107,6 +109,9 @@ pub enum Error {
     /// It was not admitted in time, or its slots worked and did not finish.
     #[error("memory, links or drives are overloaded")]
     Busy,
+    /// It waited for its slots until its deadline, and meanwhile no other blob became durable. Under overload some would have.
+    #[error("clients get SlowDown, as no blob reaches the drives. Waiting for: {waiting}")]
+    Standstill { waiting: String },
     /// No volume could be had, or the store is full.
     #[error(transparent)]
     Volumes(volumes::Error),
@@ -140,6 +145,7 @@ impl WritePath {
             blob_bytes: blob_bytes.clamp(1, protocol::limits::BLOB_BYTES_MAX),
             inline_bytes_max,
             counter: AtomicU64::new(0),
+            durable_blobs: AtomicU64::new(0),
             throttle: Throttle::default(),
             laggards: Laggards::default(),
             hedges: Budget::default(),

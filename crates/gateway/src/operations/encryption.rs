@@ -189,7 +189,9 @@ impl Operations {
 fn of_keys(error: transit::Error) -> S3Error {
     // The cause names hosts and files, so it goes only to the log and the status.
     let transit::Error::Key(error) = error else {
-        return s3_error!(ServiceUnavailable, "The key service does not unwrap the object's key. `keepstone status` names the cause.");
+        let refusal =
+            s3_error!(ServiceUnavailable, "The key service does not unwrap the object's key. `keepstone status` names the cause.");
+        return error::fault::store_fault_because(refusal, error.to_string());
     };
     match error {
         Error::NoCustomerKey => s3_error!(
@@ -205,7 +207,10 @@ fn of_keys(error: transit::Error) -> S3Error {
         }
         Error::OtherStoreSecret { .. } => {
             tracing::error!(%error, "cannot unwrap a key: restore the store secret");
-            s3_error!(ServiceUnavailable, "This node lacks the store secret that the object's key needs. See the node's log.")
+            error::fault::store_fault(s3_error!(
+                ServiceUnavailable,
+                "This node lacks the store secret that the object's key needs. See the node's log."
+            ))
         }
         Error::Damaged => {
             tracing::error!("a wrapped key fails its authentication");

@@ -48,7 +48,9 @@ use crate::buckets::{Buckets, REPLY_TIMEOUT, reference};
 use crate::encryption::keys::StoreKey;
 use crate::encryption::masters::MasterKeys;
 use crate::error;
+use crate::gate::operation::Operation;
 use crate::memory::admission::Admission;
+use crate::outcomes::RequestOutcomes;
 use crate::permission::Permit;
 use crate::replication::clock::MajorityClock;
 use crate::tenants::quota::Quotas;
@@ -113,6 +115,7 @@ pub struct Store {
     queries: select::Queries,
     store_key: StoreKey,
     master_keys: MasterKeys,
+    outcomes: Arc<RequestOutcomes>,
     write: Arc<WritePath>,
     read: Arc<ReadPath>,
 }
@@ -151,6 +154,7 @@ impl Operations {
             queries: select::Queries::new(settings.bytes_max),
             store_key,
             master_keys,
+            outcomes: Arc::new(RequestOutcomes::new(inline)),
             write: Arc::new(write),
             read,
         };
@@ -197,6 +201,22 @@ impl Operations {
     /// The bound of the bytes of bodies.
     pub(crate) fn admission(&self) -> &Arc<Admission> {
         &self.admission
+    }
+
+    pub(crate) fn outcomes(&self) -> &Arc<RequestOutcomes> {
+        &self.store.outcomes
+    }
+
+    /// Counts how a client's request has ended. The store's own calls are left out.
+    fn note_outcome(&self, error: Option<&S3Error>) {
+        let Some(facts) = self.permit.facts() else { return };
+        // DeleteObjects succeeds even if all its deletions fail, so it notes their outcome itself.
+        if facts.operation == Operation::DeleteObjects && error.is_none() {
+            return;
+        }
+        if let Some(kind) = self.outcomes.kind_of(facts.operation, facts.framing.length()) {
+            self.outcomes.note(kind, error);
+        }
     }
 
     /// Reads that decide the tiers of versions.
@@ -504,7 +524,9 @@ macro_rules! operations {
                     let _turn = operations.turn(stringify!($name)).await;
                     operations.show_upload_to_permit().await?;
                     operations.check_replica_time().await?;
-                    operations.permit.release(Operations::$name(&operations, req).await).map(|done| operations.with_echo(done))
+                    let answer = Operations::$name(&operations, req).await;
+                    operations.note_outcome(answer.as_ref().err());
+                    operations.permit.release(answer).map(|done| operations.with_echo(done))
                 }
             )*
         }

@@ -32,6 +32,7 @@ use crate::gate::framing::Framing;
 use crate::http::body_notes::BodyNotes;
 use crate::http::facts::RequestFacts;
 use crate::operations::retries::{self, Call};
+use crate::outcomes::RequestKind;
 use crate::values::conditions::{self, Conditions, Verdict};
 use crate::values::range;
 use crate::values::revision::{self, ObservedRevision};
@@ -457,6 +458,14 @@ impl Operations {
             |(_, result): &(_, S3Result<DeletionOutcome>)| result.as_ref().is_err_and(|error| error.code() == &S3ErrorCode::NoSuchBucket);
         if results.iter().all(is_bucket_missing) {
             return Err(error::no_such_bucket());
+        }
+        // One deleted key makes the request a success. Otherwise it counts once, however many keys it has.
+        let mut faults =
+            results.iter().filter_map(|(_, result)| result.as_ref().err()).filter(|error| error::fault::cause_of(error).is_some());
+        if results.iter().any(|(_, result)| result.is_ok()) {
+            self.outcomes.note(RequestKind::Deletions, None);
+        } else if let Some(fault) = faults.next() {
+            self.outcomes.note(RequestKind::Deletions, Some(fault));
         }
         let mut deleted = Vec::new();
         let mut errors = Vec::new();

@@ -331,7 +331,10 @@ impl Permit {
         // Without a policy or ACLs nothing can admit an anonymous caller, unless it was granted after the view expired.
         require(view.expired || self.account().is_some() || view.policy.is_some() || view.access.ownership_in_force().acls_count())?;
         if view.outdated {
-            return Err(s3_error!(ServiceUnavailable, "The bucket's permissions cannot be looked up at this moment. Please try again."));
+            return Err(error::fault::store_fault(s3_error!(
+                ServiceUnavailable,
+                "The bucket's permissions cannot be looked up at this moment. Please try again."
+            )));
         }
         // For the account's public access block.
         if let Some(placement) = client.placement.as_ref().filter(|_| self.account() != Some(owner)) {

@@ -6,7 +6,7 @@
 //!
 //! Always holds: anonymous requests protect no connection from eviction, and what they all can make the gateway hold or ask is bounded.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use access::{AccountId, Caller, Principal};
@@ -15,7 +15,7 @@ use placement::BucketView;
 use runtime::sync::{Semaphore, SemaphorePermit};
 use runtime::time;
 use s3s::auth::{Credentials, S3Auth};
-use s3s::{S3ErrorCode, S3Result, s3_error};
+use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 use subtle::ConstantTimeEq;
 
 use super::permit::Permit;
@@ -31,6 +31,7 @@ use crate::gate::Gate;
 use crate::gate::operation::{Content, Operation};
 use crate::gate::signing::Mechanism;
 use crate::http::facts::{FormSigner, PolicyWaiver, RelayMark, RequestFacts};
+use crate::outcomes::RequestOutcomes;
 use crate::tenants::{Excess, Payer, Tenants};
 
 /// Look-ups of uncached buckets that anonymous callers may have under way. Each is a read of the root group.
@@ -45,6 +46,8 @@ pub(crate) struct Screen {
     tenants: Tenants,
     anonymous_lookups: Semaphore,
     anonymous_documents: Arc<Semaphore>,
+    /// Unset in front of operations that are not the store's.
+    pub outcomes: OnceLock<Arc<RequestOutcomes>>,
 }
 
 impl Screen {
@@ -56,6 +59,7 @@ impl Screen {
             tenants,
             anonymous_lookups: Semaphore::new(ANONYMOUS_LOOKUPS_MAX),
             anonymous_documents: Arc::new(Semaphore::new(ANONYMOUS_DOCUMENT_BYTES_MAX)),
+            outcomes: OnceLock::new(),
         }
     }
 
@@ -123,6 +127,8 @@ impl Screen {
         let operation = facts.operation;
         let path = facts.path.clone();
         let is_anonymous = caller.account().is_none();
+        let body_bytes = facts.framing.length();
+        let note_failure = |error: &S3Error| self.note_failure(operation, body_bytes, error);
         let head = Head::new(facts, uri, headers, &self.region);
         let has_response_overrides = head.query.iter().any(|(name, _)| name.starts_with("response-"));
         if is_anonymous && has_response_overrides && matches!(operation, Operation::GetObject | Operation::HeadObject) {
@@ -146,7 +152,7 @@ impl Screen {
         match (path.get_bucket_name().filter(|_| operation != Operation::CreateBucket), placement) {
             (Some(name), Some(placement)) => {
                 owners_check?;
-                let mut view = self.fetch(placement, name, is_anonymous).await?;
+                let mut view = self.fetch(placement, name, is_anonymous).await.inspect_err(note_failure)?;
                 if permit.sender().is_some_and(|sender| !sender.is_accepted(&view)) {
                     // The key may have been accepted a moment ago.
                     view = placement.bucket_view_now(name, time::now() + REPLY_TIMEOUT).await.map_err(error::of_placement)?;
@@ -155,7 +161,7 @@ impl Screen {
                     facts.notes.bucket(&view);
                 }
                 let owner = view.owner();
-                permit.screen_bucket(view).await?;
+                permit.screen_bucket(view).await.inspect_err(note_failure)?;
                 // Only the bucket tells which account an anonymous caller visits. Visitors are counted apart from the owner's requests.
                 if is_anonymous {
                     self.charge(&connection, Payer::VisitorOf(owner)).await?;
@@ -173,6 +179,15 @@ impl Screen {
         }
         extensions.insert(Arc::new(permit));
         Ok(())
+    }
+
+    /// The operation would note its outcome, but is not called.
+    fn note_failure(&self, operation: Operation, body_bytes: u64, error: &S3Error) {
+        if let Some(outcomes) = self.outcomes.get()
+            && let Some(kind) = outcomes.kind_of(operation, body_bytes)
+        {
+            outcomes.note(kind, Some(error));
+        }
     }
 
     /// Whether an anonymous GET, with its facts in `extensions`, would be allowed if its key held a private object without tags.

@@ -30,6 +30,10 @@ const CONSEQUENCES: &[(Codes, Codes)] = &[
     (&["slots-settled", "rebuilds-unblocked"], &["slots-sound", "drive-sound", "volumes-whole", "drains-ended"]),
     (&["groups-whole", "voters-enough"], &["raft-log-present", "replica-runs", "voter-follows", "mirror-takes-writes"]),
     (&["volumes-spread", "objects-in-class"], &[]),
+    (
+        &["requests-succeed"],
+        &["root-answers", "partition-answers", "store-writable", "transit-keys-usable", "drive-writes", "slots-opened"],
+    ),
 ];
 
 /// What clients notice if these checks fail, the worst first.
@@ -41,6 +45,7 @@ const EFFECTS: &[(Codes, &str)] = &[
     (&["transit-keys-usable"], "requests for objects under this key fail"),
     (&["mirror-takes-writes", "store-writable"], "writes are refused"),
     (&["class-writable"], "writes to that class are refused"),
+    (&["requests-succeed"], "some kinds of request keep failing"),
     (&["restore-reached-all", "replicas-agree", "copy-not-ahead", "metadata-trusted"], "acknowledged writes may be missing"),
     (&["recovery-confirmed", "orphans-few"], "acknowledged writes may be missing"),
     (&["fingerprint-matches"], "requests to this node fail"),
@@ -94,7 +99,7 @@ pub(super) fn items(seen: &Overview, checks: &[JudgedCheck], readability: Readab
         }
     }
     groups.sort_by_key(|group| !group.is_critical());
-    let is_serving = !groups.iter().any(FindingGroup::is_critical);
+    let is_serving = !groups.iter().any(|group| group.is_critical() || group.has(&["requests-succeed"]));
     groups.into_iter().map(|group| group.into_item(readability, is_serving)).collect()
 }
 
@@ -136,7 +141,7 @@ impl FindingGroup<'_> {
         self.findings.iter().any(|(check, _)| check.severity == Severity::Critical)
     }
 
-    /// `is_serving`: no critical check of the store has found anything.
+    /// `is_serving`: no critical check of the store has found anything, and no kind of request keeps failing.
     fn into_item(self, readability: Readability, is_serving: bool) -> Item {
         let mut checks = Vec::from_iter(self.findings.iter().map(|(check, _)| check.code));
         checks.dedup();

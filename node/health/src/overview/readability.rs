@@ -56,7 +56,7 @@ impl Readability {
             _ => OF_LOST_METADATA.contains(&judged.check.code),
         });
         let worst = decisive.map(JudgedCheck::result).max();
-        if worst == Some(CheckResult::Failed) || root.groups.dead() > 0 {
+        if worst == Some(CheckResult::Failed) || root.groups.dead() > 0 || seen.do_reads_fail() {
             return Readability::Doubtful;
         }
         // At lower levels, no record says which objects are lost, or which lack shards and so need more slots than their volumes do.

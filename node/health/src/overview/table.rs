@@ -320,6 +320,19 @@ pub(super) static CHECKS: &[Check] = &[
         .counts("such difference")
         .says("no start has left a part of its `--apply` file undone", "correct the file, and run `keepstone apply`")
         .see("apply.md#at-a-start"),
+    Check::new("requests-succeed", Problem, Whole(Overview::failing_requests))
+        .needs(&[Nodes])
+        .counts("such failure")
+        .says(
+            "no kind of request has kept failing on a node in the last two minutes, for the store's own reasons",
+            "fix the other problems first, then see the node's log",
+        )
+        .see("status.md#failing-requests"),
+    Check::new("requests-resumed", Warning, Whole(Overview::unresumed_requests))
+        .needs(&[Nodes])
+        .counts("such failure")
+        .says("every kind of request that kept failing on a node in the hour before has succeeded since", "send such a request to the node")
+        .see("status.md#failing-requests"),
     Check::new("job-stable", Problem, Whole(Overview::panicked_jobs))
         .needs(&[Nodes])
         .counts("such job")

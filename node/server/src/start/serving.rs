@@ -111,6 +111,7 @@ pub(crate) async fn serve_s3(
     let tls = settings.tls.clone();
     match gateway::Gateway::start_with(settings, options, cluster).await {
         Ok(gateway) => {
+            reporter.note_outcomes(gateway.outcomes().clone());
             if let Some(scan) = gateway.slash_scan() {
                 reporter.note_slash_scan(scan);
             }

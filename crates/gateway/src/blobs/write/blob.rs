@@ -49,10 +49,12 @@ const ATTEMPTS_MAX: usize = 8;
 const FAIL_FAST_ATTEMPTS: usize = 3;
 /// The pause after no volume could be picked, before the next try.
 const PICK_RETRY_DELAY: Duration = Duration::from_millis(250);
+/// If no blob at all becomes durable for this long, the cause is not load.
+const STANDSTILL_MIN: Duration = Duration::from_secs(10);
 
 impl WritePath {
     /// Make `blob` durable on all slots of one volume, and add it to `written`. Fails with [`Error::Busy`] under overload, with
-    /// [`Error::Volumes`] if no volume can be placed, and with [`Error::Late`] if the slots keep failing or stalling.
+    /// [`Error::Volumes`] if no volume can be placed, and with [`Error::Late`] or [`Error::Standstill`] if the slots keep failing or stalling.
     pub async fn place(
         &self,
         home: Home,
@@ -195,6 +197,7 @@ impl Drop for BlobWrite<'_> {
 impl BlobWrite<'_> {
     /// Handle events until one attempt is durable. Returns its volume and blob id.
     async fn run(&mut self) -> Result<(protocol::VolumeId, BlobId), Error> {
+        let durable_before = self.path.durable_blobs.load(Ordering::Relaxed);
         self.pick(self.failed.clone());
         loop {
             // A slot that hangs causes no event, so a timer must wake the loop too.
@@ -204,7 +207,7 @@ impl BlobWrite<'_> {
             // and no drive is blamed.
             if now() >= self.deadline {
                 self.ticket.take().into_iter().for_each(Ticket::expire);
-                return Err(Error::Busy);
+                return Err(self.overload_error(durable_before).await);
             }
             let Ok(event) = event else {
                 self.check_progress();
@@ -262,6 +265,7 @@ impl BlobWrite<'_> {
     /// Keep the attempt `winner`. If there was a race, its result guides this gateway's later writes.
     fn finish(&mut self, winner: usize) {
         self.winner = Some(winner);
+        self.path.durable_blobs.fetch_add(1, Ordering::Relaxed);
         self.ticket.take().into_iter().for_each(Ticket::finish);
         if winner > 0 {
             runtime::probe!("second-volume-won");
@@ -523,6 +527,16 @@ impl BlobWrite<'_> {
         let mut failed = self.failed.clone();
         failed.drives.extend(self.attempts.iter().flat_map(Attempt::stragglers).map(|place| place.drive));
         self.pick(failed);
+    }
+
+    /// The error of a write that has reached its deadline. `durable_before` counts the blobs that were durable when it began.
+    async fn overload_error(&mut self, durable_before: u64) -> Error {
+        // A blob that has waited for the throttle has had too little time to tell.
+        if self.path.durable_blobs.load(Ordering::Relaxed) > durable_before || self.clock.age() < STANDSTILL_MIN {
+            return Error::Busy;
+        }
+        let pending = self.attempts.last().map(Attempt::pending).unwrap_or_default();
+        Error::Standstill { waiting: self.path.names(&pending).await }
     }
 
     /// The error of a write that gives up because no attempt works.

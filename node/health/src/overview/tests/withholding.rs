@@ -120,6 +120,8 @@ const FAULTS: &[(&str, Change)] = &[
     ("replication-complete", |seen| link(seen).failed_versions = 1),
     ("replication-verified", |seen| link(seen).differing_keys = Some(1)),
     ("declaration-applied", |seen| seen.facts.entry(NODE).or_default().unapplied = Some(vec![why()])),
+    ("requests-succeed", |seen| failing_requests(seen).is_recent = true),
+    ("requests-resumed", |seen| failing_requests(seen).is_recent = false),
     ("job-stable", |seen| job(seen, "scrub").recent_panic = Some(why())),
     ("job-succeeds", |seen| job(seen, "scrub").failing_s = Some(600)),
     ("voters-settled", |seen| root(seen).voters_move = true),
@@ -181,6 +183,10 @@ const GAPS: &[(&str, Change)] = &[
 fn fail_transit(seen: &mut Overview, is_held: bool) {
     let failures = serde_json::json!([{ "key": "s3", "cause": "why", "is_held": is_held }]);
     seen.facts.entry(NODE).or_default().transit_failures = serde_json::from_value(failures).unwrap();
+}
+
+fn failing_requests(seen: &mut Overview) -> &mut gateway::FailingRequests {
+    &mut seen.facts.entry(NODE).or_default().failing_requests.insert(vec![Default::default()])[0]
 }
 
 fn drop_slashes(seen: &mut Overview, node: NodeId) -> &mut gateway::SlashScan {
@@ -318,6 +324,19 @@ fn the_partitions_decide_about_losses_that_no_node_reports() {
         judged(&seen, "objects-readable").result()
     });
     assert_eq!(results, [CheckResult::Unknown, CheckResult::Unknown, CheckResult::Failed]);
+}
+
+#[test]
+fn failing_requests_withhold_the_promises_to_clients_and_forbid_no_stop() {
+    let mut seen = after(&[|seen| root(seen).backups.failure = Some(why())]);
+    assert!(seen.brief_text().contains("reads and writes go on"), "{}", seen.brief_text());
+    let verdict_on_stop = without(&seen, &[6]);
+    failing_requests(&mut seen).is_recent = true;
+    assert!(seen.brief_text().contains(brief::READABLE) && !seen.brief_text().contains("go on"), "{}", seen.brief_text());
+    let streak = failing_requests(&mut seen);
+    (streak.is_recent, streak.are_reads) = (true, true);
+    assert!(!seen.brief_text().contains(brief::READABLE), "{}", seen.brief_text());
+    assert_eq!(without(&seen, &[6]), verdict_on_stop);
 }
 
 #[test]
