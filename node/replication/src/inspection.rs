@@ -10,7 +10,7 @@ use gateway::encryption::keys::ObjectName;
 use gateway::remotes::RemoteKind;
 use gateway::replication::{DigestReader, differing_headers};
 use metadata::replication::{ReplicationRules, VersionState};
-use metadata::{Lock, LockMode, Retention};
+use metadata::{ListedVersion, Lock, LockMode, Retention, VersionQuery};
 use protocol::{Lifecycle, RankedId, Version, VersionId, key_hash};
 use remote::{Entry, Fault, Listing, Response};
 use runtime::time::{Backoff, now, sleep};
@@ -140,7 +140,43 @@ impl KeyInspector<'_> {
         Ok(compared)
     }
 
-    pub async fn read_states(&self, versions: &mut [LocalVersion]) -> Result<(), Error> {
+    /// The page behind `last`. Empty at the end of the bucket. An object counts as selected until its tags are read.
+    pub async fn fetch_versions(&self, last: Option<&LocalVersion>) -> Result<Vec<LocalVersion>, Error> {
+        let KeyInspector { link, metadata, rules, .. } = self;
+        let (after_key, after) = last.map(|last| (last.key.clone(), VersionId::Ranked(last.ranked))).unzip();
+        let query = VersionQuery { after_key, max: runtime::shrinkable("replication-verify-page", 1000, 3), ..VersionQuery::default() };
+        let (bucket, mut versions) = (link.partitions(), Vec::<LocalVersion>::new());
+        for entry in metadata.list_versions_after(&bucket, query, after, now() + GROUP_WAIT).await?.entries {
+            let Some((key, id, facts)) = entry.version(bucket.id) else { continue };
+            let (is_current, object, modified_ms) = match &entry {
+                ListedVersion::Object { latest, bytes, etag, modified_ms, .. } => (*latest, Some((*bytes, etag.clone())), *modified_ms),
+                ListedVersion::Marker { latest, marker, .. } | ListedVersion::RankedMarker { latest, marker, .. } => {
+                    (*latest, None, marker.modified_ms)
+                }
+                ListedVersion::Prefix(_) => continue,
+            };
+            let (newer, is_covered) = (versions.last().or(last).filter(|newer| newer.key == key), rules.covers(&link.remote, key));
+            let version = LocalVersion {
+                key: key.to_owned(),
+                id,
+                ranked: facts.id,
+                is_current,
+                source: facts.source,
+                modified_ms,
+                replaced_ms: (!is_current).then(|| newer.map_or(u64::MAX, |newer| newer.modified_ms)),
+                state: VersionState::Pending,
+                is_covered,
+                is_selected: if object.is_some() { is_covered } else { rules.matching(&link.remote, key, None).is_some() },
+                object,
+                details: VersionDetails::default(),
+            };
+            versions.push(version);
+        }
+        self.read_states(&mut versions).await?;
+        Ok(versions)
+    }
+
+    async fn read_states(&self, versions: &mut [LocalVersion]) -> Result<(), Error> {
         let names: Vec<_> = versions.iter().map(|version| (version.key.clone(), version.id)).collect();
         let states = self.metadata.walks().version_states(&self.link.partitions(), &self.link.remote, &names, now() + GROUP_WAIT).await?;
         versions.iter_mut().zip(states).for_each(|(version, state)| version.state = state);
@@ -205,7 +241,7 @@ impl KeyInspector<'_> {
         for version in versions {
             let mut it = self.look_at(version, theirs).await?;
             let is_queued = version.is_current && version.state == VersionState::Pending;
-            if is_queued && self.facts.serves_lost_version(versions, theirs) && !self.has_served_version(&version.key, theirs).await? {
+            if is_queued && self.facts.serves_lost_version(versions, theirs) && !self.has_served_version(versions, theirs).await? {
                 it.comparison = Comparison::Different(GapKind::NotCurrent);
                 it.reason = Some("it is still queued, and the remote has a version that the restore may have lost".to_owned());
             }
@@ -214,11 +250,24 @@ impl KeyInspector<'_> {
         Ok(compared)
     }
 
-    /// Whether this side has the current version of a Keepstone remote. A page may end before that version of the key.
-    async fn has_served_version(&self, key: &str, theirs: &[Entry]) -> Result<bool, Error> {
-        let id = latest(theirs).and_then(|entry| RankedId::parse(entry.version_id.as_deref()?));
-        let Some(id) = id.filter(|_| self.facts.kind == RemoteKind::Keepstone) else { return Ok(false) };
-        Ok(self.fetch_version(key, Some(VersionId::Ranked(id))).await?.is_some())
+    /// Whether this side has the remote's current version, which is none of `versions`. A page may end before that version of the key.
+    async fn has_served_version(&self, versions: &[LocalVersion], theirs: &[Entry]) -> Result<bool, Error> {
+        let key = &versions[0].key;
+        if self.facts.kind == RemoteKind::Keepstone {
+            let Some(id) = latest(theirs).and_then(|entry| RankedId::parse(entry.version_id.as_deref()?)) else { return Ok(false) };
+            return Ok(self.fetch_version(key, Some(VersionId::Ranked(id))).await?.is_some());
+        }
+        // The ids of other stores name no version here, so the key's older versions are compared page by page.
+        let mut last = versions.last().cloned();
+        while let Some(after) = last {
+            let mut older = Box::pin(self.fetch_versions(Some(&after))).await?;
+            older.retain(|version| version.key == *key);
+            if !self.facts.serves_lost_version(&older, theirs) {
+                return Ok(true);
+            }
+            last = older.pop();
+        }
+        Ok(false)
     }
 
     fn look_at_listing(&self, version: &LocalVersion, theirs: &[Entry]) -> ComparedVersion {

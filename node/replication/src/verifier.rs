@@ -4,7 +4,7 @@
 //! - It keeps one page of this cluster's versions, and of the remote's only those that the page needs.
 //! - It only reads the remote. After a failover the remote may be the side that is right.
 
-use super::comparison::{Comparison, LinkFacts, LocalVersion, VersionDetails};
+use super::comparison::{Comparison, LinkFacts, LocalVersion};
 use super::gap::{Gap, GapKind, LinkVerdict, VerifyOptions};
 use super::inspection::{ByteReading, ComparedVersion, Error, GROUP_WAIT, KeyInspector, ListedKey, patiently};
 use super::link::{ByteDifferences, LastVerification, LinkReview, ReplicationLink};
@@ -14,7 +14,7 @@ use gateway::remotes::{Remote, RemoteKind, RemoteOptions};
 use gateway::replication::DigestReader;
 use gateway::secret_keys::SecretKeys;
 use metadata::replication::VersionState;
-use metadata::{ListedVersion, Partitions, VersionQuery, VersionSource, Visit, Walks};
+use metadata::{Partitions, VersionSource, Visit, Walks};
 use placement::{Directory, Edit};
 use protocol::VersionId;
 use protocol::lifecycle::DAY_MS;
@@ -219,7 +219,7 @@ impl VerifyPass<'_> {
         let (inspector, is_whole) = (self.inspector, !matches!(self.purpose, PassPurpose::Unsent));
         let mut last = None::<LocalVersion>;
         while is_whole || self.unsent.keys < UNSENT_KEYS_ENOUGH {
-            let mut page = self.fetch_versions(last.as_ref()).await?;
+            let mut page = inspector.fetch_versions(last.as_ref()).await?;
             let Some(end) = page.last().cloned() else { break };
             last = Some(end);
             page.retain(|version| is_whole || self.may_be_unsent(version));
@@ -389,41 +389,5 @@ impl VerifyPass<'_> {
             *self.verdict.open.entry(GapKind::Pending).or_default() += refused;
         }
         Ok(())
-    }
-
-    /// The page behind `last`. Empty at the end of the bucket. An object counts as selected until its tags are read.
-    async fn fetch_versions(&mut self, last: Option<&LocalVersion>) -> Result<Vec<LocalVersion>, Error> {
-        let KeyInspector { link, metadata, rules, .. } = self.inspector;
-        let (after_key, after) = last.map(|last| (last.key.clone(), VersionId::Ranked(last.ranked))).unzip();
-        let query = VersionQuery { after_key, max: runtime::shrinkable("replication-verify-page", 1000, 3), ..VersionQuery::default() };
-        let (bucket, mut versions) = (link.partitions(), Vec::<LocalVersion>::new());
-        for entry in metadata.list_versions_after(&bucket, query, after, now() + GROUP_WAIT).await?.entries {
-            let Some((key, id, facts)) = entry.version(bucket.id) else { continue };
-            let (is_current, object, modified_ms) = match &entry {
-                ListedVersion::Object { latest, bytes, etag, modified_ms, .. } => (*latest, Some((*bytes, etag.clone())), *modified_ms),
-                ListedVersion::Marker { latest, marker, .. } | ListedVersion::RankedMarker { latest, marker, .. } => {
-                    (*latest, None, marker.modified_ms)
-                }
-                ListedVersion::Prefix(_) => continue,
-            };
-            let (newer, is_covered) = (versions.last().or(last).filter(|newer| newer.key == key), rules.covers(&link.remote, key));
-            let version = LocalVersion {
-                key: key.to_owned(),
-                id,
-                ranked: facts.id,
-                is_current,
-                source: facts.source,
-                modified_ms,
-                replaced_ms: (!is_current).then(|| newer.map_or(u64::MAX, |newer| newer.modified_ms)),
-                state: VersionState::Pending,
-                is_covered,
-                is_selected: if object.is_some() { is_covered } else { rules.matching(&link.remote, key, None).is_some() },
-                object,
-                details: VersionDetails::default(),
-            };
-            versions.push(version);
-        }
-        self.inspector.read_states(&mut versions).await?;
-        Ok(versions)
     }
 }

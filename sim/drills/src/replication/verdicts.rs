@@ -102,6 +102,7 @@ impl History {
         if self.stage.plain.is_some() {
             self.finish_import().await?;
             self.restore_queued_tags().await?;
+            self.queue_a_page_of_versions().await?;
         }
         if self.stage.is_two_way { self.amend_an_erased_version().await } else { Ok(()) }
     }
@@ -427,6 +428,24 @@ impl History {
             self.resync(SOURCE).await?;
         }
         Ok(())
+    }
+
+    /// After a restore, the plain remote serves a version that `verify` meets only on a later page than the current one. It is not lost.
+    async fn queue_a_page_of_versions(&mut self) -> Finding {
+        const KEY: &str = "sent/a-paged";
+        self.put(SOURCE, KEY).await?;
+        self.settle().await?;
+        self.set_paused(true).await?;
+        side::shrink_limits(["replication-verify-page".to_owned()].into());
+        // As many as that page holds.
+        for _ in 0..3 {
+            self.put(SOURCE, KEY).await?;
+        }
+        let gaps = self.fetch_verdicts(SOURCE, false).await?.verify;
+        let kinds = Vec::from_iter(gaps.iter().flatten().filter(|gap| gap.key == KEY).map(|gap| gap.kind));
+        require("verdict-is-fair", kinds == [GapKind::Pending; 3], || {
+            format!("three versions of {KEY} are queued, and `verify` says {gaps:?}")
+        })
     }
 
     /// The source deletes a version for good, and the peer then changes its replica. That change must not bring the version back.
