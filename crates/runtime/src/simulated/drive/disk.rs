@@ -310,7 +310,7 @@ impl Disk for SimDisk {
             Some(view) => mount.act(Operation::new(Kind::Look, "disk open", name), |state| state.platter.find(name, view))?,
             None => {
                 let open = |state: &mut State| match &state.refuses_opens {
-                    Some(folder) if is_within(name, folder) => Err(Fault::Io { offset: 0, reason: "too many open files" }),
+                    Some(folder) if is_within(name, folder) => Err(Fault::Io { offset: 0, reason: "too many open files (os error 24)" }),
                     _ => state.platter.open(name, how, mount.number()),
                 };
                 mount.act(Operation::new(Kind::Alter, "disk open", name), open)?
