@@ -14,6 +14,7 @@ mod diagnosis;
 mod disk_checks;
 mod drive_checks;
 mod drive_list;
+mod emptied;
 mod gathering;
 mod group_checks;
 mod growth;
@@ -33,6 +34,7 @@ mod request_checks;
 mod slash_checks;
 mod spares;
 mod splits;
+mod starting;
 mod stopping;
 mod summary;
 mod table;
@@ -62,7 +64,7 @@ use placement::level::{Obstacle, UpgradeStatus};
 use placement::scheme_choice::Exclusion;
 use placement::stand_in::StandIns;
 use placement::{Error, Health};
-use protocol::{ClusterMap, DriveId, GroupId, NodeId, ReplicaId, Scheme, SlotIndex, VolumeId};
+use protocol::{ClusterMap, DriveId, GroupId, NodeId, ReplicaId, Scheme, SlotIndex, SlotPlace, Volume, VolumeId};
 use runtime::rpc::Rpc;
 use spares::Spares;
 use std::collections::{BTreeMap, BTreeSet};
@@ -216,6 +218,14 @@ impl Availability {
             }
         }
         present
+    }
+
+    fn readable_slots(&self, volume: &Volume) -> impl Iterator<Item = (SlotIndex, SlotPlace)> {
+        let slots = (0..).map(SlotIndex).zip(volume.slots.iter().copied());
+        slots.filter(|(slot, place)| {
+            let at = (place.drive, volume.id, *slot);
+            self.drives.contains(&place.drive) && !self.damaged.contains(&at) && !self.unopenable.contains(&at)
+        })
     }
 
     fn has_log(&self, drive: DriveId) -> bool {

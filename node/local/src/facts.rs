@@ -92,6 +92,8 @@ pub struct NodeFacts {
     pub metadata_copies: Option<BTreeMap<u64, Option<DriveCopy>>>,
     /// See [`repair::Losses::kept_orphan_bytes`].
     pub kept_orphan_bytes: Option<u64>,
+    /// See [`repair::Losses::is_first_look_continued`].
+    pub is_checking_records: Option<bool>,
     /// Why the copies were not renewed, if it leads the root group.
     pub copy_failures: Option<Vec<String>>,
     /// The open drives whose metadata copy is ahead of a group, or was not compared with all groups yet.

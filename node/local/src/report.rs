@@ -354,6 +354,7 @@ impl Reporter {
             address_overrides: Some(self.address_overrides.get().cloned().unwrap_or_default()),
             filled_bytes_per_s: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.filled_bytes_per_s())),
             kept_orphan_bytes: Some(self.repairer.upgrade().map_or(0, |repairer| repairer.losses().kept_orphan_bytes())),
+            is_checking_records: Some(self.repairer.upgrade().is_some_and(|repairer| repairer.losses().is_first_look_continued())),
             fills: Some(self.repairer.upgrade().map(|repairer| repairer.fills()).unwrap_or_default()),
             allows_single_copy: Some(self.single_copy.get() == Some(&true)),
             drops_leading_slash: Some(self.drops_leading_slash.get() == Some(&true)),

@@ -20,6 +20,8 @@ pub(super) struct ClassSurvey {
     has_weak: bool,
     is_redefining: bool,
     uses: Arc<Relocation>,
+    /// Volumes that count as retired for being empty, although the root leader could not find that yet.
+    pub emptied: BTreeSet<VolumeId>,
 }
 
 impl ClassSurvey {
@@ -40,12 +42,13 @@ impl ClassSurvey {
     }
 
     pub fn retirement(&self, volume: VolumeId) -> Option<Retirement> {
-        self.uses.use_of(volume).retired
+        if self.emptied.contains(&volume) { Some(Retirement::Empty) } else { self.uses.use_of(volume).retired }
     }
 
     /// As [`placement::tally::TallyRequest::retired`].
     pub fn retired_runs(&self) -> BTreeMap<VolumeId, (VolumeId, Retirement)> {
-        let retired: Vec<_> = self.uses.retired().into_iter().filter_map(|id| Some((id, self.retirement(id)?))).collect();
+        let ids: BTreeSet<VolumeId> = self.uses.retired().into_iter().chain(self.emptied.iter().copied()).collect();
+        let retired: Vec<_> = ids.into_iter().filter_map(|id| Some((id, self.retirement(id)?))).collect();
         let runs = retired.chunk_by(|(id, why), next| (VolumeId(id.0 + 1), *why) == *next);
         runs.map(|run| (run[run.len() - 1].0, run[0])).collect()
     }

@@ -63,6 +63,13 @@ impl Root {
         TallyRequest { drives, unreadable, retired: self.classes.retired_runs(), watched: waits.keys().copied().collect() }
     }
 
+    /// Discards the count of volumes. The next one takes those in `emptied` for retired.
+    pub(super) fn begin_count_without(&mut self, emptied: BTreeSet<VolumeId>) {
+        self.classes.emptied = emptied;
+        (self.volumes, self.damaged, self.waits) = Default::default();
+        (self.layout.volumes, self.layout.counted) = Default::default();
+    }
+
     /// A new root leader needs a moment to count what is left on lost drives, even on those that were rebuilt long ago. But if every
     /// volume is whole, none has a slot on an absent drive. Call this after the volumes were counted.
     pub(super) fn forget_rebuilt_drives(&mut self, present: &Availability) {
@@ -90,8 +97,7 @@ impl Root {
             return;
         }
         let slots = || volume.slots.iter().zip(0..).map(|(place, index)| (place.drive, volume.id, SlotIndex(index)));
-        let sound = slots().filter(|slot| !present.damaged.contains(slot) && !present.unopenable.contains(slot));
-        let there: Vec<DriveId> = sound.map(|(drive, ..)| drive).filter(|drive| present.drives.contains(drive)).collect();
+        let there: Vec<DriveId> = present.readable_slots(volume).map(|(_, place)| place.drive).collect();
         slots().filter(|slot| present.damaged.contains(slot)).for_each(|(drive, ..)| *self.damaged.entry(drive).or_default() += 1);
         if self.classes.add(volume.scheme, self.classes.retirement(volume.id)) {
             self.volumes.add(there.len(), volume.scheme.data(), volume.slots.len());

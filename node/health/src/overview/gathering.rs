@@ -1,7 +1,7 @@
 //! Fetches the facts of an overview from the nodes, the root group and the partitions. It judges nothing.
 
 use super::spares::{self, Spares};
-use super::{Availability, ClusterView, Overview, PendingGarbage, Root, classes, growth, reach, stopping};
+use super::{Availability, ClusterView, Overview, PendingGarbage, Root, classes, emptied, growth, reach, starting, stopping};
 use crate::missed_restores::MissedRestore;
 use crate::partition_list::unlisted_owners;
 use futures::future::try_join_all;
@@ -11,7 +11,7 @@ use node_local::report::{self, NodeSurvey, ReportAnswer};
 use placement::level::LEVEL;
 use placement::{Error, feature};
 use protocol::{ClusterMap, DriveId, DriveState, GroupId, NodeId};
-use runtime::time::{Instant, now};
+use runtime::time::{Instant, now, sleep};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -39,7 +39,19 @@ impl ClusterView {
         self.look(Some(stopping), deadline).await
     }
 
+    /// Looks again for a while if only the first checks of a start are missing. Half of the time is kept for the last look.
     async fn look(&self, stopping: Option<&[NodeId]>, deadline: Instant) -> Overview {
+        let end = now() + starting::WAIT_MAX.min(deadline.saturating_duration_since(now()) / 2);
+        loop {
+            let overview = self.look_once(stopping, deadline).await;
+            if now() + starting::PAUSE >= end || !overview.awaits_first_checks() {
+                return overview;
+            }
+            sleep(starting::PAUSE).await;
+        }
+    }
+
+    async fn look_once(&self, stopping: Option<&[NodeId]>, deadline: Instant) -> Overview {
         let mut survey = self.ask_nodes(deadline).await;
         self.await_comparisons(&mut survey, deadline).await;
         let (mut map, root) = match self.root(&mut survey, stopping, deadline).await {
@@ -192,7 +204,16 @@ impl ClusterView {
         unlisted_owners(&groups, &table).iter().for_each(|row| root.add_group(row.child, &row.learners, &present));
         let unreliable =
             stopping.map(|stopping| stopping::unreliable_drives(&map, nodes, addenda, &[stopping, &root.health.suspected_nodes].concat()));
-        root.uncounted = !self.count_volumes(&present, unreliable, &mut root, deadline).await?;
+        root.uncounted = !self.count_volumes(&present, unreliable.clone(), &mut root, deadline).await?;
+        if !root.uncounted && (1..=emptied::ASKED_MAX).contains(&root.volumes.dead()) {
+            let unsound = stopping::unreliable_drives(&map, nodes, addenda, &[]);
+            // Most of the time that is left is for the second count.
+            let found = self.find_emptied(&present, &unsound, now() + deadline.saturating_duration_since(now()) / 4).await;
+            if !found.is_empty() {
+                root.begin_count_without(found);
+                root.uncounted = !self.count_volumes(&present, unreliable, &mut root, deadline).await?;
+            }
+        }
         // A rebuild or check that has ended meanwhile may have left its volume at risk. Only a later count has that volume.
         match self.placement.health(deadline).await {
             Ok(later) => root.health.volumes_at_risk = later.volumes_at_risk,

@@ -2,10 +2,11 @@
 
 use super::Overview;
 use super::judging::{Finding, NAMED_MAX};
+use super::text::named;
 use crate::check::Subject;
 use node_local::plural::count;
 use node_local::report::{self, LostObject};
-use protocol::DriveId;
+use protocol::{DriveId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Overview {
@@ -71,6 +72,18 @@ impl Overview {
             named.replacen(',', ", such as", 1)
         );
         Vec::from_iter((number > 0).then(|| Finding::failed(Subject::Cluster, text)))
+    }
+
+    /// Only a notice: a rolling upgrade would otherwise wait for up to an hour at each node.
+    pub(super) fn unchecked_records(&self) -> Vec<Finding> {
+        let checking = self.facts.iter().filter(|(_, facts)| facts.is_checking_records == Some(true));
+        let nodes: BTreeSet<NodeId> = checking.map(|(node, _)| *node).collect();
+        let text = format!(
+            "the check after a start, whether all objects still have their shards, goes on at {}. If drives were restored from \
+             snapshots or copies, keep those until `keepstone scrub` has passed",
+            named(&nodes)
+        );
+        Vec::from_iter((!nodes.is_empty()).then(|| Finding::unknown(Subject::Cluster, text)))
     }
 
     /// Why more objects may be lost than are known to be.

@@ -27,7 +27,8 @@ const OF_SHARDS: [&str; 9] = [
     "release-reports",
 ];
 /// The other evidence that must be complete.
-const OF_EVIDENCE: [&str; 6] = ["node-answers", "nodes-connected", "drive-reported", "volumes-counted", "copy-compared", "notes-compared"];
+const OF_EVIDENCE: [&str; 7] =
+    ["node-answers", "nodes-connected", "drive-reported", "volumes-counted", "copy-compared", "notes-compared", "records-checked"];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Readability {

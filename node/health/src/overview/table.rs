@@ -345,6 +345,10 @@ pub(super) static CHECKS: &[Check] = &[
     Check::new("voters-settled", Notice, WithRoot(Overview::moving_voters))
         .forbids_stopping("the voters of a metadata group are changing: wait until that has ended")
         .says("no voter is being replaced or moved", "wait before you stop a node"),
+    Check::new("records-checked", Notice, Whole(Overview::unchecked_records))
+        .needs(&[Nodes])
+        .says("no node of a large store is still checking the records after its start", "if drives were restored, run `keepstone scrub`")
+        .see("status.md#what-the-status-misses"),
     Check::new("release-reports", Notice, Whole(Overview::older_nodes))
         .needs(&[Nodes])
         .says("no node runs the first release, of which only heartbeats are checked", "upgrade the node"),

@@ -4,6 +4,7 @@
 //!
 //! Always holds: the node's drives count as compared only after the look. Until then the status is not well, and deletions wait.
 //! In a store that is too large for that, each node goes on with the partitions that it leads, and deletions wait for that too.
+//! The status is then well, with a notice.
 
 use super::{BLOBS, CheckDepth, Prover, REPLY_TIMEOUT, REST, SlotRepairer};
 use metadata::{StoredEntry, StoredPosition, Visit};
@@ -35,6 +36,8 @@ impl SlotRepairer {
             let mut has_reached_end = false;
             let _ = timeout(LOOK_MAX, prover.sample_all(&mut has_reached_end)).await;
             let deferral = (!has_reached_end).then(|| prover.placement.defer_deletions());
+            // Before the first part ends, so that no report shows neither.
+            let _continued = (!has_reached_end).then(|| prover.losses.continue_first_look());
             drop(looking);
             if deferral.is_some() {
                 let _ = timeout(CONTINUATION_MAX, prover.check_once(&led_partitions())).await;

@@ -66,6 +66,14 @@ fn objects_are_called_readable_only_on_complete_evidence() {
 }
 
 #[test]
+fn a_large_store_that_still_checks_its_records_is_well_but_does_not_vouch_for_all_objects() {
+    let mut seen = well(6);
+    seen.facts.entry(NodeId(2)).or_default().is_checking_records = Some(true);
+    let text = seen.brief_text();
+    assert!(seen.is_well() && !text.contains(READABLE) && text.contains("\nnotice: the check after a start"), "{text}");
+}
+
+#[test]
 fn folders_on_one_disk_are_lost_together() {
     for (nodes, said) in [(1, "none against a disk failure: 2 folders share one disk"), (6, "1 drive (folders that share a disk")] {
         let mut seen = well(nodes);

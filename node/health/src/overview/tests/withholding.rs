@@ -125,6 +125,7 @@ const FAULTS: &[(&str, Change)] = &[
     ("job-stable", |seen| job(seen, "scrub").recent_panic = Some(why())),
     ("job-succeeds", |seen| job(seen, "scrub").failing_s = Some(600)),
     ("voters-settled", |seen| root(seen).voters_move = true),
+    ("records-checked", |seen| seen.facts.entry(NODE).or_default().is_checking_records = Some(true)),
     ("release-reports", |seen| drop(seen.nodes.insert(NODE, ReportAnswer::Older))),
     ("drive-keeps-pace", |seen| time_syncs(seen, 400_000, 5_000)),
     ("metadata-reads-quick", |seen| seen.facts.entry(NODE).or_default().read_wait_percents = Some(vec![(DriveId(20), 60)])),
@@ -337,6 +338,15 @@ fn failing_requests_withhold_the_promises_to_clients_and_forbid_no_stop() {
     (streak.is_recent, streak.are_reads) = (true, true);
     assert!(!seen.brief_text().contains(brief::READABLE), "{}", seen.brief_text());
     assert_eq!(without(&seen, &[6]), verdict_on_stop);
+}
+
+#[test]
+fn the_status_waits_only_for_missing_results_and_only_just_after_a_start() {
+    let unchecked: Change = |seen| seen.facts.entry(NODE).or_default().missing_secret_copies = Some([(VOTER.drive.0, None)].into());
+    let damaged: Change = |seen| drive(seen).damage = 1;
+    let long_ago: Change = |seen| (1..=6).for_each(|node| report(seen, node).running_s = 15);
+    let cases = [&[][..], &[unchecked], &[unchecked, damaged], &[unchecked, long_ago]];
+    assert_eq!(cases.map(|changes| after(changes).awaits_first_checks()), [false, true, false, false]);
 }
 
 #[test]

@@ -1,0 +1,28 @@
+//! Whether an overview is worth taking again, because a node has just started.
+//!
+//! A node answers before it has checked its drives, notes and secrets. Those checks are unknown for a second or two, and a script that
+//! asks then would take a healthy store for degraded.
+//!
+//! Always holds: waiting assumes no result. The verdict is that of the last look.
+
+use super::Overview;
+use crate::check::{CheckResult, Severity};
+use node_local::report::NoReport;
+use std::time::Duration;
+
+/// The longest wait, and the pause between two looks.
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(5);
+pub(super) const PAUSE: Duration = Duration::from_millis(250);
+/// A check that is still unknown when its node has run for this long is not about to end.
+const JUST_STARTED_S: u64 = 15;
+
+impl Overview {
+    pub(super) fn awaits_first_checks(&self) -> bool {
+        // The drives of such a node count as away, which fails several checks.
+        if self.unreported.values().any(|why| *why == NoReport::Starting) {
+            return true;
+        }
+        let has_just_started = self.reports().any(|(_, report, _)| report.running_s < JUST_STARTED_S);
+        has_just_started && self.judged(Severity::is_required).map(|judged| judged.result()).max() == Some(CheckResult::Unknown)
+    }
+}
