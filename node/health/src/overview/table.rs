@@ -22,7 +22,7 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[RootGroup, Nodes, Partitions])
         .counts("such node")
         .says("no metadata group waits because it was set back", "bring the absent drive or node back, or run `keepstone recover`")
-        .see("snapshots.md#a-group-waits"),
+        .see("lost-writes.md#a-group-waits"),
     Check::new("root-answers", Critical, Whole(Overview::silent_root))
         .says("the root group has a majority", "bring back the nodes and drives that are away, or run `keepstone recover`")
         .see("recover.md#a-group-has-no-quorum"),
@@ -52,9 +52,9 @@ pub(super) static CHECKS: &[Check] = &[
         .counts("such node")
         .needs(&[Rows])
         .says("no node has missed a restore", "run `keepstone recover --finish`")
-        .see("../reference/recovery.md#former-replicas"),
+        .see("lost-writes.md#former-replicas"),
     Check::new("replicas-agree", Critical, WithRoot(Overview::diverged_replicas))
-        .see("snapshots.md#a-replica-has-diverged")
+        .see("lost-writes.md#a-replica-has-diverged")
         .needs(&[Nodes, Rows])
         .counts("such replica")
         .says("no replica that has diverged from its group waits for confirmation", "run `keepstone recover --finish`"),
@@ -62,12 +62,12 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[Rows])
         .counts("such drive")
         .says("no metadata copy is known to have changes that the store has lost", "run `keepstone recover`")
-        .see("backup.md#a-copy-is-ahead"),
+        .see("lost-writes.md#a-copy-is-ahead"),
     Check::new("metadata-trusted", Critical, WithRoot(Overview::doubts))
         .needs(&[Rows])
         .counts("such doubt")
         .says("no evidence of lost writes waits for confirmation", "run `keepstone recover`")
-        .see("recover.md#the-store-has-lost-writes"),
+        .see("lost-writes.md"),
     Check::new("raft-log-present", Problem, EachOpenDrive(Overview::lost_log))
         .counts("such drive")
         .says("no metadata group lacks a replica because a drive lost its Raft log", "wipe no drive, and run `keepstone recover`")
@@ -85,7 +85,7 @@ pub(super) static CHECKS: &[Check] = &[
             "each folder of `keepstone server` with an open drive has the store's secret, keys and lists of drives",
             "let the store write to the folder, or move the wrong file to a safe place",
         )
-        .see("from-minio.md#folders"),
+        .see("folders.md#what-each-folder-holds"),
     Check::new("keys-usable", Critical, WithRoot(Overview::keys_of_lost_secrets))
         .counts("such key")
         .needs(&[Rows])
@@ -125,7 +125,7 @@ pub(super) static CHECKS: &[Check] = &[
         .counts("such replica")
         .says("no voter on an open drive has stopped", "keep all other drives and nodes online until it is replaced"),
     Check::new("voter-follows", Problem, WithRoot(Overview::lagging_voters))
-        .see("snapshots.md#a-replica-has-diverged")
+        .see("lost-writes.md#a-replica-has-diverged")
         .needs(&[Nodes])
         .counts("such replica")
         .says(
@@ -163,7 +163,7 @@ pub(super) static CHECKS: &[Check] = &[
         .needs(&[Nodes, Partitions])
         .counts("such node")
         .says("every node has checked that the metadata is as new as its drives and its state folder remember", "ask again")
-        .see("snapshots.md#what-the-store-notices"),
+        .see("lost-writes.md#what-the-store-notices"),
     Check::new("volumes-whole", Problem, WithRoot(Overview::lacking_volumes))
         .needs(&[Volumes, Drives])
         .says("every volume has all its slots", "bring drives back, or wait for the rebuild"),
