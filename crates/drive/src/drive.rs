@@ -13,7 +13,7 @@ use crate::unread::UnreadSlot;
 use crate::{Error, Refusal};
 use crate::{START_AGAIN, horizon};
 use protocol::layout::SlotAddress;
-use protocol::limits::takes_slots;
+use protocol::limits::{takes_slots, takes_slots_for_small_objects};
 use protocol::{BlobId, Epoch, Generation, Scheme, SlotIndex, VolumeId};
 use runtime::disk::{self, Disk, Open};
 use runtime::sync::Semaphore;
@@ -254,6 +254,22 @@ impl Drive {
 
     /// Create a slot; file and directory are durable when this returns. The same slot again succeeds.
     pub async fn create_slot(self: &Arc<Drive>, at: SlotAddress, epoch: Epoch, scheme: Scheme) -> Result<(), Refusal> {
+        self.create_slot_if(takes_slots, at, epoch, scheme).await
+    }
+
+    /// As [`create_slot`](Self::create_slot), but also on a full drive that still has [room for small objects](takes_slots).
+    pub async fn create_slot_in_margin(self: &Arc<Drive>, at: SlotAddress, epoch: Epoch, scheme: Scheme) -> Result<(), Refusal> {
+        self.create_slot_if(takes_slots_for_small_objects, at, epoch, scheme).await
+    }
+
+    /// `has_room` gets the free and the total bytes.
+    async fn create_slot_if(
+        self: &Arc<Drive>,
+        has_room: fn(u64, u64) -> bool,
+        at: SlotAddress,
+        epoch: Epoch,
+        scheme: Scheme,
+    ) -> Result<(), Refusal> {
         match self.recovered_slot(at).await {
             Ok(slot) => return confirm(&slot, epoch, scheme),
             Err(Refusal::NotFound) => {}
@@ -269,7 +285,7 @@ impl Drive {
                     Err(Refusal::Invalid { detail: horizon::refusal(at, *horizon) })
                 }
                 Err(Refusal::NotFound) if drive.slots().len() >= SLOTS_OF_DRIVE_MAX => Err(Refusal::Full),
-                Err(Refusal::NotFound) if !drive.takes_slots()? => {
+                Err(Refusal::NotFound) if !drive.takes_slots(has_room)? => {
                     runtime::probe!("slot refused on a drive that is nearly full");
                     Err(Refusal::Full)
                 }
@@ -297,9 +313,9 @@ impl Drive {
         self.slot(at).map(drop)
     }
 
-    fn takes_slots(&self) -> Result<bool, Refusal> {
+    fn takes_slots(&self, has_room: fn(u64, u64) -> bool) -> Result<bool, Refusal> {
         let space = self.disk.space()?;
-        Ok(takes_slots(space.free, space.total))
+        Ok(has_room(space.free, space.total))
     }
 
     /// Install the file that was begun under `suffix` as the slot. `former` is the slot it replaces, if readable. An unusable file is set

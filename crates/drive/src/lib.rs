@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod catalog;
+mod claims;
 mod compat;
 mod drive;
 mod entry;

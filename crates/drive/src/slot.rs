@@ -11,6 +11,7 @@
 //! - Queued appends are bounded in bytes and in number.
 //! - An operation whose caller gave up is dropped before it starts, never in the middle.
 
+use crate::claims::SpaceClaims;
 use crate::prefetch_credit::PrefetchCredit;
 use crate::record::Shard;
 use crate::slot_file::{
@@ -55,6 +56,7 @@ pub(crate) struct Admission {
     /// One step of background work at a time: two would make a hard disk seek between them.
     streaming: Arc<Semaphore>,
     pub allows_large_slots: Arc<AtomicBool>,
+    claims: Arc<SpaceClaims>,
 }
 
 impl Admission {
@@ -66,6 +68,7 @@ impl Admission {
             accepted: semaphore(ACCEPTED_BYTES_MAX),
             streaming: Arc::new(Semaphore::new(1)),
             allows_large_slots: Arc::default(),
+            claims: Arc::default(),
         })
     }
 
@@ -129,7 +132,7 @@ struct QueuedOperation {
 
 impl Slot {
     pub(crate) fn new(disk: Arc<dyn Disk>, file: SlotFile, admission: Arc<Admission>) -> Arc<Slot> {
-        let file = file.large_if(admission.allows_large_slots.clone());
+        let file = file.large_if(admission.allows_large_slots.clone()).sharing(admission.claims.clone());
         let prefetched = PrefetchCredit::default();
         Arc::new(Slot { disk, file: Arc::new(file), admission, queue: Mutex::default(), is_stray: AtomicBool::default(), prefetched })
     }

@@ -30,6 +30,7 @@ pub use sweep::Sweep;
 pub(crate) use upkeep::Syncing;
 
 use crate::catalog::Catalog;
+use crate::claims::{BatchClaim, SpaceClaims};
 use crate::entry::{BlobState, Entry};
 use crate::index::Index;
 use crate::read_error::ReadErrorPolicy;
@@ -39,7 +40,7 @@ use crate::slot_header::{self, COPY_OFFSETS, HeaderError, RECORDS_START, SlotHea
 use crate::{Error, Refusal, SECTOR_BYTES};
 use bytes::{BufMut, Bytes, BytesMut};
 use protocol::layout::{ShardAddress, ShardHeader, SlotAddress};
-use protocol::limits::{SHARD_BLOCK_BYTES, room_for_shards, slot_bytes};
+use protocol::limits::{SHARD_BLOCK_BYTES, room_for_rewriting, slot_bytes};
 use protocol::{BlobId, Epoch, Scheme};
 use runs::Round;
 use runtime::disk::{self, Disk, DiskFile, Open};
@@ -65,6 +66,8 @@ pub struct SlotFile {
     /// The file size at which it takes no more shards, unless it may be large.
     limit: u64,
     may_be_large: Arc<AtomicBool>,
+    /// Shared by the slots of a drive.
+    claims: Arc<SpaceClaims>,
     /// The size of its drive when it was opened.
     drive_bytes: u64,
     catalog: Catalog,
@@ -253,8 +256,9 @@ impl SlotFile {
         let walking = Mutex::default();
         let state = Mutex::new(state);
         let may_be_large = Arc::default();
+        let claims = Arc::default();
         let close = size::DeferredClose::default();
-        Ok(SlotFile { disk, file, name, frame, limit, may_be_large, drive_bytes, catalog, writing, walking, state, close })
+        Ok(SlotFile { disk, file, name, frame, limit, may_be_large, claims, drive_bytes, catalog, writing, walking, state, close })
     }
 
     /// Give a slot that was begun under `suffix` its name, durably. A file that has it is replaced.
@@ -461,6 +465,9 @@ impl SlotFile {
         }
         let block_checksums = record::block_checksums(&address, &bytes);
         let shard = Shard { address, epoch, header, block_checksums };
+        if !batch.is_fill {
+            self.claim_space(batch, bytes.len(), shard.header.blob_bytes)?;
+        }
         self.prepare_for(batch)?;
         batch.push(&self.frame, shard, bytes)?;
         batch.waiting.push(position);
@@ -476,7 +483,7 @@ impl SlotFile {
         }
         assert_eq!(batch.start, self.end(), "a batch starts at the end of the file, or it would overwrite durable records");
         batch.finish_gathering(end);
-        match self.write_batch(&batch) {
+        match self.write_batch(&mut batch) {
             Ok(()) => {
                 // Readers find shards through the catalog, so they cannot see one whose write may still fail.
                 for queued in &batch.records {
@@ -498,16 +505,19 @@ impl SlotFile {
         }
     }
 
-    fn write_batch(&self, batch: &Batch) -> disk::Result<()> {
-        let space = self.disk.space()?;
-        // Shards must leave a reserve free: metadata and deletions need space on a full drive too.
-        if (batch.room)(space.free, space.total) < batch.end - batch.start {
+    fn write_batch(&self, batch: &mut Batch) -> disk::Result<()> {
+        let claim = batch.claim.take();
+        let space = claim.as_ref().map_or_else(|| self.disk.space(), |claim| Ok(claim.space))?;
+        // Even a fill must leave a reserve free: metadata and deletions need space on a full drive too.
+        if room_for_rewriting(space.free, space.total) < batch.end - batch.start {
             return Err(disk::Error::Full { drive: self.disk.label().to_string() });
         }
         self.cut_tail()?;
         for Write { offset, bytes, is_uncached } in &batch.writes {
             if *is_uncached { self.file.write_uncached(*offset, bytes)? } else { self.file.write_at(*offset, bytes)? }
         }
+        // The file system counts these bytes now. During a long sync other slots would count them twice.
+        drop(claim);
         self.trim_preallocation(batch.end, space.free)?;
         blocking_waypoint("drive-shards-written");
         // A fill syncs several pieces at once. That is safe because its file is not served yet.
@@ -714,8 +724,10 @@ struct Batch {
     end: u64,
     /// Bytes that the file may have.
     limit: u64,
-    /// The room that it may take of a drive, from the free and the total bytes.
-    room: fn(u64, u64) -> u64,
+    /// Its shards are rebuilt or rewritten. Unlike those of clients, they may use the drive's margin.
+    is_fill: bool,
+    /// The space that the shards of clients have claimed.
+    claim: Option<BatchClaim>,
     /// Set for a piece of a fill that gets no sync of its own: the end of the file at its last sync.
     unsynced_from: Option<u64>,
     records: Vec<BatchedShard>,
@@ -744,7 +756,8 @@ impl Batch {
             start,
             end: start,
             limit,
-            room: room_for_shards,
+            is_fill: false,
+            claim: None,
             unsynced_from: None,
             records: Vec::new(),
             waiting: Vec::new(),

@@ -30,6 +30,7 @@ mod identities;
 pub(crate) mod key_uses;
 mod levels;
 mod maps;
+mod margin;
 mod mirror;
 mod movement;
 mod owners;

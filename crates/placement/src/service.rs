@@ -12,6 +12,7 @@ mod healing;
 mod idle_stand_ins;
 mod inheriting;
 mod last_copies;
+mod margin;
 mod offering;
 mod preparing;
 mod pushing;

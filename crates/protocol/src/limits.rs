@@ -55,18 +55,70 @@ pub const LARGE_SLOT_BLOBS_MAX: u64 = 1 << 18;
 /// at
 /// most this.
 const RESERVED_BYTES_MAX: u64 = 256 << 20;
-/// Room for shards below which a drive takes no new slots: a few of the largest blobs. Of a small drive an eighth.
-const ROOM_BYTES_MIN: u64 = 64 << 20;
+/// The margin of a drive, unless that is more than an eighth of it. See [`takes_slots`].
+const MARGIN_BYTES_MAX: u64 = 64 << 20;
+/// Objects up to this size may use a part of the margin. See [`takes_slots`].
+pub const SMALL_OBJECT_BYTES_MAX: u64 = 4 << 20;
+/// The most that the header and the padding add to a shard of up to [`BLOB_BYTES`].
+pub const SHARD_OVERHEAD_BYTES_MAX: u64 = 8 << 10;
 
 /// Room for shards on a drive of `total` bytes, of which so many are free.
 pub fn room_for_shards(free: u64, total: u64) -> u64 {
     free.saturating_sub((total / 50).min(RESERVED_BYTES_MAX))
 }
 
-/// Whether such a drive takes new slots. Both the drive and volume placement use this rule. It leaves room to write to the new slot.
-/// Otherwise useless volumes would be created, each costing a slot on all its drives.
+/// Whether such a drive takes new slots, and so large objects. Both the drive and volume placement use this rule. A drive that fails it is
+/// called *full*.
+///
+/// A full drive still has a *margin* of room: 64 MiB, or an eighth of a small drive. Programs such as restic must write a lock and an
+/// index before they can delete anything, so the margin is given out by size:
+///
+/// | what is left of the margin | what stops there | rule |
+/// |---|---|---|
+/// | all | placing large objects, and new slots for them | this one |
+/// | 7/8 | large shards, which gateways still send to the volumes that they know | [`takes_large_shard`] |
+/// | 5/8 | all other shards | [`takes_small_shard`] |
+/// | 1/2 | inline objects | [`takes_inline_objects`] |
+///
+/// No object gets the last half, because a vacuum must write a new file before it frees the old one.
 pub fn takes_slots(free: u64, total: u64) -> bool {
-    room_for_shards(free, total) >= ROOM_BYTES_MIN.min(total / 8)
+    // Below 256 MiB a single blob is more than a quarter of the margin. Such a drive is full a little earlier, so that its last large
+    // shard leaves room for small objects.
+    let with_one_blob = (margin_sixteenths(total, 12) + BLOB_BYTES as u64 + SHARD_OVERHEAD_BYTES_MAX).min(total / 5);
+    room_for_shards(free, total) >= margin_sixteenths(total, 16).max(with_one_blob)
+}
+
+/// Whether such a drive appends `bytes` for a blob of over [`SMALL_OBJECT_BYTES_MAX`].
+///
+/// A drive that [takes slots](takes_slots) takes one more shard even if that goes further into the margin. Otherwise placement would
+/// find no fault with a drive that refuses all it is sent, and would create volumes in vain.
+pub fn takes_large_shard(free: u64, total: u64, bytes: u64) -> bool {
+    let kept = margin_sixteenths(total, if takes_slots(free, total) { 12 } else { 14 });
+    room_for_shards(free, total) >= kept.saturating_add(bytes)
+}
+
+/// About the bytes of large shards that such a drive still takes.
+pub fn room_for_large_shards(free: u64, total: u64) -> u64 {
+    room_for_shards(free, total).saturating_sub(margin_sixteenths(total, 14))
+}
+
+/// Whether such a drive appends `bytes` for a blob of up to [`SMALL_OBJECT_BYTES_MAX`].
+pub fn takes_small_shard(free: u64, total: u64, bytes: u64) -> bool {
+    room_for_shards(free, total) >= margin_sixteenths(total, 10).saturating_add(bytes)
+}
+
+/// Whether such a drive takes a new slot for small objects. It must have some room to write to it, because each slot costs a volume.
+pub fn takes_slots_for_small_objects(free: u64, total: u64) -> bool {
+    takes_small_shard(free, total, margin_sixteenths(total, 1))
+}
+
+/// Whether such a drive leaves the metadata room for more inline objects.
+pub fn takes_inline_objects(free: u64, total: u64) -> bool {
+    room_for_shards(free, total) > margin_sixteenths(total, 8)
+}
+
+fn margin_sixteenths(total: u64, count: u64) -> u64 {
+    MARGIN_BYTES_MAX.min(total / 8) * count / 16
 }
 
 /// The space that rebuilds leave free on a drive of `total` bytes, so that clients can still write.
@@ -110,3 +162,39 @@ pub const PUT_WAIT: Duration = Duration::from_secs(5);
 pub const SUSPECT_AFTER: Duration = Duration::from_secs(15);
 /// Interval of heartbeats to the root group.
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    /// A drive of 100 MiB to 1.7 GiB, and its free bytes.
+    fn drive(size: u32, free: u32) -> (u64, u64) {
+        (u64::from(free) % (100 * MIB), 100 * MIB + u64::from(size) % (1600 * MIB))
+    }
+
+    #[test]
+    fn a_large_drive_gives_out_its_margin_in_eighths() {
+        let total = 1 << 40;
+        let least_mib = |takes: fn(u64, u64) -> bool| (0..).find(|mib| takes(RESERVED_BYTES_MAX + mib * MIB + 1, total));
+        assert_eq!(least_mib(takes_slots), Some(64));
+        assert_eq!(least_mib(|free, total| takes_large_shard(free, total, 1)), Some(56));
+        assert_eq!(least_mib(|free, total| takes_small_shard(free, total, 1)), Some(40));
+        assert_eq!(least_mib(takes_inline_objects), Some(32));
+    }
+
+    quickcheck::quickcheck! {
+        fn a_drive_that_refuses_a_blob_counts_as_full(size: u32, free: u32) -> bool {
+            let (free, total) = drive(size, free);
+            takes_large_shard(free, total, BLOB_BYTES as u64 + SHARD_OVERHEAD_BYTES_MAX) || !takes_slots(free, total)
+        }
+
+        fn a_large_shard_leaves_room_for_small_ones_and_those_for_inline_objects(size: u32, free: u32, bytes: u32) -> bool {
+            let (free, total) = drive(size, free);
+            let bytes = u64::from(bytes) % BLOB_BYTES_MAX as u64;
+            let after_large = !takes_large_shard(free, total, bytes) || takes_small_shard(free - bytes, total, MIB);
+            after_large && (!takes_small_shard(free, total, bytes) || takes_inline_objects((free - bytes).saturating_sub(MIB), total))
+        }
+    }
+}

@@ -99,6 +99,22 @@ impl Client {
         messages::decode_reply(&reply.meta)
     }
 
+    /// As [`create_slot`](Self::create_slot), but also on a full drive that still has [room for small objects](protocol::limits::takes_slots).
+    /// [`Error::Invalid`] from a node of release 0.4.0 or older.
+    #[runtime::boxed]
+    pub async fn create_slot_in_margin(
+        &self,
+        place: SlotPlace,
+        at: SlotAddress,
+        epoch: Epoch,
+        scheme: Scheme,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let message = CreateSlot { drive: place.drive, at, scheme };
+        let reply = self.call(place, Class::Control, messages::CREATE_SLOT_IN_MARGIN, epoch, &message, Vec::new(), deadline).await?;
+        messages::decode_reply(&reply.meta)
+    }
+
     /// Append one shard under `epoch`; returns when its bytes are durable. Appending the same shard again succeeds.
     ///
     /// # Errors

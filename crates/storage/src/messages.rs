@@ -56,6 +56,8 @@ pub const POSITIONS: Method = Method(0x0123);
 pub const HEADERS: Method = Method(0x0124);
 /// [`BatchQuery`] -> `Vec<(BlobId, u32)>`: the lengths of the unverified shards that make up the body. Paced. From level 10 on.
 pub const READ_BATCH: Method = Method(0x0125);
+/// [`CREATE_SLOT`] for small objects, which may use the margin of a full drive. Releases up to 0.4.0 answer [`Error::Invalid`].
+pub(crate) const CREATE_SLOT_IN_MARGIN: Method = Method(0x0126);
 
 /// An answer to [`READ_BATCH`] ends with the shard that brings it to so many bytes.
 pub const BATCH_BYTES_MAX: usize = 4 << 20;

@@ -280,7 +280,7 @@ impl Drives {
             _ => None,
         };
         let (meta, body) = match request.method {
-            messages::CREATE_SLOT => (encode(&self.create_slot(&request).await), Bytes::new()),
+            messages::CREATE_SLOT | messages::CREATE_SLOT_IN_MARGIN => (encode(&self.create_slot(&request).await), Bytes::new()),
             messages::APPEND | messages::BACKGROUND_APPEND => {
                 let appended = self.append(&request).await;
                 if appended.is_ok() && request.method == messages::APPEND {
@@ -320,7 +320,11 @@ impl Drives {
     async fn create_slot(&self, request: &Request) -> Result<(), Error> {
         let CreateSlot { drive, at, scheme } = decode_request(&request.meta)?;
         let drive = self.drive(drive)?;
-        run_until_deadline(request, drive.disk(), drive.create_slot(at, Epoch(request.epoch), scheme)).await
+        let epoch = Epoch(request.epoch);
+        if request.method == messages::CREATE_SLOT_IN_MARGIN {
+            return run_until_deadline(request, drive.disk(), drive.create_slot_in_margin(at, epoch, scheme)).await;
+        }
+        run_until_deadline(request, drive.disk(), drive.create_slot(at, epoch, scheme)).await
     }
 
     async fn append(&self, request: &Request) -> Result<(), Error> {

@@ -4,7 +4,7 @@
 use super::World;
 use super::demands::Call;
 use crate::plan::DRIVE_BYTES;
-use protocol::limits::room_for_shards;
+use protocol::limits::takes_small_shard;
 use rand::Rng;
 use rand_chacha::ChaCha12Rng;
 use runtime::side::stream_for;
@@ -25,7 +25,9 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub(super) async fn fill(world: Arc<World>, at: Option<Duration>, seed: u64) {
     let Some(at) = at else { return };
     sleep_until(world.start + at).await;
-    let (mut random, reserve) = (stream_for(seed, "filling", 0, 0), DRIVE_BYTES - room_for_shards(DRIVE_BYTES, DRIVE_BYTES));
+    let mut random = stream_for(seed, "filling", 0, 0);
+    // The client's objects are small, so they go into the margin of drives that are full for large ones.
+    let reserve = (0..).step_by(64 << 10).find(|free| takes_small_shard(*free, DRIVE_BYTES, 0)).expect("an empty drive takes shards");
     world.impaired().fill(NUMBER);
     for place in world.shape.drives() {
         world.standing().drives.entry(place).or_default().full.insert(NUMBER, reserve + random.random_range(ROOM_BYTES));

@@ -11,7 +11,7 @@ use crate::entry::{BlobState, Entry};
 use crate::record::{self, Shard};
 use bytes::Bytes;
 use protocol::BlobId;
-use protocol::limits::{SHARD_BLOCK_BYTES, room_for_rewriting};
+use protocol::limits::SHARD_BLOCK_BYTES;
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 
@@ -72,7 +72,7 @@ impl SlotFile {
         }
         // The new record calls all before it durable.
         self.sync_filled()?;
-        let mut batch = Batch { room: room_for_rewriting, waiting: vec![0], ..Batch::new(self.end(), size::FILLED_BYTES_MAX) };
+        let mut batch = Batch { is_fill: true, waiting: vec![0], ..Batch::new(self.end(), size::FILLED_BYTES_MAX) };
         self.prepare_for(&batch)?;
         batch.push(&self.frame, shard.clone(), bytes.clone())?;
         let (entry, mut outcome) = (batch.records[0].entry, Ok(()));

@@ -1,9 +1,11 @@
 //! The space that a slot file takes of its drive: what holes have freed, and what failed or speculative writes left behind its end.
 
-use super::SlotFile;
-use crate::metrics;
+use super::{Batch, SlotFile, WriteResult};
+use crate::claims::{BatchClaim, SpaceClaims};
 use crate::waste::{SlotSpace, needed_bytes};
+use crate::{Refusal, metrics};
 use runtime::disk::{self, Disk, DiskFile, FileSystem};
+use std::sync::Arc;
 
 /// Preallocated blocks are returned once the free space is less than this many times the file's length.
 const TRIM_FACTOR: u64 = 64;
@@ -25,6 +27,19 @@ pub(super) fn advise_extents(disk: &dyn Disk, file: &dyn DiskFile) -> disk::Resu
 }
 
 impl SlotFile {
+    /// Its appends count among these `claims`, which the other slots of its drive use too.
+    pub(crate) fn sharing(mut self, claims: Arc<SpaceClaims>) -> SlotFile {
+        self.claims = claims;
+        self
+    }
+
+    /// Claim the space for a client's shard that is about to join `batch`. [`Refusal::Full`] if it would take too much of the margin.
+    pub(super) fn claim_space(&self, batch: &mut Batch, shard_bytes: usize, blob_bytes: u32) -> WriteResult {
+        let claim = batch.claim.take().map_or_else(|| BatchClaim::begin(&self.claims, &*self.disk), Ok);
+        let claim = claim.inspect_err(|error| self.undo(batch.start, error)).map_err(Refusal::of_closing)?;
+        if batch.claim.insert(claim).add(shard_bytes, blob_bytes) { Ok(()) } else { Err(Refusal::Full) }
+    }
+
     /// Its sizes. Does no I/O.
     pub fn space(&self) -> SlotSpace {
         let ((shards, bytes), (recent, indexed)) = (self.usage(), self.catalog.spread());

@@ -8,7 +8,7 @@ use crate::slot_header::TOMBSTONES_VERSION;
 use bytes::Bytes;
 use protocol::BlobId;
 use protocol::layout::{ShardAddress, ShardHeader};
-use protocol::limits::{left_by_rebuilding, room_for_rewriting};
+use protocol::limits::left_by_rebuilding;
 use runtime::probe::blocking_waypoint;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +41,7 @@ impl SlotFile {
             (state.end, state.epoch)
         };
         let mut batch = Batch::new(end, size::FILLED_BYTES_MAX);
-        batch.room = room_for_rewriting;
+        batch.is_fill = true;
         let horizon = self.state().unsynced_from.unwrap_or(end);
         match syncing {
             Syncing::Now => self.sync_filled()?,

@@ -4,6 +4,7 @@
 //! Always holds: a volume is used only after all its slots were durably created or reopened. A cached layout may be stale, but the slots'
 //! epochs fence it. A volume is dropped once it is known to be sealed.
 
+mod margin;
 mod widening;
 
 use super::distance::Surroundings;
@@ -62,6 +63,8 @@ struct State {
     /// Until then the root's answer counts that no volume avoids the suspects.
     unavoidable_until: Option<Instant>,
     writable_until: Option<Instant>,
+    /// Until then the root's answer counts that the store is full, but takes inline objects.
+    inline_in_margin_until: Option<Instant>,
     spread_at: Option<Instant>,
     /// Opens a volume that no blob waits for.
     opening: Option<Task<()>>,
@@ -74,6 +77,13 @@ struct State {
 struct OpenVolume {
     volume: Arc<Volume>,
     since: Instant,
+}
+
+/// Whether the new slots of a volume may lie in the [`margin`] of full drives.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SlotRoom {
+    Ordinary,
+    Margin,
 }
 
 /// Volumes and drives that the caller has tried and wants to avoid.
@@ -218,7 +228,7 @@ impl Volumes {
     }
 
     /// Whether an inline object may be stored, by an answer of the root group at most about a second old. It needs no volume, so missing
-    /// drives do not matter. A full store refuses it: metadata must not take the space that deletions need.
+    /// drives do not matter. A full store refuses it once half of the margin is used: metadata must not take the space that deletions need.
     pub async fn writable(self: &Arc<Self>, deadline: Instant) -> Result<(), Error> {
         let counts = |state: &State| state.writable_until.is_some_and(|until| until > runtime::time::now());
         if counts(&self.state()) {
@@ -229,11 +239,15 @@ impl Volumes {
         if counts(&self.state()) {
             return Ok(());
         }
+        if self.admits_inline_in_margin().await {
+            return Ok(());
+        }
         match self.cluster.placement.volume_unless_busy(deadline).await {
             Ok(volume) if volume.state == VolumeState::Building => self.open_in_background(Some(volume)),
             // The root leader has found drives with room, and has no volume on them yet.
             Ok(_) | Err(placement::Error::Busy | placement::Error::Refused(_)) => {}
             Err(placement::Error::CannotPlace { missing, .. }) if !placement::scheme_choice::names_a_full_drive(&missing) => {}
+            Err(full @ placement::Error::CannotPlace { .. }) => return self.ask_for_inline_in_margin(full.into(), deadline).await,
             Err(error) => return Err(error.into()),
         }
         self.state().writable_until = Some(runtime::time::now() + ANSWER_COUNTS);
@@ -302,7 +316,7 @@ impl Volumes {
                     return Ok(volume);
                 }
                 VolumeState::Open | VolumeState::Sealed => return Err(Error::Changing),
-                VolumeState::Building => match self.build(&volume, deadline).await {
+                VolumeState::Building => match self.build(&volume, SlotRoom::Ordinary, deadline).await {
                     Ok(volume) => {
                         self.keep(volume.clone());
                         return Ok(volume);
@@ -335,10 +349,10 @@ impl Volumes {
     }
 
     /// Create every slot of a new volume, or reopen those of one that was sealed, then tell the root that it may open. Fails with the drives that would not.
-    async fn build(&self, volume: &Volume, deadline: Instant) -> Result<Arc<Volume>, (Vec<DriveId>, Error)> {
+    async fn build(&self, volume: &Volume, room: SlotRoom, deadline: Instant) -> Result<Arc<Volume>, (Vec<DriveId>, Error)> {
         waypoint("gateway-volume-before-slots").await;
         // The calls outlast the build, so that running out of time is never taken for their failure.
-        let failures = runtime::time::timeout_at(deadline, self.open_slots(volume, deadline + TICK)).await;
+        let failures = runtime::time::timeout_at(deadline, self.open_slots(volume, room, deadline + TICK)).await;
         let Some(failures) = failures.ok().filter(|_| runtime::time::now() < deadline) else {
             return Err((Vec::new(), Error::Placement(placement::Error::Busy)));
         };
@@ -365,12 +379,12 @@ impl Volumes {
     }
 
     /// Returns the slots that failed or stalled, and those that lag while other drives could take their place.
-    async fn open_slots(&self, volume: &Volume, deadline: Instant) -> Vec<(usize, storage::Error)> {
+    async fn open_slots(&self, volume: &Volume, room: SlotRoom, deadline: Instant) -> Vec<(usize, storage::Error)> {
         let (slots, begun) = (Arc::new(volume.slots.clone()), runtime::time::now());
         self.state().building = Arc::downgrade(&slots);
         let mut silent: Vec<usize> = (0..slots.len()).collect();
         let mut opening: FuturesUnordered<_> =
-            (0..slots.len()).map(|index| async move { (index, self.open_slot(volume, index, deadline).await) }).collect();
+            (0..slots.len()).map(|index| async move { (index, self.open_slot(volume, index, room, deadline).await) }).collect();
         let mut failures = Vec::new();
         loop {
             let places: Vec<SlotPlace> = silent.iter().map(|index| slots[*index]).collect();
@@ -384,12 +398,15 @@ impl Volumes {
         failures
     }
 
-    async fn open_slot(&self, volume: &Volume, index: usize, deadline: Instant) -> Result<(), storage::Error> {
+    async fn open_slot(&self, volume: &Volume, index: usize, room: SlotRoom, deadline: Instant) -> Result<(), storage::Error> {
         let at = SlotAddress { volume: volume.id, generation: volume.generation, slot: slot_index(index) };
         let (storage, place) = (&self.cluster.storage, volume.slots[index]);
         let opening = async {
             loop {
                 let result = match is_new(volume) {
+                    true if room == SlotRoom::Margin => {
+                        storage.create_slot_in_margin(place, at, volume.epoch, volume.scheme, deadline).await
+                    }
                     true => storage.create_slot(place, at, volume.epoch, volume.scheme, deadline).await,
                     // A missing slot has lost its shards, so it is never recreated here.
                     false => storage.reopen(place, at, volume.epoch, deadline).await,
@@ -474,7 +491,11 @@ impl Volumes {
             let opened = match offered {
                 // It was built while this task waited.
                 Some(volume) if volumes.cluster.placement.is_outdated(&volume) => Ok(()),
-                Some(volume) => volumes.build(&volume, deadline).await.map(|volume| volumes.keep(volume)).map_err(|(_, error)| error),
+                Some(volume) => volumes
+                    .build(&volume, SlotRoom::Ordinary, deadline)
+                    .await
+                    .map(|volume| volumes.keep(volume))
+                    .map_err(|(_, error)| error),
                 None => volumes.obtain(&volumes.suspected_drives(deadline).await, &FailedTargets::default(), deadline).await.map(drop),
             };
             if let Err(error) = opened {

@@ -64,6 +64,13 @@ pub enum Memory {
     Copy,
 }
 
+/// Whether a body is a whole object, or a part of a multipart upload.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum BodyKind {
+    Object,
+    Part,
+}
+
 /// Writes bodies.
 pub struct WritePath {
     cluster: Cluster,
@@ -183,27 +190,30 @@ impl WritePath {
     /// record. On success only the commit is left to do. After an error, or if the future is dropped, the blobs written so far are queued
     /// for deletion.
     pub async fn store(&self, home: Home, class: ClassName, incoming: &mut IncomingBody, memory: Memory) -> Result<StoredBody, Error> {
-        self.store_beyond(self.inline_bytes_max as u64, home, class, incoming, memory).await
+        self.store_body(BodyKind::Object, home, class, incoming, memory).await
     }
 
     /// The same for a part. Parts are never inline, because the partition reads all part rows of an upload at once.
     pub async fn store_part(&self, home: Home, class: ClassName, incoming: &mut IncomingBody, memory: Memory) -> Result<StoredBody, Error> {
-        self.store_beyond(0, home, class, incoming, memory).await
+        self.store_body(BodyKind::Part, home, class, incoming, memory).await
     }
 
-    /// A body of up to `inline_max` bytes goes into its record. A longer one passes the [`stages`], blob by blob.
-    async fn store_beyond(
+    /// A short body goes into its record. A longer one passes the [`stages`], blob by blob.
+    async fn store_body(
         &self,
-        inline_max: u64,
+        kind: BodyKind,
         home: Home,
         class: ClassName,
         incoming: &mut IncomingBody,
         memory: Memory,
     ) -> Result<StoredBody, Error> {
+        let inline_max = if kind == BodyKind::Object { self.inline_bytes_max as u64 } else { 0 };
         if incoming.remaining() <= inline_max {
             return self.store_inline(incoming, memory).await;
         }
+        let is_small_object = kind == BodyKind::Object && incoming.remaining_stored() <= protocol::limits::SMALL_OBJECT_BYTES_MAX;
         let mut writer = BodyWriter::new(self, home, class, incoming, memory);
+        writer.is_small_object = is_small_object;
         loop {
             writer.await_rate_limit().await?;
             writer.make_room().await?;

@@ -18,6 +18,8 @@ pub struct BlobBytes {
     pub pieces: Vec<Bytes>,
     pub bytes: usize,
     pub checksums: BlockChecksums,
+    /// It belongs to an object that may use the [margin](protocol::limits::takes_slots) of a full store.
+    pub(crate) is_of_small_object: bool,
 }
 
 impl BlobBytes {

@@ -200,6 +200,20 @@ pub(crate) enum LeaderRequest {
     },
     /// A partition wants a part of a replication link's rate.
     LinkRate(RateClaim),
+    /// A volume for a small object, after `Volumes` has found the store full. Releases up to 0.4.0 answer [`Error::Malformed`].
+    VolumeInMargin(MarginRequest),
+    /// Whether a full store still takes inline objects: `Done` if it does. Releases up to 0.4.0 answer [`Error::Malformed`].
+    InlineInMargin,
+}
+
+/// A blob of a small object that asks for a place in the [margin](protocol::limits::takes_slots) of full drives.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub(crate) struct MarginRequest {
+    pub class: ClassName,
+    pub avoid: Vec<DriveId>,
+    pub blob_bytes: u32,
+    /// The volumes that have refused this blob for lack of space, in a slot or on a drive.
+    pub refused: Vec<(VolumeId, Epoch)>,
 }
 
 /// A slot whose file is worth rewriting without its deleted shards. Ordered by the cost of that.

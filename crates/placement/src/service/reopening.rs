@@ -7,7 +7,7 @@ use super::{DRIVE_AWAY, RootLeader, State};
 use crate::commands::{Command, Query, Reply, unexpected};
 use crate::messages::leader::{DriveRoom, RoomySlot};
 use crate::messages::relocation::VolumeUse;
-use crate::policy::scheme_choice::SchemeChoice;
+use crate::policy::scheme_choice::{Exclusion, SchemeChoice};
 use crate::{Error, Work};
 use protocol::{ClassName, DriveId, Epoch, NodeId, Scheme, SlotIndex, Volume, VolumeId, VolumeState};
 use runtime::time::{Instant, now};
@@ -196,10 +196,12 @@ impl RootLeader {
     }
 
     /// Begin to reopen a sealed volume for a writer at `node`, if one fits. [`Error::Busy`] while room reports are awaited.
+    /// `unusable` replaces the drives that get no new slots at present.
     pub async fn reopen(
         &self,
         class: ClassName,
         choice: SchemeChoice,
+        unusable: Option<BTreeMap<DriveId, Exclusion>>,
         avoid: &BTreeSet<DriveId>,
         node: NodeId,
         deadline: Instant,
@@ -211,7 +213,7 @@ impl RootLeader {
             if volumes.sealed == 0 || reopening.unknown_until.is_some_and(|until| now() < until) {
                 return Ok((Vec::new(), BTreeSet::new()));
             }
-            let unusable = state.unusable(map);
+            let unusable = unusable.unwrap_or_else(|| state.unusable(map));
             let takes = |drive: DriveId| !unusable.contains_key(&drive) && !gone.contains(&drive);
             let all = map.nodes.iter().flat_map(|node| &node.drives).map(|drive| drive.id);
             let State { volumes, reopening, .. } = &mut *state;

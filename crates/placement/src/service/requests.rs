@@ -10,10 +10,11 @@ use crate::messages::leader::{
     ASK, DIAL, HAND_OVER, HEARD, HEARTBEAT, HELD_LEVEL, KNOWN_LEVEL, LED, LeaderReply, LeaderRequest, PARTITION_REPORTS, PERMIT_LEVEL,
     Refusal,
 };
+use crate::policy::scheme_choice::SchemeChoice;
 use crate::soft_state::open_volumes::Decision;
 use crate::{Error, Health, Heartbeat};
 use bytes::Bytes;
-use protocol::{ClassName, DriveId, NodeId, Volume, wire};
+use protocol::{ClassName, DriveId, NodeId, SlotPlace, Volume, wire};
 use runtime::rpc::flow::STALL_MAX;
 use runtime::rpc::{Reply as RpcReply, Request};
 use runtime::time::{Instant, now, since, timeout_at};
@@ -99,6 +100,8 @@ impl RootLeader {
         match ask {
             LeaderRequest::Volumes { avoid } => self.volumes(ClassName::Standard, &avoid, from, deadline).await.map(LeaderReply::Volumes),
             LeaderRequest::VolumesOf { class, avoid } => self.volumes(class, &avoid, from, deadline).await.map(LeaderReply::Volumes),
+            LeaderRequest::VolumeInMargin(request) => self.volume_in_margin(request, from, deadline).await.map(LeaderReply::Volume),
+            LeaderRequest::InlineInMargin => self.admit_inline_in_margin(deadline).await.map(|()| LeaderReply::Done),
             LeaderRequest::Movers { reports } => self.hear_of_movers(reports, deadline).await.map(LeaderReply::MoverPermit),
             LeaderRequest::Reencoding => self.reencoding(deadline).await.map(LeaderReply::Reencoding),
             LeaderRequest::Built { volume } => self.opened(Command::VolumeBuilt { volume }, deadline).await.map(LeaderReply::Volume),
@@ -198,12 +201,27 @@ impl RootLeader {
             (Decision::Create { choice, slots }, meanwhile) => (choice, slots, meanwhile),
         };
         let limit = if meanwhile.is_empty() { deadline } else { deadline.min(now() + WIDEN) };
-        match self.reopen(class, choice, &avoid, from, limit).await {
+        match self.reopen(class, choice, None, &avoid, from, limit).await {
             Ok(Some(volume)) => return Ok(vec![volume]),
             Ok(None) => {}
             Err(_) if !meanwhile.is_empty() => return Ok(meanwhile),
             Err(error) => return Err(error),
         }
+        match self.create_volume(class, choice, slots, limit).await {
+            Ok(volume) => Ok(vec![volume]),
+            Err(_) if !meanwhile.is_empty() => Ok(meanwhile),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Enter a new volume, which its writer then builds. The caller holds `entering`.
+    pub(super) async fn create_volume(
+        &self,
+        class: ClassName,
+        choice: SchemeChoice,
+        slots: Vec<SlotPlace>,
+        limit: Instant,
+    ) -> Result<Volume, Error> {
         let (scheme, at_risk) = (choice.scheme, choice.at_risk);
         let command = match class {
             ClassName::Standard => Command::CreateVolume { scheme, slots, at_risk },
@@ -214,7 +232,7 @@ impl RootLeader {
                 runtime::probe::never_twice("volume", &[volume.id.0]);
                 tracing::info!(volume = %volume.id, %class, %scheme, at_risk, "created a volume");
                 self.state().volumes.enter(revision, volume.clone(), class);
-                Ok(vec![volume])
+                Ok(volume)
             }
             Ok((_, other)) => Err(unexpected(&other)),
             Err(error) => {
@@ -224,7 +242,7 @@ impl RootLeader {
                     // A drive was declared lost since the last reading. The next choice must not fall on it again.
                     let _ = self.read_drives(limit).await;
                 }
-                if meanwhile.is_empty() { Err(error) } else { Ok(meanwhile) }
+                Err(error)
             }
         }
     }

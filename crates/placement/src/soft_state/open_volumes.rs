@@ -326,10 +326,27 @@ impl OpenVolumes {
         in_turn(&open, self.turn).filter(|volume| volume.slots.iter().all(&takes)).take(HANDED_MAX).cloned().collect()
     }
 
+    /// The scheme that a decision would choose without the `excluded` drives.
+    pub(crate) fn choose_scheme(&self, bootstrap: &Bootstrap, excluded: &BTreeMap<DriveId, Exclusion>) -> Result<SchemeChoice, Error> {
+        self.stand_ins.choose(&bootstrap.map, bootstrap.scheme, excluded)
+    }
+
+    /// The next open volume of `choice` that `is_welcome`. It may be one that is withheld after a refusal: a smaller blob may still fit.
+    pub(crate) fn next_open(&mut self, class: ClassName, choice: SchemeChoice, is_welcome: impl Fn(&Volume) -> bool) -> Option<Volume> {
+        self.turn = self.turn.wrapping_add(1);
+        let fits = |volume: &&Volume| volume.state == VolumeState::Open && self.matches(volume, class, choice) && is_welcome(volume);
+        let open: Vec<&Volume> = self.volumes.values().filter(fits).collect();
+        in_turn(&open, self.turn).next().cloned()
+    }
+
     fn serves(&self, volume: &Volume, class: ClassName, choice: SchemeChoice) -> bool {
+        self.matches(volume, class, choice) && !self.doubted.contains_key(&volume.id)
+    }
+
+    fn matches(&self, volume: &Volume, class: ClassName, choice: SchemeChoice) -> bool {
         // A volume at risk serves only while nothing better can be made.
         let fits = volume.scheme == choice.scheme && (choice.at_risk || !volume.at_risk) && self.class_of(volume.id) == class;
-        fits && !self.to_seal.contains_key(&volume.id) && !self.doubted.contains_key(&volume.id)
+        fits && !self.to_seal.contains_key(&volume.id)
     }
 }
 

@@ -4,7 +4,7 @@ use super::drive_checks::is_full;
 use super::{ClusterView, Overview};
 use metadata::BucketRef;
 use node_local::report::{DriveReport, Report};
-use protocol::limits::room_for_shards;
+use protocol::limits::room_for_large_shards;
 use protocol::{DriveId, Scheme};
 use runtime::time::Instant;
 
@@ -57,7 +57,7 @@ impl Overview {
         let of_node = |report: &Report| -> Vec<u64> {
             let usable = || report.drives.iter().filter(is_usable).filter(|drive| !root.layout.other_media.contains(&DriveId(drive.drive)));
             let sharing = |drive: &DriveReport| usable().filter(|other| drive.device.is_some() && other.device == drive.device).count();
-            usable().map(|drive| room_for_shards(drive.free_bytes, drive.total_bytes) / sharing(drive).max(1) as u64).collect()
+            usable().map(|drive| room_for_large_shards(drive.free_bytes, drive.total_bytes) / sharing(drive).max(1) as u64).collect()
         };
         let rooms = self.reports().flat_map(|(_, report, _)| of_node(report)).collect();
         Some(root.write_scheme().map_or(0, |scheme| fitting_bytes(scheme, rooms)))

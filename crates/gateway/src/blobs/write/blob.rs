@@ -305,8 +305,14 @@ impl BlobWrite<'_> {
         self.picking = true;
         let to = self.to;
         let deadline = self.deadline;
-        let bytes = self.bytes as usize;
-        self.events.push(Box::pin(async move { Event::Picked(to.pick(bytes, failed, deadline).await) }));
+        let bytes = self.bytes;
+        if !self.shards.is_of_small_object {
+            return self.events.push(Box::pin(async move { Event::Picked(to.pick(bytes as usize, failed, deadline).await) }));
+        }
+        let refused =
+            Vec::from_iter(self.attempts.iter().filter(|attempt| attempt.full).map(|attempt| (attempt.volume.id, attempt.volume.epoch)));
+        self.events
+            .push(Box::pin(async move { Event::Picked(to.volumes.pick_for_small_object(bytes, &failed, &refused, deadline).await) }));
     }
 
     fn pause(&self) {

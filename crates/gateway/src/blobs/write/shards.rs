@@ -16,6 +16,7 @@ pub(super) struct Shards {
     pub shards: Vec<Bytes>,
     /// One for each of `shards`.
     pub checksums: Vec<u64>,
+    pub is_of_small_object: bool,
 }
 
 impl Shards {
@@ -27,6 +28,7 @@ impl Shards {
             code: None,
             shards: Vec::new(),
             checksums: Vec::new(),
+            is_of_small_object: blob.is_of_small_object,
         }
     }
 

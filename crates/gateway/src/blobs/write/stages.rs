@@ -38,6 +38,8 @@ pub(super) struct BodyWriter<'a> {
     paid_bytes: usize,
     /// By when the first blob must be admitted. `None` for later ones.
     first_deadline: Option<Instant>,
+    /// The body is a whole object that may use the [margin](protocol::limits::takes_slots) of a full store.
+    pub is_small_object: bool,
 }
 
 /// The first bytes of a blob, and their memory. Empty if the blob needs no beginning.
@@ -77,6 +79,7 @@ impl<'a> BodyWriter<'a> {
             blob_bytes_max,
             paid_bytes: 0,
             first_deadline: None,
+            is_small_object: false,
         }
     }
 
@@ -152,7 +155,8 @@ impl<'a> BodyWriter<'a> {
             drop(admitted);
             return Err(error);
         }
-        let blob = self.pipeline.alongside(self.incoming.end_blob(buffer)).await?;
+        let mut blob = self.pipeline.alongside(self.incoming.end_blob(buffer)).await?;
+        blob.is_of_small_object = self.is_small_object;
         self.paid_bytes = self.paid_bytes.saturating_sub(blob.bytes);
         if blob.bytes < size {
             runtime::probe!("blob-ended-early");

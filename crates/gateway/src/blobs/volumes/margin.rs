@@ -1,0 +1,76 @@
+//! Finds room for small objects on a full store, in the [margin](protocol::limits::takes_slots) of its drives.
+//!
+//! Always holds:
+//! - The margin is asked for only after the ordinary request was refused for lack of space. If it has no room, or a node does not know the
+//!   request, the client gets that first refusal.
+//! - A volume in the margin is not kept. Otherwise the small blobs of a large upload would be written to it, and drives cannot tell those
+//!   from small objects.
+
+use super::{ANSWER_COUNTS, Error, FailedTargets, SlotRoom, Volumes};
+use protocol::{Epoch, Volume, VolumeId, VolumeState};
+use runtime::time::{Instant, now, sleep, timeout_at};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The least time between two inline objects in the margin. No drive can refuse them, and the root leader learns of the space that they
+/// take only seconds later. At full speed they would by then have taken the half that vacuums need.
+const INLINE_INTERVAL: Duration = Duration::from_millis(10);
+
+impl Volumes {
+    /// As [`pick`](Self::pick), for a blob of a small object. `refused` lists the volumes that have answered it with `Full`.
+    pub(in crate::blobs) async fn pick_for_small_object(
+        self: &Arc<Self>,
+        blob_bytes: u32,
+        failed: &FailedTargets,
+        refused: &[(VolumeId, Epoch)],
+        deadline: Instant,
+    ) -> Result<Arc<Volume>, Error> {
+        let picked = self.pick(blob_bytes as usize, failed, deadline).await;
+        if !matches!(&picked, Err(Error::CannotPlace { missing, .. }) if placement::scheme_choice::names_a_full_drive(missing)) {
+            return picked;
+        }
+        // Boxed, because every small write would otherwise carry the state of a build that it hardly ever needs.
+        Box::pin(self.obtain_in_margin(blob_bytes, failed, refused, deadline)).await?.map_or(picked, Ok)
+    }
+
+    async fn obtain_in_margin(
+        &self,
+        blob_bytes: u32,
+        failed: &FailedTargets,
+        refused: &[(VolumeId, Epoch)],
+        deadline: Instant,
+    ) -> Result<Option<Arc<Volume>>, Error> {
+        let _asking = timeout_at(deadline, self.asking.lock()).await.map_err(|_| placement::Error::Busy)?;
+        let offered = self.cluster.placement.volume_in_margin(self.class, &failed.drives, blob_bytes, refused, deadline).await?;
+        let Some(volume) = offered else { return Ok(None) };
+        match volume.state {
+            VolumeState::Open if !failed.volumes.contains(&(volume.id, volume.epoch)) => Ok(Some(Arc::new(volume))),
+            VolumeState::Open | VolumeState::Sealed => Err(Error::Changing),
+            VolumeState::Building => match self.build(&volume, SlotRoom::Margin, deadline).await {
+                Ok(volume) => Ok(Some(volume)),
+                // A drive has filled up since its last heartbeat, or its node is too old to create a slot in the margin.
+                Err((_, Error::Build(_))) => Ok(None),
+                Err((_, error)) => Err(error),
+            },
+        }
+    }
+
+    /// Whether a recent answer of the root leader admits an inline object to the margin. The caller holds `asking_for_room`, so the pause
+    /// here paces all of them.
+    pub(super) async fn admits_inline_in_margin(&self) -> bool {
+        let is_admitted = self.state().inline_in_margin_until.is_some_and(|until| until > now());
+        if is_admitted {
+            sleep(INLINE_INTERVAL).await;
+        }
+        is_admitted
+    }
+
+    /// Fails with `full` if the margin has no room for inline objects.
+    pub(super) async fn ask_for_inline_in_margin(&self, full: Error, deadline: Instant) -> Result<(), Error> {
+        if !self.cluster.placement.takes_inline_in_margin(deadline).await? {
+            return Err(full);
+        }
+        self.state().inline_in_margin_until = Some(now() + ANSWER_COUNTS);
+        Ok(())
+    }
+}
