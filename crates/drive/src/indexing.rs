@@ -3,15 +3,16 @@
 
 use crate::drive::Drive;
 use protocol::layout::SlotAddress;
-use runtime::time::sleep;
+use runtime::jobs::pause_by_uptime;
+use runtime::time::{now, sleep};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Interval between passes over the slots.
 const LOOK: Duration = Duration::from_secs(30);
-/// Passes per hour.
-const HOURLY: u64 = 120;
+/// Passes per hour. One of them also reclaims the space of just a few deleted shards. After a start, such passes come more often.
+const HOURLY: u32 = 120;
 
 impl Drive {
     /// Index the slots that the next start would have to scan, the longest scan first. For a node that stops; it may give up at any time.
@@ -27,9 +28,12 @@ impl Drive {
     /// Write the indexes that are due, one after another, until the drive is closed.
     pub async fn keep_indexes(self: Arc<Drive>) {
         let mut ends: BTreeMap<SlotAddress, u64> = BTreeMap::new();
-        for look in 1u64.. {
-            if self.disk().closed().is_some() {
-                return;
+        let hour = LOOK * runtime::shrinkable("hourly-passes", HOURLY, 6);
+        let mut hourly_at = now() + pause_by_uptime(hour);
+        while self.disk().closed().is_none() {
+            let is_hourly = now() >= hourly_at;
+            if is_hourly {
+                hourly_at = now() + pause_by_uptime(hour);
             }
             let mut seen = BTreeMap::new();
             let mut last = None;
@@ -38,7 +42,7 @@ impl Drive {
                 // This work blocks appends, so wait until the slot is sealed or was idle for a whole pass.
                 if slot.fence_state().1 || ends.get(&at) == Some(&end) {
                     slot.keep_index().await;
-                    slot.reclaim(look.is_multiple_of(runtime::shrinkable("hourly-passes", HOURLY, 6))).await;
+                    slot.reclaim(is_hourly).await;
                 } else if slot.has_long_tail() {
                     slot.keep_index().await;
                 }

@@ -9,6 +9,7 @@ mod pace;
 mod rounds;
 mod scrub;
 mod scrub_note;
+mod scrub_schedule;
 pub mod server;
 mod times;
 

@@ -1,8 +1,23 @@
-//! The scrub reads all shards periodically, to find rot before a second fault comes.
+//! The scrub reads every shard of every drive, again and again, to find damage that no client has met.
 //!
-//! Each drive is scrubbed separately, some megabytes per step. Pauses between steps stretch a round over its configured time. The position is
-//! stored on the drive, so a restart continues the round. A slot remembers damage found here, as it does damage found by clients.
+//! Disks lose data silently: a sector rots, and nothing says so until it is read. Most objects are hardly ever read. Their damage would
+//! pile up unseen, and show only when a drive fails and its rebuild needs the very shards that are bad. The scrub finds such a shard while
+//! the other shards can still restore it. It only reads: a slot remembers the damage, as it does for a client's read, and repair follows.
+//!
+//! A *round* reads a whole drive once, a few megabytes in each *step*. Its length, 14 days by default, is a trade. A shorter round leaves
+//! damage hidden for less time, but a hard disk of 20 TB needs more than a day to read itself at full speed, and clients would feel every
+//! seek. Spread over 14 days that is 17 MB/s, about a tenth of what the disk can do. So each step is followed by a pause, which is the
+//! same share of the round as the step's bytes are of the drive.
+//!
+//! Pauses pass only while the node runs. At half an hour a day, a round would take two years. The [`ScrubSchedule`] therefore follows the
+//! calendar: once a round is overdue, the scrub drops its pauses and yields only to clients. The position is stored on the drive, so a
+//! restart continues the round. The [full scrub](crate::FullScrubs) is a separate job, which damage or an operator starts.
+//!
+//! Always holds:
+//! - A round counts as ended only if it reached the last slot, and met no slot that could not be read.
+//! - The position is saved before every long pause. Otherwise a node that is stopped in that pause would read the same step at each start.
 
+use crate::scrub_schedule::ScrubSchedule;
 use crate::{Rounds, Server};
 use drive::{Drive, Refusal, SECTOR_BYTES, ScrubStep, Sweep};
 use protocol::layout::SlotAddress;
@@ -24,7 +39,7 @@ const REST_OF_NOTHING: Duration = Duration::from_secs(1);
 const STEPS_MIN: u64 = 20;
 /// A pause is recomputed after this long.
 const REST_MAX: Duration = Duration::from_secs(60);
-/// Shortest interval between two writes of the position.
+/// The position is saved after this long, and before a pause that is longer.
 const NOTE_EVERY: Duration = Duration::from_secs(60);
 /// On each drive: volume, generation, slot, writer and counter of the last shard that was read, as numbers.
 const NOTE: Note<ScrubCursor> = Note::text("scrubbed", parse, |place| print(*place), note::first);
@@ -68,6 +83,7 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
     let mut noted = now();
     let mut sweep = Sweep::after(place.and_then(|place| place.after));
     let (mut has_skipped, job) = (false, server.jobs.job("scrub"));
+    let mut schedule = ScrubSchedule::read(id, &drive, round, &server).await;
     while drive.disk().closed().is_none() {
         let begun = now();
         let within = place.filter(|place| place.after.is_some()).and_then(|place| drive.slot(place.slot).ok());
@@ -96,21 +112,23 @@ async fn scrub_drive(id: DriveId, drive: Arc<Drive>, round: Duration, rounds: Ar
             runtime::probe!("a scrub began another round");
         }
         let is_last = drive.slot_behind(Some(slot.address())).is_none_or(|behind| behind.address() <= slot.address());
-        if next.is_none() && is_last && !std::mem::take(&mut has_skipped) && drive.usage().unread == 0 {
-            server.full_scrubs().note_round_ended(id);
+        if next.is_none() && is_last {
+            let is_complete = !std::mem::take(&mut has_skipped) && drive.usage().unread == 0;
+            schedule.end_round(is_complete).await;
         }
         place = Some(ScrubCursor { slot: slot.address(), after: next });
         rounds.note(id, slot.address());
         drop(slot);
-        if since(noted) >= NOTE_EVERY {
-            noted = write_note(&drive, place).await;
-        }
-        let least = if bytes == 0 { REST_OF_NOTHING } else { REST_MIN };
-        sleep(least).await;
-        // What the drive holds may grow, or is not all known yet.
+        sleep(if bytes == 0 { REST_OF_NOTHING } else { REST_MIN }).await;
+        let mut is_saved = false;
+        // The pause is computed again and again: what the drive holds may grow or is not all known yet, and the round may fall due.
         while drive.disk().closed().is_none() {
             let share = round.mul_f64((bytes as f64 / round_bytes(&drive).max(1) as f64).min(1.0));
-            let left = share.saturating_sub(since(begun));
+            let left = if schedule.is_overdue() { Duration::ZERO } else { share.saturating_sub(since(begun)) };
+            if !is_saved && since(noted).max(left) >= NOTE_EVERY {
+                noted = write_note(&drive, place).await;
+                is_saved = true;
+            }
             if left.is_zero() {
                 break;
             }
