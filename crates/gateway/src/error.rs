@@ -8,6 +8,9 @@ use fault::{store_fault, store_fault_because};
 use http::StatusCode;
 use s3s::{S3Error, S3ErrorCode, s3_error};
 
+/// What S3 says when a retention or a legal hold refuses a request.
+pub(crate) const LOCKED: &str = "Access Denied because object protected by object lock.";
+
 /// A partition refused, or could not be asked.
 pub fn of_metadata(error: metadata::Error) -> S3Error {
     use metadata::Error::*;
@@ -72,7 +75,7 @@ pub fn of_metadata(error: metadata::Error) -> S3Error {
         }
         Busy => slow_down(),
         Changed => s3_error!(OperationAborted, "The object changed while the request was being authorized. Try again."),
-        Locked => s3_error!(AccessDenied, "Access Denied because object protected by object lock."),
+        Locked => S3Error::with_message(S3ErrorCode::AccessDenied, LOCKED),
         LockNotEnabled => s3_error!(InvalidRequest, "Bucket is missing Object Lock Configuration"),
         LockNeedsVersioning => {
             s3_error!(InvalidBucketState, "Versioning must be 'Enabled' on the bucket to apply a Object Lock configuration")

@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+mod catch_up;
 pub mod client;
 pub mod clock;
 pub mod commands;
@@ -20,6 +21,7 @@ pub mod service;
 mod soft_state;
 pub mod trust;
 
+pub use catch_up::CatchUp;
 pub use client::Client;
 pub use client::IDENTITY_AGE_MAX;
 pub use client::account_edits::KeyChange;

@@ -204,6 +204,7 @@ fn answer_root_query(rows: &Rows<'_>, query: RootQuery) -> Result<RootReply, Err
         RootQuery::BucketsOf { account, after } => Ok(RootReply::Buckets(buckets::index::query_owned(rows, account, &after))),
         RootQuery::KeyUses { access_key } => Ok(RootReply::KeyUses(key_uses::query(rows, access_key.as_deref()))),
         RootQuery::RightsRevision => Ok(RootReply::RightsRevision(rights::query(rows))),
+        RootQuery::CatchUp => Ok(RootReply::CatchUp(clock::query_catch_up(rows))),
         RootQuery::Clock { clocks_ms } => Ok(RootReply::Clock(clock::query(rows, clocks_ms))),
     }
 }

@@ -5,6 +5,7 @@
 //! are only appended: a log written by an older build must keep its meaning.
 
 use crate::Error;
+use crate::catch_up::CatchUp;
 use crate::clock::ClockStatus;
 use crate::commands::{VERSION_11, VERSION_12};
 use crate::rows::key_use::KeyUse;
@@ -48,6 +49,8 @@ pub enum RootQuery {
     RightsRevision,
     /// The stored last use of one access key, or of all. [`RootReply::KeyUses`]
     KeyUses { access_key: Option<String> },
+    /// What the leader needs to know before it hurries cluster time. [`RootReply::CatchUp`]
+    CatchUp,
 }
 
 /// The result of a [`RootCommand`] or a [`RootQuery`].
@@ -59,6 +62,7 @@ pub enum RootReply {
     Buckets(Vec<crate::Bucket>),
     RightsRevision(u64),
     KeyUses(BTreeMap<String, KeyUse>),
+    CatchUp(CatchUp),
 }
 
 /// The root group's revision, and the result. A refusal has the same bytes as in an [`Answer`](crate::commands::Answer).

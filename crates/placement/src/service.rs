@@ -32,11 +32,11 @@ mod splitting;
 #[cfg(test)]
 #[cfg(not(madsim))]
 mod tests;
+mod timekeeping;
 mod vacuum;
 
 pub use healing::{COMING_TO_DRIVE_MAX, COMING_TO_NODE_MAX};
 
-use crate::clock::FLOOR_MS;
 use crate::commands::{Command, Query, Reply, decoded};
 use crate::level::LevelGate;
 use crate::messages::leader::{LeaderClient, Refusal, SERVICE, WATCH, error_of};
@@ -44,19 +44,19 @@ use crate::partitions::SplitDesk;
 use crate::policy::replicas::locations;
 use crate::policy::scheme_choice::Exclusion;
 use crate::policy::stand_in::StandInRules;
-use crate::root::time::agreed_ms;
 use crate::root_messages::{RootCommand, RootReply};
 use crate::soft_state::changes::Changes;
+use crate::soft_state::clock_watch::{ClockWatch, Uptime};
 use crate::soft_state::liveness::{CLOSED_MAX, Liveness, SpentReplicas, TICK_MAX};
 use crate::soft_state::open_volumes::OpenVolumes;
 use crate::soft_state::rebuild_delays::RebuildDelays;
 use crate::{Bootstrap, Error, Membership};
 use bytes::Bytes;
-use consensus::{Host, ReplicaPlace};
+use consensus::Host;
 use following::StoredCluster;
 use healing::{RebuildState, heal};
 use last_copies::LastCopies;
-use protocol::{ClusterMap, DriveId, DriveState, Epoch, GroupId, NodeId, ROOT, ReplicaId, SlotIndex, VolumeId, VolumeState, wire};
+use protocol::{ClusterMap, DriveId, DriveState, Epoch, GroupId, NodeId, ROOT, SlotIndex, VolumeId, VolumeState, wire};
 use reopening::ReopenState;
 use replacing::replace_lost;
 use requests::{encoded, refuse};
@@ -67,6 +67,7 @@ use runtime::time::{Instant, now, sleep};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
+use timekeeping::Timekeeping;
 
 /// Interval at which the leader counts silence and looks for work.
 const TICK: Duration = Duration::from_millis(500);
@@ -156,7 +157,7 @@ pub(crate) struct State {
     /// At the last mark no majority of the clocks agreed.
     time_held: bool,
     /// Outlives terms.
-    clock_watch: crate::soft_state::clock_watch::ClockWatch,
+    clock_watch: ClockWatch,
     /// Drives that were declared lost, as they were last read.
     pub lost: BTreeSet<DriveId>,
     pub healing: RebuildState,
@@ -171,17 +172,6 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// Show the clock watch what the `voters` agree on. A follower counts no silence, so it keeps the readings of nodes that are off.
-    /// Those are left out: their return would look like a jump.
-    fn watch_clocks(&mut self, voters: &[ReplicaPlace], at: Instant) {
-        let is_recent = |heard: &&Instant| at.saturating_duration_since(**heard) < protocol::limits::SUSPECT_AFTER;
-        let reading = |node: NodeId| self.heard.get(&node).filter(is_recent).and(self.liveness.clock_ms(node));
-        let clocks = Vec::from_iter(voters.iter().map(|voter| (voter.replica, reading(voter.node))));
-        if let Some(shown_ms) = agreed_ms(&clocks).filter(|shown_ms| *shown_ms >= FLOOR_MS) {
-            self.clock_watch.observe(shown_ms, at);
-        }
-    }
-
     /// Drives that get no new slots, and why.
     pub fn unusable(&self, map: &ClusterMap) -> BTreeMap<DriveId, Exclusion> {
         let mut unusable = self.liveness.unusable(map);
@@ -294,8 +284,7 @@ impl Service {
 /// The leader's tick: count silence, bootstrap the cluster, refresh and seal volumes, and advance cluster time.
 async fn work(root_leader: Arc<RootLeader>) {
     let mut last = now();
-    // Time led since the last mark in this term. So frequent leader changes cannot speed up cluster time.
-    let mut led = Duration::ZERO;
+    let mut kept = Timekeeping::default();
     let mut has_time = false;
     let hurries_until = last + 2 * TICK;
     loop {
@@ -308,16 +297,16 @@ async fn work(root_leader: Arc<RootLeader>) {
         let elapsed = now().saturating_duration_since(last);
         last = now();
         if let Ok(members) = root_leader.groups.known(ROOT) {
-            root_leader.state().watch_clocks(&members.voters, last);
+            root_leader.state().watch_clocks(&members.voters, Uptime::now());
         }
         let former = root_leader.state().term;
         let Some(term) = root_leader.lead() else { continue };
         if former == Some(term) {
             // Only time led in this term counts, and of a pause no more than a tick.
             root_leader.state().liveness.tick(elapsed);
-            led += elapsed.min(TICK_MAX);
+            kept.led += elapsed.min(TICK_MAX);
         } else {
-            led = Duration::ZERO;
+            kept = Timekeeping::default();
         }
         if let Err(error) = root_leader.prepare_within(REFRESH_IDLE, now() + WORK).await {
             tracing::debug!(%error, "the root's leader cannot read its group yet");
@@ -325,10 +314,7 @@ async fn work(root_leader: Arc<RootLeader>) {
         }
         root_leader.seal_what_failed().await;
         has_time = has_time || root_leader.start_time().await;
-        if led >= MARK_EVERY {
-            led = Duration::ZERO;
-            root_leader.mark_time().await;
-        }
+        root_leader.keep_time(&mut kept).await;
     }
 }
 
@@ -383,66 +369,6 @@ impl RootLeader {
         if more && done.into_iter().all(|done| done) {
             self.wake.notify_one();
         }
-    }
-
-    /// Advance cluster time from the voters' clocks. Readings are not corrected for their age: that would rely on this node's clock.
-    async fn mark_time(&self) {
-        let Some(clocks) = self.voters_clocks() else { return };
-        let agreed_ms = agreed_ms(&clocks);
-        let held = agreed_ms.is_none();
-        if held && !std::mem::replace(&mut self.state().time_held, held) {
-            tracing::error!(
-                ?clocks,
-                "no majority of the root voters' clocks agrees: cluster time has stopped and nothing expires; correct the clocks"
-            );
-        }
-        self.state().time_held = held;
-        // The state machine knows the floor only from version 11, and a new cluster's first mark may come before that.
-        if agreed_ms.is_some_and(|agreed_ms| agreed_ms < FLOOR_MS) {
-            return;
-        }
-        if let Some(agreed_ms) = agreed_ms
-            && let Err(error) = self.note_clock_jump(agreed_ms).await
-        {
-            return tracing::debug!(%error, "cluster time waits until the jump of the clocks is stored");
-        }
-        if let Err(error) = self.propose(Command::MarkTime { clocks }, now() + WORK).await {
-            tracing::debug!(%error, "cluster time was not brought forward");
-        }
-    }
-
-    /// If the clocks have come to `shown_ms` by a jump, store that before any mark follows them.
-    async fn note_clock_jump(&self, shown_ms: u64) -> Result<(), Error> {
-        let Some(from_ms) = self.state().clock_watch.observe(shown_ms, now()) else { return Ok(()) };
-        let (_, standing) = self.read(Query::Standing, now() + WORK).await?;
-        if matches!(standing, Reply::Standing(standing) if standing.level >= crate::feature::CLOCK_JUMPS) {
-            self.propose_root(RootCommand::NoteClockJump { from_ms }, now() + WORK).await?;
-            self.state().clock_watch.restart(shown_ms, now());
-        }
-        Ok(())
-    }
-
-    /// Give a new cluster its time as soon as most clocks agree: a default retention cannot begin before. Returns whether it had one.
-    async fn start_time(&self) -> bool {
-        if self.agreed_clock_ms() < Some(FLOOR_MS) {
-            return false;
-        }
-        let Ok((_, Reply::Time { now_ms })) = self.read(Query::Time, now() + WORK).await else { return false };
-        if now_ms == 0 {
-            self.mark_time().await;
-        }
-        now_ms > 0
-    }
-
-    fn agreed_clock_ms(&self) -> Option<u64> {
-        agreed_ms(&self.voters_clocks()?)
-    }
-
-    /// The latest reading of each root voter's clock, in milliseconds; `None` for one that was not heard.
-    fn voters_clocks(&self) -> Option<Vec<(ReplicaId, Option<u64>)>> {
-        let members = self.groups.known(ROOT).ok()?;
-        let state = self.state();
-        Some(members.voters.iter().map(|voter| (voter.replica, state.liveness.clock_ms(voter.node))).collect())
     }
 
     /// The term in which this node leads the root group. A new term resets the soft state.
@@ -559,34 +485,5 @@ impl RootLeader {
 
     pub fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("nothing panics under this lock")
-    }
-}
-
-#[cfg(test)]
-#[cfg(not(madsim))]
-mod clock_tests {
-    use super::*;
-    use crate::Heartbeat;
-    use crate::clock::JUMP_MS_MAX;
-
-    #[test]
-    fn voters_that_return_one_by_one_after_days_are_no_jump() {
-        let map = crate::root::testing::map(5, 1, 1);
-        let place = |node: NodeId| ReplicaPlace { replica: ReplicaId(node.0), node, drive: DriveId(node.0) };
-        let voters = Vec::from_iter(map.nodes.iter().map(|node| place(node.id)));
-        let mut state = State::default();
-        let start = now();
-        let outage_ms = 3 * JUMP_MS_MAX;
-        for (running, elapsed_ms) in [(5, 0), (2, outage_ms)] {
-            let at = start + Duration::from_millis(elapsed_ms);
-            for node in voters[..running].iter().map(|voter| voter.node) {
-                let clock_ms = FLOOR_MS + elapsed_ms + node.0;
-                let heartbeat = Heartbeat { node, incarnation: 1, drives: vec![], clock_ms, to_be_replaced: vec![], refounded: vec![] };
-                state.liveness.heard(&map, heartbeat);
-                state.heard.insert(node, at);
-            }
-            state.watch_clocks(&voters, at);
-        }
-        assert_eq!(state.clock_watch.observe(FLOOR_MS + outage_ms, start + Duration::from_millis(outage_ms)), None);
     }
 }

@@ -47,7 +47,7 @@ pub async fn run(ClockCommand::Accept { store, mode }: ClockCommand) -> Result<(
     match (status.doubt, status.after_acceptance_ms()) {
         (None, _) => {
             if status.cluster_ms > 0 && clocks_ms.saturating_sub(status.reached_ms) > STEP_MS_MAX {
-                outln!("Cluster time catches up by itself, in about {}.", catching_up(status.reached_ms));
+                outln!("Cluster time catches up by itself, in about {} or less.", catching_up(status.reached_ms));
             }
             let idle = "there is nothing to accept: cluster time is not in doubt";
             if apply {

@@ -5,7 +5,7 @@ use super::{Operations, REPLY_TIMEOUT, check_key};
 use crate::error;
 use crate::permission::LateValues;
 use crate::values::lock;
-use crate::values::version;
+use crate::values::version::{self, RequestedVersion};
 use access::Action;
 use http::HeaderMap;
 use metadata::{BucketRef, Client, Extra, Lock, LockChange, Terms};
@@ -61,6 +61,31 @@ impl Operations {
                  `keepstone recover`."
             ),
         })
+    }
+
+    /// `refusal`, with the reason added if only the lag of cluster time keeps the version locked. After a stop that can last for hours, and
+    /// the client sees a retention whose date has passed.
+    pub(super) async fn explain_late_lock(&self, refusal: S3Error, bucket: &str, key: &str, named: Option<RequestedVersion>) -> S3Error {
+        if refusal.message() != Some(error::LOCKED) {
+            return refusal;
+        }
+        let deadline = now() + REPLY_TIMEOUT;
+        let fetch = |bucket: BucketRef| async move {
+            let version = named.map(|named| named.within(bucket.id));
+            self.fetch_version(&bucket, key, version, deadline).await
+        };
+        let Ok((_, ((found, _), _))) = self.in_bucket(bucket, deadline, fetch).await else { return refusal };
+        let Lock { retention, hold } = found.extra.lock;
+        if hold == Some(true) || retention.is_none_or(|retention| retention.until_ms > wall_ms()) {
+            return refusal;
+        }
+        let mut explained = refusal;
+        explained.set_message(format!(
+            "{} Its retention has ended by this node's clock, but the store's cluster time has not reached that date yet. Cluster time lags \
+             by some seconds, and by more after a stop. Try again later; if this lasts, the operator should run `keepstone status`.",
+            error::LOCKED
+        ));
+        explained
     }
 
     pub(super) async fn get_object_retention(
@@ -132,7 +157,11 @@ impl Operations {
         let set = |metadata: Client, bucket: BucketRef, version, deadline| async move {
             metadata.set_lock(&bucket, key, version, change, deadline).await
         };
-        let (id, mut headers) = self.change_version(bucket, key, version::named(id)?, terms, set).await?;
+        let named = version::named(id)?;
+        let (id, mut headers) = match self.change_version(bucket, key, named, terms, set).await {
+            Ok(changed) => changed,
+            Err(error) => return Err(Box::pin(self.explain_late_lock(error, bucket, key, named)).await),
+        };
         headers.extend(version::headers(false, id.as_deref()));
         Ok(headers)
     }

@@ -406,10 +406,13 @@ impl Operations {
             observed_ref.of(self.repeats.once(call, deadline, write).await)
         };
         let delete = |bucket: BucketRef| self.send_with(&request.terms, deadline, move |metadata| send(metadata, bucket.clone()));
-        let (bucket, applied) = self
-            .in_bucket(bucket, deadline, delete)
-            .await
-            .map_err(|error| observed_ref.tell(version::explain(error, "versionId", named)))?;
+        let (bucket, applied) = match self.in_bucket(bucket, deadline, delete).await {
+            Ok(deleted) => deleted,
+            Err(error) => {
+                let error = Box::pin(self.explain_late_lock(error, bucket, key, named)).await;
+                return Err(observed_ref.tell(version::explain(error, "versionId", named)));
+            }
+        };
         waypoint("gateway-key-deleted").await;
         // Echo the requested id, even an alias or one from a former bucket of this name.
         let version = named.map(|named| named.to_string()).or(applied.version.map(|id| version::shown(bucket.id, id)));

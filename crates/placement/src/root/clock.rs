@@ -6,6 +6,7 @@ use super::buckets::{access_row, settings};
 use super::time::{self, ClockRow};
 use super::{Counters, Verdict, invitations, recoveries, tables};
 use crate::backups::{self, BackupCatalog};
+use crate::catch_up::{CatchUp, NotedReadings};
 use crate::clock::{ClockAcceptance, ClockDoubt, ClockStatus};
 use crate::root_messages::RootReply;
 use crate::{Error, feature};
@@ -41,6 +42,15 @@ pub(super) fn query(rows: &Rows<'_>, clocks_ms: Option<u64>) -> ClockStatus {
     let measured = if level >= feature::CLOCK_JUMPS { status } else { status.by_cluster_time() };
     let judged = measured.judged(time::jumped_from_ms(|key| rows.get(key)), || level >= feature::CLOCK_ACCEPTANCE && has_deadlines());
     ClockStatus { doubt: judged.doubt, ..status }
+}
+
+pub(super) fn query_catch_up(rows: &Rows<'_>) -> CatchUp {
+    CatchUp {
+        status: time::status(|key| rows.get(key), None),
+        has_jump: time::jumped_from_ms(|key| rows.get(key)).is_some(),
+        standing: tables::query_standing(rows),
+        noted: tables::find_in(rows, NotedReadings::NAME).unwrap_or_default(),
+    }
 }
 
 /// Whether the store has a bucket with object lock, a lifecycle, or a backup with a hold. Below level 9 none counts, as

@@ -30,7 +30,7 @@ const CLOCK: &[u8] = b"clock";
 const JUMP: &[u8] = b"clock-jump";
 
 /// Largest advance of one mark: thirty times [`crate::service::MARK_EVERY`]. It limits the harm when most clocks are wrong together. After
-/// a month of downtime, cluster time catches up in a day.
+/// a month of downtime, cluster time catches up in a day, unless the leader can confirm the gap and proposes marks without a pause.
 pub const STEP_MS_MAX: u64 = crate::clock::STEP_MS_MAX;
 
 /// Largest difference between clocks that agree: a minute, plus the greatest age of a reading.

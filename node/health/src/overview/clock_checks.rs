@@ -49,8 +49,8 @@ impl Overview {
             let lag = lasting(Duration::from_millis(lag_ms));
             let shown = remote::format_time(clocks_ms);
             Some(format!(
-                "cluster time is {lag} behind the clocks, and catches up at 30 times real speed, as after a stop. If {shown} is not \
-                 the true time, set the clocks: locks would end early"
+                "cluster time is {lag} behind the clocks, as after a stop, and catches up at 30 times real speed or faster. Expiry and the \
+                 ends of locks are late until then. If {shown} is not the true time, set the clocks now: locks would end early"
             ))
         }))
     }

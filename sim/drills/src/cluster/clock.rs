@@ -1,5 +1,8 @@
 //! The drill of wrong clocks. A store is founded under a wrong date, or all its clocks jump later. They are corrected and accepted while
 //! machines lose power. By true time, no COMPLIANCE version can be deleted early, and no object expires early.
+//! Every third seed runs the [stops] of a store with right clocks instead.
+
+mod stops;
 
 use super::{BUCKET, PATIENCE, served};
 use crate::{Verdict, demand, same};
@@ -45,13 +48,16 @@ pub async fn run(seed: u64, mut random: ChaCha12Rng) -> Verdict {
     let shape = Shape { zones: zones.into(), nodes_per_zone: 1, drives_per_node: 1, scheme: Scheme::Replicas { n: zones } };
     let knobs = Knobs { partitions: 2, day_ms: Some(SHORT_DAY_MS), ..Knobs::usual(&shape) };
     let cluster = Arc::new(Cluster::start_at(Site::Drill, seed, &shape, &knobs));
-    clocks::set_all(&cluster, case.0);
+    let has_stops = seed % 3 == 1;
+    clocks::set_all(&cluster, if has_stops { 0 } else { case.0 });
     let mut trial = Trial { cluster: cluster.clone(), random, promises: Vec::new() };
     let clients = Machine::start("clock-drill", Outsider::StoreDrill.address(), Vec::new(), std::future::pending::<()>);
     let own = clients.clone();
-    let verdict = clients.spawn(async move { trial.run(&own, case).await }).await;
+    let verdict =
+        clients.spawn(async move { if has_stops { trial.run_with_stops(&own).await } else { trial.run(&own, case).await } }).await;
     cluster.machines.iter().chain([&clients]).for_each(Machine::kill);
-    verdict.map_err(|text| format!("{case:?} on {zones} machines: {text}"))
+    let case = if has_stops { "stops".to_owned() } else { format!("{case:?}") };
+    verdict.map_err(|text| format!("{case} on {zones} machines: {text}"))
 }
 
 impl Trial {

@@ -1,0 +1,212 @@
+//! The root leader's part in cluster time: it proposes the marks, stores a jump of the clocks, and [hurries](crate::catch_up) after a stop.
+//!
+//! Always holds: all of this runs in the leader's tick, one step after the other. So a jump that the watch has seen is stored before any
+//! further mark is proposed.
+
+use super::{MARK_EVERY, RootLeader, State, WORK};
+use crate::catch_up::{CatchUp, NotedReadings, WatchedClocks};
+use crate::clock::{AHEAD_MS_MAX, FLOOR_MS, STEP_MS_MAX};
+use crate::commands::{Command, Query, Reply, VERSION_12, decoded};
+use crate::directory::{EncodedRow, Writes, key};
+use crate::messages::leader::error_of;
+use crate::root::time::{AGREE_MS, agreed_ms};
+use crate::root_messages::{RootCommand, RootQuery, RootReply};
+use crate::soft_state::clock_watch::Uptime;
+use crate::{Error, feature};
+use consensus::ReplicaPlace;
+use protocol::{NodeId, ROOT, ReplicaId};
+use runtime::time::{Instant, is_wall_clock_synchronised, now, wall_ms};
+use std::time::Duration;
+
+/// Hurried marks that are proposed together, so that they share a few syncs of the log. They cover eight hours.
+const MARKS_AT_ONCE: u64 = 96;
+
+/// What the tick remembers of cluster time within one term.
+#[derive(Default)]
+pub(super) struct Timekeeping {
+    /// Time led since the last mark. So frequent leader changes cannot speed up cluster time.
+    pub led: Duration,
+    /// Cluster time after the last mark, while nothing is left to catch up with. The leader then need not ask the root group about it.
+    current_ms: Option<u64>,
+    /// `None`: the catching up is reviewed at the next tick.
+    next_review: Option<Instant>,
+}
+
+impl State {
+    /// Show the clock watch what the `voters` agree on. A follower counts no silence, so it keeps the readings of nodes that are off.
+    /// Those are left out: their return would look like a jump.
+    pub(super) fn watch_clocks(&mut self, voters: &[ReplicaPlace], at: Uptime) {
+        let is_recent = |heard: &&Instant| at.monotonic.saturating_duration_since(**heard) < protocol::limits::SUSPECT_AFTER;
+        let reading = |node: NodeId| self.heard.get(&node).filter(is_recent).and(self.liveness.clock_ms(node));
+        let clocks = Vec::from_iter(voters.iter().map(|voter| (voter.replica, reading(voter.node))));
+        self.clock_watch.observe(agreed_ms(&clocks).filter(|shown_ms| *shown_ms >= FLOOR_MS), at);
+    }
+}
+
+impl RootLeader {
+    /// Do what is due at this tick.
+    pub(super) async fn keep_time(&self, kept: &mut Timekeeping) {
+        // Not only before a mark: a jump that is not stored when the process ends looks like downtime to the next one.
+        if let Err(error) = self.note_clock_jump().await {
+            return tracing::debug!(%error, "cluster time waits until the jump of the clocks is stored");
+        }
+        if kept.led >= MARK_EVERY {
+            kept.led = Duration::ZERO;
+            let marked_ms = self.mark_time().await;
+            kept.current_ms = kept.current_ms.and(marked_ms);
+        }
+        let Some(clocks) = self.state().clock_watch.watched() else { return };
+        // Clocks that are further back make the time that ends locks fall behind cluster time, which no mark's reply shows.
+        kept.current_ms = kept.current_ms.filter(|current_ms| current_ms.abs_diff(clocks.shown_ms) < AHEAD_MS_MAX / 2);
+        if kept.current_ms.is_some() || kept.next_review.is_some_and(|due| now() < due) {
+            return;
+        }
+        kept.next_review = Some(now() + MARK_EVERY);
+        if let Err(error) = self.review_catch_up(clocks, kept).await {
+            tracing::debug!(%error, "cluster time is not hurried now");
+        }
+    }
+
+    /// Advance cluster time from the voters' clocks, and return it. Readings are not corrected for their age: that would rely on this
+    /// node's clock.
+    async fn mark_time(&self) -> Option<u64> {
+        let clocks = self.voters_clocks()?;
+        let agreed_ms = agreed_ms(&clocks);
+        let held = agreed_ms.is_none();
+        if held && !std::mem::replace(&mut self.state().time_held, held) {
+            tracing::error!(
+                ?clocks,
+                "no majority of the root voters' clocks agrees: cluster time has stopped and nothing expires; correct the clocks"
+            );
+        }
+        self.state().time_held = held;
+        // The state machine knows the floor only from version 11, and a new cluster's first mark may come before that.
+        if agreed_ms.is_some_and(|agreed_ms| agreed_ms < FLOOR_MS) {
+            return None;
+        }
+        // Heartbeats may have come since the tick looked, and the watch must see each reading that a mark carries.
+        self.state().clock_watch.observe(agreed_ms, Uptime::now());
+        if let Err(error) = self.note_clock_jump().await {
+            tracing::debug!(%error, "cluster time waits until the jump of the clocks is stored");
+            return None;
+        }
+        match self.propose(Command::MarkTime { clocks }, now() + WORK).await {
+            Ok((_, Reply::Time { now_ms })) => Some(now_ms),
+            other => {
+                tracing::debug!(?other, "cluster time was not brought forward");
+                None
+            }
+        }
+    }
+
+    /// If the clocks have come to their last reading by a jump, store that.
+    async fn note_clock_jump(&self) -> Result<(), Error> {
+        let Some(from_ms) = self.state().clock_watch.jumped_from_ms() else { return Ok(()) };
+        // Such a group is below the level that stores jumps, and need not be asked at each tick.
+        if self.version().is_some_and(|version| version < VERSION_12) {
+            return Ok(());
+        }
+        let (_, standing) = self.read(Query::Standing, now() + WORK).await?;
+        if matches!(standing, Reply::Standing(standing) if standing.level >= feature::CLOCK_JUMPS) {
+            self.propose_root(RootCommand::NoteClockJump { from_ms }, now() + WORK).await?;
+            self.state().clock_watch.restart();
+        }
+        Ok(())
+    }
+
+    /// Bring the noted readings up to date, and propose one batch of hurried marks if a confirmed reading is ahead.
+    async fn review_catch_up(&self, mut clocks: WatchedClocks, kept: &mut Timekeeping) -> Result<(), Error> {
+        let answer = self.groups.read(ROOT, RootQuery::CatchUp.encode().into(), now() + WORK).await.map_err(error_of)?;
+        let (_, RootReply::CatchUp(catch_up)) = decoded(&answer)? else {
+            return Err(Error::Malformed("unexpected answer about cluster time".into()));
+        };
+        if catch_up.is_over(&clocks) {
+            kept.current_ms = Some(catch_up.status.cluster_ms);
+            return Ok(());
+        }
+        clocks.is_synchronised = is_wall_clock_synchronised() && wall_ms().abs_diff(clocks.shown_ms) <= AGREE_MS;
+        // A mirror refuses the edit while its writes are paused. That is no reason not to hurry.
+        if let Err(error) = self.note_readings(&catch_up, catch_up.readings(&clocks)).await {
+            tracing::debug!(%error, "the reading of the clocks was not noted");
+        }
+        let Some(goal_ms) = catch_up.goal_ms(&clocks) else { return Ok(()) };
+        runtime::probe!("placement: cluster time is hurried");
+        let voters = self.groups.known(ROOT).map_err(error_of)?.voters;
+        let readings = Vec::from_iter(voters.iter().map(|voter| (voter.replica, Some(goal_ms))));
+        let count = (goal_ms - catch_up.status.reached_ms).div_ceil(STEP_MS_MAX).min(MARKS_AT_ONCE);
+        let deadline = now() + WORK;
+        let marks = (0..count).map(|_| self.propose(Command::MarkTime { clocks: readings.clone() }, deadline));
+        for outcome in futures::future::join_all(marks).await {
+            outcome?;
+        }
+        // The next batch follows at once, but after the tick has looked at the clocks again.
+        kept.next_review = None;
+        self.wake.notify_one();
+        Ok(())
+    }
+
+    async fn note_readings(&self, catch_up: &CatchUp, readings: NotedReadings) -> Result<(), Error> {
+        // Any edit would change the digest of the permissions that an operator is about to confirm. Forgetting a reading cannot wait.
+        let is_addition = readings.0.last() > catch_up.noted.0.last();
+        if readings == catch_up.noted || (is_addition && catch_up.standing.unconfirmed) {
+            return Ok(());
+        }
+        let row = (!readings.0.is_empty()).then(|| EncodedRow::of(&readings));
+        let rows = [(key::<NotedReadings>(NotedReadings::NAME), row)].into();
+        self.propose(Command::Edit(Writes { seen: catch_up.standing.edited, rows }), now() + WORK).await.map(drop)
+    }
+
+    /// Give a new cluster its time as soon as most clocks agree: a default retention cannot begin before. Returns whether it had one.
+    pub(super) async fn start_time(&self) -> bool {
+        if self.agreed_clock_ms() < Some(FLOOR_MS) {
+            return false;
+        }
+        let Ok((_, Reply::Time { now_ms })) = self.read(Query::Time, now() + WORK).await else { return false };
+        if now_ms == 0 {
+            self.mark_time().await;
+        }
+        now_ms > 0
+    }
+
+    pub(super) fn agreed_clock_ms(&self) -> Option<u64> {
+        agreed_ms(&self.voters_clocks()?)
+    }
+
+    /// The latest reading of each root voter's clock, in milliseconds; `None` for one that was not heard.
+    pub(super) fn voters_clocks(&self) -> Option<Vec<(ReplicaId, Option<u64>)>> {
+        let members = self.groups.known(ROOT).ok()?;
+        let state = self.state();
+        Some(members.voters.iter().map(|voter| (voter.replica, state.liveness.clock_ms(voter.node))).collect())
+    }
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+    use crate::Heartbeat;
+    use crate::clock::JUMP_MS_MAX;
+    use protocol::DriveId;
+
+    #[test]
+    fn voters_that_return_one_by_one_after_days_are_no_jump() {
+        let map = crate::root::testing::map(5, 1, 1);
+        let place = |node: NodeId| ReplicaPlace { replica: ReplicaId(node.0), node, drive: DriveId(node.0) };
+        let voters = Vec::from_iter(map.nodes.iter().map(|node| place(node.id)));
+        let mut state = State::default();
+        let start = now();
+        let outage_ms = 3 * JUMP_MS_MAX;
+        for (running, elapsed_ms) in [(5, 0), (2, outage_ms), (5, outage_ms + 1000)] {
+            let since_boot = Duration::from_millis(elapsed_ms);
+            let at = Uptime { monotonic: start + since_boot, since_boot };
+            for node in voters[..running].iter().map(|voter| voter.node) {
+                let clock_ms = FLOOR_MS + elapsed_ms + node.0;
+                let heartbeat = Heartbeat { node, incarnation: 1, drives: vec![], clock_ms, to_be_replaced: vec![], refounded: vec![] };
+                state.liveness.heard(&map, heartbeat);
+                state.heard.insert(node, at.monotonic);
+            }
+            state.watch_clocks(&voters, at);
+        }
+        assert!(state.clock_watch.watched().is_some());
+    }
+}
