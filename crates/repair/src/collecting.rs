@@ -17,6 +17,7 @@
 use futures::StreamExt;
 use futures::stream::iter;
 use metadata::{Garbage, GarbageId, Walks};
+use placement::feature;
 use placement::trust::{Basis, Distrust, Purpose, Trust};
 use protocol::{BlobId, GroupId, Revision, VolumeId};
 use runtime::jobs::JobPace;
@@ -54,11 +55,13 @@ pub struct Collector {
     pub after: Duration,
 }
 
-/// The collector's state for a partition that this node leads. It is only in memory: losing it merely delays collection.
+/// The collector's state for a partition that this node leads, or has led. It is only in memory: losing it merely delays collection.
 #[derive(Default)]
 struct LedPartition {
     /// Oldest first: a revision, and a time on this node's monotonic clock by which the partition had reached it.
     samples: VecDeque<(Revision, Instant)>,
+    /// The partition's recovery number when the samples were taken.
+    recovery_number: Option<u64>,
     /// The entry after which the current pass over the queue continues. `None`: at the head.
     cursor: Option<GarbageId>,
     /// Volumes in which deletion failed: the end of the present pause, and the pauses to come.
@@ -66,6 +69,13 @@ struct LedPartition {
 }
 
 impl LedPartition {
+    /// Drops the samples if the partition, which is now at `revision`, may use their revisions again. They would make new garbage look old.
+    fn forget_former_life(&mut self, revision: Revision, recovery_number: Option<u64>) {
+        if recovery_number != self.recovery_number || self.samples.back().is_some_and(|(sampled, _)| *sampled > revision) {
+            *self = LedPartition { recovery_number, ..LedPartition::default() };
+        }
+    }
+
     fn note_failure(&mut self, volume: VolumeId) {
         let (until, backoff) = self.pauses.entry(volume).or_insert((now(), BACKOFF));
         *until = now() + backoff.next_pause();
@@ -85,8 +95,11 @@ impl Collector {
         spawn(job.repeat(pace, async move |states: &mut BTreeMap<GroupId, LedPartition>| {
             let partitions = collectable(&recovered_groups(), led_partitions());
             let mut outcome = Ok(());
-            // Drop the samples when leadership is lost: they say nothing about the time until it returns.
-            states.retain(|partition, _| partitions.contains(partition));
+            // A sample stays true under another leader, and a partition whose leaders change faster than the grace period passes needs it.
+            // But below this level, a partition that was set back meanwhile may have reused its revisions without this node noticing.
+            if self.placement.level() < feature::ID_JUMPS {
+                states.retain(|partition, _| partitions.contains(partition));
+            }
             for partition in partitions {
                 // A partition that fails must not hold up the others. The job reports the last failure.
                 if let Err(error) = self.round(partition, states.entry(partition).or_default()).await {
@@ -101,6 +114,7 @@ impl Collector {
     async fn round(&self, partition: GroupId, led: &mut LedPartition) -> Result<(), String> {
         // Only the revision in this reply is of interest.
         let (_, revision) = self.walks.lifecycles(partition, None, now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
+        led.forget_former_life(revision, self.walks.recoveries(&[partition]).remove(&partition));
         let oldest_read_age = self.placement.reading(now() + REPLY_TIMEOUT).await.map_err(|error| error.to_string())?;
         // Without a bound on the age of reads, any queued blob may still be in use.
         let Some(oldest_read_age) = oldest_read_age else { return Ok(()) };
@@ -261,5 +275,15 @@ mod tests {
     #[test]
     fn a_partition_that_the_caller_excludes_is_not_collected() {
         assert_eq!(collectable(&BTreeSet::from([GroupId(2)]), vec![GroupId(1), GroupId(2)]), [GroupId(1)]);
+    }
+
+    #[test]
+    fn samples_are_dropped_when_the_partition_is_recovered_or_its_revision_falls() {
+        let kept = |revision, recovery_number| {
+            let mut led = LedPartition { samples: [(Revision(3), now()), (Revision(7), now())].into(), ..LedPartition::default() };
+            led.forget_former_life(Revision(revision), recovery_number);
+            led.samples.len()
+        };
+        assert_eq!([kept(7, None), kept(900, None), kept(6, None), kept(900, Some(1))], [2, 2, 0, 0]);
     }
 }

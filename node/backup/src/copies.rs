@@ -21,6 +21,7 @@ use super::Manifest;
 use node_local::facts::DriveCopy;
 use placement::{Directory, Row};
 use protocol::DriveId;
+use protocol::limits::is_short;
 use runtime::note::Note;
 use serde::{Deserialize, Serialize};
 
@@ -30,9 +31,9 @@ pub const COPY_FOLDER: &str = "metadata-copy";
 pub const COPY_AHEAD: Note<()> = Note::mark("copy-ahead");
 /// Most drives with a copy.
 const DRIVES_MAX: usize = 3;
-/// A copy takes at most one part in so many of its drive. Together with its successor, that is 5%.
+/// A copy is negligible if it takes less than one part in so many of the free space.
 const SPACE_PARTS: u64 = 40;
-/// Free space that never makes a copy negligible.
+/// On a drive with less than a tenth free, so much free space does not count for that.
 const RESERVE_BYTES: u64 = 1 << 30;
 /// Copying takes at most one part in so many of the time.
 const TIME_PARTS: u32 = 50;
@@ -79,9 +80,22 @@ impl CopySetting {
     }
 }
 
-/// Whether objects need the space of a copy: less than a tenth of its file system is free, and the copy is not negligible beside that.
-pub(crate) fn is_low(free_bytes: u64, total_bytes: u64, copy_bytes: u64) -> bool {
-    free_bytes < total_bytes / 10 && free_bytes.saturating_sub(RESERVE_BYTES) / SPACE_PARTS <= copy_bytes
+/// Whether objects need the space of a metadata copy: its drive [is short](is_short) of space, and the copy is not negligible beside what
+/// is free. Such a copy is deleted, and none is written that would be such a copy.
+pub fn is_low(free_bytes: u64, total_bytes: u64, copy_bytes: u64) -> bool {
+    if free_bytes < total_bytes / 10 {
+        return free_bytes.saturating_sub(RESERVE_BYTES) / SPACE_PARTS <= copy_bytes;
+    }
+    is_short(free_bytes, total_bytes) && free_bytes / SPACE_PARTS < copy_bytes
+}
+
+/// Why a copy is not written to a drive that it would make low.
+pub(crate) const NO_ROOM: &str =
+    "a copy would take space that objects need: free some space, or back up elsewhere with `keepstone backup create`";
+
+/// Whether a round or an order has failed with [`NO_ROOM`]. Orders cross the network, and their errors are only text.
+fn says_no_room(failure: &str) -> bool {
+    failure.contains(NO_ROOM)
 }
 
 #[cfg(test)]
@@ -92,5 +106,20 @@ mod tests {
     fn a_nearly_full_drive_keeps_only_a_negligible_copy() {
         let low = |free_gib: u64, copy_mib: u64| is_low(free_gib << 30, 1000 << 30, copy_mib << 20);
         assert_eq!([low(100, 25_000), low(99, 25_000), low(41, 1000), low(41, 1024), low(1, 0)], [false, true, false, true, true]);
+    }
+
+    #[test]
+    fn a_small_drive_gives_up_a_large_copy_before_it_refuses_writes() {
+        let (total, free) = (300 << 20, 80 << 20);
+        assert!(protocol::limits::takes_slots(free, total) && is_short(free, total));
+        assert_eq!([is_low(free, total, 2 << 20), is_low(free, total, 3 << 20), is_low(100 << 20, total, 90 << 20)], [false, true, false]);
+    }
+
+    #[test]
+    fn a_lack_of_room_is_told_from_other_failures() {
+        assert!(says_no_room(
+            "drive 1: a copy would take space that objects need: free some space, or back up elsewhere with `keepstone backup create`"
+        ));
+        assert!(!says_no_room("drive 1: the drive is closed"));
     }
 }

@@ -34,8 +34,8 @@ pub struct Store {
 #[derive(Clone)]
 enum Medium {
     Folder(Arc<dyn Disk>),
-    /// The [`COPY_FOLDER`] of a drive, the bytes that were written there, and their limit.
-    Drive(Arc<dyn Disk>, Arc<AtomicU64>, u64),
+    /// The [`COPY_FOLDER`] of a drive, and the bytes of the new copy that were written there. `None`: it is read-only.
+    Drive(Arc<dyn Disk>, Option<Arc<AtomicU64>>),
     /// That folder, read through the drive's node. It lists only these names.
     Node(Arc<[String]>, Rpc, NodeId, DriveId),
     Bucket(remote::Bucket, String),
@@ -52,12 +52,12 @@ impl Store {
 
     /// The metadata copies on a drive. No backup can be written there.
     pub fn of_drive(disk: Arc<dyn Disk>) -> Store {
-        Store::of_drive_within(disk, 0)
+        Store { label: format!("{}/{COPY_FOLDER}", disk.label()), medium: Medium::Drive(disk, None) }
     }
 
-    /// The same with room for `bytes_max`, for as long as the drive does not run low.
-    pub(crate) fn of_drive_within(disk: Arc<dyn Disk>, bytes_max: u64) -> Store {
-        Store { label: format!("{}/{COPY_FOLDER}", disk.label()), medium: Medium::Drive(disk, Arc::default(), bytes_max) }
+    /// The same with room for one new copy, for as long as the drive does not run low.
+    pub(crate) fn for_new_copy(disk: Arc<dyn Disk>) -> Store {
+        Store { medium: Medium::Drive(disk.clone(), Some(Arc::default())), ..Store::of_drive(disk) }
     }
 
     pub(crate) fn on_node(rpc: Rpc, node: NodeId, drive: DriveId, manifests: Vec<String>) -> Store {
@@ -181,16 +181,16 @@ impl Medium {
     async fn write(&self, name: FileName, content: Bytes) -> Result<(), Failure> {
         match self {
             Medium::Folder(disk) => Ok(on(disk, move |disk| write_file(disk, "", name, &content)).await?),
-            Medium::Drive(disk, written, bytes_max) => {
+            Medium::Drive(disk, Some(written)) => {
                 let (space, bytes) = (on(disk, |disk| disk.space()).await?, content.len() as u64);
                 let all = written.fetch_add(bytes, Ordering::Relaxed) + bytes;
-                if all > *bytes_max || copies::is_low(space.free.saturating_sub(bytes), space.total, all) {
-                    return Err("a copy may take 2.5% of a drive, and less of a nearly full one. Use `keepstone backup create`".into());
+                if copies::is_low(space.free.saturating_sub(bytes), space.total, all) {
+                    return Err(copies::NO_ROOM.into());
                 }
                 Ok(on(disk, move |disk| disk.create_folder(COPY_FOLDER).and_then(|()| write_file(disk, COPY_FOLDER, name, &content)))
                     .await?)
             }
-            Medium::ReadOnly(..) | Medium::Node(..) => Err("it is read-only".into()),
+            Medium::Drive(_, None) | Medium::ReadOnly(..) | Medium::Node(..) => Err("it is read-only".into()),
             Medium::Bucket(bucket, prefix) => {
                 let key = format!("{prefix}{name}");
                 retried(|| bucket.put_object(&key, HeaderMap::new(), remote::Body::bytes(content.clone()))).await.map(drop)

@@ -25,6 +25,8 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Between two listings of a folder that has files, or two attempts to empty it on a drive that runs low.
 const LIST_EVERY: Duration = Duration::from_secs(30);
+/// A drive keeps its copy until it has been low for this long. The collector gets a round first, which may free enough.
+const LOW_FOR: Duration = Duration::from_secs(18);
 /// Ended orders whose outcomes can still be fetched.
 const OUTCOMES_MAX: usize = 16;
 
@@ -139,8 +141,9 @@ impl CopyKeeper {
         // An order that is still here has caused a panic.
         self.end_order(Err("its node failed: see the log".to_owned()));
         let mut states = self.state.subscribe();
+        let mut deletions_due = BTreeMap::new();
         loop {
-            self.look_at_drives().await;
+            self.look_at_drives(&mut deletions_due).await;
             let ordered = timeout(POLL_INTERVAL, async { states.wait_for(|state| state.order.is_some()).await.ok()?.order }).await;
             if let Ok(Some(Order { drive, work, .. })) = ordered {
                 self.end_order(self.carry_out(drive, work).await);
@@ -155,19 +158,27 @@ impl CopyKeeper {
         });
     }
 
-    async fn look_at_drives(&self) {
+    /// `deletions_due` has the drives that are low, and when their copies are to be deleted.
+    async fn look_at_drives(&self, deletions_due: &mut BTreeMap<DriveId, Instant>) {
         for health in self.drive_table.last_health(&BTreeSet::new()) {
             let drive = health.drive;
             let known = self.state.borrow().folders.get(&drive).map(|folder| (folder.is_empty, since(folder.listed)));
             // Files that are no usable copy have an unknown size.
             let bytes = self.state.borrow().folders.get(&drive).and_then(|folder| folder.copy.as_ref()).map_or(u64::MAX, |copy| copy.bytes);
+            let has_files = health.closed.is_none() && known.is_some_and(|(is_empty, _)| !is_empty);
+            if !(has_files && is_low(health.free_bytes, health.total_bytes, bytes)) {
+                deletions_due.remove(&drive);
+            } else if now() >= *deletions_due.entry(drive).or_insert_with(|| now() + LOW_FOR) {
+                match self.carry_out(drive, Work::Delete).await {
+                    Ok(()) => tracing::warn!(%drive, "deleted the metadata copy of a drive that is short of space"),
+                    Err(error) => tracing::debug!(%drive, error, "the metadata copy stays on a drive that runs low"),
+                }
+                deletions_due.insert(drive, now() + LIST_EVERY);
+                continue;
+            }
             match known {
                 _ if health.closed.is_some() => self.state.send_modify(|state| _ = state.folders.remove(&drive)),
                 Some((is_empty, age)) if is_empty || age < LIST_EVERY => {}
-                Some(_) if is_low(health.free_bytes, health.total_bytes, bytes) => match self.carry_out(drive, Work::Delete).await {
-                    Ok(()) => tracing::warn!(%drive, "deleted the metadata copy of a drive that has less than 10% free"),
-                    Err(error) => tracing::debug!(%drive, error, "the metadata copy stays on a drive that runs low"),
-                },
                 _ => self.list(drive).await,
             }
         }
@@ -185,7 +196,7 @@ impl CopyKeeper {
                 return Err(Error::Refused("its metadata copy is not yet compared with the store: try again".to_owned()));
             }
             match work {
-                Work::Renew { clock_ms } => self.client.renew_copy(drive, disk, clock_ms, &note).await,
+                Work::Renew { clock_ms } => self.client.renew_copy(disk, clock_ms, &note).await,
                 Work::Delete => {
                     self.client.check_not_ahead(&disk, self.cluster, None).await?;
                     self.client.delete_copies(&Store::of_drive(disk), self.cluster, None).await

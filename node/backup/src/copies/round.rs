@@ -1,15 +1,20 @@
 //! One round over the metadata copies of a cluster, and the root leader's schedule of rounds.
 //!
+//! The leader also tells its root service how old the copies are, so that deleted objects keep their data until a newer copy exists. That
+//! is the copies' *hold*. If there is no room for a newer one, a copy stops holding at the age of [`CopyHold::AGE_MAX`]. It would otherwise
+//! delay every deletion by that long, for ever.
+//!
 //! Always holds: a round keeps no record. It starts from what the nodes report, so any node or command can run the next one.
 
 use super::choice::{Candidate, take_best};
 use super::keeper::CopyKeeper;
 use super::messages::{Work, order};
-use super::{CopySetting, DRIVES_MAX, DriveCopy, EVERY_S_MAX, EVERY_S_MIN, TIME_PARTS, aged, is_low};
+use super::{CopySetting, DRIVES_MAX, DriveCopy, EVERY_S_MAX, EVERY_S_MIN, NO_ROOM, TIME_PARTS, aged, is_low, says_no_room};
 use crate::{BackupClient, Error, REPLY_TIMEOUT};
 use node_local::report::{self, NodeSurvey, ReportAnswer};
 use placement::{CopyHold, LiveMap, feature};
 use protocol::{DriveId, NodeId};
+use runtime::jobs::pause_by_uptime;
 use runtime::time::{now, since, sleep};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +25,7 @@ const FAILURES_MAX: usize = 3;
 /// How often the node checks whether it leads, and a round is due.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const PAUSE_MIN: Duration = Duration::from_secs(EVERY_S_MIN);
-const NO_DRIVE: &str = "no data drive is open and has room: free some space, or back up elsewhere with `keepstone backup create`";
+const NO_DRIVE: &str = "no data drive is open: see `keepstone status`, or back up elsewhere with `keepstone backup create`";
 
 struct Round<'a> {
     client: &'a BackupClient,
@@ -30,6 +35,8 @@ struct Round<'a> {
     /// The time that keepers have spent on copying.
     spent: Duration,
     hold: &'a CopyHold,
+    /// The round before it has failed for lack of space.
+    lacked_room: bool,
 }
 
 impl CopyKeeper {
@@ -40,6 +47,7 @@ impl CopyKeeper {
         hold.set(Some(Duration::MAX));
         let mut next = now() + PAUSE_MIN;
         let mut looked = now();
+        let mut lacked_room = false;
         loop {
             sleep(POLL_INTERVAL).await;
             if !leads_root() || self.client.placement.level() < feature::METADATA_COPY {
@@ -50,22 +58,30 @@ impl CopyKeeper {
                 }
             } else if now() >= next {
                 let mut report = |line: &str| tracing::debug!("{line}");
-                let mut round = Round { client: &self.client, report: &mut report, is_forced: false, spent: Duration::ZERO, hold: &hold };
+                let mut round =
+                    Round { client: &self.client, report: &mut report, is_forced: false, spent: Duration::ZERO, hold: &hold, lacked_room };
                 let outcome = round.run().await;
                 let due_s = outcome.iter().flatten().map(|copy| copy.every_s.saturating_sub(copy.age_s)).min().unwrap_or(0);
-                next = now() + Duration::from_secs(due_s.min(EVERY_S_MAX)).max(PAUSE_MIN).max(round.spent * (TIME_PARTS - 1));
-                self.note_failure(outcome.err().map(|error| error.to_string()));
+                // Garbage from before a start is freed only by the second copy after it. On a machine that runs briefly, that must come soon.
+                let pause = pause_by_uptime(Duration::from_secs(due_s.min(EVERY_S_MAX)));
+                next = now() + pause.max(PAUSE_MIN).max(round.spent * (TIME_PARTS - 1));
+                let failure = outcome.err().map(|error| error.to_string());
+                lacked_room = failure.as_deref().is_some_and(says_no_room);
+                self.note_failure(failure);
+                if lacked_room {
+                    let _ = self.follow_commands(&hold, lacked_room).await;
+                }
                 looked = now();
             } else if since(looked) >= PAUSE_MIN {
                 // After a failure the hold stays as it is, which only keeps garbage longer.
-                let _ = self.follow_commands(&hold).await;
+                let _ = self.follow_commands(&hold, lacked_room).await;
                 looked = now();
             }
         }
     }
 
     /// Adjusts `hold` between two rounds, in which a command may have renewed the copies, or turned them off or on.
-    async fn follow_commands(&self, hold: &CopyHold) -> Result<(), Error> {
+    async fn follow_commands(&self, hold: &CopyHold, lacked_room: bool) -> Result<(), Error> {
         let BackupClient { rpc, placement, .. } = &self.client;
         if CopySetting::of(&*placement.directory_now(now() + REPLY_TIMEOUT).await?).is_off {
             hold.set(None);
@@ -75,8 +91,12 @@ impl CopyKeeper {
         let begun = now();
         let clock_ms = self.client.fetch_clock_ms().await?;
         let survey = report::survey(rpc, &nodes, now() + REPLY_TIMEOUT).await;
-        if let Some(oldest_s) = folders(&survey).values().flatten().map(|copy| aged(copy, clock_ms).age_s).max() {
-            hold.set(Some(Duration::from_secs(oldest_s) + since(begun)));
+        let ages_s = folders(&survey).into_values().flatten().map(|copy| aged(&copy, clock_ms).age_s);
+        match holding_ages(ages_s, lacked_room).max() {
+            Some(oldest) => hold.set(Some(oldest + since(begun))),
+            None if lacked_room => hold.set(None),
+            // The copies may be on nodes that are away.
+            None => {}
         }
         Ok(())
     }
@@ -86,7 +106,7 @@ impl BackupClient {
     /// Renews the copies now, and returns them. While they are turned off, it deletes them instead, and returns none.
     pub async fn copy_metadata(&self, report: &mut (dyn FnMut(&str) + Send)) -> Result<Vec<DriveCopy>, Error> {
         self.placement.require_level_of(feature::METADATA_COPY, now() + REPLY_TIMEOUT).await?;
-        Round { client: self, report, is_forced: true, spent: Duration::ZERO, hold: &CopyHold::default() }.run().await
+        Round { client: self, report, is_forced: true, spent: Duration::ZERO, hold: &CopyHold::default(), lacked_room: false }.run().await
     }
 
     /// Turns copies on or off, from the next round on.
@@ -110,16 +130,16 @@ impl Round<'_> {
         let nodes = Vec::from_iter(map.members().map(|node| node.id));
         let survey = report::survey(rpc, &nodes, now() + REPLY_TIMEOUT).await;
         let mut surplus = folders(&survey);
-        // Without a copy, the hold begins now: the first one may take longer than garbage waits.
-        let newest_s = surplus.values().flatten().map(|copy| copy.age_s).min().unwrap_or(0);
-        self.hold.set((!is_off).then_some(Duration::from_secs(newest_s)));
+        // Without a copy that holds, the hold begins now: the new one may take longer than garbage waits.
+        let newest = holding_ages(surplus.values().flatten().map(|copy| copy.age_s), self.lacked_room).min();
+        self.hold.set((!is_off).then_some(newest.unwrap_or_default()));
         if is_off {
             return self.delete(surplus).await.map(|()| Vec::new());
         }
         self.client.fetch_confirmed_holds().await?;
         let voters =
             placement.groups(now() + REPLY_TIMEOUT).await?.into_iter().flat_map(|group| group.voters).map(|voter| voter.drive).collect();
-        let mut candidates = candidates(&map, &survey, &voters);
+        let (mut candidates, has_low_drives) = candidates(&map, &survey, &voters);
         let (mut chosen, mut copies, mut failures) = (Vec::new(), Vec::new(), Vec::new());
         let (clock_ms, begun) = (self.client.fetch_clock_ms().await?, now());
         while chosen.len() < DRIVES_MAX
@@ -140,7 +160,8 @@ impl Round<'_> {
             }
         }
         if chosen.is_empty() || (chosen.len() < DRIVES_MAX && !failures.is_empty()) {
-            return Err(Error::Refused(failures.into_iter().next().unwrap_or_else(|| NO_DRIVE.to_owned())));
+            let without_attempt = if has_low_drives { NO_ROOM } else { NO_DRIVE };
+            return Err(Error::Refused(failures.into_iter().next().unwrap_or_else(|| without_attempt.to_owned())));
         }
         let oldest_s = copies.iter().map(|copy| copy.age_s).max().unwrap_or(0);
         self.hold.set(Some(Duration::from_secs(oldest_s) + since(begun)));
@@ -149,7 +170,8 @@ impl Round<'_> {
 
     async fn renew(&mut self, (node, drive): Place, name: &str, known: Option<DriveCopy>, clock_ms: u64) -> Result<DriveCopy, String> {
         // Half, so that all copies come to be renewed in the same round.
-        if let Some(recent) = known.map(|copy| aged(&copy, clock_ms)).filter(|copy| !self.is_forced && copy.age_s < copy.every_s / 2) {
+        let is_recent = |copy: &DriveCopy| copy.age_s < pause_by_uptime(Duration::from_secs(copy.every_s)).as_secs() / 2;
+        if let Some(recent) = known.map(|copy| aged(&copy, clock_ms)).filter(|copy| !self.is_forced && is_recent(copy)) {
             return Ok(recent);
         }
         (self.report)(&format!("copying the metadata to {name}"));
@@ -184,19 +206,39 @@ fn folders(survey: &NodeSurvey) -> Folders {
     all
 }
 
-fn candidates(map: &LiveMap, survey: &NodeSurvey, voters: &BTreeSet<DriveId>) -> Vec<Candidate> {
+/// Of copies with these ages, the ages of those that hold garbage.
+fn holding_ages(ages_s: impl Iterator<Item = u64>, lacked_room: bool) -> impl Iterator<Item = Duration> {
+    ages_s.map(Duration::from_secs).filter(move |age| !lacked_room || *age <= CopyHold::AGE_MAX)
+}
+
+/// The drives that may get a copy, and whether others are left out only because they are low.
+fn candidates(map: &LiveMap, survey: &NodeSurvey, voters: &BTreeSet<DriveId>) -> (Vec<Candidate>, bool) {
     let (folders, mut all) = (folders(survey), Vec::new());
+    let mut has_low_drives = false;
     for (&node, answer) in &survey.answers {
         let ReportAnswer::Said(report, _) = answer else { continue };
-        for one in
-            report.drives.iter().filter(|one| one.closed.is_none() && !one.is_failing() && !is_low(one.free_bytes, one.total_bytes, 0))
-        {
+        for one in report.drives.iter().filter(|one| one.closed.is_none() && !one.is_failing()) {
             let (drive, zone) = (DriveId(one.drive), map.nodes[&node].zone.clone());
             if map.drives.get(&drive).is_some_and(|row| row.takes_shards() && !row.lost) {
+                if is_low(one.free_bytes, one.total_bytes, 0) {
+                    has_low_drives = true;
+                    continue;
+                }
                 let (has_voters, has_copy) = (voters.contains(&drive), matches!(folders.get(&(node, drive)), Some(Some(_))));
                 all.push(Candidate { drive, node, zone, device: one.device, has_voters, has_copy, free_bytes: one.free_bytes });
             }
         }
     }
-    all
+    (all, has_low_drives)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_old_copy_stops_holding_only_once_there_is_no_room_for_a_newer_one() {
+        let oldest_s = |ages_s: &[u64], lacked_room| holding_ages(ages_s.iter().copied(), lacked_room).max().map(|age| age.as_secs());
+        assert_eq!([oldest_s(&[9000], false), oldest_s(&[9000], true), oldest_s(&[9000, 7200], true)], [Some(9000), None, Some(7200)]);
+    }
 }

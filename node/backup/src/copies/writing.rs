@@ -4,24 +4,27 @@
 //! which is newer, whatever the clocks show. Every export begins with a linearizable read, so the rows are fresh without a hold.
 
 use super::comparison::KEPT;
-use super::{CopySetting, SPACE_PARTS};
+use super::{CopySetting, NO_ROOM, is_low};
 use crate::name::FileName;
 use crate::{Backup, BackupClient, BackupId, BackupRanges, Error, GroupFile, Manifest, REPLY_TIMEOUT, Store};
 use consensus::export::{Export, ExportPage};
 use gateway::encryption::keys::StoreKey;
-use protocol::{ClusterId, DriveId, ROOT};
-use runtime::disk::Disk;
+use protocol::{ClusterId, ROOT};
+use runtime::disk::{self, Disk};
 use runtime::time::now;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+/// A state file has free pages and half-empty ones, so it may be about this many times as large as a copy of its rows.
+const STATE_BYTES_PER_ROW_BYTE: u64 = 4;
+
 /// Hears of a copy that was read through: when it was last current, or `None` if it is damaged.
 type Verified<'a> = &'a (dyn Fn(BackupId, Option<u64>) + Sync);
 
 impl BackupClient {
-    /// Afterwards `drive` has an intact copy with every write that was acknowledged before this call.
-    pub(super) async fn renew_copy(&self, drive: DriveId, disk: Arc<dyn Disk>, clock_ms: u64, verified: Verified<'_>) -> Result<(), Error> {
+    /// Afterwards `disk` has an intact copy with every write that was acknowledged before this call.
+    pub(super) async fn renew_copy(&self, disk: Arc<dyn Disk>, clock_ms: u64, verified: Verified<'_>) -> Result<(), Error> {
         let directory = self.placement.directory_now(now() + REPLY_TIMEOUT).await?;
         directory.check_fingerprint(StoreKey::new(&self.keys).fingerprint())?;
         if CopySetting::of(&directory).is_off {
@@ -31,12 +34,13 @@ impl BackupClient {
             (self.placement.founding(now() + REPLY_TIMEOUT).await?, (*self.placement.seeded_map(now() + REPLY_TIMEOUT).await?).clone());
         let (cluster, level) = (bootstrap.map.cluster, directory.level());
         self.check_not_ahead(&disk, cluster, None).await?;
-        let store = Store::of_drive_within(disk.clone(), map.drives.get(&drive).map_or(0, |drive| drive.bytes) / SPACE_PARTS);
+        let store = Store::for_new_copy(disk.clone());
         let numbers = store.numbers(cluster).await?;
         let complete = Vec::from_iter(numbers.iter().rev().filter(|(_, is_complete)| **is_complete).map(|(number, _)| BackupId(*number)));
         let last = self.first_intact(&store, cluster, &complete, verified).await;
         // A damaged copy stays if there is no better one: some of its groups may be intact.
         self.delete_copies(&store, cluster, last.as_ref().map(|last| last.manifest.id).or(complete.first().copied())).await?;
+        let last_bytes = last.as_ref().map(|last| last.manifest.bytes());
         if let Some(last) = last.filter(|last| last.manifest.started_ms <= clock_ms)
             && self.is_current(&last).await
         {
@@ -44,6 +48,7 @@ impl BackupClient {
             verified(last.manifest.id, Some(clock_ms));
             return Ok(());
         }
+        self.check_room(&disk, last_bytes).await?;
 
         let id = BackupId(numbers.last_key_value().map_or(0, |(last, _)| last + 1).max(clock_ms / 1000));
         let manifest =
@@ -62,6 +67,21 @@ impl BackupClient {
             return Err(error);
         }
         self.delete_copies(&store, cluster, Some(id)).await
+    }
+
+    /// Fails if a new copy would probably make the drive low. Each round would otherwise fill the drive that far, and discard its work.
+    async fn check_room(&self, disk: &Arc<dyn Disk>, last_bytes: Option<u64>) -> Result<(), Error> {
+        let partitions = self.placement.partition_statuses(now() + REPLY_TIMEOUT).await?;
+        let state_bytes: u64 = partitions.iter().filter_map(|partition| partition.bytes).sum();
+        // The guess errs low: the store checks each write too, whereas a guess that is too high would refuse every round. The state files
+        // bound the size of the last copy, because many objects may have been deleted since.
+        let expected_bytes = last_bytes.map_or(state_bytes / STATE_BYTES_PER_ROW_BYTE, |last| last.min(state_bytes));
+        let own = disk.clone();
+        let space = disk::run(disk, move || own.space()).await.map_err(|error| Error::Refused(error.to_string()))?;
+        if is_low(space.free.saturating_sub(expected_bytes), space.total, expected_bytes) {
+            return Err(Error::Refused(NO_ROOM.to_owned()));
+        }
+        Ok(())
     }
 
     /// Deletes all copies but `kept`, and what is left of unfinished ones. Fails if a group is silent, or a loss is unconfirmed.
